@@ -70,9 +70,9 @@ class Cluster:
     # Extra environment variables for the processes and clients.
     environment = {}
 
-    def __init__(self, story, ottla, controller, brokers, properties, fixed=False, release=None, features=()):
-        self.story, self.ottla, self.release, self.fixed, self.given, self.features = story, ottla, release, fixed, properties, features
-        self.folder = pathlib.Path(tempfile.mkdtemp(prefix=f"clusters-{story}-"))
+    def __init__(self, scenario, ottla, controller, brokers, properties, fixed=False, release=None, features=()):
+        self.scenario, self.ottla, self.release, self.fixed, self.given, self.features = scenario, ottla, release, fixed, properties, features
+        self.folder = pathlib.Path(tempfile.mkdtemp(prefix=f"clusters-{scenario}-"))
         self.id = base64.urlsafe_b64encode(b"\x01" + os.urandom(15)).decode().rstrip("=")
         self.processes = []
         self.controller = Process(self, CONTROLLER, controller)
@@ -97,7 +97,7 @@ class Cluster:
         return f"controller.quorum.voters={CONTROLLER}@{address}" if self.fixed else f"controller.quorum.bootstrap.servers={address}"
 
     def check(self, ok, what, detail=""):
-        check(ok, f"{self.story}: {what}:", detail)
+        check(ok, f"{self.scenario}: {what}:", detail)
 
     def start(self):
         for process in self.processes:
@@ -114,7 +114,7 @@ class Cluster:
                 seen = self.metadata(broker)
                 return seen and {b["id"] for b in seen["brokers"]} == numbers and all(
                     p["leader"] > 0 for t in seen["topics"] for p in t["partitions"])
-            wait(f"{self.story}: {broker.name} serves", ready, within)
+            wait(f"{self.scenario}: {broker.name} serves", ready, within)
 
     def metadata(self, broker):
         done = subprocess.run(["kcat", "-b", broker.address, "-m", "5", "-L", "-J"], capture_output=True, text=True, env=os.environ | self.environment)
@@ -169,7 +169,7 @@ class Cluster:
                 process.process.kill()
                 process.process.wait()
         if keep:
-            print(self.story, "is kept in", self.folder)
+            print(self.scenario, "is kept in", self.folder)
         else:
             shutil.rmtree(self.folder)
 

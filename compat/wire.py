@@ -1,4 +1,4 @@
-"""A minimal Kafka client for tests that must control every request and every retry. It reads the message formats from `schema/messages`.
+"""A minimal Kafka client for tests that must control every request and every retry. It reads the message formats from `crates/messages/definitions`.
 
 Messages are dictionaries with the field names of the schema. Tagged fields are not sent, and are skipped in responses.
 """
@@ -35,7 +35,7 @@ class Field:
 
 def read_schema():
     messages = {}
-    for file in (pathlib.Path(__file__).resolve().parent.parent / "schema/messages/api").glob("*.txt"):
+    for file in (pathlib.Path(__file__).resolve().parent.parent / "crates/messages/definitions/api").glob("*.txt"):
         for line in filter(str.strip, file.read_text().splitlines()):
             words, depth = line.split(), (len(line) - len(line.lstrip())) // 2
             if words[0] == "message":

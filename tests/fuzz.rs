@@ -12,9 +12,9 @@ use std::path::Path;
 use std::{fs, panic};
 
 /// Memory limit of the test process. No target should come close to it.
-const MOST_MEMORY: u64 = 4 << 30;
+const MAX_MEMORY: u64 = 4 << 30;
 /// Maximum input size. Longer inputs have not found anything that shorter ones miss.
-const LONGEST: usize = 64 << 10;
+const MAX_LENGTH: usize = 64 << 10;
 
 fn run(name: &str, target: fn(&[u8]), more: Vec<Vec<u8>>, inputs: usize) {
     limit_memory();
@@ -35,7 +35,7 @@ fn run(name: &str, target: fn(&[u8]), more: Vec<Vec<u8>>, inputs: usize) {
             input.extend_from_slice(&other[random.below(other.len())..]);
         }
         random.mutate(&mut input);
-        input.truncate(LONGEST);
+        input.truncate(MAX_LENGTH);
         attempt(name, target, &input);
     }
 }
@@ -51,7 +51,7 @@ fn attempt(name: &str, target: fn(&[u8]), input: &[u8]) {
 fn limit_memory() {
     use rustix::process::{Resource, Rlimit};
     let mut limit: Rlimit = rustix::process::getrlimit(Resource::As);
-    limit.current = Some(MOST_MEMORY);
+    limit.current = Some(MAX_MEMORY);
     rustix::process::setrlimit(Resource::As, limit).expect("a limit can be lowered");
 }
 
@@ -67,7 +67,7 @@ fn corpus(name: &str) -> Vec<Vec<u8>> {
 
 #[test]
 fn every_declared_message_is_fuzzed() {
-    let schema = Path::new(env!("CARGO_MANIFEST_DIR")).join("schema/messages");
+    let schema = Path::new(env!("CARGO_MANIFEST_DIR")).join("crates/messages/definitions");
     let declared: usize = [schema.clone(), schema.join("api")]
         .iter()
         .flat_map(|folder| fs::read_dir(folder).unwrap())

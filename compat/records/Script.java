@@ -187,42 +187,42 @@ public class Script {
         {"max.message.bytes", "5000"}, {"retention.bytes", "-2"}, {"segment.ms", "60000"}, {"compression.type", "zstd"}};
     static final String[] USERS = {"alice", "bob", "carol"};
 
-    static <T> T one(Random chance, T[] of) {
-        return of[chance.nextInt(of.length)];
+    static <T> T one(Random rng, T[] of) {
+        return of[rng.nextInt(of.length)];
     }
 
     /** Sends random requests, which are the same for both brokers. KAFKA_OPTS=-Dseed=7 selects others. */
-    static void by_chance(Admin admin, Random chance) throws Exception {
+    static void by_chance(Admin admin, Random rng) throws Exception {
         for (int n = 0; n < 240; n++) {
-            String topic = "t" + chance.nextInt(8);
-            switch (chance.nextInt(9)) {
+            String topic = "t" + rng.nextInt(8);
+            switch (rng.nextInt(9)) {
                 case 0 -> run("create " + topic, () -> admin.createTopics(List.of(new NewTopic(topic,
-                    1 + chance.nextInt(4), (short) 1).configs(chance.nextBoolean() ? Map.of() : Map.of("flush.ms", "9")))).all());
+                    1 + rng.nextInt(4), (short) 1).configs(rng.nextBoolean() ? Map.of() : Map.of("flush.ms", "9")))).all());
                 case 1 -> run("delete " + topic, () -> admin.deleteTopics(List.of(topic)).all());
                 case 2 -> run("more of " + topic, () -> admin.createPartitions(
-                    Map.of(topic, NewPartitions.increaseTo(1 + chance.nextInt(6)))).all());
-                case 3, 4 -> some_quota(admin, chance);
+                    Map.of(topic, NewPartitions.increaseTo(1 + rng.nextInt(6)))).all());
+                case 3, 4 -> some_quota(admin, rng);
                 case 5, 6 -> {
-                    String[] config = one(chance, CONFIGS);
-                    var op = one(chance, AlterConfigOp.OpType.values());
-                    boolean ofTopic = chance.nextInt(4) > 0;
+                    String[] config = one(rng, CONFIGS);
+                    var op = one(rng, AlterConfigOp.OpType.values());
+                    boolean ofTopic = rng.nextInt(4) > 0;
                     run(op + " " + config[0] + " of " + (ofTopic ? topic : "brokers"), () -> alter(admin,
                         ofTopic ? ConfigResource.Type.TOPIC : ConfigResource.Type.BROKER, ofTopic ? topic : "", config[0], config[1], op));
                 }
-                case 7 -> some_credential(admin, one(chance, USERS), one(chance, new ScramMechanism[] {
-                    ScramMechanism.SCRAM_SHA_256, ScramMechanism.SCRAM_SHA_512}), chance.nextBoolean());
-                default -> some_partition(admin, new TopicPartition(topic, chance.nextInt(3)), chance);
+                case 7 -> some_credential(admin, one(rng, USERS), one(rng, new ScramMechanism[] {
+                    ScramMechanism.SCRAM_SHA_256, ScramMechanism.SCRAM_SHA_512}), rng.nextBoolean());
+                default -> some_partition(admin, new TopicPartition(topic, rng.nextInt(3)), rng);
             }
         }
     }
 
-    static void some_quota(Admin admin, Random chance) throws Exception {
+    static void some_quota(Admin admin, Random rng) throws Exception {
         var entity = new HashMap<String, String>();
-        for (String kind : one(chance, QUOTAS)) {
-            entity.put(kind, chance.nextInt(3) == 0 ? null : kind.equals("ip") ? "10.0.0." + chance.nextInt(3) : one(chance, USERS));
+        for (String kind : one(rng, QUOTAS)) {
+            entity.put(kind, rng.nextInt(3) == 0 ? null : kind.equals("ip") ? "10.0.0." + rng.nextInt(3) : one(rng, USERS));
         }
-        String key = one(chance, QUOTA_KEYS);
-        Double value = chance.nextInt(3) == 0 ? null : (double) (1 + chance.nextInt(3));
+        String key = one(rng, QUOTA_KEYS);
+        Double value = rng.nextInt(3) == 0 ? null : (double) (1 + rng.nextInt(3));
         run(key + " " + value + " of " + new TreeMap<>(entity), () -> quota(admin, entity, key, value));
     }
 
@@ -232,12 +232,12 @@ public class Script {
         run((remove ? "remove " : "add ") + mechanism + " of " + user, () -> admin.alterUserScramCredentials(List.of(change)).all());
     }
 
-    static void some_partition(Admin admin, TopicPartition partition, Random chance) throws Exception {
-        var type = one(chance, ElectionType.values());
-        switch (chance.nextInt(3)) {
+    static void some_partition(Admin admin, TopicPartition partition, Random rng) throws Exception {
+        var type = one(rng, ElectionType.values());
+        switch (rng.nextInt(3)) {
             case 0 -> run(type + " election of " + partition, () -> admin.electLeaders(type, Set.of(partition)).all());
-            case 1 -> run("reassign " + partition.topic(), () -> reassign(admin, partition.topic(), 1 + chance.nextInt(2)));
-            default -> run("unregister", () -> admin.unregisterBroker(2 + chance.nextInt(3)).all());
+            case 1 -> run("reassign " + partition.topic(), () -> reassign(admin, partition.topic(), 1 + rng.nextInt(2)));
+            default -> run("unregister", () -> admin.unregisterBroker(2 + rng.nextInt(3)).all());
         }
     }
 }

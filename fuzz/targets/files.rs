@@ -9,7 +9,7 @@ use ottla_base::types::Uuid;
 use ottla_decisions::metadata::MetadataRecord;
 use ottla_decisions::raft::quorum_state::QuorumState;
 use ottla_decisions::raft::{entries, snapshot};
-use ottla_disk::log::{How, Log, LogLocation, LogSettings, OpenHow};
+use ottla_disk::log::{AppendOptions, Log, LogLocation, LogOpenOptions, LogSettings};
 use ottla_disk::storage::{checkpoint, epoch_checkpoint, meta_properties, partition_metadata, producer_snapshot};
 use std::fs;
 use std::path::Path;
@@ -122,7 +122,7 @@ pub fn partition(data: &[u8]) {
         let believed = damaged == "leader-epoch-checkpoint" && epoch_checkpoint::decode(noise).is_some();
         let all_there = !damaged.ends_with(".log") && !believed;
         let known = if clean || how & 2 == 2 { BATCHES } else { 0 };
-        let how = OpenHow {
+        let how = LogOpenOptions {
             clean,
             recovery_point: known,
             log_start: 0,
@@ -150,9 +150,11 @@ pub fn partition(data: &[u8]) {
         }
         let end = log.end_offset();
         if clean || !all_there {
-            let _ = log.append(&one(), &How::client(1), NOW);
+            let _ = log.append(&one(), &AppendOptions::client(1), NOW);
         } else {
-            let appended = log.append(&one(), &How::client(1), NOW).expect("it takes records");
+            let appended = log
+                .append(&one(), &AppendOptions::client(1), NOW)
+                .expect("it takes records");
             assert_eq!(appended.first_offset, end);
         }
         let _ = log.close(NOW);
@@ -203,7 +205,7 @@ fn template(folder: &Path) -> Vec<(String, Vec<u8>)> {
     let log = Log::create(place(folder), settings(), NOW).expect("a log");
     log.assign_epoch_start(1);
     for _ in 0..BATCHES {
-        log.append(&one(), &How::client(1), NOW).expect("appended");
+        log.append(&one(), &AppendOptions::client(1), NOW).expect("appended");
     }
     log.close(NOW).expect("closed");
     let entries = fs::read_dir(folder).expect("a folder");

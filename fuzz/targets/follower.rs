@@ -6,17 +6,17 @@ use ottla_base::config::voters::Address;
 use ottla_base::record::batches;
 use ottla_base::types::{LeaderEpoch, Offset, Uuid};
 use ottla_decisions::raft::entries::data_batch;
-use ottla_decisions::raft::questions::Asker;
 use ottla_decisions::raft::replica::{
     Action, CallId, Event, Failure, LogEnd, LogOutline, Now, Replica, Request, Response, Settings, Write,
 };
+use ottla_decisions::raft::requests::Requester;
 use ottla_decisions::raft::snapshot::SnapshotId as Start;
-use ottla_schema::fetch_response::{
+use ottla_messages::fetch_response::{
     EpochEndOffset, FetchResponse, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData, SnapshotId,
 };
-use ottla_schema::fetch_snapshot_response as snapshot;
-use ottla_schema::fetch_snapshot_response::FetchSnapshotResponse;
-use ottla_schema::writer::Records;
+use ottla_messages::fetch_snapshot_response as snapshot;
+use ottla_messages::fetch_snapshot_response::FetchSnapshotResponse;
+use ottla_messages::writer::Records;
 
 /// Bytes that one answer is made of.
 const STEP: usize = 12;
@@ -35,7 +35,7 @@ struct Hands {
 fn settings() -> Settings {
     let at = |port| Address { host: "h".into(), port };
     Settings {
-        asker: Asker {
+        asker: Requester {
             node_id: 7,
             cluster_id: "cluster".into(),
             directory: Uuid([7; 16]),

@@ -2,8 +2,8 @@
 
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
-use ottla_base::identity::jwt;
-use ottla_base::identity::jwt::{Expected, Keys};
+use ottla_base::oauth::jwt;
+use ottla_base::oauth::jwt::{Expected, Keys};
 use ottla_base::tls::{ClientAuth, Rules, Secured, Store, TlsSettings};
 use ottla_decisions::auth::sasl::{Client, Mechanism, Proven, Server, Step, Token, Users};
 use ottla_decisions::auth::{jaas, scram};

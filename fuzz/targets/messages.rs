@@ -1,8 +1,8 @@
 //! Every message and record that is declared, in every version: what decodes must encode, and decode again to the same.
 
 use bytes::Bytes;
-use ottla_schema::Message;
-use ottla_schema::wire::Reader;
+use ottla_messages::Message;
+use ottla_messages::wire::Reader;
 
 pub struct Row {
     pub versions: std::ops::RangeInclusive<i16>,
@@ -13,7 +13,7 @@ pub struct Row {
 
 macro_rules! messages {
     ($($module:ident $name:ident;)*) => {
-        pub const MESSAGES: &[Row] = &[$(row::<ottla_schema::$module::$name>()),*];
+        pub const MESSAGES: &[Row] = &[$(row::<ottla_messages::$module::$name>()),*];
     };
 }
 

@@ -1,4 +1,4 @@
-//! Reads the message declarations (`schema/messages/api/*.txt`) as data.
+//! Reads the message declarations (`crates/messages/definitions/api/*.txt`) as data.
 
 use std::collections::HashMap;
 use std::fs;
@@ -42,7 +42,7 @@ pub struct Declarations(HashMap<String, Message>);
 
 impl Declarations {
     pub fn load() -> Declarations {
-        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../schema/messages/api");
+        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../crates/messages/definitions/api");
         let mut messages = HashMap::new();
         for entry in fs::read_dir(&folder).unwrap() {
             let text = fs::read_to_string(entry.unwrap().path()).unwrap();

@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Values saved by `save`. Later scripts can use them, too.
 pub type Saved = HashMap<String, Value>;
@@ -211,7 +211,7 @@ impl Runner<'_> {
         let began = Instant::now();
         while at(&self.answer, path) != &expected {
             assert!(
-                began.elapsed() < PATIENCE,
+                began.elapsed() < TIMEOUT,
                 "waited in vain for {condition}: {}",
                 self.answer
             );

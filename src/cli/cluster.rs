@@ -2,7 +2,7 @@
 //!
 //! This file only reads the options. The cluster itself is run by `local_cluster`.
 
-use crate::local_cluster::{ClusterOptions, MOST_BROKERS, MOST_CONTROLLERS};
+use crate::local_cluster::{ClusterOptions, MAX_BROKERS, MAX_CONTROLLERS};
 use clap::{Arg, ArgMatches, Command};
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::PathBuf;
@@ -27,17 +27,17 @@ pub fn command() -> Command {
         .long_about(MORE)
         .arg(
             number("brokers", "3")
-                .value_parser(clap::value_parser!(u16).range(1..=i64::from(MOST_BROKERS)))
+                .value_parser(clap::value_parser!(u16).range(1..=i64::from(MAX_BROKERS)))
                 .help("How many brokers"),
         )
         .arg(
             number("controllers", "1")
-                .value_parser(clap::value_parser!(u16).range(1..=i64::from(MOST_CONTROLLERS)))
+                .value_parser(clap::value_parser!(u16).range(1..=i64::from(MAX_CONTROLLERS)))
                 .help("How many controllers. Their numbers begin with 100. Of three, one may fail"),
         )
         .arg(
             number("port", "9092")
-                .value_parser(clap::value_parser!(u16).range(..=i64::from(u16::MAX - MOST_BROKERS)))
+                .value_parser(clap::value_parser!(u16).range(..=i64::from(u16::MAX - MAX_BROKERS)))
                 .help("Of the first broker; the next ones follow. With 0 the system chooses"),
         )
         .arg(

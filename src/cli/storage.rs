@@ -1,17 +1,17 @@
 //! `ottla storage …`: the options, texts and exit codes of Kafka's storage tool.
 //!
 //! The commands are `format`, `info`, `random-uuid`, `version-mapping` and `feature-dependencies`. This file checks the
-//! options and prints; the room `format` writes the files.
+//! options and prints; the module `format` writes the files.
 
 use crate::cli::start;
 use crate::tools::commands::Arguments;
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
 use crate::tools::{feature_levels, say};
 use ottla_base::config::BrokerConfig;
 use ottla_disk::storage::meta_properties;
 use ottla_disk::storage::meta_properties::MetaProperties;
 use ottla_node::format;
-use ottla_node::format::features::Wishes;
+use ottla_node::format::features::FeatureOptions;
 use ottla_node::format::{FormatError, Plan, World, features, plan, scram, voters};
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -24,20 +24,21 @@ pub const ABOUT: &str = "Prepares the folders of a node, and tells what is in th
 pub fn run(arguments: &[String]) -> ExitCode {
     let done = expanded(arguments).and_then(|words| {
         let arguments = Arguments::parse(include_str!("../tools/help/storage.txt"), &words, &[])?;
-        World::with(|world| execute(&arguments, world)).map_err(Ended::failed)
+        World::with(|world| execute(&arguments, world)).map_err(ToolExit::failed)
     });
-    done.unwrap_or_else(Ended::tell)
+    done.unwrap_or_else(ToolExit::tell)
 }
 
 /// Replaces each argument `@file` by the lines of that file.
-fn expanded(arguments: &[String]) -> Result<Vec<String>, Ended> {
+fn expanded(arguments: &[String]) -> Result<Vec<String>, ToolExit> {
     let mut words = Vec::with_capacity(arguments.len());
     for word in arguments {
         match word.strip_prefix('@') {
             None => words.push(word.clone()),
             Some(file) => {
                 let text = std::fs::read_to_string(file);
-                let text = text.map_err(|_| Ended::failed(format!("Could not read arguments from file '{file}'")))?;
+                let text =
+                    text.map_err(|_| ToolExit::failed(format!("Could not read arguments from file '{file}'")))?;
                 words.extend(text.lines().map(str::to_owned));
             }
         }
@@ -114,12 +115,12 @@ fn format(arguments: &Arguments, config: &BrokerConfig, world: &mut World<'_>) -
 }
 
 /// Reads the release and the feature levels with which a new cluster begins.
-fn wishes(arguments: &Arguments, config: &BrokerConfig) -> Result<Wishes, FormatError> {
+fn wishes(arguments: &Arguments, config: &BrokerConfig) -> Result<FeatureOptions, FormatError> {
     let unstable = config.unstable_feature_versions();
     let release = arguments.text("--release-version");
     let given = arguments.texts("--feature").into_iter();
     let given = given.map(|text| feature_levels::name_and_level(text).map_err(FormatError));
-    Ok(Wishes {
+    Ok(FeatureOptions {
         release: release
             .map(|name| features::release_of_name(name, unstable))
             .transpose()?,

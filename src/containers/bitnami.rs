@@ -57,7 +57,7 @@ const SHORT: [&str; 32] = [
 ];
 
 /// Settings in the image's configuration file that differ from Kafka's defaults.
-const USUAL: [(&str, &str); 6] = [
+const IMAGE_DEFAULTS: [(&str, &str); 6] = [
     ("log.dirs", "/bitnami/kafka/data"),
     ("offsets.topic.replication.factor", "1"),
     ("share.coordinator.state.topic.min.isr", "1"),
@@ -84,7 +84,7 @@ const IN_FILES: [&str; 10] = [
 pub fn configure(given: &Environment, secrets: Secrets<'_>) -> Result<Properties, String> {
     let environment = from_files(given, secrets);
     let named = named(&environment);
-    let mut properties = Properties::from(USUAL.map(|(key, value)| (key.to_owned(), value.to_owned())));
+    let mut properties = Properties::from(IMAGE_DEFAULTS.map(|(key, value)| (key.to_owned(), value.to_owned())));
     properties.extend(security::keys(&environment, &named, secrets)?);
     properties.extend(named);
     Ok(properties)

@@ -17,7 +17,7 @@ quit         stop all cleanly";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Command {
     /// A command for the node with this id.
-    To(NodeId, Act),
+    To(NodeId, NodeAction),
     Status,
     Help,
     Quit,
@@ -25,7 +25,7 @@ pub enum Command {
 
 /// An action on one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Act {
+pub enum NodeAction {
     /// Send SIGKILL, so that the node stops without a clean shutdown.
     Kill,
     /// Stop the node cleanly if it still runs, and start it again.
@@ -47,12 +47,12 @@ pub fn parse(line: &str) -> Result<Option<Command>, String> {
         ["status"] => return Ok(Some(Command::Status)),
         ["help"] => return Ok(Some(Command::Help)),
         ["quit"] => return Ok(Some(Command::Quit)),
-        ["kill", ..] => Act::Kill,
-        ["restart", ..] => Act::Restart,
-        ["pause", ..] => Act::Pause,
-        ["resume", ..] => Act::Resume,
-        ["isolate", ..] => Act::Isolate,
-        ["heal", ..] => Act::Heal,
+        ["kill", ..] => NodeAction::Kill,
+        ["restart", ..] => NodeAction::Restart,
+        ["pause", ..] => NodeAction::Pause,
+        ["resume", ..] => NodeAction::Resume,
+        ["isolate", ..] => NodeAction::Isolate,
+        ["heal", ..] => NodeAction::Heal,
         _ => return Err(format!("Unknown command: {}. Try help.", line.trim())),
     };
     let node = match words[..] {
@@ -72,7 +72,7 @@ mod tests {
     fn a_line_is_parsed_as_a_command_or_refused_with_a_reason() {
         for (line, expected) in [
             ("", Ok(None)),
-            (" kill  2 ", Ok(Some(Command::To(2, Act::Kill)))),
+            (" kill  2 ", Ok(Some(Command::To(2, NodeAction::Kill)))),
             ("status", Ok(Some(Command::Status))),
             ("kill", Err("kill needs the number of one node, as in: kill 1")),
             ("heal all", Err("heal needs the number of one node, as in: heal 1")),

@@ -4,7 +4,7 @@
 //! Connections stay open, as with an unplugged cable: nothing arrives, and what was on its way is delivered after the
 //! repair.
 //!
-//! Each node advertises the port of a proxy (`Door`) to the other nodes. The proxy knows the node behind it, and learns
+//! Each node advertises the port of a proxy (`Proxy`) to the other nodes. The proxy knows the node behind it, and learns
 //! the calling node from the client id in the first request. Clients connect to the brokers directly.
 
 use ottla_base::system;
@@ -23,7 +23,7 @@ use tokio::time::{sleep, timeout};
 pub const HOST: &str = "127.0.0.1";
 
 /// Maximum time that data is held back. After that, all requests have timed out.
-const LONGEST_CUT: Duration = Duration::from_secs(60);
+const MAX_ISOLATION: Duration = Duration::from_secs(60);
 /// Length of a request header before the client id: size, API key, version and correlation id.
 const BEFORE_CLIENT_ID: usize = 14;
 /// Size of the buffer that each direction of a connection copies through.
@@ -48,7 +48,7 @@ pub struct Links {
 }
 
 /// A proxy in front of a node. Its port stays the same, even if the node listens on another port after a restart.
-pub struct Door {
+pub struct Proxy {
     /// The port that the node advertises to the other nodes.
     pub port: u16,
     /// Where the proxy forwards to. `Node` updates it whenever the process starts or is killed.
@@ -58,7 +58,7 @@ pub struct Door {
 impl Links {
     /// Opens the proxy of a node on a free port. It accepts connections in a task of its own, for as long as the
     /// runtime lives.
-    pub fn door_of(&self, node: NodeId) -> io::Result<Door> {
+    pub fn proxy_of(&self, node: NodeId) -> io::Result<Proxy> {
         let options = SocketOptions {
             backlog: 128,
             send_buffer: None,
@@ -73,7 +73,7 @@ impl Links {
             isolated: self.isolated.subscribe(),
         };
         system::spawn(serve(socket, way));
-        Ok(Door { port, place })
+        Ok(Proxy { port, place })
     }
 
     /// Holds back all traffic from and to a node, also on connections that are already open.
@@ -111,11 +111,11 @@ struct Route {
 }
 
 impl Route {
-    /// Waits until neither the calling node nor this one is isolated, but at most for `LONGEST_CUT`.
+    /// Waits until neither the calling node nor this one is isolated, but at most for `MAX_ISOLATION`.
     async fn open(&mut self, from: Option<NodeId>) -> io::Result<()> {
         let ends = [from, Some(self.to)];
         let is_open = |isolated: &BTreeSet<NodeId>| !ends.iter().flatten().any(|end| isolated.contains(end));
-        match timeout(LONGEST_CUT, self.isolated.wait_for(is_open)).await {
+        match timeout(MAX_ISOLATION, self.isolated.wait_for(is_open)).await {
             Ok(Ok(_)) => Ok(()),
             _ => Err(io::ErrorKind::TimedOut.into()),
         }

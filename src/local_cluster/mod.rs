@@ -13,8 +13,8 @@ mod links;
 mod node;
 mod page;
 
-use crate::local_cluster::commands::{Act, Command};
-use crate::local_cluster::links::{Door, HOST, Links};
+use crate::local_cluster::commands::{Command, NodeAction};
+use crate::local_cluster::links::{HOST, Links, Proxy};
 use crate::local_cluster::node::Node;
 use crate::local_cluster::page::Page;
 use ottla_base::config::{BrokerConfig, Properties};
@@ -32,14 +32,14 @@ use tokio::sync::mpsc;
 /// Node id of the first controller.
 const CONTROLLER: NodeId = 100;
 /// Maximum number of controllers.
-pub(crate) const MOST_CONTROLLERS: u16 = 9;
+pub(crate) const MAX_CONTROLLERS: u16 = 9;
 /// Maximum number of brokers. Their ids start at 1 and must stay below those of the controllers.
-pub(crate) const MOST_BROKERS: u16 = 99;
+pub(crate) const MAX_BROKERS: u16 = 99;
 
 /// Time limit for a clean stop of all brokers, and then of the controllers.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 /// Time limit for stopping a single node before a restart. A broker may first wait until others lead its partitions.
-const PATIENCE_WITH_ONE: Duration = Duration::from_secs(10);
+const NODE_STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Options of the command line.
 #[derive(Clone, Debug)]
@@ -86,16 +86,16 @@ struct Cluster {
 
 /// Configuration that all nodes share. Topics get three replicas, or as many as there are brokers, and one replica may
 /// be out of sync unless it is the only one.
-fn common(brokers: u16, controllers: &[(NodeId, Door)]) -> Properties {
+fn common(brokers: u16, controllers: &[(NodeId, Proxy)]) -> Properties {
     let replicas = brokers.min(3).to_string();
     let in_sync = brokers.min(3).saturating_sub(1).max(1).to_string();
-    let (quorum, addresses) = if let [(_, door)] = controllers {
-        ("controller.quorum.bootstrap.servers", format!("{HOST}:{}", door.port))
+    let (quorum, addresses) = if let [(_, proxy)] = controllers {
+        ("controller.quorum.bootstrap.servers", format!("{HOST}:{}", proxy.port))
     } else {
         // The quorum is static, because a dynamic one would remember the ports of an earlier run.
         let voters = controllers
             .iter()
-            .map(|(id, door)| format!("{id}@{HOST}:{}", door.port));
+            .map(|(id, proxy)| format!("{id}@{HOST}:{}", proxy.port));
         ("controller.quorum.voters", voters.collect::<Vec<_>>().join(","))
     };
     let common = [
@@ -129,7 +129,7 @@ fn folder_of_controller(id: NodeId) -> String {
 /// the metadata.
 fn check_controllers(wishes: &ClusterOptions) -> Result<(), String> {
     let exists = |id: &NodeId| wishes.folder.join(folder_of_controller(*id)).exists();
-    let before = (CONTROLLER..).take(MOST_CONTROLLERS.into()).filter(exists).last();
+    let before = (CONTROLLER..).take(MAX_CONTROLLERS.into()).filter(exists).last();
     match before.map(|last| last - CONTROLLER + 1) {
         Some(before) if before != NodeId::from(wishes.controllers) => Err(format!(
             "{} was used with --controllers {before}; give the same number, or another --dir",
@@ -145,29 +145,29 @@ impl Cluster {
         check_controllers(&wishes)?;
         let page = Page::open(wishes.http)?;
         let links = Links::default();
-        let door = |id| {
+        let proxy = |id| {
             links
-                .door_of(id)
+                .proxy_of(id)
                 .map_err(|error| format!("no port for node {id}: {error}"))
         };
         // The controllers' proxies come first, because their ports are part of every node's configuration.
         let ids = (CONTROLLER..).take(wishes.controllers.into());
-        let controllers = ids.map(|id| Ok((id, door(id)?))).collect::<Result<Vec<_>, String>>()?;
+        let controllers = ids.map(|id| Ok((id, proxy(id)?))).collect::<Result<Vec<_>, String>>()?;
         let common = common(wishes.brokers, &controllers);
-        let node = |id, port, door, name: &str| {
+        let node = |id, port, proxy, name: &str| {
             let data = wishes.folder.join(name);
             let mut given = common.clone();
             given.insert("log.dirs".to_owned(), data.display().to_string());
             given.extend(wishes.overrides.iter().cloned());
-            Node::new(id, port, door, given, data.with_extension("log"))
+            Node::new(id, port, proxy, given, data.with_extension("log"))
         };
         let mut nodes = Vec::new();
         for (id, number) in (1..).zip(0..wishes.brokers) {
             let port = if wishes.port == 0 { 0 } else { wishes.port + number };
-            nodes.push(node(id, Some(port), door(id)?, &id.to_string()));
+            nodes.push(node(id, Some(port), proxy(id)?, &id.to_string()));
         }
-        for (id, door) in controllers {
-            nodes.push(node(id, None, door, &folder_of_controller(id)));
+        for (id, proxy) in controllers {
+            nodes.push(node(id, None, proxy, &folder_of_controller(id)));
         }
         format_all(&wishes.folder, &nodes).await?;
         Ok(Cluster { nodes, links, page })
@@ -258,7 +258,7 @@ impl Cluster {
     }
 
     /// Carries out a command for one node, and tells the user the result.
-    async fn act(&mut self, id: NodeId, act: Act) {
+    async fn act(&mut self, id: NodeId, act: NodeAction) {
         let brokers = self.brokers();
         let controllers = match self.nodes.last().map(|last| last.id) {
             Some(last) if last > CONTROLLER => format!("controllers are {CONTROLLER} to {last}"),
@@ -270,23 +270,23 @@ impl Cluster {
             ));
         };
         let name = node.name();
-        if !node.runs() && matches!(act, Act::Kill | Act::Pause | Act::Resume) {
+        if !node.runs() && matches!(act, NodeAction::Kill | NodeAction::Pause | NodeAction::Resume) {
             return announce(format!("{name} does not run"));
         }
         match act {
-            Act::Restart => return restart(node, &self.page).await,
-            Act::Kill => node.kill().await,
-            Act::Pause => node.pause(true),
-            Act::Resume => node.pause(false),
-            Act::Isolate => self.links.isolate(id),
-            Act::Heal => self.links.heal(id),
+            NodeAction::Restart => return restart(node, &self.page).await,
+            NodeAction::Kill => node.kill().await,
+            NodeAction::Pause => node.pause(true),
+            NodeAction::Resume => node.pause(false),
+            NodeAction::Isolate => self.links.isolate(id),
+            NodeAction::Heal => self.links.heal(id),
         }
         let done = match act {
-            Act::Kill => "is dead",
-            Act::Pause => "is paused",
-            Act::Resume => "goes on",
-            Act::Isolate => "is isolated from the other nodes",
-            Act::Heal | Act::Restart => "reaches the other nodes",
+            NodeAction::Kill => "is dead",
+            NodeAction::Pause => "is paused",
+            NodeAction::Resume => "goes on",
+            NodeAction::Isolate => "is isolated from the other nodes",
+            NodeAction::Heal | NodeAction::Restart => "reaches the other nodes",
         };
         announce(format!("{name} {done}"));
     }
@@ -297,15 +297,15 @@ impl Cluster {
         self.nodes.iter().for_each(|node| self.links.heal(node.id));
         let brokers = self.brokers();
         let (brokers, controllers) = self.nodes.split_at_mut(brokers);
-        stop(brokers, PATIENCE).await;
-        stop(controllers, PATIENCE).await;
+        stop(brokers, TIMEOUT).await;
+        stop(controllers, TIMEOUT).await;
     }
 }
 
 /// Asks the nodes to stop cleanly, and kills those that still run when the time is over.
-async fn stop(nodes: &mut [Node], patience: Duration) {
+async fn stop(nodes: &mut [Node], timeout: Duration) {
     nodes.iter_mut().for_each(Node::ask_to_stop);
-    let until = Instant::now() + patience;
+    let until = Instant::now() + timeout;
     for node in nodes {
         node.ended(until).await;
     }
@@ -315,7 +315,7 @@ async fn stop(nodes: &mut [Node], patience: Duration) {
 /// for a dead controller, which the user can only restart if commands still work.
 async fn restart(node: &mut Node, page: &Page) {
     let name = node.name();
-    stop(std::slice::from_mut(node), PATIENCE_WITH_ONE).await;
+    stop(std::slice::from_mut(node), NODE_STOP_TIMEOUT).await;
     match node.start(page) {
         Ok(starting) => drop(system::spawn(async move {
             match starting.serves().await {

@@ -1,6 +1,6 @@
 //! One node of the cluster: its settings, and its current process.
 
-use crate::local_cluster::links::{Door, HOST, NodeAddress};
+use crate::local_cluster::links::{HOST, NodeAddress, Proxy};
 use crate::local_cluster::page::Page;
 use ottla_base::config::Properties;
 use ottla_base::config::broker::{HTTP_CLIENT_LISTENER, HTTP_LISTENER};
@@ -30,7 +30,7 @@ pub struct Node {
     /// File that receives the node's warnings and errors.
     log: PathBuf,
     /// The proxy through which the other nodes reach this one.
-    door: Door,
+    proxy: Proxy,
     /// `None` before the start and after `kill`. A process that has ended by itself stays here; see `runs`.
     process: Option<Child>,
     is_paused: bool,
@@ -49,13 +49,13 @@ pub struct Starting {
 }
 
 impl Node {
-    pub fn new(id: NodeId, port: Option<u16>, door: Door, given: Properties, log: PathBuf) -> Node {
+    pub fn new(id: NodeId, port: Option<u16>, proxy: Proxy, given: Properties, log: PathBuf) -> Node {
         Node {
             id,
             port,
             given,
             log,
-            door,
+            proxy,
             process: None,
             is_paused: false,
         }
@@ -70,14 +70,14 @@ impl Node {
         }
     }
 
-    /// The node's configuration. Its last listener is for the other nodes, which connect through the proxy (`Door`).
+    /// The node's configuration. Its last listener is for the other nodes, which connect through the proxy (`Proxy`).
     pub fn settings(&self) -> Properties {
-        let door = self.door.port;
+        let proxy = self.proxy.port;
         let own = match self.port {
             None => [
                 ("process.roles", "controller".to_owned()),
                 ("listeners", format!("CONTROLLER://{HOST}:0")),
-                ("advertised.listeners", format!("CONTROLLER://{HOST}:{door}")),
+                ("advertised.listeners", format!("CONTROLLER://{HOST}:{proxy}")),
             ]
             .to_vec(),
             Some(port) => [
@@ -85,7 +85,7 @@ impl Node {
                 ("listeners", format!("PLAINTEXT://localhost:{port},NODES://{HOST}:0")),
                 (
                     "advertised.listeners",
-                    format!("PLAINTEXT://localhost:{port},NODES://{HOST}:{door}"),
+                    format!("PLAINTEXT://localhost:{port},NODES://{HOST}:{proxy}"),
                 ),
                 ("inter.broker.listener.name", "NODES".to_owned()),
                 (HTTP_LISTENER, format!("{HOST}:0")),
@@ -120,14 +120,14 @@ impl Node {
         let says = process.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?;
         self.process = Some(process);
         self.is_paused = false;
-        self.door.place.send_replace(NodeAddress::Coming);
+        self.proxy.place.send_replace(NodeAddress::Coming);
         Ok(Starting {
             id: self.id,
             page: page.clone(),
             says: BufReader::new(says),
             log: self.log.clone(),
             said_before,
-            place: self.door.place.clone(),
+            place: self.proxy.place.clone(),
         })
     }
 
@@ -144,7 +144,7 @@ impl Node {
     /// Sends SIGKILL and waits until the process is gone. Does nothing if there is no process.
     pub async fn kill(&mut self) {
         if let Some(mut process) = self.process.take() {
-            self.door.place.send_replace(NodeAddress::Nowhere);
+            self.proxy.place.send_replace(NodeAddress::Nowhere);
             // Ignore an error: the process may have ended by itself.
             let _ = process.kill().await;
         }

@@ -16,11 +16,11 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 /// The port if the user names none. It is not 8080, which the application under test is likely to need.
-const USUAL_PORT: u16 = 9080;
+const DEFAULT_PORT: u16 = 9080;
 /// How long a connection waits for a broker that can serve it.
 const WAIT_FOR_BROKER: Duration = Duration::from_secs(1);
 /// Time limit for a connection. Brokers close theirs earlier, unless they are paused.
-const LONGEST_CONNECTION: Duration = Duration::from_secs(15);
+const CONNECTION_TIMEOUT: Duration = Duration::from_secs(15);
 /// Pause after a failed `accept`.
 const AFTER_A_FAILURE: Duration = Duration::from_millis(100);
 
@@ -57,7 +57,7 @@ impl Page {
         let on_port = |port: u16| system::bind((Ipv4Addr::LOCALHOST, port).into(), options);
         let socket = match wanted {
             Some(address) => system::bind(address, options),
-            None => on_port(USUAL_PORT).or_else(|_| on_port(0)),
+            None => on_port(DEFAULT_PORT).or_else(|_| on_port(0)),
         };
         let failure = |error: io::Error| format!("no port for the page: {error}");
         let socket = socket.map_err(failure)?;
@@ -93,7 +93,7 @@ async fn serve(socket: TcpListener, brokers: watch::Receiver<Brokers>) {
         match socket.accept().await {
             // After an error the connection is closed, and the page says that no broker answers.
             Ok((browser, _)) => drop(system::spawn(timeout(
-                LONGEST_CONNECTION,
+                CONNECTION_TIMEOUT,
                 forward(browser, brokers.clone()),
             ))),
             Err(_) => sleep(AFTER_A_FAILURE).await,

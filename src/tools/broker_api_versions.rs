@@ -4,18 +4,18 @@
 //! The latter comes from the table in `apis.txt`, not from this program's client, so that the output equals that of
 //! Kafka's tool.
 
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
 use crate::tools::options::Options;
 use crate::tools::{admin, say};
-use ottla_remote::client::Client;
-use ottla_schema::api_versions_response::ApiVersion;
+use ottla_client::client::Client;
+use ottla_messages::api_versions_response::ApiVersion;
 use std::collections::BTreeMap;
 
 /// The APIs of Kafka's own client: key, name, first and last version. A minus before the key marks APIs between
 /// brokers.
 const KNOWN: &str = include_str!("apis.txt");
 
-pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
+pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
     let options = Options::parse(include_str!("help/broker-api-versions.txt"), &arguments)?;
     options.help_or_version("This tool helps to retrieve broker version information.")?;
     options.require(&["bootstrap-server"])?;

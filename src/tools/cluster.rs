@@ -1,27 +1,27 @@
 //! `kafka-cluster`: prints a cluster's id and endpoints, and unregisters brokers.
 
 use crate::tools::commands::{Arguments, NotRun};
-use crate::tools::ended::Ended;
-use crate::tools::{Entrance, connect, say, thrown};
+use crate::tools::exit::ToolExit;
+use crate::tools::{Bootstrap, connect, java_exceptions, say};
 use ottla_base::error_code::ErrorCode;
-use ottla_remote::client::failure::Failure;
-use ottla_remote::client::{Client, To};
-use ottla_schema::unregister_broker_request::UnregisterBrokerRequest;
-use ottla_schema::unregister_broker_response::UnregisterBrokerResponse;
+use ottla_client::client::failure::Failure;
+use ottla_client::client::{Client, To};
+use ottla_messages::unregister_broker_request::UnregisterBrokerRequest;
+use ottla_messages::unregister_broker_response::UnregisterBrokerResponse;
 
 const OLD_CONFIG: &str =
     "Option --config has been deprecated and will be removed in a future version. Use --command-config instead.";
 
-pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
+pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
     let help = include_str!("help/cluster.txt");
     let arguments = Arguments::parse(help, &arguments, &[("--id", "Integer")]).map_err(|wrong| match wrong {
         // Kafka's tool prints the help to standard output, but exits with an error code.
-        NotRun::Help(help) => Ended::failed_openly(help.trim_end()),
+        NotRun::Help(help) => ToolExit::failed_openly(help.trim_end()),
         wrong => wrong.into(),
     })?;
     let config = match (arguments.text("--config"), arguments.text("--command-config")) {
         (Some(_), Some(_)) => {
-            return Err(Ended::failed(
+            return Err(ToolExit::failed(
                 "--config and --command-config cannot be specified together.",
             ));
         }
@@ -32,22 +32,22 @@ pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
         (None, config) => config,
     };
     let controllers = arguments.text("--bootstrap-controller");
-    let entrance = Entrance::new(arguments.text("--bootstrap-server"), controllers).map_err(Ended::failed)?;
-    let mut client = connect(&entrance, config)?;
+    let bootstrap = Bootstrap::new(arguments.text("--bootstrap-server"), controllers).map_err(ToolExit::failed)?;
+    let mut client = connect(&bootstrap, config)?;
     let done = match arguments.command {
         "cluster-id" => id(&mut client).await,
         "unregister" => unregister(&mut client, arguments.number("--id").unwrap_or_default()).await,
         _ => {
             let fenced = arguments.has("--include-fenced-brokers");
             if fenced && controllers.is_some() {
-                return Err(Ended::failed(
+                return Err(ToolExit::failed(
                     "The option --include-fenced-brokers is only supported with --bootstrap-server option",
                 ));
             }
             endpoints(&mut client, controllers.is_some(), fenced).await
         }
     };
-    done.map_err(|failure| Ended::failed(thrown::exception(&failure)))
+    done.map_err(|failure| ToolExit::failed(java_exceptions::exception(&failure)))
 }
 
 async fn id(client: &mut Client) -> Result<(), Failure> {

@@ -5,11 +5,11 @@
 //!
 //! Kafka parses these command lines with the library argparse4j, whose behaviour and messages are matched here:
 //! commands and options may be abbreviated, and an unknown name gets suggestions. A `Parser` holds what one help text
-//! declares, and a `Reading` goes through the words with it.
+//! declares, and a `ParseState` goes through the words with it.
 //!
 //! Unlike in `options.rs`, names keep their dashes: `arguments.text("--id")`.
 
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
 use crate::tools::{justified, similar};
 
 /// Separates the help texts in a help file.
@@ -31,12 +31,12 @@ pub enum NotRun {
     Help(&'static str),
     /// The user asked for the version.
     Version,
-    Mistake(Mistake),
+    Mistake(UsageError),
 }
 
 /// A mistake in the command line, and what the user is told about it.
 #[derive(Debug)]
-pub struct Mistake {
+pub struct UsageError {
     /// The first paragraph of the help, which is printed before the message.
     usage: String,
     tool: &'static str,
@@ -76,7 +76,7 @@ impl Arguments {
         let mut helps = helps(help);
         let main = Parser::new(helps.next().unwrap_or_default(), None);
         let tool = tool_of(help);
-        let mut reading = Reading::new(tool, numbers, arguments);
+        let mut reading = ParseState::new(tool, numbers, arguments);
         let mistake = |message| NotRun::Mistake(main.mistake(tool, message));
         let Some(word) = reading.options_of(&main)? else {
             return Err(mistake("too few arguments".to_owned()));
@@ -108,20 +108,24 @@ impl Arguments {
     }
 
     /// Like `parse`, for a tool without commands.
-    pub fn parse_alone(help: &'static str, arguments: &[String], numbers: &[(&str, &str)]) -> Result<Arguments, Ended> {
+    pub fn parse_alone(
+        help: &'static str,
+        arguments: &[String],
+        numbers: &[(&str, &str)],
+    ) -> Result<Arguments, ToolExit> {
         Arguments::of_options(help, arguments, numbers).map_err(|wrong| match wrong {
             // Kafka's tools without commands print the help to standard output, but exit with an error code.
-            NotRun::Help(help) => Ended::failed_openly(help.trim_end()),
+            NotRun::Help(help) => ToolExit::failed_openly(help.trim_end()),
             wrong => wrong.into(),
         })
     }
 
     fn of_options(help: &'static str, arguments: &[String], numbers: &[(&str, &str)]) -> Result<Arguments, NotRun> {
-        Reading::new(tool_of(help), numbers, arguments).finish(&Parser::new(help, None), "")
+        ParseState::new(tool_of(help), numbers, arguments).finish(&Parser::new(help, None), "")
     }
 
     /// Returns the error for a mistake that the tool finds after parsing.
-    pub fn refuse(help: &'static str, message: impl Into<String>) -> Ended {
+    pub fn refuse(help: &'static str, message: impl Into<String>) -> ToolExit {
         let mistake = Parser::new(help, None).mistake(tool_of(help), message.into());
         NotRun::Mistake(mistake).into()
     }
@@ -162,18 +166,18 @@ fn helps(help: &'static str) -> impl Iterator<Item = &'static str> {
 }
 
 /// How far the command line has been read.
-struct Reading<'a> {
+struct ParseState<'a> {
     tool: &'static str,
     numbers: &'a [(&'a str, &'a str)],
     rest: std::slice::Iter<'a, String>,
     given: Vec<(&'static str, String)>,
     /// The error for a missing required option. It is reported only if there is no other mistake.
-    late: Option<Mistake>,
+    late: Option<UsageError>,
 }
 
-impl<'a> Reading<'a> {
-    fn new(tool: &'static str, numbers: &'a [(&'a str, &'a str)], arguments: &'a [String]) -> Reading<'a> {
-        Reading {
+impl<'a> ParseState<'a> {
+    fn new(tool: &'static str, numbers: &'a [(&'a str, &'a str)], arguments: &'a [String]) -> ParseState<'a> {
+        ParseState {
             tool,
             numbers,
             rest: arguments.iter(),
@@ -339,8 +343,8 @@ impl Parser {
         }
     }
 
-    fn mistake(&self, tool: &'static str, message: String) -> Mistake {
-        Mistake {
+    fn mistake(&self, tool: &'static str, message: String) -> UsageError {
+        UsageError {
             usage: self.help.split("\n\n").next().unwrap_or_default().trim_end().to_owned(),
             tool,
             message,
@@ -353,7 +357,7 @@ impl Parser {
         let choices: Vec<String> = self.commands.iter().map(|command| format!("'{command}'")).collect();
         let message = format!("invalid choice: '{word}' (choose from {})", choices.join(", "));
         let pairs = self.commands.iter().map(|command| (*command, *command)).collect();
-        NotRun::Mistake(Mistake {
+        NotRun::Mistake(UsageError {
             similar: similar::to(word, pairs),
             ..self.mistake(tool, message)
         })
@@ -366,7 +370,7 @@ impl Parser {
         let bodies = names.map(|name| (name, name.trim_start_matches('-')));
         let bodies: Vec<(&str, &str)> = bodies.filter(|(_, body)| body.len() > 1).collect();
         let body = word.trim_start_matches('-');
-        NotRun::Mistake(Mistake {
+        NotRun::Mistake(UsageError {
             similar: if body.len() > 1 {
                 similar::to(body, bodies)
             } else {
@@ -473,7 +477,7 @@ fn is_required(usage: &str, name: &str) -> bool {
     count(['[', '(']) == count([']', ')'])
 }
 
-impl Mistake {
+impl UsageError {
     /// Formats the error as Kafka's tools do: the usage text, the mistake, then similar names.
     pub fn text(&self) -> String {
         let said = justified::paragraph(&format!("{}: error: {}\n", self.tool, self.message));
@@ -488,12 +492,12 @@ impl Mistake {
     }
 }
 
-impl From<NotRun> for Ended {
-    fn from(wrong: NotRun) -> Ended {
+impl From<NotRun> for ToolExit {
+    fn from(wrong: NotRun) -> ToolExit {
         match wrong {
-            NotRun::Help(help) => Ended::told(help.trim_end()),
-            NotRun::Version => Ended::version(),
-            NotRun::Mistake(mistake) => Ended::failed(mistake.text()),
+            NotRun::Help(help) => ToolExit::told(help.trim_end()),
+            NotRun::Version => ToolExit::version(),
+            NotRun::Mistake(mistake) => ToolExit::failed(mistake.text()),
         }
     }
 }

@@ -3,16 +3,16 @@
 //! The records are printed as by the console consumer. They are acknowledged only after the output was flushed.
 
 use crate::tools::console_consumer::arguments::{formatter, group, renamed_options};
-use crate::tools::console_consumer::{Printing, Source, processed};
-use crate::tools::ended::Ended;
+use crate::tools::console_consumer::{Printer, Source, processed};
+use crate::tools::exit::ToolExit;
 use crate::tools::options::Options;
 use crate::tools::{complain, log_error, properties};
 use ottla_base::config::Properties;
 use ottla_base::system::Instant;
-use ottla_remote::client::consumer::chunk::Arrived;
-use ottla_remote::client::consumer::settings::ConsumerSettings;
-use ottla_remote::client::consumer::share::{Outcome, ShareConsumer};
-use ottla_remote::client::failure::Failure;
+use ottla_client::client::consumer::chunk::FetchedRecord;
+use ottla_client::client::consumer::settings::ConsumerSettings;
+use ottla_client::client::consumer::share::{Outcome, ShareConsumer};
+use ottla_client::client::failure::Failure;
 
 const HELP: &str = include_str!("help/console-share-consumer.txt");
 const PURPOSE: &str =
@@ -22,7 +22,7 @@ const LOGGER: &str = "org.apache.kafka.tools.consumer.ConsoleShareConsumer";
 /// The default of the group id and of the client id.
 const NAME: &str = "console-share-consumer";
 
-pub async fn run(words: Vec<String>) -> Result<(), Ended> {
+pub async fn run(words: Vec<String>) -> Result<(), ToolExit> {
     let options = Options::parse_or_explain(HELP, &words)?;
     options.help_or_version(PURPOSE)?;
     let topic = options.text("topic")?;
@@ -36,11 +36,11 @@ pub async fn run(words: Vec<String>) -> Result<(), Ended> {
     };
     let given = consumer_properties(&options)?;
     let formatter = formatter(&options)?;
-    let mut printing = Printing::new(&options, &formatter, LOGGER)?;
+    let mut printing = Printer::new(&options, &formatter, LOGGER)?;
     printing.on_error = options.has("reject-message-on-error").then_some("rejecting");
     let unknown = |reason: String| {
         log_error(LOGGER, format_args!("Unknown error when running consumer: {reason}"));
-        Ended::with(1)
+        ToolExit::with(1)
     };
     let servers = options.text("bootstrap-server")?.unwrap_or_default();
     let settings = ConsumerSettings::for_share_group(servers, &given).map_err(unknown)?;
@@ -56,7 +56,7 @@ pub async fn run(words: Vec<String>) -> Result<(), Ended> {
 }
 
 /// `--command-property` wins over the file in `--command-config`.
-fn consumer_properties(options: &Options) -> Result<Properties, Ended> {
+fn consumer_properties(options: &Options) -> Result<Properties, ToolExit> {
     let (words, file) = renamed_options(options, "consumer-config")?;
     let file = options.text(file)?.map(properties::in_file).transpose()?;
     let (mut given, words) = (file.unwrap_or_default(), properties::of_words(&options.texts(words)));
@@ -74,8 +74,8 @@ struct Acknowledging {
 }
 
 impl Source for Acknowledging {
-    async fn poll(&mut self, until: Instant, printing: &mut Printing<'_>) -> Result<usize, Failure> {
-        let mut visit = |arrived: &Arrived<'_>| {
+    async fn poll(&mut self, until: Instant, printing: &mut Printer<'_>) -> Result<usize, Failure> {
+        let mut visit = |arrived: &FetchedRecord<'_>| {
             let outcome = match (printing.print(arrived), printing.on_error) {
                 (true, _) => self.outcome,
                 (false, Some(_)) => Outcome::Reject,

@@ -3,7 +3,7 @@
 //! The output is CSV: one line at the end, or one per interval with `--show-detailed-stats`. Rates are given twice: for
 //! the whole time, and for the time without rebalances (the `fetch.` columns).
 
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
 use crate::tools::numbers::{fixed, megabytes};
 use crate::tools::options::Options;
 use crate::tools::{date, properties, say};
@@ -12,10 +12,10 @@ use ottla_base::java_regex;
 use ottla_base::system;
 use ottla_base::system::Instant;
 use ottla_base::types::Timestamp;
-use ottla_remote::client::consumer::chunk::Arrived;
-use ottla_remote::client::consumer::settings::ConsumerSettings;
-use ottla_remote::client::consumer::{AssignmentChange, Consumer};
-use ottla_remote::client::failure::Failure;
+use ottla_client::client::consumer::chunk::FetchedRecord;
+use ottla_client::client::consumer::settings::ConsumerSettings;
+use ottla_client::client::consumer::{AssignmentChange, Consumer};
+use ottla_client::client::failure::Failure;
 use std::time::Duration;
 
 const HELP: &str = include_str!("help/consumer-perf-test.txt");
@@ -24,7 +24,7 @@ const PURPOSE: &str = "This tool is used to verify the consumer performance.";
 /// Time limit of a single poll.
 const POLL: Duration = Duration::from_millis(100);
 
-pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
+pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
     let options = Options::parse_or_explain(HELP, &arguments)?;
     options.help_or_version(PURPOSE)?;
     options.require(&["bootstrap-server"])?;
@@ -54,7 +54,7 @@ pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
             let include = include.unwrap_or_default();
             let pattern = java_regex::whole(include);
             consumer
-                .subscribe_to_pattern(pattern.map_err(|_| Ended::failed(format!("{include} is an invalid regex.")))?)
+                .subscribe_to_pattern(pattern.map_err(|_| ToolExit::failed(format!("{include} is an invalid regex.")))?)
         }
     };
     subscribed?;
@@ -71,14 +71,14 @@ pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
 
 /// Builds the consumer's settings. The group id, `auto.offset.reset` and the fetch size always come from the options or
 /// their defaults, even if a property sets them.
-fn settings(options: &Options) -> Result<ConsumerSettings, Ended> {
+fn settings(options: &Options) -> Result<ConsumerSettings, ToolExit> {
     let file = if options.has("consumer.config") {
         "consumer.config"
     } else {
         "command-config"
     };
     let mut given = properties::given(options, file, "command-property")?;
-    let by_chance = format!("perf-consumer-{}", system::date() % 100_000);
+    let at_random = format!("perf-consumer-{}", system::date() % 100_000);
     let reset = if options.has("from-latest") {
         "latest"
     } else {
@@ -86,7 +86,7 @@ fn settings(options: &Options) -> Result<ConsumerSettings, Ended> {
     };
     given.insert(
         "group.id".to_owned(),
-        options.text("group")?.unwrap_or(&by_chance).to_owned(),
+        options.text("group")?.unwrap_or(&at_random).to_owned(),
     );
     given.insert("auto.offset.reset".to_owned(), reset.to_owned());
     given.remove("max.partition.fetch.bytes");
@@ -100,7 +100,7 @@ fn settings(options: &Options) -> Result<ConsumerSettings, Ended> {
     let client_id = given.entry("client.id".to_owned());
     client_id.or_insert_with(|| "perf-consumer-client".to_owned());
     let servers = options.text("bootstrap-server")?.unwrap_or_default();
-    ConsumerSettings::new(servers, &given).map_err(Ended::failed)
+    ConsumerSettings::new(servers, &given).map_err(ToolExit::failed)
 }
 
 /// Number of records and bytes that were read.
@@ -133,9 +133,10 @@ struct Test<'o> {
 impl<'o> Test<'o> {
     /// Starts the clock. Fails if the date format is not supported, so that this is noticed before the test and not
     /// after it.
-    fn new(pattern: &'o str, is_detailed: bool) -> Result<Test<'o>, Ended> {
+    fn new(pattern: &'o str, is_detailed: bool) -> Result<Test<'o>, ToolExit> {
         let now = system::date();
-        date::format(now, pattern).ok_or_else(|| Ended::failed(format!("Illegal pattern character in {pattern}")))?;
+        date::format(now, pattern)
+            .ok_or_else(|| ToolExit::failed(format!("Illegal pattern character in {pattern}")))?;
         Ok(Test {
             pattern,
             is_detailed,
@@ -150,22 +151,22 @@ impl<'o> Test<'o> {
     }
 
     /// Reads until there are enough records, or until none has arrived for `--timeout` milliseconds.
-    async fn consume(&mut self, consumer: &mut Consumer, options: &Options) -> Result<(), Ended> {
+    async fn consume(&mut self, consumer: &mut Consumer, options: &Options) -> Result<(), ToolExit> {
         let wanted = match options.parsed("messages")? {
             None => options.parsed("num-records")?,
             wanted => wanted,
         };
         let wanted: i64 = wanted.unwrap_or_default();
         let wanted = u64::try_from(wanted).unwrap_or_default();
-        let patience: i64 = options.parsed("timeout")?.unwrap_or(10_000);
+        let timeout: i64 = options.parsed("timeout")?.unwrap_or(10_000);
         let interval: i64 = options.parsed("reporting-interval")?.unwrap_or(5_000);
         if interval <= 0 {
-            return Err(Ended::failed("Reporting interval must be greater than 0."));
+            return Err(ToolExit::failed("Reporting interval must be greater than 0."));
         }
-        consumer.time_to_prepare = milliseconds(patience.min(i32::MAX.into()));
+        consumer.time_to_prepare = milliseconds(timeout.min(i32::MAX.into()));
         // When the last record arrived. The timeout counts from there, not from the start of the test.
         let mut consumed = system::date();
-        while self.read.records < wanted && system::date() - consumed <= patience {
+        while self.read.records < wanted && system::date() - consumed <= timeout {
             let seen = self.poll(consumer).await?;
             let now = system::date();
             if seen > 0 {
@@ -177,7 +178,7 @@ impl<'o> Test<'o> {
         }
         if self.read.records < wanted {
             say(format_args!(
-                "WARNING: Exiting before consuming the expected number of records: timeout ({patience} ms) exceeded. You can use the --timeout option to increase the timeout."
+                "WARNING: Exiting before consuming the expected number of records: timeout ({timeout} ms) exceeded. You can use the --timeout option to increase the timeout."
             ));
         }
         Ok(())
@@ -186,7 +187,7 @@ impl<'o> Test<'o> {
     /// Polls once, and adds the records and the time of rebalances to the totals. Returns the number of records.
     async fn poll(&mut self, consumer: &mut Consumer) -> Result<usize, Failure> {
         let read = &mut self.read;
-        let mut count = |arrived: &Arrived<'_>| {
+        let mut count = |arrived: &FetchedRecord<'_>| {
             let size = |field: Option<&[u8]>| field.map_or(0, |bytes| bytes.len() as u64);
             read.records += 1;
             read.bytes += size(arrived.record.key) + size(arrived.record.value);

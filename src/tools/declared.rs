@@ -1,4 +1,4 @@
-//! Prints records of Kafka's internal topics as JSON, using the declarations in `schema/messages/`.
+//! Prints records of Kafka's internal topics as JSON, using the declarations in `crates/messages/definitions/`.
 //!
 //! The generated Rust types do not know the names of their fields, so this file interprets the same declarations at run
 //! time. A declaration is a block of lines: a head with name, key and versions, then one row per field, like
@@ -10,7 +10,7 @@ use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use ottla_base::config::value::java_double;
 use ottla_base::json::Json;
-use ottla_schema::wire::{DecodeError, Reader};
+use ottla_messages::wire::{DecodeError, Reader};
 use std::ops::RangeInclusive;
 
 /// The declaration of a message.
@@ -258,8 +258,10 @@ fn base64(bytes: &[u8]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_schema::consumer_group_member_metadata_value::{ClassicMemberMetadata, ConsumerGroupMemberMetadataValue};
-    use ottla_schema::{Message, declarations};
+    use ottla_messages::consumer_group_member_metadata_value::{
+        ClassicMemberMetadata, ConsumerGroupMemberMetadataValue,
+    };
+    use ottla_messages::{Message, declarations};
 
     #[test]
     fn a_record_is_shown_as_json_according_to_its_schema() {

@@ -3,30 +3,30 @@
 //! A delegation token (KIP-48) lets a client log in with SCRAM in the name of the token's owner. Its HMAC is the
 //! password, and also identifies the token in `--renew` and `--expire`.
 
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
 use crate::tools::options::Options;
-use crate::tools::{admin, date, say, say_on, thrown};
+use crate::tools::{admin, date, java_exceptions, say, say_on};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use ottla_base::types::Timestamp;
+use ottla_client::client::failure::Failure;
+use ottla_client::client::{Client, To};
 use ottla_decisions::auth::tokens::parts;
-use ottla_remote::client::failure::Failure;
-use ottla_remote::client::{Client, To};
-use ottla_schema::Message;
-use ottla_schema::create_delegation_token_request::{CreatableRenewers, CreateDelegationTokenRequest};
-use ottla_schema::create_delegation_token_response::CreateDelegationTokenResponse;
-use ottla_schema::describe_delegation_token_request::{DescribeDelegationTokenOwner, DescribeDelegationTokenRequest};
-use ottla_schema::describe_delegation_token_response::DescribeDelegationTokenResponse;
-use ottla_schema::expire_delegation_token_request::ExpireDelegationTokenRequest;
-use ottla_schema::expire_delegation_token_response::ExpireDelegationTokenResponse;
-use ottla_schema::renew_delegation_token_request::RenewDelegationTokenRequest;
-use ottla_schema::renew_delegation_token_response::RenewDelegationTokenResponse;
+use ottla_messages::Message;
+use ottla_messages::create_delegation_token_request::{CreatableRenewers, CreateDelegationTokenRequest};
+use ottla_messages::create_delegation_token_response::CreateDelegationTokenResponse;
+use ottla_messages::describe_delegation_token_request::{DescribeDelegationTokenOwner, DescribeDelegationTokenRequest};
+use ottla_messages::describe_delegation_token_response::DescribeDelegationTokenResponse;
+use ottla_messages::expire_delegation_token_request::ExpireDelegationTokenRequest;
+use ottla_messages::expire_delegation_token_response::ExpireDelegationTokenResponse;
+use ottla_messages::renew_delegation_token_request::RenewDelegationTokenRequest;
+use ottla_messages::renew_delegation_token_response::RenewDelegationTokenResponse;
 
 const PURPOSE: &str = "This tool helps to create, renew, expire, or describe delegation tokens.";
 const ACTIONS: [&str; 4] = ["create", "renew", "expire", "describe"];
 
-pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
+pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
     let options = Options::parse(include_str!("help/delegation-tokens.txt"), &arguments)?;
     options.help_or_version(PURPOSE)?;
     check(&options)?;
@@ -44,7 +44,7 @@ pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
 
 /// Checks that there is exactly one action with its own options. `--command-config` is required, because brokers accept
 /// these requests only from clients that have logged in.
-fn check(options: &Options) -> Result<(), Ended> {
+fn check(options: &Options) -> Result<(), ToolExit> {
     if ACTIONS.into_iter().filter(|action| options.has(action)).count() != 1 {
         return Err(options.usage("Command must include exactly one action: --create, --renew, --expire or --describe"));
     }
@@ -127,15 +127,15 @@ fn listed(principals: &[String]) -> String {
     format!("[{}]", principals.join(", "))
 }
 
-async fn ask<Q: Message, A: Message>(client: &mut Client, call: &str, request: &Q) -> Result<A, Ended> {
+async fn ask<Q: Message, A: Message>(client: &mut Client, call: &str, request: &Q) -> Result<A, ToolExit> {
     client.ask(call, To::Anyone, request).await.map_err(refused)
 }
 
-fn refused(failure: Failure) -> Ended {
-    Ended::failed(thrown::exception(&failure))
+fn refused(failure: Failure) -> ToolExit {
+    ToolExit::failed(java_exceptions::exception(&failure))
 }
 
-async fn create(client: &mut Client, options: &Options) -> Result<(), Ended> {
+async fn create(client: &mut Client, options: &Options) -> Result<(), ToolExit> {
     let renewers = options.principals("renewer-principal")?;
     // -1 asks for the broker's maximum lifetime.
     let max_lifetime_ms = options.parsed("max-life-time-period")?.unwrap_or(-1);
@@ -181,15 +181,15 @@ async fn create(client: &mut Client, options: &Options) -> Result<(), Ended> {
 }
 
 /// Returns `--hmac` as the user gave it, in base64, and decoded.
-fn hmac(options: &Options) -> Result<(&str, Bytes), Ended> {
+fn hmac(options: &Options) -> Result<(&str, Bytes), ToolExit> {
     let text = options.text("hmac")?.unwrap_or_default();
     let decoded = BASE64_STANDARD.decode(text);
-    let decoded = decoded.map_err(|error| Ended::failed(format!("--hmac: {error}")))?;
+    let decoded = decoded.map_err(|error| ToolExit::failed(format!("--hmac: {error}")))?;
     Ok((text, decoded.into()))
 }
 
 /// Extends the life of a token, and prints its new expiry date. A period of -1 asks for the broker's default.
-async fn renew(client: &mut Client, options: &Options) -> Result<(), Ended> {
+async fn renew(client: &mut Client, options: &Options) -> Result<(), ToolExit> {
     let (text, hmac) = hmac(options)?;
     let renew_period_ms = options.parsed("renew-time-period")?.unwrap_or(-1);
     say(format_args!(
@@ -204,7 +204,7 @@ async fn renew(client: &mut Client, options: &Options) -> Result<(), Ended> {
 }
 
 /// Moves the expiry date of a token to the given period from now. A negative period ends the token at once.
-async fn expire(client: &mut Client, options: &Options) -> Result<(), Ended> {
+async fn expire(client: &mut Client, options: &Options) -> Result<(), ToolExit> {
     let (text, hmac) = hmac(options)?;
     let expiry_time_period_ms = options.parsed("expiry-time-period")?.unwrap_or(-1);
     say(format_args!(
@@ -223,7 +223,7 @@ async fn expire(client: &mut Client, options: &Options) -> Result<(), Ended> {
 
 /// Prints the tokens of the given owners. Without owners, the request contains an empty list and no token is found, as
 /// with Kafka's tool.
-async fn describe(client: &mut Client, options: &Options) -> Result<(), Ended> {
+async fn describe(client: &mut Client, options: &Options) -> Result<(), ToolExit> {
     let owners = options.principals("owner-principal")?;
     if owners.is_empty() {
         say("Calling describe token operation for current user.")

@@ -3,19 +3,19 @@
 //! This moves the log start offset of each partition forward (KIP-107). The result is printed for each partition, and a
 //! failed partition does not change the exit code.
 
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
 use crate::tools::options::Options;
-use crate::tools::{admin, java_order, say, text_of, thrown};
+use crate::tools::{admin, java_exceptions, java_order, say, text_of};
 use ottla_base::error_code::ErrorCode;
 use ottla_base::json::Json;
 use ottla_base::system::Instant;
 use ottla_base::types::NodeId;
-use ottla_remote::client::failure::Failure;
-use ottla_remote::client::partitions::{Leaders, TopicPartition, by_topic};
-use ottla_remote::client::{BACKOFF, Client};
-use ottla_schema::Message;
-use ottla_schema::delete_records_request::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
-use ottla_schema::delete_records_response::DeleteRecordsResponse;
+use ottla_client::client::failure::Failure;
+use ottla_client::client::partitions::{Leaders, TopicPartition, by_topic};
+use ottla_client::client::{BACKOFF, Client};
+use ottla_messages::Message;
+use ottla_messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
+use ottla_messages::delete_records_response::DeleteRecordsResponse;
 use std::collections::{BTreeMap, BTreeSet};
 use tokio::time::sleep;
 
@@ -26,13 +26,13 @@ type Offsets = BTreeMap<TopicPartition, i64>;
 /// For each partition the new start of its log, or the reason why no records were deleted.
 type Outcomes = Vec<(TopicPartition, Result<i64, Failure>)>;
 
-pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
+pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
     let options = Options::parse(include_str!("help/delete-records.txt"), &arguments)?;
     options.help_or_version(PURPOSE)?;
     options.require(&["bootstrap-server", "offset-json-file"])?;
     let mut client = admin(&options)?;
     let text = text_of(options.text("offset-json-file")?.unwrap_or_default())?;
-    let wanted = read(&text).map_err(Ended::failed)?;
+    let wanted = read(&text).map_err(ToolExit::failed)?;
     say("Executing records delete operation");
     let mut outcomes = delete(&mut client, &wanted).await;
     say("Records delete operation completed:");
@@ -40,7 +40,10 @@ pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
     for (partition, outcome) in outcomes {
         say(match outcome {
             Ok(start) => format!("partition: {partition}\tlow_watermark: {start}"),
-            Err(failure) => format!("partition: {partition}\terror: {}", thrown::exception(&failure)),
+            Err(failure) => format!(
+                "partition: {partition}\terror: {}",
+                java_exceptions::exception(&failure)
+            ),
         });
     }
     Ok(())
@@ -78,7 +81,7 @@ fn read(text: &str) -> Result<Offsets, String> {
 
 /// Deletes records. Retries partitions whose leader is gone or has changed, until the client's time limit.
 async fn delete(client: &mut Client, wanted: &Offsets) -> Outcomes {
-    let until = Instant::now() + client.patience();
+    let until = Instant::now() + client.timeout();
     let (mut wanted, mut outcomes) = (wanted.clone(), Outcomes::new());
     loop {
         let (moving, done): (Outcomes, Outcomes) = delete_once(client, &wanted).await.into_iter().partition(is_moving);

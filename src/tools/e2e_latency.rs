@@ -3,7 +3,7 @@
 //! Only one record is on its way at a time: the tool sends it, waits for the acknowledgement, and then polls until the
 //! record arrives.
 
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
 use crate::tools::numbers::fixed;
 use crate::tools::options::Options;
 use crate::tools::{properties, say};
@@ -13,16 +13,16 @@ use ottla_base::locks::Mutex;
 use ottla_base::record::build::RecordHeader;
 use ottla_base::system;
 use ottla_base::system::Instant;
-use ottla_remote::client::consumer::chunk::Arrived;
-use ottla_remote::client::consumer::settings::ConsumerSettings;
-use ottla_remote::client::consumer::{Consumer, Start};
-use ottla_remote::client::failure::Failure;
-use ottla_remote::client::producer::settings::ProducerSettings;
-use ottla_remote::client::producer::{Outgoing, Producer};
-use ottla_remote::client::settings::ClientSettings;
-use ottla_remote::client::{Client, To};
-use ottla_schema::create_topics_request::{CreatableTopic, CreateTopicsRequest};
-use ottla_schema::create_topics_response::CreateTopicsResponse;
+use ottla_client::client::consumer::chunk::FetchedRecord;
+use ottla_client::client::consumer::settings::ConsumerSettings;
+use ottla_client::client::consumer::{Consumer, Start};
+use ottla_client::client::failure::Failure;
+use ottla_client::client::producer::settings::ProducerSettings;
+use ottla_client::client::producer::{Outgoing, Producer};
+use ottla_client::client::settings::ClientSettings;
+use ottla_client::client::{Client, To};
+use ottla_messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
+use ottla_messages::create_topics_response::CreateTopicsResponse;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -30,7 +30,7 @@ const HELP: &str = include_str!("help/e2e-latency.txt");
 const PURPOSE: &str = "This tool measures end-to-end latency in Kafka by sending messages and timing their reception.";
 
 /// Time limit for the arrival of a record.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The names of positional arguments, in their order. Kafka still accepts arguments without names.
 const POSITIONS: [&str; 6] = [
@@ -53,7 +53,7 @@ struct Sizes {
     header_value: Option<usize>,
 }
 
-pub async fn run(words: Vec<String>) -> Result<(), Ended> {
+pub async fn run(words: Vec<String>) -> Result<(), ToolExit> {
     let options = Options::parse_or_explain(HELP, &named(words)?)?;
     options.help_or_version(PURPOSE)?;
     options.require(&[
@@ -83,9 +83,9 @@ pub async fn run(words: Vec<String>) -> Result<(), Ended> {
         ("enable.auto.commit", "false"),
     ]);
     let producer = with(&[("linger.ms", "0"), ("acks", acks)]);
-    let settings = ClientSettings::new(servers, &given, "adminclient-1").map_err(Ended::failed)?;
-    let consumer = ConsumerSettings::new(servers, &consumer).map_err(Ended::failed)?;
-    let producer = ProducerSettings::without_transactions(servers, &producer).map_err(Ended::failed)?;
+    let settings = ClientSettings::new(servers, &given, "adminclient-1").map_err(ToolExit::failed)?;
+    let consumer = ConsumerSettings::new(servers, &consumer).map_err(ToolExit::failed)?;
+    let producer = ProducerSettings::without_transactions(servers, &producer).map_err(ToolExit::failed)?;
     let mut consumer = Consumer::new(consumer);
     for partition in 0..partitions(Client::new(settings), topic).await? {
         consumer.assign(topic, partition, Start::Latest);
@@ -95,7 +95,7 @@ pub async fn run(words: Vec<String>) -> Result<(), Ended> {
     consumer.settle().await?;
     let failed = Arc::new(Mutex::new(None));
     let last = Arc::clone(&failed);
-    let on_delivery = move |delivery: &ottla_remote::client::producer::Delivery<'_>| {
+    let on_delivery = move |delivery: &ottla_client::client::producer::Delivery<'_>| {
         if let Err(failure) = &delivery.outcome {
             *last.lock() = Some(failure.clone());
         }
@@ -122,7 +122,7 @@ pub async fn run(words: Vec<String>) -> Result<(), Ended> {
 
 /// Adds the option names to positional arguments. A command line that already names one of the required options is
 /// returned unchanged.
-fn named(words: Vec<String>) -> Result<Vec<String>, Ended> {
+fn named(words: Vec<String>) -> Result<Vec<String>, ToolExit> {
     let is_named = words
         .iter()
         .any(|word| POSITIONS.iter().take(5).any(|name| name == word));
@@ -131,7 +131,7 @@ fn named(words: Vec<String>) -> Result<Vec<String>, Ended> {
     }
     let count = words.len();
     if !(5..=6).contains(&count) {
-        return Err(Ended::failed(format!(
+        return Err(ToolExit::failed(format!(
             "Invalid number of arguments. Expected 5 or 6 positional arguments, but got {count}. Usage: bootstrap-server topic num-records producer-acks record-size [optional] command-config"
         )));
     }
@@ -143,7 +143,7 @@ fn named(words: Vec<String>) -> Result<Vec<String>, Ended> {
 }
 
 /// Checks the values of the options. Returns the number of records to send, and their sizes.
-fn check(options: &Options) -> Result<(u32, Sizes), Ended> {
+fn check(options: &Options) -> Result<(u32, Sizes), ToolExit> {
     let number = |name: &str| options.parsed::<i32>(name);
     if !matches!(options.text("producer-acks")?, Some("1" | "all")) {
         return Err(options.usage(
@@ -215,7 +215,7 @@ async fn send_and_receive(
     sizes: &Sizes,
     letter: u8,
     failed: &Mutex<Option<Failure>>,
-) -> Result<(), Ended> {
+) -> Result<(), ToolExit> {
     let field = |size: usize| vec![letter; size];
     let (key, value, header_key) = (field(sizes.key), field(sizes.value), field(sizes.header_key));
     let header_value = sizes.header_value.map(field);
@@ -235,7 +235,7 @@ async fn send_and_receive(
         return Err(failure.into());
     }
     let mut wrong = None;
-    let mut compare = |arrived: &Arrived<'_>| {
+    let mut compare = |arrived: &FetchedRecord<'_>| {
         let same = arrived.record.value == Some(&value[..])
             && arrived.record.key == Some(&key[..])
             && arrived.record.headers().eq(headers.iter().copied());
@@ -249,14 +249,14 @@ async fn send_and_receive(
         }
         true
     };
-    let came = consumer.poll(Instant::now() + PATIENCE, &mut compare).await?;
+    let came = consumer.poll(Instant::now() + TIMEOUT, &mut compare).await?;
     match (came, wrong) {
-        (0, _) => Err(Ended::failed(
+        (0, _) => Err(ToolExit::failed(
             "poll() timed out before finding a result (timeout:[60000ms])",
         )),
-        (_, Some(wrong)) => Err(Ended::failed(wrong)),
+        (_, Some(wrong)) => Err(ToolExit::failed(wrong)),
         (1, None) => Ok(()),
-        (count, None) => Err(Ended::failed(format!(
+        (count, None) => Err(ToolExit::failed(format!(
             "Only one result was expected during this test. We found [{count}]"
         ))),
     }

@@ -4,17 +4,17 @@
 //! `feature-dependencies` need no cluster.
 
 use crate::tools::commands::{Arguments, NotRun};
-use crate::tools::ended::Ended;
-use crate::tools::{Entrance, connect, feature_levels, say, thrown};
+use crate::tools::exit::ToolExit;
+use crate::tools::{Bootstrap, connect, feature_levels, java_exceptions, say};
+use ottla_client::client::failure::Failure;
+use ottla_client::client::{Client, To};
 use ottla_decisions::metadata::feature::METADATA_VERSION;
+use ottla_messages::api_versions_request::ApiVersionsRequest;
+use ottla_messages::api_versions_response::ApiVersionsResponse;
+use ottla_messages::update_features_request::{FeatureUpdateKey, UpdateFeaturesRequest};
+use ottla_messages::update_features_response::UpdateFeaturesResponse;
 use ottla_node::format::features;
 use ottla_node::format::features::FEATURES;
-use ottla_remote::client::failure::Failure;
-use ottla_remote::client::{Client, To};
-use ottla_schema::api_versions_request::ApiVersionsRequest;
-use ottla_schema::api_versions_response::ApiVersionsResponse;
-use ottla_schema::update_features_request::{FeatureUpdateKey, UpdateFeaturesRequest};
-use ottla_schema::update_features_response::UpdateFeaturesResponse;
 use std::collections::BTreeMap;
 
 // Upgrade types of the UpdateFeatures request.
@@ -22,32 +22,32 @@ const UPGRADE: i8 = 1;
 const SAFE_DOWNGRADE: i8 = 2;
 const UNSAFE_DOWNGRADE: i8 = 3;
 
-pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
+pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
     let help = include_str!("help/features.txt");
-    let mistake = |message: &str| Ended::failed(format!("Command line error: {message}. Type --help for help."));
+    let mistake = |message: &str| ToolExit::failed(format!("Command line error: {message}. Type --help for help."));
     let arguments = Arguments::parse(help, &arguments, &[("--node-id", "Integer")]).map_err(|wrong| match wrong {
         NotRun::Mistake(wrong) => mistake(&wrong.message),
         wrong => wrong.into(),
     })?;
     match arguments.command {
         "version-mapping" => {
-            say(feature_levels::mapping(arguments.text("--release-version")).map_err(Ended::failed)?);
+            say(feature_levels::mapping(arguments.text("--release-version")).map_err(ToolExit::failed)?);
             return Ok(());
         }
-        "feature-dependencies" => return dependencies(&arguments.texts("--feature")).map_err(Ended::failed),
+        "feature-dependencies" => return dependencies(&arguments.texts("--feature")).map_err(ToolExit::failed),
         _ => {}
     }
-    let entrance = Entrance::new(
+    let bootstrap = Bootstrap::new(
         arguments.text("--bootstrap-server"),
         arguments.text("--bootstrap-controller"),
     );
-    let mut client = connect(&entrance.map_err(mistake)?, arguments.text("--command-config"))?;
+    let mut client = connect(&bootstrap.map_err(mistake)?, arguments.text("--command-config"))?;
     let done = match arguments.command {
         "describe" => describe(&mut client, arguments.number("--node-id")).await,
         "disable" => disable(&mut client, &arguments).await,
         _ => change(&mut client, &arguments).await,
     };
-    done.map_err(Ended::failed)
+    done.map_err(ToolExit::failed)
 }
 
 fn dependencies(wanted: &[&str]) -> Result<(), String> {
@@ -73,7 +73,7 @@ async fn describe(client: &mut Client, node: Option<i32>) -> Result<(), String> 
         ..ApiVersionsRequest::default()
     };
     let told = client.ask("describeFeatures", to, &request).await;
-    let told: ApiVersionsResponse = told.map_err(|failure| thrown::exception(&failure))?;
+    let told: ApiVersionsResponse = told.map_err(|failure| java_exceptions::exception(&failure))?;
     let finalized: BTreeMap<&str, i16> = told
         .finalized_features
         .iter()

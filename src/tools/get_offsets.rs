@@ -3,15 +3,15 @@
 //! The tool lists all topics, filters their partitions (`PartitionFilter`), and sends ListOffsets for the rest. Each
 //! result is a line `topic:partition:offset`.
 
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
 use crate::tools::options::Options;
 use crate::tools::output::Output;
 use crate::tools::topics::{all_topics, pattern};
-use crate::tools::{admin, complain, output, say, thrown};
+use crate::tools::{admin, complain, java_exceptions, output, say};
 use ottla_base::json::Json;
 use ottla_base::topics::is_internal;
-use ottla_remote::client::failure::Failure;
-use ottla_remote::client::partitions::TopicPartition;
+use ottla_client::client::failure::Failure;
+use ottla_client::client::partitions::TopicPartition;
 use regex::Regex;
 use std::collections::BTreeMap;
 
@@ -26,22 +26,22 @@ const TIMES: [&str; 6] = [
     "earliest-pending-upload",
 ];
 
-pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
+pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
     let done = show(&arguments).await;
     done.map_err(|wrong| match wrong {
         GetOffsetsError::Ended(ended) => ended,
-        GetOffsetsError::Said(reason) => Ended::failed(format!("Error occurred: {reason}")),
+        GetOffsetsError::Said(reason) => ToolExit::failed(format!("Error occurred: {reason}")),
     })
 }
 
 /// Why the tool ends early.
 enum GetOffsetsError {
-    Ended(Ended),
+    Ended(ToolExit),
     /// A reason that is printed after `Error occurred:`.
     Said(String),
 }
 
-fn said(ended: Ended) -> GetOffsetsError {
+fn said(ended: ToolExit) -> GetOffsetsError {
     GetOffsetsError::Said(ended.into_text())
 }
 
@@ -59,7 +59,7 @@ async fn show(arguments: &[String]) -> Result<(), GetOffsetsError> {
     let time = time(options.text("time").map_err(said)?.unwrap_or("latest"))?;
     let rules = rules(&options)?;
     let mut client = admin(&options).map_err(said)?;
-    let thrown = |failure| GetOffsetsError::Said(thrown::exception(&failure));
+    let thrown = |failure| GetOffsetsError::Said(java_exceptions::exception(&failure));
     let topics = all_topics(&mut client).await.map_err(thrown)?.topics;
     let shown = |topic: &str| !(options.has("exclude-internal-topics") && is_internal(topic));
     let named = topics
@@ -79,7 +79,7 @@ async fn show(arguments: &[String]) -> Result<(), GetOffsetsError> {
     let is_complete = offsets.values().all(Result::is_ok);
     print(offsets, format);
     if format == Output::Json && !is_complete {
-        return Err(GetOffsetsError::Ended(Ended::with(1)));
+        return Err(GetOffsetsError::Ended(ToolExit::with(1)));
     }
     Ok(())
 }
@@ -94,7 +94,7 @@ fn print(offsets: BTreeMap<TopicPartition, Result<i64, Failure>>, format: Output
             Ok(offset) => found.push((partition, offset)),
             Err(failure) => complain(format_args!(
                 "Skip getting offsets for topic-partition {partition} due to error: {}",
-                thrown::exception(&failure)
+                java_exceptions::exception(&failure)
             )),
         }
     }
@@ -114,7 +114,7 @@ fn print(offsets: BTreeMap<TopicPartition, Result<i64, Failure>>, format: Output
     }
 }
 
-fn check_servers(options: &Options) -> Result<(), Ended> {
+fn check_servers(options: &Options) -> Result<(), ToolExit> {
     let servers = options.text("bootstrap-server")?.unwrap_or_default();
     let has_port = |server: &str| {
         let port = server.rsplit_once(':').map(|(_, port)| port);

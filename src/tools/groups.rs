@@ -3,20 +3,20 @@
 //! Unlike `kafka-consumer-groups`, it also shows share groups, streams groups, and classic groups of other protocols
 //! such as Kafka Connect's.
 
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
 use crate::tools::options::Options;
 use crate::tools::{admin, java_order, missing_config, say};
-use ottla_schema::list_groups_response::ListedGroup;
+use ottla_messages::list_groups_response::ListedGroup;
 
 const PURPOSE: &str = "This tool helps to list groups of all types.";
 /// The group types, spelled as the tool prints them.
 const TYPES: [&str; 4] = ["Classic", "Consumer", "Share", "Streams"];
 
-pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
+pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
     let help = include_str!("help/groups.txt");
     let options = Options::parse(help, &arguments).map_err(|ended| {
         let text = ended.into_text();
-        Ended::failed(format!("{text}\n{}", help.trim_end_matches('\n')))
+        ToolExit::failed(format!("{text}\n{}", help.trim_end_matches('\n')))
     })?;
     options.help_or_version(PURPOSE)?;
     if !options.has("list") {
@@ -26,9 +26,9 @@ pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
     options.exclude("consumer", &["group-type", "protocol", "share", "streams"])?;
     options.exclude("share", &["consumer", "group-type", "protocol", "streams"])?;
     options.exclude("streams", &["consumer", "group-type", "protocol", "share"])?;
-    let failed = |reason: String| Ended::failed_openly(format!("Error while executing groups command : {reason}"));
+    let failed = |reason: String| ToolExit::failed_openly(format!("Error while executing groups command : {reason}"));
     if let Some(file) = missing_config(&options)? {
-        return Err(Ended::failed(file));
+        return Err(ToolExit::failed(file));
     }
     let mut client = admin(&options).map_err(|ended| failed(ended.into_text()))?;
     let groups = client
@@ -36,7 +36,7 @@ pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
         .await
         .map_err(|failure| failed(failure.to_string()))?;
     let mut groups: Vec<ListedGroup> = groups.into_values().filter(|group| wanted.includes(group)).collect();
-    java_order::sort(&mut groups, java_order::USUAL_ROOM, |group| &group.group_id);
+    java_order::sort(&mut groups, java_order::DEFAULT_CAPACITY, |group| &group.group_id);
     let lines = groups
         .iter()
         .map(|group| [group.group_id.as_str(), type_of(group), &group.protocol_type]);
@@ -75,12 +75,12 @@ struct GroupFilter<'a> {
 }
 
 impl GroupFilter<'_> {
-    fn read(options: &Options) -> Result<GroupFilter<'_>, Ended> {
+    fn read(options: &Options) -> Result<GroupFilter<'_>, ToolExit> {
         let kind = match options.text("group-type")? {
             None => None,
             Some(name) => {
                 let kind = TYPES.into_iter().find(|kind| kind.eq_ignore_ascii_case(name));
-                Some(kind.ok_or_else(|| Ended::failed("--group-type must be a valid group type."))?)
+                Some(kind.ok_or_else(|| ToolExit::failed("--group-type must be a valid group type."))?)
             }
         };
         Ok(GroupFilter {

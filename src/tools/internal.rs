@@ -6,8 +6,8 @@
 use crate::tools::declared::MessageDeclaration;
 use bytes::Bytes;
 use ottla_base::json::Json;
-use ottla_schema::declarations;
-use ottla_schema::wire::DecodeError;
+use ottla_messages::declarations;
+use ottla_messages::wire::DecodeError;
 
 /// An internal topic in which each record's key starts with the record type.
 #[derive(Clone, Copy)]

@@ -3,20 +3,20 @@
 //! A `HashMap` is iterated bucket by bucket, so its order follows from the hash codes of the keys and the number of
 //! buckets. Within a bucket, entries keep the order of their insertion; the sorting here is stable for that reason.
 
-use ottla_remote::client::partitions::TopicPartition;
-use ottla_schema::describe_client_quotas_response::EntryData;
+use ottla_client::client::partitions::TopicPartition;
+use ottla_messages::describe_client_quotas_response::EntryData;
 
 /// Capacity of a `HashMap` that is created without one.
-pub const USUAL_ROOM: usize = 16;
+pub const DEFAULT_CAPACITY: usize = 16;
 
-/// Sorts entries like a `HashMap` that was created with the capacity `room`.
-pub fn sort<T>(entries: &mut [T], room: usize, text: impl Fn(&T) -> &str) {
-    sort_by_hash(entries, room, |entry| hash(text(entry)));
+/// Sorts entries like a `HashMap` that was created with the capacity `capacity`.
+pub fn sort<T>(entries: &mut [T], capacity: usize, text: impl Fn(&T) -> &str) {
+    sort_by_hash(entries, capacity, |entry| hash(text(entry)));
 }
 
 /// Sorts entries like a `HashMap` whose keys are partitions.
 pub fn sort_partitions<T>(entries: &mut [T], partition: impl Fn(&T) -> &TopicPartition) {
-    sort_by_hash(entries, USUAL_ROOM, |entry| {
+    sort_by_hash(entries, DEFAULT_CAPACITY, |entry| {
         let TopicPartition { topic, index } = partition(entry);
         // `TopicPartition.hashCode`: 31 * (31 + partition) + the hash code of the topic.
         let index = index.cast_unsigned().wrapping_add(31);
@@ -26,7 +26,7 @@ pub fn sort_partitions<T>(entries: &mut [T], partition: impl Fn(&T) -> &TopicPar
 
 /// Sorts principals like a `HashSet`. Each has the form `Type:name`.
 pub fn sort_principals(principals: &mut [String]) {
-    sort_by_hash(principals, USUAL_ROOM, |principal| {
+    sort_by_hash(principals, DEFAULT_CAPACITY, |principal| {
         let (kind, name) = principal.split_once(':').unwrap_or((principal, ""));
         hash(kind).wrapping_mul(31).wrapping_add(hash(name))
     });
@@ -34,8 +34,8 @@ pub fn sort_principals(principals: &mut [String]) {
 
 /// Sorts quotas like a `HashMap` whose keys are the quota entities, created with the exact capacity.
 pub fn sort_quotas(entries: &mut [EntryData]) {
-    let room = entries.len();
-    sort_by_hash(entries, room, |entry| {
+    let capacity = entries.len();
+    sort_by_hash(entries, capacity, |entry| {
         // The hash code of a map is the sum over its entries of the key's hash code XOR the value's.
         let parts = entry.entity.iter().map(|part| {
             let name = part.entity_name.as_deref().map_or(0, hash);
@@ -46,10 +46,10 @@ pub fn sort_quotas(entries: &mut [EntryData]) {
     });
 }
 
-/// Sorts entries by the bucket that they would have in a `HashMap` with the initial capacity `room`.
-fn sort_by_hash<T>(entries: &mut [T], room: usize, hash: impl Fn(&T) -> u32) {
+/// Sorts entries by the bucket that they would have in a `HashMap` with the initial capacity `capacity`.
+fn sort_by_hash<T>(entries: &mut [T], capacity: usize, hash: impl Fn(&T) -> u32) {
     // A `HashMap` doubles its buckets when more than three quarters of them are used.
-    let mut buckets = room.max(1).next_power_of_two();
+    let mut buckets = capacity.max(1).next_power_of_two();
     while entries.len() * 4 > buckets * 3 {
         buckets *= 2;
     }
@@ -74,7 +74,7 @@ mod tests {
     #[test]
     fn names_are_sorted_like_the_keys_of_a_java_hash_map() {
         let mut names = ["alpha", "beta", "gamma", "delta", "retention.ms", "cleanup.policy"];
-        sort(&mut names, USUAL_ROOM, |name| name);
+        sort(&mut names, DEFAULT_CAPACITY, |name| name);
         assert_eq!(
             names,
             ["cleanup.policy", "alpha", "delta", "retention.ms", "beta", "gamma"]

@@ -3,17 +3,17 @@
 //! A preferred election moves the leadership back to the first replica of the assignment. An unclean election gives a
 //! partition without a leader one that is not in sync, which may lose records (KIP-460).
 
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
 use crate::tools::options::Options;
 use crate::tools::properties::in_file;
-use crate::tools::{Entrance, connect, java_order, say, text_of, thrown};
+use crate::tools::{Bootstrap, connect, java_exceptions, java_order, say, text_of};
 use ottla_base::error_code::ErrorCode;
 use ottla_base::json::Json;
-use ottla_remote::client::To;
-use ottla_remote::client::failure::Failure;
-use ottla_remote::client::partitions::{TopicPartition, by_topic};
-use ottla_schema::elect_leaders_request::{ElectLeadersRequest, TopicPartitions};
-use ottla_schema::elect_leaders_response::ElectLeadersResponse;
+use ottla_client::client::To;
+use ottla_client::client::failure::Failure;
+use ottla_client::client::partitions::{TopicPartition, by_topic};
+use ottla_messages::elect_leaders_request::{ElectLeadersRequest, TopicPartitions};
+use ottla_messages::elect_leaders_response::ElectLeadersResponse;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -24,12 +24,12 @@ const OLD_CONFIG: &str =
 /// The election types. The index is the type's code in the protocol.
 const TYPES: [&str; 2] = ["PREFERRED", "UNCLEAN"];
 /// Time limit, unless `default.api.timeout.ms` is set.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Result for each partition.
 type Outcomes = Vec<(TopicPartition, Result<(), Failure>)>;
 
-pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
+pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
     let options = Options::parse(include_str!("help/leader-election.txt"), &arguments)?;
     options.help_or_version(PURPOSE)?;
     check(&options)?;
@@ -38,7 +38,7 @@ pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
         .iter()
         .position(|known| known.eq_ignore_ascii_case(kind))
         .ok_or_else(|| {
-            Ended::failed(format!(
+            ToolExit::failed(format!(
                 "Cannot parse argument '{kind}' of option election-type
 Value [{kind}] is not one of [[{}]]",
                 TYPES.join(",")
@@ -47,9 +47,9 @@ Value [{kind}] is not one of [[{}]]",
     // `None` stands for `--all-topic-partitions`.
     let partitions = match options.text("path-to-json-file")? {
         Some(file) => {
-            let text =
-                text_of(file).map_err(|ended| Ended::failed(format!("java.io.IOException: {}", ended.into_text())))?;
-            Some(read(&text).map_err(Ended::failed)?)
+            let text = text_of(file)
+                .map_err(|ended| ToolExit::failed(format!("java.io.IOException: {}", ended.into_text())))?;
+            Some(read(&text).map_err(ToolExit::failed)?)
         }
         None => {
             let topic = options.text("topic")?;
@@ -67,10 +67,10 @@ Value [{kind}] is not one of [[{}]]",
         None => options.text("command-config")?,
     };
     let bootstrap = options.text("bootstrap-server")?.unwrap_or_default();
-    let mut client = connect(&Entrance::Brokers(bootstrap), config)?;
+    let mut client = connect(&Bootstrap::Brokers(bootstrap), config)?;
     let given = config.map(in_file).transpose()?.unwrap_or_default();
     if !given.contains_key("default.api.timeout.ms") {
-        client.set_patience(PATIENCE);
+        client.set_timeout(TIMEOUT);
     }
     let answer = client
         .ask("electLeaders", To::Anyone, &request(number as i8, partitions))
@@ -82,25 +82,25 @@ Value [{kind}] is not one of [[{}]]",
 
 /// Converts an error of the whole request. For a timeout or a missing right, a short text goes to standard output as
 /// well.
-fn refused(failure: Failure) -> Ended {
+fn refused(failure: Failure) -> ToolExit {
     let text = match failure.code {
         ErrorCode::RequestTimedOut => "Timeout waiting for election results",
         ErrorCode::ClusterAuthorizationFailed => "Not authorized to perform leader election",
-        _ => return Ended::failed(thrown::wrapped(&failure)),
+        _ => return ToolExit::failed(java_exceptions::wrapped(&failure)),
     };
     say(text);
-    Ended::failed(format!("{text}\n{failure}"))
+    ToolExit::failed(format!("{text}\n{failure}"))
 }
 
 /// Checks the options. The partitions must be selected in exactly one way: `--topic` with `--partition`, a JSON file,
 /// or `--all-topic-partitions`.
-fn check(options: &Options) -> Result<(), Ended> {
+fn check(options: &Options) -> Result<(), ToolExit> {
     let missing = ["bootstrap-server", "election-type"]
         .into_iter()
         .filter(|option| !options.has(option));
     let missing: Vec<&str> = missing.collect();
     if !missing.is_empty() {
-        return Err(Ended::failed(format!(
+        return Err(ToolExit::failed(format!(
             "Missing required option(s): {}",
             missing.join(", ")
         )));
@@ -109,13 +109,13 @@ fn check(options: &Options) -> Result<(), Ended> {
     let which = ["topic", "all-topic-partitions", "path-to-json-file"];
     if which.iter().filter(|option| options.has(option)).count() != 1 {
         let which = which.join(", ");
-        return Err(Ended::failed(format!(
+        return Err(ToolExit::failed(format!(
             "One and only one of the following options is required: {which}"
         )));
     }
     match (options.has("topic"), options.has("partition")) {
-        (true, false) => Err(Ended::failed("Missing required option(s): partition")),
-        (false, true) => Err(Ended::failed("Option partition is only allowed if topic is used")),
+        (true, false) => Err(ToolExit::failed("Missing required option(s): partition")),
+        (false, true) => Err(ToolExit::failed("Option partition is only allowed if topic is used")),
         _ => Ok(()),
     }
 }
@@ -190,7 +190,7 @@ fn listed(partitions: &[TopicPartition]) -> String {
 }
 
 /// Prints the results. A partition that needed no election is not a failure.
-fn tell(kind: &str, outcomes: Outcomes) -> Result<(), Ended> {
+fn tell(kind: &str, outcomes: Outcomes) -> Result<(), ToolExit> {
     let (mut elected, mut unneeded, mut failed) = (Vec::new(), Vec::new(), Vec::new());
     for (partition, outcome) in outcomes {
         match outcome {
@@ -212,13 +212,13 @@ fn tell(kind: &str, outcomes: Outcomes) -> Result<(), Ended> {
         ));
     }
     for (partition, failure) in &failed {
-        let reason = thrown::exception(failure);
+        let reason = java_exceptions::exception(failure);
         say(format_args!(
             "Error completing leader election ({kind}) for partition: {partition}: {reason}"
         ));
     }
     match failed.len() {
         0 => Ok(()),
-        count => Err(Ended::failed(format!("{count} replica(s) could not be elected"))),
+        count => Err(ToolExit::failed(format!("{count} replica(s) could not be elected"))),
     }
 }

@@ -3,28 +3,28 @@
 //! Each broker is asked for all of its replicas; `--topic-list` only filters the output. The JSON is the last line,
 //! after two lines of progress.
 
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
 use crate::tools::options::Options;
-use crate::tools::{admin, java_order, say, thrown};
+use crate::tools::{admin, java_exceptions, java_order, say};
 use ottla_base::json::Json;
 use ottla_base::types::NodeId;
-use ottla_remote::client::To;
-use ottla_remote::client::failure::Failure;
-use ottla_remote::client::partitions::TopicPartition;
-use ottla_schema::describe_log_dirs_request::DescribeLogDirsRequest;
-use ottla_schema::describe_log_dirs_response::{
+use ottla_client::client::To;
+use ottla_client::client::failure::Failure;
+use ottla_client::client::partitions::TopicPartition;
+use ottla_messages::describe_log_dirs_request::DescribeLogDirsRequest;
+use ottla_messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResponse, DescribeLogDirsResult,
 };
 use std::collections::BTreeSet;
 
 const PURPOSE: &str = "This tool helps to query log directory usage on the specified brokers.";
 
-pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
+pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
     let options = Options::parse(include_str!("help/log-dirs.txt"), &arguments)?;
     options.help_or_version(PURPOSE)?;
     options.require(&["bootstrap-server", "describe"])?;
     let mut client = admin(&options)?;
-    let entries = |option| -> Result<_, Ended> {
+    let entries = |option| -> Result<_, ToolExit> {
         Ok(options
             .text(option)?
             .unwrap_or_default()
@@ -32,19 +32,19 @@ pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
             .filter(|entry| !entry.is_empty()))
     };
     let topics: BTreeSet<&str> = entries("topic-list")?.collect();
-    let thrown = |failure: Failure| Ended::failed(thrown::exception(&failure));
+    let thrown = |failure: Failure| ToolExit::failed(java_exceptions::exception(&failure));
     let known = client.brokers("listNodes").await.map_err(thrown)?;
     let known: BTreeSet<NodeId> = known.into_iter().map(|(id, _)| id).collect();
-    let asked: Result<BTreeSet<NodeId>, Ended> = entries("broker-list")?
+    let asked: Result<BTreeSet<NodeId>, ToolExit> = entries("broker-list")?
         .map(|id| {
             id.parse()
-                .map_err(|_| Ended::failed(format!("For input string: \"{id}\"")))
+                .map_err(|_| ToolExit::failed(format!("For input string: \"{id}\"")))
         })
         .collect();
     let asked = asked?;
     let missing: BTreeSet<NodeId> = asked.difference(&known).copied().collect();
     if !missing.is_empty() {
-        return Err(Ended::failed(format!(
+        return Err(ToolExit::failed(format!(
             "ERROR: The given brokers do not exist from --broker-list: {}. Current existent brokers: {}",
             listed(&missing),
             listed(&known)
@@ -81,10 +81,10 @@ fn listed(brokers: &BTreeSet<NodeId>) -> String {
 
 /// Converts the log dirs of one broker to JSON. Only replicas of `topics` are listed, or all if that set is empty.
 fn dirs(mut dirs: Vec<DescribeLogDirsResult>, topics: &BTreeSet<&str>) -> Json {
-    java_order::sort(&mut dirs, java_order::USUAL_ROOM, |dir| &dir.log_dir);
+    java_order::sort(&mut dirs, java_order::DEFAULT_CAPACITY, |dir| &dir.log_dir);
     let dirs = dirs.into_iter().map(|dir| {
         let error = Failure::check(dir.error_code, None).err();
-        let error = error.map_or(Json::Null, |failure| Json::text(thrown::class(failure.code)));
+        let error = error.map_or(Json::Null, |failure| Json::text(java_exceptions::class(failure.code)));
         let wanted = dir
             .topics
             .into_iter()

@@ -4,39 +4,39 @@
 //! log.
 
 use crate::tools::commands::Arguments;
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
 use crate::tools::properties::in_file;
-use crate::tools::{Entrance, connect, say, table, thrown};
+use crate::tools::{Bootstrap, connect, java_exceptions, say, table};
 use ottla_base::config::Properties;
 use ottla_base::system;
 use ottla_base::types::Uuid;
+use ottla_client::client::failure::Failure;
+use ottla_client::client::{Client, To};
 use ottla_disk::storage::meta_properties;
-use ottla_remote::client::failure::Failure;
-use ottla_remote::client::{Client, To};
-use ottla_schema::add_raft_voter_request::{AddRaftVoterRequest, Listener};
-use ottla_schema::add_raft_voter_response::AddRaftVoterResponse;
-use ottla_schema::describe_quorum_request as asked;
-use ottla_schema::describe_quorum_request::DescribeQuorumRequest;
-use ottla_schema::describe_quorum_response::{DescribeQuorumResponse, PartitionData, ReplicaState};
-use ottla_schema::remove_raft_voter_request::RemoveRaftVoterRequest;
-use ottla_schema::remove_raft_voter_response::RemoveRaftVoterResponse;
+use ottla_messages::add_raft_voter_request::{AddRaftVoterRequest, Listener};
+use ottla_messages::add_raft_voter_response::AddRaftVoterResponse;
+use ottla_messages::describe_quorum_request as asked;
+use ottla_messages::describe_quorum_request::DescribeQuorumRequest;
+use ottla_messages::describe_quorum_response::{DescribeQuorumResponse, PartitionData, ReplicaState};
+use ottla_messages::remove_raft_voter_request::RemoveRaftVoterRequest;
+use ottla_messages::remove_raft_voter_response::RemoveRaftVoterResponse;
 use std::path::Path;
 
 /// The name under which the protocol addresses the metadata log. It has only partition 0.
 const TOPIC: &str = "__cluster_metadata";
 
-pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
+pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
     let help = include_str!("help/metadata-quorum.txt");
     let arguments = Arguments::parse(help, &arguments, &[("--controller-id", "Integer")])?;
     let config = arguments.text("--command-config");
     if let Some(missing) = config.filter(|file| !Path::new(file).exists()) {
-        return Err(Ended::failed(format!("Properties file {missing} does not exists!")));
+        return Err(ToolExit::failed(format!("Properties file {missing} does not exists!")));
     }
-    let entrance = Entrance::new(
+    let bootstrap = Bootstrap::new(
         arguments.text("--bootstrap-server"),
         arguments.text("--bootstrap-controller"),
     );
-    let mut client = connect(&entrance.map_err(Ended::failed)?, config)?;
+    let mut client = connect(&bootstrap.map_err(ToolExit::failed)?, config)?;
     let dry = arguments.has("--dry-run");
     let done = match arguments.command {
         "describe" => describe(&mut client, &arguments).await,
@@ -49,11 +49,11 @@ pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
         },
         _ => remove(&mut client, &arguments, dry).await,
     };
-    done.map_err(Ended::failed)
+    done.map_err(ToolExit::failed)
 }
 
 fn thrown(failure: Failure) -> String {
-    thrown::exception(&failure)
+    java_exceptions::exception(&failure)
 }
 
 async fn describe(client: &mut Client, arguments: &Arguments) -> Result<(), String> {

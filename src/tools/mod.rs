@@ -2,13 +2,13 @@
 //! working.
 //!
 //! Each tool has a module of the same name and a line in `TOOLS`. Its function `run` gets the arguments, talks to the
-//! cluster through the room `client`, and prints. If it ends early, it returns an `Ended` with the last message and the
+//! cluster through the module `client`, and prints. If it ends early, it returns an `ToolExit` with the last message and the
 //! exit code. `log_dirs.rs` is a short example to begin with.
 //!
 //! The other modules are shared:
 //! - `options.rs` and `commands.rs` parse the two styles of command line that Kafka's tools have. Both read the
 //!   accepted options from the help texts in `help/`.
-//! - `thrown.rs`, `java_order.rs`, `date.rs` and `numbers.rs` imitate what Java prints: exceptions, the order of hash
+//! - `java_exceptions.rs`, `java_order.rs`, `date.rs` and `numbers.rs` imitate what Java prints: exceptions, the order of hash
 //!   maps, dates and numbers.
 //! - `output.rs` and `progress.rs` add what Kafka's tools lack: `--output json`, and progress on a terminal.
 //! - `group_offsets/` resets and deletes the offsets of groups, and `group_tool.rs` lists share and streams groups.
@@ -33,7 +33,7 @@ mod delegation_tokens;
 mod delete_records;
 mod dump_log;
 mod e2e_latency;
-pub mod ended;
+pub mod exit;
 pub mod feature_levels;
 mod features;
 mod get_offsets;
@@ -41,6 +41,7 @@ mod group_offsets;
 mod group_tool;
 mod groups;
 mod internal;
+mod java_exceptions;
 mod java_order;
 mod justified;
 mod leader_election;
@@ -59,22 +60,21 @@ pub mod similar;
 mod streams_groups;
 mod table;
 mod throttle;
-mod thrown;
 pub mod topic_configs;
 mod topics;
 mod transactions;
 mod verifiable_consumer;
 mod verifiable_producer;
 
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
 use crate::tools::options::Options;
 use crate::tools::progress::complain;
 pub use crate::tools::progress::say;
 use ottla_base::config::Properties;
 use ottla_base::config::voters::Address;
 use ottla_base::system;
-use ottla_remote::client::settings::ClientSettings;
-use ottla_remote::client::{Client, trouble};
+use ottla_client::client::settings::ClientSettings;
+use ottla_client::client::{Client, diagnostics};
 use std::fmt::Display;
 use std::io;
 use std::io::Write;
@@ -84,7 +84,7 @@ use std::pin::Pin;
 use std::process::ExitCode;
 
 /// A running tool.
-type Running = Pin<Box<dyn Future<Output = Result<(), Ended>>>>;
+type Running = Pin<Box<dyn Future<Output = Result<(), ToolExit>>>>;
 
 /// A tool. Its name is that of Kafka's script without `kafka-` and `.sh`.
 pub struct Tool {
@@ -152,7 +152,7 @@ impl Tool {
 
     /// Runs the tool. All output is written when this returns.
     pub fn run(&self, arguments: Vec<String>) -> ExitCode {
-        trouble::report_to(|line| complain(format_args!("ottla: warning: {line}")));
+        diagnostics::report_to(|line| complain(format_args!("ottla: warning: {line}")));
         run_to_end((self.run)(arguments))
     }
 
@@ -160,15 +160,15 @@ impl Tool {
     /// and succeeds.
     pub fn help(&self, words: &[String]) -> ExitCode {
         let running = (self.run)([words, &["--help".to_owned()]].concat());
-        run_to_end(async { running.await.map_err(|help| Ended::told(help.into_text())) })
+        run_to_end(async { running.await.map_err(|help| ToolExit::told(help.into_text())) })
     }
 }
 
 /// Runs a tool to its end. All output is written when this returns. `rpk` uses this, too. It must not be called from
 /// within a runtime, because it creates its own.
-pub fn run_to_end(work: impl Future<Output = Result<(), Ended>>) -> ExitCode {
+pub fn run_to_end(work: impl Future<Output = Result<(), ToolExit>>) -> ExitCode {
     if let Err(line) = system::check_threads(THREADS) {
-        return Ended::failed(line).tell();
+        return ToolExit::failed(line).tell();
     }
     // Connections run on a separate thread, because the tool may block on its input or output.
     let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -182,7 +182,7 @@ pub fn run_to_end(work: impl Future<Output = Result<(), Ended>>) -> ExitCode {
             runtime.shutdown_background();
             ended
         }
-        Err(error) => Err(Ended::failed(error.to_string())),
+        Err(error) => Err(ToolExit::failed(error.to_string())),
     };
     match ended {
         Ok(()) => ExitCode::SUCCESS,
@@ -196,48 +196,48 @@ fn say_on(text: &str) {
 }
 
 /// The servers through which a tool connects to the cluster.
-enum Entrance<'a> {
+enum Bootstrap<'a> {
     /// The value of `--bootstrap-server`.
     Brokers(&'a str),
     /// The value of `--bootstrap-controller`: the tool talks to the controllers directly (KIP-919).
     Controllers(&'a str),
 }
 
-impl<'a> Entrance<'a> {
+impl<'a> Bootstrap<'a> {
     /// Exactly one of the two options must be given.
-    fn new(brokers: Option<&'a str>, controllers: Option<&'a str>) -> Result<Entrance<'a>, &'static str> {
+    fn new(brokers: Option<&'a str>, controllers: Option<&'a str>) -> Result<Bootstrap<'a>, &'static str> {
         match (brokers, controllers) {
             (Some(_), Some(_)) => Err("You cannot specify both --bootstrap-controller and --bootstrap-server."),
-            (Some(brokers), None) => Ok(Entrance::Brokers(brokers)),
-            (None, Some(controllers)) => Ok(Entrance::Controllers(controllers)),
+            (Some(brokers), None) => Ok(Bootstrap::Brokers(brokers)),
+            (None, Some(controllers)) => Ok(Bootstrap::Controllers(controllers)),
             (None, None) => Err("You must specify either --bootstrap-controller or --bootstrap-server."),
         }
     }
 }
 
 /// Creates a client from `--bootstrap-server` and `--command-config`.
-fn admin(options: &Options) -> Result<Client, Ended> {
+fn admin(options: &Options) -> Result<Client, ToolExit> {
     let bootstrap = options.text("bootstrap-server")?.unwrap_or_default();
-    connect(&Entrance::Brokers(bootstrap), options.text("command-config")?)
+    connect(&Bootstrap::Brokers(bootstrap), options.text("command-config")?)
 }
 
 /// Returns the file in `--command-config` if it does not exist. Each tool reports that in its own words.
-fn missing_config(options: &Options) -> Result<Option<&str>, Ended> {
+fn missing_config(options: &Options) -> Result<Option<&str>, ToolExit> {
     let file = options.text("command-config")?;
     Ok(file.filter(|file| !Path::new(file).exists()))
 }
 
 /// Creates a client with the properties in the file `config`. No connection is opened yet, but at least one bootstrap
 /// address must resolve.
-fn connect(entrance: &Entrance<'_>, config: Option<&str>) -> Result<Client, Ended> {
+fn connect(bootstrap: &Bootstrap<'_>, config: Option<&str>) -> Result<Client, ToolExit> {
     let given = match config {
         Some(file) => properties::in_file(file)?,
         None => Properties::new(),
     };
-    let (Entrance::Brokers(bootstrap) | Entrance::Controllers(bootstrap)) = entrance;
+    let (Bootstrap::Brokers(servers) | Bootstrap::Controllers(servers)) = bootstrap;
     // Kafka's tools start with this line whatever is wrong. The reason follows after a stack trace.
-    let refused = |reason: String| Ended::failed(format!("Failed to create new KafkaAdminClient\n{reason}"));
-    let mut settings = ClientSettings::new(bootstrap, &given, "adminclient-1").map_err(refused)?;
+    let refused = |reason: String| ToolExit::failed(format!("Failed to create new KafkaAdminClient\n{reason}"));
+    let mut settings = ClientSettings::new(servers, &given, "adminclient-1").map_err(refused)?;
     let is_known = |server: &Address| {
         let port = u16::try_from(server.port).unwrap_or(0);
         (server.host.as_str(), port).to_socket_addrs().is_ok()
@@ -247,13 +247,13 @@ fn connect(entrance: &Entrance<'_>, config: Option<&str>) -> Result<Client, Ende
             "No resolvable bootstrap urls given in bootstrap.servers".to_owned(),
         ));
     }
-    settings.controllers = matches!(entrance, Entrance::Controllers(_));
+    settings.controllers = matches!(bootstrap, Bootstrap::Controllers(_));
     Ok(Client::new(settings))
 }
 
 /// Reads a file that an option names.
-fn text_of(file: &str) -> Result<String, Ended> {
-    std::fs::read_to_string(file).map_err(|_| Ended::failed(format!("Unable to read file {file}")))
+fn text_of(file: &str) -> Result<String, ToolExit> {
+    std::fs::read_to_string(file).map_err(|_| ToolExit::failed(format!("Unable to read file {file}")))
 }
 
 /// Prints an error in the log format of Kafka's tools. Does not end the tool. `logger` is the Java class that the line

@@ -6,7 +6,7 @@
 //! Kafka parses these command lines with the library jopt-simple, whose messages are matched here. Names are passed
 //! without their dashes: `options.text("topic")`. Tools that have commands use `commands.rs` instead.
 
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
 use ottla_base::config::voters::parse_address;
 use std::fmt::Display;
 use std::str::FromStr;
@@ -57,12 +57,16 @@ impl Options {
     /// Parses the command line against the options that `help` declares. One dash is as good as two, and words after
     /// `--` belong to no option. Fails for an unknown option, a missing value, or a missing option that the help marks
     /// as required. Errors have the words of Kafka's tools.
-    pub fn parse(help: &'static str, arguments: &[String]) -> Result<Options, Ended> {
+    pub fn parse(help: &'static str, arguments: &[String]) -> Result<Options, ToolExit> {
         Options::parse_with(help, &[], arguments)
     }
 
     /// Like `parse`, for a tool that has more options than Kafka's.
-    pub fn parse_with(help: &'static str, own: &'static [OwnOption], arguments: &[String]) -> Result<Options, Ended> {
+    pub fn parse_with(
+        help: &'static str,
+        own: &'static [OwnOption],
+        arguments: &[String],
+    ) -> Result<Options, ToolExit> {
         let more = own.iter().map(|option| OptionDeclaration {
             name: option.name,
             value: option.value.map_or(Value::None, |_| Value::Required),
@@ -93,29 +97,29 @@ impl Options {
             .collect();
         if !missing.is_empty() && !options.has("help") && !options.has("version") {
             let missing = missing.join(", ");
-            return Err(Ended::failed(format!("Missing required option(s) [{missing}]")));
+            return Err(ToolExit::failed(format!("Missing required option(s) [{missing}]")));
         }
         Ok(options)
     }
 
     /// Like `parse`, for tools that print the help after an error.
-    pub fn parse_or_explain(help: &'static str, arguments: &[String]) -> Result<Options, Ended> {
+    pub fn parse_or_explain(help: &'static str, arguments: &[String]) -> Result<Options, ToolExit> {
         Options::parse(help, arguments).map_err(|wrong| explained(help, wrong.into_text()))
     }
 
     /// Reads one option, given without its dashes. Its value follows after `=`, or is taken from `rest`.
-    fn take(&mut self, option: &str, rest: &mut std::slice::Iter<'_, String>) -> Result<(), Ended> {
+    fn take(&mut self, option: &str, rest: &mut std::slice::Iter<'_, String>) -> Result<(), ToolExit> {
         let (name, attached) = match option.split_once('=') {
             Some((name, value)) => (name, Some(value.to_owned())),
             None => (option, None),
         };
         let found = self.declared.iter().position(|declared| declared.name == name);
-        let index = found.ok_or_else(|| Ended::failed(format!("{name} is not a recognized option")))?;
+        let index = found.ok_or_else(|| ToolExit::failed(format!("{name} is not a recognized option")))?;
         let looks_like_an_option = |word: &&String| word.len() > 1 && word.starts_with('-');
         let value = match self.declared[index].value {
             Value::None => None,
             Value::Required => match attached.or_else(|| rest.next().cloned()) {
-                None => return Err(Ended::failed(format!("Option {name} requires an argument"))),
+                None => return Err(ToolExit::failed(format!("Option {name} requires an argument"))),
                 value => value,
             },
             Value::Optional | Value::OptionalNumber if attached.is_some() => attached,
@@ -170,33 +174,33 @@ impl Options {
 
     /// Returns the value of an option, or `None` if the option is missing or has no value. Fails if there are several
     /// values.
-    pub fn text(&self, name: &str) -> Result<Option<&str>, Ended> {
+    pub fn text(&self, name: &str) -> Result<Option<&str>, ToolExit> {
         match self.texts(name)[..] {
             [] => Ok(None),
             [only] => Ok(Some(only)),
-            _ => Err(Ended::failed(format!(
+            _ => Err(ToolExit::failed(format!(
                 "Found multiple arguments for option {name}, but you asked for only one"
             ))),
         }
     }
 
     /// Returns the value of an option, converted to a number or another type.
-    pub fn parsed<T: FromStr>(&self, name: &str) -> Result<Option<T>, Ended> {
+    pub fn parsed<T: FromStr>(&self, name: &str) -> Result<Option<T>, ToolExit> {
         let parse = |text: &str| {
             let parsed = text.parse();
-            parsed.map_err(|_| Ended::failed(format!("Cannot parse argument '{text}' of option {name}")))
+            parsed.map_err(|_| ToolExit::failed(format!("Cannot parse argument '{text}' of option {name}")))
         };
         self.text(name)?.map(parse).transpose()
     }
 
     /// Returns the principals in an option. Each must have a type, like `User:name`.
-    pub fn principals(&self, name: &str) -> Result<Vec<String>, Ended> {
+    pub fn principals(&self, name: &str) -> Result<Vec<String>, ToolExit> {
         let named = self.texts(name).into_iter().map(str::trim);
         let checked = named.map(|principal| {
             if principal.contains(':') {
                 Ok(principal.to_owned())
             } else {
-                Err(Ended::failed(format!(
+                Err(ToolExit::failed(format!(
                     "expected a string in format principalType:principalName but got {principal}"
                 )))
             }
@@ -206,24 +210,24 @@ impl Options {
 
     /// Ends the tool with the help or the version if the user asks for it. Without any arguments, prints the help, too.
     /// The exit code after the help is 1.
-    pub fn help_or_version(&self, purpose: &str) -> Result<(), Ended> {
+    pub fn help_or_version(&self, purpose: &str) -> Result<(), ToolExit> {
         if self.is_empty() || self.has("help") {
             let own = self.own.iter().map(|option| {
                 let value = option.value.map(|value| format!(" <{value}>")).unwrap_or_default();
                 format!("\n\nOnly in Ottla: --{}{value}  {}", option.name, option.about)
             });
-            Err(Ended::failed(
+            Err(ToolExit::failed(
                 self.usage(purpose).into_text() + &own.collect::<String>(),
             ))
         } else if self.has("version") {
-            Err(Ended::version())
+            Err(ToolExit::version())
         } else {
             Ok(())
         }
     }
 
     /// Fails with the help if one of these options is missing.
-    pub fn require(&self, names: &[&str]) -> Result<(), Ended> {
+    pub fn require(&self, names: &[&str]) -> Result<(), ToolExit> {
         match names.iter().find(|name| !self.has(name)) {
             Some(missing) => Err(self.usage(format_args!("Missing required argument \"[{missing}]\""))),
             None => Ok(()),
@@ -231,7 +235,7 @@ impl Options {
     }
 
     /// Fails with the help unless exactly one of these options is given.
-    pub fn exactly_one(&self, names: &[&str]) -> Result<(), Ended> {
+    pub fn exactly_one(&self, names: &[&str]) -> Result<(), ToolExit> {
         if names.iter().filter(|name| self.has(name)).count() == 1 {
             return Ok(());
         }
@@ -243,7 +247,7 @@ impl Options {
     }
 
     /// Refuses all `others` if `used` is given.
-    pub fn exclude(&self, used: &str, others: &[&str]) -> Result<(), Ended> {
+    pub fn exclude(&self, used: &str, others: &[&str]) -> Result<(), ToolExit> {
         match others.iter().find(|other| self.has(used) && self.has(other)) {
             Some(other) => Err(self.usage(format_args!(
                 "Option \"[{used}]\" can't be used with option \"[{other}]\""
@@ -253,12 +257,12 @@ impl Options {
     }
 
     /// Returns an error that consists of the message and the help.
-    pub fn usage(&self, wrong: impl Display) -> Ended {
+    pub fn usage(&self, wrong: impl Display) -> ToolExit {
         explained(self.help, wrong)
     }
 
     /// Checks that `--bootstrap-server` contains valid addresses.
-    pub fn check_servers(&self) -> Result<(), Ended> {
+    pub fn check_servers(&self) -> Result<(), ToolExit> {
         let servers = self.text("bootstrap-server")?.unwrap_or_default();
         let wrong = match servers.trim() {
             "" => "Error while validating the bootstrap address\n",
@@ -278,8 +282,8 @@ impl Options {
     }
 }
 
-fn explained(help: &str, wrong: impl Display) -> Ended {
-    Ended::failed(format!("{wrong}\n{}", help.trim_end_matches('\n')))
+fn explained(help: &str, wrong: impl Display) -> ToolExit {
+    ToolExit::failed(format!("{wrong}\n{}", help.trim_end_matches('\n')))
 }
 
 /// Reads the options in the left column of a help text.
@@ -339,7 +343,7 @@ Option                             Description
 --version                          Display Kafka version.
 ";
 
-    fn parse(line: &str) -> Result<Options, Ended> {
+    fn parse(line: &str) -> Result<Options, ToolExit> {
         let words: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
         Options::parse(HELP, &words)
     }
@@ -359,7 +363,7 @@ Option                             Description
 
     #[test]
     fn invalid_options_cause_the_same_errors_as_in_kafka_tools() {
-        let failed = |line| parse(line).err().map(Ended::into_text);
+        let failed = |line| parse(line).err().map(ToolExit::into_text);
         assert_eq!(failed("--what").unwrap(), "what is not a recognized option");
         assert_eq!(failed("--topic").unwrap(), "Option topic requires an argument");
         let twice = parse("--topic a --topic b").unwrap();

@@ -3,7 +3,7 @@
 //! With it, standard output has one JSON array and nothing else. Errors go to standard error and set the exit code to 1,
 //! even where Kafka's tool prints them to standard output or exits with 0.
 
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
 use crate::tools::options::{Options, OwnOption};
 use crate::tools::say;
 use ottla_base::json::Json;
@@ -25,22 +25,26 @@ pub enum Output {
 
 impl Output {
     /// Reads `--output`. JSON is refused together with the actions in `without`, which have no result to print.
-    pub fn read(options: &Options, without: &[&str]) -> Result<Output, Ended> {
+    pub fn read(options: &Options, without: &[&str]) -> Result<Output, ToolExit> {
         match options.text(OPTION.name)? {
             None | Some("text") => Ok(Output::Text),
             Some("json") => match without.iter().find(|action| options.has(action)) {
-                Some(action) => Err(Ended::failed(format!("--output json cannot be used with --{action}"))),
+                Some(action) => Err(ToolExit::failed(format!(
+                    "--output json cannot be used with --{action}"
+                ))),
                 None => Ok(Output::Json),
             },
-            Some(other) => Err(Ended::failed(format!("--output must be text or json, not '{other}'"))),
+            Some(other) => Err(ToolExit::failed(format!(
+                "--output must be text or json, not '{other}'"
+            ))),
         }
     }
 
     /// Returns the way in which a tool ends after this error.
-    pub fn failure(self, ended: Ended) -> Ended {
+    pub fn failure(self, ended: ToolExit) -> ToolExit {
         match self {
             Output::Text => ended,
-            Output::Json => Ended::failed(ended.into_text().trim_start()),
+            Output::Json => ToolExit::failed(ended.into_text().trim_start()),
         }
     }
 }

@@ -1,19 +1,19 @@
 //! Reads properties for tools, from files and from `key=value` arguments.
 
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
 use crate::tools::options::Options;
 use ottla_base::config::{Properties, properties};
 use std::io;
 
 /// Reads a properties file. If it is missing, the error is only its name, like the message of Java's
 /// `NoSuchFileException`.
-pub fn in_file(file: &str) -> Result<Properties, Ended> {
+pub fn in_file(file: &str) -> Result<Properties, ToolExit> {
     let text = std::fs::read_to_string(file).map_err(|error| match error.kind() {
-        io::ErrorKind::NotFound => Ended::failed(file),
-        _ => Ended::failed(format!("{file}: {error}")),
+        io::ErrorKind::NotFound => ToolExit::failed(file),
+        _ => ToolExit::failed(format!("{file}: {error}")),
     })?;
     properties::parse(&text)
-        .map_err(|wrong| Ended::failed(format!("{file}: malformed \\uxxxx encoding in line {}", wrong.line)))
+        .map_err(|wrong| ToolExit::failed(format!("{file}: malformed \\uxxxx encoding in line {}", wrong.line)))
 }
 
 /// Parses arguments like `key=value`. A key alone has an empty value.
@@ -23,7 +23,7 @@ pub fn of_words(words: &[&str]) -> Properties {
 }
 
 /// Reads the properties from a file, if the option `file` is given, and adds those from the option `words`.
-pub fn given(options: &Options, file: &str, words: &str) -> Result<Properties, Ended> {
+pub fn given(options: &Options, file: &str, words: &str) -> Result<Properties, ToolExit> {
     let mut all = match options.text(file)? {
         Some(file) => in_file(file)?,
         None => Properties::new(),
@@ -40,7 +40,7 @@ pub fn merge(
     options: &Options,
     option: &str,
     usual: &str,
-) -> Result<(), Ended> {
+) -> Result<(), ToolExit> {
     if usual.parse::<u64>().is_ok() {
         options.parsed::<i64>(option)?;
     }

@@ -4,20 +4,20 @@
 
 use ottla_base::error_code::ErrorCode;
 use ottla_base::system;
+use ottla_client::client::failure::Failure;
+use ottla_client::client::{Client, To};
 use ottla_decisions::auth::scram::Mechanism;
-use ottla_remote::client::failure::Failure;
-use ottla_remote::client::{Client, To};
-use ottla_schema::alter_user_scram_credentials_request::{
+use ottla_messages::alter_user_scram_credentials_request::{
     AlterUserScramCredentialsRequest, ScramCredentialDeletion, ScramCredentialUpsertion,
 };
-use ottla_schema::alter_user_scram_credentials_response::AlterUserScramCredentialsResponse;
-use ottla_schema::describe_user_scram_credentials_request::{DescribeUserScramCredentialsRequest, UserName};
-use ottla_schema::describe_user_scram_credentials_response::{
+use ottla_messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResponse;
+use ottla_messages::describe_user_scram_credentials_request::{DescribeUserScramCredentialsRequest, UserName};
+use ottla_messages::describe_user_scram_credentials_response::{
     DescribeUserScramCredentialsResponse, DescribeUserScramCredentialsResult,
 };
 
 /// Default number of iterations, which is also the minimum that Kafka accepts.
-pub const USUAL_ITERATIONS: i32 = 4096;
+pub const DEFAULT_ITERATIONS: i32 = 4096;
 
 /// Describes these users, or all if there are no names.
 pub async fn describe(
@@ -55,7 +55,7 @@ pub fn upsertion(
     iterations: i32,
 ) -> std::io::Result<ScramCredentialUpsertion> {
     let mut salt = [0; 26];
-    system::fill_by_chance(&mut salt)?;
+    system::fill_random(&mut salt)?;
     Ok(ScramCredentialUpsertion {
         name: user.into(),
         mechanism: mechanism as i8,
@@ -74,7 +74,7 @@ pub async fn set(client: &mut Client, user: &str, mechanism: &str, password: &st
         )
     };
     let mechanism = Mechanism::from_name(mechanism).ok_or_else(unknown)?;
-    let upsertion = upsertion(user, mechanism, password, USUAL_ITERATIONS);
+    let upsertion = upsertion(user, mechanism, password, DEFAULT_ITERATIONS);
     let upsertion = upsertion.map_err(|error| Failure::general(&error.to_string()))?;
     let request = AlterUserScramCredentialsRequest {
         upsertions: vec![upsertion],

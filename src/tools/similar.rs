@@ -1,7 +1,7 @@
 //! Finds similar names for a mistyped one.
 
 /// Names at this distance or farther are not suggested.
-const LEAST_ALIKE: usize = 7;
+const MAX_DISTANCE: usize = 7;
 
 /// Returns the names that are most similar to `word`, for "Did you mean". Each name comes with the part of it that is
 /// compared, such as an option without its dashes. A name that begins with `word` is the best match.
@@ -15,10 +15,10 @@ pub fn to(word: &str, names: Vec<(&'static str, &str)>) -> Vec<&'static str> {
     });
     let mut rated: Vec<(usize, &str)> = rated.collect();
     rated.sort_unstable();
-    let best = rated.first().map_or(LEAST_ALIKE, |(distance, _)| *distance);
+    let best = rated.first().map_or(MAX_DISTANCE, |(distance, _)| *distance);
     let alike = rated
         .into_iter()
-        .filter(|(distance, _)| *distance == best && best < LEAST_ALIKE);
+        .filter(|(distance, _)| *distance == best && best < MAX_DISTANCE);
     alike.map(|(_, name)| name).collect()
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::sleep_until;
 
 /// Shorter sleeps are not worth it.
-const SHORTEST: Duration = Duration::from_millis(2);
+const MIN_SLEEP: Duration = Duration::from_millis(2);
 
 /// Limits the number of steps per second.
 pub struct Throttle {
@@ -34,7 +34,7 @@ impl Throttle {
         }
         let wanted = Duration::try_from_secs_f64(count as f64 / self.per_second);
         let until = self.began + wanted.unwrap_or(Duration::from_secs(u32::MAX.into()));
-        if until > Instant::now() + SHORTEST {
+        if until > Instant::now() + MIN_SLEEP {
             sleep_until(until).await;
         }
     }

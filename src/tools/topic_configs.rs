@@ -1,9 +1,9 @@
 //! Reads the configs of topics.
 
-use ottla_remote::client::failure::Failure;
-use ottla_remote::client::{Client, To};
-use ottla_schema::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
-use ottla_schema::describe_configs_response::{DescribeConfigsResponse, DescribeConfigsResult};
+use ottla_client::client::failure::Failure;
+use ottla_client::client::{Client, To};
+use ottla_messages::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
+use ottla_messages::describe_configs_response::{DescribeConfigsResponse, DescribeConfigsResult};
 
 /// Names of the config sources. The index is the source's code in the protocol.
 const SOURCES: [&str; 9] = [

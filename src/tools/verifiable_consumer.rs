@@ -4,19 +4,19 @@
 //! acknowledged record arrives.
 
 use crate::tools::commands::Arguments;
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
 use crate::tools::verifiable_producer::{config, event};
-use crate::tools::{ended, log_error, say};
+use crate::tools::{exit, log_error, say};
 use compact_str::CompactString;
 use ottla_base::json::Json;
 use ottla_base::system;
 use ottla_base::system::Instant;
 use ottla_base::types::{LeaderEpoch, Offset};
-use ottla_remote::client::consumer::Position;
-use ottla_remote::client::consumer::chunk::Arrived;
-use ottla_remote::client::consumer::settings::ConsumerSettings;
-use ottla_remote::client::consumer::{AssignmentChange, Consumer};
-use ottla_remote::client::failure::Failure;
+use ottla_client::client::consumer::Position;
+use ottla_client::client::consumer::chunk::FetchedRecord;
+use ottla_client::client::consumer::settings::ConsumerSettings;
+use ottla_client::client::consumer::{AssignmentChange, Consumer};
+use ottla_client::client::failure::Failure;
 use std::time::Duration;
 
 const HELP: &str = include_str!("help/verifiable-consumer.txt");
@@ -50,13 +50,13 @@ struct Came {
 
 /// Consumes until it has enough records, an error occurs or a signal arrives. In each case it closes the consumer and
 /// prints `shutdown_complete`.
-pub async fn run(words: Vec<String>) -> Result<(), Ended> {
+pub async fn run(words: Vec<String>) -> Result<(), ToolExit> {
     if words.is_empty() {
-        return Err(Ended::told(HELP.trim_end()));
+        return Err(ToolExit::told(HELP.trim_end()));
     }
     let arguments = Arguments::parse_alone(HELP, &words, NUMBERS)?;
     let mut consumer = Consumer::new(settings(&arguments)?);
-    let signal = system::stop_signal().map_err(Ended::failed)?;
+    let signal = system::stop_signal().map_err(ToolExit::failed)?;
     say(event("startup_complete", []));
     let consumed = tokio::select! {
         consumed = consume(&mut consumer, &arguments) => Ok(consumed),
@@ -82,11 +82,11 @@ pub async fn run(words: Vec<String>) -> Result<(), Ended> {
     }
     consumed
         .map(drop)
-        .map_err(|number| Ended::with(ended::by_signal(number)))
+        .map_err(|number| ToolExit::with(exit::by_signal(number)))
 }
 
 /// Builds the consumer's settings. The options and their defaults win over the properties file.
-fn settings(arguments: &Arguments) -> Result<ConsumerSettings, Ended> {
+fn settings(arguments: &Arguments) -> Result<ConsumerSettings, ToolExit> {
     let mut given = config(HELP, arguments, "--consumer.config")?;
     let protocol = arguments.text("--group-protocol").unwrap_or("classic");
     let is_classic = protocol.eq_ignore_ascii_case("classic");
@@ -118,7 +118,7 @@ fn settings(arguments: &Arguments) -> Result<ConsumerSettings, Ended> {
     let all = options.into_iter().chain(perhaps).chain(assignor);
     given.extend(all.map(|(key, value)| (key.to_owned(), value.to_owned())));
     let servers = arguments.text("--bootstrap-server").unwrap_or_default();
-    ConsumerSettings::new(servers, &given).map_err(Ended::failed)
+    ConsumerSettings::new(servers, &given).map_err(ToolExit::failed)
 }
 
 /// Polls until `--max-messages` is reached, or forever if it is negative. Unless `--enable-autocommit` is given,
@@ -133,7 +133,7 @@ async fn consume(consumer: &mut Consumer, arguments: &Arguments) -> Result<(), F
     let mut consumed = 0;
     while consumed < most {
         let mut came = Came::default();
-        let mut take = |arrived: &Arrived<'_>| came.take(arrived, most - consumed, is_verbose);
+        let mut take = |arrived: &FetchedRecord<'_>| came.take(arrived, most - consumed, is_verbose);
         let polled = consumer.poll(Instant::now() + POLL, &mut take).await;
         // Report rebalances before the records, and even if the poll has failed.
         for (_, change) in consumer.changes.drain(..) {
@@ -157,7 +157,7 @@ async fn consume(consumer: &mut Consumer, arguments: &Arguments) -> Result<(), F
 impl Came {
     /// Counts a record. Returns whether this poll may deliver more. `wanted` is the number of records that were still
     /// missing before this poll.
-    fn take(&mut self, arrived: &Arrived<'_>, wanted: u64, is_verbose: bool) -> bool {
+    fn take(&mut self, arrived: &FetchedRecord<'_>, wanted: u64, is_verbose: bool) -> bool {
         let offset = arrived.record.offset;
         if self.all == 0 {
             self.topic = arrived.topic.into();
@@ -193,7 +193,7 @@ impl Came {
     }
 }
 
-fn of_record(arrived: &Arrived<'_>) -> Json {
+fn of_record(arrived: &FetchedRecord<'_>) -> Json {
     let text = |field: Option<&[u8]>| match field {
         Some(bytes) => Json::text(String::from_utf8_lossy(bytes)),
         None => Json::Null,

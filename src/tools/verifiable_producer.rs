@@ -4,16 +4,16 @@
 //! without being kept.
 
 use crate::tools::commands::Arguments;
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
+use crate::tools::java_exceptions::exception;
 use crate::tools::throttle::Throttle;
-use crate::tools::thrown::exception;
-use crate::tools::{ended, properties, say};
+use crate::tools::{exit, properties, say};
 use ottla_base::config::Properties;
 use ottla_base::config::value::java_double;
 use ottla_base::json::Json;
 use ottla_base::system;
-use ottla_remote::client::producer::settings::ProducerSettings;
-use ottla_remote::client::producer::{Delivery, Outgoing, Producer};
+use ottla_client::client::producer::settings::ProducerSettings;
+use ottla_client::client::producer::{Delivery, Outgoing, Producer};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -67,9 +67,9 @@ struct Counted {
 
 /// Sends until `--max-messages` is reached or a signal arrives. Then waits for the records on their way, and prints the
 /// totals as the event `tool_data`.
-pub async fn run(words: Vec<String>) -> Result<(), Ended> {
+pub async fn run(words: Vec<String>) -> Result<(), ToolExit> {
     if words.is_empty() {
-        return Err(Ended::told(HELP.trim_end()));
+        return Err(ToolExit::told(HELP.trim_end()));
     }
     let arguments = Arguments::parse_alone(HELP, &words, NUMBERS)?;
     let repeating: Option<i64> = arguments.number("--repeating-keys");
@@ -83,7 +83,7 @@ pub async fn run(words: Vec<String>) -> Result<(), Ended> {
     let producer = Producer::start(settings(&arguments)?, on_delivery);
     let per_second = arguments.number("--throughput").unwrap_or(-1);
     let began = system::date();
-    let signal = system::stop_signal().map_err(Ended::failed)?;
+    let signal = system::stop_signal().map_err(ToolExit::failed)?;
     say(event("startup_complete", []));
     let number = tokio::select! {
         () = send_all(&producer, &arguments, form, &counted) => None,
@@ -102,7 +102,7 @@ pub async fn run(words: Vec<String>) -> Result<(), Ended> {
             ("avg_throughput", Json::Number(java_double(average))),
         ],
     ));
-    number.map_or(Ok(()), |number| Err(Ended::with(ended::by_signal(number))))
+    number.map_or(Ok(()), |number| Err(ToolExit::with(exit::by_signal(number))))
 }
 
 /// Sends `--max-messages` records, or sends forever if that is negative. Does not wait for the acknowledgements.
@@ -181,7 +181,7 @@ fn tell(form: RecordFormat, counted: &Counted, delivery: &Delivery<'_>) {
 }
 
 /// Builds the producer's settings. The properties file wins over `--acks`, and may also turn retries on.
-fn settings(arguments: &Arguments) -> Result<ProducerSettings, Ended> {
+fn settings(arguments: &Arguments) -> Result<ProducerSettings, ToolExit> {
     let mut given = Properties::new();
     let acks = arguments.text("--acks").unwrap_or("-1");
     if !["0", "1", "-1"].contains(&acks) {
@@ -193,11 +193,11 @@ fn settings(arguments: &Arguments) -> Result<ProducerSettings, Ended> {
     given.insert("retries".to_owned(), "0".to_owned());
     given.extend(config(HELP, arguments, "--producer.config")?);
     let servers = arguments.text("--bootstrap-server").unwrap_or_default();
-    ProducerSettings::without_transactions(servers, &given).map_err(Ended::failed)
+    ProducerSettings::without_transactions(servers, &given).map_err(ToolExit::failed)
 }
 
 /// Reads the properties file. Two options can name it, of which `old` is deprecated.
-pub fn config(help: &'static str, arguments: &Arguments, old: &str) -> Result<Properties, Ended> {
+pub fn config(help: &'static str, arguments: &Arguments, old: &str) -> Result<Properties, ToolExit> {
     let new = "--command-config";
     if arguments.has(old) && arguments.has(new) {
         let wrong = format!("Options {old} and {new} are mutually exclusive.");

@@ -17,10 +17,10 @@
 use crate::support::client::{BROKER, Client};
 use crate::support::{Start, TestFolder, roles, users};
 use ottla_base::record::compress::Codec;
-use ottla_schema::fetch_snapshot_request::FetchSnapshotRequest;
-use ottla_schema::fetch_snapshot_response::FetchSnapshotResponse;
-use ottla_schema::push_telemetry_request::PushTelemetryRequest;
-use ottla_schema::push_telemetry_response::PushTelemetryResponse;
+use ottla_messages::fetch_snapshot_request::FetchSnapshotRequest;
+use ottla_messages::fetch_snapshot_response::FetchSnapshotResponse;
+use ottla_messages::push_telemetry_request::PushTelemetryRequest;
+use ottla_messages::push_telemetry_response::PushTelemetryResponse;
 
 const INVALID_REQUEST: i16 = 42;
 

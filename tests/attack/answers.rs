@@ -2,8 +2,8 @@
 
 use crate::support::client::{Client, fetch_request};
 use crate::support::{Start, TestFolder};
-use ottla_schema::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
-use ottla_schema::fetch_response::FetchResponse;
+use ottla_messages::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
+use ottla_messages::fetch_response::FetchResponse;
 use std::time::{Duration, Instant};
 
 const GROUP: i8 = 32;
@@ -11,7 +11,7 @@ const GROUP: i8 = 32;
 #[test]
 fn describing_configs_of_nonexistent_groups_does_not_fill_the_memory() {
     const CLIENTS: usize = 8;
-    const MOST: usize = 400 << 20;
+    const MAX_BYTES: usize = 400 << 20;
     let folder = TestFolder::make();
     let broker = Start::on(folder.path()).start();
     let Some(before) = broker.memory() else { return };
@@ -34,7 +34,7 @@ fn describing_configs_of_nonexistent_groups_does_not_fill_the_memory() {
     };
     std::thread::scope(|scope| (0..CLIENTS).for_each(|client| drop(scope.spawn(move || ask(client)))));
     let peak = broker.memory().unwrap().peak;
-    assert!(peak < MOST, "{} MB", peak >> 20);
+    assert!(peak < MAX_BYTES, "{} MB", peak >> 20);
     let until = Instant::now() + Duration::from_secs(60);
     while broker.memory().unwrap().now > before.now + (100 << 20) {
         assert!(Instant::now() < until, "{:?} of {before:?}", broker.memory());

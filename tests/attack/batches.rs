@@ -8,18 +8,18 @@ use bytes::Bytes;
 use ottla_base::record::build::{BatchBuilder, BatchSpec};
 use ottla_base::record::compress::{Codec, Compression, compress};
 use ottla_base::record::header::{BatchHeader, HEADER_SIZE, LOG_OVERHEAD};
-use ottla_schema::delete_records_request::DeleteRecordsRequest;
-use ottla_schema::delete_records_response::DeleteRecordsResponse;
-use ottla_schema::describe_producers_request::DescribeProducersRequest;
-use ottla_schema::describe_producers_response::DescribeProducersResponse;
-use ottla_schema::fetch_request::FetchRequest;
-use ottla_schema::fetch_response::FetchResponse;
-use ottla_schema::list_offsets_request::ListOffsetsRequest;
-use ottla_schema::list_offsets_response::ListOffsetsResponse;
-use ottla_schema::produce_response::ProduceResponse;
-use ottla_schema::write_txn_markers_request::WriteTxnMarkersRequest;
-use ottla_schema::write_txn_markers_response::WriteTxnMarkersResponse;
-use ottla_schema::{
+use ottla_messages::delete_records_request::DeleteRecordsRequest;
+use ottla_messages::delete_records_response::DeleteRecordsResponse;
+use ottla_messages::describe_producers_request::DescribeProducersRequest;
+use ottla_messages::describe_producers_response::DescribeProducersResponse;
+use ottla_messages::fetch_request::FetchRequest;
+use ottla_messages::fetch_response::FetchResponse;
+use ottla_messages::list_offsets_request::ListOffsetsRequest;
+use ottla_messages::list_offsets_response::ListOffsetsResponse;
+use ottla_messages::produce_response::ProduceResponse;
+use ottla_messages::write_txn_markers_request::WriteTxnMarkersRequest;
+use ottla_messages::write_txn_markers_response::WriteTxnMarkersResponse;
+use ottla_messages::{
     delete_records_request as delete, describe_producers_request as describe, fetch_request as fetch,
     list_offsets_request as list, write_txn_markers_request as end,
 };

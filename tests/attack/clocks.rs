@@ -6,12 +6,12 @@ use crate::faults::Faults;
 use crate::support::client::Client;
 use crate::support::log::{batch, content, numbered, read_all};
 use crate::support::{Broker, Start, TestFolder};
-use ottla_schema::heartbeat_request::HeartbeatRequest;
-use ottla_schema::heartbeat_response::HeartbeatResponse;
-use ottla_schema::join_group_request::{JoinGroupRequest, JoinGroupRequestProtocol};
-use ottla_schema::join_group_response::JoinGroupResponse;
-use ottla_schema::sync_group_request::SyncGroupRequest;
-use ottla_schema::sync_group_response::SyncGroupResponse;
+use ottla_messages::heartbeat_request::HeartbeatRequest;
+use ottla_messages::heartbeat_response::HeartbeatResponse;
+use ottla_messages::join_group_request::{JoinGroupRequest, JoinGroupRequestProtocol};
+use ottla_messages::join_group_response::JoinGroupResponse;
+use ottla_messages::sync_group_request::SyncGroupRequest;
+use ottla_messages::sync_group_response::SyncGroupResponse;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
@@ -130,7 +130,7 @@ fn group_members_keep_their_session_after_a_long_suspension_of_the_broker() {
 }
 
 /// Request timeout, after which the batch is sent again on another connection, as producers do.
-const IMPATIENCE: Duration = Duration::from_millis(50);
+const RETRY_TIMEOUT: Duration = Duration::from_millis(50);
 
 #[test]
 fn retries_to_a_suspended_broker_are_written_once_and_in_order() {
@@ -138,7 +138,7 @@ fn retries_to_a_suspended_broker_are_written_once_and_in_order() {
     let broker = Start::on(&folder.join("data")).start();
     let connect = || {
         let client = Client::connect(broker.address()).unwrap();
-        client.stream.set_read_timeout(Some(IMPATIENCE)).unwrap();
+        client.stream.set_read_timeout(Some(RETRY_TIMEOUT)).unwrap();
         client
     };
     let mut client = Client::connect(broker.address()).unwrap();
@@ -149,8 +149,8 @@ fn retries_to_a_suspended_broker_are_written_once_and_in_order() {
     let sent = std::thread::scope(|scope| {
         scope.spawn(|| {
             while !ended.load(Ordering::Relaxed) {
-                broker.suspended(|| std::thread::sleep(3 * IMPATIENCE));
-                std::thread::sleep(IMPATIENCE);
+                broker.suspended(|| std::thread::sleep(3 * RETRY_TIMEOUT));
+                std::thread::sleep(RETRY_TIMEOUT);
             }
         });
         let (began, mut sent, mut client) = (Instant::now(), Vec::new(), connect());

@@ -8,16 +8,16 @@ use crate::support::random::Random;
 use crate::support::roles::CLUSTER;
 use crate::support::{Broker, Start, TestFolder, roles};
 use ottla_base::record::build::BatchSpec;
-use ottla_schema::alter_client_quotas_request::AlterClientQuotasRequest;
-use ottla_schema::alter_client_quotas_response::AlterClientQuotasResponse;
-use ottla_schema::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
-use ottla_schema::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
-use ottla_schema::create_topics_request::{CreatableTopic, CreateTopicsRequest};
-use ottla_schema::create_topics_response::CreateTopicsResponse;
-use ottla_schema::incremental_alter_configs_request::IncrementalAlterConfigsRequest;
-use ottla_schema::incremental_alter_configs_response::IncrementalAlterConfigsResponse;
-use ottla_schema::wire::Reader;
-use ottla_schema::{Message, alter_client_quotas_request as quotas, incremental_alter_configs_request as alter};
+use ottla_messages::alter_client_quotas_request::AlterClientQuotasRequest;
+use ottla_messages::alter_client_quotas_response::AlterClientQuotasResponse;
+use ottla_messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
+use ottla_messages::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
+use ottla_messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
+use ottla_messages::create_topics_response::CreateTopicsResponse;
+use ottla_messages::incremental_alter_configs_request::IncrementalAlterConfigsRequest;
+use ottla_messages::incremental_alter_configs_response::IncrementalAlterConfigsResponse;
+use ottla_messages::wire::Reader;
+use ottla_messages::{Message, alter_client_quotas_request as quotas, incremental_alter_configs_request as alter};
 use std::io::Write;
 use std::time::{Duration, Instant};
 
@@ -158,7 +158,7 @@ fn a_request_too_large_for_the_metadata_log_does_not_affect_later_ones() {
     let name = |number| format!("{number}{}", "x".repeat(1_400));
     let answer: IncrementalAlterConfigsResponse = client.call(1, &configs((0..9_000).map(name))).unwrap();
     let refused = |row: &&_| {
-        (*row as &ottla_schema::incremental_alter_configs_response::AlterConfigsResourceResponse).error_code
+        (*row as &ottla_messages::incremental_alter_configs_response::AlterConfigsResourceResponse).error_code
             == UNKNOWN_SERVER_ERROR
     };
     assert_eq!(answer.responses.iter().filter(refused).count(), 9_000);

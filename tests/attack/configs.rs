@@ -5,7 +5,7 @@ use crate::stranger;
 use crate::support::client::{BROKER, Client, frame};
 use crate::support::{Start, TestFolder};
 use compact_str::CompactString;
-use ottla_schema::{
+use ottla_messages::{
     Message, alter_configs_request as alter, describe_configs_request as describe,
     incremental_alter_configs_request as incremental,
 };
@@ -17,7 +17,7 @@ const GROUP: i8 = 32;
 /// Number of rows of each kind. Quadratic code would take minutes with them.
 const ROWS: usize = 20_000;
 /// Maximum size of a response.
-const LARGEST_ANSWER: usize = 64 << 20;
+const MAX_RESPONSE_BYTES: usize = 64 << 20;
 
 fn last<Q: Message>(request: Q) -> (&'static str, Vec<u8>) {
     let name = std::any::type_name::<Q>().rsplit(':').next().unwrap_or_default();
@@ -141,6 +141,6 @@ fn requests_for_many_configs_do_not_delay_other_clients() {
             client.read_frame().unwrap().len()
         });
         assert!(waited < stranger::TOO_LONG, "{name}: {waited:?}");
-        assert!(answer < LARGEST_ANSWER, "{name}: an answer of {answer} bytes");
+        assert!(answer < MAX_RESPONSE_BYTES, "{name}: an answer of {answer} bytes");
     }
 }

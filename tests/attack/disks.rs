@@ -3,11 +3,11 @@
 use crate::faults::Faults;
 use crate::stranger;
 use crate::support::client::{BROKER, Client};
-use crate::support::cluster::{Cluster, DIRS, PATIENCE, PATIENT};
+use crate::support::cluster::{Cluster, DIRS, LONG_TIMEOUTS, TIMEOUT};
 use crate::support::log::batch;
 use crate::support::{Start, TestFolder};
 use ottla_base::record::build::BatchSpec;
-use ottla_schema::metadata_response::MetadataResponse;
+use ottla_messages::metadata_response::MetadataResponse;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -37,7 +37,7 @@ fn a_replica_leaves_the_isr_if_its_disk_dies_while_nothing_is_written() {
         let ids = std::fs::read_to_string(dir.join(".ottla_ids"));
         ids.is_ok_and(|text| text.contains("t 0 "))
     };
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     let dir = loop {
         if let Some(dir) = dirs.iter().find(has_topic) {
             break dir;
@@ -54,7 +54,7 @@ fn a_replica_leaves_the_isr_if_its_disk_dies_while_nothing_is_written() {
 
 #[test]
 fn new_fetchers_do_not_wait_for_an_old_one_whose_disk_hangs() {
-    let mut cluster = Cluster::start(&[("log.flush.interval.messages", "1"), PATIENT[0]]);
+    let mut cluster = Cluster::start(&[("log.flush.interval.messages", "1"), LONG_TIMEOUTS[0]]);
     let faults = Faults::new(&cluster.home(2));
     // A later change of the partition's metadata would wait for the flush. Brokers with one log dir do not report it.
     let [first, second] = [1, 2].map(|node| cluster.home(node).join(DIRS[0]).display().to_string());
@@ -71,7 +71,7 @@ fn new_fetchers_do_not_wait_for_an_old_one_whose_disk_hangs() {
     produce("hangs");
     cluster.until_same(1, 2, "hangs");
     faults.only_in("hangs-0/00000000000000000000.log");
-    faults.syncs_take(PATIENCE * 10);
+    faults.syncs_take(TIMEOUT * 10);
     produce("hangs");
     faults.await_sync();
     let changed = cluster.client(1).set_config(BROKER, "", "num.replica.fetchers", "2");
@@ -98,7 +98,7 @@ fn a_log_dir_goes_offline_if_the_folder_of_a_deleted_topic_cannot_be_renamed() {
     faults.renames_fail();
     // The node may end before it responds.
     let _ = client.delete_topic("t");
-    let (_, said) = broker.ended(PATIENCE);
+    let (_, said) = broker.ended(TIMEOUT);
     assert!(!said.starts_with("it goes on"), "{said}");
     let broker = start().start();
     use_topic(&mut Client::connect(broker.address()).unwrap());
@@ -140,13 +140,13 @@ fn a_stopping_broker_closes_its_connections_before_it_waits_for_a_disk() {
     );
     client.await_leaders().unwrap();
     faults.only_in("hangs-0/00000000000000000000.log");
-    faults.syncs_take(PATIENCE * 10);
+    faults.syncs_take(TIMEOUT * 10);
     for _ in 0..2 {
         let produced = client.produce("hangs", 0, batch("r", 1, 600_000, BatchSpec::default()));
         assert_eq!(produced.unwrap().error_code, 0);
     }
     faults.await_sync();
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     broker.signal(rustix::process::Signal::TERM);
     while client.metadata().is_ok() {
         assert!(Instant::now() < until, "the broker still serves clients");
@@ -165,8 +165,8 @@ fn a_failed_log_dir_is_noticed_while_a_checkpoint_hangs() {
     let mut produce = || client.produce("t", 0, batch("r", 1, 10, BatchSpec::default()));
     assert_eq!(produce().unwrap().error_code, 0);
     faults.only_in("replication-offset-checkpoint");
-    faults.syncs_take(PATIENCE * 10);
-    let until = Instant::now() + PATIENCE;
+    faults.syncs_take(TIMEOUT * 10);
+    let until = Instant::now() + TIMEOUT;
     while faults.syncs() == 0 {
         assert!(Instant::now() < until, "the broker writes no checkpoint");
         assert_eq!(produce().unwrap().error_code, 0);
@@ -176,6 +176,6 @@ fn a_failed_log_dir_is_noticed_while_a_checkpoint_hangs() {
     faults.syncs_fail(true);
     // The node may end before it responds.
     let _ = produce();
-    let (_, said) = broker.ended(PATIENCE);
+    let (_, said) = broker.ended(TIMEOUT);
     assert!(!said.starts_with("it goes on"), "{said}");
 }

@@ -2,7 +2,7 @@
 //! `faults.c` for that.
 
 use crate::support::Start;
-use crate::support::cluster::PATIENCE;
+use crate::support::cluster::TIMEOUT;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -86,7 +86,7 @@ impl Faults {
 
     /// Waits until the first affected sync has begun.
     pub fn await_sync(&self) {
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         while self.syncs() == 0 {
             assert!(Instant::now() < until, "nothing is flushed");
             std::thread::yield_now();

@@ -3,7 +3,7 @@
 use crate::stranger;
 use crate::support::client::{Client, frame};
 use crate::support::{Broker, Start, TestFolder, users};
-use ottla_schema::api_versions_request::ApiVersionsRequest;
+use ottla_messages::api_versions_request::ApiVersionsRequest;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -3,23 +3,23 @@
 use crate::stranger;
 use crate::support::client::Client;
 use crate::support::{Broker, Start, TestFolder};
-use ottla_schema::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
-use ottla_schema::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
-use ottla_schema::create_partitions_request::CreatePartitionsRequest;
-use ottla_schema::create_partitions_response::CreatePartitionsResponse;
-use ottla_schema::find_coordinator_request::FindCoordinatorRequest;
-use ottla_schema::find_coordinator_response::FindCoordinatorResponse;
-use ottla_schema::offset_commit_request::{
+use ottla_messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
+use ottla_messages::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
+use ottla_messages::create_partitions_request::CreatePartitionsRequest;
+use ottla_messages::create_partitions_response::CreatePartitionsResponse;
+use ottla_messages::find_coordinator_request::FindCoordinatorRequest;
+use ottla_messages::find_coordinator_response::FindCoordinatorResponse;
+use ottla_messages::offset_commit_request::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
-use ottla_schema::offset_commit_response::OffsetCommitResponse;
-use ottla_schema::offset_delete_request::{
+use ottla_messages::offset_commit_response::OffsetCommitResponse;
+use ottla_messages::offset_delete_request::{
     OffsetDeleteRequest, OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
 };
-use ottla_schema::offset_delete_response::OffsetDeleteResponse;
-use ottla_schema::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestTopic};
-use ottla_schema::offset_fetch_response::OffsetFetchResponse;
-use ottla_schema::{Message, create_partitions_request as create};
+use ottla_messages::offset_delete_response::OffsetDeleteResponse;
+use ottla_messages::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestTopic};
+use ottla_messages::offset_fetch_response::OffsetFetchResponse;
+use ottla_messages::{Message, create_partitions_request as create};
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
@@ -27,7 +27,7 @@ const OFFSETS: &str = "__consumer_offsets";
 const UNKNOWN_SERVER_ERROR: i16 = -1;
 const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
 const NOT_COORDINATOR: i16 = 16;
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A broker with a topic `t` of one partition, ready to coordinate groups.
 fn start(folder: &TestFolder) -> Broker {
@@ -41,7 +41,7 @@ fn start(folder: &TestFolder) -> Broker {
 }
 
 fn await_coordinator(client: &mut Client) {
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     let request = FindCoordinatorRequest {
         key: "g".into(),
         ..Default::default()
@@ -87,7 +87,7 @@ fn from_four<Q: Message + Sync, A: Message + Send>(broker: &Broker, version: i16
     let began = Instant::now();
     let (waited, answers) = stranger::beside(broker.address(), attack);
     assert!(waited < stranger::TOO_LONG, "{waited:?}");
-    assert!(began.elapsed() < PATIENCE, "{:?}", began.elapsed());
+    assert!(began.elapsed() < TIMEOUT, "{:?}", began.elapsed());
     answers
 }
 

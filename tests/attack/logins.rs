@@ -8,10 +8,12 @@ use crate::support::roles::CLUSTER;
 use crate::support::{Broker, Start, TestFolder, roles, users};
 use ottla_decisions::auth::sasl;
 use ottla_decisions::auth::scram::Mechanism;
-use ottla_schema::alter_user_scram_credentials_request::{AlterUserScramCredentialsRequest, ScramCredentialUpsertion};
-use ottla_schema::alter_user_scram_credentials_response::AlterUserScramCredentialsResponse;
-use ottla_schema::sasl_authenticate_request::SaslAuthenticateRequest;
-use ottla_schema::sasl_authenticate_response::SaslAuthenticateResponse;
+use ottla_messages::alter_user_scram_credentials_request::{
+    AlterUserScramCredentialsRequest, ScramCredentialUpsertion,
+};
+use ottla_messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResponse;
+use ottla_messages::sasl_authenticate_request::SaslAuthenticateRequest;
+use ottla_messages::sasl_authenticate_response::SaslAuthenticateResponse;
 use std::io::Write;
 use std::path::Path;
 use std::sync::Barrier;
@@ -19,7 +21,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 const INVALID_REQUEST: i16 = 42;
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const HANDLER: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler";
 
 /// Configures a broker that accepts tokens of the provider with these keys.
@@ -186,7 +188,7 @@ fn during_a_password_change_only_the_old_or_new_password_is_accepted() {
                 // The controller is another node, so the broker learns of the change a moment later.
                 let began = Instant::now();
                 while !knows(&broker, "carol", password) {
-                    assert!(began.elapsed() < PATIENCE, "{password} never counts");
+                    assert!(began.elapsed() < TIMEOUT, "{password} never counts");
                 }
             }
         }
@@ -253,6 +255,6 @@ fn a_certificate_with_thousands_of_names_delays_no_other_client() {
         // The largest certificate exceeds the handshake buffer of the client.
         assert!(served.is_ok() || names > 1_000, "{names}: {served:?}");
         client.metadata().unwrap();
-        assert!(began.elapsed() < PATIENCE, "{names}: {:?}", began.elapsed());
+        assert!(began.elapsed() < TIMEOUT, "{names}: {:?}", began.elapsed());
     }
 }

@@ -1,17 +1,17 @@
 //! Clients that send many Produce requests while followers are offline, and read no responses.
 
 use crate::support::client::{frame, produce_request};
-use crate::support::cluster::{Cluster, PATIENT, led_by};
+use crate::support::cluster::{Cluster, LONG_TIMEOUTS, led_by};
 use crate::support::log::{FIRST_TIMESTAMP, batch, numbered};
 use crate::support::transactional::{Producer, coordinator};
 use bytes::Bytes;
 use ottla_base::record::build::{BatchBuilder, BatchSpec};
 use ottla_base::record::compress::{Codec, Compression};
-use ottla_schema::metadata_request::{MetadataRequest, MetadataRequestTopic};
-use ottla_schema::metadata_response::MetadataResponse;
-use ottla_schema::produce_request as produce;
-use ottla_schema::produce_request::ProduceRequest;
-use ottla_schema::produce_response::ProduceResponse;
+use ottla_messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
+use ottla_messages::metadata_response::MetadataResponse;
+use ottla_messages::produce_request as produce;
+use ottla_messages::produce_request::ProduceRequest;
+use ottla_messages::produce_response::ProduceResponse;
 use std::io::Write;
 use std::time::Duration;
 
@@ -34,7 +34,7 @@ fn with_strangers(partitions: usize) -> ProduceRequest {
 
 #[test]
 fn long_produce_responses_that_wait_for_followers_take_little_memory() {
-    let cluster = Cluster::start(&PATIENT);
+    let cluster = Cluster::start(&LONG_TIMEOUTS);
     cluster.create_topic("t", &[1, 2]);
     let mut client = cluster.client(1);
     client.metadata_when(led_by(1)).unwrap();
@@ -56,7 +56,7 @@ fn clients_that_read_no_responses_do_not_block_others() {
     /// More clients than may decompress batches at the same time.
     const CLIENTS: usize = 24;
     const ANSWERS: usize = 99;
-    let cluster = Cluster::start(&PATIENT);
+    let cluster = Cluster::start(&LONG_TIMEOUTS);
     cluster.create_topic("t", &[1, 2]);
     cluster.create_topic("other", &[1]);
     let mut client = cluster.client(1);
@@ -98,7 +98,7 @@ fn requests_queued_behind_a_produce_leave_memory_for_follower_fetches() {
         ("queued.max.request.bytes", "100000"),
         ("socket.request.max.bytes", "100000"),
     ];
-    let overrides: Vec<_> = PATIENT.into_iter().chain(most).collect();
+    let overrides: Vec<_> = LONG_TIMEOUTS.into_iter().chain(most).collect();
     let cluster = Cluster::start(&overrides);
     cluster.create_topic("t", &[1, 2]);
     let mut client = cluster.client(1);
@@ -136,7 +136,7 @@ fn a_large_idempotent_produce_leaves_memory_for_follower_fetches() {
     let large = produce_request(-1, "t", 0, batch("r", 1, 90_000, spec));
     let largest = (frame(&large, 8, 0).len() - 4).to_string();
     let most = ["queued.max.request.bytes", "socket.request.max.bytes"].map(|key| (key, largest.as_str()));
-    let cluster = Cluster::start(&[PATIENT, most].concat());
+    let cluster = Cluster::start(&[LONG_TIMEOUTS, most].concat());
     cluster.create_topic("t", &[1, 2]);
     let answer: ProduceResponse = cluster.client(1).call(8, &large).unwrap();
     assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
@@ -155,7 +155,7 @@ fn a_large_transactional_produce_leaves_memory_for_the_followers_of_its_coordina
     };
     let largest = (frame(&large((0, 0)), 12, 0).len() - 4).to_string();
     let most = ["queued.max.request.bytes", "socket.request.max.bytes"].map(|key| (key, largest.as_str()));
-    let cluster = Cluster::start(&[PATIENT, most].concat());
+    let cluster = Cluster::start(&[LONG_TIMEOUTS, most].concat());
     let node = coordinator(&mut cluster.client(1), "x");
     cluster.create_topic("t", &[node]);
     let mut client = cluster.client(node);

@@ -4,9 +4,9 @@
 use crate::stranger;
 use crate::support::client::Client;
 use crate::support::{Broker, Start, TestFolder, roles};
+use ottla_messages::broker_heartbeat_request::BrokerHeartbeatRequest;
+use ottla_messages::broker_heartbeat_response::BrokerHeartbeatResponse;
 use ottla_node::api::APIS;
-use ottla_schema::broker_heartbeat_request::BrokerHeartbeatRequest;
-use ottla_schema::broker_heartbeat_response::BrokerHeartbeatResponse;
 use protocol_tests::declarations::{Declarations, Message, within};
 use protocol_tests::sample::{Plan, fill};
 use std::io::Write;

@@ -3,20 +3,20 @@
 use crate::stranger;
 use crate::support::client::{Client, frame};
 use crate::support::{TestFolder, roles, users};
-use ottla_schema::create_acls_request::{AclCreation, CreateAclsRequest};
-use ottla_schema::create_acls_response::CreateAclsResponse;
-use ottla_schema::create_delegation_token_request::{CreatableRenewers, CreateDelegationTokenRequest};
-use ottla_schema::create_delegation_token_response::CreateDelegationTokenResponse;
-use ottla_schema::delete_acls_request::{DeleteAclsFilter, DeleteAclsRequest};
-use ottla_schema::delete_acls_response::DeleteAclsResponse;
-use ottla_schema::describe_delegation_token_request::{DescribeDelegationTokenOwner, DescribeDelegationTokenRequest};
-use ottla_schema::describe_delegation_token_response::DescribeDelegationTokenResponse;
-use ottla_schema::describe_topic_partitions_request::DescribeTopicPartitionsRequest;
-use ottla_schema::describe_topic_partitions_response::DescribeTopicPartitionsResponse;
-use ottla_schema::metadata_request::{MetadataRequest, MetadataRequestTopic};
-use ottla_schema::metadata_response::MetadataResponse;
-use ottla_schema::produce_request as produce;
-use ottla_schema::produce_request::ProduceRequest;
+use ottla_messages::create_acls_request::{AclCreation, CreateAclsRequest};
+use ottla_messages::create_acls_response::CreateAclsResponse;
+use ottla_messages::create_delegation_token_request::{CreatableRenewers, CreateDelegationTokenRequest};
+use ottla_messages::create_delegation_token_response::CreateDelegationTokenResponse;
+use ottla_messages::delete_acls_request::{DeleteAclsFilter, DeleteAclsRequest};
+use ottla_messages::delete_acls_response::DeleteAclsResponse;
+use ottla_messages::describe_delegation_token_request::{DescribeDelegationTokenOwner, DescribeDelegationTokenRequest};
+use ottla_messages::describe_delegation_token_response::DescribeDelegationTokenResponse;
+use ottla_messages::describe_topic_partitions_request::DescribeTopicPartitionsRequest;
+use ottla_messages::describe_topic_partitions_response::DescribeTopicPartitionsResponse;
+use ottla_messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
+use ottla_messages::metadata_response::MetadataResponse;
+use ottla_messages::produce_request as produce;
+use ottla_messages::produce_request::ProduceRequest;
 use std::io::Write;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -28,7 +28,7 @@ const POLICY_VIOLATION: i16 = 44;
 const TOPIC_DENIED: i16 = 29;
 const CLUSTER_DENIED: i16 = 31;
 /// Maximum CPU time in a debug build. Quadratic code takes several times as long.
-const MOST: Duration = Duration::from_secs(5);
+const MAX_CPU_TIME: Duration = Duration::from_secs(5);
 const MEMORY: usize = 400 << 20;
 
 fn creations(names: impl Iterator<Item = usize>) -> CreateAclsRequest {
@@ -87,7 +87,7 @@ fn deleting_acls_by_resource_name_does_not_scan_all_acls() {
             .iter()
             .all(|result| result.matching_acls.len() == 1)
     );
-    assert!(cost < MOST, "{cost:?}");
+    assert!(cost < MAX_CPU_TIME, "{cost:?}");
 }
 
 #[test]
@@ -154,7 +154,7 @@ fn describing_delegation_tokens_of_many_owners_is_cheap() {
     let answer: DescribeDelegationTokenResponse = alice.call(3, &request).unwrap();
     let cost = broker.processor_time() - before;
     assert_eq!(answer.tokens.len(), 1_000);
-    assert!(cost < MOST, "{cost:?}");
+    assert!(cost < MAX_CPU_TIME, "{cost:?}");
 }
 
 #[test]

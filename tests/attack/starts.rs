@@ -9,7 +9,7 @@ use std::net::TcpListener;
 use std::time::{Duration, Instant};
 
 /// Timeout of a broker's session and of its first registration.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 const TOPIC: &str = "slow";
 
 #[test]
@@ -17,7 +17,7 @@ fn slow_log_recovery_of_a_combined_node_does_not_block_its_controller() {
     let folder = TestFolder::make();
     let faults = Faults::new(folder.path());
     let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-    let patience = PATIENCE.as_millis().to_string();
+    let timeout = TIMEOUT.as_millis().to_string();
     let combined = || {
         let start = Start::on(&folder.join("combined"))
             .set(
@@ -28,9 +28,9 @@ fn slow_log_recovery_of_a_combined_node_does_not_block_its_controller() {
             .set("node.id", "100")
             .set("controller.listener.names", "CONTROLLER")
             .set("controller.quorum.bootstrap.servers", &format!("127.0.0.1:{port}"))
-            .set("broker.session.timeout.ms", &patience)
+            .set("broker.session.timeout.ms", &timeout)
             .set("broker.heartbeat.interval.ms", "100")
-            .set("initial.broker.registration.timeout.ms", &patience);
+            .set("initial.broker.registration.timeout.ms", &timeout);
         faults.under(start)
     };
     let node = combined().start();
@@ -48,11 +48,11 @@ fn slow_log_recovery_of_a_combined_node_does_not_block_its_controller() {
     node.kill();
 
     faults.only_in("/slow-0/");
-    faults.reads_take(2 * PATIENCE);
+    faults.reads_take(2 * TIMEOUT);
     let began = Instant::now();
     let node = combined().start();
     assert!(
-        faults.reads() > 0 && began.elapsed() > 2 * PATIENCE,
+        faults.reads() > 0 && began.elapsed() > 2 * TIMEOUT,
         "the recovery was slow"
     );
     faults.reads_take(Duration::ZERO);

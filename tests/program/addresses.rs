@@ -4,7 +4,7 @@ use crate::support::TestFolder;
 use std::process::Command;
 
 /// Starts a broker on every interface, and requests its address through two of its own addresses.
-const STORY: &str = r#"
+const SCENARIO: &str = r#"
     ip link set lo up
     "$OTTLA" --override "listeners=PLAINTEXT://$LISTENS:9092" --override "log.dirs=$FOLDER/data" "$@" >"$FOLDER/said" &
     broker=$!
@@ -19,7 +19,7 @@ const STORY: &str = r#"
 fn told(listens: &str, more: &[&str]) -> Vec<String> {
     let folder = TestFolder::make();
     let output = Command::new("unshare")
-        .args(["--user", "--map-root-user", "--net", "sh", "-c", STORY, "sh"])
+        .args(["--user", "--map-root-user", "--net", "sh", "-c", SCENARIO, "sh"])
         .args(more)
         .env("OTTLA", env!("CARGO_BIN_EXE_ottla"))
         .env("FOLDER", folder.path())

@@ -3,16 +3,16 @@
 use crate::support::client::Client;
 use crate::support::provider::{Key, serve};
 use crate::support::{Broker, Start, TestFolder};
-use ottla_schema::sasl_authenticate_request::SaslAuthenticateRequest;
-use ottla_schema::sasl_authenticate_response::SaslAuthenticateResponse;
-use ottla_schema::sasl_handshake_request::SaslHandshakeRequest;
-use ottla_schema::sasl_handshake_response::SaslHandshakeResponse;
+use ottla_messages::sasl_authenticate_request::SaslAuthenticateRequest;
+use ottla_messages::sasl_authenticate_response::SaslAuthenticateResponse;
+use ottla_messages::sasl_handshake_request::SaslHandshakeRequest;
+use ottla_messages::sasl_handshake_response::SaslHandshakeResponse;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 /// Fails the test if the keys are never requested.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 const HANDLER: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler";
 const UNSECURED: &str =
@@ -98,7 +98,7 @@ fn the_jwks_is_fetched_again_when_a_token_has_an_unknown_key_id() {
         .start();
     assert!(login(&broker, &first.token("ann", 1_000)).is_ok());
     *published.lock().unwrap() = second.published();
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     while login(&broker, &second.token("ann", 1_000)).is_err() {
         assert!(Instant::now() < until, "nobody asks for the new key");
     }

@@ -1,6 +1,6 @@
 //! Nodes and tools that log in to other nodes with OAUTHBEARER tokens from an identity provider.
 
-use crate::support::provider::{Asked, Key, serve, serve_bytes};
+use crate::support::provider::{Key, ReceivedRequest, serve, serve_bytes};
 use crate::support::roles::CLUSTER;
 use crate::support::{Start, TestFolder, roles};
 use std::io::Write;
@@ -12,13 +12,13 @@ use std::time::{Duration, Instant};
 
 const PACKAGE: &str = "org.apache.kafka.common.security.oauthbearer";
 const SECRET: &str = "nobody-else-knows-it";
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// An identity provider that issues tokens with this lifetime to clients with the right secret, and counts them.
 fn provider(seconds: i64) -> (u16, Arc<AtomicUsize>) {
     let (key, given) = (Key::new("one"), Arc::new(AtomicUsize::new(0)));
     let counted = given.clone();
-    let port = serve(move |Asked { what, login, form }| match what.as_str() {
+    let port = serve(move |ReceivedRequest { what, login, form }| match what.as_str() {
         "GET /keys" => ("200 OK", key.published()),
         "POST /token" if login == Some(format!("node:{SECRET}")) => {
             assert_eq!(form, "grant_type=client_credentials&scope=all");
@@ -113,7 +113,7 @@ fn nodes_and_tools_can_use_oauthbearer_and_nodes_renew_their_tokens() {
     let created = topics(brokers[0].port, &config, &create);
     assert!(created.status.success(), "{created:?}");
     // By then each broker has renewed its token several times, and the first ones have expired.
-    let (until, enough) = (Instant::now() + PATIENCE, given.load(Ordering::Relaxed) + 6);
+    let (until, enough) = (Instant::now() + TIMEOUT, given.load(Ordering::Relaxed) + 6);
     while given.load(Ordering::Relaxed) < enough {
         assert!(Instant::now() < until, "nobody asks for new tokens");
         std::thread::yield_now();

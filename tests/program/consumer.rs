@@ -3,14 +3,14 @@
 use crate::support::cluster::{Cluster, reassign};
 use crate::support::{Broker, Start, TestFolder, tool};
 use ottla_base::system::Instant;
-use ottla_remote::client::consumer::Consumer;
-use ottla_remote::client::consumer::settings::ConsumerSettings;
-use ottla_schema::metadata_response::MetadataResponseTopic;
+use ottla_client::client::consumer::Consumer;
+use ottla_client::client::consumer::settings::ConsumerSettings;
+use ottla_messages::metadata_response::MetadataResponseTopic;
 use std::time::Duration;
 use tokio::task::spawn_blocking;
 
 /// Long enough that only records that never arrive fail a test.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn broker(folder: &TestFolder) -> Broker {
     let start = Start::on(folder.path()).set("offsets.topic.num.partitions", "1");
@@ -39,7 +39,7 @@ fn member(broker: &Broker, topic: &str) -> Consumer {
 async fn poll(consumer: &mut Consumer) -> Vec<(i32, i64)> {
     let mut found = Vec::new();
     let polled = consumer
-        .poll(Instant::now() + PATIENCE, &mut |arrived| {
+        .poll(Instant::now() + TIMEOUT, &mut |arrived| {
             found.push((arrived.partition, arrived.record.offset));
             true
         })
@@ -50,7 +50,7 @@ async fn poll(consumer: &mut Consumer) -> Vec<(i32, i64)> {
 
 /// Waits until the description of the group `g` has these columns next to each other.
 fn until_group_shows(port: u16, option: &str, columns: &[&str]) {
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     loop {
         let shown = tool::ask(port, &format!("consumer-groups --describe --group g {option}"));
         let words = Vec::from_iter(shown.split_whitespace());

@@ -6,21 +6,21 @@ use crate::support::cluster::Cluster;
 use crate::support::log::{batch, numbered};
 use crate::support::{Broker, Start, TestFolder};
 use ottla_base::record::build::BatchSpec;
-use ottla_schema::add_partitions_to_txn_request::{AddPartitionsToTxnRequest, AddPartitionsToTxnTopic};
-use ottla_schema::add_partitions_to_txn_response::AddPartitionsToTxnResponse;
-use ottla_schema::describe_transactions_request::DescribeTransactionsRequest;
-use ottla_schema::describe_transactions_response::DescribeTransactionsResponse;
-use ottla_schema::end_txn_request::EndTxnRequest;
-use ottla_schema::end_txn_response::EndTxnResponse;
-use ottla_schema::fetch_request as fetch;
-use ottla_schema::fetch_request::FetchRequest;
-use ottla_schema::fetch_response::{FetchResponse, PartitionData};
-use ottla_schema::find_coordinator_request::FindCoordinatorRequest;
-use ottla_schema::find_coordinator_response::FindCoordinatorResponse;
-use ottla_schema::init_producer_id_request::InitProducerIdRequest;
-use ottla_schema::init_producer_id_response::InitProducerIdResponse;
-use ottla_schema::produce_request::ProduceRequest;
-use ottla_schema::produce_response::ProduceResponse;
+use ottla_messages::add_partitions_to_txn_request::{AddPartitionsToTxnRequest, AddPartitionsToTxnTopic};
+use ottla_messages::add_partitions_to_txn_response::AddPartitionsToTxnResponse;
+use ottla_messages::describe_transactions_request::DescribeTransactionsRequest;
+use ottla_messages::describe_transactions_response::DescribeTransactionsResponse;
+use ottla_messages::end_txn_request::EndTxnRequest;
+use ottla_messages::end_txn_response::EndTxnResponse;
+use ottla_messages::fetch_request as fetch;
+use ottla_messages::fetch_request::FetchRequest;
+use ottla_messages::fetch_response::{FetchResponse, PartitionData};
+use ottla_messages::find_coordinator_request::FindCoordinatorRequest;
+use ottla_messages::find_coordinator_response::FindCoordinatorResponse;
+use ottla_messages::init_producer_id_request::InitProducerIdRequest;
+use ottla_messages::init_producer_id_response::InitProducerIdResponse;
+use ottla_messages::produce_request::ProduceRequest;
+use ottla_messages::produce_response::ProduceResponse;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
@@ -33,13 +33,13 @@ const NOT_LEADER: i16 = 6;
 const NOT_ENOUGH_REPLICAS: i16 = 19;
 const INVALID_PRODUCER_EPOCH: i16 = 47;
 /// Long enough that only something that never happens fails the test.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 type Producer = (i64, i16);
 
 /// Repeats a request while the coordinator is not ready or the previous transaction is still ending.
 fn settled<A>(mut ask: impl FnMut() -> A, error: impl Fn(&A) -> i16) -> A {
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     loop {
         let answer = ask();
         let passes = [14, 15, 16, CONCURRENT_TRANSACTIONS].contains(&error(&answer));
@@ -195,7 +195,7 @@ fn read_from(client: &mut Client, topic: &str, fetch_offset: i64) -> PartitionDa
 }
 
 fn await_state(client: &mut Client, wanted: &str) {
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     while state(client) != wanted {
         assert!(Instant::now() < until, "never {wanted}");
         std::thread::yield_now();
@@ -331,7 +331,7 @@ fn all_partition_leaders_get_transaction_markers_even_if_the_coordinator_dies() 
     assert_eq!(state(&mut client), "PrepareAbort");
     cluster.take(home).kill();
     cluster.start_broker(away);
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     for node in [away, other] {
         while ended(&mut cluster.client(node), topics[node as usize - 1]) != Some(1) {
             assert!(Instant::now() < until, "broker {node} was never told");

@@ -7,7 +7,7 @@ use crate::support::random::Random;
 use crate::support::{Broker, Start, TestFolder};
 use bytes::Bytes;
 use ottla_base::record::{BatchSpec, batches};
-use ottla_schema::writer::Records;
+use ottla_messages::writer::Records;
 use std::ffi::OsStr;
 use std::fs;
 use std::os::unix::ffi::OsStrExt;
@@ -20,7 +20,7 @@ const BATCHES: i64 = 12;
 const TRIMMED_TO: i64 = 7;
 const CORRUPT_MESSAGE: i16 = 2;
 /// Time limit for background work.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The data of a stopped node, and what it had acknowledged.
 struct Base {
@@ -278,7 +278,7 @@ fn the_recovery_point_advances_past_full_segments() {
     };
     let began = Instant::now();
     while !flushed() {
-        assert!(began.elapsed() < PATIENCE, "full segments are never flushed");
+        assert!(began.elapsed() < TIMEOUT, "full segments are never flushed");
         std::thread::yield_now();
     }
     broker.kill();

@@ -4,17 +4,17 @@ use crate::support::client::{BROKER, Client};
 use crate::support::log::batch;
 use crate::support::{Start, TestFolder};
 use ottla_base::record::build::BatchSpec;
-use ottla_schema::describe_log_dirs_request::DescribeLogDirsRequest;
-use ottla_schema::describe_log_dirs_response::DescribeLogDirsResponse;
-use ottla_schema::update_features_request::{FeatureUpdateKey, UpdateFeaturesRequest};
-use ottla_schema::update_features_response::UpdateFeaturesResponse;
+use ottla_messages::describe_log_dirs_request::DescribeLogDirsRequest;
+use ottla_messages::describe_log_dirs_response::DescribeLogDirsResponse;
+use ottla_messages::update_features_request::{FeatureUpdateKey, UpdateFeaturesRequest};
+use ottla_messages::update_features_response::UpdateFeaturesResponse;
 use std::net::TcpListener;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 /// How long to wait for a move that should not happen.
 const SHORT: Duration = Duration::from_millis(200);
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const PROTOCOLS: &str = "PLAINTEXT:PLAINTEXT,EXTRA:PLAINTEXT,OTHER:PLAINTEXT,CONTROLLER:PLAINTEXT";
 
 fn any_port() -> TcpListener {
@@ -27,7 +27,7 @@ fn free_port() -> u16 {
 
 /// Connects as soon as the port is open. The broker answers a change before it takes effect.
 fn connect_when_open(port: u16) -> Client {
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     loop {
         match Client::connect(("127.0.0.1", port)) {
             Ok(client) => return client,
@@ -38,7 +38,7 @@ fn connect_when_open(port: u16) -> Client {
 }
 
 fn await_that(what: &str, happens: impl Fn() -> bool) {
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     while !happens() {
         assert!(Instant::now() < until, "never: {what}");
         std::thread::yield_now();
@@ -127,7 +127,7 @@ fn a_cordoned_directory_takes_no_new_partitions() {
     write("second");
     assert!(one.join("second-0").exists() && one.join("second-1").exists());
     assert_eq!(cordon("*"), 0);
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     let mut names = (0..)
         .map(|number| format!("more-{number}"))
         .take_while(|_| Instant::now() < until);
@@ -187,7 +187,7 @@ fn log_dirs_are_cordoned_only_once_the_metadata_version_supports_it() {
     };
     let answer: UpdateFeaturesResponse = client.call(1, &request).unwrap();
     assert_eq!(answer.error_code, 0, "{answer:?}");
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     while !is_cordoned() {
         assert!(Instant::now() < until, "it never is");
     }

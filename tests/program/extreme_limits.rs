@@ -4,7 +4,7 @@
 //! stuck at a batch that is larger than their buffer. The limits are taken from the tables of configuration keys, so a
 //! new one is covered without a change here.
 
-use crate::support::cluster::{Cluster, PATIENCE, led_by, reassign};
+use crate::support::cluster::{Cluster, TIMEOUT, led_by, reassign};
 use crate::support::transactional::{Producer, coordinator};
 use ottla_base::config::check::Check;
 use ottla_base::config::key::{Key, ValueType};
@@ -28,7 +28,7 @@ const LIMIT_WORDS: [&str; 7] = [
 const LEFT_OUT: [&str; 3] = [".min.", "replica.fetch.wait.max.ms", "broker.session.timeout.ms"];
 
 /// The smallest legal sizes of all buffers that records pass through.
-const SMALLEST_BUFFERS: [(&str, &str); 10] = [
+const MIN_BUFFERS: [(&str, &str); 10] = [
     ("fetch.max.bytes", "1024"),
     ("replica.fetch.max.bytes", "0"),
     ("replica.fetch.response.max.bytes", "0"),
@@ -52,7 +52,7 @@ const QUICK: [(&str, &str); 4] = [
 /// Length of a line for the console tools. Its batch is just below the default `message.max.bytes`.
 const LINE: usize = 1_000_000;
 /// The longest string that a metadata record can hold.
-const LONGEST_CONFIG: usize = 32_767;
+const MAX_CONFIG_LENGTH: usize = 32_767;
 
 #[test]
 fn a_cluster_works_with_every_limit_at_its_largest_legal_value() {
@@ -69,7 +69,7 @@ fn a_cluster_works_with_every_limit_at_its_largest_legal_value() {
 
 #[test]
 fn a_cluster_works_with_every_buffer_at_its_smallest_legal_size() {
-    use_every_part(&SMALLEST_BUFFERS);
+    use_every_part(&MIN_BUFFERS);
 }
 
 /// `None` if the key is not a whole number.
@@ -94,7 +94,7 @@ fn use_every_part(limits: &[(&str, &str)]) {
     client.metadata_when(led_by(1)).unwrap();
     // Each entry has seven characters and a comma.
     let throttled: Vec<_> = (10_000..)
-        .take(LONGEST_CONFIG / 8)
+        .take(MAX_CONFIG_LENGTH / 8)
         .map(|index| format!("{index}:9"))
         .collect();
     let throttled = throttled.join(",");
@@ -180,7 +180,7 @@ fn run_tool(cluster: &Cluster, tool: &str, words: &[&str], input: &str) -> Strin
 }
 
 fn until(what: &str, mut has_happened: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while !has_happened() {
         assert!(Instant::now() < deadline, "waited in vain for {what}");
         std::thread::yield_now();

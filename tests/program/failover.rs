@@ -2,21 +2,21 @@
 //! replicas.
 
 use crate::support::client::Client;
-use crate::support::cluster::{Cluster, DIRS, PATIENCE, PATIENT, led_by};
+use crate::support::cluster::{Cluster, DIRS, LONG_TIMEOUTS, TIMEOUT, led_by};
 use crate::support::log::batch;
 use crate::support::roles::CLUSTER;
 use crate::support::{roles, tool};
 use ottla_base::record::build::BatchSpec;
-use ottla_schema::delete_records_request::DeleteRecordsRequest;
-use ottla_schema::delete_records_response::DeleteRecordsResponse;
-use ottla_schema::join_group_request::{JoinGroupRequest, JoinGroupRequestProtocol};
-use ottla_schema::join_group_response::JoinGroupResponse;
-use ottla_schema::metadata_response::MetadataResponse;
-use ottla_schema::offset_commit_request::OffsetCommitRequest;
-use ottla_schema::offset_commit_response::OffsetCommitResponse;
-use ottla_schema::offset_fetch_request::OffsetFetchRequest;
-use ottla_schema::offset_fetch_response::OffsetFetchResponse;
-use ottla_schema::{
+use ottla_messages::delete_records_request::DeleteRecordsRequest;
+use ottla_messages::delete_records_response::DeleteRecordsResponse;
+use ottla_messages::join_group_request::{JoinGroupRequest, JoinGroupRequestProtocol};
+use ottla_messages::join_group_response::JoinGroupResponse;
+use ottla_messages::metadata_response::MetadataResponse;
+use ottla_messages::offset_commit_request::OffsetCommitRequest;
+use ottla_messages::offset_commit_response::OffsetCommitResponse;
+use ottla_messages::offset_fetch_request::OffsetFetchRequest;
+use ottla_messages::offset_fetch_response::OffsetFetchResponse;
+use ottla_messages::{
     delete_records_request as delete, offset_commit_request as commit, offset_fetch_request as offsets,
 };
 use std::io::{BufRead, BufReader};
@@ -158,7 +158,7 @@ fn the_latest_offset_does_not_go_back_after_a_leader_change() {
         told = client.offset_for("t", 0, LATEST).unwrap();
         assert!(matches!(told, (OFFSET_NOT_AVAILABLE, _) | (0, 20)), "{told:?}");
     });
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     while told != (0, 20) && Instant::now() < until {
         told = client.offset_for("t", 0, LATEST).unwrap();
     }
@@ -228,7 +228,7 @@ fn below_min_insync_replicas_writes_are_refused_but_reads_work() {
         assert_eq!(set.unwrap(), 0);
     }
     client.metadata_when(in_sync(2)).unwrap();
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     while commit(&mut client, 7) != 0 {
         assert!(Instant::now() < until, "nobody coordinates the group");
     }
@@ -277,7 +277,7 @@ fn stops_without(dir: &str, hears: bool) -> (bool, String) {
     let lose = || {
         std::fs::rename(home.join(dir), home.join("lost")).unwrap();
         std::fs::write(home.join(dir), "").unwrap();
-        broker.ended(PATIENCE)
+        broker.ended(TIMEOUT)
     };
     if hears {
         lose()
@@ -304,7 +304,7 @@ fn a_follower_on_a_failed_disk_stays_out_of_the_isr_of_a_quiet_partition() {
     let mut cluster = Cluster::start(&[
         ("replica.high.watermark.checkpoint.interval.ms", "100"),
         ("replica.fetch.wait.max.ms", "20"),
-        PATIENT[0],
+        LONG_TIMEOUTS[0],
     ]);
     // One partition in each log dir of broker 3. Only the second dir can fail without ending the broker.
     let topics = ["t", "u"];

@@ -7,42 +7,42 @@ use ottla_base::protocol::header;
 use ottla_base::protocol::header::Prefix;
 use ottla_base::protocol::principal::Principal;
 use ottla_base::types::ErrorCode;
+use ottla_messages::Message;
+use ottla_messages::alter_client_quotas_request::AlterClientQuotasRequest;
+use ottla_messages::alter_configs_request::AlterConfigsRequest;
+use ottla_messages::alter_partition_reassignments_request::AlterPartitionReassignmentsRequest;
+use ottla_messages::alter_user_scram_credentials_request::AlterUserScramCredentialsRequest;
+use ottla_messages::api_versions_response::{ApiVersion, ApiVersionsResponse};
+use ottla_messages::create_partitions_request::CreatePartitionsRequest;
+use ottla_messages::create_topics_request::CreateTopicsRequest;
+use ottla_messages::create_topics_response::CreateTopicsResponse;
+use ottla_messages::delete_topics_request::DeleteTopicsRequest;
+use ottla_messages::elect_leaders_request::ElectLeadersRequest;
+use ottla_messages::envelope_request::EnvelopeRequest;
+use ottla_messages::envelope_response::EnvelopeResponse;
+use ottla_messages::incremental_alter_configs_request::IncrementalAlterConfigsRequest;
+use ottla_messages::list_partition_reassignments_request::ListPartitionReassignmentsRequest;
+use ottla_messages::unregister_broker_request::UnregisterBrokerRequest;
+use ottla_messages::update_features_request::UpdateFeaturesRequest;
+use ottla_messages::wire::Reader;
 use ottla_node::quorum::leader::Leader;
-use ottla_node::quorum::remote_controller::{Asker, NotForwarded, RemoteController};
-use ottla_node::services::Controlled;
-use ottla_schema::Message;
-use ottla_schema::alter_client_quotas_request::AlterClientQuotasRequest;
-use ottla_schema::alter_configs_request::AlterConfigsRequest;
-use ottla_schema::alter_partition_reassignments_request::AlterPartitionReassignmentsRequest;
-use ottla_schema::alter_user_scram_credentials_request::AlterUserScramCredentialsRequest;
-use ottla_schema::api_versions_response::{ApiVersion, ApiVersionsResponse};
-use ottla_schema::create_partitions_request::CreatePartitionsRequest;
-use ottla_schema::create_topics_request::CreateTopicsRequest;
-use ottla_schema::create_topics_response::CreateTopicsResponse;
-use ottla_schema::delete_topics_request::DeleteTopicsRequest;
-use ottla_schema::elect_leaders_request::ElectLeadersRequest;
-use ottla_schema::envelope_request::EnvelopeRequest;
-use ottla_schema::envelope_response::EnvelopeResponse;
-use ottla_schema::incremental_alter_configs_request::IncrementalAlterConfigsRequest;
-use ottla_schema::list_partition_reassignments_request::ListPartitionReassignmentsRequest;
-use ottla_schema::unregister_broker_request::UnregisterBrokerRequest;
-use ottla_schema::update_features_request::UpdateFeaturesRequest;
-use ottla_schema::wire::Reader;
+use ottla_node::quorum::remote_controller::{NotForwarded, RemoteController, Requester};
+use ottla_node::services::ControllerRequest;
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
-fn remote(leader: Option<Leader>, patience: Duration) -> RemoteController {
+fn remote(leader: Option<Leader>, timeout: Duration) -> RemoteController {
     let given = [("node.id", "1"), ("controller.quorum.bootstrap.servers", "127.0.0.1:1")];
     let given = given.map(|(key, value)| (key.to_owned(), value.to_owned()));
     let config = BrokerConfig::from_properties(&given.into()).unwrap();
-    RemoteController::new(&config, watch::channel(leader).1, patience)
+    RemoteController::new(&config, watch::channel(leader).1, timeout)
 }
 
 async fn ask(remote: &RemoteController) -> Result<CreateTopicsResponse, NotForwarded> {
-    let asker = Asker {
+    let asker = Requester {
         principal: &Principal::anonymous(),
         version: 7,
         correlation_id: 5,
@@ -169,7 +169,7 @@ fn forwarded_requests_that_time_out_get_the_same_responses_as_in_kafka() {
     check::<IncrementalAlterConfigsRequest>(1, "0202046f6e6501000000", "000000000200070002046f6e650000");
 }
 
-fn check<R: Controlled>(version: i16, request: &str, answer: &str) {
+fn check<R: ControllerRequest>(version: i16, request: &str, answer: &str) {
     let request = R::decode(&mut Reader::new(bytes(request)), version).unwrap();
     let refused = request.refuse(ErrorCode::RequestTimedOut);
     assert_eq!(

@@ -8,12 +8,12 @@ use crate::support::{Broker, Start, TestFolder};
 use bytes::Bytes;
 use ottla_base::record::compress::Compression;
 use ottla_base::record::{BatchHeader, BatchSpec, Codec, compress};
-use ottla_schema::Message;
-use ottla_schema::api_versions_request::ApiVersionsRequest;
-use ottla_schema::api_versions_response::ApiVersionsResponse;
-use ottla_schema::metadata_request::{MetadataRequest, MetadataRequestTopic};
-use ottla_schema::request_header::RequestHeader;
-use ottla_schema::writer::Writer;
+use ottla_messages::Message;
+use ottla_messages::api_versions_request::ApiVersionsRequest;
+use ottla_messages::api_versions_response::ApiVersionsResponse;
+use ottla_messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
+use ottla_messages::request_header::RequestHeader;
+use ottla_messages::writer::Writer;
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
 

@@ -2,23 +2,23 @@
 
 use crate::support::client::{Client, frame};
 use crate::support::{Broker, Start, TestFolder};
-use ottla_schema::consumer_group_heartbeat_request as beat;
-use ottla_schema::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
-use ottla_schema::consumer_group_heartbeat_response::{Assignment, ConsumerGroupHeartbeatResponse};
-use ottla_schema::describe_groups_request::DescribeGroupsRequest;
-use ottla_schema::describe_groups_response::DescribeGroupsResponse;
-use ottla_schema::heartbeat_request::HeartbeatRequest;
-use ottla_schema::heartbeat_response::HeartbeatResponse;
-use ottla_schema::join_group_request::{JoinGroupRequest, JoinGroupRequestProtocol};
-use ottla_schema::join_group_response::JoinGroupResponse;
-use ottla_schema::offset_commit_request::{
+use ottla_messages::consumer_group_heartbeat_request as beat;
+use ottla_messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
+use ottla_messages::consumer_group_heartbeat_response::{Assignment, ConsumerGroupHeartbeatResponse};
+use ottla_messages::describe_groups_request::DescribeGroupsRequest;
+use ottla_messages::describe_groups_response::DescribeGroupsResponse;
+use ottla_messages::heartbeat_request::HeartbeatRequest;
+use ottla_messages::heartbeat_response::HeartbeatResponse;
+use ottla_messages::join_group_request::{JoinGroupRequest, JoinGroupRequestProtocol};
+use ottla_messages::join_group_response::JoinGroupResponse;
+use ottla_messages::offset_commit_request::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
-use ottla_schema::offset_commit_response::OffsetCommitResponse;
-use ottla_schema::offset_fetch_request::OffsetFetchRequest;
-use ottla_schema::offset_fetch_response::OffsetFetchResponse;
-use ottla_schema::sync_group_request::{SyncGroupRequest, SyncGroupRequestAssignment};
-use ottla_schema::sync_group_response::SyncGroupResponse;
+use ottla_messages::offset_commit_response::OffsetCommitResponse;
+use ottla_messages::offset_fetch_request::OffsetFetchRequest;
+use ottla_messages::offset_fetch_response::OffsetFetchResponse;
+use ottla_messages::sync_group_request::{SyncGroupRequest, SyncGroupRequestAssignment};
+use ottla_messages::sync_group_response::SyncGroupResponse;
 use std::io::Write;
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
@@ -28,7 +28,7 @@ const TOPIC: &str = "t";
 const PARTITIONS: i32 = 4;
 const MEMBER_ID_REQUIRED: i16 = 79;
 /// Long enough that only a coordinator that never becomes available fails the test.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn start(folder: &TestFolder) -> (Broker, Client) {
     let broker = Start::on(folder.path())
@@ -48,7 +48,7 @@ fn start_with_topic(folder: &TestFolder) -> (Broker, Client) {
 
 /// Repeats a request until the coordinator is available on this broker and has loaded the group.
 fn once_there<A>(mut ask: impl FnMut() -> A, error: impl Fn(&A) -> i16) -> A {
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     loop {
         let answer = ask();
         if !(14..=16).contains(&error(&answer)) || Instant::now() > until {
@@ -243,7 +243,7 @@ fn groups_become_empty_after_ten_thousand_members_disconnect_while_joining() {
         groups: (0..WAVES).map(|wave| format!("doomed-{wave}").into()).collect(),
         ..DescribeGroupsRequest::default()
     };
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     loop {
         let told: DescribeGroupsResponse = client.call(5, &groups).unwrap();
         if told.groups.iter().all(|group| group.group_state == "Empty") {

@@ -4,10 +4,10 @@
 use crate::support::client::Client;
 use crate::support::roles::CLUSTER;
 use crate::support::{Start, TestFolder, roles};
-use ottla_schema::init_producer_id_request::InitProducerIdRequest;
-use ottla_schema::init_producer_id_response::InitProducerIdResponse;
-use ottla_schema::metadata_request::{MetadataRequest, MetadataRequestTopic};
-use ottla_schema::metadata_response::MetadataResponse;
+use ottla_messages::init_producer_id_request::InitProducerIdRequest;
+use ottla_messages::init_producer_id_response::InitProducerIdResponse;
+use ottla_messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
+use ottla_messages::metadata_response::MetadataResponse;
 use std::net::TcpListener;
 
 const ANOTHER: &str = "AAAAAAAAAAAAAAAAAAAABQ";

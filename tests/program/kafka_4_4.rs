@@ -2,19 +2,19 @@
 //! `protocol-tests/kafka-4.4/`.
 
 use crate::support::client::Client;
-use crate::support::cluster::PATIENCE;
+use crate::support::cluster::TIMEOUT;
 use crate::support::{Broker, Start, TestFolder};
 use ottla_base::types::{ErrorCode, Uuid};
-use ottla_schema::api_versions_request::ApiVersionsRequest;
-use ottla_schema::api_versions_response::ApiVersionsResponse;
-use ottla_schema::controller_registration_request::{ControllerRegistrationRequest, Listener};
-use ottla_schema::controller_registration_response::ControllerRegistrationResponse;
-use ottla_schema::describe_cluster_request::DescribeClusterRequest;
-use ottla_schema::describe_cluster_response::DescribeClusterResponse;
-use ottla_schema::unregister_controller_request::UnregisterControllerRequest;
-use ottla_schema::unregister_controller_response::UnregisterControllerResponse;
-use ottla_schema::update_features_request::{FeatureUpdateKey, UpdateFeaturesRequest};
-use ottla_schema::update_features_response::UpdateFeaturesResponse;
+use ottla_messages::api_versions_request::ApiVersionsRequest;
+use ottla_messages::api_versions_response::ApiVersionsResponse;
+use ottla_messages::controller_registration_request::{ControllerRegistrationRequest, Listener};
+use ottla_messages::controller_registration_response::ControllerRegistrationResponse;
+use ottla_messages::describe_cluster_request::DescribeClusterRequest;
+use ottla_messages::describe_cluster_response::DescribeClusterResponse;
+use ottla_messages::unregister_controller_request::UnregisterControllerRequest;
+use ottla_messages::unregister_controller_response::UnregisterControllerResponse;
+use ottla_messages::update_features_request::{FeatureUpdateKey, UpdateFeaturesRequest};
+use ottla_messages::update_features_response::UpdateFeaturesResponse;
 use std::fs;
 use std::time::Instant;
 
@@ -89,7 +89,7 @@ fn a_running_controller_registers_when_the_metadata_lacks_it() {
         endpoint_type: 2,
         ..Default::default()
     };
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     while client
         .call::<_, DescribeClusterResponse>(1, &request)
         .unwrap()

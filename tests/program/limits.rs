@@ -1,30 +1,30 @@
 //! Combinations of limits: the largest value that one setting allows must work in all other parts of the broker.
 
 use crate::support::client::{Client, TOPIC, fetch_request, frame, produce_request};
-use crate::support::cluster::{Cluster, PATIENCE, led_by, reassign};
+use crate::support::cluster::{Cluster, TIMEOUT, led_by, reassign};
 use crate::support::log::FIRST_TIMESTAMP;
 use crate::support::{Start, TestFolder};
 use bytes::Bytes;
 use ottla_base::record::build::{BatchBuilder, BatchSpec};
 use ottla_base::record::compress::{Codec, Compression};
-use ottla_schema::create_topics_request::{CreatableTopic, CreateTopicsRequest};
-use ottla_schema::create_topics_response::CreateTopicsResponse;
-use ottla_schema::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
-use ottla_schema::describe_configs_response::DescribeConfigsResponse;
-use ottla_schema::fetch_request::FetchPartition;
-use ottla_schema::fetch_response::FetchResponse;
-use ottla_schema::offset_commit_request::OffsetCommitRequest;
-use ottla_schema::offset_commit_response::OffsetCommitResponse;
-use ottla_schema::offset_fetch_request::OffsetFetchRequest;
-use ottla_schema::offset_fetch_response::OffsetFetchResponse;
-use ottla_schema::produce_request::ProduceRequest;
-use ottla_schema::produce_response::ProduceResponse;
-use ottla_schema::{offset_commit_request as commit, offset_fetch_request as committed};
+use ottla_messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
+use ottla_messages::create_topics_response::CreateTopicsResponse;
+use ottla_messages::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
+use ottla_messages::describe_configs_response::DescribeConfigsResponse;
+use ottla_messages::fetch_request::FetchPartition;
+use ottla_messages::fetch_response::FetchResponse;
+use ottla_messages::offset_commit_request::OffsetCommitRequest;
+use ottla_messages::offset_commit_response::OffsetCommitResponse;
+use ottla_messages::offset_fetch_request::OffsetFetchRequest;
+use ottla_messages::offset_fetch_response::OffsetFetchResponse;
+use ottla_messages::produce_request::ProduceRequest;
+use ottla_messages::produce_response::ProduceResponse;
+use ottla_messages::{offset_commit_request as commit, offset_fetch_request as committed};
 use std::thread;
 use std::time::Instant;
 
 /// The default of `socket.request.max.bytes`.
-const LARGEST_REQUEST: usize = 100 << 20;
+const MAX_REQUEST_BYTES: usize = 100 << 20;
 const MESSAGE_TOO_LARGE: i16 = 10;
 const INVALID_TOPIC: i16 = 17;
 
@@ -38,10 +38,10 @@ fn record(key: &[u8], size: usize) -> Bytes {
 /// The largest possible batch: a Produce request with it for a topic with a one-letter name has exactly the maximum
 /// size.
 fn largest_record() -> Bytes {
-    const NEARLY: usize = LARGEST_REQUEST - 1_000;
+    const NEARLY: usize = MAX_REQUEST_BYTES - 1_000;
     let request = frame(&produce_request(-1, "t", 0, record(b"k", NEARLY)), 9, 1);
     let around = request.len() - 4 - NEARLY;
-    record(b"k", LARGEST_REQUEST - around)
+    record(b"k", MAX_REQUEST_BYTES - around)
 }
 
 fn produce(client: &mut Client, topic: &str, records: Bytes) -> i16 {
@@ -78,16 +78,16 @@ fn the_largest_possible_batch_can_be_replicated_and_fetched() {
 /// it even with small buffers.
 #[test]
 fn the_largest_batch_of_a_topic_is_compacted() {
-    const LARGEST: usize = 5 << 20;
+    const MAX_BYTES: usize = 5 << 20;
     let folder = TestFolder::make();
     let broker = Start::on(folder.path())
         .set("log.cleaner.backoff.ms", "100")
         .set("log.cleaner.io.buffer.size", "1024")
         .start();
     let mut client = Client::connect(broker.address()).unwrap();
-    let around = record(b"k", LARGEST).len() - LARGEST;
+    let around = record(b"k", MAX_BYTES).len() - MAX_BYTES;
     for (limit, name) in [("max.message.bytes", "by-message"), ("segment.bytes", "by-segment")] {
-        let size = LARGEST.to_string();
+        let size = MAX_BYTES.to_string();
         let most = match limit {
             "segment.bytes" => "2147483647",
             _ => size.as_str(),
@@ -101,18 +101,22 @@ fn the_largest_batch_of_a_topic_is_compacted() {
         assert_eq!(client.create_topic(name, 1, &configs).unwrap(), 0);
         client.await_leaders().unwrap();
         assert_ne!(
-            produce(&mut client, name, record(b"k", LARGEST - around + 1)),
+            produce(&mut client, name, record(b"k", MAX_BYTES - around + 1)),
             0,
             "{limit}"
         );
         for _ in 0..3 {
-            assert_eq!(produce(&mut client, name, record(b"k", LARGEST - around)), 0, "{limit}");
+            assert_eq!(
+                produce(&mut client, name, record(b"k", MAX_BYTES - around)),
+                0,
+                "{limit}"
+            );
         }
         // Compaction keeps only the last record of the key, plus the records of the active segment.
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         let first = |client: &mut Client| {
             let read = client.fetch(name, 0, 0).unwrap().records.unwrap();
-            let ottla_schema::writer::Records::Bytes(read) = read else {
+            let ottla_messages::writer::Records::Bytes(read) = read else {
                 unreachable!()
             };
             i64::from_be_bytes(read[..8].try_into().unwrap())
@@ -173,9 +177,9 @@ fn the_configs_of_very_many_topics_can_be_described() {
 /// Kafka, if a name is too long for the suffix, only moving the log to another log dir fails.
 #[test]
 fn topics_with_very_long_names_can_be_created_and_deleted() {
-    const LONGEST: usize = 249;
+    const MAX_LENGTH: usize = 249;
     // The folder name also has a partition number, a random id and `-future`.
-    const LONGEST_MOVED: usize = 255 - "-11.".len() - 32 - "-future".len();
+    const MAX_MOVED_LENGTH: usize = 255 - "-11.".len() - 32 - "-future".len();
     let folder = TestFolder::make();
     let dirs = ["one", "two"].map(|dir| folder.join(dir));
     let listed = format!("{},{}", dirs[0].display(), dirs[1].display());
@@ -186,7 +190,7 @@ fn topics_with_very_long_names_can_be_created_and_deleted() {
     };
     let broker = start().start();
     let mut client = Client::connect(broker.address()).unwrap();
-    let [longest, name] = [LONGEST, LONGEST_MOVED].map(|length| "n".repeat(length));
+    let [longest, name] = [MAX_LENGTH, MAX_MOVED_LENGTH].map(|length| "n".repeat(length));
     for name in [&longest, &name] {
         assert_eq!(client.create_topic(name, 12, &[]).unwrap(), 0);
         client.await_leaders().unwrap();
@@ -203,7 +207,7 @@ fn topics_with_very_long_names_can_be_created_and_deleted() {
         for partition in 0..12 {
             assert_eq!(client.move_replica(&name, partition, dir).unwrap(), 0);
         }
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         let is_there = |partition: i32| dir.join(format!("{name}-{partition}")).exists();
         while !(0..12).all(is_there) {
             assert!(Instant::now() < until, "it is never moved");
@@ -218,7 +222,7 @@ fn topics_with_very_long_names_can_be_created_and_deleted() {
         assert_eq!(client.fetch(name, 11, 0).unwrap().high_watermark, 1);
         assert_eq!(client.delete_topic(name).unwrap(), 0);
     }
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     let is_left = |dir: &std::path::PathBuf| {
         let mut files = std::fs::read_dir(dir).unwrap().flatten();
         files.any(|file| file.file_name().to_string_lossy().starts_with("nnn"))
@@ -234,7 +238,7 @@ fn topics_with_very_long_names_can_be_created_and_deleted() {
 /// `offset.metadata.max.bytes` can permit.
 #[test]
 fn offsets_with_the_longest_group_id_and_metadata_are_all_committed_or_refused() {
-    const LONGEST: usize = 32_767;
+    const MAX_LENGTH: usize = 32_767;
     let folder = TestFolder::make();
     let start = || {
         Start::on(folder.path())
@@ -244,7 +248,7 @@ fn offsets_with_the_longest_group_id_and_metadata_are_all_committed_or_refused()
     };
     let broker = start().start();
     let mut client = Client::connect(broker.address()).unwrap();
-    let (group, topic, note) = ("g".repeat(LONGEST), "t".repeat(249), "m".repeat(LONGEST));
+    let (group, topic, note) = ("g".repeat(MAX_LENGTH), "t".repeat(249), "m".repeat(MAX_LENGTH));
     assert_eq!(client.create_topic("__consumer_offsets", 1, &[]).unwrap(), 0);
     assert_eq!(client.create_topic(&topic, 100, &[]).unwrap(), 0);
     client.await_leaders().unwrap();
@@ -265,7 +269,7 @@ fn offsets_with_the_longest_group_id_and_metadata_are_all_committed_or_refused()
         }],
         ..Default::default()
     };
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     let mut errors: Vec<i16>;
     loop {
         let answer: OffsetCommitResponse = client.call(8, &request).unwrap();
@@ -291,7 +295,7 @@ fn offsets_with_the_longest_group_id_and_metadata_are_all_committed_or_refused()
         }]),
         ..Default::default()
     };
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     let known = loop {
         let answer: OffsetFetchResponse = client.call(7, &request).unwrap();
         if answer.error_code == 0 {

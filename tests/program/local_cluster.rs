@@ -2,13 +2,13 @@
 
 use crate::support::TestFolder;
 use crate::support::client::Client;
-use crate::support::cluster::PATIENCE;
+use crate::support::cluster::TIMEOUT;
 use crate::support::log::{batch, read_all};
 use ottla_base::record::build::BatchSpec;
 use ottla_base::types::ErrorCode;
-use ottla_schema::create_topics_request::{CreatableTopic, CreateTopicsRequest};
-use ottla_schema::create_topics_response::CreateTopicsResponse;
-use ottla_schema::metadata_response::MetadataResponsePartition;
+use ottla_messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
+use ottla_messages::create_topics_response::CreateTopicsResponse;
+use ottla_messages::metadata_response::MetadataResponsePartition;
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs::File;
 use std::io::{BufRead, BufReader, Write};
@@ -87,7 +87,7 @@ impl Running {
 
     /// Waits until no node locks its folder any more.
     fn until_gone(&self) {
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         for node in ["1", "2", "3", "controller", "controller-101", "controller-102"] {
             let lock = self.folder.join("cluster").join(node).join(".lock");
             // A node that stops cleanly removes its lock file.
@@ -142,7 +142,7 @@ fn partition_when(
 
 /// Writes a record to all in-sync replicas.
 fn write(client: &mut Client, name: &str) {
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     loop {
         let answer = client
             .produce("t", 0, batch(name, 1, 10, BatchSpec::default()))
@@ -188,7 +188,7 @@ fn each_of_three_controllers_may_fail_and_no_topic_is_lost() {
         for id in 100..103 {
             cluster.tell(&format!("{fault} {id}"), &format!("Controller {id} {has_failed}"));
             let name = format!("{fault}-{id}");
-            let until = Instant::now() + PATIENCE;
+            let until = Instant::now() + TIMEOUT;
             // An attempt during the election may have been carried out although it failed.
             let done = [ErrorCode::None.code(), ErrorCode::TopicAlreadyExists.code()];
             while !done.contains(&client.create_topic(&name, 1, &[]).unwrap()) {

@@ -3,17 +3,19 @@
 use crate::support::client::{BROKER, Client};
 use crate::support::{Broker, Start, TestFolder, users};
 use bytes::Bytes;
-use ottla_schema::alter_user_scram_credentials_request::{AlterUserScramCredentialsRequest, ScramCredentialUpsertion};
-use ottla_schema::alter_user_scram_credentials_response::AlterUserScramCredentialsResponse;
-use ottla_schema::api_versions_request::ApiVersionsRequest;
-use ottla_schema::api_versions_response::ApiVersionsResponse;
-use ottla_schema::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
-use ottla_schema::fetch_response::FetchResponse;
-use ottla_schema::metadata_request::{MetadataRequest, MetadataRequestTopic};
-use ottla_schema::metadata_response::MetadataResponse;
-use ottla_schema::sasl_authenticate_request::SaslAuthenticateRequest;
-use ottla_schema::sasl_handshake_request::SaslHandshakeRequest;
-use ottla_schema::sasl_handshake_response::SaslHandshakeResponse;
+use ottla_messages::alter_user_scram_credentials_request::{
+    AlterUserScramCredentialsRequest, ScramCredentialUpsertion,
+};
+use ottla_messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResponse;
+use ottla_messages::api_versions_request::ApiVersionsRequest;
+use ottla_messages::api_versions_response::ApiVersionsResponse;
+use ottla_messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
+use ottla_messages::fetch_response::FetchResponse;
+use ottla_messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
+use ottla_messages::metadata_response::MetadataResponse;
+use ottla_messages::sasl_authenticate_request::SaslAuthenticateRequest;
+use ottla_messages::sasl_handshake_request::SaslHandshakeRequest;
+use ottla_messages::sasl_handshake_response::SaslHandshakeResponse;
 use std::collections::BTreeSet;
 use std::io;
 use std::io::{Read, Write};

@@ -3,15 +3,15 @@
 use crate::support::client::Client;
 use crate::support::{Start, TestFolder};
 use ottla_base::system::Instant;
-use ottla_remote::client::consumer::settings::ConsumerSettings;
-use ottla_remote::client::consumer::{AssignmentChange, Consumer};
+use ottla_client::client::consumer::settings::ConsumerSettings;
+use ottla_client::client::consumer::{AssignmentChange, Consumer};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 const ALL: [i32; 4] = [0, 1, 2, 3];
 const TURN: Duration = Duration::from_millis(20);
 /// Long enough that only a group that never becomes stable fails the test.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 struct Reader {
     consumer: Consumer,
@@ -51,7 +51,7 @@ impl Reader {
 }
 
 async fn is_shared_out(readers: &mut [Reader]) {
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     loop {
         for reader in &mut *readers {
             reader.poll().await;

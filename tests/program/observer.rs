@@ -9,13 +9,13 @@ use ottla_base::config::BrokerConfig;
 use ottla_base::config::voters::Address;
 use ottla_base::tls::Security;
 use ottla_base::types::Uuid;
+use ottla_client::peers::connection::Connection;
 use ottla_decisions::metadata::{Changes, Image};
+use ottla_messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
+use ottla_messages::create_topics_response::CreateTopicsResponse;
 use ottla_node::quorum::metadata_log::MetadataLog;
 use ottla_node::quorum::observer::{ImageListener, Observer, Published};
 use ottla_node::quorum::replica::{Quorum, QuorumHandle};
-use ottla_remote::peers::connection::Connection;
-use ottla_schema::create_topics_request::{CreatableTopic, CreateTopicsRequest};
-use ottla_schema::create_topics_response::CreateTopicsResponse;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 use std::sync::Arc;
@@ -25,7 +25,7 @@ const PORT: i32 = 29_092;
 const CONTROLLER_PORT: i32 = PORT + 1;
 const OBSERVER_ID: i32 = 7;
 const DIRECTORY: Uuid = Uuid([0x42; 16]);
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 struct Nobody;
 
@@ -221,7 +221,7 @@ impl Following {
 }
 
 async fn within<T>(what: impl Future<Output = T>) -> T {
-    tokio::time::timeout(PATIENCE, what).await.expect("in time")
+    tokio::time::timeout(TIMEOUT, what).await.expect("in time")
 }
 
 async fn create(names: &[String]) {
@@ -229,7 +229,7 @@ async fn create(names: &[String]) {
         host: "127.0.0.1".into(),
         port: PORT,
     };
-    let mut connection = Connection::open(&address, &Security::None, "test", PATIENCE)
+    let mut connection = Connection::open(&address, &Security::None, "test", TIMEOUT)
         .await
         .unwrap();
     let topics = names.iter().map(|name| CreatableTopic {
@@ -243,7 +243,7 @@ async fn create(names: &[String]) {
         timeout_ms: 10_000,
         ..Default::default()
     };
-    let answer: CreateTopicsResponse = connection.call(&request, 7, PATIENCE).await.unwrap();
+    let answer: CreateTopicsResponse = connection.call(&request, 7, TIMEOUT).await.unwrap();
     assert!(answer.topics.iter().all(|topic| topic.error_code == 0), "{answer:?}");
 }
 

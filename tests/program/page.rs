@@ -3,7 +3,7 @@
 use crate::monitoring::free_port;
 use crate::support::certificates::Authority;
 use crate::support::client::Client;
-use crate::support::cluster::PATIENCE;
+use crate::support::cluster::TIMEOUT;
 use crate::support::log::batch;
 use crate::support::transactional::until_ready;
 use crate::support::{Broker, Start, TestFolder, users};
@@ -13,12 +13,14 @@ use ottla_base::record::build::BatchSpec;
 use ottla_base::record::compress::Compression;
 use ottla_base::record::{BatchBuilder, Codec};
 use ottla_decisions::auth::scram::Mechanism;
-use ottla_schema::alter_user_scram_credentials_request::{AlterUserScramCredentialsRequest, ScramCredentialUpsertion};
-use ottla_schema::alter_user_scram_credentials_response::AlterUserScramCredentialsResponse;
-use ottla_schema::create_acls_request::{AclCreation, CreateAclsRequest};
-use ottla_schema::create_acls_response::CreateAclsResponse;
-use ottla_schema::list_groups_request::ListGroupsRequest;
-use ottla_schema::list_groups_response::ListGroupsResponse;
+use ottla_messages::alter_user_scram_credentials_request::{
+    AlterUserScramCredentialsRequest, ScramCredentialUpsertion,
+};
+use ottla_messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResponse;
+use ottla_messages::create_acls_request::{AclCreation, CreateAclsRequest};
+use ottla_messages::create_acls_response::CreateAclsResponse;
+use ottla_messages::list_groups_request::ListGroupsRequest;
+use ottla_messages::list_groups_response::ListGroupsResponse;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Instant;
@@ -152,7 +154,7 @@ fn a_user_sees_and_changes_only_what_acls_allow() {
         );
     }
     // A broker lists no groups until it has loaded all partitions of the new topic `__consumer_offsets`.
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     while !admin.get("/api/groups").1.contains("readable") {
         assert!(Instant::now() < until, "the group is not listed");
     }
@@ -397,7 +399,7 @@ fn the_newest_messages_are_found_even_if_most_offsets_have_none() {
         let records = records.finish(Compression::of(Codec::None));
         assert_eq!(client.produce("t", 0, records).unwrap().error_code, 0);
     }
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     while !browser.get("/api/messages?topic=t").1.contains("oldest") {
         assert!(
             Instant::now() < until,

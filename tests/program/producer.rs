@@ -2,14 +2,14 @@
 
 use crate::support::client::Client;
 use crate::support::{Start, TestFolder, transactional};
-use ottla_remote::client::producer::settings::ProducerSettings;
-use ottla_remote::client::producer::{Outgoing, Producer};
+use ottla_client::client::producer::settings::ProducerSettings;
+use ottla_client::client::producer::{Outgoing, Producer};
 use std::time::{Duration, Instant};
 
 const TOPIC: &str = "t";
 const NAME: &str = "transactions";
 /// Long enough that only a transaction that stays open fails the test.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn record(value: &[u8]) -> Outgoing<'_> {
     Outgoing {
@@ -39,7 +39,7 @@ async fn send(producer: &Producer, values: &[&[u8]]) {
 
 /// Waits until the log ends at this offset (markers count) and no transaction is open.
 fn ends_with(client: &mut Client, end: i64) {
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     loop {
         let found = (
             client.stable_offset(TOPIC, 0).unwrap(),

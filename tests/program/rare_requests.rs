@@ -7,13 +7,13 @@ use crate::support::{Broker, Start, TestFolder};
 use bytes::Bytes;
 use ottla_base::record::build::BatchSpec;
 use ottla_base::types::ErrorCode;
-use ottla_schema::alter_client_quotas_request::{AlterClientQuotasRequest, EntityData, EntryData, OpData};
-use ottla_schema::alter_client_quotas_response::AlterClientQuotasResponse;
-use ottla_schema::describe_groups_request::DescribeGroupsRequest;
-use ottla_schema::describe_groups_response::DescribeGroupsResponse;
-use ottla_schema::fetch_response::FetchResponse;
-use ottla_schema::produce_response::ProduceResponse;
-use ottla_schema::writer::Records;
+use ottla_messages::alter_client_quotas_request::{AlterClientQuotasRequest, EntityData, EntryData, OpData};
+use ottla_messages::alter_client_quotas_response::AlterClientQuotasResponse;
+use ottla_messages::describe_groups_request::DescribeGroupsRequest;
+use ottla_messages::describe_groups_response::DescribeGroupsResponse;
+use ottla_messages::fetch_response::FetchResponse;
+use ottla_messages::produce_response::ProduceResponse;
+use ottla_messages::writer::Records;
 
 fn broker_with_topic(folder: &TestFolder) -> (Broker, Client) {
     let broker = Start::on(folder.path()).start();

@@ -1,8 +1,8 @@
 //! Console producer and consumer while brokers are killed and users interrupt them.
 
-use crate::support::cluster::{Cluster, PATIENCE};
+use crate::support::cluster::{Cluster, TIMEOUT};
 use crate::support::{Start, TestFolder};
-use ottla_schema::metadata_response::MetadataResponse;
+use ottla_messages::metadata_response::MetadataResponse;
 use rustix::process::Signal;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::process::{Command, Stdio};
@@ -46,8 +46,8 @@ fn killing_a_broker_causes_no_lost_or_duplicate_records() {
     let folder = TestFolder::make();
     let mut broker = Start::on(folder.path()).start();
     let port = broker.port;
-    let patient = ["--message-send-max-retries", "1000000", "--timeout", "0"];
-    let mut producer = tool("console-producer", port, &patient).spawn().unwrap();
+    let long_timeouts = ["--message-send-max-retries", "1000000", "--timeout", "0"];
+    let mut producer = tool("console-producer", port, &long_timeouts).spawn().unwrap();
     let mut input = producer.stdin.take().unwrap();
     let line = |number| format!("line number {number}");
     for round in 0..ROUNDS {
@@ -95,8 +95,8 @@ fn the_console_producer_accepts_lines_that_end_with_a_carriage_return() {
     assert!(producer.wait().unwrap().success());
     let all = LINES.to_string();
     let from_beginning = ["--partition", "0", "--offset", "earliest", "--max-messages", &all];
-    let patient = from_beginning.into_iter().chain(["--timeout-ms", "20000"]);
-    let read = tool("console-consumer", broker.port, &patient.collect::<Vec<_>>())
+    let long_timeouts = from_beginning.into_iter().chain(["--timeout-ms", "20000"]);
+    let read = tool("console-consumer", broker.port, &long_timeouts.collect::<Vec<_>>())
         .output()
         .unwrap();
     let read = String::from_utf8(read.stdout).unwrap();
@@ -195,9 +195,9 @@ fn clients_keep_working_after_their_only_bootstrap_server_is_killed() {
 fn a_producer_finds_a_broker_that_comes_back_with_another_address() {
     let mut cluster = Cluster::start(&QUICK);
     cluster.create_topic("t", &[2]);
-    let impatient = ["--command-property", "delivery.timeout.ms=30000", "--timeout", "0"];
+    let short_timeouts = ["--command-property", "delivery.timeout.ms=30000", "--timeout", "0"];
     let first = cluster.broker(1).port;
-    let mut producer = tool("console-producer", first, &impatient).spawn().unwrap();
+    let mut producer = tool("console-producer", first, &short_timeouts).spawn().unwrap();
     let mut input = producer.stdin.take().unwrap();
     let all = ["--partition", "0", "--offset", "earliest", "--max-messages", "2"];
     let mut consumer = tool("console-consumer", first, &all).spawn().unwrap();
@@ -257,9 +257,9 @@ fn a_consumer_continues_at_its_position_when_the_coordinator_dies() {
     let dead = Instant::now();
     writeln!(input, "b").unwrap();
     assert_eq!(next(), "b");
-    assert!(dead.elapsed() < PATIENCE / 2, "it waited for the dead one");
+    assert!(dead.elapsed() < TIMEOUT / 2, "it waited for the dead one");
     // Waits until the new coordinator has the consumer's latest offset.
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     let described = || {
         run("consumer-groups", &["--describe", "--group", "g"])
             .output()

@@ -10,19 +10,19 @@ use ottla_base::types::{LeaderEpoch, NodeId, Offset, Uuid};
 use ottla_decisions::metadata::{MetadataRecord, MetadataVersion};
 use ottla_decisions::raft::entries::data_batch;
 use ottla_disk::log::LogLocation;
+use ottla_messages::Message;
+use ottla_messages::api_versions_response::{ApiVersion, ApiVersionsResponse};
+use ottla_messages::fetch_request::FetchRequest;
+use ottla_messages::fetch_response::{
+    FetchResponse, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
+};
+use ottla_messages::no_op_record::NoOpRecord;
+use ottla_messages::wire::Reader;
+use ottla_messages::writer::Records;
 use ottla_node::quorum::metadata_files::StoreSettings;
 use ottla_node::quorum::metadata_log::{MetadataLog, MetadataRead};
 use ottla_node::quorum::metadata_store::MetadataStore;
 use ottla_node::quorum::replica::{Identity, Quorum};
-use ottla_schema::Message;
-use ottla_schema::api_versions_response::{ApiVersion, ApiVersionsResponse};
-use ottla_schema::fetch_request::FetchRequest;
-use ottla_schema::fetch_response::{
-    FetchResponse, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
-};
-use ottla_schema::no_op_record::NoOpRecord;
-use ottla_schema::wire::Reader;
-use ottla_schema::writer::Records;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -32,7 +32,7 @@ use tokio::net::{TcpListener, TcpStream};
 const FETCH: i16 = 1;
 const FETCH_SNAPSHOT: i16 = 59;
 const NOT_LEADER: i16 = 6;
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The response of a fake controller to every Fetch.
 #[derive(Clone)]
@@ -218,7 +218,7 @@ fn readable(log: &Quorum) -> Vec<(Offset, LeaderEpoch)> {
 async fn committed(log: &Quorum, end: Offset) {
     let mut high_watermark = log.handle().news();
     let reached = high_watermark.wait_for(|known| *known >= end);
-    tokio::time::timeout(PATIENCE, reached).await.unwrap().unwrap();
+    tokio::time::timeout(TIMEOUT, reached).await.unwrap().unwrap();
 }
 
 #[tokio::test]
@@ -239,7 +239,7 @@ async fn uncommitted_metadata_records_are_hidden_and_may_be_replaced_by_a_new_le
     one.change(|says| (says.leads, says.leader, says.port) = (false, (2, 2), two.port));
     let mut leader = log.handle().leader();
     let moved = leader.wait_for(|leader| leader.as_ref().is_some_and(|leader| leader.id == 2));
-    tokio::time::timeout(PATIENCE, moved).await.unwrap().unwrap();
+    tokio::time::timeout(TIMEOUT, moved).await.unwrap().unwrap();
     committed(&log, 3).await;
     assert_eq!(readable(&log), [(0, 1), (1, 1), (2, 2)]);
     log.stop().await.unwrap();
@@ -255,7 +255,7 @@ async fn a_metadata_log_that_cannot_be_followed_stops_with_an_error() {
     let later = data_batch(1, 1, 1_000, [Bytes::from_static(&[1, 99, 3])].iter());
     controller.change(|says| says.batches = vec![batch(0, 1), (1, later)]);
     controller.change(|says| says.high_watermark = 2);
-    let failed = tokio::time::timeout(PATIENCE, wanted(folder.follow(&[controller.port])));
+    let failed = tokio::time::timeout(TIMEOUT, wanted(folder.follow(&[controller.port])));
     let failed = failed.await.unwrap();
     assert!(
         failed.contains("metadata record 99 version 3 is not known at 1"),
@@ -269,7 +269,7 @@ async fn a_metadata_log_that_cannot_be_followed_stops_with_an_error() {
     let log = folder.follow(&[controller.port]);
     committed(&log, 2).await;
     controller.change(|says| says.diverging = (1, 1));
-    let failed = tokio::time::timeout(PATIENCE, wanted(log)).await.unwrap();
+    let failed = tokio::time::timeout(TIMEOUT, wanted(log)).await.unwrap();
     assert!(failed.contains("everything below offset 2 was committed"), "{failed}");
 }
 
@@ -282,7 +282,7 @@ async fn a_controller_keeps_committed_records_from_a_faulty_leader_also_after_a_
     let log = observe(folder.path(), &config, "cluster", Uuid([7; 16]));
     committed(&log, 2).await;
     leader.change(|says| says.diverging = (1, 1));
-    tokio::time::timeout(PATIENCE, log.handle().failed()).await.unwrap();
+    tokio::time::timeout(TIMEOUT, log.handle().failed()).await.unwrap();
     drop(log);
     let place = LogLocation::alone(folder.join("__cluster_metadata-0"), "__cluster_metadata", 0, Uuid::ONE);
     let refused = MetadataStore::open(place, StoreSettings::new(&config), 0)

@@ -2,18 +2,18 @@
 
 use crate::monitoring::free_port;
 use crate::support::client::{Client, fetch_request, produce_request};
-use crate::support::cluster::{Cluster, PATIENCE, PATIENT, led_by, reassign};
+use crate::support::cluster::{Cluster, LONG_TIMEOUTS, TIMEOUT, led_by, reassign};
 use crate::support::log::{batch, read_all};
 use ottla_base::record::build::BatchSpec;
-use ottla_schema::describe_producers_request::{DescribeProducersRequest, TopicRequest};
-use ottla_schema::describe_producers_response::DescribeProducersResponse;
-use ottla_schema::elect_leaders_request as elect;
-use ottla_schema::elect_leaders_request::ElectLeadersRequest;
-use ottla_schema::elect_leaders_response::ElectLeadersResponse;
-use ottla_schema::fetch_response::FetchResponse;
-use ottla_schema::metadata_response::MetadataResponse;
-use ottla_schema::produce_request::ProduceRequest;
-use ottla_schema::produce_response::ProduceResponse;
+use ottla_messages::describe_producers_request::{DescribeProducersRequest, TopicRequest};
+use ottla_messages::describe_producers_response::DescribeProducersResponse;
+use ottla_messages::elect_leaders_request as elect;
+use ottla_messages::elect_leaders_request::ElectLeadersRequest;
+use ottla_messages::elect_leaders_response::ElectLeadersResponse;
+use ottla_messages::fetch_response::FetchResponse;
+use ottla_messages::metadata_response::MetadataResponse;
+use ottla_messages::produce_request::ProduceRequest;
+use ottla_messages::produce_response::ProduceResponse;
 use std::io::ErrorKind;
 use std::time::Instant;
 
@@ -159,7 +159,7 @@ fn replication_of_a_new_topic_does_not_wait_for_a_pending_fetch() {
 
 #[test]
 fn pipelined_batches_are_appended_while_earlier_ones_wait_for_followers() {
-    let cluster = Cluster::start(&PATIENT);
+    let cluster = Cluster::start(&LONG_TIMEOUTS);
     cluster.create_topic("t", &[1, 2]);
     let mut client = cluster.client(1);
     client.metadata_when(led_by(1)).unwrap();
@@ -195,7 +195,7 @@ fn pipelined_batches_are_appended_while_earlier_ones_wait_for_followers() {
 
 #[test]
 fn a_waiting_produce_request_does_not_extend_connections_max_idle_ms() {
-    let [lag, session] = PATIENT;
+    let [lag, session] = LONG_TIMEOUTS;
     let cluster = Cluster::start(&[lag, session, ("connections.max.idle.ms", "3000")]);
     cluster.create_topic("t", &[1, 2]);
     cluster.broker(2).suspended(|| {
@@ -214,7 +214,7 @@ fn a_waiting_produce_request_does_not_extend_connections_max_idle_ms() {
 /// would no longer know all of these batches.
 #[test]
 fn an_idempotent_batch_is_appended_only_after_the_response_to_the_previous_one() {
-    let cluster = Cluster::start(&PATIENT);
+    let cluster = Cluster::start(&LONG_TIMEOUTS);
     cluster.create_topic("t", &[1, 2]);
     let (mut client, mut other) = (cluster.client(1), cluster.client(1));
     client.metadata_when(led_by(1)).unwrap();
@@ -257,7 +257,7 @@ fn a_follower_moves_to_another_log_directory_while_records_come() {
     cluster.until_same(1, 2, "t");
     let [from, to] = cluster.dirs(2, "t");
     assert_eq!(cluster.client(2).move_replica("t", 0, &to).unwrap(), 0);
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     while from.join("t-0").exists() || !to.join("t-0").exists() {
         assert!(Instant::now() < until, "it is never moved");
         produce(&mut client, "t", "more", 10);
@@ -310,7 +310,7 @@ fn a_consumer_is_not_sent_to_a_replica_that_lacks_its_listener() {
             .set("listener.security.protocol.map", protocols)
     });
     cluster.create_topic("t", &[1, 2]);
-    let (mut inside, until) = (cluster.client(1), Instant::now() + PATIENCE);
+    let (mut inside, until) = (cluster.client(1), Instant::now() + TIMEOUT);
     produce(&mut inside, "t", "all", 10);
     while inside.fetch_in("rack-2", "t", 0, 0).unwrap().preferred_read_replica != 2 {
         assert!(Instant::now() < until, "the follower is never preferred");
@@ -333,7 +333,7 @@ fn a_consumer_reads_from_the_replica_in_its_rack() {
     cluster.until_same(1, 2, "t");
     // The preferred replica depends on `broker.rack` of each broker.
     for (rack, preferred) in [("rack-2", 2), ("rack-1", -1), ("nowhere", -1), ("", -1)] {
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         loop {
             let found = client.fetch_in(rack, "t", 0, 10).unwrap();
             assert_eq!(found.error_code, 0);
@@ -345,7 +345,7 @@ fn a_consumer_reads_from_the_replica_in_its_rack() {
         }
     }
     let mut close = cluster.client(2);
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     while close.fetch_in("rack-2", "t", 0, 0).unwrap().records.unwrap().is_empty() {
         assert!(Instant::now() < until, "the follower gives no records");
     }

@@ -1,27 +1,27 @@
 //! Share groups on real brokers. Apache Kafka's own tests of them run in `compat/kafka-tests`.
 
 use crate::support::client::Client;
-use crate::support::cluster::{Cluster, PATIENCE};
+use crate::support::cluster::{Cluster, TIMEOUT};
 use crate::support::log::batch;
 use crate::support::{Start, TestFolder, tool};
 use ottla_base::record::batch::batches;
 use ottla_base::record::build::BatchSpec;
 use ottla_base::types::Uuid;
-use ottla_schema::alter_share_group_offsets_request as alter;
-use ottla_schema::alter_share_group_offsets_response::AlterShareGroupOffsetsResponse;
-use ottla_schema::describe_share_group_offsets_request::{
+use ottla_messages::alter_share_group_offsets_request as alter;
+use ottla_messages::alter_share_group_offsets_response::AlterShareGroupOffsetsResponse;
+use ottla_messages::describe_share_group_offsets_request::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
 };
-use ottla_schema::describe_share_group_offsets_response::DescribeShareGroupOffsetsResponse;
-use ottla_schema::find_coordinator_request::FindCoordinatorRequest;
-use ottla_schema::find_coordinator_response::FindCoordinatorResponse;
-use ottla_schema::share_acknowledge_request::ShareAcknowledgeRequest;
-use ottla_schema::share_acknowledge_response::ShareAcknowledgeResponse;
-use ottla_schema::share_fetch_request::{AcknowledgementBatch, FetchPartition, FetchTopic, ShareFetchRequest};
-use ottla_schema::share_fetch_response::ShareFetchResponse;
-use ottla_schema::share_group_heartbeat_request::ShareGroupHeartbeatRequest;
-use ottla_schema::share_group_heartbeat_response::ShareGroupHeartbeatResponse;
-use ottla_schema::writer::Records;
+use ottla_messages::describe_share_group_offsets_response::DescribeShareGroupOffsetsResponse;
+use ottla_messages::find_coordinator_request::FindCoordinatorRequest;
+use ottla_messages::find_coordinator_response::FindCoordinatorResponse;
+use ottla_messages::share_acknowledge_request::ShareAcknowledgeRequest;
+use ottla_messages::share_acknowledge_response::ShareAcknowledgeResponse;
+use ottla_messages::share_fetch_request::{AcknowledgementBatch, FetchPartition, FetchTopic, ShareFetchRequest};
+use ottla_messages::share_fetch_response::ShareFetchResponse;
+use ottla_messages::share_group_heartbeat_request::ShareGroupHeartbeatRequest;
+use ottla_messages::share_group_heartbeat_response::ShareGroupHeartbeatResponse;
+use ottla_messages::writer::Records;
 use std::time::Instant;
 
 const ACCEPT: i8 = 1;
@@ -45,11 +45,11 @@ struct Consumer {
 
 impl Consumer {
     fn new(mut client: Client, member: &'static str) -> Consumer {
-        let request = ottla_schema::metadata_request::MetadataRequest {
+        let request = ottla_messages::metadata_request::MetadataRequest {
             topics: None,
             ..Default::default()
         };
-        let answer: ottla_schema::metadata_response::MetadataResponse = client.call(12, &request).unwrap();
+        let answer: ottla_messages::metadata_response::MetadataResponse = client.call(12, &request).unwrap();
         let topic = answer
             .topics
             .iter()
@@ -124,7 +124,7 @@ pub fn coordinator(client: &mut Client) -> i32 {
             key: "g".into(),
             ..Default::default()
         },
-        Instant::now() + PATIENCE,
+        Instant::now() + TIMEOUT,
     );
     loop {
         let answer: FindCoordinatorResponse = client.call(3, &request).unwrap();
@@ -152,7 +152,7 @@ fn rewind_partition(client: &mut Client, partition_index: i32) {
         group_id: "g".into(),
         topics: vec![topic],
     };
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     loop {
         let answer: AlterShareGroupOffsetsResponse = client.call(0, &request).unwrap();
         if answer.error_code == 0 && answer.responses[0].partitions[0].error_code == 0 {
@@ -192,7 +192,7 @@ fn acknowledgements_survive_the_pruning_of_their_log_and_a_kill() {
     assert_eq!(consumer.fetch(), [(0, 3, 1)]);
     consumer.acknowledge(&[ACCEPT, RELEASE, ACCEPT]);
     let mut offset_for = |timestamp| client.offset_for("__share_group_state", 0, timestamp).unwrap().1;
-    let (written, until) = (offset_for(-1), Instant::now() + PATIENCE);
+    let (written, until) = (offset_for(-1), Instant::now() + TIMEOUT);
     while offset_for(-2) < written - 1 {
         assert!(Instant::now() < until, "the log is never pruned");
     }
@@ -309,7 +309,7 @@ fn join(client: &mut Client) -> Vec<i32> {
         subscribed_topic_names: Some(vec!["t".into()]),
         ..Default::default()
     };
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     loop {
         let answer: ShareGroupHeartbeatResponse = client.call(1, &request).unwrap();
         assert!(Instant::now() < until, "{answer:?}");
@@ -376,7 +376,7 @@ fn a_request_for_too_many_partitions_is_refused() {
 
 /// The value and the headers of the first dead letters in `dlq.g`.
 fn dead_letters(client: &mut Client, count: usize) -> Vec<String> {
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     loop {
         let (mut letters, data) = (Vec::new(), client.fetch("dlq.g", 0, 0).unwrap());
         if let Some(Records::Bytes(bytes)) = &data.records {

@@ -2,13 +2,13 @@
 
 use crate::share_groups::coordinator;
 use crate::support::client::Client;
-use crate::support::cluster::{Cluster, PATIENCE};
+use crate::support::cluster::{Cluster, TIMEOUT};
 use crate::support::{Start, TestFolder, tool};
 use ottla_base::types::ErrorCode;
-use ottla_schema::streams_group_heartbeat_request::{
+use ottla_messages::streams_group_heartbeat_request::{
     KeyValue, StreamsGroupHeartbeatRequest as Request, Subtopology, TopicInfo, Topology,
 };
-use ottla_schema::streams_group_heartbeat_response::StreamsGroupHeartbeatResponse as Response;
+use ottla_messages::streams_group_heartbeat_response::StreamsGroupHeartbeatResponse as Response;
 use std::time::Instant;
 
 const NO_DELAY: (&str, &str) = ("group.streams.initial.rebalance.delay.ms", "0");
@@ -49,7 +49,7 @@ fn changelog(name: &str, policy: &str) -> TopicInfo {
 
 /// Repeats the heartbeat until its response is as expected.
 pub fn repeat(client: &mut Client, request: &Request, is_expected: impl Fn(&Response) -> bool) -> Response {
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     loop {
         let response: Response = client.call(0, request).unwrap();
         if is_expected(&response) {

@@ -1,10 +1,10 @@
 //! Reassigned partitions are copied no faster than the replication throttle allows, without delaying other partitions.
 
 use crate::support::client::{BROKER, Client};
-use crate::support::cluster::{Cluster, PATIENCE, reassign};
+use crate::support::cluster::{Cluster, TIMEOUT, reassign};
 use crate::support::log::batch;
 use ottla_base::record::build::BatchSpec;
-use ottla_schema::metadata_response::MetadataResponse;
+use ottla_messages::metadata_response::MetadataResponse;
 use std::time::{Duration, Instant};
 
 const RATES: [&str; 2] = [
@@ -103,7 +103,7 @@ fn replication_does_not_exceed_the_throttled_rate() {
         if copied == all {
             return;
         }
-        assert!(passed < PATIENCE, "it is never copied: {copied} of {all} bytes");
+        assert!(passed < TIMEOUT, "it is never copied: {copied} of {all} bytes");
         std::thread::yield_now();
     }
 }

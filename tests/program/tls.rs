@@ -6,13 +6,13 @@ use crate::support::client::{BROKER, Client, frame};
 use crate::support::log::batch;
 use crate::support::{Broker, Start, TestFolder, roles};
 use ottla_base::record::build::BatchSpec;
-use ottla_schema::metadata_request::MetadataRequest;
-use ottla_schema::metadata_response::MetadataResponse;
-use ottla_schema::sasl_authenticate_request::SaslAuthenticateRequest;
-use ottla_schema::sasl_authenticate_response::SaslAuthenticateResponse;
-use ottla_schema::sasl_handshake_request::SaslHandshakeRequest;
-use ottla_schema::sasl_handshake_response::SaslHandshakeResponse;
-use ottla_schema::writer::Records;
+use ottla_messages::metadata_request::MetadataRequest;
+use ottla_messages::metadata_response::MetadataResponse;
+use ottla_messages::sasl_authenticate_request::SaslAuthenticateRequest;
+use ottla_messages::sasl_authenticate_response::SaslAuthenticateResponse;
+use ottla_messages::sasl_handshake_request::SaslHandshakeRequest;
+use ottla_messages::sasl_handshake_response::SaslHandshakeResponse;
+use ottla_messages::writer::Records;
 use rustix::net::sockopt::set_tcp_cork;
 use rustls::crypto::CryptoProvider;
 use rustls::crypto::ring::kx_group;
@@ -26,7 +26,7 @@ use std::time::{Duration, Instant};
 
 const BROKER_LOGGER: i8 = 8;
 const CHANGE_CIPHER_SPEC: u8 = 20;
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const HOSTS: [&str; 2] = ["localhost", "127.0.0.1"];
 
 /// A trusted certificate authority, and a folder.
@@ -474,7 +474,7 @@ fn a_new_keystore_is_used_without_a_restart_unless_it_is_invalid() {
     let next = world.authority.sign("broker", &HOSTS).save(&world.folder, "next.pem");
     assert_eq!(set(&next), 0);
     let await_other = |than: &[u8]| {
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         loop {
             let now = shown(&world, &broker);
             if now != than {

@@ -6,20 +6,20 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use ottla_decisions::auth::sasl;
 use ottla_decisions::auth::scram::Mechanism;
-use ottla_schema::alter_user_scram_credentials_request::{
+use ottla_messages::alter_user_scram_credentials_request::{
     AlterUserScramCredentialsRequest, ScramCredentialDeletion, ScramCredentialUpsertion,
 };
-use ottla_schema::alter_user_scram_credentials_response::AlterUserScramCredentialsResponse;
-use ottla_schema::create_delegation_token_request::CreateDelegationTokenRequest;
-use ottla_schema::create_delegation_token_response::CreateDelegationTokenResponse;
-use ottla_schema::describe_delegation_token_request::DescribeDelegationTokenRequest;
-use ottla_schema::describe_delegation_token_response::DescribeDelegationTokenResponse;
-use ottla_schema::expire_delegation_token_request::ExpireDelegationTokenRequest;
-use ottla_schema::expire_delegation_token_response::ExpireDelegationTokenResponse;
-use ottla_schema::sasl_authenticate_request::SaslAuthenticateRequest;
-use ottla_schema::sasl_authenticate_response::SaslAuthenticateResponse;
-use ottla_schema::sasl_handshake_request::SaslHandshakeRequest;
-use ottla_schema::sasl_handshake_response::SaslHandshakeResponse;
+use ottla_messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResponse;
+use ottla_messages::create_delegation_token_request::CreateDelegationTokenRequest;
+use ottla_messages::create_delegation_token_response::CreateDelegationTokenResponse;
+use ottla_messages::describe_delegation_token_request::DescribeDelegationTokenRequest;
+use ottla_messages::describe_delegation_token_response::DescribeDelegationTokenResponse;
+use ottla_messages::expire_delegation_token_request::ExpireDelegationTokenRequest;
+use ottla_messages::expire_delegation_token_response::ExpireDelegationTokenResponse;
+use ottla_messages::sasl_authenticate_request::SaslAuthenticateRequest;
+use ottla_messages::sasl_authenticate_response::SaslAuthenticateResponse;
+use ottla_messages::sasl_handshake_request::SaslHandshakeRequest;
+use ottla_messages::sasl_handshake_response::SaslHandshakeResponse;
 
 const NOT_ALLOWED: i16 = 64;
 const USERS: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required username=\"alice\" password=\"secret\" \

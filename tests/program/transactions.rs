@@ -1,18 +1,18 @@
 //! Transactions from the view of partition leaders, tested over sockets with a real process.
 
 use crate::support::client::{Client, produce_request};
-use crate::support::cluster::{Cluster, PATIENCE, led_by};
+use crate::support::cluster::{Cluster, TIMEOUT, led_by};
 use crate::support::log::{batch, numbered, read_committed};
 use crate::support::transactional::{Producer, until_ready};
 use crate::support::{Start, TestFolder};
 use ottla_base::record::build::BatchSpec;
-use ottla_schema::metadata_response::MetadataResponse;
-use ottla_schema::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestTopic};
-use ottla_schema::offset_fetch_response::OffsetFetchResponse;
-use ottla_schema::produce_request::ProduceRequest;
-use ottla_schema::produce_response::ProduceResponse;
-use ottla_schema::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest};
-use ottla_schema::write_txn_markers_response::WriteTxnMarkersResponse;
+use ottla_messages::metadata_response::MetadataResponse;
+use ottla_messages::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestTopic};
+use ottla_messages::offset_fetch_response::OffsetFetchResponse;
+use ottla_messages::produce_request::ProduceRequest;
+use ottla_messages::produce_response::ProduceResponse;
+use ottla_messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest};
+use ottla_messages::write_txn_markers_response::WriteTxnMarkersResponse;
 use std::time::Instant;
 
 const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
@@ -175,7 +175,7 @@ fn read_committed_returns_committed_records_but_no_aborted_ones() {
             assert_eq!(producer.end(&mut client, ending, committed), 0);
         }
     }
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     while client.stable_offset("t", 0).unwrap() != 8 {
         assert!(Instant::now() < until);
     }
@@ -248,7 +248,7 @@ fn offsets_of_an_open_transaction_stay_pending_after_a_crash() {
         }
         assert_eq!(producer.end(&mut client, 5, is_committed), 0);
         before = if is_committed { offset } else { before };
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         while committed(&mut client, true) != (0, before) {
             assert!(Instant::now() < until, "{offset} is still open");
         }
@@ -304,7 +304,7 @@ fn read_committed_returns_exactly_the_committed_records_after_a_leader_dies() {
         }
         assert_eq!(producer.end(&mut coordinator, 5, committed), 0);
     }
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     while client.stable_offset("t", 0).unwrap() != client.offset_for("t", 0, -1).unwrap().1 {
         assert!(Instant::now() < until, "the last marker does not come");
     }

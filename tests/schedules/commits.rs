@@ -7,10 +7,10 @@ use ottla_base::clock::ManualClock;
 use ottla_base::machine::{Decision, Machine, Ticket, Written};
 use ottla_base::record::compress::Compression;
 use ottla_disk::log::LogSettings;
-use ottla_node::coordinator::runtime::{Coordinators, Linger, Maker};
+use ottla_messages::wire::DecodeError;
+use ottla_messages::writer::Writer;
+use ottla_node::coordinator::runtime::{CoordinatorFactory, Coordinators, Linger};
 use ottla_node::replication::partition::Partition;
-use ottla_schema::wire::DecodeError;
-use ottla_schema::writer::Writer;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -68,13 +68,13 @@ pub fn run(scene: &Scene) {
 }
 
 async fn live(partition: Arc<Partition>, ended: Arc<AtomicBool>) {
-    let maker = Maker {
+    let maker = CoordinatorFactory {
         machine: Box::new(Count::default),
         world: Box::new(|_| ()),
         compression: Compression::NONE,
         linger: Linger::WhileBusy,
-        patience: Duration::from_secs(1 << 20),
-        errands: 1,
+        timeout: Duration::from_secs(1 << 20),
+        jobs: 1,
     };
     let coordinators = Coordinators::new(maker, Arc::new(ManualClock::at(NOW)));
     partition.follow_metadata(&led_by(1, 1));

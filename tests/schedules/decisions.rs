@@ -12,17 +12,17 @@ use ottla_decisions::controller::{Controller, Moment, Outcome};
 use ottla_decisions::metadata::{
     Changes, ConfigResource, Endpoint, Image, MetadataRecord, MetadataVersion, ResourceKind, VersionRange, feature,
 };
-use ottla_decisions::raft::questions::{Asker, Position};
+use ottla_decisions::raft::requests::{Position, Requester};
 use ottla_decisions::raft::snapshot::{SnapshotBuilder, SnapshotHead};
 use ottla_disk::log::LogLocation;
+use ottla_messages::config_record::ConfigRecord;
+use ottla_messages::feature_level_record::FeatureLevelRecord;
+use ottla_messages::fetch_response::FetchResponse;
+use ottla_messages::writer::Records;
 use ottla_node::quorum::metadata_files::StoreSettings;
 use ottla_node::quorum::metadata_store::{MetadataStore, Opened, TOPIC};
 use ottla_node::quorum::observer::{ImageListener, Observer, Published};
 use ottla_node::quorum::replica::{Identity, Quorum, QuorumHandle};
-use ottla_schema::config_record::ConfigRecord;
-use ottla_schema::feature_level_record::FeatureLevelRecord;
-use ottla_schema::fetch_response::FetchResponse;
-use ottla_schema::writer::Records;
 use shuttle::rand::{Rng, thread_rng};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -129,7 +129,7 @@ impl ImageListener for Flushed {
 /// Fetches the metadata log as another node does, until the quorum stops.
 async fn follow(handle: QuorumHandle) {
     let epoch = handle.status().epoch;
-    let asker = Asker {
+    let asker = Requester {
         node_id: -1,
         cluster_id: "cluster".into(),
         directory: Uuid::ZERO,

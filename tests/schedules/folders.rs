@@ -5,7 +5,7 @@ use crate::scene::{NOW, Scene, TOPIC_ID};
 use ottla_base::record::compress::Compression;
 use ottla_base::record::{BatchBuilder, BatchSpec};
 use ottla_base::types::Uuid;
-use ottla_disk::log::{Choice, FilePool, How, Log, LogDirs, LogSettings};
+use ottla_disk::log::{AppendOptions, Choice, FilePool, Log, LogDirs, LogSettings};
 use shuttle::rand::Rng;
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -21,7 +21,7 @@ fn log_dirs(scene: &Scene) -> (Arc<LogDirs>, Arc<Log>) {
     for _ in 0..2 {
         let mut batch = BatchBuilder::new(BatchSpec::default());
         batch.push(NOW, Some(b"key"), Some(b"value"), &[]);
-        let appended = log.append(&batch.finish(Compression::NONE), &How::client(0), NOW);
+        let appended = log.append(&batch.finish(Compression::NONE), &AppendOptions::client(0), NOW);
         appended.expect("a log that works");
         log.roll(NOW).expect("a log that works");
     }

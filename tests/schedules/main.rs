@@ -8,12 +8,12 @@
 //!
 //! Each schedule runs in its own thread and folder, so that no state is left over from another one.
 
-mod chance;
 mod commits;
 mod decisions;
 mod elections;
 mod folders;
 mod pace;
+mod random;
 mod readers;
 mod runs;
 mod scene;

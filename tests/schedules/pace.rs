@@ -10,7 +10,7 @@ use std::collections::HashMap;
 pub struct Pace {
     seed: u64,
     has_begun: bool,
-    chance: SplitMix,
+    random: SplitMix,
     /// The running task continues with a probability of `1 - 1/stays` at each step.
     stays: u64,
     step: u64,
@@ -21,14 +21,14 @@ pub struct Pace {
 /// On average, the running task is suspended once in this many steps.
 const SLEEPY: u64 = 100;
 /// Maximum length of a suspension in steps, as a power of two.
-const DEEPEST: u64 = 13;
+const MAX_SUSPENSION_LOG2: u64 = 13;
 
 impl Pace {
     pub fn new(seed: u64) -> Pace {
         Pace {
             seed,
             has_begun: false,
-            chance: SplitMix(seed),
+            random: SplitMix(seed),
             stays: 1 << (seed % 5),
             step: 0,
             asleep: HashMap::new(),
@@ -37,7 +37,7 @@ impl Pace {
 
     /// A random number below `limit` (SplitMix64).
     fn draw(&mut self, limit: u64) -> u64 {
-        self.chance.draw() % limit
+        self.random.draw() % limit
     }
 }
 
@@ -52,7 +52,7 @@ impl Scheduler for Pace {
         if let Some(current) = current
             && self.draw(SLEEPY) == 0
         {
-            let depth = self.draw(DEEPEST + 1);
+            let depth = self.draw(MAX_SUSPENSION_LOG2 + 1);
             let until = self.step + self.draw(1 << depth);
             self.asleep.insert(current, until);
         }

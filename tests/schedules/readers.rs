@@ -7,13 +7,13 @@ use bytes::Bytes;
 use ottla_base::record::compress::Compression;
 use ottla_base::record::control::{ControlType, EndMarker};
 use ottla_base::record::{BatchBuilder, BatchSpec, batches};
-use ottla_disk::log::{Brake, Choice, CleanerLimits, How, LogDirs, LogSettings};
+use ottla_disk::log::{AppendOptions, Choice, CleanerLimits, CleanerThrottle, LogDirs, LogSettings};
 use ottla_disk::storage::file_pool::FilePool;
-use ottla_node::replication::following::Fetched;
-use ottla_node::replication::partition::{Partition, Reading, Upto};
+use ottla_messages::fetch_response::PartitionData;
+use ottla_messages::writer::Records;
+use ottla_node::replication::follower::Fetched;
+use ottla_node::replication::partition::{FetchIsolation, Partition, ReadRequest};
 use ottla_node::replication::session::FetchPartition;
-use ottla_schema::fetch_response::PartitionData;
-use ottla_schema::writer::Records;
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
@@ -31,7 +31,7 @@ pub const LIMITS: CleanerLimits = CleanerLimits {
 
 pub struct Free;
 
-impl Brake for Free {
+impl CleanerThrottle for Free {
     fn moved(&self, _: u64) -> bool {
         true
     }
@@ -169,7 +169,7 @@ pub fn at_a_deposed_leader(scene: &Scene) {
     let readers = [(); 4].map(|()| {
         let partition = partition.clone();
         shuttle::thread::spawn(move || {
-            if let Ok(answer) = partition.read(&Reading {
+            if let Ok(answer) = partition.read(&ReadRequest {
                 any_replica: false,
                 ..at(0)
             }) {
@@ -190,7 +190,7 @@ pub fn largest_timestamp(scene: &Scene) {
     let append = |timestamp| {
         let mut batch = BatchBuilder::new(BatchSpec::default());
         batch.push(timestamp, None, None, &[]);
-        let appended = log.append(&batch.finish(Compression::NONE), &How::client(0), NOW);
+        let appended = log.append(&batch.finish(Compression::NONE), &AppendOptions::client(0), NOW);
         appended.expect("a log that works");
     };
     append(NOW);
@@ -338,8 +338,8 @@ fn take(answer: &PartitionData, from: i64, seen: &mut BTreeSet<i64>) -> i64 {
     next
 }
 
-fn at(offset: i64) -> Reading {
-    Reading {
+fn at(offset: i64) -> ReadRequest {
+    ReadRequest {
         wanted: FetchPartition {
             offset,
             log_start_offset: -1,
@@ -349,7 +349,7 @@ fn at(offset: i64) -> Reading {
         },
         max_bytes: 100,
         at_least_one: true,
-        upto: Upto::LastStableOffset,
+        upto: FetchIsolation::LastStableOffset,
         any_replica: true,
         follower: None,
         reports: true,

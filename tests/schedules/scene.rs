@@ -5,7 +5,7 @@ use ottla_base::types::{Timestamp, Uuid};
 use ottla_decisions::metadata;
 use ottla_disk::log::{Log, LogLocation, LogSettings};
 use ottla_node::replication::brokers::Brokers;
-use ottla_node::replication::partition::{Follower, Partition, Reading, Upto};
+use ottla_node::replication::partition::{FetchIsolation, Follower, Partition, ReadRequest};
 use ottla_node::replication::session::FetchPartition;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -87,8 +87,8 @@ pub fn alone(leader: i32) -> metadata::Partition {
 }
 
 /// A Fetch request of a follower.
-pub fn follower_reads(broker: i32, offset: i64, epoch: i32) -> Reading {
-    Reading {
+pub fn follower_reads(broker: i32, offset: i64, epoch: i32) -> ReadRequest {
+    ReadRequest {
         wanted: FetchPartition {
             offset,
             log_start_offset: 0,
@@ -98,7 +98,7 @@ pub fn follower_reads(broker: i32, offset: i64, epoch: i32) -> Reading {
         },
         max_bytes: 1 << 20,
         at_least_one: true,
-        upto: Upto::LogEnd,
+        upto: FetchIsolation::LogEnd,
         any_replica: false,
         follower: Some(Follower {
             id: broker,

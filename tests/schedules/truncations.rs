@@ -7,7 +7,7 @@ use crate::scene::{NOW, Scene, TOPIC_ID};
 use ottla_base::record::compress::Compression;
 use ottla_base::record::{BatchBuilder, BatchSpec};
 use ottla_base::types::{LeaderEpoch, Offset};
-use ottla_disk::log::{Log, LogLocation, LogSettings, OpenHow};
+use ottla_disk::log::{Log, LogLocation, LogOpenOptions, LogSettings};
 use shuttle::rand::{Rng, thread_rng};
 use std::sync::Arc;
 
@@ -75,7 +75,7 @@ pub fn delete_late(scene: &Scene) {
 
 /// After a start, retention has to read the timestamps of the segments from their files.
 fn reopen(scene: &Scene, settings: LogSettings) -> Arc<Log> {
-    let how = OpenHow {
+    let how = LogOpenOptions {
         clean: true,
         recovery_point: 0,
         log_start: 0,

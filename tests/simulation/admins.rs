@@ -6,21 +6,21 @@ use crate::cluster::brokers;
 use crate::history::History;
 use crate::repairs::Open;
 use crate::topics::{ALL, INTERNAL, NUMBERS, Partition, Topic};
-use ottla_base::system::simulated::chance;
-use ottla_schema::alter_partition_reassignments_request::{
+use ottla_base::system::simulated::random;
+use ottla_messages::alter_partition_reassignments_request::{
     AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
 };
-use ottla_schema::alter_partition_reassignments_response::AlterPartitionReassignmentsResponse;
-use ottla_schema::delete_records_request::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
-use ottla_schema::delete_records_response::DeleteRecordsResponse;
-use ottla_schema::describe_producers_request::{DescribeProducersRequest, TopicRequest};
-use ottla_schema::describe_producers_response::{DescribeProducersResponse, ProducerState};
-use ottla_schema::elect_leaders_request::ElectLeadersRequest;
-use ottla_schema::elect_leaders_response::ElectLeadersResponse;
-use ottla_schema::metadata_request::MetadataRequest;
-use ottla_schema::metadata_response::{MetadataResponse, MetadataResponsePartition};
-use ottla_schema::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest};
-use ottla_schema::write_txn_markers_response::WriteTxnMarkersResponse;
+use ottla_messages::alter_partition_reassignments_response::AlterPartitionReassignmentsResponse;
+use ottla_messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
+use ottla_messages::delete_records_response::DeleteRecordsResponse;
+use ottla_messages::describe_producers_request::{DescribeProducersRequest, TopicRequest};
+use ottla_messages::describe_producers_response::{DescribeProducersResponse, ProducerState};
+use ottla_messages::elect_leaders_request::ElectLeadersRequest;
+use ottla_messages::elect_leaders_response::ElectLeadersResponse;
+use ottla_messages::metadata_request::MetadataRequest;
+use ottla_messages::metadata_response::{MetadataResponse, MetadataResponsePartition};
+use ottla_messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest};
+use ottla_messages::write_txn_markers_response::WriteTxnMarkersResponse;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -50,8 +50,8 @@ impl Admin {
 
     pub async fn run(mut self, stop: watch::Receiver<bool>) {
         while !*stop.borrow() {
-            sleep(Duration::from_millis(chance::below(6_000))).await;
-            match chance::below(2) {
+            sleep(Duration::from_millis(random::below(6_000))).await;
+            match random::below(2) {
                 0 => self.delete_records().await,
                 _ if brokers().len() > 1 => self.move_one().await,
                 _ => {}
@@ -60,20 +60,20 @@ impl Admin {
     }
 
     async fn delete_records(&mut self) {
-        let partition = NUMBERS.partition(chance::below(NUMBERS.partitions as u64) as i32);
+        let partition = NUMBERS.partition(random::below(NUMBERS.partitions as u64) as i32);
         let Some(last) = self.history.last_acknowledged(partition) else {
             return;
         };
         // Often close to the end, where a replica that is away may have other records.
-        let reach = if chance::once_in(2) { last } else { last.min(10) };
-        let offset = last + 1 - chance::below(reach as u64 + 2) as i64;
+        let reach = if random::once_in(2) { last } else { last.min(10) };
+        let offset = last + 1 - random::below(reach as u64 + 2) as i64;
         // With too few in-sync replicas, one that was away may be elected before it has heard of the deletion, as in Kafka.
         if self.try_to_delete(partition, offset).await && self.has_enough_in_sync(partition).await {
             self.history.deleted_below(partition, offset);
         }
     }
 
-    /// For stories, in which an acknowledged deletion must hold even if some replicas are away.
+    /// For scenarios, in which an acknowledged deletion must hold even if some replicas are away.
     pub async fn delete_below(&mut self, partition: Partition, offset: i64) {
         if self.try_to_delete(partition, offset).await {
             self.history.deleted_below(partition, offset);
@@ -118,13 +118,13 @@ impl Admin {
 
     /// Reassigns one partition to two or three replicas in random order.
     async fn move_one(&mut self) {
-        let topic = ALL[chance::below(ALL.len() as u64) as usize];
-        let partition = topic.partition(chance::below(topic.partitions as u64) as i32);
+        let topic = ALL[random::below(ALL.len() as u64) as usize];
+        let partition = topic.partition(random::below(topic.partitions as u64) as i32);
         let mut replicas: Vec<i32> = brokers().iter().map(|node| (*node).into()).collect();
         for index in (1..replicas.len()).rev() {
-            replicas.swap(index, chance::below(index as u64 + 1) as usize);
+            replicas.swap(index, random::below(index as u64 + 1) as usize);
         }
-        replicas.truncate(2 + chance::below(2) as usize);
+        replicas.truncate(2 + random::below(2) as usize);
         self.move_to(partition, &replicas).await;
     }
 
@@ -321,7 +321,7 @@ impl Admin {
     pub async fn keep_electing(mut self) {
         loop {
             self.elect().await;
-            sleep(Duration::from_millis(chance::below(20))).await;
+            sleep(Duration::from_millis(random::below(20))).await;
         }
     }
 

@@ -8,15 +8,15 @@ use crate::topics;
 use crate::writers::batch;
 use ottla_base::record::build::BatchSpec;
 use ottla_base::system::Instant;
-use ottla_base::system::simulated::chance;
+use ottla_base::system::simulated::random;
 use ottla_base::types::Uuid;
-use ottla_schema::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
-use ottla_schema::delete_topics_response::DeleteTopicsResponse;
-use ottla_schema::metadata_request::{MetadataRequest, MetadataRequestTopic};
-use ottla_schema::metadata_response::MetadataResponse;
-use ottla_schema::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
-use ottla_schema::produce_response::ProduceResponse;
-use ottla_schema::writer::Records;
+use ottla_messages::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
+use ottla_messages::delete_topics_response::DeleteTopicsResponse;
+use ottla_messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
+use ottla_messages::metadata_response::MetadataResponse;
+use ottla_messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
+use ottla_messages::produce_response::ProduceResponse;
+use ottla_messages::writer::Records;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ use tokio::time::sleep;
 
 pub const NAME: &str = "again";
 /// Time limit for acknowledged records to be readable. The high watermark may stay behind for as long as faults go on.
-const PATIENCE: Duration = Duration::from_secs(200);
+const TIMEOUT: Duration = Duration::from_secs(200);
 const UNKNOWN_TOPIC_ID: i16 = 100;
 
 /// One incarnation of the topic, from its creation to its deletion.
@@ -73,9 +73,9 @@ impl Recreator {
     pub async fn run(mut self, stop: watch::Receiver<bool>) {
         for number in 0.. {
             let mut life = self.begin(number).await;
-            for _ in 0..1 + chance::below(20) {
+            for _ in 0..1 + random::below(20) {
                 self.write(&mut life).await;
-                sleep(Duration::from_millis(chance::below(300))).await;
+                sleep(Duration::from_millis(random::below(300))).await;
             }
             self.check(&mut life).await;
             if *stop.borrow() {
@@ -182,7 +182,7 @@ impl Recreator {
         // A new leader learns the high watermark only from its followers' fetches. The first read may have waited
         // for the end of an outage, so the time is counted from here.
         let began = Instant::now();
-        while !life.is_in(&all) && began.elapsed() < PATIENCE {
+        while !life.is_in(&all) && began.elapsed() < TIMEOUT {
             sleep(Duration::from_millis(500)).await;
             all = read_from(&mut self.client, &source, 0, &self.history)
                 .await

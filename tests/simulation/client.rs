@@ -2,21 +2,21 @@
 
 use crate::cluster::{PORT, brokers};
 use ottla_base::config::voters::Address;
-use ottla_base::system::simulated::chance;
+use ottla_base::system::simulated::random;
 use ottla_base::tls::Security;
 use ottla_base::types::Uuid;
-use ottla_remote::peers::connection::Connection;
-use ottla_schema::Message;
-use ottla_schema::find_coordinator_request::FindCoordinatorRequest;
-use ottla_schema::find_coordinator_response::FindCoordinatorResponse;
-use ottla_schema::metadata_request::{MetadataRequest, MetadataRequestTopic};
-use ottla_schema::metadata_response::MetadataResponse;
+use ottla_client::peers::connection::Connection;
+use ottla_messages::Message;
+use ottla_messages::find_coordinator_request::FindCoordinatorRequest;
+use ottla_messages::find_coordinator_response::FindCoordinatorResponse;
+use ottla_messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
+use ottla_messages::metadata_response::MetadataResponse;
 use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 use tokio::time::sleep;
 
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Key types of FindCoordinator.
 pub const GROUP: i8 = 0;
@@ -30,7 +30,7 @@ pub struct Client {
     leaders: Vec<i32>,
     topic: String,
     /// Request timeout.
-    pub patience: Duration,
+    pub timeout: Duration,
     /// The port of the listener that it uses.
     pub port: u16,
     pub produce_version: i16,
@@ -43,7 +43,7 @@ impl Client {
             connections: BTreeMap::new(),
             leaders: Vec::new(),
             topic: topic.into(),
-            patience: PATIENCE,
+            timeout: TIMEOUT,
             port: PORT,
             produce_version: 12,
         }
@@ -54,7 +54,7 @@ impl Client {
             host: format!("10.0.0.{node}"),
             port: self.port.into(),
         };
-        Connection::open(&address, &Security::None, &self.id, PATIENCE).await
+        Connection::open(&address, &Security::None, &self.id, TIMEOUT).await
     }
 
     pub async fn ask<Q: Message, A: Message>(&mut self, node: i32, request: &Q, version: i16) -> io::Result<A> {
@@ -63,7 +63,7 @@ impl Client {
             self.connections.insert(node, opened);
         }
         let connection = self.connections.get_mut(&node).ok_or(io::ErrorKind::NotConnected)?;
-        let answer = connection.call(request, version, self.patience).await;
+        let answer = connection.call(request, version, self.timeout).await;
         if answer.is_err() {
             // A late response could still arrive on this connection.
             self.connections.remove(&node);
@@ -89,7 +89,7 @@ impl Client {
 
     /// A random broker.
     pub fn anybody() -> i32 {
-        brokers()[chance::below(brokers().len() as u64) as usize].into()
+        brokers()[random::below(brokers().len() as u64) as usize].into()
     }
 
     pub async fn metadata(&mut self) -> io::Result<MetadataResponse> {

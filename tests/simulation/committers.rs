@@ -5,20 +5,20 @@ use crate::cluster::losses;
 use crate::history::History;
 use crate::topics::NUMBERS;
 use ottla_base::system::Instant;
-use ottla_base::system::simulated::{chance, net};
-use ottla_schema::offset_commit_request::{
+use ottla_base::system::simulated::{net, random};
+use ottla_messages::offset_commit_request::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
-use ottla_schema::offset_commit_response::OffsetCommitResponse;
-use ottla_schema::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestTopic};
-use ottla_schema::offset_fetch_response::OffsetFetchResponse;
+use ottla_messages::offset_commit_response::OffsetCommitResponse;
+use ottla_messages::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestTopic};
+use ottla_messages::offset_fetch_response::OffsetFetchResponse;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
 /// Longer than any host is paused or disconnected.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A consumer that commits offsets for a group.
 pub struct Committer {
@@ -48,10 +48,10 @@ impl Committer {
                 done = tried;
                 self.history.note(format_args!("{} is at {done}", self.group));
             }
-            if chance::once_in(4) {
+            if random::once_in(4) {
                 self.check(&mut client, done, tried, &delayed).await;
             }
-            sleep(Duration::from_millis(chance::below(1_000))).await;
+            sleep(Duration::from_millis(random::below(1_000))).await;
         }
         let done = if before == losses() { done } else { -1 };
         self.check(&mut client, done, tried, &delayed).await;
@@ -72,7 +72,7 @@ impl Committer {
     /// Checks the committed offset. A former coordinator may return old offsets until it learns that it was replaced,
     /// so the check is repeated. Nothing is committed meanwhile: a lost commit would stay lost.
     async fn check(&self, client: &mut Client, done: i64, tried: i64, delayed: &[i64]) {
-        let (until, before) = (Instant::now() + PATIENCE, losses());
+        let (until, before) = (Instant::now() + TIMEOUT, losses());
         loop {
             let found = committed(client, &self.group).await;
             if (done..=tried).contains(&found) || delayed.contains(&found) || before != losses() {

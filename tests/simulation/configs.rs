@@ -3,11 +3,11 @@
 use crate::client::Client;
 use crate::history::History;
 use crate::topics::{LATEST, NUMBERS, PARTS};
-use ottla_base::system::simulated::chance;
-use ottla_schema::incremental_alter_configs_request::{
+use ottla_base::system::simulated::random;
+use ottla_messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
-use ottla_schema::incremental_alter_configs_response::IncrementalAlterConfigsResponse;
+use ottla_messages::incremental_alter_configs_response::IncrementalAlterConfigsResponse;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -52,7 +52,7 @@ pub async fn set_config_at(broker: Option<i32>, resource_type: i8, resource_name
 /// Turns compaction off and on again, so that logs have gaps although their topic is not compacted.
 pub async fn keep_switching_compaction(history: Arc<History>, stop: watch::Receiver<bool>) {
     for policy in ["delete", "compact"].into_iter().cycle() {
-        sleep(Duration::from_millis(3_000 + chance::below(12_000))).await;
+        sleep(Duration::from_millis(3_000 + random::below(12_000))).await;
         if *stop.borrow() {
             return;
         }
@@ -67,7 +67,7 @@ pub async fn keep_switching_compaction(history: Arc<History>, stop: watch::Recei
 pub async fn keep_switching_min_isr(history: Arc<History>, stop: watch::Receiver<bool>) {
     while !*stop.borrow() {
         for count in ["3", "2"] {
-            sleep(Duration::from_millis(chance::below(6_000))).await;
+            sleep(Duration::from_millis(random::below(6_000))).await;
             set_config(TOPIC, NUMBERS.name, "min.insync.replicas", count).await;
             history.note(format_args!("min.insync.replicas is now {count}"));
         }
@@ -77,7 +77,7 @@ pub async fn keep_switching_min_isr(history: Arc<History>, stop: watch::Receiver
 /// Changes `num.replica.fetchers`, so that partitions go from one fetcher to another within a leader epoch.
 pub async fn keep_switching_fetchers(history: Arc<History>, stop: watch::Receiver<bool>) {
     for count in ["2", "1"].into_iter().cycle() {
-        sleep(Duration::from_millis(chance::below(2_000))).await;
+        sleep(Duration::from_millis(random::below(2_000))).await;
         if *stop.borrow() {
             return;
         }

@@ -5,20 +5,20 @@ use crate::client::Client;
 use crate::cluster::{CONTROLLER, Cluster, brokers, is_alone};
 use crate::history::History;
 use crate::log_dirs;
-use ottla_base::system::simulated::chance;
 use ottla_base::system::simulated::hosts::HostId;
+use ottla_base::system::simulated::random;
 use ottla_base::types::Uuid;
-use ottla_schema::alter_client_quotas_request::{AlterClientQuotasRequest, EntityData, EntryData, OpData};
-use ottla_schema::alter_client_quotas_response::AlterClientQuotasResponse;
-use ottla_schema::describe_client_quotas_request::DescribeClientQuotasRequest;
-use ottla_schema::describe_client_quotas_response::DescribeClientQuotasResponse;
-use ottla_schema::describe_quorum_request::{DescribeQuorumRequest, PartitionData, TopicData};
-use ottla_schema::describe_quorum_response::DescribeQuorumResponse;
-use ottla_schema::remove_raft_voter_request::RemoveRaftVoterRequest;
-use ottla_schema::remove_raft_voter_response::RemoveRaftVoterResponse;
-use ottla_schema::vote_request;
-use ottla_schema::vote_request::{PartitionData as Candidacy, VoteRequest};
-use ottla_schema::vote_response::VoteResponse;
+use ottla_messages::alter_client_quotas_request::{AlterClientQuotasRequest, EntityData, EntryData, OpData};
+use ottla_messages::alter_client_quotas_response::AlterClientQuotasResponse;
+use ottla_messages::describe_client_quotas_request::DescribeClientQuotasRequest;
+use ottla_messages::describe_client_quotas_response::DescribeClientQuotasResponse;
+use ottla_messages::describe_quorum_request::{DescribeQuorumRequest, PartitionData, TopicData};
+use ottla_messages::describe_quorum_response::DescribeQuorumResponse;
+use ottla_messages::remove_raft_voter_request::RemoveRaftVoterRequest;
+use ottla_messages::remove_raft_voter_response::RemoveRaftVoterResponse;
+use ottla_messages::vote_request;
+use ottla_messages::vote_request::{PartitionData as Candidacy, VoteRequest};
+use ottla_messages::vote_response::VoteResponse;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
@@ -29,7 +29,7 @@ use tokio::time::{sleep, timeout};
 /// The port of the controller's listener.
 pub const CONTROLLER_PORT: u16 = 9093;
 /// Time limit for all brokers to have a decision, once the cluster is healthy.
-const PATIENCE: Duration = Duration::from_secs(25);
+const TIMEOUT: Duration = Duration::from_secs(25);
 
 static VOTERS: OnceLock<Voters> = OnceLock::new();
 
@@ -192,7 +192,7 @@ impl Membership {
 
 /// Stores a quota for this client id. Returns whether that was acknowledged.
 async fn decide(client: &mut Client, name: &str) -> bool {
-    let value = (1_000_000 + chance::below(1_000_000)) as f64;
+    let value = (1_000_000 + random::below(1_000_000)) as f64;
     set_quota(client, Client::anybody(), name, value).await
 }
 
@@ -244,7 +244,7 @@ pub async fn keep_deciding(history: Arc<History>, stop: watch::Receiver<bool>) {
         if decide(&mut client, &name).await {
             acknowledged.insert(name);
         }
-        sleep(Duration::from_millis(chance::below(400))).await;
+        sleep(Duration::from_millis(random::below(400))).await;
     }
     for broker in brokers() {
         let mut missing = acknowledged.clone();
@@ -267,7 +267,7 @@ pub async fn keep_deciding(history: Arc<History>, stop: watch::Receiver<bool>) {
                 sleep(Duration::from_millis(200)).await;
             }
         };
-        if timeout(PATIENCE, complete).await.is_err() {
+        if timeout(TIMEOUT, complete).await.is_err() {
             return history.wrong(format_args!("broker {broker} lacks the acknowledged {missing:?}"));
         }
     }

@@ -8,7 +8,7 @@ use crate::topics::LONG;
 use ottla_base::record::batch::batches;
 use ottla_base::record::header::HEADER_SIZE;
 use ottla_base::system::simulated::hosts::HostId;
-use ottla_base::system::simulated::{chance, disk};
+use ottla_base::system::simulated::{disk, random};
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::os::unix::fs::FileExt;
@@ -93,12 +93,12 @@ const ALL: [Damage; 18] = [
 
 impl Damage {
     pub fn any() -> Damage {
-        ALL[chance::below(ALL.len() as u64) as usize]
+        ALL[random::below(ALL.len() as u64) as usize]
     }
 
     /// Damages about half of the partitions in one log dir of a node that is stopped.
     pub fn happen(self, cluster: &Cluster, node: HostId, history: &History) -> io::Result<()> {
-        self.happen_to(|_| chance::once_in(2), cluster, node, history)
+        self.happen_to(|_| random::once_in(2), cluster, node, history)
     }
 
     pub fn happen_to(
@@ -179,7 +179,7 @@ impl Damage {
         }
         for file in sorted(partition)? {
             let is_log = file.extension().is_some_and(|kind| kind == "log");
-            let file_is_hit = chance::once_in(2);
+            let file_is_hit = random::once_in(2);
             match self {
                 Damage::MissingLogs if is_log => fs::remove_file(file)?,
                 Damage::LostPage if is_log => lose_page(&file)?,
@@ -202,7 +202,7 @@ fn damage_checkpoints(folder: &Path, copy: &Path) -> io::Result<()> {
     let is_checkpoint = |path: &PathBuf| path.is_file() && !path.ends_with("meta.properties");
     for file in sorted(folder)?.into_iter().filter(is_checkpoint) {
         let older = copy.join(file.file_name().unwrap_or_default());
-        match chance::below(5) {
+        match random::below(5) {
             0 => fs::remove_file(file)?,
             1 => cut(&file, 0)?,
             2 if older.exists() => drop(fs::copy(older, file)?),
@@ -220,7 +220,7 @@ fn invent_log_starts(folder: &Path, partitions: impl Iterator<Item = String>) ->
     let mut starts: BTreeMap<String, String> = entries.map(|(key, start)| (key.into(), start.into())).collect();
     for partition in partitions {
         if let Some((topic, index)) = partition.rsplit_once('-') {
-            starts.insert(format!("{topic} {index}"), chance::below(100).to_string());
+            starts.insert(format!("{topic} {index}"), random::below(100).to_string());
         }
     }
     let lines = starts.iter().map(|(key, start)| format!("{key} {start}\n"));
@@ -469,7 +469,7 @@ async fn copy_slowly(folder: &Path) -> io::Result<()> {
     for path in sorted(folder)? {
         // Files that are renamed or removed during the copy are skipped.
         let _ = copy_into(&path, &copy);
-        sleep(Duration::from_millis(chance::below(50))).await;
+        sleep(Duration::from_millis(random::below(50))).await;
     }
     Ok(())
 }

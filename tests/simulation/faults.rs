@@ -13,15 +13,15 @@ use crate::quorum_checks::QuorumChecks;
 use crate::run::Focus;
 use crate::wiretap::{Delay, set_delay};
 use ottla_base::system::simulated::hosts::HostId;
-use ottla_base::system::simulated::{chance, disk, hosts, net};
-use ottla_schema::Message;
-use ottla_schema::add_partitions_to_txn_request::AddPartitionsToTxnRequest;
-use ottla_schema::allocate_producer_ids_request::AllocateProducerIdsRequest;
-use ottla_schema::alter_partition_request::AlterPartitionRequest;
-use ottla_schema::assign_replicas_to_dirs_request::AssignReplicasToDirsRequest;
-use ottla_schema::list_offsets_request::ListOffsetsRequest;
-use ottla_schema::write_share_group_state_request::WriteShareGroupStateRequest;
-use ottla_schema::write_txn_markers_request::WriteTxnMarkersRequest;
+use ottla_base::system::simulated::{disk, hosts, net, random};
+use ottla_messages::Message;
+use ottla_messages::add_partitions_to_txn_request::AddPartitionsToTxnRequest;
+use ottla_messages::allocate_producer_ids_request::AllocateProducerIdsRequest;
+use ottla_messages::alter_partition_request::AlterPartitionRequest;
+use ottla_messages::assign_replicas_to_dirs_request::AssignReplicasToDirsRequest;
+use ottla_messages::list_offsets_request::ListOffsetsRequest;
+use ottla_messages::write_share_group_state_request::WriteShareGroupStateRequest;
+use ottla_messages::write_txn_markers_request::WriteTxnMarkersRequest;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -133,7 +133,7 @@ fn some_kinds() -> Vec<Kind> {
         .filter(|kind| voters != Voters::Combined || !loses_metadata.contains(kind))
         .filter(|kind| !is_alone() || !needs_others.contains(kind))
         .filter(|kind| log_dirs::are_several() || !needs_dirs.contains(kind));
-    let mut kinds: Vec<Kind> = possible.filter(|_| chance::once_in(2)).collect();
+    let mut kinds: Vec<Kind> = possible.filter(|_| random::once_in(2)).collect();
     // Only a part of the runs has several log dirs, so these faults are more frequent in them.
     let of_dirs: Vec<Kind> = needs_dirs.into_iter().filter(|kind| kinds.contains(kind)).collect();
     kinds.extend(of_dirs);
@@ -158,11 +158,11 @@ pub struct Faults {
 }
 
 fn any(nodes: &[HostId]) -> HostId {
-    nodes[chance::below(nodes.len() as u64) as usize]
+    nodes[random::below(nodes.len() as u64) as usize]
 }
 
 fn up_to(longest_ms: u64) -> Duration {
-    Duration::from_millis(chance::below(longest_ms))
+    Duration::from_millis(random::below(longest_ms))
 }
 
 impl Faults {
@@ -184,13 +184,13 @@ impl Faults {
         while Instant::now() < until {
             sleep(up_to(4_000)).await;
             let this = this.clone();
-            let kind = kinds[chance::below(kinds.len() as u64) as usize];
+            let kind = kinds[random::below(kinds.len() as u64) as usize];
             under_way.spawn(own.own(async move { this.one(kind).await }));
         }
         while let Some(done) = under_way.join_next().await {
             done.expect("a fault that does its work");
         }
-        net::mend_all();
+        net::heal_all();
         if this.history.flips_in().is_some() {
             this.replace_lone_leader().await;
         }
@@ -237,7 +237,7 @@ impl Faults {
     /// One of these nodes. With the focus on the quorum, it is often the active controller.
     fn victim(&self, among: &[HostId]) -> HostId {
         let leader = self.quorum.leader().filter(|leader| among.contains(leader));
-        let leader = leader.filter(|_| Focus::of_this_run() == Focus::Quorum && chance::once_in(3));
+        let leader = leader.filter(|_| Focus::of_this_run() == Focus::Quorum && random::once_in(3));
         leader.unwrap_or_else(|| any(among))
     }
 
@@ -256,7 +256,7 @@ impl Faults {
     }
 
     fn die_within_a_change(&self, node: HostId) {
-        let changes = 1 + chance::below(50);
+        let changes = 1 + random::below(50);
         if let Some(life) = self.cluster.life(node) {
             self.history
                 .note(format_args!("{node} will die at change {changes} of a file"));
@@ -265,7 +265,7 @@ impl Faults {
     }
 
     fn lose_power_within_a_change(&self, node: HostId) {
-        let changes = 1 + chance::below(50);
+        let changes = 1 + random::below(50);
         self.history
             .note(format_args!("{node} will lose power at change {changes} of a file"));
         self.cluster.lose_power_within(node, changes);
@@ -274,7 +274,7 @@ impl Faults {
     /// Damages the files of a broker while it is stopped, or copies them so that later damage can restore old files.
     async fn damage(&self, node: HostId) {
         let cluster = &self.cluster;
-        if chance::once_in(3) {
+        if random::once_in(3) {
             let copied = take_copy(node).await;
             return self.history.note(format_args!("{node} was copied: {copied:?}"));
         }
@@ -288,7 +288,7 @@ impl Faults {
 
     /// Stops a node cleanly or kills it.
     async fn halt(&self, node: HostId) {
-        if chance::once_in(2) {
+        if random::once_in(2) {
             self.history.note(format_args!("{node} is asked to stop"));
             self.cluster.stop(node).await;
         } else {
@@ -305,9 +305,9 @@ impl Faults {
 
     /// Often begins many moves, so that the next fault hits them halfway.
     async fn stir(&self, node: HostId) {
-        if !chance::once_in(3) {
+        if !random::once_in(3) {
             Mover::new(self.history.clone()).move_some(node, 2).await;
-            let longest_ms = if chance::once_in(2) { 20 } else { 500 };
+            let longest_ms = if random::once_in(2) { 20 } else { 500 };
             sleep(up_to(longest_ms)).await;
         }
     }
@@ -328,8 +328,8 @@ impl Faults {
         let Some(dir) = self.break_disk(node)? else {
             return Ok(());
         };
-        if chance::once_in(2) {
-            if chance::once_in(2) {
+        if random::once_in(2) {
+            if random::once_in(2) {
                 sleep(up_to(4_000)).await;
             }
             self.halt(node).await;
@@ -342,7 +342,7 @@ impl Faults {
     /// Puts a disk back with its old content, and restarts its broker, which does not use it before.
     async fn repair(&self, node: HostId, dir: &Path) -> io::Result<()> {
         let name = log_dirs::name(dir);
-        if chance::once_in(3) {
+        if random::once_in(3) {
             self.history.fault(format_args!("{name} works again"));
             log_dirs::put_back(dir)?;
             sleep(up_to(2_000)).await;
@@ -354,7 +354,7 @@ impl Faults {
             }
             self.history.fault(format_args!("{name} is put back"));
             log_dirs::put_back(dir)?;
-            if !is_alone() && chance::once_in(2) {
+            if !is_alone() && random::once_in(2) {
                 self.history.fault(format_args!("{name} has lost unflushed data"));
                 disk::remount(dir)?;
             }
@@ -366,7 +366,7 @@ impl Faults {
     /// Replaces a disk with an empty one, or lets the broker run without it for a while. Sometimes all brokers stop for
     /// that, in such an order that this one is still an eligible leader, and it is the first to return.
     async fn change_disk(&self, node: HostId) -> io::Result<()> {
-        let all_stop = chance::once_in(2);
+        let all_stop = random::once_in(2);
         let others = brokers().iter().filter(|other| all_stop && **other != node);
         let others: Vec<HostId> = others.copied().collect();
         if let Some(first) = others.first() {
@@ -379,13 +379,13 @@ impl Faults {
         };
         let name = log_dirs::name(dir);
         // A broker that has time to notice the failure takes these replicas out of the ISR.
-        if chance::once_in(3) {
+        if random::once_in(3) {
             sleep(up_to(4_000)).await;
         }
         self.halt(node).await;
         let mut is_replaced = false;
         if self.may_lose_records(node).await {
-            is_replaced = chance::once_in(2);
+            is_replaced = random::once_in(2);
             if is_replaced {
                 self.history.fault(format_args!("{name} is replaced"));
                 log_dirs::replace(dir)?;
@@ -416,7 +416,7 @@ impl Faults {
 
     /// Most controllers lose power at the same moment, often all of them.
     async fn controllers_lose_power(&self) {
-        let hit = Vec::from_iter(controllers::separate().iter().filter(|_| !chance::once_in(5)));
+        let hit = Vec::from_iter(controllers::separate().iter().filter(|_| !random::once_in(5)));
         for node in &hit {
             self.cluster.lose_power(**node).await;
         }
@@ -465,7 +465,7 @@ impl Faults {
                 .iter()
                 .filter(|node| **node != voter)
                 .for_each(|node| net::cut(*node, voter));
-            if chance::once_in(2) {
+            if random::once_in(2) {
                 self.cluster.kill(voter).await;
                 self.cluster.start(voter);
             }
@@ -473,7 +473,7 @@ impl Faults {
         };
         let rival = async {
             let _ = timeout(Duration::from_secs(5), rival).await;
-            net::mend_all();
+            net::heal_all();
         };
         tokio::join!(self.die(leader), rival);
     }
@@ -497,7 +497,7 @@ impl Faults {
     async fn cut(&self) {
         let (one, other) = (self.victim(nodes()), any(nodes()));
         let mut links = vec![(one, other)];
-        match chance::below(3) {
+        match random::below(3) {
             0 => {}
             1 => links.push((other, one)),
             _ => links.extend(nodes().iter().flat_map(|node| [(one, *node), (*node, one)])),
@@ -506,7 +506,7 @@ impl Faults {
         self.history.note(format_args!("cut: {links:?}"));
         links.iter().for_each(|(from, to)| net::cut(*from, *to));
         sleep(up_to(10_000)).await;
-        net::mend_all();
+        net::heal_all();
         self.history.note("links are mended");
     }
 
@@ -516,13 +516,13 @@ impl Faults {
         net::lose_packets(host, true);
         sleep(up_to(6_000)).await;
         net::lose_packets(host, false);
-        sleep(Duration::from_millis(net::LONGEST_STALL_MS)).await;
+        sleep(Duration::from_millis(net::MAX_STALL_MS)).await;
     }
 
     /// Holds up all requests of one type between the nodes, so that other faults happen while they are under way.
     async fn hold_up_requests(&self) {
-        let api_key = BETWEEN_NODES[chance::below(BETWEEN_NODES.len() as u64) as usize];
-        let seconds = 1 + chance::below(8);
+        let api_key = BETWEEN_NODES[random::below(BETWEEN_NODES.len() as u64) as usize];
+        let seconds = 1 + random::below(8);
         self.history
             .note(format_args!("requests of type {api_key} take {seconds} s"));
         set_delay(Some(Delay {
@@ -551,7 +551,7 @@ impl Faults {
         self.cluster.start(self.weak);
         sleep(Duration::from_secs(4) + up_to(2_000)).await;
         self.die(any(&others)).await;
-        net::mend_all();
+        net::heal_all();
         self.history.note("links are mended");
     }
 
@@ -571,7 +571,7 @@ impl Faults {
     /// Delays the blocking work of a node for a while. Its other tasks go on, and see what is half done.
     async fn slow_down(&self, node: HostId) {
         let Some(life) = self.cluster.life(node) else { return };
-        let slowness_ms = 1 << (2 + chance::below(9));
+        let slowness_ms = 1 << (2 + random::below(9));
         self.history
             .note(format_args!("the disk of {node} takes up to {slowness_ms} ms"));
         life.slowness_ms.store(slowness_ms, Ordering::Relaxed);

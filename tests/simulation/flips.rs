@@ -7,8 +7,8 @@ use crate::log_dirs;
 use crate::replicas::base_offset;
 use ottla_base::record::batch::batches;
 use ottla_base::record::header::{BatchHeader, CRC_START, HEADER_SIZE};
-use ottla_base::system::simulated::chance;
 use ottla_base::system::simulated::hosts::HostId;
+use ottla_base::system::simulated::random;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -22,13 +22,13 @@ pub async fn keep_flipping(node: HostId, time: Duration, history: &History) -> i
     history.expect_flips_in(node);
     let (until, mut hit) = (Instant::now() + time, BTreeSet::new());
     while Instant::now() < until {
-        sleep(Duration::from_millis(chance::below(5_000))).await;
+        sleep(Duration::from_millis(random::below(5_000))).await;
         let dir = log_dirs::any(&log_dirs::working(node)).ok_or(io::ErrorKind::NotFound)?;
         let mut folders = partitions_in(&dir)?;
         // The topic that is created again has equal batches at different offsets, and no administrator watches it.
         folders.retain(|folder| !hit.contains(folder) && !folder.ends_with(format!("{}-0", again::NAME)));
         if let Some(folder) = log_dirs::any(&folders) {
-            let flipped = match chance::below(3) {
+            let flipped = match random::below(3) {
                 0 => flip_in_side_file(&folder)?,
                 _ => flip_in_batch(&folder, history)?,
             };
@@ -54,7 +54,7 @@ fn flip_in_batch(folder: &Path, history: &History) -> io::Result<Option<String>>
     let Some((start, batch)) = often_last(all.collect()) else {
         return Ok(None);
     };
-    let (byte, bit) = match chance::below(6) {
+    let (byte, bit) = match random::below(6) {
         0 | 1 => (UNCHECKED[below(UNCHECKED.len())], below(3)),
         2 => (below(CRC_START), below(8)),
         3 | 4 => (below(HEADER_SIZE), below(8)),
@@ -91,7 +91,7 @@ fn fits_into_gap(folder: &Path, offset: i64, moved: &BatchHeader) -> io::Result<
 fn flip_in_side_file(folder: &Path) -> io::Result<Option<String>> {
     let mut files = not_empty(sorted(folder)?);
     // There are many more indexes than other files, but these matter more.
-    let of_segment = chance::once_in(2);
+    let of_segment = random::once_in(2);
     files.retain(|file| {
         let kind = file.extension().unwrap_or_default().to_string_lossy();
         let is_of_segment = ["index", "timeindex", "txnindex", "snapshot"].contains(&&*kind);
@@ -115,12 +115,12 @@ fn not_empty(mut files: Vec<PathBuf>) -> Vec<PathBuf> {
 
 /// Elections and starts depend most on the end of a log.
 fn often_last<T>(mut all: Vec<T>) -> Option<T> {
-    if !all.is_empty() && chance::once_in(2) {
+    if !all.is_empty() && random::once_in(2) {
         all.truncate(1 + below(all.len()));
     }
     all.pop()
 }
 
 fn below(end: usize) -> usize {
-    chance::below(end as u64) as usize
+    random::below(end as u64) as usize
 }

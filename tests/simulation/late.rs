@@ -8,12 +8,12 @@ use crate::topics::{PARTS, Partition};
 use crate::writers::produced;
 use bytes::Bytes;
 use ottla_base::record::batch::batches;
-use ottla_base::system::simulated::chance;
-use ottla_schema::end_txn_request::EndTxnRequest;
-use ottla_schema::end_txn_response::EndTxnResponse;
+use ottla_base::system::simulated::random;
+use ottla_messages::end_txn_request::EndTxnRequest;
+use ottla_messages::end_txn_response::EndTxnResponse;
 
 /// Maximum number of delayed requests.
-const MOST: usize = 10;
+const MAX_DELAYED: usize = 10;
 
 /// A request that can be delayed.
 pub enum Request {
@@ -48,8 +48,8 @@ impl Late {
     }
 
     pub fn keep(&mut self, request: Request) {
-        if self.requests.len() == MOST {
-            self.requests.swap_remove(chance::below(MOST as u64) as usize);
+        if self.requests.len() == MAX_DELAYED {
+            self.requests.swap_remove(random::below(MAX_DELAYED as u64) as usize);
         }
         self.requests.push(request);
     }
@@ -68,10 +68,10 @@ impl Late {
 
     /// Sometimes delivers a random delayed request and ignores the response.
     pub async fn arrive(&mut self, name: &str, history: &History) {
-        if self.requests.is_empty() || !chance::once_in(4) {
+        if self.requests.is_empty() || !random::once_in(4) {
             return;
         }
-        let which = chance::below(self.requests.len() as u64) as usize;
+        let which = random::below(self.requests.len() as u64) as usize;
         let code = match self.requests.swap_remove(which) {
             Request::Produce(partition, batch) => {
                 let leader = self.client.leader(partition.index).await;

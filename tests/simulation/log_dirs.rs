@@ -6,7 +6,7 @@
 
 use crate::cluster::CONTROLLER;
 use ottla_base::system::simulated::hosts::HostId;
-use ottla_base::system::simulated::{chance, disk};
+use ottla_base::system::simulated::{disk, random};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::{fs, io};
@@ -58,7 +58,7 @@ pub fn working(node: HostId) -> Vec<PathBuf> {
 pub fn any(dirs: &[PathBuf]) -> Option<PathBuf> {
     match dirs {
         [] | [_] => dirs.first().cloned(),
-        _ => dirs.get(chance::below(dirs.len() as u64) as usize).cloned(),
+        _ => dirs.get(random::below(dirs.len() as u64) as usize).cloned(),
     }
 }
 

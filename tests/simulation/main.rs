@@ -33,8 +33,8 @@ mod readers;
 mod repairs;
 mod replicas;
 mod run;
+mod scenarios;
 mod seeds;
-mod stories;
 mod tools;
 mod topics;
 mod transactions;
@@ -61,17 +61,17 @@ fn main() -> ExitCode {
         Focus::Partitions
     };
     focus.choose();
-    let story = arguments.iter().position(|argument| argument == "--story");
-    if let Some(name) = story.and_then(|at| arguments.get(at + 1)) {
-        let Some(story) = stories::named(name) else {
-            println!("there is no story {name}");
+    let scenario = arguments.iter().position(|argument| argument == "--scenario");
+    if let Some(name) = scenario.and_then(|at| arguments.get(at + 1)) {
+        let Some(scenario) = scenarios::named(name) else {
+            println!("there is no scenario {name}");
             return ExitCode::FAILURE;
         };
-        return run::run(value("--seed").unwrap_or(1), !has("--quiet"), Some(story));
+        return run::run(value("--seed").unwrap_or(1), !has("--quiet"), Some(scenario));
     }
     let from = value("--from").unwrap_or(1);
-    if has("--stories") {
-        return seeds::tell_stories(from..from + value("--seeds").unwrap_or(1));
+    if has("--scenarios") {
+        return seeds::run_scenarios(from..from + value("--seeds").unwrap_or(1));
     }
     if let Some(seed) = value("--seed") {
         return run::run(seed, !has("--quiet"), None);

@@ -5,14 +5,14 @@ use crate::configs::{BROKER, set_config};
 use crate::history::History;
 use crate::topics::{INTERNAL, NUMBERS, all_partitions};
 use crate::{again, log_dirs};
-use ottla_base::system::simulated::chance;
 use ottla_base::system::simulated::hosts::HostId;
-use ottla_schema::alter_replica_log_dirs_request::{
+use ottla_base::system::simulated::random;
+use ottla_messages::alter_replica_log_dirs_request::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,
 };
-use ottla_schema::alter_replica_log_dirs_response::AlterReplicaLogDirsResponse;
-use ottla_schema::describe_log_dirs_request::DescribeLogDirsRequest;
-use ottla_schema::describe_log_dirs_response::DescribeLogDirsResponse;
+use ottla_messages::alter_replica_log_dirs_response::AlterReplicaLogDirsResponse;
+use ottla_messages::describe_log_dirs_request::DescribeLogDirsRequest;
+use ottla_messages::describe_log_dirs_response::DescribeLogDirsResponse;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,12 +34,12 @@ impl Mover {
     }
 
     pub async fn run(mut self, stop: watch::Receiver<bool>) {
-        if chance::once_in(2) {
-            self.throttle(2_000 + chance::below(8_000)).await;
+        if random::once_in(2) {
+            self.throttle(2_000 + random::below(8_000)).await;
         }
         while !*stop.borrow() {
             self.move_some(Client::anybody() as HostId, 5).await;
-            sleep(Duration::from_millis(chance::below(3_000))).await;
+            sleep(Duration::from_millis(random::below(3_000))).await;
         }
         self.throttle(1 << 30).await;
     }
@@ -65,7 +65,7 @@ impl Mover {
         let written = all_partitions().map(|partition| (partition.topic.name, partition.index));
         let internal = INTERNAL.into_iter().flat_map(|topic| [(topic, 0), (topic, 1)]);
         let all = written.chain(internal).chain([(again::NAME, 0)]);
-        let moved: Vec<(&str, i32)> = all.filter(|_| chance::once_in(share)).collect();
+        let moved: Vec<(&str, i32)> = all.filter(|_| random::once_in(share)).collect();
         let topics = moved.iter().map(|(topic, index)| AlterReplicaLogDirTopic {
             name: (*topic).into(),
             partitions: vec![*index],

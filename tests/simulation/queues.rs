@@ -11,13 +11,13 @@ use crate::readers::{read_all, values};
 use crate::topics::{LATEST, NUMBERS, PARTS, Partition, Topic};
 use ottla_base::record::batch::batches;
 use ottla_base::system::Instant;
-use ottla_base::system::simulated::chance;
+use ottla_base::system::simulated::random;
 use ottla_base::types::Uuid;
-use ottla_schema::share_fetch_request::{AcknowledgementBatch, FetchPartition, FetchTopic, ShareFetchRequest};
-use ottla_schema::share_fetch_response::{PartitionData, ShareFetchResponse};
-use ottla_schema::share_group_heartbeat_request::ShareGroupHeartbeatRequest;
-use ottla_schema::share_group_heartbeat_response::ShareGroupHeartbeatResponse;
-use ottla_schema::writer::Records;
+use ottla_messages::share_fetch_request::{AcknowledgementBatch, FetchPartition, FetchTopic, ShareFetchRequest};
+use ottla_messages::share_fetch_response::{PartitionData, ShareFetchResponse};
+use ottla_messages::share_group_heartbeat_request::ShareGroupHeartbeatRequest;
+use ottla_messages::share_group_heartbeat_response::ShareGroupHeartbeatResponse;
+use ottla_messages::writer::Records;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -129,13 +129,13 @@ impl Queue {
     pub async fn consume(self: Arc<Self>, partition: Partition, stop: watch::Receiver<bool>) {
         while !*stop.borrow() {
             let (mut session, mut outcomes) = (Session::open(partition, &self.history).await, Vec::new());
-            while !*stop.borrow() && !chance::once_in(30) {
+            while !*stop.borrow() && !random::once_in(30) {
                 let Some(next) = self.exchange(&mut session, &outcomes).await else {
                     break;
                 };
                 outcomes = next;
-                let longest = if chance::once_in(15) { 4_000 } else { 600 };
-                sleep(Duration::from_millis(chance::below(longest))).await;
+                let longest = if random::once_in(15) { 4_000 } else { 600 };
+                sleep(Duration::from_millis(random::below(longest))).await;
             }
             sleep(Duration::from_millis(300)).await;
         }
@@ -186,7 +186,7 @@ impl Queue {
                 None
             });
         }
-        let Ok(answer) = session.fetch(outcomes, 1 + chance::below(12) as i32).await else {
+        let Ok(answer) = session.fetch(outcomes, 1 + random::below(12) as i32).await else {
             self.ledgers().entry(partition).or_default().unanswered += 1;
             return None;
         };
@@ -277,7 +277,7 @@ impl Deliveries {
 
 impl Outcome {
     fn choose(offset: i64, count: i16, is_damaged: bool) -> Outcome {
-        let kind = match chance::below(10) {
+        let kind = match random::below(10) {
             _ if is_damaged => REJECT,
             _ if offset % POISON == 0 => RELEASE,
             0 | 1 => RELEASE,
@@ -341,7 +341,7 @@ impl Session {
             max_wait_ms: 1_000,
             max_records,
             batch_size: 5,
-            share_acquire_mode: chance::below(2) as i8,
+            share_acquire_mode: random::below(2) as i8,
             topics: vec![FetchTopic {
                 topic_id: self.topic_id,
                 partitions: vec![partition],

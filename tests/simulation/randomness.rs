@@ -1,7 +1,7 @@
 //! Makes the randomness inside libraries depend on the seed: the order of each `HashMap`, and which branch of a
 //! `select!` is polled first.
 
-use ottla_base::system::simulated::chance;
+use ottla_base::system::simulated::random;
 
 /// Replaces the C library's function of this name, from which the standard library seeds its hash maps.
 ///
@@ -11,6 +11,6 @@ use ottla_base::system::simulated::chance;
 unsafe extern "C" fn getrandom(buffer: *mut u8, length: usize, _flags: u32) -> isize {
     // SAFETY: the caller guarantees that the buffer is valid for `length` bytes.
     let bytes = unsafe { std::slice::from_raw_parts_mut(buffer, length) };
-    chance::fill(bytes);
+    random::fill(bytes);
     length as isize
 }

@@ -18,8 +18,8 @@ use crate::quorum_checks::QuorumChecks;
 use crate::readers::{keep_reading, read_all};
 use crate::repairs;
 use crate::replicas;
-use crate::stories::{
-    BUSY_FULL_STOP, CLUSTER, DIFFERENT_LOSSES, FULL_STOP, LOST_MARKERS, Layout, OUTAGE, RESIZING, Story,
+use crate::scenarios::{
+    BUSY_FULL_STOP, CLUSTER, DIFFERENT_LOSSES, FULL_STOP, LOST_MARKERS, Layout, OUTAGE, RESIZING, Scenario,
 };
 use crate::tools::Tools;
 use crate::topics;
@@ -28,7 +28,7 @@ use crate::transactions;
 use crate::transactions::{Epochs, Transactional, Written};
 use crate::wiretap;
 use crate::writers::{Writer, write_to_all};
-use ottla_base::system::simulated::{chance, disk, hosts};
+use ottla_base::system::simulated::{disk, hosts, random};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -43,7 +43,7 @@ use tokio::time::{sleep, timeout};
 const TRANSACTIONAL: [Epochs; 3] = [Epochs::OnePerTransaction, Epochs::OnePerTransaction, Epochs::Shared];
 const GROUPS: i32 = 2;
 /// Time limit for clients to finish after the last fault.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 static FOCUS: OnceLock<Focus> = OnceLock::new();
 
@@ -79,8 +79,8 @@ impl Focus {
     /// A random pause of work that is not about the quorum.
     pub fn pause_up_to(self, longest_ms: u64) -> Duration {
         Duration::from_millis(match self {
-            Focus::Partitions | Focus::Flips => chance::below(longest_ms),
-            Focus::Quorum => chance::below(10 * longest_ms),
+            Focus::Partitions | Focus::Flips => random::below(longest_ms),
+            Focus::Quorum => random::below(10 * longest_ms),
         })
     }
 
@@ -92,33 +92,33 @@ impl Focus {
 
 /// Time limit for reads that wait for the end of a transaction. A single node may have lost the end marker, and then
 /// the transaction is open until it times out.
-fn patience_with_transactions() -> Duration {
+fn transaction_timeout() -> Duration {
     match losses() {
-        0 => PATIENCE,
-        _ => PATIENCE + transactions::LONG,
+        0 => TIMEOUT,
+        _ => TIMEOUT + transactions::LONG,
     }
 }
 
 /// Maximum number of violations to print, because one bug usually affects many records.
-const MOST: usize = 10;
+const MAX_PRINTED: usize = 10;
 
 /// Limit in real time. A seed takes about a second, so this only catches runs in which simulated time stands still.
-const LONGEST: Duration = Duration::from_secs(300);
+const WALL_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Set when any thread panics unexpectedly.
 static PANICKED: AtomicBool = AtomicBool::new(false);
 
-pub fn run(seed: u64, loud: bool, story: Option<&'static Story>) -> ExitCode {
-    chance::begin(seed);
-    let name = story.map_or_else(|| format!("seed {seed}"), |story| story.name.to_owned());
-    let story = story.or_else(|| story_of(seed));
-    let layout = story.map_or_else(|| layout_of(seed), |story| story.layout);
+pub fn run(seed: u64, loud: bool, scenario: Option<&'static Scenario>) -> ExitCode {
+    random::begin(seed);
+    let name = scenario.map_or_else(|| format!("seed {seed}"), |scenario| scenario.name.to_owned());
+    let scenario = scenario.or_else(|| scenario_of(seed));
+    let layout = scenario.map_or_else(|| layout_of(seed), |scenario| scenario.layout);
     layout.shape.choose();
     log_dirs::choose(layout.log_dirs);
     layout.voters.choose();
     HAS_SMALL_RESPONSES.store(layout.has_small_responses, Ordering::Relaxed);
     std::thread::spawn(|| {
-        std::thread::sleep(LONGEST);
+        std::thread::sleep(WALL_TIMEOUT);
         println!("it does not come to an end");
         std::process::exit(2);
     });
@@ -141,7 +141,7 @@ pub fn run(seed: u64, loud: bool, story: Option<&'static Story>) -> ExitCode {
         let cluster = Arc::new(Cluster::new(history.clone()));
         // Clients need a host, too, because links between hosts can be cut.
         let clients = hosts::boot(CLIENTS);
-        let life = live(cluster, history.clone(), story, seed);
+        let life = live(cluster, history.clone(), scenario, seed);
         if clients.run(life).await.is_err() {
             history.wrong("the run broke off");
         }
@@ -150,9 +150,9 @@ pub fn run(seed: u64, loud: bool, story: Option<&'static Story>) -> ExitCode {
     });
     // The process exits now and takes the rest of the cluster with it.
     println!("{name}: {line}");
-    wrong.iter().take(MOST).for_each(|wrong| println!("  {wrong}"));
-    if wrong.len() > MOST {
-        println!("  and {} more", wrong.len() - MOST);
+    wrong.iter().take(MAX_PRINTED).for_each(|wrong| println!("  {wrong}"));
+    if wrong.len() > MAX_PRINTED {
+        println!("  and {} more", wrong.len() - MAX_PRINTED);
     }
     if !wrong.is_empty() {
         println!("  faults: {}", faults.join("; "));
@@ -164,8 +164,8 @@ pub fn run(seed: u64, loud: bool, story: Option<&'static Story>) -> ExitCode {
     if sound { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// Some seeds play a story with random details, in place of the usual faults.
-fn story_of(seed: u64) -> Option<&'static Story> {
+/// Some seeds play a scenario with random details, in place of the usual faults.
+fn scenario_of(seed: u64) -> Option<&'static Scenario> {
     match (Focus::of_this_run(), seed % 10) {
         (Focus::Partitions, 7) => Some(&OUTAGE),
         (Focus::Partitions, 8) if seed % 20 == 18 => Some(&BUSY_FULL_STOP),
@@ -223,11 +223,11 @@ fn folder(seed: u64) -> PathBuf {
     folder
 }
 
-async fn live(cluster: Arc<Cluster>, history: Arc<History>, story: Option<&Story>, seed: u64) {
+async fn live(cluster: Arc<Cluster>, history: Arc<History>, scenario: Option<&Scenario>, seed: u64) {
     let quorum = Arc::new(QuorumChecks::new(history.clone()));
     wiretap::listen(quorum.clone());
     nodes().iter().for_each(|node| cluster.start(*node));
-    let has_queue = story.is_none() && Focus::of_this_run() == Focus::Partitions && chance::once_in(2);
+    let has_queue = scenario.is_none() && Focus::of_this_run() == Focus::Partitions && random::once_in(2);
     if has_queue {
         // Before the topics, so that no broker serves a ShareFetch with the default isolation level.
         queues::configure().await;
@@ -241,8 +241,8 @@ async fn live(cluster: Arc<Cluster>, history: Arc<History>, story: Option<&Story
     if is_alone() {
         tokio::spawn(own.own(repairs::abort_those_left_open(history.clone())));
     }
-    if let Some(story) = story {
-        return story.play(cluster, history).await;
+    if let Some(scenario) = scenario {
+        return scenario.play(cluster, history).await;
     }
     let (stop, stopping) = watch::channel(false);
     let mut clients = Clients::start(&history, &stopping);
@@ -257,14 +257,14 @@ async fn live(cluster: Arc<Cluster>, history: Arc<History>, story: Option<&Story
         cluster: cluster.clone(),
         history: history.clone(),
         quorum,
-        weak: brokers()[chance::below(brokers().len() as u64) as usize],
-        replaces_disks_of_voters: chance::once_in(2),
+        weak: brokers()[random::below(brokers().len() as u64) as usize],
+        replaces_disks_of_voters: random::once_in(2),
         changing_voters: tokio::sync::Mutex::default(),
     };
     faults.rage(Focus::of_this_run().time_of_faults()).await;
     history.note("all is well again");
     stop.send_replace(true);
-    let Ok(transactions) = timeout(PATIENCE, clients.end()).await else {
+    let Ok(transactions) = timeout(TIMEOUT, clients.end()).await else {
         while let Some(Ok((name, _))) = clients.transactional.try_join_next() {
             clients.busy.remove(&name);
         }
@@ -282,7 +282,7 @@ async fn live(cluster: Arc<Cluster>, history: Arc<History>, story: Option<&Story
     leave.send_replace(true);
     for node in brokers().iter().filter(|_| log_dirs::are_several()) {
         let mut mover = Mover::new(history.clone());
-        if timeout(PATIENCE, mover.await_moves(*node)).await.is_err() {
+        if timeout(TIMEOUT, mover.await_moves(*node)).await.is_err() {
             history.waited_for(format_args!("the log dirs of {node} do not come to rest"));
         }
     }
@@ -297,11 +297,11 @@ async fn live(cluster: Arc<Cluster>, history: Arc<History>, story: Option<&Story
 }
 
 async fn judge_groups(group: &Group, tools: Option<&Tools>, history: &History) {
-    if timeout(PATIENCE, group.judge()).await.is_err() {
+    if timeout(TIMEOUT, group.judge()).await.is_err() {
         history.waited_for("the last member of the group does not get all partitions");
     }
     if let Some(tools) = tools
-        && timeout(PATIENCE, tools.read_the_rest()).await.is_err()
+        && timeout(TIMEOUT, tools.read_the_rest()).await.is_err()
     {
         history.waited_for("the tools have skipped a record");
     }
@@ -310,7 +310,7 @@ async fn judge_groups(group: &Group, tools: Option<&Tools>, history: &History) {
 /// Lets the share group consume the rest of its partitions, and checks that it has forgotten no record.
 async fn judge_queue(queue: &Queue, history: &History) {
     for partition in queues::TOPICS.map(|topic| topic.partition(0)) {
-        if timeout(2 * PATIENCE, queue.drain(partition)).await.is_err() {
+        if timeout(2 * TIMEOUT, queue.drain(partition)).await.is_err() {
             history.waited_for(format_args!("the share group does not reach the end of {partition}"));
         }
     }
@@ -322,7 +322,7 @@ async fn check_quorum(cluster: &Arc<Cluster>, history: &Arc<History>) {
         cluster: cluster.clone(),
         history: history.clone(),
     };
-    if Voters::of_this_run().can_change() && timeout(PATIENCE, membership.await_all()).await.is_err() {
+    if Voters::of_this_run().can_change() && timeout(TIMEOUT, membership.await_all()).await.is_err() {
         history.waited_for(format_args!("some controllers do not become voters again"));
     }
     replicas::compare_metadata(history);
@@ -429,7 +429,7 @@ impl Clients {
 
     /// Tools take part in half of the runs in which no record may be lost or changed.
     fn start_tools(&mut self, history: &Arc<History>, stopping: &watch::Receiver<bool>) -> Option<Arc<Tools>> {
-        let has_tools = Focus::of_this_run() == Focus::Partitions && !is_alone() && chance::once_in(2);
+        let has_tools = Focus::of_this_run() == Focus::Partitions && !is_alone() && random::once_in(2);
         let tools = has_tools.then(|| Tools::new(history.clone()))?;
         self.add("producing tool".into(), tools.clone().produce(stopping.clone()));
         for number in 0..2 {
@@ -488,7 +488,7 @@ impl Clients {
 async fn judge(history: &Arc<History>, transactions: &[(String, Vec<Written>)]) -> bool {
     for leader in brokers() {
         let mut admin = Admin::new(history.clone());
-        if timeout(PATIENCE, admin.let_lead((*leader).into())).await.is_err() {
+        if timeout(TIMEOUT, admin.let_lead((*leader).into())).await.is_err() {
             history.waited_for(format_args!("{leader} cannot lead everything with all others in sync"));
             admin.describe().await;
             return false;
@@ -496,7 +496,7 @@ async fn judge(history: &Arc<History>, transactions: &[(String, Vec<Written>)]) 
         history.note(format_args!("{leader} leads"));
         let mut held = BTreeMap::new();
         for partition in all_partitions() {
-            match timeout(patience_with_transactions(), read_all(partition, history)).await {
+            match timeout(transaction_timeout(), read_all(partition, history)).await {
                 Ok(all) => {
                     history.judge(partition, &all);
                     held.insert(partition, all.into_values().collect());
@@ -509,7 +509,7 @@ async fn judge(history: &Arc<History>, transactions: &[(String, Vec<Written>)]) 
         let is_complete = held.len() == all_partitions().count();
         for (name, written) in transactions.iter().filter(|_| is_complete) {
             let judged = transactions::judge(name, written, &held, history);
-            if timeout(patience_with_transactions(), judged).await.is_err() {
+            if timeout(transaction_timeout(), judged).await.is_err() {
                 history.wrong(format_args!("nobody knows the offset of {name} while {leader} leads"));
             }
         }
@@ -519,7 +519,7 @@ async fn judge(history: &Arc<History>, transactions: &[(String, Vec<Written>)]) 
                 partition,
                 history: history.clone(),
             };
-            if timeout(PATIENCE, writer.write(1)).await.is_err() {
+            if timeout(TIMEOUT, writer.write(1)).await.is_err() {
                 history.wrong(format_args!("{partition} takes no records while {leader} leads"));
             }
         }
@@ -546,7 +546,7 @@ async fn write_back(cluster: Arc<Cluster>) {
     loop {
         sleep(Duration::from_millis(100) + Focus::of_this_run().pause_up_to(2_000)).await;
         let nodes = nodes();
-        let node = nodes[chance::below(nodes.len() as u64) as usize];
+        let node = nodes[random::below(nodes.len() as u64) as usize];
         disk::write_back(&cluster.folder(node)).expect("a folder in memory can be read");
     }
 }

@@ -1,7 +1,7 @@
 //! Runs many seeds in parallel, one per core.
 
 use crate::run::Focus;
-use crate::stories;
+use crate::scenarios;
 use std::ops::Range;
 use std::process::{Command, ExitCode};
 use std::sync::Mutex;
@@ -36,8 +36,8 @@ const RULES_OF_QUORUM: [&str; 8] = [
     "FlushBeforeFetching",
     "CheckDirectoryIds",
 ];
-/// Rules that random faults violate too rarely, each with the story that shows the effect.
-const RULES_OF_STORIES: &[(&str, &str)] = &[
+/// Rules that random faults violate too rarely, each with the scenario that shows the effect.
+const RULES_OF_SCENARIOS: &[(&str, &str)] = &[
     ("CheckBrokerEpochs", "isr-change-is-repeated"),
     ("TakeBackInHandover", "election-interrupts-handover"),
     ("RefuseCutRanges", "log-is-copied-under-a-response"),
@@ -197,44 +197,48 @@ pub fn run(from: u64, extent: &Extent) -> ExitCode {
     }
 }
 
-/// Runs each story with each of these seeds, which decide its timing. Those that guard a rule run once more without it.
-pub fn tell_stories(seeds: Range<u64>) -> ExitCode {
-    let runs = Vec::from_iter(seeds.flat_map(|seed| stories::all().map(move |story| (story.name, seed))));
+/// Runs each scenario with each of these seeds, which decide its timing. Those that guard a rule run once more without it.
+pub fn run_scenarios(seeds: Range<u64>) -> ExitCode {
+    let runs = Vec::from_iter(seeds.flat_map(|seed| scenarios::all().map(move |scenario| (scenario.name, seed))));
     let (next, failed) = (AtomicUsize::new(0), Mutex::new(Vec::new()));
     on_all_cores(|| {
         while let Some((name, seed)) = runs.get(next.fetch_add(1, Ordering::Relaxed)) {
-            if let Err(why) = run_alone(&["--story", name, "--seed", &seed.to_string()], None) {
+            if let Err(why) = run_alone(&["--scenario", name, "--seed", &seed.to_string()], None) {
                 println!(
-                    "{why}again: cargo test --features simulation --test simulation -- --story {name} --seed {seed}\n"
+                    "{why}again: cargo test --features simulation --test simulation -- --scenario {name} --seed {seed}\n"
                 );
                 failed.lock().expect("nobody panics with it").push(name);
             }
         }
     });
     let failed = failed.into_inner().expect("nobody panics with it");
-    println!("simulation: {} stories, {} failed {failed:?}", runs.len(), failed.len());
-    if break_rules_of_stories() == 0 && failed.is_empty() {
+    println!(
+        "simulation: {} scenarios, {} failed {failed:?}",
+        runs.len(),
+        failed.len()
+    );
+    if break_rules_of_scenarios() == 0 && failed.is_empty() {
         ExitCode::SUCCESS
     } else {
         ExitCode::FAILURE
     }
 }
 
-/// Plays the stories of `RULES_OF_STORIES` without their rules. Returns how many of them did not notice.
-fn break_rules_of_stories() -> usize {
-    let is_unnoticed = |(rule, story): &(&str, &str)| {
-        let is_unnoticed = run_alone(&["--story", story], Some(rule)).is_ok();
+/// Plays the scenarios of `RULES_OF_SCENARIOS` without their rules. Returns how many of them did not notice.
+fn break_rules_of_scenarios() -> usize {
+    let is_unnoticed = |(rule, scenario): &(&str, &str)| {
+        let is_unnoticed = run_alone(&["--scenario", scenario], Some(rule)).is_ok();
         let not = if is_unnoticed { "NOT " } else { "" };
-        println!("without {rule}: {not}noticed by story {story}");
+        println!("without {rule}: {not}noticed by scenario {scenario}");
         is_unnoticed
     };
-    RULES_OF_STORIES.iter().copied().filter(is_unnoticed).count()
+    RULES_OF_SCENARIOS.iter().copied().filter(is_unnoticed).count()
 }
 
-/// Tests the checker itself: with each rule switched off, some seed or story must fail.
+/// Tests the checker itself: with each rule switched off, some seed or scenario must fail.
 pub fn break_rules(from: u64) -> ExitCode {
     let (rules, most_seeds, mut unnoticed): (&[&str], _, _) = match Focus::of_this_run() {
-        Focus::Partitions | Focus::Flips => (&RULES, 400, break_rules_of_stories()),
+        Focus::Partitions | Focus::Flips => (&RULES, 400, break_rules_of_scenarios()),
         Focus::Quorum => (&RULES_OF_QUORUM, 100, 0),
     };
     for rule in rules {

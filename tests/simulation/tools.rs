@@ -5,14 +5,14 @@ use crate::history::History;
 use crate::readers::read_all;
 use crate::topics::NUMBERS;
 use ottla_base::config::Properties;
-use ottla_base::system::simulated::{chance, net};
+use ottla_base::system::simulated::{net, random};
 use ottla_base::system::{Instant, date};
 use ottla_base::types::ErrorCode;
-use ottla_remote::client::consumer::Consumer;
-use ottla_remote::client::consumer::chunk::Arrived;
-use ottla_remote::client::consumer::settings::ConsumerSettings;
-use ottla_remote::client::producer::settings::ProducerSettings;
-use ottla_remote::client::producer::{Delivery, Outgoing, Producer};
+use ottla_client::client::consumer::Consumer;
+use ottla_client::client::consumer::chunk::FetchedRecord;
+use ottla_client::client::consumer::settings::ConsumerSettings;
+use ottla_client::client::producer::settings::ProducerSettings;
+use ottla_client::client::producer::{Delivery, Outgoing, Producer};
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -81,7 +81,7 @@ impl Tools {
     pub fn new(history: Arc<History>) -> Arc<Tools> {
         Arc::new(Tools {
             history,
-            is_classic: chance::once_in(2),
+            is_classic: random::once_in(2),
             read: Mutex::default(),
         })
     }
@@ -90,7 +90,7 @@ impl Tools {
         let producer = producer(self.history.clone(), &[]);
         for number in (0..).take_while(|_| !*stop.borrow()) {
             send(&producer, number).await;
-            sleep(Duration::from_millis(chance::below(400))).await;
+            sleep(Duration::from_millis(random::below(400))).await;
         }
         producer.flush().await;
     }
@@ -98,11 +98,11 @@ impl Tools {
     /// Runs one consumer after the other. Some leave their group, and some are killed.
     pub async fn consume(self: Arc<Self>, stop: watch::Receiver<bool>) {
         while !*stop.borrow() {
-            let (mut consumer, until) = (self.consumer(), Instant::now() + Duration::from_secs(chance::below(40)));
+            let (mut consumer, until) = (self.consumer(), Instant::now() + Duration::from_secs(random::below(40)));
             while !*stop.borrow() && Instant::now() < until {
                 self.poll(&mut consumer).await;
             }
-            if chance::once_in(2) {
+            if random::once_in(2) {
                 consumer.close().await;
             }
         }
@@ -144,7 +144,7 @@ impl Tools {
     }
 
     async fn poll(&self, consumer: &mut Consumer) {
-        let mut visit = |arrived: &Arrived<'_>| {
+        let mut visit = |arrived: &FetchedRecord<'_>| {
             let (offset, value) = (arrived.record.offset, arrived.record.value.unwrap_or_default());
             self.history.read(
                 NUMBERS.partition(arrived.partition),

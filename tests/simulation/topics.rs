@@ -2,10 +2,10 @@
 
 use crate::client::Client;
 use crate::cluster::brokers;
-use ottla_schema::create_topics_request::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
-use ottla_schema::create_topics_response::CreateTopicsResponse;
-use ottla_schema::delete_topics_request::DeleteTopicsRequest;
-use ottla_schema::delete_topics_response::DeleteTopicsResponse;
+use ottla_messages::create_topics_request::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
+use ottla_messages::create_topics_response::CreateTopicsResponse;
+use ottla_messages::delete_topics_request::DeleteTopicsRequest;
+use ottla_messages::delete_topics_response::DeleteTopicsResponse;
 use std::cmp::Ordering;
 use std::fmt;
 use std::time::Duration;

@@ -11,20 +11,20 @@ use crate::topics::{NUMBERS, PARTS, Partition};
 use crate::writers::{batch, produced};
 use ottla_base::record::build::BatchSpec;
 use ottla_base::system::Instant;
-use ottla_base::system::simulated::chance;
-use ottla_schema::Message;
-use ottla_schema::add_offsets_to_txn_request::AddOffsetsToTxnRequest;
-use ottla_schema::add_offsets_to_txn_response::AddOffsetsToTxnResponse;
-use ottla_schema::add_partitions_to_txn_request::{AddPartitionsToTxnRequest, AddPartitionsToTxnTopic};
-use ottla_schema::add_partitions_to_txn_response::AddPartitionsToTxnResponse;
-use ottla_schema::end_txn_request::EndTxnRequest;
-use ottla_schema::end_txn_response::EndTxnResponse;
-use ottla_schema::init_producer_id_request::InitProducerIdRequest;
-use ottla_schema::init_producer_id_response::InitProducerIdResponse;
-use ottla_schema::txn_offset_commit_request::{
+use ottla_base::system::simulated::random;
+use ottla_messages::Message;
+use ottla_messages::add_offsets_to_txn_request::AddOffsetsToTxnRequest;
+use ottla_messages::add_offsets_to_txn_response::AddOffsetsToTxnResponse;
+use ottla_messages::add_partitions_to_txn_request::{AddPartitionsToTxnRequest, AddPartitionsToTxnTopic};
+use ottla_messages::add_partitions_to_txn_response::AddPartitionsToTxnResponse;
+use ottla_messages::end_txn_request::EndTxnRequest;
+use ottla_messages::end_txn_response::EndTxnResponse;
+use ottla_messages::init_producer_id_request::InitProducerIdRequest;
+use ottla_messages::init_producer_id_response::InitProducerIdResponse;
+use ottla_messages::txn_offset_commit_request::{
     TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
-use ottla_schema::txn_offset_commit_response::TxnOffsetCommitResponse;
+use ottla_messages::txn_offset_commit_response::TxnOffsetCommitResponse;
 use std::any::type_name;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -33,7 +33,7 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 /// A producer gives up a transaction that makes no progress for this time.
-const PATIENCE: Duration = Duration::from_secs(15);
+const TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Timeout after which abandoned transactions are aborted.
 pub const LONG: Duration = Duration::from_secs(60);
@@ -144,7 +144,7 @@ impl Transactional {
                 "{name}: {:?} from {first:?} on, offset {:?}",
                 one.outcome, one.offset
             ));
-            if chance::once_in(8) {
+            if random::once_in(8) {
                 let deserter = Transactional {
                     name: format!("{}-deserter{}", self.name, written.len()),
                     history: self.history.clone(),
@@ -180,7 +180,7 @@ impl Transactional {
     pub async fn desert(&self, timeout: Duration) -> Written {
         let mut producer = self.producer(Epochs::OnePerTransaction);
         self.begin(&mut producer, timeout).await;
-        let partition = PARTS.partition(chance::below(PARTS.partitions as u64) as i32);
+        let partition = PARTS.partition(random::below(PARTS.partitions as u64) as i32);
         let value = format!("{}/0", self.name);
         // The result does not matter, because the transaction is never committed.
         let sent = self.send(&mut producer, partition, std::slice::from_ref(&value)).await;
@@ -301,9 +301,9 @@ impl Transactional {
     }
 
     async fn one(&self, producer: &mut Producer, one: &mut Written, number: &mut u64) -> Result<(), GivenUp> {
-        for _ in 0..1 + chance::below(3) {
-            let partition = PARTS.partition(chance::below(PARTS.partitions as u64) as i32);
-            let values: Vec<String> = (0..1 + chance::below(3))
+        for _ in 0..1 + random::below(3) {
+            let partition = PARTS.partition(random::below(PARTS.partitions as u64) as i32);
+            let values: Vec<String> = (0..1 + random::below(3))
                 .map(|_| {
                     *number += 1;
                     format!("{}/{number}", self.name)
@@ -313,16 +313,16 @@ impl Transactional {
                 .extend(values.iter().map(|value| (partition, value.clone())));
             self.send(producer, partition, &values).await?;
         }
-        if chance::once_in(2) {
+        if random::once_in(2) {
             let offset = *number as i64;
             one.offset = Some(offset);
             self.commit_offset(producer, offset).await?;
         }
         if producer.epochs == Epochs::Shared {
             // A late request of an earlier transaction does harm only while this one is open.
-            sleep(Duration::from_millis(chance::below(800))).await;
+            sleep(Duration::from_millis(random::below(800))).await;
         }
-        let commit = !chance::once_in(4);
+        let commit = !random::once_in(4);
         if commit {
             one.outcome = Outcome::Unknown;
         }
@@ -343,7 +343,7 @@ impl Transactional {
             }
             _ => {}
         }
-        if since.elapsed() > PATIENCE {
+        if since.elapsed() > TIMEOUT {
             Err(GivenUp)
         } else {
             Ok(false)
@@ -406,10 +406,10 @@ impl Transactional {
         }
         let sequence = producer.sequences.get(&partition).copied().unwrap_or(0);
         let spec = producer.spec(sequence);
-        let batch = batch(spec, values, chance::once_in(12).then_some(PARTS.largest));
+        let batch = batch(spec, values, random::once_in(12).then_some(PARTS.largest));
         producer.late.arrive(&self.name, &self.history).await;
         producer.repeat_later(Request::Produce(partition, batch.clone()));
-        if chance::once_in(20) {
+        if random::once_in(20) {
             // Simulates a producer that gives up before it gets an answer.
             return Err(GivenUp);
         }
@@ -422,7 +422,7 @@ impl Transactional {
                 return Ok(());
             }
             producer.client.forget_leaders();
-            sleep(Duration::from_millis(50 + chance::below(100))).await;
+            sleep(Duration::from_millis(50 + random::below(100))).await;
         }
     }
 

@@ -10,12 +10,12 @@ use ottla_base::protocol::header::Prefix;
 use ottla_base::system::simulated::net;
 use ottla_base::system::simulated::net::host_at;
 use ottla_base::types::LeaderEpoch;
-use ottla_schema::Message;
-use ottla_schema::fetch_request::FetchRequest;
-use ottla_schema::fetch_response::FetchResponse;
-use ottla_schema::vote_request::{PartitionData as Candidacy, VoteRequest};
-use ottla_schema::vote_response::VoteResponse;
-use ottla_schema::wire::Reader;
+use ottla_messages::Message;
+use ottla_messages::fetch_request::FetchRequest;
+use ottla_messages::fetch_response::FetchResponse;
+use ottla_messages::vote_request::{PartitionData as Candidacy, VoteRequest};
+use ottla_messages::vote_response::VoteResponse;
+use ottla_messages::wire::Reader;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
@@ -49,7 +49,7 @@ fn delay_of(bytes: &[u8]) -> Duration {
 }
 
 /// A request that waits for its response.
-enum Asked {
+enum PendingRequest {
     Vote(Candidacy),
     Fetch { epoch: LeaderEpoch, is_premature: bool },
 }
@@ -59,7 +59,7 @@ struct Wiretap {
     /// The beginnings of frames, by sender and receiver.
     incomplete: BTreeMap<(SocketAddr, SocketAddr), BytesMut>,
     /// Requests with their versions, by the address of their sender. Each connection has at most one.
-    asked: BTreeMap<SocketAddr, (Asked, i16)>,
+    asked: BTreeMap<SocketAddr, (PendingRequest, i16)>,
 }
 
 pub fn listen(checks: Arc<QuorumChecks>) {
@@ -107,12 +107,12 @@ impl Wiretap {
                 if sender != CLIENTS {
                     self.checks.asks_for_vote(sender, &candidacy);
                 }
-                Asked::Vote(candidacy)
+                PendingRequest::Vote(candidacy)
             }
             FetchRequest::KEY => {
                 let mut request: FetchRequest = read_request(frame, prefix.version);
                 let position = request.topics.remove(0).partitions.remove(0);
-                Asked::Fetch {
+                PendingRequest::Fetch {
                     epoch: position.current_leader_epoch,
                     is_premature: self.checks.is_premature(sender, &position),
                 }
@@ -128,14 +128,14 @@ impl Wiretap {
     fn response(&mut self, from: SocketAddr, to: SocketAddr, frame: Bytes) {
         let sender = host_at(from.ip());
         match self.asked.remove(&to) {
-            Some((Asked::Vote(candidacy), version)) => {
+            Some((PendingRequest::Vote(candidacy), version)) => {
                 let response: VoteResponse = read_response(frame, version);
                 let mut votes = response.topics.iter().flat_map(|topic| &topic.partitions);
                 if votes.any(|vote| vote.vote_granted) && !candidacy.pre_vote {
                     self.checks.votes(sender, &candidacy);
                 }
             }
-            Some((Asked::Fetch { epoch, is_premature }, version)) => {
+            Some((PendingRequest::Fetch { epoch, is_premature }, version)) => {
                 let response: FetchResponse = read_response(frame, version);
                 let mut all = response.responses.iter().flat_map(|topic| &topic.partitions);
                 if let Some(data) = all.find(|data| data.error_code == 0) {

@@ -9,12 +9,12 @@ use bytes::Bytes;
 use ottla_base::record::build::{BatchBuilder, BatchSpec};
 use ottla_base::record::compress::{Codec, Compression};
 use ottla_base::system;
-use ottla_base::system::simulated::chance;
-use ottla_schema::init_producer_id_request::InitProducerIdRequest;
-use ottla_schema::init_producer_id_response::InitProducerIdResponse;
-use ottla_schema::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
-use ottla_schema::produce_response::{PartitionProduceResponse, ProduceResponse};
-use ottla_schema::writer::Records;
+use ottla_base::system::simulated::random;
+use ottla_messages::init_producer_id_request::InitProducerIdRequest;
+use ottla_messages::init_producer_id_response::InitProducerIdResponse;
+use ottla_messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
+use ottla_messages::produce_response::{PartitionProduceResponse, ProduceResponse};
+use ottla_messages::writer::Records;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -102,7 +102,7 @@ impl Writer {
     fn value(&self, number: i32) -> String {
         let name = &self.name;
         match self.partition.topic.keeping {
-            Keeping::LatestOfKey => format!("k{}={name}/{number}", chance::below(KEYS)),
+            Keeping::LatestOfKey => format!("k{}={name}/{number}", random::below(KEYS)),
             _ => format!("{name}/{number}"),
         }
     }
@@ -114,8 +114,8 @@ impl Writer {
         while !*stop.borrow() {
             self.write_next(&mut client, &mut sequence).await;
             // Sometimes pauses for long, because some faults only show in partitions without new records.
-            let longest = if chance::once_in(10) { 12_000 } else { 400 };
-            sleep(Duration::from_millis(chance::below(longest))).await;
+            let longest = if random::once_in(10) { 12_000 } else { 400 };
+            sleep(Duration::from_millis(random::below(longest))).await;
         }
     }
 
@@ -131,7 +131,7 @@ impl Writer {
     /// Writes batches with one record each, of exactly `size` bytes.
     pub async fn write_sized(self, batches: i32, size: usize) {
         let mut client = Client::new(&self.name, self.partition.topic.name);
-        client.patience = Duration::from_secs(60);
+        client.timeout = Duration::from_secs(60);
         for number in 0..batches {
             let value = self.value(number);
             let batch = batch(BatchSpec::default(), std::slice::from_ref(&value), Some(size));
@@ -144,9 +144,9 @@ impl Writer {
     /// Writes bursts of records with `acks=1`, until it is told to stop. So leaders often die with uncommitted records.
     pub async fn run_hastily(self, stop: watch::Receiver<bool>) {
         while !*stop.borrow() {
-            let sizes = Vec::from_iter((0..chance::below(8)).map(|_| 1 + chance::below(4) as usize));
+            let sizes = Vec::from_iter((0..random::below(8)).map(|_| 1 + random::below(4) as usize));
             self.write_hastily(&sizes).await;
-            sleep(Duration::from_millis(chance::below(4_000))).await;
+            sleep(Duration::from_millis(random::below(4_000))).await;
         }
     }
 
@@ -169,7 +169,7 @@ impl Writer {
 
     async fn write_next(&self, client: &mut Client, sequence: &mut Sequence) {
         let next = sequence.next;
-        let values: Vec<String> = (next..next + 1 + chance::below(4) as i32)
+        let values: Vec<String> = (next..next + 1 + random::below(4) as i32)
             .map(|number| self.value(number))
             .collect();
         if let Keeping::For(_) = self.partition.topic.keeping {
@@ -181,7 +181,7 @@ impl Writer {
             base_sequence: next - sequence.first,
             ..BatchSpec::default()
         };
-        let largest = chance::once_in(12).then_some(self.partition.topic.largest);
+        let largest = random::once_in(12).then_some(self.partition.topic.largest);
         let batch = batch(spec, &values, largest);
         sequence.next += values.len() as i32;
         match self.try_to_write(client, &batch, &values[0]).await {
@@ -216,7 +216,7 @@ impl Writer {
             // replaced may return them.
             self.history.note(format_args!("{first} again: {code:?} from {leader}"));
             client.forget_leaders();
-            sleep(Duration::from_millis(50 + chance::below(100))).await;
+            sleep(Duration::from_millis(50 + random::below(100))).await;
         }
     }
 }
@@ -226,7 +226,7 @@ impl Writer {
 pub async fn write_to_all(topic: &'static Topic, history: Arc<History>, stop: watch::Receiver<bool>) {
     let mut client = Client::new("spread", topic.name);
     while !*stop.borrow() {
-        sleep(Duration::from_millis(chance::below(1_500))).await;
+        sleep(Duration::from_millis(random::below(1_500))).await;
         let round = history.writers();
         let value = |index: i32| format!("spread {round} {index}");
         let batches = (0..topic.partitions).map(|index| (index, batch(BatchSpec::default(), &[value(index)], None)));

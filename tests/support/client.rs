@@ -2,32 +2,32 @@
 
 use bytes::Bytes;
 use ottla_base::protocol::header::API_VERSIONS;
-use ottla_schema::alter_replica_log_dirs_request::AlterReplicaLogDirsRequest;
-use ottla_schema::alter_replica_log_dirs_response::AlterReplicaLogDirsResponse;
-use ottla_schema::create_topics_request::CreateTopicsRequest;
-use ottla_schema::create_topics_response::CreateTopicsResponse;
-use ottla_schema::delete_records_request::DeleteRecordsRequest;
-use ottla_schema::delete_records_response::DeleteRecordsResponse;
-use ottla_schema::delete_topics_request::DeleteTopicsRequest;
-use ottla_schema::delete_topics_response::DeleteTopicsResponse;
-use ottla_schema::describe_configs_request::DescribeConfigsRequest;
-use ottla_schema::describe_configs_response::DescribeConfigsResponse;
-use ottla_schema::fetch_request::FetchRequest;
-use ottla_schema::fetch_response::{FetchResponse, PartitionData};
-use ottla_schema::incremental_alter_configs_request::IncrementalAlterConfigsRequest;
-use ottla_schema::incremental_alter_configs_response::IncrementalAlterConfigsResponse;
-use ottla_schema::init_producer_id_request::InitProducerIdRequest;
-use ottla_schema::init_producer_id_response::InitProducerIdResponse;
-use ottla_schema::list_offsets_request::ListOffsetsRequest;
-use ottla_schema::list_offsets_response::ListOffsetsResponse;
-use ottla_schema::metadata_request::MetadataRequest;
-use ottla_schema::metadata_response::MetadataResponse;
-use ottla_schema::produce_request::ProduceRequest;
-use ottla_schema::produce_response::{PartitionProduceResponse, ProduceResponse};
-use ottla_schema::request_header::RequestHeader;
-use ottla_schema::wire::Reader;
-use ottla_schema::writer::{Records, Writer};
-use ottla_schema::{
+use ottla_messages::alter_replica_log_dirs_request::AlterReplicaLogDirsRequest;
+use ottla_messages::alter_replica_log_dirs_response::AlterReplicaLogDirsResponse;
+use ottla_messages::create_topics_request::CreateTopicsRequest;
+use ottla_messages::create_topics_response::CreateTopicsResponse;
+use ottla_messages::delete_records_request::DeleteRecordsRequest;
+use ottla_messages::delete_records_response::DeleteRecordsResponse;
+use ottla_messages::delete_topics_request::DeleteTopicsRequest;
+use ottla_messages::delete_topics_response::DeleteTopicsResponse;
+use ottla_messages::describe_configs_request::DescribeConfigsRequest;
+use ottla_messages::describe_configs_response::DescribeConfigsResponse;
+use ottla_messages::fetch_request::FetchRequest;
+use ottla_messages::fetch_response::{FetchResponse, PartitionData};
+use ottla_messages::incremental_alter_configs_request::IncrementalAlterConfigsRequest;
+use ottla_messages::incremental_alter_configs_response::IncrementalAlterConfigsResponse;
+use ottla_messages::init_producer_id_request::InitProducerIdRequest;
+use ottla_messages::init_producer_id_response::InitProducerIdResponse;
+use ottla_messages::list_offsets_request::ListOffsetsRequest;
+use ottla_messages::list_offsets_response::ListOffsetsResponse;
+use ottla_messages::metadata_request::MetadataRequest;
+use ottla_messages::metadata_response::MetadataResponse;
+use ottla_messages::produce_request::ProduceRequest;
+use ottla_messages::produce_response::{PartitionProduceResponse, ProduceResponse};
+use ottla_messages::request_header::RequestHeader;
+use ottla_messages::wire::Reader;
+use ottla_messages::writer::{Records, Writer};
+use ottla_messages::{
     Message, alter_replica_log_dirs_request as relocate, create_topics_request as create,
     delete_records_request as delete_records, describe_configs_request as describe, fetch_request as fetch,
     incremental_alter_configs_request as alter, list_offsets_request as list, produce_request as produce,
@@ -39,7 +39,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 /// Request timeout, long enough that only a broker that hangs fails the test.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// Resource types of configs.
 pub const TOPIC: i8 = 2;
 pub const BROKER: i8 = 4;
@@ -113,8 +113,8 @@ impl Client {
     pub fn connect(address: (&str, u16)) -> io::Result<Client> {
         let stream = TcpStream::connect(address)?;
         stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(PATIENCE))?;
-        stream.set_write_timeout(Some(PATIENCE))?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
+        stream.set_write_timeout(Some(TIMEOUT))?;
         Ok(Client { stream, next: 1 })
     }
 }
@@ -173,7 +173,7 @@ impl<S: Read + Write> Client<S> {
 
     /// Requests metadata until it is as expected.
     pub fn metadata_when(&mut self, expected: impl Fn(&MetadataResponse) -> bool) -> io::Result<MetadataResponse> {
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         loop {
             let metadata = self.metadata()?;
             if expected(&metadata) {

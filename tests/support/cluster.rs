@@ -3,20 +3,20 @@
 use crate::support::client::Client;
 use crate::support::roles::CLUSTER;
 use crate::support::{Broker, Start, TestFolder, roles};
-use ottla_schema::alter_partition_reassignments_request::AlterPartitionReassignmentsRequest;
-use ottla_schema::alter_partition_reassignments_response::AlterPartitionReassignmentsResponse;
-use ottla_schema::create_topics_request::CreateTopicsRequest;
-use ottla_schema::create_topics_response::CreateTopicsResponse;
-use ottla_schema::metadata_response::MetadataResponse;
-use ottla_schema::{alter_partition_reassignments_request as reassign, create_topics_request as create};
+use ottla_messages::alter_partition_reassignments_request::AlterPartitionReassignmentsRequest;
+use ottla_messages::alter_partition_reassignments_response::AlterPartitionReassignmentsResponse;
+use ottla_messages::create_topics_request::CreateTopicsRequest;
+use ottla_messages::create_topics_response::CreateTopicsResponse;
+use ottla_messages::metadata_response::MetadataResponse;
+use ottla_messages::{alter_partition_reassignments_request as reassign, create_topics_request as create};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 /// Long enough that only a follower that does not fetch at all fails the test.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Settings that keep followers in sync while they are paused.
-pub const PATIENT: [(&str, &str); 2] = [
+pub const LONG_TIMEOUTS: [(&str, &str); 2] = [
     ("replica.lag.time.max.ms", "600000"),
     ("broker.session.timeout.ms", "600000"),
 ];
@@ -87,7 +87,7 @@ impl Cluster {
 
     /// Waits until the log of the topic's only partition has this many bytes.
     pub fn until_appended(&self, node: i32, topic: &str, bytes: usize) {
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         while self.log(node, topic).len() < bytes {
             assert!(Instant::now() < until, "{bytes} bytes are never appended");
             std::thread::yield_now();
@@ -142,7 +142,7 @@ impl Cluster {
 
     /// Waits until the follower's log is identical to the leader's.
     pub fn until_same(&self, leader: i32, follower: i32, topic: &str) {
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         loop {
             let (theirs, own) = (self.log(leader, topic), self.log(follower, topic));
             if theirs == own && !own.is_empty() {

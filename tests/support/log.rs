@@ -8,7 +8,7 @@ use ottla_base::record::compress::{Codec, Compression};
 use ottla_base::record::control::ControlType;
 use ottla_base::record::header::{CRC_START, HEADER_SIZE};
 use ottla_base::record::reader::read_record;
-use ottla_schema::writer::Records;
+use ottla_messages::writer::Records;
 use std::collections::HashSet;
 use std::io;
 

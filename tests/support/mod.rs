@@ -213,8 +213,8 @@ impl Broker {
     }
 
     /// Waits until the process exits by itself. Returns whether it succeeded, and its log.
-    pub fn ended(mut self, patience: Duration) -> (bool, String) {
-        let until = Instant::now() + patience;
+    pub fn ended(mut self, timeout: Duration) -> (bool, String) {
+        let until = Instant::now() + timeout;
         while Instant::now() < until {
             if let Some(status) = self.child.try_wait().expect("a child can be waited for") {
                 return (status.success(), self.said());

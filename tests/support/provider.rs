@@ -45,7 +45,7 @@ impl Key {
 }
 
 /// A received HTTP request.
-pub struct Asked {
+pub struct ReceivedRequest {
     /// Method and path, like `GET /keys`.
     pub what: String,
     /// User and password from the `Authorization` header.
@@ -53,8 +53,8 @@ pub struct Asked {
     pub form: String,
 }
 
-impl Asked {
-    fn read(stream: &TcpStream) -> Option<Asked> {
+impl ReceivedRequest {
+    fn read(stream: &TcpStream) -> Option<ReceivedRequest> {
         let mut stream = BufReader::new(stream);
         let mut head = Vec::new();
         loop {
@@ -73,7 +73,7 @@ impl Asked {
         let mut form = vec![0; field("content-length").map_or(0, |length| length.parse().unwrap())];
         stream.read_exact(&mut form).ok()?;
         let login = field("authorization").and_then(|text| text.strip_prefix("Basic ").map(str::to_owned));
-        Some(Asked {
+        Some(ReceivedRequest {
             what: head.first()?.rsplit_once(' ')?.0.to_owned(),
             login: login.map(|login| String::from_utf8(BASE64_STANDARD.decode(login).unwrap()).unwrap()),
             form: String::from_utf8(form).unwrap(),
@@ -82,7 +82,7 @@ impl Asked {
 }
 
 /// Starts an HTTP server on a free local port. `answer` returns the status line and the body.
-pub fn serve(answer: impl Fn(Asked) -> (&'static str, String) + Send + 'static) -> u16 {
+pub fn serve(answer: impl Fn(ReceivedRequest) -> (&'static str, String) + Send + 'static) -> u16 {
     serve_bytes(move |asked, mut stream| {
         let (status, text) = answer(asked);
         let length = text.len();
@@ -93,13 +93,13 @@ pub fn serve(answer: impl Fn(Asked) -> (&'static str, String) + Send + 'static) 
 }
 
 /// Like `serve`, but `answer` writes the raw response.
-pub fn serve_bytes(answer: impl Fn(Asked, TcpStream) + Send + 'static) -> u16 {
+pub fn serve_bytes(answer: impl Fn(ReceivedRequest, TcpStream) + Send + 'static) -> u16 {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
     std::thread::spawn(move || {
         for stream in listener.incoming() {
             let stream = stream.unwrap();
-            if let Some(asked) = Asked::read(&stream) {
+            if let Some(asked) = ReceivedRequest::read(&stream) {
                 answer(asked, stream);
             }
         }

@@ -3,25 +3,25 @@
 use crate::support::client::{Client, produce_request};
 use crate::support::log::{batch, numbered};
 use ottla_base::record::build::BatchSpec;
-use ottla_schema::add_partitions_to_txn_request::{AddPartitionsToTxnRequest, AddPartitionsToTxnTopic};
-use ottla_schema::add_partitions_to_txn_response::AddPartitionsToTxnResponse;
-use ottla_schema::end_txn_request::EndTxnRequest;
-use ottla_schema::end_txn_response::EndTxnResponse;
-use ottla_schema::find_coordinator_request::FindCoordinatorRequest;
-use ottla_schema::find_coordinator_response::FindCoordinatorResponse;
-use ottla_schema::init_producer_id_request::InitProducerIdRequest;
-use ottla_schema::init_producer_id_response::InitProducerIdResponse;
-use ottla_schema::produce_response::ProduceResponse;
-use ottla_schema::txn_offset_commit_request::{
+use ottla_messages::add_partitions_to_txn_request::{AddPartitionsToTxnRequest, AddPartitionsToTxnTopic};
+use ottla_messages::add_partitions_to_txn_response::AddPartitionsToTxnResponse;
+use ottla_messages::end_txn_request::EndTxnRequest;
+use ottla_messages::end_txn_response::EndTxnResponse;
+use ottla_messages::find_coordinator_request::FindCoordinatorRequest;
+use ottla_messages::find_coordinator_response::FindCoordinatorResponse;
+use ottla_messages::init_producer_id_request::InitProducerIdRequest;
+use ottla_messages::init_producer_id_response::InitProducerIdResponse;
+use ottla_messages::produce_response::ProduceResponse;
+use ottla_messages::txn_offset_commit_request::{
     TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
-use ottla_schema::txn_offset_commit_response::TxnOffsetCommitResponse;
+use ottla_messages::txn_offset_commit_response::TxnOffsetCommitResponse;
 use std::collections::HashMap;
 use std::io;
 use std::time::{Duration, Instant};
 
 /// Long enough that only a broker that never gets ready fails the test.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// Errors after which a request is retried: the leader or coordinator is not ready, missing or on another broker, or
 /// the previous transaction is still ending.
 const AGAIN: [i16; 6] = [6, 14, 15, 16, 19, 51];
@@ -37,7 +37,7 @@ pub struct Producer {
 
 /// Repeats a request until it succeeds or fails with a permanent error.
 pub fn until_ready<T>(mut ask: impl FnMut() -> (i16, T)) -> (i16, T) {
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     loop {
         let (code, answer) = ask();
         if !AGAIN.contains(&code) {

@@ -2,12 +2,12 @@
 
 use crate::support::Start;
 use crate::support::client::Client;
-use ottla_schema::create_acls_request::{AclCreation, CreateAclsRequest};
-use ottla_schema::create_acls_response::CreateAclsResponse;
-use ottla_schema::sasl_authenticate_request::SaslAuthenticateRequest;
-use ottla_schema::sasl_authenticate_response::SaslAuthenticateResponse;
-use ottla_schema::sasl_handshake_request::SaslHandshakeRequest;
-use ottla_schema::sasl_handshake_response::SaslHandshakeResponse;
+use ottla_messages::create_acls_request::{AclCreation, CreateAclsRequest};
+use ottla_messages::create_acls_response::CreateAclsResponse;
+use ottla_messages::sasl_authenticate_request::SaslAuthenticateRequest;
+use ottla_messages::sasl_authenticate_response::SaslAuthenticateResponse;
+use ottla_messages::sasl_handshake_request::SaslHandshakeRequest;
+use ottla_messages::sasl_handshake_response::SaslHandshakeResponse;
 use std::path::Path;
 
 pub const AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";

@@ -7,11 +7,11 @@ use bytes::Bytes;
 use ottla_base::record::build::{BatchBuilder, BatchSpec};
 use ottla_base::record::compress::{Codec, Compression};
 use ottla_base::types::{Offset, Uuid};
-use ottla_disk::log::{How, Log, LogLocation, LogSettings};
-use ottla_schema::Message;
-use ottla_schema::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
-use ottla_schema::wire::Reader;
-use ottla_schema::writer::Writer;
+use ottla_disk::log::{AppendOptions, Log, LogLocation, LogSettings};
+use ottla_messages::Message;
+use ottla_messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
+use ottla_messages::wire::Reader;
+use ottla_messages::writer::Writer;
 use std::hint::black_box;
 use std::path::Path;
 use std::sync::Arc;
@@ -65,7 +65,7 @@ fn batch(base_offset: Offset, codec: Codec) -> Bytes {
 fn append(log: &Log, codec: Codec) {
     let batch = batch(0, codec);
     measured(|_| {
-        let appended = log.append(&batch, &How::client(0), NOW);
+        let appended = log.append(&batch, &AppendOptions::client(0), NOW);
         black_box(appended.expect("a valid batch"));
     });
 }
@@ -80,7 +80,7 @@ fn replicate(log: &Log) {
 
 fn fetch(log: &Log) {
     for _ in 0..TIMES {
-        log.append(&batch(0, Codec::None), &How::client(0), NOW)
+        log.append(&batch(0, Codec::None), &AppendOptions::client(0), NOW)
             .expect("a valid batch");
     }
     log.advance_high_watermark(log.end_offset());

@@ -5,7 +5,7 @@
 //! at once. With `already=199` and `members=200` one member joins a stable group. The existing members then send a
 //! heartbeat at once, so that the heartbeat interval is not measured, and another one every `pause` ms until all agree.
 
-use crate::wire::{Answer, Body, Connection, PATIENCE, is_on_its_way, retried};
+use crate::wire::{Answer, Body, Connection, TIMEOUT, is_on_its_way, retried};
 use crate::{Args, cpu, report};
 use std::sync::{Condvar, Mutex};
 use std::time::{Duration, Instant};
@@ -62,7 +62,7 @@ impl Board {
         let mut said = self.said.lock().unwrap();
         (said.expected, said.agreed, said.began) = (members, None, None);
         self.changed.notify_all();
-        let (said, late) = self.changed.wait_timeout_while(said, PATIENCE, |said| said.agreed.is_none()).unwrap();
+        let (said, late) = self.changed.wait_timeout_while(said, TIMEOUT, |said| said.agreed.is_none()).unwrap();
         assert!(!late.timed_out(), "they never agreed: {:?}", said.members);
         let (began, agreed) = said.began.zip(said.agreed).expect("somebody came");
         (agreed - began).as_secs_f64()

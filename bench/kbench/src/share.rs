@@ -1,6 +1,6 @@
 //! The consumers of a share group, over plain sockets. They accept every record without looking at it.
 
-use crate::wire::{Answer, Body, Connection, PATIENCE};
+use crate::wire::{Answer, Body, Connection, TIMEOUT};
 use crate::{Args, cpu, report};
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, Instant};
@@ -38,7 +38,7 @@ fn join(a: &Args) -> (Vec<u8>, i32) {
     connection.find_coordinator(group);
     let config = Body::default().i32(1).i8(32).text(group).i32(1).text("share.auto.offset.reset").i8(0).text("earliest").i8(0);
     connection.ask(44, 0, false, &config);
-    let (until, mut epoch) = (Instant::now() + PATIENCE, 0);
+    let (until, mut epoch) = (Instant::now() + TIMEOUT, 0);
     loop {
         assert!(Instant::now() < until, "the group gets no partitions");
         std::thread::sleep(Duration::from_millis(100));

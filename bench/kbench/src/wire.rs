@@ -12,7 +12,7 @@ pub fn is_on_its_way(error: i16) -> bool {
 }
 
 /// Timeout of every request and wait, far longer than anything that is measured.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Builder for a request body.
 #[derive(Default)]
@@ -119,12 +119,12 @@ pub struct Connection {
 impl Connection {
     /// Connects, and retries until the broker listens.
     pub fn open(a: &Args) -> Connection {
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         loop {
             match TcpStream::connect(&a.broker) {
                 Ok(stream) => {
                     stream.set_nodelay(true).unwrap();
-                    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+                    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
                     return Connection { stream: BufReader::new(stream), sent: 0, read: 0 };
                 }
                 Err(why) if Instant::now() > until => panic!("connect: {why}"),
@@ -184,7 +184,7 @@ impl Connection {
 
 /// Repeats a request while the coordinator is not ready.
 pub fn retried(mut ask: impl FnMut() -> i16) {
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     loop {
         match ask() {
             0 => return,

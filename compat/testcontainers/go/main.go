@@ -77,7 +77,7 @@ func try(start start, login ...kgo.Opt) (took time.Duration, err error) {
 }
 
 func main() {
-	for _, story := range []struct {
+	for _, scenario := range []struct {
 		name  string
 		start start
 		login []kgo.Opt
@@ -88,10 +88,10 @@ func main() {
 		{"redpanda with authentication", likeRedpanda(redpanda.WithEnableSASL(), redpanda.WithEnableKafkaAuthorization(), redpanda.WithAdminAPIAuthentication(),
 			redpanda.WithSuperusers(admin.User), redpanda.WithNewServiceAccount(admin.User, admin.Pass)), []kgo.Opt{kgo.SASL(admin.AsSha256Mechanism())}},
 	} {
-		if took, err := try(story.start, story.login...); err != nil {
-			fmt.Println("FAIL", story.name, "–", err)
+		if took, err := try(scenario.start, scenario.login...); err != nil {
+			fmt.Println("FAIL", scenario.name, "–", err)
 		} else {
-			fmt.Println("PASS", story.name, "– started within", took.Milliseconds(), "ms")
+			fmt.Println("PASS", scenario.name, "– started within", took.Milliseconds(), "ms")
 		}
 	}
 }

@@ -26,14 +26,14 @@ import org.testcontainers.utility.DockerImageName;
 public class Main {
     public static void main(String[] args) {
         System.setProperty("org.slf4j.simpleLogger.defaultLogLevel", "warn");
-        story("apache/kafka", () -> new KafkaContainer("apache/kafka:99.9.9"), KafkaContainer::getBootstrapServers);
-        story("apache/kafka-native", () -> new KafkaContainer("apache/kafka-native:99.9.9"), KafkaContainer::getBootstrapServers);
-        story("apache/kafka with one more listener", () -> new KafkaContainer("apache/kafka:99.9.9").withListener("localhost:19092"), KafkaContainer::getBootstrapServers);
-        story("cp-kafka", () -> new ConfluentKafkaContainer("confluentinc/cp-kafka:99.9.9"), ConfluentKafkaContainer::getBootstrapServers);
-        story("cp-kafka by the older class, with ZooKeeper", () -> older("99.9.9"), org.testcontainers.containers.KafkaContainer::getBootstrapServers);
-        story("cp-kafka by the older class", () -> older("99.9.9").withKraft(), org.testcontainers.containers.KafkaContainer::getBootstrapServers);
-        story("cp-kafka 7.3 by the older class", () -> older("7.3.99").withKraft(), org.testcontainers.containers.KafkaContainer::getBootstrapServers);
-        story("redpanda", () -> new RedpandaContainer("docker.redpanda.com/redpandadata/redpanda:v99.9.9"), RedpandaContainer::getBootstrapServers);
+        scenario("apache/kafka", () -> new KafkaContainer("apache/kafka:99.9.9"), KafkaContainer::getBootstrapServers);
+        scenario("apache/kafka-native", () -> new KafkaContainer("apache/kafka-native:99.9.9"), KafkaContainer::getBootstrapServers);
+        scenario("apache/kafka with one more listener", () -> new KafkaContainer("apache/kafka:99.9.9").withListener("localhost:19092"), KafkaContainer::getBootstrapServers);
+        scenario("cp-kafka", () -> new ConfluentKafkaContainer("confluentinc/cp-kafka:99.9.9"), ConfluentKafkaContainer::getBootstrapServers);
+        scenario("cp-kafka by the older class, with ZooKeeper", () -> older("99.9.9"), org.testcontainers.containers.KafkaContainer::getBootstrapServers);
+        scenario("cp-kafka by the older class", () -> older("99.9.9").withKraft(), org.testcontainers.containers.KafkaContainer::getBootstrapServers);
+        scenario("cp-kafka 7.3 by the older class", () -> older("7.3.99").withKraft(), org.testcontainers.containers.KafkaContainer::getBootstrapServers);
+        scenario("redpanda", () -> new RedpandaContainer("docker.redpanda.com/redpandadata/redpanda:v99.9.9"), RedpandaContainer::getBootstrapServers);
         play("redpanda with authentication",
             () -> new RedpandaContainer("docker.redpanda.com/redpandadata/redpanda:v99.9.9").enableAuthorization().enableSasl().withSuperuser("admin"),
             Main::asSuperuser);
@@ -57,7 +57,7 @@ public class Main {
             "sasl.jaas.config", "org.apache.kafka.common.security.scram.ScramLoginModule required username=\"admin\" password=\"secret\";");
     }
 
-    static <C extends GenericContainer<?>> void story(String name, Supplier<C> containers, Function<C, String> address) {
+    static <C extends GenericContainer<?>> void scenario(String name, Supplier<C> containers, Function<C, String> address) {
         play(name, containers, container -> Map.of("bootstrap.servers", address.apply(container)));
     }
 

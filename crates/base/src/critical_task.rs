@@ -11,23 +11,23 @@ use tracing::error;
 
 /// A task has panicked. The panic itself has already been logged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct BrokeOff;
+pub struct TaskPanicked;
 
-impl fmt::Display for BrokeOff {
+impl fmt::Display for TaskPanicked {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("it broke off")
     }
 }
 
-impl std::error::Error for BrokeOff {}
+impl std::error::Error for TaskPanicked {}
 
 /// Runs a task to its end, and catches a panic.
-pub async fn run<T>(task: impl Future<Output = T>) -> Result<T, BrokeOff> {
+pub async fn run<T>(task: impl Future<Output = T>) -> Result<T, TaskPanicked> {
     let mut task = pin!(task);
     poll_fn(|cx| {
         // After a panic, the task's state is never used again.
         let polled = catch_unwind(AssertUnwindSafe(|| task.as_mut().poll(cx)));
-        polled.map_or(Poll::Ready(Err(BrokeOff)), |poll| poll.map(Ok))
+        polled.map_or(Poll::Ready(Err(TaskPanicked)), |poll| poll.map(Ok))
     })
     .await
 }
@@ -53,7 +53,7 @@ mod tests {
     #[tokio::test]
     async fn a_panic_in_a_critical_task_is_reported_to_the_caller() {
         assert_eq!(run(async { 7 }).await, Ok(7));
-        let broken: Result<(), BrokeOff> = run(async { panic!("as this test wants it") }).await;
-        assert_eq!(broken, Err(BrokeOff));
+        let broken: Result<(), TaskPanicked> = run(async { panic!("as this test wants it") }).await;
+        assert_eq!(broken, Err(TaskPanicked));
     }
 }

@@ -3,7 +3,7 @@
 use std::fmt;
 
 /// Maximum depth of nested values. The parser is recursive, so deeper input could overflow the stack.
-const DEEPEST: usize = 100;
+const MAX_DEPTH: usize = 100;
 
 /// A JSON value.
 #[derive(Clone, Debug, PartialEq)]
@@ -111,7 +111,7 @@ struct Reader<'a> {
 
 impl<'a> Reader<'a> {
     fn value(&mut self, depth: usize) -> Option<Json> {
-        if depth > DEEPEST {
+        if depth > MAX_DEPTH {
             return None;
         }
         let words = [

@@ -5,7 +5,7 @@
 //! - `record` reads, validates and builds record batches.
 //! - `config` has every configuration key of Kafka.
 //! - `machine` is the interface between a coordinator's decisions and its log.
-//! - `tls`, `identity` (OAuth) and `kerberos` secure connections and logins.
+//! - `tls`, `oauth` (OAuth) and `kerberos` secure connections and logins.
 //! - `system`, `clock` and `locks` are used instead of the standard library and tokio, so that tests can simulate them.
 #![cfg_attr(feature = "schedules", allow(dead_code))]
 #![cfg_attr(test, allow(clippy::too_many_lines))]
@@ -17,13 +17,14 @@ pub mod clock;
 pub mod config;
 pub mod critical_task;
 pub mod error_code;
-pub mod identity;
+pub mod http_client;
 pub mod java_regex;
 pub mod json;
 #[cfg(any(test, feature = "gssapi"))]
 pub mod kerberos;
 pub mod locks;
 pub mod machine;
+pub mod oauth;
 pub mod percent;
 pub mod protocol;
 pub mod record;
@@ -31,4 +32,3 @@ pub mod system;
 pub mod tls;
 pub mod topics;
 pub mod types;
-pub mod web;

@@ -6,15 +6,15 @@
 //! change with a command. If a batch cannot be appended, the machine is discarded and loaded again. No reply that
 //! depends on the batch has been sent by then.
 //!
-//! The group, transaction and share coordinators implement `Machine`. The room `coordinator` runs them: it
+//! The group, transaction and share coordinators implement `Machine`. The module `coordinator` runs them: it
 //! appends the records, sends the replies once the records are committed, and keeps the timers.
 
 use crate::clock::Uptime;
 use crate::types::ProducerId;
 use bytes::Bytes;
-use ottla_schema::Message;
-use ottla_schema::wire::{DecodeError, Reader};
-use ottla_schema::writer::{TooLong, Writer};
+use ottla_messages::Message;
+use ottla_messages::wire::{DecodeError, Reader};
+use ottla_messages::writer::{TooLong, Writer};
 
 /// Identifies a command, so that its reply can be sent later.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -108,11 +108,11 @@ macro_rules! machine_records {
             fn decode(
                 key: bytes::Bytes,
                 value: Option<bytes::Bytes>,
-            ) -> Result<Option<Record>, ottla_schema::wire::DecodeError> {
-                let mut key = ottla_schema::wire::Reader::new(key);
+            ) -> Result<Option<Record>, ottla_messages::wire::DecodeError> {
+                let mut key = ottla_messages::wire::Reader::new(key);
                 match key.i16()? {
-                    $(<$key as ottla_schema::Message>::KEY $(| <$older as ottla_schema::Message>::KEY)? => {
-                        use ottla_schema::Message as _;
+                    $(<$key as ottla_messages::Message>::KEY $(| <$older as ottla_messages::Message>::KEY)? => {
+                        use ottla_messages::Message as _;
                         let key = $key::decode(&mut key, 0)?;
                         let value = value.map($crate::machine::versioned::<$value>).transpose()?;
                         Ok(Some(Record::$name(key, value)))
@@ -121,10 +121,10 @@ macro_rules! machine_records {
                 }
             }
 
-            fn write(&self, writer: &mut ottla_schema::writer::Writer) -> (usize, bool) {
+            fn write(&self, writer: &mut ottla_messages::writer::Writer) -> (usize, bool) {
                 match self {
                     $(Record::$name(key, value) => {
-                        use ottla_schema::Message as _;
+                        use ottla_messages::Message as _;
                         writer.i16($key::KEY);
                         key.encode(writer, 0);
                         let key_end = writer.len();
@@ -155,7 +155,7 @@ pub fn versioned<V: Message>(bytes: Bytes) -> Result<V, DecodeError> {
 }
 
 /// A background task: expensive work that needs no access to the machine. Its result is handled as another command.
-pub type Errand<M> = Box<dyn FnOnce() -> <M as Machine>::Command + Send>;
+pub type BackgroundJob<M> = Box<dyn FnOnce() -> <M as Machine>::Command + Send>;
 
 /// Result of a command or a timer.
 pub struct Decision<M: Machine> {
@@ -167,7 +167,7 @@ pub struct Decision<M: Machine> {
     /// Timers to set. A new time replaces an earlier one for the same timer, and `None` stops the timer.
     pub timers: Vec<(M::Timer, Option<Uptime>)>,
     /// Work to run in the background, so that other commands need not wait for it.
-    pub errands: Vec<Errand<M>>,
+    pub jobs: Vec<BackgroundJob<M>>,
 }
 
 impl<M: Machine> Default for Decision<M> {
@@ -176,7 +176,7 @@ impl<M: Machine> Default for Decision<M> {
             records: Vec::new(),
             replies: Vec::new(),
             timers: Vec::new(),
-            errands: Vec::new(),
+            jobs: Vec::new(),
         }
     }
 }
@@ -219,7 +219,7 @@ impl<M: Machine> Decision<M> {
         self.records.extend(other.records);
         self.replies.extend(other.replies);
         self.timers.extend(other.timers);
-        self.errands.extend(other.errands);
+        self.jobs.extend(other.jobs);
         self
     }
 }

@@ -8,7 +8,7 @@ use base64::engine::GeneralPurpose;
 use base64::engine::general_purpose::NO_PAD;
 
 pub use crate::error_code::ErrorCode;
-pub use ottla_schema::uuid::Uuid;
+pub use ottla_messages::uuid::Uuid;
 
 /// Position of a record in a partition.
 pub type Offset = i64;

@@ -15,6 +15,7 @@
 #![warn(clippy::unwrap_used)]
 
 pub mod auth;
+mod command_context;
 pub mod controller;
 pub mod group;
 pub mod metadata;
@@ -22,4 +23,3 @@ pub mod quota;
 pub mod raft;
 pub mod share;
 pub mod transaction;
-mod turn;

@@ -9,29 +9,29 @@
 //! 4. A broker registers, opens its logs, and waits until the controller has unfenced it.
 //! 5. The listeners for clients are served, and the start-up lines are printed.
 
-mod announcing;
+mod background_tasks;
 mod changes;
-mod chores;
 mod cluster;
 mod folders;
-mod listening;
+mod listeners;
+mod metadata_publisher;
 mod monitoring_listener;
-mod observing;
-mod registering;
+mod ready_lines;
+mod registration;
 mod sockets;
 pub mod startup_lines;
 
 use crate::api;
-use crate::broker::announcing::Announcement;
+use crate::background::dir_assignments;
+use crate::background::lifecycle::{Lifecycle, NotRegistered, Timing};
 use crate::broker::folders::Folders;
-use crate::broker::listening::Listening;
-use crate::broker::monitoring_listener::Watching;
-use crate::broker::observing::Observing;
-use crate::broker::registering::{register_controller, registration, stay_registered};
+use crate::broker::listeners::ListenerTask;
+use crate::broker::metadata_publisher::MetadataPublisher;
+use crate::broker::monitoring_listener::HttpListener;
+use crate::broker::ready_lines::Announcement;
+use crate::broker::registration::{register_controller, registration, stay_registered};
 use crate::broker::sockets::Bound;
 use crate::broker::startup_lines::StartupLines;
-use crate::chores::lifecycle::{Lifecycle, NotRegistered, Timing};
-use crate::chores::placing;
 use crate::coordinator::groups::GroupCoordinators;
 use crate::coordinator::shares::ShareCoordinators;
 use crate::coordinator::transactions::TransactionCoordinators;
@@ -39,7 +39,7 @@ use crate::fetcher::Fetchers;
 use crate::logging::Logging;
 use crate::quorum::observer::Observer;
 use crate::quorum::replica::{Quorum, QuorumHandle};
-use crate::replication::hosting::Hosting;
+use crate::replication::replica_manager::ReplicaManager;
 use crate::replication::session::Sessions;
 use crate::services::{ClientSecurity, ControllerAccess, Coordination, Metadata, Partitions, Process, Services};
 use crate::session::logins::Logins;
@@ -55,12 +55,12 @@ use ottla_base::system;
 use ottla_base::system::{Instant, Tasks};
 use ottla_base::tls::Security;
 use ottla_base::types::Uuid;
+use ottla_client::peers::security::ConnectionSecurity;
 use ottla_decisions::auth::authorizer::Authorizer;
 use ottla_decisions::metadata::Image;
 use ottla_disk::storage::limits;
 use ottla_disk::storage::limits::OpenFiles;
-use ottla_remote::peers::entrance::Entrance;
-use ottla_schema::broker_registration_request::BrokerRegistrationRequest;
+use ottla_messages::broker_registration_request::BrokerRegistrationRequest;
 use std::path::Path;
 use std::pin::pin;
 use std::sync::Arc;
@@ -74,7 +74,7 @@ use tracing::{error, warn};
 /// A fetch session that was not used for this long may be evicted to make room for a new one, as in Kafka.
 const STALE_SESSION_MS: i64 = 120_000;
 /// How long a stopping broker waits for the controller to complete the controlled shutdown.
-const SHUTDOWN_PATIENCE: Duration = Duration::from_secs(5);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Threads that a node starts besides its workers, including some that wait for disks.
 const OTHER_THREADS: usize = 8;
@@ -136,8 +136,11 @@ fn notify(state: &str) {
 /// Checks the credentials that this node uses to log in to controllers and other brokers. This runs on a blocking
 /// thread, so that the node can be stopped while it waits for an identity provider or a KDC.
 async fn check_logins(config: &BrokerConfig) -> Result<(), Failure> {
-    let entrances = [Entrance::to_controllers(config), Entrance::to_brokers(config)];
-    let checked = system::spawn_blocking(move || entrances.iter().try_for_each(Entrance::check));
+    let securities = [
+        ConnectionSecurity::to_controllers(config),
+        ConnectionSecurity::to_brokers(config),
+    ];
+    let checked = system::spawn_blocking(move || securities.iter().try_for_each(ConnectionSecurity::check));
     checked.await.map_err(|error| error.to_string())?
 }
 
@@ -150,12 +153,12 @@ fn workers(config: &BrokerConfig, threads: usize) -> usize {
 
 /// A running node.
 struct Node {
-    listening: Listening,
+    listening: ListenerTask,
     /// The HTTP listener for monitoring, if one is configured.
-    watching: Option<Watching>,
+    http_listener: Option<HttpListener>,
     /// `None` if the node is only a controller.
     broker: Option<Broker>,
-    observing: Observing,
+    publisher: MetadataPublisher,
     /// Keeps the controller registered. `None` if the node is only a broker.
     registering: Option<JoinHandle<()>>,
     fetchers: Arc<Fetchers>,
@@ -168,9 +171,9 @@ struct Node {
 /// The parts of a node that only a broker needs.
 struct Broker {
     lifecycle: Arc<Lifecycle>,
-    /// Set to true to end the background tasks in `chores`.
-    stop_chores: watch::Sender<bool>,
-    chores: chores::Chores,
+    /// Set to true to end the background tasks in `background_tasks`.
+    stop_background: watch::Sender<bool>,
+    background: background_tasks::BackgroundTasks,
     /// Notified if a failed log dir could not be reported to the controller in time. The node then stops.
     cut_off: Arc<Notify>,
     groups: Arc<GroupCoordinators>,
@@ -212,34 +215,37 @@ impl Node {
         let as_controller = Announcement::new(&config, &of_controller, http, startup_lines);
         let (unopened, logs_failed) = oneshot::channel();
         let joining = async {
-            let listen = Listening::start(of_controller, &services, open_files.connections);
+            let listen = ListenerTask::start(of_controller, &services, open_files.connections);
             let follow = follow_metadata(&services, timing.register_until, lacks_keys, unopened);
-            let (listening, (mut observing, fetchers)) = join_quorum(&services, listen, follow, as_controller).await?;
+            let (listening, (mut publisher, fetchers)) = join_quorum(&services, listen, follow, as_controller).await?;
             let config = services.metadata.config();
             let sockets = sockets::follow(of_broker, &config);
             let announcement = Announcement::new(&config, &sockets, http, startup_lines);
             let request = || registration(&config, &services, &folders, &sockets);
             let request = config.roles.broker.then(request).transpose()?;
-            let watching = watchers.map(|socket| Watching::start(socket, &services, listening.connections(), &sockets));
+            let http_listener =
+                watchers.map(|socket| HttpListener::start(socket, &services, listening.connections(), &sockets));
             let broker = match request {
-                Some(request) => Some(Broker::start(request, timing, &services, &mut observing, &fetchers).await?),
+                Some(request) => Some(Broker::start(request, timing, &services, &mut publisher, &fetchers).await?),
                 None => None,
             };
             listening.serve_clients(sockets).await;
-            watching.iter().for_each(|watching| watching.is_open(true));
+            http_listener
+                .iter()
+                .for_each(|http_listener| http_listener.is_open(true));
             if config.roles.broker {
                 announcement.say(services.process.clock.now());
             }
-            Ok((listening, watching, broker, observing, fetchers))
+            Ok((listening, http_listener, broker, publisher, fetchers))
         };
-        let (listening, watching, broker, observing, fetchers) =
+        let (listening, http_listener, broker, publisher, fetchers) =
             unless_logs_fail(joining, &quorum, logs_failed).await?;
         let stay_registered = || critical_task::spawn("registering the controller", stay_registered(services.clone()));
         Ok(Node {
             listening,
-            watching,
+            http_listener,
             broker,
-            observing,
+            publisher,
             registering: config.roles.controller.then(stay_registered),
             fetchers,
             quorum,
@@ -259,7 +265,9 @@ impl Node {
     /// Leaves the cluster, closes the listeners, flushes all logs and writes the clean shutdown file.
     async fn stop(mut self) {
         let config = self.services.metadata.config();
-        self.watching.iter().for_each(|watching| watching.is_open(false));
+        self.http_listener
+            .iter()
+            .for_each(|http_listener| http_listener.is_open(false));
         let stopped = match self.broker {
             Some(broker) => Some(broker.stop(config.controlled_shutdown_enable(), &self.listening).await),
             None => None,
@@ -267,11 +275,11 @@ impl Node {
         self.registering.iter().for_each(JoinHandle::abort);
         self.quorum.leave().await;
         self.listening.stop().await;
-        if let Some(watching) = self.watching {
-            watching.stop().await;
+        if let Some(http_listener) = self.http_listener {
+            http_listener.stop().await;
         }
         // Metadata changes and replication end before the logs are closed, so that nothing writes to them any more.
-        self.observing.stop().await;
+        self.publisher.stop().await;
         self.fetchers.stop().await;
         // The other logs are closed even if this fails.
         if let Err(failure) = self.quorum.stop().await {
@@ -279,14 +287,14 @@ impl Node {
         }
         let Some((epoch, flush_timers)) = stopped else { return };
         drop(flush_timers);
-        let (hosting, now) = (
-            self.services.partitions.hosting.clone(),
+        let (replica_manager, now) = (
+            self.services.partitions.replica_manager.clone(),
             self.services.process.clock.now(),
         );
         let closed = system::spawn_blocking(move || {
             // A large request may still be running on its own thread.
-            hosting.replicas.drop_plans();
-            hosting.dirs.close_clean(epoch, config.recovery_threads(), now)
+            replica_manager.replicas.drop_plans();
+            replica_manager.dirs.close_clean(epoch, config.recovery_threads(), now)
         });
         for failed in closed.await.unwrap_or_default() {
             error!(
@@ -305,7 +313,7 @@ impl Broker {
         request: BrokerRegistrationRequest,
         timing: Timing,
         services: &Arc<Services>,
-        observing: &mut Observing,
+        publisher: &mut MetadataPublisher,
         fetchers: &Fetchers,
     ) -> Result<Broker, Failure> {
         let config = services.metadata.config();
@@ -316,9 +324,9 @@ impl Broker {
             services.metadata.published.clone(),
         );
         let lifecycle = lifecycle.await.map_err(|refused| refusal(refused, &config, services))?;
-        observing.hosts(lifecycle.broker_epoch()).await?;
+        publisher.hosts(lifecycle.broker_epoch()).await?;
         // Open transactions are noted now, before clients can connect and begin new ones.
-        let hanging = chores::hanging(services).find();
+        let hanging = background_tasks::hanging(services).find();
         let lifecycle = Arc::new(lifecycle);
         join(&lifecycle, &request.log_dirs, services, fetchers).await;
         // Wait until this broker itself sees that it is unfenced, so that clients find it in the metadata as soon as
@@ -327,10 +335,10 @@ impl Broker {
         if !lifecycle.ready().await || services.metadata.published.wait_until(serves).await.is_none() {
             return Err("the controller stopped before this broker was ready".into());
         }
-        let (stop_chores, ending) = watch::channel(false);
+        let (stop_background, ending) = watch::channel(false);
         let cut_off = Arc::new(Notify::new());
-        let chores = chores::start(
-            &services.partitions.hosting,
+        let background = background_tasks::start(
+            &services.partitions.replica_manager,
             services,
             &lifecycle,
             ending,
@@ -339,8 +347,8 @@ impl Broker {
         );
         Ok(Broker {
             lifecycle,
-            stop_chores,
-            chores,
+            stop_background,
+            background,
             cut_off,
             groups: services.coordinators.groups.clone(),
             transactions: services.coordinators.transactions.clone(),
@@ -350,13 +358,13 @@ impl Broker {
 
     /// Stops the broker. If `hands_over`, a controlled shutdown first moves its leaderships to other brokers. Returns
     /// the broker epoch for the clean shutdown file, and the tasks that must run on until the listeners are closed.
-    async fn stop(mut self, hands_over: bool, listening: &Listening) -> (i64, Tasks<()>) {
-        self.stop_chores.send_replace(true);
-        while self.chores.reporting.join_next().await.is_some() {}
+    async fn stop(mut self, hands_over: bool, listening: &ListenerTask) -> (i64, Tasks<()>) {
+        self.stop_background.send_replace(true);
+        while self.background.reporting.join_next().await.is_some() {}
         let epoch = self.lifecycle.broker_epoch();
         if let Some(lifecycle) = Arc::into_inner(self.lifecycle) {
             if hands_over {
-                lifecycle.shut_down(SHUTDOWN_PATIENCE).await
+                lifecycle.shut_down(SHUTDOWN_TIMEOUT).await
             } else {
                 lifecycle.fall_silent().await
             }
@@ -364,12 +372,12 @@ impl Broker {
         // Before any wait for a disk, because this broker may not learn that others lead now, and would go on acknowledging records.
         listening.close_clients().await;
         // Only now, because a disk that hangs must not keep the partitions of other disks here.
-        while self.chores.working.join_next().await.is_some() {}
+        while self.background.working.join_next().await.is_some() {}
         // The coordinators write to logs, so they stop before the logs are closed.
         self.groups.stop();
         self.transactions.stop();
         self.shares.stop();
-        (epoch, self.chores.flush_timers)
+        (epoch, self.background.flush_timers)
     }
 }
 
@@ -385,14 +393,14 @@ fn name_unserved_features(services: &Services, image: &Image) {
 /// the ids that were registered.
 async fn join(lifecycle: &Lifecycle, log_dirs: &[Uuid], services: &Services, fetchers: &Fetchers) {
     // The next heartbeat reports them. The broker stays fenced until the controller has handled that.
-    let failed = registering::failed_since(log_dirs, services);
+    let failed = registration::failed_since(log_dirs, services);
     if !failed.is_empty() {
         drop(lifecycle.directories_failed(&failed));
     }
-    lifecycle.directories_cordoned(services.partitions.hosting.dirs.cordoned_ids());
+    lifecycle.directories_cordoned(services.partitions.replica_manager.dirs.cordoned_ids());
     fetchers.begin(lifecycle.shared_epoch());
-    placing::tell_before_leading(
-        &services.partitions.hosting,
+    dir_assignments::tell_before_leading(
+        &services.partitions.replica_manager,
         &lifecycle.shared_epoch(),
         &*services.controller.channel,
     )
@@ -469,7 +477,7 @@ async fn follow_metadata(
     until: Instant,
     lacks_keys: bool,
     unopened: oneshot::Sender<Failure>,
-) -> Result<(Observing, Arc<Fetchers>), Failure> {
+) -> Result<(MetadataPublisher, Arc<Fetchers>), Failure> {
     let (config, quorum) = (services.metadata.config(), &services.controller.quorum);
     let mut observer = Observer::new(services.metadata.log.clone());
     let catching_up = async {
@@ -488,7 +496,7 @@ async fn follow_metadata(
         name_unserved_features(services, &image);
     }
     let fetchers = Arc::new(fetchers(services));
-    let observing = Observing::start(observer, services.clone(), fetchers.clone(), image.clone(), unopened);
+    let publisher = MetadataPublisher::start(observer, services.clone(), fetchers.clone(), image.clone(), unopened);
     services.metadata.published.wait_for(image.offset).await;
     if lacks_keys {
         // The dynamic configs are applied by now, so the stores have to be readable.
@@ -498,17 +506,17 @@ async fn follow_metadata(
     if config.roles.controller {
         register_controller(services, &config).await;
     }
-    Ok((observing, fetchers))
+    Ok((publisher, fetchers))
 }
 
 /// Opens the controller's listeners (`listen`) and loads the metadata (`follow`), in the order that the quorum needs. Both
 /// happen before the broker starts, because other brokers need the controller even if this broker's logs take long to open.
 async fn join_quorum<T>(
     services: &Services,
-    listen: impl Future<Output = Listening>,
+    listen: impl Future<Output = ListenerTask>,
     follow: impl Future<Output = Result<T, Failure>>,
     as_controller: Announcement,
-) -> Result<(Listening, T), Failure> {
+) -> Result<(ListenerTask, T), Failure> {
     let roles = services.metadata.config().roles;
     let announce = || {
         if !roles.broker {
@@ -548,7 +556,7 @@ fn services(
     quorum: QuorumHandle,
 ) -> Services {
     let clock = process.clock.clone();
-    let hosting = Arc::new(Hosting::new(config.node_id, folders.dirs.clone(), clock.clone()));
+    let replica_manager = Arc::new(ReplicaManager::new(config.node_id, folders.dirs.clone(), clock.clone()));
     let metadata = Arc::new(Metadata {
         node_id: config.node_id,
         cluster_id: folders.cluster_id.clone(),
@@ -559,7 +567,7 @@ fn services(
         unclean_elections: AtomicU64::new(0),
     });
     let controller = ControllerAccess::new(quorum, metadata.clone());
-    let coordinators = Coordination::new(&metadata, &hosting.replicas, controller.channel.clone(), &clock);
+    let coordinators = Coordination::new(&metadata, &replica_manager.replicas, controller.channel.clone(), &clock);
     let security = ClientSecurity {
         authorizer: authorizer.map(Arc::new),
         users: UserSources::new(metadata.live.subscribe(), metadata.published.clone(), clock.clone()),
@@ -568,8 +576,8 @@ fn services(
     };
     let slots = usize::try_from(config.max_fetch_sessions()).unwrap_or(0);
     let partitions = Partitions {
-        replicas: hosting.replicas.clone(),
-        hosting,
+        replicas: replica_manager.replicas.clone(),
+        replica_manager,
         sessions: Sessions::new(slots, STALE_SESSION_MS),
         session_seed: AtomicU64::new(u64::from_be_bytes(random())),
         clock,
@@ -586,7 +594,7 @@ fn services(
 
 fn fetchers(services: &Services) -> Fetchers {
     Fetchers::new(
-        &services.partitions.hosting,
+        &services.partitions.replica_manager,
         services.process.clock.clone(),
         services.metadata.config_source(),
     )
@@ -612,7 +620,7 @@ async fn start_quorum(opened: Opened, clock: SharedClock) -> Result<(Opened, Quo
 /// Random bytes for ids and nonces. The process ends if the system has none, because ids could repeat.
 fn random<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
-    if let Err(error) = system::fill_by_chance(&mut bytes) {
+    if let Err(error) = system::fill_random(&mut bytes) {
         error!("this machine gives no random bytes: {error}");
         system::end(1);
     }

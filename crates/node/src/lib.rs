@@ -4,11 +4,11 @@
 //! Begin with `broker`, which creates and starts all parts. Or follow a request:
 //!
 //! - `net` reads its frame, and `session` knows who sent it and what that client may do.
-//! - `api` has its handler, which works with `services` and with the shared steps in `handling`.
+//! - `api` has its handler, which works with `services` and with the shared steps in `api_common`.
 //! - `replication` appends and reads records, `coordinator` runs groups and transactions, and `quorum` runs or follows
-//!   the controller. `sharing` delivers records to share groups.
+//!   the controller. `share_fetch` delivers records to share groups.
 //!
-//! In the background, `fetcher` copies partitions from their leaders, and `chores` sends heartbeats and applies
+//! In the background, `fetcher` copies partitions from their leaders, and `background` sends heartbeats and applies
 //! retention and compaction. `monitoring` serves metrics, `telemetry` exports those of clients, and `format` prepares log dirs.
 //!
 //! The feature `schedules` builds only the modules that `tests/schedules` needs to run tasks in a chosen order.
@@ -19,16 +19,16 @@
 #[cfg(not(feature = "schedules"))]
 pub mod api;
 #[cfg(not(feature = "schedules"))]
-pub mod broker;
+mod api_common;
 #[cfg(not(feature = "schedules"))]
-mod chores;
+mod background;
+#[cfg(not(feature = "schedules"))]
+pub mod broker;
 pub mod coordinator;
 #[cfg(not(feature = "schedules"))]
 mod fetcher;
 #[cfg(not(feature = "schedules"))]
 pub mod format;
-#[cfg(not(feature = "schedules"))]
-mod handling;
 pub mod logging;
 #[cfg(not(feature = "schedules"))]
 mod monitoring;
@@ -41,6 +41,6 @@ pub mod services;
 #[cfg(not(feature = "schedules"))]
 mod session;
 #[cfg(not(feature = "schedules"))]
-mod sharing;
+mod share_fetch;
 #[cfg(not(feature = "schedules"))]
 mod telemetry;

@@ -16,7 +16,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Registry, reload};
 
 /// Default level. The log is silent unless something is wrong.
-const USUAL: LevelFilter = LevelFilter::WARN;
+const DEFAULT_LEVEL: LevelFilter = LevelFilter::WARN;
 /// The module that logs denied requests has its own level, as in Kafka's default configuration.
 const AUDIT: (&str, LevelFilter) = ("session::access", LevelFilter::INFO);
 /// The names of this program's crates begin with this, and so do its modules in the log.
@@ -33,7 +33,7 @@ pub struct Logging {
 impl Logging {
     /// Starts the log. Called once. `root` is the level of all modules without a level of their own.
     pub fn start(root: Option<LevelFilter>) -> Logging {
-        let set = [(ROOT, root.unwrap_or(USUAL)), AUDIT].map(|(module, level)| (module.to_owned(), level));
+        let set = [(ROOT, root.unwrap_or(DEFAULT_LEVEL)), AUDIT].map(|(module, level)| (module.to_owned(), level));
         let set = BTreeMap::from(set);
         let (layer, handle) = reload::Layer::new(targets(&set));
         let lines = tracing_subscriber::fmt::layer().with_writer(|| Lines);
@@ -78,7 +78,7 @@ fn level_of(set: &BTreeMap<String, LevelFilter>, module: &str) -> LevelFilter {
         return *level;
     }
     match module.rsplit_once("::") {
-        _ if module == ROOT => USUAL,
+        _ if module == ROOT => DEFAULT_LEVEL,
         _ if module == ALL => level_of(set, ROOT),
         Some((above, _)) => level_of(set, above),
         None => level_of(set, ALL),
@@ -102,7 +102,7 @@ const DECISIONS: &str = "group";
 /// The module that handles requests.
 const API: &str = "api";
 /// Modules that also work on requests. They have no loggers of their own, and use the level of `API`.
-const BESIDE_API: &[&str] = &["handling", "services", "session"];
+const BESIDE_API: &[&str] = &["api_common", "services", "session"];
 
 /// Stands for all modules of this program.
 const ALL: &str = "";
@@ -117,14 +117,14 @@ const LOGGERS: &[(&str, &str)] = &[
     ("replication", "replication"),
     ("quorum", "quorum"),
     ("coordinator", "coordinator"),
-    ("chores", "chores"),
+    ("background", "background"),
     ("fetcher", "fetcher"),
     ("kafka", ALL),
     ("org.apache.kafka", ALL),
     ("kafka.authorizer.logger", AUDIT.0),
     ("kafka.cluster.Partition", "replication::partition"),
-    ("kafka.log.LogCleaner", "chores::cleaning"),
-    ("kafka.log.LogManager", "chores::housekeeping"),
+    ("kafka.log.LogCleaner", "background::log_cleaner"),
+    ("kafka.log.LogManager", "background::log_maintenance"),
     ("kafka.network.ConnectionQuotas", "net::connection_limits"),
     ("kafka.network.Processor", "net::connection"),
     ("kafka.network.SocketServer", "net"),
@@ -138,13 +138,22 @@ const LOGGERS: &[(&str, &str)] = &[
     ("org.apache.kafka.coordinator.group.GroupCoordinatorService", "group"),
     ("org.apache.kafka.image.loader.MetadataLoader", "quorum::observer"),
     ("org.apache.kafka.raft.KafkaRaftClient", "quorum::replica"),
-    ("org.apache.kafka.server.AssignmentsManager", "chores::placing"),
-    ("org.apache.kafka.server.BrokerLifecycleManager", "chores::lifecycle"),
+    (
+        "org.apache.kafka.server.AssignmentsManager",
+        "background::dir_assignments",
+    ),
+    (
+        "org.apache.kafka.server.BrokerLifecycleManager",
+        "background::lifecycle",
+    ),
     (
         "org.apache.kafka.server.NodeToControllerRequestThread",
         "quorum::remote_controller",
     ),
-    ("org.apache.kafka.storage.internals.log.LogCleaner", "chores::cleaning"),
+    (
+        "org.apache.kafka.storage.internals.log.LogCleaner",
+        "background::log_cleaner",
+    ),
 ];
 
 /// The module whose level a logger name sets. A name that is not in `LOGGERS` is taken as a module name.

@@ -11,13 +11,13 @@ use ottla_base::config::Properties;
 use ottla_base::error_code::ErrorCode;
 use ottla_base::json::Json;
 use ottla_base::types::NodeId;
-use ottla_remote::client::Client;
-use ottla_remote::client::settings::ClientSettings;
+use ottla_client::client::Client;
+use ottla_client::client::settings::ClientSettings;
 
 /// Timeout for health checks.
-const PATIENCE_MS: &str = "1000";
+const TIMEOUT_MS: &str = "1000";
 /// Timeout for changes. It is longer, because scripts may send changes while the broker is still starting.
-const LONG_PATIENCE_MS: &str = "5000";
+const LONG_TIMEOUT_MS: &str = "5000";
 
 /// The brokers that the admin API manages.
 #[derive(Clone)]
@@ -55,9 +55,9 @@ impl Cluster {
         login.collect()
     }
 
-    /// Creates a client for the brokers. `patience` is its time limit in milliseconds.
-    fn client(&self, login: Option<Login>, patience: &str) -> Result<Client, String> {
-        let mut given = Properties::from([("default.api.timeout.ms".to_owned(), patience.to_owned())]);
+    /// Creates a client for the brokers. `timeout` is its time limit in milliseconds.
+    fn client(&self, login: Option<Login>, timeout: &str) -> Result<Client, String> {
+        let mut given = Properties::from([("default.api.timeout.ms".to_owned(), timeout.to_owned())]);
         if let Some((mechanism, login)) = &login {
             let login = [
                 ("security.protocol", "SASL_PLAINTEXT"),
@@ -75,7 +75,7 @@ impl Cluster {
 
     /// Returns the ids of the live brokers. There are none while the brokers refuse connections.
     async fn brokers(&self) -> Vec<NodeId> {
-        let Ok(mut client) = self.client(self.own_login(), PATIENCE_MS) else {
+        let Ok(mut client) = self.client(self.own_login(), TIMEOUT_MS) else {
             return Vec::new();
         };
         let brokers = client.brokers("listNodes").await;
@@ -108,7 +108,7 @@ pub async fn answer(question: &HttpRequest<'_>, cluster: &Cluster) -> Option<Str
 /// the caller, the status is 401.
 async fn change(
     question: &HttpRequest<'_>,
-    wish: Result<users::Wish, String>,
+    wish: Result<users::UserRequest, String>,
     cluster: &Cluster,
 ) -> (&'static str, Json) {
     let refused = |status, reason: String| (status, Json::of([("message", Json::text(reason))]));
@@ -117,7 +117,7 @@ async fn change(
         Err(reason) => return refused("400 Bad Request", reason),
     };
     for login in cluster.logins(question) {
-        let mut client = match cluster.client(login, LONG_PATIENCE_MS) {
+        let mut client = match cluster.client(login, LONG_TIMEOUT_MS) {
             Ok(client) => client,
             Err(reason) => return refused("503 Service Unavailable", reason),
         };

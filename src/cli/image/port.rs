@@ -26,12 +26,12 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 /// Time limit for each connection.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// Longer requests are not answered.
-const LONGEST_QUESTION: usize = 16 << 10;
+const MAX_REQUEST_BYTES: usize = 16 << 10;
 
 /// Maximum number of connections to a port.
-const MOST_CALLERS: usize = 64;
+const MAX_CALLERS: usize = 64;
 
 /// Size of one read.
 const PIECE: usize = 1024;
@@ -167,13 +167,13 @@ async fn accept(socket: TcpListener, answer: Responder, cluster: Option<Cluster>
             continue;
         };
         callers.retain(|caller| !caller.is_finished());
-        if callers.len() >= MOST_CALLERS {
+        if callers.len() >= MAX_CALLERS {
             callers.pop_front().inspect(JoinHandle::abort);
         }
         let (cluster, security) = (cluster.clone(), security.clone());
         callers.push_back(system::spawn(async move {
             // If the client disconnects early, it needed only the open port.
-            let _ = timeout(PATIENCE, converse(stream, answer, cluster.as_ref(), &security)).await;
+            let _ = timeout(TIMEOUT, converse(stream, answer, cluster.as_ref(), &security)).await;
         }));
     }
 }
@@ -196,7 +196,7 @@ async fn converse(
         asked.reserve(PIECE);
         let length = stream.receive(&mut asked, PIECE).await?;
         match (cluster, http::read(&asked)) {
-            (Some(_), ParseProgress::Part) if length > 0 && asked.len() < LONGEST_QUESTION => {}
+            (Some(_), ParseProgress::Part) if length > 0 && asked.len() < MAX_REQUEST_BYTES => {}
             (Some(cluster), ParseProgress::Whole(question)) => break administration::answer(&question, cluster).await,
             _ => break None,
         }
@@ -227,13 +227,13 @@ mod tests {
         let address = socket.local_addr().unwrap();
         let serving = system::spawn(accept(socket, nothing_here, None, Security::None));
         let mut silent = Vec::new();
-        for _ in 0..2 * MOST_CALLERS {
+        for _ in 0..2 * MAX_CALLERS {
             silent.push(TcpStream::connect(address).await.unwrap());
         }
         let mut stream = TcpStream::connect(address).await.unwrap();
         stream.write_all(b"GET / HTTP/1.1\r\n\r\n").await.unwrap();
         let mut answer = String::new();
-        let asked = timeout(PATIENCE / 2, stream.read_to_string(&mut answer));
+        let asked = timeout(TIMEOUT / 2, stream.read_to_string(&mut answer));
         assert!(asked.await.is_ok() && answer.starts_with("HTTP/1.1 404"), "{answer}");
         serving.abort();
     }

@@ -5,14 +5,14 @@ use crate::tools::scram_users;
 use ottla_base::error_code::ErrorCode;
 use ottla_base::json::Json;
 use ottla_base::percent;
-use ottla_remote::client::Client;
-use ottla_remote::client::failure::Failure;
+use ottla_client::client::Client;
+use ottla_client::client::failure::Failure;
 
 const PATH: &str = "/v1/security/users";
 
 /// A request to the admin API about users.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Wish {
+pub enum UserRequest {
     List,
     /// Creates a user or replaces its password. POST and PUT do the same.
     Set {
@@ -26,7 +26,7 @@ pub enum Wish {
 
 /// Parses a request to `/v1/security/users` or `/v1/security/users/NAME`. Returns `None` for any other path, and for a
 /// method that the path does not have. An error is a mistake of the caller.
-pub fn read(question: &HttpRequest<'_>) -> Option<Result<Wish, String>> {
+pub fn read(question: &HttpRequest<'_>) -> Option<Result<UserRequest, String>> {
     let name = question.path.strip_prefix(PATH)?;
     // `None` if the path names no user, `Some(None)` if the name cannot be decoded.
     let name = match name.strip_prefix('/') {
@@ -36,16 +36,16 @@ pub fn read(question: &HttpRequest<'_>) -> Option<Result<Wish, String>> {
     };
     Some(match (question.method, name) {
         (_, Some(None)) => Err("this name is no text".to_owned()),
-        ("GET", None) => Ok(Wish::List),
+        ("GET", None) => Ok(UserRequest::List),
         ("POST", None) => set(question.body, None),
         ("PUT", Some(Some(name))) => set(question.body, Some(name)),
-        ("DELETE", Some(Some(name))) => Ok(Wish::Remove(name)),
+        ("DELETE", Some(Some(name))) => Ok(UserRequest::Remove(name)),
         _ => return None,
     })
 }
 
 /// Reads the JSON body of POST or PUT. `name` comes from the path; without it, the body must name the user.
-fn set(body: &[u8], name: Option<String>) -> Result<Wish, String> {
+fn set(body: &[u8], name: Option<String>) -> Result<UserRequest, String> {
     let body = std::str::from_utf8(body).ok().and_then(Json::parse);
     let body = body.ok_or("the body is no JSON")?;
     // The error must not repeat the value, because it may be a password.
@@ -53,7 +53,7 @@ fn set(body: &[u8], name: Option<String>) -> Result<Wish, String> {
         Ok(Some(Json::Text(text))) => Ok(text.clone()),
         _ => Err(format!("the body has no text `{name}`")),
     };
-    Ok(Wish::Set {
+    Ok(UserRequest::Set {
         name: name.map_or_else(|| field("username"), Ok)?,
         password: field("password")?,
         algorithm: field("algorithm")?,
@@ -61,20 +61,20 @@ fn set(body: &[u8], name: Option<String>) -> Result<Wish, String> {
 }
 
 /// Carries out a request on the brokers, and returns the body of the response.
-pub async fn fulfil(wish: &Wish, client: &mut Client) -> Result<Json, Failure> {
+pub async fn fulfil(wish: &UserRequest, client: &mut Client) -> Result<Json, Failure> {
     match wish {
-        Wish::List => {
+        UserRequest::List => {
             let users = scram_users::describe(client, &[]).await?;
             return Ok(Json::List(
                 users.iter().map(|user| Json::text(user.user.as_str())).collect(),
             ));
         }
-        Wish::Set {
+        UserRequest::Set {
             name,
             password,
             algorithm,
         } => scram_users::set(client, name, algorithm, password).await?,
-        Wish::Remove(name) => scram_users::remove(client, name).await?,
+        UserRequest::Remove(name) => scram_users::remove(client, name).await?,
     }
     Ok(Json::of([]))
 }
@@ -93,7 +93,7 @@ pub fn status(failure: &Failure) -> &'static str {
 mod tests {
     use super::*;
 
-    fn asked(method: &str, path: &str, body: &[u8]) -> Option<Result<Wish, String>> {
+    fn asked(method: &str, path: &str, body: &[u8]) -> Option<Result<UserRequest, String>> {
         read(&HttpRequest {
             method,
             path,
@@ -105,16 +105,20 @@ mod tests {
     #[test]
     fn http_requests_can_create_change_list_and_delete_users() {
         let body = br#"{"username":"a","password":"p","algorithm":"SCRAM-SHA-256"}"#;
-        let set = |name: &str| Wish::Set {
+        let set = |name: &str| UserRequest::Set {
             name: name.to_owned(),
             password: "p".to_owned(),
             algorithm: "SCRAM-SHA-256".to_owned(),
         };
         for (method, path, wish) in [
-            ("GET", "/v1/security/users", Some(Wish::List)),
+            ("GET", "/v1/security/users", Some(UserRequest::List)),
             ("POST", "/v1/security/users", Some(set("a"))),
             ("PUT", "/v1/security/users/b%20c", Some(set("b c"))),
-            ("DELETE", "/v1/security/users/b", Some(Wish::Remove("b".to_owned()))),
+            (
+                "DELETE",
+                "/v1/security/users/b",
+                Some(UserRequest::Remove("b".to_owned())),
+            ),
             ("DELETE", "/v1/security/users", None),
             ("GET", "/v1/security/usersx", None),
             ("GET", "/v1/security", None),

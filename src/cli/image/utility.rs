@@ -9,13 +9,13 @@ use crate::cli::Action;
 use crate::cli::image::{environment, secret};
 use crate::containers;
 use crate::containers::confluent;
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
 use crate::tools::properties;
 use ottla_base::config::Properties;
 use ottla_base::system;
 use ottla_base::system::Instant;
-use ottla_remote::client::Client;
-use ottla_remote::client::settings::ClientSettings;
+use ottla_client::client::Client;
+use ottla_client::client::settings::ClientSettings;
 use std::fs;
 use std::path::Path;
 use std::process::ExitCode;
@@ -118,7 +118,7 @@ pub fn ready(words: &[&str]) -> Result<(), String> {
             Err(_) if ["-b", "--bootstrap-servers"].contains(word) => servers = rest.next(),
             Err(_) if ["-c", "--config"].contains(word) => {
                 let file = rest.next().ok_or(usage)?;
-                given = properties::in_file(file).map_err(Ended::into_text)?;
+                given = properties::in_file(file).map_err(ToolExit::into_text)?;
             }
             // Skip other options and their values. The security protocol, for example, is in the file, too.
             Err(_) => drop(rest.next()),
@@ -127,10 +127,10 @@ pub fn ready(words: &[&str]) -> Result<(), String> {
     let (Some(servers), [brokers, seconds]) = (servers, &numbers[..]) else {
         return Err(usage.to_owned());
     };
-    let (wanted, patience) = (*brokers as usize, Duration::from_secs(u64::from(*seconds)));
-    given.insert("default.api.timeout.ms".to_owned(), patience.as_millis().to_string());
+    let (wanted, timeout) = (*brokers as usize, Duration::from_secs(u64::from(*seconds)));
+    given.insert("default.api.timeout.ms".to_owned(), timeout.as_millis().to_string());
     let client = Client::new(ClientSettings::new(servers, &given, "kafka-ready")?);
-    let found = run_here(wait(client, wanted, patience))?;
+    let found = run_here(wait(client, wanted, timeout))?;
     if found >= wanted {
         Ok(())
     } else {
@@ -141,8 +141,8 @@ pub fn ready(words: &[&str]) -> Result<(), String> {
 }
 
 /// Waits until there are enough brokers or the time is over. Returns how many were found last.
-async fn wait(mut client: Client, wanted: usize, patience: Duration) -> usize {
-    let until = Instant::now() + patience;
+async fn wait(mut client: Client, wanted: usize, timeout: Duration) -> usize {
+    let until = Instant::now() + timeout;
     loop {
         let found = client.brokers("listNodes").await.map_or(0, |brokers| brokers.len());
         if found >= wanted || Instant::now() >= until {

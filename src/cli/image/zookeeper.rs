@@ -10,7 +10,7 @@ use ottla_base::system::complain;
 use std::path::Path;
 
 /// Default of `clientPort`.
-const USUAL_PORT: u16 = 2181;
+const DEFAULT_PORT: u16 = 2181;
 const OPTION: &str = "--zookeeper";
 /// Configuration files of the broker in this container.
 const CONFIGURED: [&str; 2] = ["/etc/kafka/kafka.properties", "/opt/kafka/config/server.properties"];
@@ -25,7 +25,7 @@ pub fn start(words: &[String]) -> Result<Action, String> {
             .trim()
             .parse()
             .map_err(|_| format!("clientPort={text}: no such port"))?,
-        None => USUAL_PORT,
+        None => DEFAULT_PORT,
     };
     let socket = || port::open(number).map_err(|error| format!("clientPort={number}: {error}"));
     port::serve(|| Ok(vec![socket()?]), answer, None)

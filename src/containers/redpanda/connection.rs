@@ -12,9 +12,9 @@ use std::collections::BTreeMap;
 /// The keys of `rpk`, as in `-X KEY=VALUE`.
 pub type Keys = BTreeMap<String, String>;
 
-const USUAL_BROKERS: &str = "localhost:9092";
-const USUAL_ADMINISTRATION: &str = "localhost:9644";
-const USUAL_MECHANISM: &str = "SCRAM-SHA-256";
+const DEFAULT_BROKERS: &str = "localhost:9092";
+const DEFAULT_ADMINISTRATION: &str = "localhost:9644";
+const DEFAULT_MECHANISM: &str = "SCRAM-SHA-256";
 
 /// Addresses, and the client properties to connect to them. Certificates are still given as paths of files.
 #[derive(Debug, PartialEq, Eq)]
@@ -53,7 +53,7 @@ pub fn to_brokers(keys: &Keys, file: &str) -> Result<ConnectionSettings, String>
         servers: named
             .map(str::to_owned)
             .or(here)
-            .unwrap_or_else(|| USUAL_BROKERS.to_owned()),
+            .unwrap_or_else(|| DEFAULT_BROKERS.to_owned()),
         properties,
     })
 }
@@ -67,7 +67,7 @@ pub fn to_administration(keys: &Keys, file: &str) -> Result<ConnectionSettings, 
     let mut properties = secured.unwrap_or_default();
     properties.insert("security.protocol".to_owned(), protocol.to_owned());
     Ok(ConnectionSettings {
-        servers: named.unwrap_or(USUAL_ADMINISTRATION).to_owned(),
+        servers: named.unwrap_or(DEFAULT_ADMINISTRATION).to_owned(),
         properties,
     })
 }
@@ -81,7 +81,7 @@ fn said<'k>(keys: &'k Keys, key: &str) -> Option<&'k str> {
 
 /// Returns the SASL properties for a user. Every mechanism but PLAIN uses the login module for SCRAM.
 fn login(user: &str, keys: &Keys) -> Properties {
-    let mechanism = said(keys, "sasl.mechanism").unwrap_or(USUAL_MECHANISM).to_uppercase();
+    let mechanism = said(keys, "sasl.mechanism").unwrap_or(DEFAULT_MECHANISM).to_uppercase();
     let module = if mechanism == "PLAIN" { jaas::PLAIN } else { jaas::SCRAM };
     let password = keys.get("pass").map_or("", String::as_str);
     let login = jaas::login(module, [("username", user), ("password", password)]);

@@ -7,18 +7,18 @@ mod binding;
 mod wanted;
 
 use crate::tools::acls::binding::{Entry, Lists, Pattern, lines};
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
 use crate::tools::options::Options;
-use crate::tools::{Entrance, connect, java_order, say, thrown};
+use crate::tools::{Bootstrap, connect, java_exceptions, java_order, say};
+use ottla_client::client::failure::Failure;
+use ottla_client::client::{Client, To};
 use ottla_decisions::auth::resource::{Operation, PatternType, Permission, ResourceType};
-use ottla_remote::client::failure::Failure;
-use ottla_remote::client::{Client, To};
-use ottla_schema::create_acls_request::{AclCreation, CreateAclsRequest};
-use ottla_schema::create_acls_response::CreateAclsResponse;
-use ottla_schema::delete_acls_request::{DeleteAclsFilter, DeleteAclsRequest};
-use ottla_schema::delete_acls_response::DeleteAclsResponse;
-use ottla_schema::describe_acls_request::DescribeAclsRequest;
-use ottla_schema::describe_acls_response::DescribeAclsResponse;
+use ottla_messages::create_acls_request::{AclCreation, CreateAclsRequest};
+use ottla_messages::create_acls_response::CreateAclsResponse;
+use ottla_messages::delete_acls_request::{DeleteAclsFilter, DeleteAclsRequest};
+use ottla_messages::delete_acls_response::DeleteAclsResponse;
+use ottla_messages::describe_acls_request::DescribeAclsRequest;
+use ottla_messages::describe_acls_response::DescribeAclsResponse;
 use std::collections::BTreeSet;
 use std::io;
 use std::io::IsTerminal;
@@ -29,7 +29,7 @@ const PURPOSE: &str = "This tool helps to manage acls on kafka.";
 const NOBODY_THERE: &str =
     "Cannot invoke \"java.io.Console.readLine()\" because the return value of \"java.lang.System.console()\" is null";
 
-pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
+pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
     let options = Options::parse_or_explain(include_str!("../help/acls.txt"), &arguments)?;
     options.help_or_version(PURPOSE)?;
     wanted::check(&options)?;
@@ -43,31 +43,31 @@ pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
     }
 }
 
-fn open(options: &Options) -> Result<Client, Ended> {
+fn open(options: &Options) -> Result<Client, ToolExit> {
     let config = options.text("command-config")?;
     if config.is_none() && options.has("command-config") {
         say("Did not load any properties since the property file is not specified");
     }
     match options.text("bootstrap-server")? {
-        Some(brokers) => connect(&Entrance::Brokers(brokers), config),
+        Some(brokers) => connect(&Bootstrap::Brokers(brokers), config),
         None => {
             let controllers = options.text("bootstrap-controller")?.unwrap_or_default();
-            connect(&Entrance::Controllers(controllers), config)
+            connect(&Bootstrap::Controllers(controllers), config)
         }
     }
 }
 
 /// Adds the prefix with which Kafka's tool reports errors. It prints them to standard output, like its results.
-fn executing(wrong: Ended) -> Ended {
-    Ended::failed_openly(format!("Error while executing ACL command: {}", wrong.into_text()))
+fn executing(wrong: ToolExit) -> ToolExit {
+    ToolExit::failed_openly(format!("Error while executing ACL command: {}", wrong.into_text()))
 }
 
-fn refused(failure: Failure) -> Ended {
-    executing(Ended::failed(thrown::exception(&failure)))
+fn refused(failure: Failure) -> ToolExit {
+    executing(ToolExit::failed(java_exceptions::exception(&failure)))
 }
 
 /// Creates the entries, one resource at a time. Entries that already exist are reported and not sent again.
-async fn add(client: &mut Client, options: &Options) -> Result<(), Ended> {
+async fn add(client: &mut Client, options: &Options) -> Result<(), ToolExit> {
     let pattern_type = wanted::pattern_type(options).map_err(executing)?;
     if matches!(pattern_type, PatternType::Any | PatternType::Match) {
         return Err(options.usage(format_args!(
@@ -121,7 +121,7 @@ async fn create(client: &mut Client, pattern: &Pattern, entries: &BTreeSet<Entry
 
 /// Deletes the entries, one resource at a time. The user must confirm each resource unless `--force` is given. A
 /// refusal skips only that resource.
-async fn remove(client: &mut Client, options: &Options) -> Result<(), Ended> {
+async fn remove(client: &mut Client, options: &Options) -> Result<(), ToolExit> {
     for (pattern, entries) in wanted::lists(options)? {
         let question = if entries.is_empty() {
             format!("Are you sure you want to delete all ACLs for resource filter `{pattern}`? (y/n)")
@@ -140,14 +140,14 @@ async fn remove(client: &mut Client, options: &Options) -> Result<(), Ended> {
 
 /// Asks the user, and returns whether the answer is `y`. Fails without a terminal, as Kafka's tool does, so scripts
 /// need `--force`.
-fn confirms(question: &str) -> Result<bool, Ended> {
+fn confirms(question: &str) -> Result<bool, ToolExit> {
     say(question);
     if !io::stdin().is_terminal() || !io::stdout().is_terminal() {
-        return Err(executing(Ended::failed(NOBODY_THERE)));
+        return Err(executing(ToolExit::failed(NOBODY_THERE)));
     }
     let mut answer = String::new();
     let read = io::stdin().read_line(&mut answer);
-    read.map_err(|error| executing(Ended::failed(error.to_string())))?;
+    read.map_err(|error| executing(ToolExit::failed(error.to_string())))?;
     Ok(answer.trim_end_matches(['\r', '\n']).eq_ignore_ascii_case("y"))
 }
 
@@ -184,7 +184,7 @@ async fn delete(client: &mut Client, pattern: &Pattern, entries: &BTreeSet<Entry
 }
 
 /// Prints the entries of the named resources, or of all. With `--principal`, prints a separate list for each principal.
-async fn list(client: &mut Client, options: &Options) -> Result<(), Ended> {
+async fn list(client: &mut Client, options: &Options) -> Result<(), ToolExit> {
     let patterns = wanted::patterns(options).map_err(executing)?;
     let mut principals = options.principals("principal").map_err(executing)?;
     principals.sort();

@@ -2,7 +2,7 @@
 
 use crate::tools::acls::binding::{Entry, Lists, Pattern};
 use crate::tools::acls::executing;
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
 use crate::tools::options::Options;
 use ottla_decisions::auth::resource::{CLUSTER_NAME, Operation, PatternType, Permission, ResourceType};
 use std::collections::BTreeSet;
@@ -13,7 +13,7 @@ const ANY_HOST: &str = "*";
 const UNKNOWN: i8 = 0;
 
 /// Checks that the options can be combined, and reports the first mistake.
-pub fn check(options: &Options) -> Result<(), Ended> {
+pub fn check(options: &Options) -> Result<(), ToolExit> {
     let has = |name| options.has(name);
     match (has("bootstrap-server"), has("bootstrap-controller")) {
         (true, true) => {
@@ -62,7 +62,7 @@ fn consumes(options: &Options) -> bool {
 }
 
 /// Reads `--resource-pattern-type`, in upper or lower case. The default is LITERAL.
-pub fn pattern_type(options: &Options) -> Result<PatternType, Ended> {
+pub fn pattern_type(options: &Options) -> Result<PatternType, ToolExit> {
     let Some(text) = options.text("resource-pattern-type")? else {
         return Ok(PatternType::Literal);
     };
@@ -74,14 +74,14 @@ pub fn pattern_type(options: &Options) -> Result<PatternType, Ended> {
         } else {
             format!("Value [{text}] is not one of [ANY|MATCH|LITERAL|PREFIXED]")
         };
-        Ended::failed(format!(
+        ToolExit::failed(format!(
             "Cannot parse argument '{text}' of option resource-pattern-type\n{reason}"
         ))
     })
 }
 
 /// The resources that the command line names. There may be none, because `--list` then shows all.
-pub fn patterns(options: &Options) -> Result<BTreeSet<Pattern>, Ended> {
+pub fn patterns(options: &Options) -> Result<BTreeSet<Pattern>, ToolExit> {
     let pattern_type = pattern_type(options)?;
     let named = [
         ("topic", ResourceType::Topic),
@@ -120,7 +120,7 @@ fn cluster() -> Pattern {
 }
 
 /// The entries to add or remove. When removing, a resource without entries stands for all of its entries.
-pub fn lists(options: &Options) -> Result<Lists, Ended> {
+pub fn lists(options: &Options) -> Result<Lists, ToolExit> {
     let mut lists = Lists::new();
     if !options.has("producer") && !options.has("consumer") {
         let operations = options.texts("operation");
@@ -179,7 +179,7 @@ fn operation(name: &str) -> i8 {
 }
 
 /// Returns an entry for each combination of principal, host and operation, both for ALLOW and for DENY.
-fn entries(options: &Options, operations: &[i8]) -> Result<BTreeSet<Entry>, Ended> {
+fn entries(options: &Options, operations: &[i8]) -> Result<BTreeSet<Entry>, ToolExit> {
     let mut entries = BTreeSet::new();
     let sides = [
         ("allow-principal", "allow-host", Permission::Allow),
@@ -192,7 +192,7 @@ fn entries(options: &Options, operations: &[i8]) -> Result<BTreeSet<Entry>, Ende
         for principal in principals {
             for &operation in operations {
                 if operation == Operation::Any.code() {
-                    return Err(Ended::failed("operation must not be ANY"));
+                    return Err(ToolExit::failed("operation must not be ANY"));
                 }
                 entries.extend(hosts.iter().map(|host| Entry {
                     principal: principal.clone(),
@@ -207,7 +207,7 @@ fn entries(options: &Options, operations: &[i8]) -> Result<BTreeSet<Entry>, Ende
 }
 
 /// Refuses operations that do not exist for the type of their resource, such as WRITE on a group.
-fn check_operations(options: &Options, lists: &Lists) -> Result<(), Ended> {
+fn check_operations(options: &Options, lists: &Lists) -> Result<(), ToolExit> {
     for (pattern, entries) in lists {
         let Some(kind) = ResourceType::from_code(pattern.resource_type) else {
             continue;

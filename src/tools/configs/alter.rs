@@ -7,12 +7,12 @@ use crate::tools::options::Options;
 use crate::tools::properties::in_file;
 use crate::tools::say;
 use ottla_base::config::Properties;
-use ottla_remote::client::Client;
-use ottla_remote::client::failure::Failure;
-use ottla_schema::incremental_alter_configs_request::{
+use ottla_client::client::Client;
+use ottla_client::client::failure::Failure;
+use ottla_messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
-use ottla_schema::incremental_alter_configs_response::IncrementalAlterConfigsResponse;
+use ottla_messages::incremental_alter_configs_response::IncrementalAlterConfigsResponse;
 
 // Operation codes of the IncrementalAlterConfigs request.
 const SET: i8 = 0;

@@ -7,13 +7,13 @@ use crate::tools::topic_configs::source;
 use crate::tools::topics::all_topics;
 use crate::tools::{java_order, say};
 use ottla_base::error_code::ErrorCode;
+use ottla_client::client::failure::Failure;
+use ottla_client::client::{Client, To};
 use ottla_decisions::controller::check_topic_name;
-use ottla_remote::client::failure::Failure;
-use ottla_remote::client::{Client, To};
-use ottla_schema::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
-use ottla_schema::describe_configs_response::{DescribeConfigsResourceResult, DescribeConfigsResponse};
-use ottla_schema::list_config_resources_request::ListConfigResourcesRequest;
-use ottla_schema::list_config_resources_response::ListConfigResourcesResponse;
+use ottla_messages::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
+use ottla_messages::describe_configs_response::{DescribeConfigsResourceResult, DescribeConfigsResponse};
+use ottla_messages::list_config_resources_request::ListConfigResourcesRequest;
+use ottla_messages::list_config_resources_response::ListConfigResourcesResponse;
 
 /// Prints quotas for users, clients and addresses, also SCRAM credentials for users, and configs for all other types.
 pub async fn run(client: &mut Client, options: &Options, entities: &Entities) -> Result<(), ConfigsError> {
@@ -131,7 +131,7 @@ async fn known(client: &mut Client, kind: &str) -> Result<Vec<String>, ConfigsEr
             return Ok(names);
         }
     };
-    java_order::sort(&mut names, java_order::USUAL_ROOM, |name| name);
+    java_order::sort(&mut names, java_order::DEFAULT_CAPACITY, |name| name);
     Ok(names)
 }
 

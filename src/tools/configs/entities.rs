@@ -4,7 +4,7 @@
 //! `--entity-default`, or by a shorthand like `--topic NAME` or `--user-defaults`.
 
 use crate::tools::configs::{ConfigsError, mistaken};
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
 use crate::tools::options::Options;
 
 // The values of `--entity-type`.
@@ -48,7 +48,7 @@ pub struct Entities {
 
 impl Entities {
     /// Collects types and names without checking them; `check` does that.
-    pub fn read(options: &Options) -> Result<Entities, Ended> {
+    pub fn read(options: &Options) -> Result<Entities, ToolExit> {
         let mut types: Vec<String> = options.texts("entity-type").into_iter().map(str::to_owned).collect();
         let given = options.mixed(&["entity-name", "entity-default"]);
         let mut names: Vec<String> = given

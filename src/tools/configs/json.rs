@@ -11,10 +11,10 @@ use crate::tools::topic_configs::source;
 use crate::tools::{output, scram_users};
 use ottla_base::error_code::ErrorCode;
 use ottla_base::json::Json;
+use ottla_client::client::Client;
+use ottla_client::client::failure::Failure;
 use ottla_decisions::auth::scram::Mechanism;
-use ottla_remote::client::Client;
-use ottla_remote::client::failure::Failure;
-use ottla_schema::describe_configs_response::DescribeConfigsResourceResult;
+use ottla_messages::describe_configs_response::DescribeConfigsResourceResult;
 use std::collections::BTreeMap;
 
 /// The types and names that identify an entity. The name of a default entity is `None`.

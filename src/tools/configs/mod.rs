@@ -11,25 +11,25 @@ mod quotas;
 mod users;
 
 use crate::tools::configs::entities::Entities;
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
 use crate::tools::options::Options;
 use crate::tools::output::Output;
-use crate::tools::{Entrance, connect, output};
+use crate::tools::{Bootstrap, connect, output};
 use ottla_base::error_code::ErrorCode;
-use ottla_remote::client::failure::Failure;
+use ottla_client::client::failure::Failure;
 
 const PURPOSE: &str = "This tool helps to manipulate and describe entity config for a topic, client, user, broker, ip, client-metrics or group";
 
 /// Why the tool ends early.
 pub enum ConfigsError {
     /// An error that is printed as it is.
-    Ended(Ended),
+    Ended(ToolExit),
     /// An error that Kafka's tool reports together with the command line.
     Unforeseen(String),
 }
 
-impl From<Ended> for ConfigsError {
-    fn from(ended: Ended) -> ConfigsError {
+impl From<ToolExit> for ConfigsError {
+    fn from(ended: ToolExit) -> ConfigsError {
         ConfigsError::Ended(ended)
     }
 }
@@ -37,7 +37,7 @@ impl From<Ended> for ConfigsError {
 impl From<Failure> for ConfigsError {
     fn from(failure: Failure) -> ConfigsError {
         match failure.code {
-            ErrorCode::UnsupportedVersion => ConfigsError::Ended(Ended::failed(failure.to_string())),
+            ErrorCode::UnsupportedVersion => ConfigsError::Ended(ToolExit::failed(failure.to_string())),
             _ => ConfigsError::Unforeseen(failure.to_string()),
         }
     }
@@ -45,13 +45,13 @@ impl From<Failure> for ConfigsError {
 
 /// A mistake in the command line.
 fn mistaken(text: impl Into<String>) -> ConfigsError {
-    ConfigsError::Ended(Ended::failed(text))
+    ConfigsError::Ended(ToolExit::failed(text))
 }
 
-pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
+pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
     act(&arguments).await.map_err(|wrong| match wrong {
         ConfigsError::Ended(ended) => ended,
-        ConfigsError::Unforeseen(reason) => Ended::failed(format!(
+        ConfigsError::Unforeseen(reason) => ToolExit::failed(format!(
             "Error while executing config command with args '{}'\n{reason}",
             arguments.join(" ")
         )),
@@ -64,10 +64,10 @@ async fn act(arguments: &[String]) -> Result<(), ConfigsError> {
     options.help_or_version(PURPOSE)?;
     let entities = Entities::read(&options)?;
     entities.check(&options).await?;
-    let entrance = Entrance::new(options.text("bootstrap-server")?, options.text("bootstrap-controller")?);
-    let entrance = entrance.map_err(|wrong| options.usage(wrong))?;
+    let bootstrap = Bootstrap::new(options.text("bootstrap-server")?, options.text("bootstrap-controller")?);
+    let bootstrap = bootstrap.map_err(|wrong| options.usage(wrong))?;
     let config = options.text("command-config")?;
-    let mut client = connect(&entrance, config).map_err(|ended| ConfigsError::Unforeseen(ended.into_text()))?;
+    let mut client = connect(&bootstrap, config).map_err(|ended| ConfigsError::Unforeseen(ended.into_text()))?;
     if options.has("alter") {
         alter::run(&mut client, &options, &entities).await
     } else if format == Output::Json {

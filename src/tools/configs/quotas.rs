@@ -8,13 +8,13 @@ use crate::tools::configs::entities::{CLIENTS, Entities, IPS, USERS};
 use crate::tools::configs::{ConfigsError, mistaken};
 use crate::tools::{java_order, say};
 use ottla_base::config::value::java_double;
-use ottla_remote::client::failure::Failure;
-use ottla_remote::client::{Client, To};
-use ottla_schema::alter_client_quotas_request as asked;
-use ottla_schema::alter_client_quotas_request::{AlterClientQuotasRequest, OpData};
-use ottla_schema::alter_client_quotas_response::AlterClientQuotasResponse;
-use ottla_schema::describe_client_quotas_request::{ComponentData, DescribeClientQuotasRequest};
-use ottla_schema::describe_client_quotas_response::{DescribeClientQuotasResponse, EntryData};
+use ottla_client::client::failure::Failure;
+use ottla_client::client::{Client, To};
+use ottla_messages::alter_client_quotas_request as asked;
+use ottla_messages::alter_client_quotas_request::{AlterClientQuotasRequest, OpData};
+use ottla_messages::alter_client_quotas_response::AlterClientQuotasResponse;
+use ottla_messages::describe_client_quotas_request::{ComponentData, DescribeClientQuotasRequest};
+use ottla_messages::describe_client_quotas_response::{DescribeClientQuotasResponse, EntryData};
 
 // Match types of the DescribeClientQuotas request.
 const EXACT: i8 = 0;

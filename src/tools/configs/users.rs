@@ -3,12 +3,12 @@
 use crate::tools::configs::alter::Changes;
 use crate::tools::configs::entities::{CLIENTS, Entities, USERS};
 use crate::tools::configs::{ConfigsError, mistaken, quotas};
-use crate::tools::scram_users::USUAL_ITERATIONS;
-use crate::tools::{say, scram_users, thrown};
+use crate::tools::scram_users::DEFAULT_ITERATIONS;
+use crate::tools::{java_exceptions, say, scram_users};
+use ottla_client::client::Client;
+use ottla_client::client::failure::Failure;
 use ottla_decisions::auth::scram::Mechanism;
-use ottla_remote::client::Client;
-use ottla_remote::client::failure::Failure;
-use ottla_schema::alter_user_scram_credentials_request::{
+use ottla_messages::alter_user_scram_credentials_request::{
     AlterUserScramCredentialsRequest, ScramCredentialDeletion, ScramCredentialUpsertion,
 };
 
@@ -20,7 +20,7 @@ const QUOTAS: [&str; 4] = [
     "request_percentage",
 ];
 /// Kafka accepts no SCRAM credentials with fewer iterations.
-const LEAST_ITERATIONS: i32 = 4096;
+const MIN_ITERATIONS: i32 = 4096;
 
 /// Prints the mechanisms and iterations of users' SCRAM credentials. Prints nothing for clients and for the default
 /// user, which have none.
@@ -36,7 +36,7 @@ pub async fn describe(client: &mut Client, entities: &Entities) -> Result<(), Co
             continue;
         }
         if let Err(failure) = Failure::check(user.error_code, user.error_message.as_deref()) {
-            let reason = thrown::exception(&failure);
+            let reason = java_exceptions::exception(&failure);
             say(format_args!(
                 "Error retrieving SCRAM credential configs for user-principal '{name}': ExecutionException: {reason}"
             ));
@@ -149,14 +149,14 @@ async fn alter_credentials(client: &mut Client, user: &str, changes: &Changes) -
 fn upsertion(user: &str, mechanism: Mechanism, text: &str) -> Result<ScramCredentialUpsertion, ConfigsError> {
     let invalid = || mistaken(format!("Invalid credential property {}={text}", mechanism.constant()));
     let (iterations, rest) = match text.strip_prefix("iterations=").and_then(|rest| rest.split_once(',')) {
-        Some(("-1", rest)) => (USUAL_ITERATIONS, rest),
+        Some(("-1", rest)) => (DEFAULT_ITERATIONS, rest),
         Some((number, rest)) => (number.parse().map_err(|_| invalid())?, rest),
-        None => (USUAL_ITERATIONS, text),
+        None => (DEFAULT_ITERATIONS, text),
     };
     let password = rest.strip_prefix("password=").ok_or_else(invalid)?;
-    if iterations < LEAST_ITERATIONS {
+    if iterations < MIN_ITERATIONS {
         return Err(mistaken(format!(
-            "Iterations {iterations} is less than the minimum {LEAST_ITERATIONS} required for {}",
+            "Iterations {iterations} is less than the minimum {MIN_ITERATIONS} required for {}",
             mechanism.name()
         )));
     }

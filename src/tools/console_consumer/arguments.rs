@@ -2,14 +2,14 @@
 //! same mistake.
 
 use crate::tools::console_consumer::formatter::Formatter;
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
 use crate::tools::options::Options;
 use crate::tools::{java_order, properties, say};
 use ottla_base::config::Properties;
 use ottla_base::java_regex;
 use ottla_base::system;
-use ottla_remote::client::consumer::Start;
-use ottla_remote::client::consumer::settings::ConsumerSettings;
+use ottla_client::client::consumer::Start;
+use ottla_client::client::consumer::settings::ConsumerSettings;
 use regex::Regex;
 
 pub const HELP: &str = include_str!("../help/console-consumer.txt");
@@ -30,7 +30,7 @@ pub struct ConsumerOptions {
 }
 
 impl ConsumerOptions {
-    pub fn read(options: &Options) -> Result<ConsumerOptions, Ended> {
+    pub fn read(options: &Options) -> Result<ConsumerOptions, ToolExit> {
         options.help_or_version(PURPOSE)?;
         let partition = check(options)?;
         let properties = consumer_properties(options, partition.is_some())?;
@@ -43,7 +43,7 @@ impl ConsumerOptions {
             properties,
             topic: options.text("topic")?.map(str::to_owned),
             include: java_regex::whole(include)
-                .map_err(|_| Ended::failed(format!("{include} is an invalid regex.")))?,
+                .map_err(|_| ToolExit::failed(format!("{include} is an invalid regex.")))?,
             partition,
             start,
             formatter,
@@ -56,7 +56,7 @@ impl ConsumerOptions {
 }
 
 /// Checks that the options can be combined. Returns the partition, if one is given.
-fn check(options: &Options) -> Result<Option<i32>, Ended> {
+fn check(options: &Options) -> Result<Option<i32>, ToolExit> {
     options.exactly_one(&["topic", "include"])?;
     let partition = options.parsed("partition")?;
     let wrong = match partition {
@@ -76,7 +76,7 @@ fn check(options: &Options) -> Result<Option<i32>, Ended> {
 
 /// The names under which `--command-property` and `--command-config` were given. `old_config` is the deprecated name of the
 /// second one.
-pub fn renamed_options<'n>(options: &Options, old_config: &'n str) -> Result<(&'n str, &'n str), Ended> {
+pub fn renamed_options<'n>(options: &Options, old_config: &'n str) -> Result<(&'n str, &'n str), ToolExit> {
     let names = [
         ("consumer-property", "command-property"),
         (old_config, "command-config"),
@@ -102,7 +102,7 @@ fn renamed<'n>(options: &Options, old: &'n str, new: &'n str) -> &'n str {
 
 /// Builds the consumer's properties. `--command-property` wins over the file in `--command-config`. Without a group id,
 /// a random one is made up.
-fn consumer_properties(options: &Options, has_partition: bool) -> Result<Properties, Ended> {
+fn consumer_properties(options: &Options, has_partition: bool) -> Result<Properties, ToolExit> {
     let (words, file) = renamed_options(options, "consumer.config")?;
     let file = match options.text(file)? {
         Some(file) => properties::in_file(file)?,
@@ -124,7 +124,7 @@ fn consumer_properties(options: &Options, has_partition: bool) -> Result<Propert
         .entry("auto.offset.reset".to_owned())
         .or_insert_with(|| from.to_owned());
     if options.has("from-beginning") && reset != "earliest" {
-        return Err(Ended::failed(format!(
+        return Err(ToolExit::failed(format!(
             "Can't simultaneously specify --from-beginning and 'auto.offset.reset={reset}', please remove one option"
         )));
     }
@@ -143,28 +143,28 @@ fn consumer_properties(options: &Options, has_partition: bool) -> Result<Propert
         given
             .entry("enable.auto.commit".to_owned())
             .or_insert_with(|| "false".to_owned());
-        format!("console-consumer-{}", by_chance() % 100_000)
+        format!("console-consumer-{}", at_random() % 100_000)
     });
     given.insert("group.id".to_owned(), group);
     Ok(given)
 }
 
-fn by_chance() -> u32 {
+fn at_random() -> u32 {
     let mut bytes = [0; 4];
     // If this fails, the number is 0. Such consumers are then in the same group and share the partitions.
-    let _ = system::fill_by_chance(&mut bytes);
+    let _ = system::fill_random(&mut bytes);
     u32::from_ne_bytes(bytes)
 }
 
 /// Returns the group id. Several options can set it, but they must agree.
-pub fn group(options: &Options, properties: [&Properties; 2], old_config: &str) -> Result<Option<String>, Ended> {
+pub fn group(options: &Options, properties: [&Properties; 2], old_config: &str) -> Result<Option<String>, ToolExit> {
     let mut groups: Vec<&str> = options.text("group")?.into_iter().collect();
     for properties in properties {
         let named = properties.get("group.id").map(String::as_str);
         groups.extend(named.filter(|named| !groups.contains(named)));
     }
     if groups.len() > 1 {
-        java_order::sort(&mut groups, java_order::USUAL_ROOM, |group| group);
+        java_order::sort(&mut groups, java_order::DEFAULT_CAPACITY, |group| group);
         let shown: Vec<String> = groups.iter().map(|group| format!("'{group}'")).collect();
         let shown = shown.join(", ");
         return Err(options.usage(format_args!(
@@ -175,7 +175,7 @@ pub fn group(options: &Options, properties: [&Properties; 2], old_config: &str) 
 }
 
 /// Reads `--offset`: `earliest`, `latest` or a number. Without it, `--from-beginning` decides.
-fn start(options: &Options) -> Result<Start, Ended> {
+fn start(options: &Options) -> Result<Start, ToolExit> {
     let Some(text) = options.text("offset")? else {
         return Ok(if options.has("from-beginning") {
             Start::Earliest
@@ -197,7 +197,7 @@ fn start(options: &Options) -> Result<Start, Ended> {
 
 /// Creates the formatter. `--formatter-property` wins over the deserializer options, and these win over the file in
 /// `--formatter-config`.
-pub fn formatter(options: &Options) -> Result<Formatter, Ended> {
+pub fn formatter(options: &Options) -> Result<Formatter, ToolExit> {
     let class = options.text("formatter")?;
     if let Some(unknown) = class.filter(|class| !Formatter::is_known(class)) {
         return Err(options.usage(unknown));

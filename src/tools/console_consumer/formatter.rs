@@ -8,7 +8,7 @@ use crate::tools::internal;
 use crate::tools::internal::Internal;
 use ottla_base::config::Properties;
 use ottla_base::json::Json;
-use ottla_remote::client::consumer::chunk::Arrived;
+use ottla_client::client::consumer::chunk::FetchedRecord;
 use std::io;
 use std::io::Write;
 
@@ -100,7 +100,7 @@ impl Formatter {
     }
 
     /// Writes a record. The formatters for internal topics skip records without a key, and those of other types.
-    pub fn write(&self, arrived: &Arrived<'_>, output: &mut impl Write) -> Result<(), Problem> {
+    pub fn write(&self, arrived: &FetchedRecord<'_>, output: &mut impl Write) -> Result<(), Problem> {
         match self {
             Formatter::Nothing => Ok(()),
             Formatter::Fields(fields) => fields.write(arrived, output),
@@ -166,7 +166,7 @@ impl Fields {
     }
 
     /// Writes the chosen parts. The last one is followed by the line separator, all others by the key separator.
-    fn write(&self, arrived: &Arrived<'_>, output: &mut impl Write) -> Result<(), Problem> {
+    fn write(&self, arrived: &FetchedRecord<'_>, output: &mut impl Write) -> Result<(), Problem> {
         let record = &arrived.record;
         let wanted = [
             self.timestamp,
@@ -205,7 +205,7 @@ impl Fields {
     }
 
     /// Writes the headers as `key:value`, or `NO_HEADERS` if there are none.
-    fn write_headers(&self, arrived: &Arrived<'_>, output: &mut impl Write) -> Result<(), Problem> {
+    fn write_headers(&self, arrived: &FetchedRecord<'_>, output: &mut impl Write) -> Result<(), Problem> {
         if arrived.record.header_count == 0 {
             output.write_all(b"NO_HEADERS")?;
         }

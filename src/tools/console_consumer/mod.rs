@@ -8,14 +8,14 @@ mod formatter;
 
 use crate::tools::console_consumer::arguments::ConsumerOptions;
 use crate::tools::console_consumer::formatter::Formatter;
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
 use crate::tools::options::Options;
-use crate::tools::{complain, ended, log_error, say};
+use crate::tools::{complain, exit, log_error, say};
 use ottla_base::system;
 use ottla_base::system::Instant;
-use ottla_remote::client::consumer::Consumer;
-use ottla_remote::client::consumer::chunk::Arrived;
-use ottla_remote::client::failure::Failure;
+use ottla_client::client::consumer::Consumer;
+use ottla_client::client::consumer::chunk::FetchedRecord;
+use ottla_client::client::failure::Failure;
 use std::io;
 use std::io::{BufWriter, Write};
 use std::time::Duration;
@@ -35,12 +35,12 @@ const FOREVER: Duration = Duration::from_secs(100 * 365 * 86_400);
 
 /// Prints records until `--max-messages`, `--timeout-ms`, an error or a signal ends the tool. Then closes the consumer
 /// and prints the number of records to standard error.
-pub async fn run(words: Vec<String>) -> Result<(), Ended> {
+pub async fn run(words: Vec<String>) -> Result<(), ToolExit> {
     let options = Options::parse_or_explain(arguments::HELP, &words)?;
     let wanted = ConsumerOptions::read(&options)?;
     let unknown = |reason: String| {
         log_error(LOGGER, format_args!("Unknown error when running consumer: {reason}"));
-        Ended::with(1)
+        ToolExit::with(1)
     };
     let settings = wanted.settings().map_err(unknown)?;
     let is_classic = settings.classic;
@@ -48,10 +48,10 @@ pub async fn run(words: Vec<String>) -> Result<(), Ended> {
     if wanted.partition.is_none() && is_classic {
         complain(NEW_PROTOCOL);
     }
-    let Ok(mut printing) = Printing::new(&options, &wanted.formatter, LOGGER) else {
+    let Ok(mut printing) = Printer::new(&options, &wanted.formatter, LOGGER) else {
         // Kafka's tool parses `--max-messages` only now, after it has created the consumer.
         complain(processed(0));
-        return Err(Ended::with(1));
+        return Err(ToolExit::with(1));
     };
     let begun = match (&wanted.topic, wanted.partition, &wanted.include) {
         (Some(topic), Some(partition), _) => {
@@ -79,12 +79,12 @@ pub fn processed(count: u64) -> String {
 /// A consumer whose records are printed.
 pub trait Source {
     /// Passes the next records to `printing`, and returns their number. That is 0 only if none arrived in time.
-    async fn poll(&mut self, until: Instant, printing: &mut Printing<'_>) -> Result<usize, Failure>;
+    async fn poll(&mut self, until: Instant, printing: &mut Printer<'_>) -> Result<usize, Failure>;
 }
 
 impl Source for Consumer {
-    async fn poll(&mut self, until: Instant, printing: &mut Printing<'_>) -> Result<usize, Failure> {
-        let mut print = |arrived: &Arrived<'_>| {
+    async fn poll(&mut self, until: Instant, printing: &mut Printer<'_>) -> Result<usize, Failure> {
+        let mut print = |arrived: &FetchedRecord<'_>| {
             printing.print(arrived);
             printing.goes_on()
         };
@@ -93,13 +93,13 @@ impl Source for Consumer {
 }
 
 /// The state of a tool while it prints records.
-pub struct Printing<'f> {
+pub struct Printer<'f> {
     formatter: &'f Formatter,
     logger: &'static str,
     /// Number of records after which to stop. It is `None` if `--max-messages` is missing or negative.
     most: Option<u64>,
     /// The tool stops if no record arrives for this long (`--timeout-ms`).
-    patience: Duration,
+    timeout: Duration,
     /// Whether to print `shutdown_complete` at the end (`--enable-systest-events`).
     tells_events: bool,
     /// The word that the log uses for the handling of a record that cannot be formatted. `None` ends the tool.
@@ -112,18 +112,18 @@ pub struct Printing<'f> {
     ended: Option<u8>,
 }
 
-impl<'f> Printing<'f> {
-    pub fn new(options: &Options, formatter: &'f Formatter, logger: &'static str) -> Result<Printing<'f>, Ended> {
-        let patience = options
+impl<'f> Printer<'f> {
+    pub fn new(options: &Options, formatter: &'f Formatter, logger: &'static str) -> Result<Printer<'f>, ToolExit> {
+        let timeout = options
             .parsed::<i64>("timeout-ms")?
             .and_then(|time| u64::try_from(time).ok());
-        Ok(Printing {
+        Ok(Printer {
             formatter,
             logger,
             most: options
                 .parsed::<i32>("max-messages")?
                 .and_then(|most| u64::try_from(most).ok()),
-            patience: patience.map_or(FOREVER, Duration::from_millis),
+            timeout: timeout.map_or(FOREVER, Duration::from_millis),
             tells_events: options.has("enable-systest-events"),
             on_error: None,
             output: BufWriter::with_capacity(BUFFER, io::stdout()),
@@ -134,13 +134,13 @@ impl<'f> Printing<'f> {
     }
 
     /// The result of the tool. The exit code of a signal wins over any other.
-    pub fn finish(self, signal: Option<u8>) -> Result<(), Ended> {
+    pub fn finish(self, signal: Option<u8>) -> Result<(), ToolExit> {
         if self.tells_events {
             say("shutdown_complete");
         }
-        match signal.map(ended::by_signal).or(self.ended) {
+        match signal.map(exit::by_signal).or(self.ended) {
             None | Some(0) => Ok(()),
-            Some(code) => Err(Ended::with(code)),
+            Some(code) => Err(ToolExit::with(code)),
         }
     }
 
@@ -163,7 +163,7 @@ impl<'f> Printing<'f> {
                 // A share consumer that is interrupted at the start of a poll loses the acknowledgements of the previous one.
                 biased;
                 number = &mut signal => Err(number),
-                polled = consumer.poll(Instant::now() + self.patience, self) => Ok(polled),
+                polled = consumer.poll(Instant::now() + self.timeout, self) => Ok(polled),
             };
             if self.output.flush().is_err() {
                 self.output_is_closed();
@@ -201,7 +201,7 @@ impl<'f> Printing<'f> {
     }
 
     /// Prints a record. Returns whether that worked.
-    pub fn print(&mut self, arrived: &Arrived<'_>) -> bool {
+    pub fn print(&mut self, arrived: &FetchedRecord<'_>) -> bool {
         self.count += 1;
         let written = self.formatter.write(arrived, &mut self.output);
         match (&written, self.on_error) {

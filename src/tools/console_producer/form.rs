@@ -3,7 +3,7 @@
 //! With the default separators, a full line is `h1:v1,h2:v2`, a tab, the key, a tab, and the value. Headers and key are
 //! expected only if `parse.headers` and `parse.key` are set.
 
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
 use ottla_base::config::Properties;
 use ottla_base::record::build::RecordHeader;
 use regex::Regex;
@@ -33,7 +33,7 @@ pub struct Parts<'a> {
 }
 
 impl LineFormat {
-    pub fn new(given: &Properties) -> Result<LineFormat, Ended> {
+    pub fn new(given: &Properties) -> Result<LineFormat, ToolExit> {
         let text = |key: &str, usual: &str| given.get(key).map_or(usual, String::as_str).to_owned();
         let flag = |key: &str| {
             given
@@ -47,7 +47,7 @@ impl LineFormat {
             parses_headers: flag("parse.headers"),
             headers_delimiter: text("headers.delimiter", "\t"),
             header_separator: Regex::new(&headers_separator)
-                .map_err(|_| Ended::failed(format!("{headers_separator} is an invalid regex.")))?,
+                .map_err(|_| ToolExit::failed(format!("{headers_separator} is an invalid regex.")))?,
             header_key_separator: text("headers.key.separator", ":"),
             ignores_errors: flag("ignore.error"),
             null: given.get("null.marker").cloned(),
@@ -57,11 +57,11 @@ impl LineFormat {
     }
 
     /// Checks that the separators and the null marker differ from each other.
-    fn check(&self, headers_separator: &str) -> Result<(), Ended> {
+    fn check(&self, headers_separator: &str) -> Result<(), ToolExit> {
         let (delimiter, key) = (&self.headers_delimiter[..], &self.header_key_separator[..]);
         let differ = |one: &str, name: &str, other: &str, other_name: &str| {
             if one == other {
-                Err(Ended::failed(format!("{name} and {other_name} may not be equal")))
+                Err(ToolExit::failed(format!("{name} and {other_name} may not be equal")))
             } else {
                 Ok(())
             }
@@ -77,8 +77,8 @@ impl LineFormat {
     }
 
     /// Splits a line. `number` is its line number, for error messages.
-    pub fn split<'a>(&self, line: &'a str, number: u64) -> Result<Parts<'a>, Ended> {
-        let missing = |what: &str| Ended::failed(format!("No {what} found on line number {number}: '{line}'"));
+    pub fn split<'a>(&self, line: &'a str, number: u64) -> Result<Parts<'a>, ToolExit> {
+        let missing = |what: &str| ToolExit::failed(format!("No {what} found on line number {number}: '{line}'"));
         let part = |wanted: bool, rest: &'a str, separator: &str, what: &str| match rest.split_once(separator) {
             _ if !wanted => Ok((None, rest)),
             Some((part, rest)) => Ok((Some(part), rest)),
@@ -106,19 +106,19 @@ impl LineFormat {
     }
 
     /// Splits the list of headers. With `ignore.error`, a header without a separator is a key with a null value.
-    fn headers<'a>(&self, headers: &'a str, number: u64) -> Result<Vec<RecordHeader<'a>>, Ended> {
+    fn headers<'a>(&self, headers: &'a str, number: u64) -> Result<Vec<RecordHeader<'a>>, ToolExit> {
         let mut pairs: Vec<&str> = self.header_separator.split(headers).collect();
         // Like Java's `split`, drop empty parts at the end, but keep the first part.
         while pairs.len() > 1 && pairs.last().is_some_and(|pair| pair.is_empty()) {
             pairs.pop();
         }
         let header = |pair: &'a str| match pair.split_once(&self.header_key_separator) {
-            Some((key, _)) if self.is_null(key) => Err(Ended::failed(format!(
+            Some((key, _)) if self.is_null(key) => Err(ToolExit::failed(format!(
                 "Header keys should not be equal to the null marker '{key}' as they can't be null"
             ))),
             Some((key, value)) => Ok((key.as_bytes(), self.bytes(value))),
             None if self.ignores_errors => Ok((pair.as_bytes(), None)),
-            None => Err(Ended::failed(format!(
+            None => Err(ToolExit::failed(format!(
                 "No header key separator found in pair '{pair}' on line number {number}"
             ))),
         };

@@ -8,18 +8,18 @@ mod lines;
 
 use crate::tools::console_producer::form::{LineFormat, Parts};
 use crate::tools::console_producer::lines::Lines;
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
+use crate::tools::java_exceptions::exception;
 use crate::tools::options::Options;
-use crate::tools::thrown::exception;
-use crate::tools::{complain, ended, log_error, properties, say};
+use crate::tools::{complain, exit, log_error, properties, say};
 use ottla_base::config::Properties;
 use ottla_base::error_code::ErrorCode;
 use ottla_base::locks::Mutex;
 use ottla_base::system;
-use ottla_remote::client::Client;
-use ottla_remote::client::failure::Failure;
-use ottla_remote::client::producer::settings::ProducerSettings;
-use ottla_remote::client::producer::{Delivery, Outgoing, Producer};
+use ottla_client::client::Client;
+use ottla_client::client::failure::Failure;
+use ottla_client::client::producer::settings::ProducerSettings;
+use ottla_client::client::producer::{Delivery, Outgoing, Producer};
 use std::io;
 use std::io::{BufReader, IsTerminal, Write};
 use std::sync::Arc;
@@ -63,13 +63,13 @@ const RENAMED: &[(&str, &str)] = &[
     ("property", "reader-property"),
 ];
 
-pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
+pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
     let options = Options::parse_or_explain(HELP, &arguments)?;
     check(&options)?;
     let reader = options.text("line-reader")?.unwrap_or(READER);
     if reader != READER {
         // Java's exception for an unknown class contains nothing but its name.
-        return Err(Ended::failed(reader));
+        return Err(ToolExit::failed(reader));
     }
     let form = LineFormat::new(&reader_properties(&options)?)?;
     let settings = settings(&options)?;
@@ -118,7 +118,7 @@ async fn send_all(
     topic: &str,
     producer: &Producer,
     last_failure: Option<&Arc<Mutex<Option<Failure>>>>,
-) -> Result<(), Ended> {
+) -> Result<(), ToolExit> {
     // The prompt is for a person who types; it must not appear in pipes and files.
     let prompts = io::stdin().is_terminal() && io::stdout().is_terminal();
     for number in 1.. {
@@ -126,7 +126,7 @@ async fn send_all(
             let mut output = io::stdout();
             let _ = output.write_all(b">").and_then(|()| output.flush());
         }
-        let line = lines.next().map_err(|error| Ended::failed(error.to_string()))?;
+        let line = lines.next().map_err(|error| ToolExit::failed(error.to_string()))?;
         if IS_STOPPING.load(Ordering::Relaxed) {
             // `finish_when_stopped` ends the process.
             std::future::pending::<()>().await;
@@ -152,7 +152,7 @@ async fn send_all(
         producer.flush().await;
         let late = last_failure.lock().take();
         if let Some(failure) = sent.err().or(late) {
-            return Err(Ended::failed(exception(&failure)));
+            return Err(ToolExit::failed(exception(&failure)));
         }
     }
     Ok(())
@@ -160,18 +160,18 @@ async fn send_all(
 
 /// On a signal to stop, sends the lines that were already read and then ends the process, like Kafka's tool. This needs
 /// a task of its own, because the main one may be blocked on standard input.
-fn finish_when_stopped(producer: Arc<Producer>) -> Result<(), Ended> {
-    let asked = system::stop_signal().map_err(Ended::failed)?;
+fn finish_when_stopped(producer: Arc<Producer>) -> Result<(), ToolExit> {
+    let asked = system::stop_signal().map_err(ToolExit::failed)?;
     system::spawn(async move {
         let signal = asked.await;
         IS_STOPPING.store(true, Ordering::Relaxed);
         producer.flush().await;
-        system::end(ended::by_signal(signal).into());
+        system::end(exit::by_signal(signal).into());
     });
     Ok(())
 }
 
-fn check(options: &Options) -> Result<(), Ended> {
+fn check(options: &Options) -> Result<(), ToolExit> {
     options.help_or_version(PURPOSE)?;
     options.require(&["topic"])?;
     // Kafka's tool checks the options in this order.
@@ -206,13 +206,13 @@ fn named<'n>(options: &Options, old: &'n str, new: &'n str) -> &'n str {
     if options.has(old) { old } else { new }
 }
 
-fn reader_properties(options: &Options) -> Result<Properties, Ended> {
+fn reader_properties(options: &Options) -> Result<Properties, ToolExit> {
     properties::given(options, "reader-config", named(options, "property", "reader-property"))
 }
 
 /// Builds the producer's settings. Options like `--batch-size` win over `--command-property`, which wins over the file
 /// in `--command-config`.
-fn settings(options: &Options) -> Result<ProducerSettings, Ended> {
+fn settings(options: &Options) -> Result<ProducerSettings, ToolExit> {
     let file = named(options, "producer.config", "command-config");
     let words = named(options, "producer-property", "command-property");
     let mut given = properties::given(options, file, words)?;
@@ -230,7 +230,7 @@ fn settings(options: &Options) -> Result<ProducerSettings, Ended> {
         properties::merge(&mut given, key, options, option, usual)?;
     }
     let servers = options.text("bootstrap-server")?.unwrap_or_default();
-    ProducerSettings::without_transactions(servers, &given).map_err(Ended::failed)
+    ProducerSettings::without_transactions(servers, &given).map_err(ToolExit::failed)
 }
 
 /// Packs the sizes of key and value into the record's mark, for the error message if the record is lost. Each size is

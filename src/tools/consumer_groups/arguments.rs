@@ -1,7 +1,7 @@
 //! Checks that the options of `kafka-consumer-groups` can be combined.
 
 use crate::tools::complain;
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
 use crate::tools::group_offsets::reset::check_scenarios;
 use crate::tools::options::Options;
 
@@ -24,7 +24,7 @@ const NO_ACTION: &str = "WARN: No action will be performed as the --execute opti
 
 /// Checks the options, and reports the first mistake. The value of a scenario like `--to-offset` is checked later, in
 /// `reset.rs`.
-pub fn check(options: &Options) -> Result<(), Ended> {
+pub fn check(options: &Options) -> Result<(), ToolExit> {
     available(options)?;
     options.help_or_version(
         "This tool helps to list all consumer groups, describe a consumer group, delete consumer group info, or reset consumer \
@@ -64,7 +64,7 @@ pub fn check(options: &Options) -> Result<(), Ended> {
 }
 
 /// Reports options that are given without the option they belong to.
-fn available(options: &Options) -> Result<(), Ended> {
+fn available(options: &Options) -> Result<(), ToolExit> {
     let alone = |option: &&str, with: &[&str]| options.has(option) && !with.iter().any(|with| options.has(with));
     let described = ["members", "verbose", "offsets"]
         .into_iter()
@@ -77,14 +77,14 @@ fn available(options: &Options) -> Result<(), Ended> {
     if lost.is_empty() {
         Ok(())
     } else {
-        Err(Ended::failed(format!(
+        Err(ToolExit::failed(format!(
             "Option(s) [{}] are unavailable given other options on the command line",
             lost.join(", ")
         )))
     }
 }
 
-fn check_describe(options: &Options, scoped: bool) -> Result<(), Ended> {
+fn check_describe(options: &Options, scoped: bool) -> Result<(), ToolExit> {
     if !scoped {
         return Err(options.usage(format_args!("Option [describe] takes one of these options: {SCOPE}")));
     }
@@ -101,7 +101,7 @@ fn check_describe(options: &Options, scoped: bool) -> Result<(), Ended> {
 }
 
 /// Checks that `--reset-offsets` has groups and at most one scenario.
-fn check_reset(options: &Options, scoped: bool) -> Result<(), Ended> {
+fn check_reset(options: &Options, scoped: bool) -> Result<(), ToolExit> {
     match (options.has("dry-run"), options.has("execute")) {
         (true, true) => {
             return Err(options.usage("Option [reset-offsets] only accepts one of [execute] and [dry-run]"));

@@ -1,16 +1,16 @@
 //! `kafka-consumer-groups --delete` and `--delete-offsets`: delete groups or their committed offsets.
 
 use crate::tools::consumer_groups::meant;
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
 use crate::tools::group_offsets::delete::Outcomes;
 use crate::tools::group_offsets::{delete, error};
 use crate::tools::options::Options;
-use crate::tools::{java_order, say, thrown};
-use ottla_remote::client::Client;
+use crate::tools::{java_exceptions, java_order, say};
+use ottla_client::client::Client;
 use std::collections::BTreeSet;
 
 /// Deletes the selected groups one by one. A failure is printed, but does not stop the others or change the exit code.
-pub async fn groups(client: &mut Client, options: &Options) -> Result<(), Ended> {
+pub async fn groups(client: &mut Client, options: &Options) -> Result<(), ToolExit> {
     let mut deleted = Vec::new();
     let mut failed = Vec::new();
     let meant: BTreeSet<String> = meant(client, options).await?.into_iter().collect();
@@ -20,8 +20,8 @@ pub async fn groups(client: &mut Client, options: &Options) -> Result<(), Ended>
             Err(failure) => failed.push((id, failure)),
         }
     }
-    java_order::sort(&mut deleted, java_order::USUAL_ROOM, |id| id);
-    java_order::sort(&mut failed, java_order::USUAL_ROOM, |(id, _)| id);
+    java_order::sort(&mut deleted, java_order::DEFAULT_CAPACITY, |id| id);
+    java_order::sort(&mut failed, java_order::DEFAULT_CAPACITY, |(id, _)| id);
     let deleted: Vec<String> = deleted.iter().map(|id| format!("'{id}'")).collect();
     let deleted = deleted.join(", ");
     if failed.is_empty() {
@@ -32,7 +32,7 @@ pub async fn groups(client: &mut Client, options: &Options) -> Result<(), Ended>
     }
     say(error("Deletion of some consumer groups failed:"));
     for (id, failure) in &failed {
-        let reason = thrown::exception(failure);
+        let reason = java_exceptions::exception(failure);
         say(format_args!("* Group '{id}' could not be deleted due to: {reason}"));
     }
     if !deleted.is_empty() {
@@ -44,7 +44,7 @@ pub async fn groups(client: &mut Client, options: &Options) -> Result<(), Ended>
 }
 
 /// Deletes a group's committed offsets for the partitions in `--topic`, and prints the result for each.
-pub async fn offsets(client: &mut Client, options: &Options) -> Result<(), Ended> {
+pub async fn offsets(client: &mut Client, options: &Options) -> Result<(), ToolExit> {
     let group = options.text("group")?.unwrap_or_default();
     let mut outcomes = Outcomes::new();
     let partitions = delete::wanted(client, options, options.texts("topic"), &mut outcomes).await?;

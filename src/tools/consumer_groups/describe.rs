@@ -2,15 +2,15 @@
 
 use crate::tools::consumer_groups::members::{DescribeGroupError, Group, Member};
 use crate::tools::consumer_groups::{failed, json, meant, members, thrown, wrapped};
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
 use crate::tools::group_offsets::error;
 use crate::tools::options::Options;
 use crate::tools::output::Output;
 use crate::tools::{complain, output, say};
-use ottla_remote::client::Client;
-use ottla_remote::client::coordinators::Coordinated;
-use ottla_remote::client::offsets::{Committed, committed};
-use ottla_remote::client::partitions::{LATEST, TopicPartition};
+use ottla_client::client::Client;
+use ottla_client::client::coordinators::CoordinatorKey;
+use ottla_client::client::offsets::{Committed, committed};
+use ottla_client::client::partitions::{LATEST, TopicPartition};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -20,7 +20,7 @@ const MISSING: &str = "-";
 
 /// Describes all selected groups before it prints any, so a group that cannot be described leaves no partial output.
 /// Offsets are printed unless `--members` or `--state` is given.
-pub async fn run(client: &mut Client, options: &Options, format: Output) -> Result<(), Ended> {
+pub async fn run(client: &mut Client, options: &Options, format: Output) -> Result<(), ToolExit> {
     let mut groups = BTreeMap::new();
     for id in meant(client, options).await? {
         let group = members::describe(client, &id).await.map_err(|wrong| match wrong {
@@ -33,7 +33,7 @@ pub async fn run(client: &mut Client, options: &Options, format: Output) -> Resu
     if format == Output::Json {
         let mut entries = Vec::new();
         for group in groups.values() {
-            let coordinator = client.coordinator("describeConsumerGroups", Coordinated::Group(&group.id));
+            let coordinator = client.coordinator("describeConsumerGroups", CoordinatorKey::Group(&group.id));
             let coordinator = coordinator.await.map_err(thrown)?;
             entries.push(json::described(group, coordinator, &rows(client, group).await?));
         }
@@ -88,7 +88,7 @@ impl Row<'_> {
 }
 
 /// Rows of the table: members with the most partitions first, then partitions without a member.
-async fn rows<'a>(client: &mut Client, group: &'a Group) -> Result<Vec<Row<'a>>, Ended> {
+async fn rows<'a>(client: &mut Client, group: &'a Group) -> Result<Vec<Row<'a>>, ToolExit> {
     let committed = committed(client, &group.id).await.map_err(wrapped)?;
     let mut readers: Vec<&Member> = group
         .members
@@ -116,7 +116,7 @@ async fn rows<'a>(client: &mut Client, group: &'a Group) -> Result<Vec<Row<'a>>,
 async fn ends(
     client: &mut Client,
     partitions: impl Iterator<Item = &TopicPartition> + Clone,
-) -> Result<BTreeMap<TopicPartition, i64>, Ended> {
+) -> Result<BTreeMap<TopicPartition, i64>, ToolExit> {
     let topics = partitions.clone().map(|partition| partition.topic.as_str()).collect();
     let leaders = client.leaders(&topics).await.map_err(wrapped)?;
     let led = partitions.filter(|partition| leaders.get(partition) != Some(&None));
@@ -286,9 +286,9 @@ fn show_members(group: &Group, verbose: bool) {
 }
 
 /// Prints the table of `--state`: the group's coordinator, assignor, state and number of members.
-async fn show_state(client: &mut Client, group: &Group, verbose: bool) -> Result<(), Ended> {
+async fn show_state(client: &mut Client, group: &Group, verbose: bool) -> Result<(), ToolExit> {
     let id = client
-        .coordinator("describeConsumerGroups", Coordinated::Group(&group.id))
+        .coordinator("describeConsumerGroups", CoordinatorKey::Group(&group.id))
         .await
         .map_err(thrown)?;
     let brokers = client.brokers("listNodes").await.map_err(thrown)?;

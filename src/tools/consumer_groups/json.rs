@@ -7,8 +7,8 @@ use crate::tools::groups::type_of;
 use crate::tools::output::{list, number_or_null, text_or_null};
 use ottla_base::json::Json;
 use ottla_base::types::NodeId;
-use ottla_remote::client::partitions::TopicPartition;
-use ottla_schema::list_groups_response::ListedGroup;
+use ottla_client::client::partitions::TopicPartition;
+use ottla_messages::list_groups_response::ListedGroup;
 use std::collections::BTreeSet;
 
 pub fn listed(group: &ListedGroup) -> Json {

@@ -2,17 +2,17 @@
 
 use crate::tools::consumer_groups::PROTOCOL_TYPES;
 use ottla_base::error_code::ErrorCode;
-use ottla_remote::client::Client;
-use ottla_remote::client::coordinators::Coordinated;
-use ottla_remote::client::failure::Failure;
-use ottla_remote::client::partitions::TopicPartition;
-use ottla_schema::consumer_group_describe_request::ConsumerGroupDescribeRequest;
-use ottla_schema::consumer_group_describe_response::ConsumerGroupDescribeResponse;
-use ottla_schema::consumer_protocol_assignment::ConsumerProtocolAssignment;
-use ottla_schema::describe_groups_request::DescribeGroupsRequest;
-use ottla_schema::describe_groups_response::{DescribeGroupsResponse, DescribedGroup, DescribedGroupMember};
-use ottla_schema::wire::Reader;
-use ottla_schema::{Message, consumer_group_describe_response as described};
+use ottla_client::client::Client;
+use ottla_client::client::coordinators::CoordinatorKey;
+use ottla_client::client::failure::Failure;
+use ottla_client::client::partitions::TopicPartition;
+use ottla_messages::consumer_group_describe_request::ConsumerGroupDescribeRequest;
+use ottla_messages::consumer_group_describe_response::ConsumerGroupDescribeResponse;
+use ottla_messages::consumer_protocol_assignment::ConsumerProtocolAssignment;
+use ottla_messages::describe_groups_request::DescribeGroupsRequest;
+use ottla_messages::describe_groups_response::{DescribeGroupsResponse, DescribedGroup, DescribedGroupMember};
+use ottla_messages::wire::Reader;
+use ottla_messages::{Message, consumer_group_describe_response as described};
 use std::collections::BTreeSet;
 
 /// A consumer group of either protocol.
@@ -67,7 +67,7 @@ pub async fn describe(client: &mut Client, id: &str) -> Result<Group, DescribeGr
     };
     let last = ConsumerGroupDescribeRequest::LAST_VERSION;
     let code = |answer: &ConsumerGroupDescribeResponse| answer.groups.first().map_or(0, |group| group.error_code);
-    let of = Coordinated::Group(id);
+    let of = CoordinatorKey::Group(id);
     let answer = client
         .ask_coordinator(last, "describeConsumerGroups", of, &request, code)
         .await;
@@ -132,7 +132,7 @@ async fn describe_classic(client: &mut Client, id: &str, told: Option<&str>) -> 
     };
     let last = DescribeGroupsRequest::LAST_VERSION;
     let code = |answer: &DescribeGroupsResponse| answer.groups.first().map_or(0, |group| group.error_code);
-    let of = Coordinated::Group(id);
+    let of = CoordinatorKey::Group(id);
     let answer = client
         .ask_coordinator(last, "describeConsumerGroups", of, &request, code)
         .await?;

@@ -10,16 +10,16 @@ mod json;
 mod members;
 mod reset;
 
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
 use crate::tools::group_offsets::{OffsetsError, error};
 use crate::tools::groups::type_of;
 use crate::tools::options::Options;
 use crate::tools::output::Output;
-use crate::tools::{admin, complain, java_order, missing_config, output, say, thrown};
+use crate::tools::{admin, complain, java_exceptions, java_order, missing_config, output, say};
+use ottla_client::client::Client;
+use ottla_client::client::failure::Failure;
 use ottla_decisions::group::consumer::Pattern;
-use ottla_remote::client::Client;
-use ottla_remote::client::failure::Failure;
-use ottla_schema::list_groups_response::ListedGroup;
+use ottla_messages::list_groups_response::ListedGroup;
 use std::time::Duration;
 
 /// States that a consumer group may be in.
@@ -37,7 +37,7 @@ const TYPES: [&str; 2] = ["Classic", "Consumer"];
 /// Protocol types of consumer groups. The type is empty if no consumer has ever joined.
 const PROTOCOL_TYPES: [&str; 2] = ["", "consumer"];
 
-pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
+pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
     let options = Options::parse_with(
         include_str!("../help/consumer-groups.txt"),
         &[output::OPTION],
@@ -48,7 +48,7 @@ pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
     act(&options, format).await.map_err(|ended| format.failure(ended))
 }
 
-async fn act(options: &Options, format: Output) -> Result<(), Ended> {
+async fn act(options: &Options, format: Output) -> Result<(), ToolExit> {
     // `--validate-regex` needs no cluster. The pattern is compiled here.
     if let Some(regex) = options.text("validate-regex")? {
         say(match Pattern::compile(regex) {
@@ -67,7 +67,7 @@ async fn act(options: &Options, format: Output) -> Result<(), Ended> {
         failed(text)
     })?;
     let timeout = options.parsed("timeout").map_err(|ended| failed(ended.into_text()))?;
-    client.set_patience(Duration::from_millis(timeout.unwrap_or(30_000)));
+    client.set_timeout(Duration::from_millis(timeout.unwrap_or(30_000)));
     if options.has("list") {
         list(&mut client, options, format).await
     } else if options.has("describe") {
@@ -82,29 +82,29 @@ async fn act(options: &Options, format: Output) -> Result<(), Ended> {
 }
 
 /// Ends the tool with an error on standard output, and with the exit code 0.
-fn failed(reason: impl std::fmt::Display) -> Ended {
-    Ended::told(error(format_args!(
+fn failed(reason: impl std::fmt::Display) -> ToolExit {
+    ToolExit::told(error(format_args!(
         "Executing consumer group command failed due to {reason}"
     )))
 }
 
-fn ended(error: OffsetsError) -> Ended {
+fn ended(error: OffsetsError) -> ToolExit {
     error.into_ended(failed)
 }
 
 /// For failures that Kafka's tool prints directly.
-fn thrown(failure: Failure) -> Ended {
-    failed(thrown::exception(&failure))
+fn thrown(failure: Failure) -> ToolExit {
+    failed(java_exceptions::exception(&failure))
 }
 
 /// For failures that Kafka's tool prints as the cause of an `ExecutionException`.
-fn wrapped(failure: Failure) -> Ended {
-    failed(thrown::wrapped(&failure))
+fn wrapped(failure: Failure) -> ToolExit {
+    failed(java_exceptions::wrapped(&failure))
 }
 
 /// Prints the ids of the consumer groups. `--type` and `--state` each add a column, and also filter if they have a
 /// value.
-async fn list(client: &mut Client, options: &Options, format: Output) -> Result<(), Ended> {
+async fn list(client: &mut Client, options: &Options, format: Output) -> Result<(), ToolExit> {
     let (with_type, with_state) = (options.has("type"), options.has("state"));
     let types = chosen(options, "type", &TYPES)?;
     let states = chosen(options, "state", &STATES)?;
@@ -162,7 +162,7 @@ fn known(name: &str) -> &str {
 }
 
 /// Returns the names that an option lists, spelled as brokers spell them. The user may ignore upper and lower case.
-fn chosen(options: &Options, option: &str, valid: &[&'static str]) -> Result<Vec<&'static str>, Ended> {
+fn chosen(options: &Options, option: &str, valid: &[&'static str]) -> Result<Vec<&'static str>, ToolExit> {
     let Some(list) = options.text(option)?.filter(|list| !list.is_empty()) else {
         return Ok(Vec::new());
     };
@@ -190,12 +190,12 @@ async fn consumer_groups(client: &mut Client, states: &[&str], types: &[&str]) -
     let mut groups: Vec<ListedGroup> = groups
         .filter(|group| PROTOCOL_TYPES.contains(&group.protocol_type.as_str()))
         .collect();
-    java_order::sort(&mut groups, java_order::USUAL_ROOM, |group| &group.group_id);
+    java_order::sort(&mut groups, java_order::DEFAULT_CAPACITY, |group| &group.group_id);
     Ok(groups)
 }
 
 /// Returns the groups that `--group` or `--all-groups` selects.
-async fn meant(client: &mut Client, options: &Options) -> Result<Vec<String>, Ended> {
+async fn meant(client: &mut Client, options: &Options) -> Result<Vec<String>, ToolExit> {
     if !options.has("all-groups") {
         return Ok(options.texts("group").into_iter().map(str::to_owned).collect());
     }

@@ -5,23 +5,23 @@
 
 use crate::tools::consumer_groups::members::DescribeGroupError;
 use crate::tools::consumer_groups::{ended, failed, json, meant, members, wrapped};
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
 use crate::tools::group_offsets::error;
 use crate::tools::group_offsets::reset::{NumberOptions, Offsets, check, exported, partitions_of, show, target};
 use crate::tools::options::Options;
 use crate::tools::output::Output;
 use crate::tools::{java_order, output, progress, say};
 use ottla_base::error_code::ErrorCode;
-use ottla_remote::client::partitions::TopicPartition;
-use ottla_remote::client::{Client, offsets};
+use ottla_client::client::partitions::TopicPartition;
+use ottla_client::client::{Client, offsets};
 
-pub async fn run(client: &mut Client, options: &Options, format: Output) -> Result<(), Ended> {
+pub async fn run(client: &mut Client, options: &Options, format: Output) -> Result<(), ToolExit> {
     let numbers = NumberOptions::read(options).map_err(ended)?;
     let mut reset: Vec<(String, Vec<(TopicPartition, i64)>)> = Vec::new();
     let mut groups = meant(client, options).await?;
     groups.sort_unstable();
     groups.dedup();
-    java_order::sort(&mut groups, java_order::USUAL_ROOM, |id| id);
+    java_order::sort(&mut groups, java_order::DEFAULT_CAPACITY, |id| id);
     let (count, mut errors) = (groups.len(), Vec::new());
     for (id, number) in groups.into_iter().zip(1..) {
         let step = |what: &str, partitions: usize| {
@@ -63,7 +63,7 @@ pub async fn run(client: &mut Client, options: &Options, format: Output) -> Resu
     if errors.is_empty() {
         Ok(())
     } else {
-        Err(Ended::failed(errors.concat()))
+        Err(ToolExit::failed(errors.concat()))
     }
 }
 
@@ -79,7 +79,7 @@ async fn reset_group(
     id: &str,
     numbers: NumberOptions,
     step: impl Fn(&str, usize),
-) -> Result<Result<Offsets, ActiveGroup>, Ended> {
+) -> Result<Result<Offsets, ActiveGroup>, ToolExit> {
     // A group that does not exist yet can be reset, too. Committing its offsets creates it.
     if let Some(state) = state(client, id)
         .await?
@@ -99,7 +99,7 @@ async fn reset_group(
 }
 
 /// Returns the state of a group, or `None` if the group does not exist yet.
-async fn state(client: &mut Client, id: &str) -> Result<Option<String>, Ended> {
+async fn state(client: &mut Client, id: &str) -> Result<Option<String>, ToolExit> {
     match members::describe(client, id).await {
         Ok(group) => Ok(Some(group.state)),
         Err(DescribeGroupError::Refused(failure)) if failure.code == ErrorCode::GroupIdNotFound => Ok(None),
@@ -113,7 +113,7 @@ async fn state(client: &mut Client, id: &str) -> Result<Option<String>, Ended> {
 
 /// Returns the partitions whose offsets are to be reset. `--all-topics` means those with a committed offset. `--topic`
 /// names a whole topic, or some of its partitions. `--from-file` needs neither, because the file lists the partitions.
-async fn scope(client: &mut Client, options: &Options, id: &str) -> Result<Vec<TopicPartition>, Ended> {
+async fn scope(client: &mut Client, options: &Options, id: &str) -> Result<Vec<TopicPartition>, ToolExit> {
     if options.has("all-topics") {
         let committed = offsets::committed(client, id).await.map_err(wrapped)?;
         return Ok(committed.into_keys().collect());

@@ -6,7 +6,7 @@
 use crate::tools::declared::MessageDeclaration;
 use crate::tools::dump_log::decoder::Decoder;
 use crate::tools::dump_log::{Output, Problem};
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
 use bytes::Bytes;
 use ottla_base::record::control::{ControlType, EndMarker};
 use ottla_base::record::header::{HEADER_SIZE, LOG_OVERHEAD, MAGIC};
@@ -15,15 +15,15 @@ use ottla_base::types::Offset;
 use ottla_decisions::raft::snapshot::SnapshotId;
 use ottla_disk::storage::folder;
 use ottla_disk::storage::positioned::read_at_most;
-use ottla_schema::declarations;
+use ottla_messages::declarations;
 use std::fmt::Write as _;
 use std::fs::File;
 use std::path::Path;
 
 /// Maximum size of a batch, compressed or not.
-const LARGEST: usize = 256 << 20;
+const MAX_BYTES: usize = 256 << 20;
 /// Smallest valid length field of a batch, in any record format.
-const SMALLEST: i32 = 14;
+const MIN_BYTES: i32 = 14;
 /// Number of bytes that are read at a time to compute a checksum.
 const WINDOW: usize = 256 << 10;
 
@@ -63,7 +63,7 @@ pub(super) fn dump(path: &Path, name: &str, wanted: &DumpOptions, output: &mut O
         let batch_size = header.length as u64 + LOG_OVERHEAD as u64;
         print_header(&file, &header, position, output)?;
         if wanted.is_deep {
-            let mut bytes = vec![0; usize::try_from(batch_size).unwrap_or(usize::MAX).min(LARGEST)];
+            let mut bytes = vec![0; usize::try_from(batch_size).unwrap_or(usize::MAX).min(MAX_BYTES)];
             let read = read_at_most(&file, &mut bytes, position)?;
             if let Some(batch) = bytes.get(..read).and_then(Batch::parse) {
                 print_records(path, &batch, wanted, &mut last_offset, output)?;
@@ -94,10 +94,10 @@ pub(super) fn header_at(file: &File, path: &Path, position: u64, end: u64) -> Re
     let Some(header) = BatchHeader::parse(&bytes) else {
         return Ok(None);
     };
-    if header.length < SMALLEST {
+    if header.length < MIN_BYTES {
         let path = path.display();
         return Err(Problem::corrupt(format!(
-            "Found record size {} smaller than minimum record overhead ({SMALLEST}) in file {path}.",
+            "Found record size {} smaller than minimum record overhead ({MIN_BYTES}) in file {path}.",
             header.length
         )));
     }
@@ -180,7 +180,7 @@ fn print_records(
     output: &mut Output,
 ) -> Result<(), Problem> {
     let mut failed = Ok(());
-    let read = batch.for_each_record(LARGEST, |record| {
+    let read = batch.for_each_record(MAX_BYTES, |record| {
         if record.offset != *last_offset + 1 {
             let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
             output.remember(
@@ -198,7 +198,7 @@ fn print_records(
 }
 
 /// Formats a record. If its key or value cannot be decoded, also returns the error that ends the tool after this line.
-fn shown(batch: &Batch<'_>, record: &Record<'_>, wanted: &DumpOptions) -> (String, Result<(), Ended>) {
+fn shown(batch: &Batch<'_>, record: &Record<'_>, wanted: &DumpOptions) -> (String, Result<(), ToolExit>) {
     let mut line = String::new();
     if !wanted.skips_metadata {
         line = metadata(batch, record);

@@ -1,7 +1,7 @@
 //! Decodes the keys and values of records, especially those of internal topics.
 
 use crate::tools::declared::MessageDeclaration;
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
 use crate::tools::internal;
 use crate::tools::internal::Internal;
 use crate::tools::options::Options;
@@ -9,10 +9,10 @@ use bytes::Bytes;
 use ottla_base::error_code::constant;
 use ottla_base::json::Json;
 use ottla_base::record::Record;
-use ottla_schema::consumer_protocol_assignment::ConsumerProtocolAssignment;
-use ottla_schema::group_metadata_value::GroupMetadataValue;
-use ottla_schema::wire::Reader;
-use ottla_schema::{Message, declarations};
+use ottla_messages::consumer_protocol_assignment::ConsumerProtocolAssignment;
+use ottla_messages::group_metadata_value::GroupMetadataValue;
+use ottla_messages::wire::Reader;
+use ottla_messages::{Message, declarations};
 
 const PACKAGE: &str = "org.apache.kafka.tools.api.";
 
@@ -36,7 +36,7 @@ pub enum Plain {
 
 impl Decoder {
     /// Chooses the decoder that the options ask for. Without any, keys and values are printed as text.
-    pub fn new(options: &Options) -> Result<Decoder, Ended> {
+    pub fn new(options: &Options) -> Result<Decoder, ToolExit> {
         if options.has("offsets-decoder") {
             Ok(Decoder::Internal(internal::Topic::Offsets))
         } else if options.has("transaction-log-decoder") {
@@ -44,7 +44,7 @@ impl Decoder {
         } else if options.has("cluster-metadata-decoder") {
             Ok(Decoder::Metadata)
         } else if options.has("remote-log-metadata-decoder") {
-            Err(Ended::failed(
+            Err(ToolExit::failed(
                 "Metadata of remote logs are not read yet: there is no tiered storage.",
             ))
         } else if options.has("share-group-state-decoder") {
@@ -58,12 +58,12 @@ impl Decoder {
     }
 
     /// Returns key and value as text, or `None` for what is not printed.
-    pub fn decode(&self, record: &Record<'_>) -> Result<(Option<String>, Option<String>), Ended> {
+    pub fn decode(&self, record: &Record<'_>) -> Result<(Option<String>, Option<String>), ToolExit> {
         match self {
             Decoder::Internal(topic) => {
                 let key = record.key.ok_or_else(|| {
                     let offset = record.offset;
-                    Ended::failed(format!(
+                    ToolExit::failed(format!(
                         "Failed to decode message at offset {offset} using the specified decoder (message had a missing key)"
                     ))
                 })?;
@@ -80,12 +80,12 @@ impl Decoder {
 
 impl Plain {
     /// Finds a decoder by its class name, with or without the package. Without a name, bytes are shown as text.
-    fn find(class: Option<&str>) -> Result<Plain, Ended> {
+    fn find(class: Option<&str>) -> Result<Plain, ToolExit> {
         match class.map(|class| class.strip_prefix(PACKAGE).unwrap_or(class)) {
             None | Some("StringDecoder") => Ok(Plain::String),
             Some("IntegerDecoder") => Ok(Plain::Integer),
             Some("LongDecoder") => Ok(Plain::Long),
-            Some(unknown) => Err(Ended::failed(format!("Failed to load decoder class\n{unknown}"))),
+            Some(unknown) => Err(ToolExit::failed(format!("Failed to load decoder class\n{unknown}"))),
         }
     }
 

@@ -22,7 +22,7 @@ const ABORTED_ENTRY: usize = 34;
 
 /// Whether an index is only checked instead of printed.
 #[derive(Clone, Copy)]
-pub struct How {
+pub struct IndexCheck {
     /// Run only the checks that a broker runs when it starts.
     pub sanity_only: bool,
     /// Compare the index with the segment, but do not print it.
@@ -78,7 +78,7 @@ fn offset_entry(base: Offset, entry: &[u8; OFFSET_ENTRY]) -> (Offset, u64) {
 
 /// Prints an `.index` file. Each entry must point to a batch that ends at the entry's offset; others are reported as
 /// mismatches.
-pub(super) fn dump_offsets(path: &Path, how: How, output: &mut Output) -> Result<(), Problem> {
+pub(super) fn dump_offsets(path: &Path, how: IndexCheck, output: &mut Output) -> Result<(), Problem> {
     let (base, log) = beside(path, folder::LOG)?;
     let log_file = File::open(&log)?;
     let size = log_file.metadata()?.len();
@@ -154,7 +154,7 @@ fn pass(
 
 /// Prints a `.timeindex` file and compares it with the segment. The offset index tells where to look for each batch, so
 /// it must exist, too.
-pub(super) fn dump_times(path: &Path, how: How, output: &mut Output) -> Result<(), Problem> {
+pub(super) fn dump_times(path: &Path, how: IndexCheck, output: &mut Output) -> Result<(), Problem> {
     let (base, log) = beside(path, folder::LOG)?;
     let (_, index) = beside(path, folder::INDEX)?;
     let log_file = File::open(&log)?;

@@ -9,7 +9,7 @@ mod indexes;
 
 use crate::tools::dump_log::batches::DumpOptions;
 use crate::tools::dump_log::decoder::Decoder;
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
 use crate::tools::options::Options;
 use std::fmt::Display;
 use std::io;
@@ -43,9 +43,9 @@ struct Output {
 
 impl Output {
     /// Prints a line. If the output is closed, the error ends the tool with the exit code 0.
-    fn line(&mut self, line: impl Display) -> Result<(), Ended> {
+    fn line(&mut self, line: impl Display) -> Result<(), ToolExit> {
         // It is not an error if the reader closes the pipe, as `head` does.
-        writeln!(self.lines, "{line}").map_err(|_| Ended::with(0))
+        writeln!(self.lines, "{line}").map_err(|_| ToolExit::with(0))
     }
 
     /// Stores a mismatch. It is printed at the end, below its headline.
@@ -59,7 +59,7 @@ impl Output {
 
 /// Dumps the files in the order of `--files`, and stops at the first that cannot be read. Mismatches between an index
 /// and its segment are printed at the end, and do not change the exit code.
-pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
+pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
     let options = Options::parse(HELP, &arguments)?;
     options.help_or_version(PURPOSE)?;
     options.require(&["files"])?;
@@ -80,7 +80,7 @@ pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
     Ok(())
 }
 
-fn wanted(options: &Options) -> Result<DumpOptions, Ended> {
+fn wanted(options: &Options) -> Result<DumpOptions, ToolExit> {
     let prints = PRINTING.iter().any(|option| options.has(option));
     Ok(DumpOptions {
         prints,
@@ -92,11 +92,11 @@ fn wanted(options: &Options) -> Result<DumpOptions, Ended> {
 }
 
 /// Dumps one file. A file with an unknown suffix is skipped with a warning.
-fn dump(file: &Path, options: &Options, output: &mut Output) -> Result<(), Ended> {
+fn dump(file: &Path, options: &Options, output: &mut Output) -> Result<(), ToolExit> {
     output.line(format_args!("Dumping {}", file.display()))?;
     let name = file.file_name().unwrap_or_default().to_string_lossy();
     let suffix = name.rfind('.').and_then(|dot| name.get(dot..)).unwrap_or_default();
-    let how = indexes::How {
+    let how = indexes::IndexCheck {
         sanity_only: options.has("index-sanity-check"),
         verify_only: options.has("verify-index-only"),
     };
@@ -115,26 +115,26 @@ fn dump(file: &Path, options: &Options, output: &mut Output) -> Result<(), Ended
     };
     done.map_err(|problem| match problem {
         Problem::Ended(ended) => ended,
-        Problem::File(error) if error.kind() == io::ErrorKind::NotFound => Ended::failed(file.display().to_string()),
-        Problem::File(error) => Ended::failed(format!("{}: {error}", file.display())),
+        Problem::File(error) if error.kind() == io::ErrorKind::NotFound => ToolExit::failed(file.display().to_string()),
+        Problem::File(error) => ToolExit::failed(format!("{}: {error}", file.display())),
     })
 }
 
 /// Why the rest of a file is not printed.
 enum Problem {
-    Ended(Ended),
+    Ended(ToolExit),
     /// An I/O error. `dump` adds the name of the file.
     File(io::Error),
 }
 
 impl Problem {
     fn corrupt(reason: String) -> Problem {
-        Problem::Ended(Ended::failed(reason))
+        Problem::Ended(ToolExit::failed(reason))
     }
 }
 
-impl From<Ended> for Problem {
-    fn from(ended: Ended) -> Problem {
+impl From<ToolExit> for Problem {
+    fn from(ended: ToolExit) -> Problem {
         Problem::Ended(ended)
     }
 }

@@ -1,23 +1,23 @@
 //! `--delete` and `--delete-offsets`: deletes a group, or some of its committed offsets.
 
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
 use crate::tools::group_offsets::error;
 use crate::tools::group_offsets::reset::named_partitions;
 use crate::tools::options::Options;
 use crate::tools::table::widest;
-use crate::tools::{say, thrown};
+use crate::tools::{java_exceptions, say};
 use ottla_base::error_code::ErrorCode;
-use ottla_remote::client::Client;
-use ottla_remote::client::coordinators::Coordinated;
-use ottla_remote::client::failure::Failure;
-use ottla_remote::client::partitions::{TopicPartition, by_topic};
-use ottla_schema::Message;
-use ottla_schema::delete_groups_request::DeleteGroupsRequest;
-use ottla_schema::delete_groups_response::DeleteGroupsResponse;
-use ottla_schema::offset_delete_request::{
+use ottla_client::client::Client;
+use ottla_client::client::coordinators::CoordinatorKey;
+use ottla_client::client::failure::Failure;
+use ottla_client::client::partitions::{TopicPartition, by_topic};
+use ottla_messages::Message;
+use ottla_messages::delete_groups_request::DeleteGroupsRequest;
+use ottla_messages::delete_groups_response::DeleteGroupsResponse;
+use ottla_messages::offset_delete_request::{
     OffsetDeleteRequest, OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
 };
-use ottla_schema::offset_delete_response::OffsetDeleteResponse;
+use ottla_messages::offset_delete_response::OffsetDeleteResponse;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Sends DeleteGroups to the group's coordinator.
@@ -27,7 +27,7 @@ pub async fn group(client: &mut Client, id: &str) -> Result<(), Failure> {
     };
     let last = DeleteGroupsRequest::LAST_VERSION;
     let code = |answer: &DeleteGroupsResponse| answer.results.first().map_or(0, |group| group.error_code);
-    let of = Coordinated::Group(id);
+    let of = CoordinatorKey::Group(id);
     let answer = client
         .ask_coordinator(last, "deleteConsumerGroups", of, &request, code)
         .await?;
@@ -70,7 +70,11 @@ fn show(outcomes: &Outcomes) {
         let index = index.map_or_else(|| "-".to_owned(), |index| index.to_string());
         lines += &match outcome {
             Ok(()) => line(topic, &index, "Successful"),
-            Err(failure) => line(topic, &index, &format!("Error: {}", thrown::exception(failure))),
+            Err(failure) => line(
+                topic,
+                &index,
+                &format!("Error: {}", java_exceptions::exception(failure)),
+            ),
         };
     }
     say(lines);
@@ -83,7 +87,7 @@ pub async fn wanted(
     options: &Options,
     topics: Vec<&str>,
     outcomes: &mut Outcomes,
-) -> Result<BTreeSet<TopicPartition>, Ended> {
+) -> Result<BTreeSet<TopicPartition>, ToolExit> {
     let mut partitions = BTreeSet::new();
     for topic in topics {
         if topic.contains(':') {
@@ -123,7 +127,7 @@ async fn delete_offsets(
     };
     let last = OffsetDeleteRequest::LAST_VERSION;
     let code = |answer: &OffsetDeleteResponse| answer.error_code;
-    let of = Coordinated::Group(group);
+    let of = CoordinatorKey::Group(group);
     let answer = client.ask_coordinator(last, "offsetDelete", of, &request, code).await;
     // An error for the whole group counts as the result of every partition.
     let answer = answer.and_then(|answer| Failure::check(answer.error_code, None).map(|()| answer));

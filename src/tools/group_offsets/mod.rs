@@ -4,22 +4,22 @@ pub mod delete;
 pub mod reset;
 mod time;
 
-use crate::tools::ended::Ended;
-use crate::tools::thrown;
-use ottla_remote::client::failure::Failure;
+use crate::tools::exit::ToolExit;
+use crate::tools::java_exceptions;
+use ottla_client::client::failure::Failure;
 use std::fmt::Display;
 
 /// Why a step has failed.
 pub enum OffsetsError {
     /// The command line is wrong.
-    Usage(Ended),
+    Usage(ToolExit),
     /// Anything else. Each tool reports the reason in its own words, and with its own exit code.
     Failed(String),
 }
 
 impl OffsetsError {
     /// `failed` is how the tool reports a reason.
-    pub fn into_ended(self, failed: fn(String) -> Ended) -> Ended {
+    pub fn into_ended(self, failed: fn(String) -> ToolExit) -> ToolExit {
         match self {
             OffsetsError::Usage(ended) => ended,
             OffsetsError::Failed(reason) => failed(reason),
@@ -27,8 +27,8 @@ impl OffsetsError {
     }
 }
 
-impl From<Ended> for OffsetsError {
-    fn from(ended: Ended) -> OffsetsError {
+impl From<ToolExit> for OffsetsError {
+    fn from(ended: ToolExit) -> OffsetsError {
         OffsetsError::Usage(ended)
     }
 }
@@ -44,5 +44,5 @@ fn failed(reason: impl Display) -> OffsetsError {
 
 /// For failures that Kafka's tools print as the cause of an `ExecutionException`.
 fn wrapped(failure: Failure) -> OffsetsError {
-    failed(thrown::wrapped(&failure))
+    failed(java_exceptions::wrapped(&failure))
 }

@@ -1,15 +1,15 @@
 //! `--reset-offsets`: computes new offsets for a scenario such as `--to-earliest`, and reads and writes plans as CSV.
 
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
 use crate::tools::group_offsets::{OffsetsError, error, failed, time, wrapped};
 use crate::tools::options::Options;
 use crate::tools::output::Output;
 use crate::tools::table::widest;
 use crate::tools::{complain, java_order, output, say, text_of};
 use ottla_base::system;
-use ottla_remote::client::failure::Failure;
-use ottla_remote::client::partitions::{EARLIEST, LATEST, Leaders, TopicPartition};
-use ottla_remote::client::{Client, offsets};
+use ottla_client::client::failure::Failure;
+use ottla_client::client::partitions::{EARLIEST, LATEST, Leaders, TopicPartition};
+use ottla_client::client::{Client, offsets};
 use std::collections::BTreeMap;
 
 /// Options that tell where to reset offsets to.
@@ -45,7 +45,7 @@ impl NumberOptions {
 }
 
 /// Checks that there is at most one scenario. A missing one is noticed only by `target`, as in Kafka's tools.
-pub fn check_scenarios(options: &Options) -> Result<(), Ended> {
+pub fn check_scenarios(options: &Options) -> Result<(), ToolExit> {
     for scenario in SCENARIOS {
         let others: Vec<&str> = SCENARIOS.into_iter().filter(|other| *other != scenario).collect();
         options.exclude(scenario, &others)?;
@@ -70,7 +70,7 @@ pub async fn partitions_of(
 }
 
 /// Reads partitions like `topic:0,1`.
-pub fn named_partitions(options: &Options, text: &str) -> Result<Vec<TopicPartition>, Ended> {
+pub fn named_partitions(options: &Options, text: &str) -> Result<Vec<TopicPartition>, ToolExit> {
     let parts: Vec<&str> = text.trim_end_matches(':').split(':').collect();
     let [topic, indexes] = parts[..] else {
         return Err(options.usage(format_args!(

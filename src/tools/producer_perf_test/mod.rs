@@ -7,18 +7,18 @@ mod payload;
 mod stats;
 
 use crate::tools::commands::Arguments;
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
+use crate::tools::java_exceptions::exception;
 use crate::tools::producer_perf_test::payload::Payload;
 use crate::tools::producer_perf_test::stats::Stats;
 use crate::tools::throttle::Throttle;
-use crate::tools::thrown::exception;
 use crate::tools::{complain, properties, say};
 use ottla_base::config::Properties;
 use ottla_base::locks::Mutex;
 use ottla_base::system;
 use ottla_base::types::Uuid;
-use ottla_remote::client::producer::settings::ProducerSettings;
-use ottla_remote::client::producer::{Delivery, Outgoing, Producer};
+use ottla_client::client::producer::settings::ProducerSettings;
+use ottla_client::client::producer::{Delivery, Outgoing, Producer};
 use std::sync::Arc;
 
 const HELP: &str = include_str!("../help/producer-perf-test.txt");
@@ -42,9 +42,9 @@ struct Measured {
 
 /// Sends `--num-records` records, at most `--throughput` per second, and prints the statistics. A transactional
 /// producer commits whenever its transaction has been open for `--transaction-duration-ms`.
-pub async fn run(words: Vec<String>) -> Result<(), Ended> {
+pub async fn run(words: Vec<String>) -> Result<(), ToolExit> {
     if words.is_empty() {
-        return Err(Ended::told(HELP.trim_end()));
+        return Err(ToolExit::told(HELP.trim_end()));
     }
     let arguments = Arguments::parse_alone(HELP, &words, NUMBERS)?;
     let records = check(&arguments)?;
@@ -140,7 +140,7 @@ fn record(measured: &Mutex<Measured>, began: i64, delivery: &Delivery<'_>) {
 }
 
 /// Checks the options. Returns the number of records to send.
-fn check(arguments: &Arguments) -> Result<u64, Ended> {
+fn check(arguments: &Arguments) -> Result<u64, ToolExit> {
     let number = |name| arguments.number::<i64>(name);
     let records = number("--num-records").unwrap_or(0);
     let connects = [
@@ -173,16 +173,16 @@ fn check(arguments: &Arguments) -> Result<u64, Ended> {
     Err(Arguments::refuse(HELP, wrong))
 }
 
-fn by_chance() -> Uuid {
+fn at_random() -> Uuid {
     let mut bytes = [0; 16];
     // If this fails, the transactional id is always the same, and each test fences the producer of the one before it.
-    let _ = system::fill_by_chance(&mut bytes);
+    let _ = system::fill_random(&mut bytes);
     Uuid::from_random(bytes)
 }
 
 /// Builds the producer's settings. It is transactional if it has a transactional id, which `--transaction-duration-ms`
 /// makes up if none is given.
-fn settings(arguments: &Arguments) -> Result<ProducerSettings, Ended> {
+fn settings(arguments: &Arguments) -> Result<ProducerSettings, ToolExit> {
     let either = |old, new| {
         if arguments.has(old) {
             say(format_args!(
@@ -201,7 +201,7 @@ fn settings(arguments: &Arguments) -> Result<ProducerSettings, Ended> {
     for word in words {
         let pieces: Vec<&str> = word.split('=').collect();
         let [key, value] = pieces[..] else {
-            return Err(Ended::failed(format!("Invalid property: {word}")));
+            return Err(ToolExit::failed(format!("Invalid property: {word}")));
         };
         given.insert(key.to_owned(), value.to_owned());
     }
@@ -209,11 +209,11 @@ fn settings(arguments: &Arguments) -> Result<ProducerSettings, Ended> {
         given.insert("transactional.id".to_owned(), id.to_owned());
     } else if arguments.has("--transaction-duration-ms") {
         let id = given.entry("transactional.id".to_owned());
-        id.or_insert_with(|| format!("performance-producer-{}", by_chance()));
+        id.or_insert_with(|| format!("performance-producer-{}", at_random()));
     }
     let client_id = given.entry("client.id".to_owned());
     client_id.or_insert_with(|| "perf-producer-client".to_owned());
     let listed = given.get("bootstrap.servers").cloned().unwrap_or_default();
     let servers = arguments.text("--bootstrap-server").unwrap_or(&listed);
-    ProducerSettings::new(servers, &given).map_err(Ended::failed)
+    ProducerSettings::new(servers, &given).map_err(ToolExit::failed)
 }

@@ -1,6 +1,6 @@
 //! Checks that the options of `kafka-reassign-partitions` can be combined.
 
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
 use crate::tools::options::Options;
 
 const PURPOSE: &str = "This tool helps to move topic partitions between replicas.";
@@ -50,7 +50,7 @@ const ACTIONS: [(&str, &[&str], &[&str]); 5] = [
 ];
 
 /// Checks that there is exactly one action, with all options that it requires and none that it does not allow.
-pub fn check(options: &Options) -> Result<(), Ended> {
+pub fn check(options: &Options) -> Result<(), ToolExit> {
     options.help_or_version(PURPOSE)?;
     let chosen: Vec<_> = ACTIONS.iter().filter(|(action, ..)| options.has(action)).collect();
     let [(action, needed, allowed)] = chosen[..] else {

@@ -1,17 +1,17 @@
 //! `kafka-reassign-partitions --cancel`: stops reassignments that are under way.
 
 use crate::tools::options::Options;
-use crate::tools::reassign_partitions::execute::patience;
+use crate::tools::reassign_partitions::execute::timeout;
 use crate::tools::reassign_partitions::plan::{Dirs, ReassignmentPlan};
 use crate::tools::reassign_partitions::{ReassignmentError, dirs, joined, moves, plural, throttles};
 use crate::tools::{say, say_on};
-use ottla_remote::client::Client;
+use ottla_client::client::Client;
 use std::collections::BTreeMap;
 
 /// Cancels the moves between brokers and between log dirs that the plan in `text` lists. Then removes the throttles,
 /// unless `--preserve-throttles` is given.
 pub async fn run(client: &mut Client, options: &Options, text: &str) -> Result<(), ReassignmentError> {
-    let patience = patience(options)?;
+    let timeout = timeout(options)?;
     let plan = ReassignmentPlan::read(text)?;
     let moving = moves::current(client).await?;
     let mut ended = BTreeMap::new();
@@ -47,7 +47,7 @@ pub async fn run(client: &mut Client, options: &Options, text: &str) -> Result<(
         // Kafka's tool does not end this line.
         say_on("None of the specified partition moves are active.");
     } else {
-        dirs::move_replicas(client, back, patience).await?;
+        dirs::move_replicas(client, back, timeout).await?;
     }
     if !options.has("preserve-throttles") {
         throttles::clear(client, &plan.partitions).await?;

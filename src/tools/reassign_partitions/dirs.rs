@@ -9,15 +9,15 @@ use crate::tools::say;
 use ottla_base::error_code::ErrorCode;
 use ottla_base::system::Instant;
 use ottla_base::types::NodeId;
-use ottla_remote::client::failure::Failure;
-use ottla_remote::client::partitions::{TopicPartition, by_topic};
-use ottla_remote::client::{Client, To};
-use ottla_schema::alter_replica_log_dirs_request::{
+use ottla_client::client::failure::Failure;
+use ottla_client::client::partitions::{TopicPartition, by_topic};
+use ottla_client::client::{Client, To};
+use ottla_messages::alter_replica_log_dirs_request::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,
 };
-use ottla_schema::alter_replica_log_dirs_response::AlterReplicaLogDirsResponse;
-use ottla_schema::describe_log_dirs_request::{DescribableLogDirTopic, DescribeLogDirsRequest};
-use ottla_schema::describe_log_dirs_response::DescribeLogDirsResponse;
+use ottla_messages::alter_replica_log_dirs_response::AlterReplicaLogDirsResponse;
+use ottla_messages::describe_log_dirs_request::{DescribableLogDirTopic, DescribeLogDirsRequest};
+use ottla_messages::describe_log_dirs_response::DescribeLogDirsResponse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::sleep;
@@ -99,12 +99,8 @@ pub async fn current(client: &mut Client, assignment: &Assignment) -> Result<Dir
 }
 
 /// Moves replicas to other log dirs. Retries for replicas that are not on their broker yet, until the time limit.
-pub async fn move_replicas(
-    client: &mut Client,
-    mut pending: Dirs,
-    patience: Duration,
-) -> Result<(), ReassignmentError> {
-    let until = Instant::now() + patience;
+pub async fn move_replicas(client: &mut Client, mut pending: Dirs, timeout: Duration) -> Result<(), ReassignmentError> {
+    let until = Instant::now() + timeout;
     loop {
         for replica in start(client, &pending).await? {
             let Some(dir) = pending.remove(&replica) else {

@@ -6,9 +6,9 @@ use crate::tools::reassign_partitions::{ReassignmentError, dirs, joined, moves, 
 use crate::tools::{java_order, say};
 use ottla_base::error_code::ErrorCode;
 use ottla_base::types::NodeId;
-use ottla_remote::client::Client;
-use ottla_remote::client::failure::Failure;
-use ottla_remote::client::partitions::TopicPartition;
+use ottla_client::client::Client;
+use ottla_client::client::failure::Failure;
+use ottla_client::client::partitions::TopicPartition;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ const EXISTING: &str = "Cannot execute because there is an existing partition as
 const VERIFY: &str =
     "Warning: You must run --verify periodically, until the reassignment completes, to ensure the throttle is removed.";
 /// Default of `--timeout`, in milliseconds.
-const USUAL_PATIENCE: u64 = 10_000;
+const DEFAULT_TIMEOUT: u64 = 10_000;
 
 /// Starts the plan in `text`, and prints the current assignment for a rollback. Throttles are set before the moves
 /// begin, so that nothing is copied at full speed. Does not wait for the moves to complete.
@@ -27,7 +27,7 @@ pub async fn run(client: &mut Client, options: &Options, text: &str) -> Result<(
     let dirs_rate = options
         .parsed::<i64>("replica-alter-log-dirs-throttle")?
         .filter(|rate| *rate >= 0);
-    let patience = patience(options)?;
+    let timeout = timeout(options)?;
     let plan = ReassignmentPlan::read(text)?;
     let wanted = plan.assignment()?;
     let moving = moves::current(client).await?;
@@ -71,13 +71,13 @@ pub async fn run(client: &mut Client, options: &Options, text: &str) -> Result<(
     if plan.dirs.is_empty() {
         Ok(())
     } else {
-        dirs::move_replicas(client, plan.dirs, patience).await
+        dirs::move_replicas(client, plan.dirs, timeout).await
     }
 }
 
 /// Time limit for starting all moves between log dirs.
-pub fn patience(options: &Options) -> Result<Duration, ReassignmentError> {
-    let milliseconds = options.parsed("timeout")?.unwrap_or(USUAL_PATIENCE);
+pub fn timeout(options: &Options) -> Result<Duration, ReassignmentError> {
+    let milliseconds = options.parsed("timeout")?.unwrap_or(DEFAULT_TIMEOUT);
     Ok(Duration::from_millis(milliseconds))
 }
 

@@ -7,9 +7,9 @@ use crate::tools::say;
 use ottla_base::json::Json;
 use ottla_base::system;
 use ottla_base::types::NodeId;
+use ottla_client::client::Client;
+use ottla_client::client::partitions::TopicPartition;
 use ottla_decisions::controller::{Random, UsableBroker, place};
-use ottla_remote::client::Client;
-use ottla_remote::client::partitions::TopicPartition;
 use std::collections::BTreeMap;
 
 /// Prints the current assignment of the topics in `text`, and a new one on the brokers in `--broker-list`. Nothing is
@@ -93,7 +93,7 @@ async fn usable(
 /// the replicas are now. Each topic keeps the replication factor of its first partition.
 fn propose(current: &Assignment, brokers: &[UsableBroker]) -> Result<Assignment, String> {
     let mut seed = [0; 32];
-    system::fill_by_chance(&mut seed).map_err(|error| error.to_string())?;
+    system::fill_random(&mut seed).map_err(|error| error.to_string())?;
     let mut random = Random::new(seed);
     let mut topics: BTreeMap<&str, Vec<&Vec<NodeId>>> = BTreeMap::new();
     for (partition, replicas) in current {

@@ -16,14 +16,14 @@ mod plan;
 mod throttles;
 mod verify;
 
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
 use crate::tools::options::{Options, OwnOption};
 use crate::tools::reassign_partitions::plan::ReassignmentPlan;
-use crate::tools::{Entrance, connect, say, text_of, thrown};
+use crate::tools::{Bootstrap, connect, java_exceptions, say, text_of};
 use ottla_base::types::NodeId;
-use ottla_remote::client::Client;
-use ottla_remote::client::failure::Failure;
-use ottla_remote::client::partitions::TopicPartition;
+use ottla_client::client::Client;
+use ottla_client::client::failure::Failure;
+use ottla_client::client::partitions::TopicPartition;
 use std::fmt::Display;
 
 const WAIT: OwnOption = OwnOption {
@@ -42,12 +42,12 @@ enum ReassignmentError {
 
 impl From<Failure> for ReassignmentError {
     fn from(failure: Failure) -> ReassignmentError {
-        ReassignmentError::Error(thrown::exception(&failure))
+        ReassignmentError::Error(java_exceptions::exception(&failure))
     }
 }
 
-impl From<Ended> for ReassignmentError {
-    fn from(ended: Ended) -> ReassignmentError {
+impl From<ToolExit> for ReassignmentError {
+    fn from(ended: ToolExit) -> ReassignmentError {
         ReassignmentError::Error(ended.into_text())
     }
 }
@@ -59,21 +59,21 @@ impl From<String> for ReassignmentError {
 }
 
 /// Runs the action. Errors after the check of the options go to standard output, with the exit code 1.
-pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
+pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
     let options = Options::parse_with(include_str!("../help/reassign-partitions.txt"), &[WAIT], &arguments)?;
     arguments::check(&options)?;
     act(&options).await.map_err(|wrong| match wrong {
-        ReassignmentError::Told(text) => Ended::failed_openly(text),
-        ReassignmentError::Error(text) => Ended::failed_openly(format!("Error: {text}")),
+        ReassignmentError::Told(text) => ToolExit::failed_openly(text),
+        ReassignmentError::Error(text) => ToolExit::failed_openly(format!("Error: {text}")),
     })
 }
 
 async fn act(options: &Options) -> Result<(), ReassignmentError> {
-    let entrance = match options.text("bootstrap-controller")? {
-        Some(controllers) => Entrance::Controllers(controllers),
-        None => Entrance::Brokers(options.text("bootstrap-server")?.unwrap_or_default()),
+    let bootstrap = match options.text("bootstrap-controller")? {
+        Some(controllers) => Bootstrap::Controllers(controllers),
+        None => Bootstrap::Brokers(options.text("bootstrap-server")?.unwrap_or_default()),
     };
-    let mut client = connect(&entrance, options.text("command-config")?)?;
+    let mut client = connect(&bootstrap, options.text("command-config")?)?;
     if options.has("list") {
         say(moves::listed(&mut client).await?);
         copied::show_once(&mut client, None).await;

@@ -4,15 +4,15 @@ use crate::tools::reassign_partitions::joined;
 use crate::tools::reassign_partitions::plan::Assignment;
 use ottla_base::error_code::ErrorCode;
 use ottla_base::types::NodeId;
-use ottla_remote::client::failure::Failure;
-use ottla_remote::client::partitions::{TopicPartition, by_topic};
-use ottla_remote::client::{Client, To};
-use ottla_schema::alter_partition_reassignments_request::{
+use ottla_client::client::failure::Failure;
+use ottla_client::client::partitions::{TopicPartition, by_topic};
+use ottla_client::client::{Client, To};
+use ottla_messages::alter_partition_reassignments_request::{
     AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
 };
-use ottla_schema::alter_partition_reassignments_response::AlterPartitionReassignmentsResponse;
-use ottla_schema::list_partition_reassignments_request::ListPartitionReassignmentsRequest;
-use ottla_schema::list_partition_reassignments_response::{
+use ottla_messages::alter_partition_reassignments_response::AlterPartitionReassignmentsResponse;
+use ottla_messages::list_partition_reassignments_request::ListPartitionReassignmentsRequest;
+use ottla_messages::list_partition_reassignments_response::{
     ListPartitionReassignmentsResponse, OngoingPartitionReassignment,
 };
 use std::collections::{BTreeMap, BTreeSet};

@@ -10,9 +10,9 @@ use crate::tools::reassign_partitions::{joined, plural};
 use crate::tools::{java_order, say};
 use ottla_base::config::Properties;
 use ottla_base::types::NodeId;
-use ottla_remote::client::Client;
-use ottla_remote::client::failure::Failure;
-use ottla_remote::client::partitions::TopicPartition;
+use ottla_client::client::Client;
+use ottla_client::client::failure::Failure;
+use ottla_client::client::partitions::TopicPartition;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Broker configs, in bytes per second: for sending, and for receiving.
@@ -139,7 +139,7 @@ pub async fn clear(client: &mut Client, partitions: &[(TopicPartition, Vec<NodeI
         .map(|(partition, _)| partition.topic.as_str())
         .collect();
     let mut topics: Vec<&str> = topics.into_iter().collect();
-    java_order::sort(&mut topics, java_order::USUAL_ROOM, |topic| topic);
+    java_order::sort(&mut topics, java_order::DEFAULT_CAPACITY, |topic| topic);
     say(format_args!(
         "Clearing topic-level throttles on topic{} {}",
         plural(topics.len()),

@@ -6,9 +6,9 @@ use crate::tools::reassign_partitions::{ReassignmentError, Replica, dirs, joined
 use crate::tools::say;
 use ottla_base::error_code::ErrorCode;
 use ottla_base::types::NodeId;
-use ottla_remote::client::Client;
-use ottla_remote::client::failure::Failure;
-use ottla_remote::client::partitions::TopicPartition;
+use ottla_client::client::Client;
+use ottla_client::client::failure::Failure;
+use ottla_client::client::partitions::TopicPartition;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Prints the state of each move in the plan, first between brokers and then between log dirs. Moves that are

@@ -1,6 +1,6 @@
 //! Checks that the options of `kafka-share-groups` can be combined.
 
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
 use crate::tools::group_tool::{ACTIONS, check_available, check_describe, check_reset_mode, count, refuse_if};
 use crate::tools::options::Options;
 
@@ -8,7 +8,7 @@ use crate::tools::options::Options;
 const SCENARIOS: [&str; 3] = ["to-datetime", "to-earliest", "to-latest"];
 
 /// Checks the options, and reports the first mistake.
-pub fn check(options: &Options) -> Result<(), Ended> {
+pub fn check(options: &Options) -> Result<(), ToolExit> {
     check_available(options)?;
     options.help_or_version("This tool helps to list, describe, reset and delete share groups.")?;
     options.require(&["bootstrap-server"])?;
@@ -29,7 +29,7 @@ pub fn check(options: &Options) -> Result<(), Ended> {
     refuse_if(options, count(options, &ACTIONS) != 1, message)
 }
 
-fn check_delete(options: &Options) -> Result<(), Ended> {
+fn check_delete(options: &Options) -> Result<(), ToolExit> {
     let mistake = match count(options, &["group", "all-groups"]) {
         0 => "takes the options [group] or [all-groups]",
         2 => "takes either [group] or [all-groups], not both.",
@@ -39,7 +39,7 @@ fn check_delete(options: &Options) -> Result<(), Ended> {
     Err(options.usage(format_args!("Option [delete] {mistake}")))
 }
 
-fn check_reset(options: &Options) -> Result<(), Ended> {
+fn check_reset(options: &Options) -> Result<(), ToolExit> {
     check_reset_mode(options)?;
     let message = "Option [reset-offsets] takes the option: [group]";
     refuse_if(options, !options.has("group"), message)?;

@@ -1,32 +1,32 @@
 //! The actions of `kafka-share-groups` that change something: `--delete`, `--reset-offsets` and `--delete-offsets`.
 
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
 use crate::tools::group_offsets::reset::{NumberOptions, Offsets, check, partitions_of, show, target};
 use crate::tools::group_offsets::{OffsetsError, delete, error};
 use crate::tools::group_tool::quoted;
 use crate::tools::options::Options;
 use crate::tools::share_groups::{TOOL, described, failed, start_offsets};
 use crate::tools::table::widest;
-use crate::tools::{java_order, say, thrown};
+use crate::tools::{java_exceptions, java_order, say};
 use ottla_base::types::ErrorCode;
-use ottla_remote::client::Client;
-use ottla_remote::client::coordinators::Coordinated;
-use ottla_remote::client::failure::Failure;
-use ottla_remote::client::offsets::check_altered;
-use ottla_remote::client::partitions::{TopicPartition, by_topic};
-use ottla_schema::alter_share_group_offsets_request::{
+use ottla_client::client::Client;
+use ottla_client::client::coordinators::CoordinatorKey;
+use ottla_client::client::failure::Failure;
+use ottla_client::client::offsets::check_altered;
+use ottla_client::client::partitions::{TopicPartition, by_topic};
+use ottla_messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
 };
-use ottla_schema::alter_share_group_offsets_response::AlterShareGroupOffsetsResponse;
-use ottla_schema::delete_share_group_offsets_request::{
+use ottla_messages::alter_share_group_offsets_response::AlterShareGroupOffsetsResponse;
+use ottla_messages::delete_share_group_offsets_request::{
     DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequestTopic,
 };
-use ottla_schema::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponse;
-use ottla_schema::list_groups_response::ListedGroup;
+use ottla_messages::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponse;
+use ottla_messages::list_groups_response::ListedGroup;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Deletes the selected groups one by one. A failure is printed, but does not stop the others.
-pub async fn delete_groups(client: &mut Client, options: &Options) -> Result<(), Ended> {
+pub async fn delete_groups(client: &mut Client, options: &Options) -> Result<(), ToolExit> {
     let listed = TOOL.groups(client).await?;
     let (mut deleted, mut failures) = (Vec::new(), Vec::new());
     for id in TOOL.each_meant(client, options).await? {
@@ -58,23 +58,25 @@ async fn delete_group(client: &mut Client, id: &str, listed: &[ListedGroup]) -> 
             "java.lang.IllegalArgumentException: Group '{id}' is not a share group."
         )),
         Some(group) if group.group_state != "Empty" => {
-            let class = thrown::class(ErrorCode::NonEmptyGroup);
+            let class = java_exceptions::class(ErrorCode::NonEmptyGroup);
             Err(format!("{class}: Share group '{id}' is not EMPTY."))
         }
         Some(_) => delete::group(client, id)
             .await
-            .map_err(|failure| thrown::exception(&failure)),
+            .map_err(|failure| java_exceptions::exception(&failure)),
     }
 }
 
 /// Computes new start offsets, and stores them with `--execute`. A group that does not exist yet is created.
-pub async fn reset_offsets(client: &mut Client, options: &Options) -> Result<(), Ended> {
+pub async fn reset_offsets(client: &mut Client, options: &Options) -> Result<(), ToolExit> {
     let id = options.text("group")?.unwrap_or_default();
     match described(client, id).await {
         Ok(group) if group.group_state != "Empty" => {
-            return Err(Ended::failed(format!("Share group '{id}' is not empty.")));
+            return Err(ToolExit::failed(format!("Share group '{id}' is not empty.")));
         }
-        Err(failure) if failure.code != ErrorCode::GroupIdNotFound => return Err(Ended::failed(failure.to_string())),
+        Err(failure) if failure.code != ErrorCode::GroupIdNotFound => {
+            return Err(ToolExit::failed(failure.to_string()));
+        }
         _ => {}
     }
     let ended = |error: OffsetsError| error.into_ended(failed);
@@ -114,7 +116,7 @@ async fn alter(client: &mut Client, id: &str, offsets: &Offsets) -> Result<(), F
         topics: topics.collect(),
     };
     let code = |answer: &AlterShareGroupOffsetsResponse| answer.error_code;
-    let answer = client.ask_coordinator(0, "alterShareGroupOffsets", Coordinated::Group(id), &request, code);
+    let answer = client.ask_coordinator(0, "alterShareGroupOffsets", CoordinatorKey::Group(id), &request, code);
     let answer = answer.await?;
     let mut codes: BTreeMap<TopicPartition, i16> = offsets.keys().map(|key| (key.clone(), answer.error_code)).collect();
     for topic in &answer.responses {
@@ -131,7 +133,7 @@ async fn alter(client: &mut Client, id: &str, offsets: &Offsets) -> Result<(), F
 }
 
 /// Deletes a group's state of whole topics, and prints the result for each.
-pub async fn delete_offsets(client: &mut Client, options: &Options) -> Result<(), Ended> {
+pub async fn delete_offsets(client: &mut Client, options: &Options) -> Result<(), ToolExit> {
     let id = options.text("group")?.unwrap_or_default();
     let topics: BTreeSet<&str> = options.texts("topic").into_iter().collect();
     let answer = delete_topics(client, id, &topics).await;
@@ -152,7 +154,7 @@ pub async fn delete_offsets(client: &mut Client, options: &Options) -> Result<()
             ErrorCode::TopicAuthorizationFailed | ErrorCode::UnknownTopicOrPartition => {}
             _ => say(error(format_args!(
                 "Encounter some unknown error: {}",
-                thrown::exception(&failure)
+                java_exceptions::exception(&failure)
             ))),
         }
     }
@@ -179,7 +181,7 @@ async fn delete_topics(
         topics: topics.iter().map(topic).collect(),
     };
     let code = |answer: &DeleteShareGroupOffsetsResponse| answer.error_code;
-    let answer = client.ask_coordinator(0, "deleteShareGroupOffsets", Coordinated::Group(id), &request, code);
+    let answer = client.ask_coordinator(0, "deleteShareGroupOffsets", CoordinatorKey::Group(id), &request, code);
     let answer = answer.await?;
     Failure::check(answer.error_code, answer.error_message.as_deref())?;
     Ok(answer)

@@ -1,18 +1,18 @@
 //! `kafka-share-groups --describe`: prints the offsets, members or state of groups.
 
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
 use crate::tools::options::Options;
 use crate::tools::share_groups::{DESCRIBE_CALL, TOOL, described, failed, start_offsets};
 use crate::tools::table::widest;
-use crate::tools::{complain, say, thrown};
-use ottla_remote::client::Client;
-use ottla_remote::client::coordinators::Coordinated;
-use ottla_remote::client::failure::Failure;
-use ottla_schema::share_group_describe_response::{DescribedGroup, Member};
+use crate::tools::{complain, java_exceptions, say};
+use ottla_client::client::Client;
+use ottla_client::client::coordinators::CoordinatorKey;
+use ottla_client::client::failure::Failure;
+use ottla_messages::share_group_describe_response::{DescribedGroup, Member};
 use std::collections::BTreeMap;
 
 /// Offsets are printed unless `--members` or `--state` is given. Nothing is printed if one of the groups is unknown.
-pub async fn run(client: &mut Client, options: &Options) -> Result<(), Ended> {
+pub async fn run(client: &mut Client, options: &Options) -> Result<(), ToolExit> {
     let verbose = options.has("verbose");
     let mut groups = BTreeMap::new();
     for id in TOOL.meant(client, options).await? {
@@ -22,7 +22,7 @@ pub async fn run(client: &mut Client, options: &Options) -> Result<(), Ended> {
     for (id, group) in &groups {
         if !options.has("members") && !options.has("state") {
             let shown = show_offsets(client, id, verbose).await;
-            shown.map_err(|failure| failed(thrown::wrapped(&failure)))?;
+            shown.map_err(|failure| failed(java_exceptions::wrapped(&failure)))?;
             continue;
         }
         if group.group_state == "Empty" {
@@ -37,8 +37,8 @@ pub async fn run(client: &mut Client, options: &Options) -> Result<(), Ended> {
     Ok(())
 }
 
-fn thrown(failure: Failure) -> Ended {
-    failed(thrown::exception(&failure))
+fn thrown(failure: Failure) -> ToolExit {
+    failed(java_exceptions::exception(&failure))
 }
 
 /// Text that is printed only with `--verbose`.
@@ -77,7 +77,7 @@ async fn show_offsets(client: &mut Client, id: &str, verbose: bool) -> Result<()
 
 async fn show_state(client: &mut Client, group: &DescribedGroup, verbose: bool) -> Result<(), Failure> {
     let id = group.group_id.as_str();
-    let node = client.coordinator(DESCRIBE_CALL, Coordinated::Group(id)).await?;
+    let node = client.coordinator(DESCRIBE_CALL, CoordinatorKey::Group(id)).await?;
     let brokers = client.brokers("listNodes").await?;
     let address = brokers.iter().find(|(broker, _)| *broker == node);
     let address = address.map(|(_, address)| format!("{}:{}", address.host, address.port));

@@ -6,23 +6,23 @@ mod arguments;
 mod changes;
 mod describe;
 
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
 use crate::tools::group_offsets::error;
 use crate::tools::group_tool::GroupTool;
 use crate::tools::options::Options;
-use ottla_remote::client::Client;
-use ottla_remote::client::coordinators::Coordinated;
-use ottla_remote::client::failure::Failure;
-use ottla_remote::client::partitions::TopicPartition;
-use ottla_schema::Message;
-use ottla_schema::describe_share_group_offsets_request::{
+use ottla_client::client::Client;
+use ottla_client::client::coordinators::CoordinatorKey;
+use ottla_client::client::failure::Failure;
+use ottla_client::client::partitions::TopicPartition;
+use ottla_messages::Message;
+use ottla_messages::describe_share_group_offsets_request::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
 };
-use ottla_schema::describe_share_group_offsets_response::{
+use ottla_messages::describe_share_group_offsets_response::{
     DescribeShareGroupOffsetsResponse, DescribeShareGroupOffsetsResponsePartition,
 };
-use ottla_schema::share_group_describe_request::ShareGroupDescribeRequest;
-use ottla_schema::share_group_describe_response::{DescribedGroup, ShareGroupDescribeResponse};
+use ottla_messages::share_group_describe_request::ShareGroupDescribeRequest;
+use ottla_messages::share_group_describe_response::{DescribedGroup, ShareGroupDescribeResponse};
 use std::collections::BTreeMap;
 
 const TOOL: GroupTool = GroupTool {
@@ -33,7 +33,7 @@ const TOOL: GroupTool = GroupTool {
 /// The name of Kafka's admin call, for error messages.
 const DESCRIBE_CALL: &str = "describeShareGroups";
 
-pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
+pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
     let options = Options::parse(include_str!("../help/share-groups.txt"), &arguments)?;
     arguments::check(&options)?;
     let mut client = TOOL.connect(&options)?;
@@ -50,8 +50,8 @@ pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
     }
 }
 
-fn failed(reason: String) -> Ended {
-    Ended::told(error(format_args!(
+fn failed(reason: String) -> ToolExit {
+    ToolExit::told(error(format_args!(
         "Executing share group command failed due to {reason}"
     )))
 }
@@ -62,7 +62,7 @@ async fn described(client: &mut Client, id: &str) -> Result<DescribedGroup, Fail
         ..Default::default()
     };
     let code = |answer: &ShareGroupDescribeResponse| answer.groups.first().map_or(0, |group| group.error_code);
-    let (last, of) = (ShareGroupDescribeRequest::LAST_VERSION, Coordinated::Group(id));
+    let (last, of) = (ShareGroupDescribeRequest::LAST_VERSION, CoordinatorKey::Group(id));
     let answer = client.ask_coordinator(last, DESCRIBE_CALL, of, &request, code).await?;
     let group = answer.groups.into_iter().next().unwrap_or_default();
     Failure::check(group.error_code, group.error_message.as_deref())?;
@@ -81,7 +81,10 @@ async fn start_offsets(
         }],
     };
     let code = |answer: &DescribeShareGroupOffsetsResponse| answer.groups.first().map_or(0, |group| group.error_code);
-    let (last, of) = (DescribeShareGroupOffsetsRequest::LAST_VERSION, Coordinated::Group(id));
+    let (last, of) = (
+        DescribeShareGroupOffsetsRequest::LAST_VERSION,
+        CoordinatorKey::Group(id),
+    );
     let answer = client.ask_coordinator(last, "describeShareGroupOffsets", of, &request, code);
     let group = answer.await?.groups.into_iter().next().unwrap_or_default();
     Failure::check(group.error_code, group.error_message.as_deref())?;

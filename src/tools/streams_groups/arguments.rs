@@ -1,6 +1,6 @@
 //! Checks that the options of `kafka-streams-groups` can be combined.
 
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
 use crate::tools::group_offsets::reset::check_scenarios;
 use crate::tools::group_tool::{
     ACTIONS, check_available, check_describe, check_reset_mode, check_scope, count, refuse_if,
@@ -8,7 +8,7 @@ use crate::tools::group_tool::{
 use crate::tools::options::Options;
 
 /// Checks the options, and reports the first mistake.
-pub fn check(options: &Options) -> Result<(), Ended> {
+pub fn check(options: &Options) -> Result<(), ToolExit> {
     check_available(options)?;
     options.help_or_version("This tool helps to list, or describe streams groups.")?;
     options.require(&["bootstrap-server"])?;
@@ -33,7 +33,7 @@ pub fn check(options: &Options) -> Result<(), Ended> {
 }
 
 /// Checks `--delete` and `--delete-offsets`.
-fn check_delete(options: &Options) -> Result<(), Ended> {
+fn check_delete(options: &Options) -> Result<(), ToolExit> {
     let (has_topics, groups) = (
         count(options, &["input-topic", "all-input-topics"]) > 0,
         options.texts("group"),
@@ -57,7 +57,7 @@ fn check_delete(options: &Options) -> Result<(), Ended> {
     refuse_if(options, groups.len() > 1, &message)
 }
 
-fn check_reset(options: &Options) -> Result<(), Ended> {
+fn check_reset(options: &Options) -> Result<(), ToolExit> {
     if !options.has("reset-offsets") {
         return Ok(());
     }
@@ -67,7 +67,7 @@ fn check_reset(options: &Options) -> Result<(), Ended> {
 }
 
 /// Topics are deleted only together with a group, or with a reset that is executed.
-fn check_internal_topics(options: &Options) -> Result<(), Ended> {
+fn check_internal_topics(options: &Options) -> Result<(), ToolExit> {
     let (resets, executes) = (options.has("reset-offsets"), options.has("execute"));
     if !options.has("delete-all-internal-topics") {
         return refuse_if(

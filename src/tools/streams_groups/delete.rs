@@ -1,20 +1,20 @@
 //! `kafka-streams-groups --delete` and `--delete-offsets`: delete groups with their internal topics, or committed
 //! offsets.
 
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
 use crate::tools::group_offsets::delete::Outcomes;
 use crate::tools::group_offsets::{delete, error};
 use crate::tools::group_tool::quoted;
 use crate::tools::options::Options;
 use crate::tools::streams_groups::{TOOL, described, input_partitions, internal_topics};
-use crate::tools::{java_order, say, thrown};
+use crate::tools::{java_exceptions, java_order, say};
 use ottla_base::types::ErrorCode;
-use ottla_remote::client::Client;
-use ottla_schema::list_groups_response::ListedGroup;
+use ottla_client::client::Client;
+use ottla_messages::list_groups_response::ListedGroup;
 use std::collections::BTreeSet;
 
 /// Deletes the selected groups one by one. A failure is printed, but does not stop the others or change the exit code.
-pub async fn groups(client: &mut Client, options: &Options) -> Result<(), Ended> {
+pub async fn groups(client: &mut Client, options: &Options) -> Result<(), ToolExit> {
     let meant = TOOL.each_meant(client, options).await?;
     let listed = TOOL.groups(client).await?;
     let (mut deleted, mut failed) = (Vec::new(), Vec::new());
@@ -31,7 +31,11 @@ pub async fn groups(client: &mut Client, options: &Options) -> Result<(), Ended>
         for (topic, _) in &failures {
             say(format_args!("Failed to delete internal topic: {topic}"));
         }
-        kept.extend(failures.first().map(|(_, failure)| (id, thrown::exception(failure))));
+        kept.extend(
+            failures
+                .first()
+                .map(|(_, failure)| (id, java_exceptions::exception(failure))),
+        );
     }
     let names = quoted(deleted.iter().map(|(id, _)| id));
     if failed.is_empty() {
@@ -84,7 +88,7 @@ async fn group(
         ));
     };
     if known.group_state != "Empty" {
-        let class = thrown::class(ErrorCode::NonEmptyGroup);
+        let class = java_exceptions::class(ErrorCode::NonEmptyGroup);
         return Err(format!("{class}: Streams group '{id}' is not EMPTY."));
     }
     let mut topics = BTreeSet::new();
@@ -94,16 +98,18 @@ async fn group(
             Ok(group) => topics = internal_topics::of(&group),
             Err(failure) => say(error(format_args!(
                 "Retrieving internal topics failed due to {}",
-                thrown::exception(&failure)
+                java_exceptions::exception(&failure)
             ))),
         }
     }
     let deleted = delete::group(client, id).await;
-    deleted.map(|()| topics).map_err(|failure| thrown::exception(&failure))
+    deleted
+        .map(|()| topics)
+        .map_err(|failure| java_exceptions::exception(&failure))
 }
 
 /// Deletes a group's committed offsets of input topics, and prints the result for each partition.
-pub async fn offsets(client: &mut Client, options: &Options) -> Result<(), Ended> {
+pub async fn offsets(client: &mut Client, options: &Options) -> Result<(), ToolExit> {
     let group = options.text("group")?.unwrap_or_default();
     let mut outcomes = Outcomes::new();
     let partitions = if options.has("all-input-topics") {

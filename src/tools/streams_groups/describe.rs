@@ -1,19 +1,19 @@
 //! `kafka-streams-groups --describe`: prints the offsets, members or state of groups.
 
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
 use crate::tools::group_offsets::error;
 use crate::tools::options::Options;
 use crate::tools::streams_groups::{DESCRIBE_CALL, TOOL, described, subtopologies, thrown, wrapped};
 use crate::tools::table::widest;
 use crate::tools::{java_order, say};
-use ottla_remote::client::coordinators::Coordinated;
-use ottla_remote::client::partitions::{EARLIEST, LATEST, TopicPartition};
-use ottla_remote::client::{Client, offsets};
-use ottla_schema::streams_group_describe_response::{Assignment, DescribedGroup, Member};
+use ottla_client::client::coordinators::CoordinatorKey;
+use ottla_client::client::partitions::{EARLIEST, LATEST, TopicPartition};
+use ottla_client::client::{Client, offsets};
+use ottla_messages::streams_group_describe_response::{Assignment, DescribedGroup, Member};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Offsets are printed unless `--members` or `--state` is given. A group without members has only a state.
-pub async fn run(client: &mut Client, options: &Options) -> Result<(), Ended> {
+pub async fn run(client: &mut Client, options: &Options) -> Result<(), ToolExit> {
     let verbose = options.has("verbose");
     for id in TOOL.meant(client, options).await? {
         let group = described(client, &id).await.map_err(thrown)?;
@@ -28,10 +28,10 @@ pub async fn run(client: &mut Client, options: &Options) -> Result<(), Ended> {
     Ok(())
 }
 
-async fn show_state(client: &mut Client, group: &DescribedGroup, verbose: bool) -> Result<(), Ended> {
+async fn show_state(client: &mut Client, group: &DescribedGroup, verbose: bool) -> Result<(), ToolExit> {
     let id = group.group_id.as_str();
     let node = client
-        .coordinator(DESCRIBE_CALL, Coordinated::Group(id))
+        .coordinator(DESCRIBE_CALL, CoordinatorKey::Group(id))
         .await
         .map_err(thrown)?;
     let brokers = client.brokers("listNodes").await.map_err(thrown)?;
@@ -140,7 +140,7 @@ fn tasks(prefix: &str, assignment: &Assignment) -> String {
 }
 
 /// Prints the lag of each partition that an active task reads. Without a committed offset, the whole log counts as lag.
-async fn show_offsets(client: &mut Client, group: &DescribedGroup, verbose: bool) -> Result<(), Ended> {
+async fn show_offsets(client: &mut Client, group: &DescribedGroup, verbose: bool) -> Result<(), ToolExit> {
     let mut partitions = active_partitions(client, group).await?;
     java_order::sort_partitions(&mut partitions, |partition| partition);
     let starts = look_up(client, &partitions, EARLIEST).await?;
@@ -188,7 +188,7 @@ async fn show_offsets(client: &mut Client, group: &DescribedGroup, verbose: bool
 }
 
 /// The partitions that the active tasks read. A topic may have fewer partitions than its subtopology has tasks.
-async fn active_partitions(client: &mut Client, group: &DescribedGroup) -> Result<Vec<TopicPartition>, Ended> {
+async fn active_partitions(client: &mut Client, group: &DescribedGroup) -> Result<Vec<TopicPartition>, ToolExit> {
     let mut partitions = BTreeSet::new();
     for entry in group.members.iter().flat_map(|member| &member.assignment.active_tasks) {
         for subtopology in subtopologies(group).filter(|known| known.subtopology_id == entry.subtopology_id) {
@@ -213,7 +213,7 @@ async fn look_up(
     client: &mut Client,
     partitions: &[TopicPartition],
     which: i64,
-) -> Result<BTreeMap<TopicPartition, i64>, Ended> {
+) -> Result<BTreeMap<TopicPartition, i64>, ToolExit> {
     let wanted = partitions.iter().map(|partition| (partition.clone(), which)).collect();
     let found = client.offsets(&wanted).await.map_err(thrown)?.into_iter();
     found

@@ -4,11 +4,11 @@ use crate::tools::group_offsets::error;
 use crate::tools::say;
 use crate::tools::streams_groups::{is_source, subtopologies};
 use ottla_base::types::Uuid;
-use ottla_remote::client::failure::Failure;
-use ottla_remote::client::{Client, To};
-use ottla_schema::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
-use ottla_schema::delete_topics_response::DeleteTopicsResponse;
-use ottla_schema::streams_group_describe_response::DescribedGroup;
+use ottla_client::client::failure::Failure;
+use ottla_client::client::{Client, To};
+use ottla_messages::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
+use ottla_messages::delete_topics_response::DeleteTopicsResponse;
+use ottla_messages::streams_group_describe_response::DescribedGroup;
 use regex::Regex;
 use std::collections::BTreeSet;
 

@@ -9,17 +9,17 @@ mod describe;
 mod internal_topics;
 mod reset;
 
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
 use crate::tools::group_offsets::{OffsetsError, error};
 use crate::tools::group_tool::GroupTool;
+use crate::tools::java_exceptions;
 use crate::tools::options::Options;
-use crate::tools::thrown;
-use ottla_remote::client::coordinators::Coordinated;
-use ottla_remote::client::failure::Failure;
-use ottla_remote::client::partitions::TopicPartition;
-use ottla_remote::client::{Client, offsets};
-use ottla_schema::streams_group_describe_request::StreamsGroupDescribeRequest;
-use ottla_schema::streams_group_describe_response::{DescribedGroup, StreamsGroupDescribeResponse, Subtopology};
+use ottla_client::client::coordinators::CoordinatorKey;
+use ottla_client::client::failure::Failure;
+use ottla_client::client::partitions::TopicPartition;
+use ottla_client::client::{Client, offsets};
+use ottla_messages::streams_group_describe_request::StreamsGroupDescribeRequest;
+use ottla_messages::streams_group_describe_response::{DescribedGroup, StreamsGroupDescribeResponse, Subtopology};
 use std::fmt::Display;
 
 const TOOL: GroupTool = GroupTool {
@@ -30,7 +30,7 @@ const TOOL: GroupTool = GroupTool {
 /// The name of Kafka's admin call, for error messages.
 const DESCRIBE_CALL: &str = "describeStreamsGroups";
 
-pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
+pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
     let options = Options::parse(include_str!("../help/streams-groups.txt"), &arguments)?;
     arguments::check(&options)?;
     let mut client = TOOL.connect(&options)?;
@@ -48,24 +48,24 @@ pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
 }
 
 /// Ends the tool with an error on standard output.
-fn failed(reason: impl Display) -> Ended {
-    Ended::failed_openly(error(format_args!(
+fn failed(reason: impl Display) -> ToolExit {
+    ToolExit::failed_openly(error(format_args!(
         "Executing streams group command failed due to {reason}"
     )))
 }
 
-fn ended(error: OffsetsError) -> Ended {
+fn ended(error: OffsetsError) -> ToolExit {
     error.into_ended(failed)
 }
 
 /// For failures that Kafka's tool prints directly.
-fn thrown(failure: Failure) -> Ended {
-    failed(thrown::exception(&failure))
+fn thrown(failure: Failure) -> ToolExit {
+    failed(java_exceptions::exception(&failure))
 }
 
 /// For failures that Kafka's tool prints as the cause of an `ExecutionException`.
-fn wrapped(failure: Failure) -> Ended {
-    failed(thrown::wrapped(&failure))
+fn wrapped(failure: Failure) -> ToolExit {
+    failed(java_exceptions::wrapped(&failure))
 }
 
 async fn described(client: &mut Client, id: &str) -> Result<DescribedGroup, Failure> {
@@ -74,7 +74,7 @@ async fn described(client: &mut Client, id: &str) -> Result<DescribedGroup, Fail
         ..Default::default()
     };
     let code = |answer: &StreamsGroupDescribeResponse| answer.groups.first().map_or(0, |group| group.error_code);
-    let answer = client.ask_coordinator(0, DESCRIBE_CALL, Coordinated::Group(id), &request, code);
+    let answer = client.ask_coordinator(0, DESCRIBE_CALL, CoordinatorKey::Group(id), &request, code);
     let group = answer.await?.groups.into_iter().next().unwrap_or_default();
     Failure::check(group.error_code, group.error_message.as_deref())?;
     Ok(group)
@@ -92,7 +92,7 @@ fn is_source(group: &DescribedGroup, topic: &str) -> bool {
 }
 
 /// The partitions that `--all-input-topics` means: those of source topics for which the group has committed an offset.
-async fn input_partitions(client: &mut Client, id: &str) -> Result<Vec<TopicPartition>, Ended> {
+async fn input_partitions(client: &mut Client, id: &str) -> Result<Vec<TopicPartition>, ToolExit> {
     let group = described(client, id).await.map_err(wrapped)?;
     let committed = offsets::committed(client, id).await.map_err(wrapped)?.into_keys();
     Ok(committed

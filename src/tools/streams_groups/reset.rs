@@ -1,18 +1,18 @@
 //! `kafka-streams-groups --reset-offsets`: changes the committed offsets of input topics, and may delete internal
 //! topics, so that an application begins again without its state. Groups with members are refused.
 
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
 use crate::tools::group_offsets::reset::{NumberOptions, Offsets, check, exported, partitions_of, target};
 use crate::tools::group_offsets::{OffsetsError, error};
 use crate::tools::options::Options;
 use crate::tools::streams_groups::{TOOL, described, ended, failed, input_partitions, internal_topics, wrapped};
-use crate::tools::{java_order, say, thrown};
+use crate::tools::{java_exceptions, java_order, say};
 use ottla_base::types::ErrorCode;
-use ottla_remote::client::partitions::TopicPartition;
-use ottla_remote::client::{Client, offsets};
-use ottla_schema::streams_group_describe_response::DescribedGroup;
+use ottla_client::client::partitions::TopicPartition;
+use ottla_client::client::{Client, offsets};
+use ottla_messages::streams_group_describe_response::DescribedGroup;
 
-pub async fn run(client: &mut Client, options: &Options) -> Result<(), Ended> {
+pub async fn run(client: &mut Client, options: &Options) -> Result<(), ToolExit> {
     let numbers = NumberOptions::read(options).map_err(|wrong| match wrong {
         OffsetsError::Failed(reason) => options.usage(reason),
         OffsetsError::Usage(ended) => ended,
@@ -55,7 +55,7 @@ async fn reset_group(
     options: &Options,
     id: &str,
     numbers: NumberOptions,
-) -> Result<Offsets, Ended> {
+) -> Result<Offsets, ToolExit> {
     let partitions = scope(client, options, id).await?;
     let offsets = target(client, options, id, partitions, numbers).await.map_err(ended)?;
     if options.has("execute") {
@@ -65,7 +65,7 @@ async fn reset_group(
 }
 
 /// Returns the partitions whose offsets are to be reset. `--from-file` needs no scope, because the file lists them.
-async fn scope(client: &mut Client, options: &Options, id: &str) -> Result<Vec<TopicPartition>, Ended> {
+async fn scope(client: &mut Client, options: &Options, id: &str) -> Result<Vec<TopicPartition>, ToolExit> {
     if options.has("all-input-topics") {
         return input_partitions(client, id).await;
     }
@@ -104,7 +104,7 @@ async fn delete_topics(client: &mut Client, options: &Options, group: &Described
         Some((_, failure)) if failure.code == ErrorCode::UnknownTopicOrPartition => {
             "because the topics do not exist.".to_owned()
         }
-        Some((_, failure)) => format!("due to {}", thrown::exception(failure)),
+        Some((_, failure)) => format!("due to {}", java_exceptions::exception(failure)),
     };
     say(error(format_args!(
         "Deleting internal topics for group '{}' failed {why}",

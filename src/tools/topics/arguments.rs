@@ -1,6 +1,6 @@
 //! Checks that the options of `kafka-topics` can be combined, and reads the topic that they describe.
 
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
 use crate::tools::options::Options;
 use crate::tools::output::Output;
 use crate::tools::{complain, say};
@@ -20,7 +20,7 @@ const REPORTS: [&str; 4] = [
 const OTHER_TOOL: &str = " (To alter topic configurations, the kafka-configs tool can be used.)";
 
 /// Checks that there is exactly one action, and that the other options suit it. Also handles `--help` and `--version`.
-pub fn check(options: &Options, format: Output) -> Result<(), Ended> {
+pub fn check(options: &Options, format: Output) -> Result<(), ToolExit> {
     if options.is_empty() {
         return Err(options.usage("Create, delete, describe, or change a topic."));
     }
@@ -41,9 +41,9 @@ pub fn check(options: &Options, format: Output) -> Result<(), Ended> {
 }
 
 /// Checks that the action has the options that it needs.
-fn check_missing(options: &Options, format: Output) -> Result<(), Ended> {
+fn check_missing(options: &Options, format: Output) -> Result<(), ToolExit> {
     if !options.has("bootstrap-server") {
-        return Err(Ended::failed("--bootstrap-server must be specified"));
+        return Err(ToolExit::failed("--bootstrap-server must be specified"));
     }
     if options.has("describe") && options.has("if-exists") {
         match (options.has("topic"), options.has("topic-id")) {
@@ -68,7 +68,7 @@ fn check_missing(options: &Options, format: Output) -> Result<(), Ended> {
 }
 
 /// Checks that each option is given only with the actions that it belongs to, and not with options that contradict it.
-fn check_together(options: &Options) -> Result<(), Ended> {
+fn check_together(options: &Options) -> Result<(), ToolExit> {
     let all_but = |allowed: &[&str]| -> Vec<&'static str> {
         ACTIONS
             .iter()
@@ -112,7 +112,7 @@ pub struct TopicSpec {
 }
 
 impl TopicSpec {
-    pub fn read(options: &Options) -> Result<TopicSpec, Ended> {
+    pub fn read(options: &Options) -> Result<TopicSpec, ToolExit> {
         let assignment = options.text("replica-assignment")?.unwrap_or_default();
         let factor = options.parsed::<i32>("replication-factor")?;
         Ok(TopicSpec {
@@ -129,18 +129,18 @@ impl TopicSpec {
     }
 
     /// Checks the ranges of the replication factor and of the number of partitions.
-    pub fn check(&self) -> Result<(), Ended> {
+    pub fn check(&self) -> Result<(), ToolExit> {
         if self
             .factor
             .is_some_and(|factor| !(1..=i16::MAX.into()).contains(&factor))
         {
             let most = i16::MAX;
-            return Err(Ended::failed(format!(
+            return Err(ToolExit::failed(format!(
                 "The replication factor must be between 1 and {most} inclusive"
             )));
         }
         match self.partitions {
-            Some(..1) => Err(Ended::failed("The partitions must be greater than 0")),
+            Some(..1) => Err(ToolExit::failed("The partitions must be greater than 0")),
             _ => Ok(()),
         }
     }
@@ -148,27 +148,27 @@ impl TopicSpec {
 
 /// Parses a text like `1:2,2:3`: the first partition has replicas on brokers 1 and 2, the second on 2 and 3. All
 /// partitions must have the same number of replicas, and none may list a broker twice.
-fn read_assignment(text: &str) -> Result<Vec<Vec<NodeId>>, Ended> {
+fn read_assignment(text: &str) -> Result<Vec<Vec<NodeId>>, ToolExit> {
     let mut partitions: Vec<Vec<NodeId>> = Vec::new();
     for partition in text.trim_end_matches(',').split(',') {
         let ids = partition.split(':').map(|id| {
             let id = id.trim();
             id.parse::<NodeId>()
-                .map_err(|_| Ended::failed(format!("For input string: \"{id}\"")))
+                .map_err(|_| ToolExit::failed(format!("For input string: \"{id}\"")))
         });
         let ids: Vec<NodeId> = ids.collect::<Result<_, _>>()?;
         let mut seen = BTreeSet::new();
         let twice: BTreeSet<NodeId> = ids.iter().copied().filter(|id| !seen.insert(*id)).collect();
         if !twice.is_empty() {
             let twice: Vec<String> = twice.iter().map(NodeId::to_string).collect();
-            return Err(Ended::failed(format!(
+            return Err(ToolExit::failed(format!(
                 "Partition replica lists may not contain duplicate entries: {}",
                 twice.join(",")
             )));
         }
         if partitions.first().is_some_and(|first| first.len() != ids.len()) {
             let index = partitions.len();
-            return Err(Ended::failed(format!(
+            return Err(ToolExit::failed(format!(
                 "Partition {index} has different replication factor: {ids:?}"
             )));
         }
@@ -178,7 +178,7 @@ fn read_assignment(text: &str) -> Result<Vec<Vec<NodeId>>, Ended> {
 }
 
 /// Reads and validates configs. Like Kafka's tool, this reports mistakes without asking a broker.
-fn read_configs(texts: &[&str]) -> Result<Properties, Ended> {
+fn read_configs(texts: &[&str]) -> Result<Properties, ToolExit> {
     let mut configs = Properties::new();
     for text in texts {
         match text.split('=').map(str::trim).collect::<Vec<_>>()[..] {
@@ -186,22 +186,22 @@ fn read_configs(texts: &[&str]) -> Result<Properties, Ended> {
                 configs.insert(name.to_owned(), value.to_owned());
             }
             _ => {
-                return Err(Ended::failed(
+                return Err(ToolExit::failed(
                     "requirement failed: Invalid topic config: all configs to be added must be in the format \"key=val\".",
                 ));
             }
         }
     }
     if !configs.is_empty() {
-        let judged = BrokerConfig::from_properties(&usual_broker());
+        let judged = BrokerConfig::from_properties(&default_broker());
         let judged = judged.and_then(|broker| topic::validate(&broker, &Properties::new(), &configs));
-        judged.map_err(|error| Ended::failed(error.to_string()))?;
+        judged.map_err(|error| ToolExit::failed(error.to_string()))?;
     }
     Ok(configs)
 }
 
 /// A broker with default settings, against which topic configs are validated.
-fn usual_broker() -> Properties {
+fn default_broker() -> Properties {
     let needed = [
         ("node.id", "1"),
         ("process.roles", "broker"),

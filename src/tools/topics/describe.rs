@@ -3,7 +3,7 @@
 //! The partitions come from DescribeTopicPartitions, which returns them in pages. Metadata is used instead for older
 //! brokers and for `--topic-id`. Configs and reassignments need a request each.
 
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
 use crate::tools::options::Options;
 use crate::tools::output::{Output, number_or_null, numbers, text_or_null};
 use crate::tools::topic_configs::configs;
@@ -11,20 +11,20 @@ use crate::tools::topics::{all_topics, existing};
 use crate::tools::{java_order, output, say};
 use ottla_base::json::Json;
 use ottla_base::types::{ErrorCode, NodeId, Uuid};
-use ottla_remote::client::failure::Failure;
-use ottla_remote::client::{Client, To};
-use ottla_schema::describe_configs_response::DescribeConfigsResult;
-use ottla_schema::describe_topic_partitions_request as partitions_request;
-use ottla_schema::describe_topic_partitions_request::{DescribeTopicPartitionsRequest, TopicRequest};
-use ottla_schema::describe_topic_partitions_response::DescribeTopicPartitionsResponse;
-use ottla_schema::list_partition_reassignments_request::{
+use ottla_client::client::failure::Failure;
+use ottla_client::client::{Client, To};
+use ottla_messages::describe_configs_response::DescribeConfigsResult;
+use ottla_messages::describe_topic_partitions_request as partitions_request;
+use ottla_messages::describe_topic_partitions_request::{DescribeTopicPartitionsRequest, TopicRequest};
+use ottla_messages::describe_topic_partitions_response::DescribeTopicPartitionsResponse;
+use ottla_messages::list_partition_reassignments_request::{
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsTopics,
 };
-use ottla_schema::list_partition_reassignments_response::{
+use ottla_messages::list_partition_reassignments_response::{
     ListPartitionReassignmentsResponse, OngoingPartitionReassignment,
 };
-use ottla_schema::metadata_request::{MetadataRequest, MetadataRequestTopic};
-use ottla_schema::metadata_response::MetadataResponse;
+use ottla_messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
+use ottla_messages::metadata_response::MetadataResponse;
 use std::collections::BTreeMap;
 use std::fmt::Display;
 
@@ -58,7 +58,7 @@ type Moves = BTreeMap<(String, i32), OngoingPartitionReassignment>;
 
 /// Prints a line for each topic and for each of its partitions. `--topics-with-overrides` prints only the lines of
 /// topics, and the options in `Only` print only those of partitions.
-pub async fn run(client: &mut Client, options: &Options, format: Output) -> Result<(), Ended> {
+pub async fn run(client: &mut Client, options: &Options, format: Output) -> Result<(), ToolExit> {
     // An id that is invalid or zero is ignored, and `--topic` decides.
     let id = options
         .text("topic-id")?
@@ -225,7 +225,7 @@ fn line_of_topic(topic: &Described, configs: &DescribeConfigsResult, moves: &Mov
 /// Lists the configs that differ from Kafka's defaults, whether they are set for the topic or for the broker.
 fn overridden(configs: &DescribeConfigsResult) -> String {
     let mut entries: Vec<_> = configs.configs.iter().collect();
-    java_order::sort(&mut entries, java_order::USUAL_ROOM, |config| &config.name);
+    java_order::sort(&mut entries, java_order::DEFAULT_CAPACITY, |config| &config.name);
     let set = entries.iter().filter(|config| config.config_source != DEFAULT_CONFIG);
     let shown = set.map(|config| format!("{}={}", config.name, config.value.as_deref().unwrap_or("null")));
     shown.collect::<Vec<_>>().join(",")
@@ -258,7 +258,7 @@ fn list<T: Display>(entries: &[T]) -> String {
 }
 
 /// Describes the topics that `--topic` selects, or all topics without that option.
-async fn by_name(client: &mut Client, options: &Options) -> Result<Vec<Described>, Ended> {
+async fn by_name(client: &mut Client, options: &Options) -> Result<Vec<Described>, ToolExit> {
     let names: Vec<String> = existing(client, options)
         .await?
         .into_iter()
@@ -328,7 +328,7 @@ async fn in_pages(client: &mut Client, names: &[String], page: i32) -> Result<Ve
 }
 
 /// Describes the topic with this id. A missing one is an error unless `--if-exists` is given.
-async fn by_id(client: &mut Client, options: &Options, id: Uuid) -> Result<Vec<Described>, Ended> {
+async fn by_id(client: &mut Client, options: &Options, id: Uuid) -> Result<Vec<Described>, ToolExit> {
     let known = all_topics(client).await?.topics;
     let shown = |internal: bool| !(internal && options.has("exclude-internal"));
     if !known
@@ -338,7 +338,7 @@ async fn by_id(client: &mut Client, options: &Options, id: Uuid) -> Result<Vec<D
         return if options.has("if-exists") {
             Ok(Vec::new())
         } else {
-            Err(Ended::failed(format!("TopicId '{id}' does not exist as expected")))
+            Err(ToolExit::failed(format!("TopicId '{id}' does not exist as expected")))
         };
     }
     let wanted = MetadataRequestTopic {
@@ -379,7 +379,7 @@ async fn by_metadata(client: &mut Client, topics: Vec<MetadataRequestTopic>) -> 
 }
 
 /// Fetches the reassignments of these topics. Returns none if the broker is too old for the request.
-async fn moves(client: &mut Client, topics: &[Described]) -> Result<Moves, Ended> {
+async fn moves(client: &mut Client, topics: &[Described]) -> Result<Moves, ToolExit> {
     if topics.is_empty() {
         return Ok(Moves::new());
     }

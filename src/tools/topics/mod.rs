@@ -5,7 +5,7 @@
 mod arguments;
 mod describe;
 
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
 use crate::tools::options::Options;
 use crate::tools::output::Output;
 use crate::tools::topics::arguments::TopicSpec;
@@ -14,37 +14,37 @@ use ottla_base::java_regex;
 use ottla_base::json::Json;
 use ottla_base::topics::is_internal;
 use ottla_base::types::{ErrorCode, Uuid};
-use ottla_remote::client::failure::Failure;
-use ottla_remote::client::{Client, To};
-use ottla_schema::create_partitions_request::{
+use ottla_client::client::failure::Failure;
+use ottla_client::client::{Client, To};
+use ottla_messages::create_partitions_request::{
     CreatePartitionsAssignment, CreatePartitionsRequest, CreatePartitionsTopic,
 };
-use ottla_schema::create_partitions_response::CreatePartitionsResponse;
-use ottla_schema::create_topics_request::{
+use ottla_messages::create_partitions_response::CreatePartitionsResponse;
+use ottla_messages::create_topics_request::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
 };
-use ottla_schema::create_topics_response::CreateTopicsResponse;
-use ottla_schema::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
-use ottla_schema::delete_topics_response::DeleteTopicsResponse;
-use ottla_schema::metadata_response::MetadataResponse;
+use ottla_messages::create_topics_response::CreateTopicsResponse;
+use ottla_messages::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
+use ottla_messages::delete_topics_response::DeleteTopicsResponse;
+use ottla_messages::metadata_response::MetadataResponse;
 use regex::Regex;
 
 /// Printed when a topic with a period or an underscore in its name is created.
 const COLLIDE: &str = "WARNING: Due to limitations in metric names, topics with a period ('.') or underscore ('_') could collide. \
                        To avoid issues it is best to use either, but not both.";
 
-pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
+pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
     let options = Options::parse_with(include_str!("../help/topics.txt"), &[output::OPTION], &arguments)?;
     let format = Output::read(&options, &["create", "alter", "delete"])?;
     arguments::check(&options, format)?;
     let client = admin(&options)?;
     act(client, &options, format).await.map_err(|error| {
         let text = format!("Error while executing topic command : {}", error.into_text());
-        format.failure(Ended::failed_openly(text))
+        format.failure(ToolExit::failed_openly(text))
     })
 }
 
-async fn act(mut client: Client, options: &Options, format: Output) -> Result<(), Ended> {
+async fn act(mut client: Client, options: &Options, format: Output) -> Result<(), ToolExit> {
     if options.has("create") {
         create(&mut client, options).await
     } else if options.has("alter") {
@@ -65,7 +65,7 @@ async fn act(mut client: Client, options: &Options, format: Output) -> Result<()
 }
 
 /// Creates one topic. With `--if-not-exists`, a topic that already exists is no error and prints nothing.
-async fn create(client: &mut Client, options: &Options) -> Result<(), Ended> {
+async fn create(client: &mut Client, options: &Options) -> Result<(), ToolExit> {
     let wanted = TopicSpec::read(options)?;
     if wanted.name.contains(['.', '_']) {
         say(COLLIDE);
@@ -106,7 +106,7 @@ async fn create(client: &mut Client, options: &Options) -> Result<(), Ended> {
 }
 
 /// `--alter`: raises the number of partitions of all matching topics to `--partitions`.
-async fn add_partitions(client: &mut Client, options: &Options) -> Result<(), Ended> {
+async fn add_partitions(client: &mut Client, options: &Options) -> Result<(), ToolExit> {
     let wanted = TopicSpec::read(options)?;
     let topics = existing(client, options).await?;
     if topics.is_empty() {
@@ -138,7 +138,7 @@ async fn add_partitions(client: &mut Client, options: &Options) -> Result<(), En
 }
 
 /// Deletes all matching topics with one request. Prints nothing if that succeeds.
-async fn delete(client: &mut Client, options: &Options) -> Result<(), Ended> {
+async fn delete(client: &mut Client, options: &Options) -> Result<(), ToolExit> {
     let topics = existing(client, options).await?;
     if topics.is_empty() {
         return Ok(());
@@ -162,18 +162,18 @@ async fn delete(client: &mut Client, options: &Options) -> Result<(), Ended> {
 }
 
 /// Like `matching`, but fails if there are no such topics, unless `--if-exists` is given.
-async fn existing(client: &mut Client, options: &Options) -> Result<Vec<(String, usize)>, Ended> {
+async fn existing(client: &mut Client, options: &Options) -> Result<Vec<(String, usize)>, ToolExit> {
     let topics = matching(client, options).await?;
     match options.text("topic")? {
         Some(name) if !name.is_empty() && topics.is_empty() && !options.has("if-exists") => {
-            Err(Ended::failed(format!("Topic '{name}' does not exist as expected")))
+            Err(ToolExit::failed(format!("Topic '{name}' does not exist as expected")))
         }
         _ => Ok(topics),
     }
 }
 
 /// Returns the topics that `--topic` selects, sorted by name, each with its number of partitions.
-async fn matching(client: &mut Client, options: &Options) -> Result<Vec<(String, usize)>, Ended> {
+async fn matching(client: &mut Client, options: &Options) -> Result<Vec<(String, usize)>, ToolExit> {
     let pattern = options.text("topic")?.map(pattern).transpose()?;
     let cluster = all_topics(client).await?;
     let wanted = |name: &str| {
@@ -199,8 +199,8 @@ pub async fn all_topics(client: &mut Client) -> Result<MetadataResponse, Failure
 
 /// Compiles a list of topic names or regular expressions, separated by commas. The result matches only whole names.
 /// Spaces, and quotes around the list, are removed.
-pub fn pattern(text: &str) -> Result<Regex, Ended> {
+pub fn pattern(text: &str) -> Result<Regex, ToolExit> {
     let text = text.trim().replace(',', "|").replace(' ', "");
     let text = text.trim_matches(['"', '\'']);
-    java_regex::whole(text).map_err(|_| Ended::failed(format!("{text} is an invalid regex.")))
+    java_regex::whole(text).map_err(|_| ToolExit::failed(format!("{text} is an invalid regex.")))
 }

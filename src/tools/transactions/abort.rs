@@ -4,17 +4,17 @@
 //! `forceTerminateTransaction` asks the coordinator, which ends the transaction on all of its partitions.
 
 use crate::tools::commands::Arguments;
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
 use crate::tools::transactions::{failed, producers};
-use ottla_remote::client::coordinators::Coordinated;
-use ottla_remote::client::failure::Failure;
-use ottla_remote::client::partitions::TopicPartition;
-use ottla_remote::client::{Client, To};
-use ottla_schema::Message;
-use ottla_schema::init_producer_id_request::InitProducerIdRequest;
-use ottla_schema::init_producer_id_response::InitProducerIdResponse;
-use ottla_schema::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest};
-use ottla_schema::write_txn_markers_response::WriteTxnMarkersResponse;
+use ottla_client::client::coordinators::CoordinatorKey;
+use ottla_client::client::failure::Failure;
+use ottla_client::client::partitions::TopicPartition;
+use ottla_client::client::{Client, To};
+use ottla_messages::Message;
+use ottla_messages::init_producer_id_request::InitProducerIdRequest;
+use ottla_messages::init_producer_id_response::InitProducerIdResponse;
+use ottla_messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest};
+use ottla_messages::write_txn_markers_response::WriteTxnMarkersResponse;
 
 /// The error if neither `--start-offset` nor `--producer-id` is given.
 const UNNAMED: &str = "The transaction to abort must be identified either with --start-offset (for brokers on 3.0 or above) or with \
@@ -30,12 +30,12 @@ struct Producer {
 
 /// Aborts a hanging transaction by writing the marker that its coordinator will never write. The transaction is
 /// identified by `--start-offset`, or by the producer's id and epochs for brokers that cannot describe their producers.
-pub async fn hanging(client: &mut Client, arguments: &Arguments) -> Result<(), Ended> {
+pub async fn hanging(client: &mut Client, arguments: &Arguments) -> Result<(), ToolExit> {
     let partition = producers::wanted(arguments);
-    let missing = |option: &str| Ended::failed(format!("Missing required argument {option}"));
+    let missing = |option: &str| ToolExit::failed(format!("Missing required argument {option}"));
     let producer = match (arguments.number("--start-offset"), arguments.number("--producer-id")) {
         (Some(start), _) => starting_at(client, &partition, start).await?,
-        (None, None) => return Err(Ended::failed(UNNAMED)),
+        (None, None) => return Err(ToolExit::failed(UNNAMED)),
         (None, Some(id)) => {
             let epoch = arguments
                 .number("--producer-epoch")
@@ -66,7 +66,7 @@ pub async fn hanging(client: &mut Client, arguments: &Arguments) -> Result<(), E
 }
 
 /// Finds the producer whose open transaction begins at this offset of the partition.
-async fn starting_at(client: &mut Client, partition: &TopicPartition, start: i64) -> Result<Producer, Ended> {
+async fn starting_at(client: &mut Client, partition: &TopicPartition, start: i64) -> Result<Producer, ToolExit> {
     let known = producers::producers(client, partition, None).await;
     let known = known.map_err(|failure| {
         failed(
@@ -78,7 +78,7 @@ async fn starting_at(client: &mut Client, partition: &TopicPartition, start: i64
         .iter()
         .find(|producer| producer.current_txn_start_offset == start && start >= 0);
     let found = found.ok_or_else(|| {
-        Ended::failed(format!(
+        ToolExit::failed(format!(
             "Could not find any open transactions starting at offset {start} on partition {partition}"
         ))
     })?;
@@ -112,7 +112,7 @@ async fn write_marker(client: &mut Client, partition: &TopicPartition, producer:
 }
 
 /// Ends the transaction of a transactional id: a new producer with the same id fences the old one.
-pub async fn by_id(client: &mut Client, arguments: &Arguments) -> Result<(), Ended> {
+pub async fn by_id(client: &mut Client, arguments: &Arguments) -> Result<(), ToolExit> {
     let id = arguments.text("--transactionalId").unwrap_or_default();
     let request = InitProducerIdRequest {
         transactional_id: Some(id.into()),
@@ -120,7 +120,7 @@ pub async fn by_id(client: &mut Client, arguments: &Arguments) -> Result<(), End
         ..InitProducerIdRequest::default()
     };
     let code = |answer: &InitProducerIdResponse| answer.error_code;
-    let of = Coordinated::Transactions(id);
+    let of = CoordinatorKey::Transactions(id);
     let last = InitProducerIdRequest::LAST_VERSION;
     let answer = client.ask_coordinator(last, "fenceProducer", of, &request, code).await;
     let done = answer.and_then(|answer| Failure::check(answer.error_code, None));

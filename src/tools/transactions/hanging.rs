@@ -6,50 +6,50 @@
 //! `unknown_to_coordinators` drops those that a coordinator will still end.
 
 use crate::tools::commands::Arguments;
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
 use crate::tools::table;
 use crate::tools::transactions::producers::producers;
 use crate::tools::transactions::{failed, listings, partitions, state_of};
 use ottla_base::error_code::ErrorCode;
 use ottla_base::system;
 use ottla_base::types::NodeId;
-use ottla_remote::client::Client;
-use ottla_remote::client::failure::Failure;
-use ottla_remote::client::partitions::TopicPartition;
-use ottla_schema::describe_producers_response::ProducerState;
-use ottla_schema::list_transactions_request::ListTransactionsRequest;
+use ottla_client::client::Client;
+use ottla_client::client::failure::Failure;
+use ottla_client::client::partitions::TopicPartition;
+use ottla_messages::describe_producers_response::ProducerState;
+use ottla_messages::list_transactions_request::ListTransactionsRequest;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// One minute in milliseconds.
 const MINUTE: i64 = 60_000;
 /// Default of `--max-transaction-timeout`, in minutes. It equals the default of the broker's
 /// `transaction.max.timeout.ms`.
-const USUAL_MINUTES: i64 = 15;
+const DEFAULT_MINUTES: i64 = 15;
 
 /// Open transactions by producer id, with the partitions that they are open on.
 type OpenTransactions = BTreeMap<i64, Vec<(TopicPartition, ProducerState)>>;
 
 /// Prints the hanging transactions of a topic or a broker. Nothing is aborted: the table has the values that the
 /// command `abort` needs.
-pub async fn find(client: &mut Client, arguments: &Arguments) -> Result<(), Ended> {
+pub async fn find(client: &mut Client, arguments: &Arguments) -> Result<(), ToolExit> {
     let topic = arguments.text("--topic");
     let broker: Option<NodeId> = arguments.number("--broker-id");
     if topic.is_none() && broker.is_none() {
-        return Err(Ended::failed(
+        return Err(ToolExit::failed(
             "The `find-hanging` command requires either --topic or --broker-id to limit the scope of the search",
         ));
     }
     let partition: Option<i32> = arguments.number("--partition");
     let searched = match (topic, partition) {
         (None, Some(_)) => {
-            return Err(Ended::failed(
+            return Err(ToolExit::failed(
                 "The --partition argument requires --topic to be provided",
             ));
         }
         (Some(topic), Some(index)) => vec![TopicPartition::new(topic, index)],
         _ => scope(client, topic, broker).await?,
     };
-    let minutes = arguments.number("--max-transaction-timeout").unwrap_or(USUAL_MINUTES);
+    let minutes = arguments.number("--max-transaction-timeout").unwrap_or(DEFAULT_MINUTES);
     let open = open(client, &searched, broker, minutes * MINUTE)
         .await
         .map_err(|failure| {
@@ -66,7 +66,11 @@ pub async fn find(client: &mut Client, arguments: &Arguments) -> Result<(), Ende
 }
 
 /// Returns the partitions of one topic or of all. With a broker, only those that have a replica there.
-async fn scope(client: &mut Client, topic: Option<&str>, broker: Option<NodeId>) -> Result<Vec<TopicPartition>, Ended> {
+async fn scope(
+    client: &mut Client,
+    topic: Option<&str>,
+    broker: Option<NodeId>,
+) -> Result<Vec<TopicPartition>, ToolExit> {
     let named = topic.map(|topic| BTreeSet::from([topic]));
     let known = client.topics("describeTopics", named.as_ref()).await;
     let mut found = Vec::new();
@@ -114,7 +118,7 @@ async fn open(
 async fn unknown_to_coordinators(
     client: &mut Client,
     open: OpenTransactions,
-) -> Result<Vec<(TopicPartition, ProducerState)>, Ended> {
+) -> Result<Vec<(TopicPartition, ProducerState)>, ToolExit> {
     let mut hanging = Vec::new();
     if open.is_empty() {
         return Ok(hanging);

@@ -8,20 +8,20 @@ mod hanging;
 mod producers;
 
 use crate::tools::commands::{Arguments, NotRun};
-use crate::tools::ended::Ended;
-use crate::tools::{Entrance, connect, java_order, table};
+use crate::tools::exit::ToolExit;
+use crate::tools::{Bootstrap, connect, java_order, table};
 use ottla_base::error_code::ErrorCode;
 use ottla_base::system;
 use ottla_base::types::NodeId;
-use ottla_remote::client::coordinators::Coordinated;
-use ottla_remote::client::failure::Failure;
-use ottla_remote::client::partitions::TopicPartition;
-use ottla_remote::client::{Client, To};
-use ottla_schema::describe_transactions_request::DescribeTransactionsRequest;
-use ottla_schema::describe_transactions_response::DescribeTransactionsResponse;
-use ottla_schema::list_transactions_request::ListTransactionsRequest;
-use ottla_schema::list_transactions_response::ListTransactionsResponse;
-use ottla_schema::{Message, describe_transactions_response as described, list_transactions_response as listed};
+use ottla_client::client::coordinators::CoordinatorKey;
+use ottla_client::client::failure::Failure;
+use ottla_client::client::partitions::TopicPartition;
+use ottla_client::client::{Client, To};
+use ottla_messages::describe_transactions_request::DescribeTransactionsRequest;
+use ottla_messages::describe_transactions_response::DescribeTransactionsResponse;
+use ottla_messages::list_transactions_request::ListTransactionsRequest;
+use ottla_messages::list_transactions_response::ListTransactionsResponse;
+use ottla_messages::{Message, describe_transactions_response as described, list_transactions_response as listed};
 use std::path::Path;
 
 /// Options with numeric values, and their Java types.
@@ -36,22 +36,22 @@ const NUMBERS: [(&str, &str); 8] = [
     ("--producer-epoch", "Short"),
 ];
 
-pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
+pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
     let help = include_str!("../help/transactions.txt");
     let arguments = Arguments::parse(help, &arguments, &NUMBERS).map_err(|wrong| match wrong {
         // Kafka's tool prints the help to standard output, but exits with an error code.
-        NotRun::Help(help) => Ended::failed_openly(help.trim_end()),
+        NotRun::Help(help) => ToolExit::failed_openly(help.trim_end()),
         wrong => wrong.into(),
     })?;
     let bootstrap = arguments.text("--bootstrap-server").unwrap_or_default();
     let config = arguments.text("--command-config");
     if let Some(file) = config.filter(|file| !Path::new(file).exists()) {
         let more = "Enable debug logging for additional detail.";
-        return Err(Ended::failed(format!(
+        return Err(ToolExit::failed(format!(
             "Failed to load admin client properties: {file}. {more}"
         )));
     }
-    let mut client = connect(&Entrance::Brokers(bootstrap), config)?;
+    let mut client = connect(&Bootstrap::Brokers(bootstrap), config)?;
     match arguments.command {
         "list" => list(&mut client, &arguments).await,
         "describe" => describe(&mut client, &arguments).await,
@@ -63,8 +63,8 @@ pub async fn run(arguments: Vec<String>) -> Result<(), Ended> {
 }
 
 /// Ends the tool with the wording that Kafka's tool has for all failed requests.
-fn failed(what: impl std::fmt::Display, failure: &Failure) -> Ended {
-    Ended::failed(format!(
+fn failed(what: impl std::fmt::Display, failure: &Failure) -> ToolExit {
+    ToolExit::failed(format!(
         "{what}: {failure}. Enable debug logging for additional detail."
     ))
 }
@@ -91,7 +91,7 @@ async fn listings(
     Ok(found)
 }
 
-async fn list(client: &mut Client, arguments: &Arguments) -> Result<(), Ended> {
+async fn list(client: &mut Client, arguments: &Arguments) -> Result<(), ToolExit> {
     let pattern = arguments.text("--transactional-id-pattern");
     let request = ListTransactionsRequest {
         // -1 lists transactions regardless of how long they have been running.
@@ -124,7 +124,7 @@ async fn state_of(client: &mut Client, id: &str) -> Result<(NodeId, described::T
     let last = DescribeTransactionsRequest::LAST_VERSION;
     let code =
         |answer: &DescribeTransactionsResponse| answer.transaction_states.first().map_or(0, |state| state.error_code);
-    let of = Coordinated::Transactions(id);
+    let of = CoordinatorKey::Transactions(id);
     let answer = client
         .ask_coordinator(last, "describeTransactions", of, &request, code)
         .await?;
@@ -152,7 +152,7 @@ fn partitions(state: &described::TransactionState) -> Vec<TopicPartition> {
 }
 
 /// Prints one transaction. Start time and duration are `None` if no transaction is open.
-async fn describe(client: &mut Client, arguments: &Arguments) -> Result<(), Ended> {
+async fn describe(client: &mut Client, arguments: &Arguments) -> Result<(), ToolExit> {
     let id = arguments.text("--transactional-id").unwrap_or_default();
     let what = format!("Failed to describe transaction state of transactional-id `{id}`");
     let (coordinator, state) = state_of(client, id).await.map_err(|failure| failed(what, &failure))?;

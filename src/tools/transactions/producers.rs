@@ -1,16 +1,16 @@
 //! `kafka-transactions describe-producers`: lists the producers that write to a partition.
 
 use crate::tools::commands::Arguments;
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
 use crate::tools::table;
 use crate::tools::transactions::failed;
 use ottla_base::error_code::ErrorCode;
 use ottla_base::types::NodeId;
-use ottla_remote::client::failure::Failure;
-use ottla_remote::client::partitions::TopicPartition;
-use ottla_remote::client::{Client, To};
-use ottla_schema::describe_producers_request::{DescribeProducersRequest, TopicRequest};
-use ottla_schema::describe_producers_response::{DescribeProducersResponse, ProducerState};
+use ottla_client::client::failure::Failure;
+use ottla_client::client::partitions::TopicPartition;
+use ottla_client::client::{Client, To};
+use ottla_messages::describe_producers_request::{DescribeProducersRequest, TopicRequest};
+use ottla_messages::describe_producers_response::{DescribeProducersResponse, ProducerState};
 use std::collections::BTreeSet;
 
 /// Returns the partition that the command line names.
@@ -55,7 +55,7 @@ pub async fn leader(client: &mut Client, partition: &TopicPartition) -> Result<N
 
 /// Prints a row for each producer that the partition remembers. With `--broker-id`, that replica is asked instead of
 /// the leader.
-pub async fn describe(client: &mut Client, arguments: &Arguments) -> Result<(), Ended> {
+pub async fn describe(client: &mut Client, arguments: &Arguments) -> Result<(), ToolExit> {
     let partition = wanted(arguments);
     let broker = arguments.number("--broker-id");
     let found = producers(client, &partition, broker).await.map_err(|failure| {

@@ -3,21 +3,21 @@
 use crate::members::{GROUP_ID, Member, REBALANCE_MS, SESSION_MS};
 use crate::topics::NUMBERS;
 use bytes::Bytes;
-use ottla_base::system::simulated::chance;
+use ottla_base::system::simulated::random;
 use ottla_base::types::ErrorCode;
-use ottla_schema::Message;
-use ottla_schema::consumer_protocol_assignment::{ConsumerProtocolAssignment, TopicPartition};
-use ottla_schema::consumer_protocol_subscription::ConsumerProtocolSubscription;
-use ottla_schema::heartbeat_request::HeartbeatRequest;
-use ottla_schema::heartbeat_response::HeartbeatResponse;
-use ottla_schema::join_group_request::{JoinGroupRequest, JoinGroupRequestProtocol};
-use ottla_schema::join_group_response::JoinGroupResponse;
-use ottla_schema::leave_group_request::LeaveGroupRequest;
-use ottla_schema::leave_group_response::LeaveGroupResponse;
-use ottla_schema::sync_group_request::{SyncGroupRequest, SyncGroupRequestAssignment};
-use ottla_schema::sync_group_response::SyncGroupResponse;
-use ottla_schema::wire::Reader;
-use ottla_schema::writer::Writer;
+use ottla_messages::Message;
+use ottla_messages::consumer_protocol_assignment::{ConsumerProtocolAssignment, TopicPartition};
+use ottla_messages::consumer_protocol_subscription::ConsumerProtocolSubscription;
+use ottla_messages::heartbeat_request::HeartbeatRequest;
+use ottla_messages::heartbeat_response::HeartbeatResponse;
+use ottla_messages::join_group_request::{JoinGroupRequest, JoinGroupRequestProtocol};
+use ottla_messages::join_group_response::JoinGroupResponse;
+use ottla_messages::leave_group_request::LeaveGroupRequest;
+use ottla_messages::leave_group_response::LeaveGroupResponse;
+use ottla_messages::sync_group_request::{SyncGroupRequest, SyncGroupRequestAssignment};
+use ottla_messages::sync_group_response::SyncGroupResponse;
+use ottla_messages::wire::Reader;
+use ottla_messages::writer::Writer;
 use std::io;
 
 /// Joins if necessary. Returns the error code, or `None` without a response.
@@ -98,7 +98,7 @@ fn assign_at_random(joined: &JoinGroupResponse) -> Vec<SyncGroupRequestAssignmen
     }
     let mut shares = vec![Vec::new(); joined.members.len()];
     for index in 0..NUMBERS.partitions {
-        shares[chance::below(joined.members.len() as u64) as usize].push(index);
+        shares[random::below(joined.members.len() as u64) as usize].push(index);
     }
     let assignments = joined.members.iter().zip(shares).map(|(member, partitions)| {
         let topic = NUMBERS.name.into();

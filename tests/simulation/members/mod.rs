@@ -12,7 +12,7 @@ use crate::history::History;
 use crate::members::commits::Commits;
 use crate::topics::NUMBERS;
 use compact_str::CompactString;
-use ottla_base::system::simulated::chance;
+use ottla_base::system::simulated::random;
 use ottla_base::types::Uuid;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -58,7 +58,7 @@ struct Member {
 
 impl Group {
     pub fn new(history: Arc<History>) -> Arc<Group> {
-        let protocols: &[Protocol] = match chance::below(3) {
+        let protocols: &[Protocol] = match random::below(3) {
             0 => &[Protocol::Classic],
             1 => &[Protocol::Consumer],
             _ => &[Protocol::Classic, Protocol::Consumer],
@@ -76,11 +76,11 @@ impl Group {
 
     /// Runs one consumer after the other under this name.
     pub async fn consume(self: Arc<Self>, name: String, stop: watch::Receiver<bool>) {
-        let is_static = chance::once_in(3);
+        let is_static = random::once_in(3);
         let mut member = self.member(&name, is_static);
         while !*stop.borrow() {
             self.poll(&mut member).await;
-            match chance::below(90) {
+            match random::below(90) {
                 0 => member = self.member(&name, is_static),
                 1 => {
                     member.leave().await;
@@ -88,10 +88,10 @@ impl Group {
                 }
                 2 => {
                     // It may be replaced meanwhile, and does not know that when it commits.
-                    sleep(Duration::from_millis(chance::below(3 * SESSION_MS as u64))).await;
+                    sleep(Duration::from_millis(random::below(3 * SESSION_MS as u64))).await;
                     self.commit_all(&mut member).await;
                 }
-                _ => sleep(Duration::from_millis(chance::below(600))).await,
+                _ => sleep(Duration::from_millis(random::below(600))).await,
             }
         }
     }
@@ -112,7 +112,7 @@ impl Group {
     }
 
     fn member(&self, name: &str, is_static: bool) -> Member {
-        let protocol = self.protocols[chance::below(self.protocols.len() as u64) as usize];
+        let protocol = self.protocols[random::below(self.protocols.len() as u64) as usize];
         self.history
             .note(format_args!("{name} starts: {protocol:?}, static: {is_static}"));
         Member {

@@ -1,4 +1,4 @@
-//! Fixed sequences of events for classic members, which the stories play.
+//! Fixed sequences of events for classic members, which the scenarios play.
 
 use crate::cluster::brokers;
 use crate::history::History;
@@ -28,7 +28,7 @@ pub async fn come_and_go_without_followers(history: Arc<History>) {
     if classic::heartbeat(&mut staying, coordinator).await != Some(ErrorCode::RebalanceInProgress.code()) {
         history.wrong("the leave was ignored");
     }
-    net::mend_all();
+    net::heal_all();
     poll_often(&group, &mut staying).await;
     brokers().iter().for_each(|broker| net::cut(*broker, coordinator as u8));
     // This leaves an uncommitted record behind.

@@ -5,9 +5,9 @@
 
 use crate::config::retriever::allowed;
 use crate::config::{BrokerConfig, tls};
-use crate::identity::issuer::{Issuer, KeySource};
-use crate::identity::jwt::Expected;
-use crate::web::file_of;
+use crate::http_client::file_of;
+use crate::oauth::issuer::{Issuer, KeySource};
+use crate::oauth::jwt::Expected;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;

@@ -6,8 +6,8 @@ use crate::config::value::Value;
 use crate::config::values::Values;
 use crate::config::voters::Address;
 use crate::config::{Properties, cross_checks, implicit, keys, listener, topic, voters};
-use crate::identity::issuer::Issuers;
-use crate::identity::wallet::Wallets;
+use crate::oauth::issuer::Issuers;
+use crate::oauth::token_cache::TokenCaches;
 use crate::tls::Stores;
 use crate::types::NodeId;
 use std::path::Path;
@@ -79,7 +79,7 @@ pub struct BrokerConfig {
     /// Cached public keys of OAuth identity providers, for checking the tokens of clients.
     pub(super) issuers: Arc<Issuers>,
     /// Cached OAuth tokens with which this node logs in to other nodes.
-    pub(super) wallets: Arc<Wallets>,
+    pub(super) token_caches: Arc<TokenCaches>,
     /// Problems that do not prevent the start. They are logged once.
     pub warnings: Vec<String>,
 }
@@ -99,7 +99,7 @@ impl BrokerConfig {
         Ok(BrokerConfig {
             tls: self.tls.clone(),
             issuers: self.issuers.clone(),
-            wallets: self.wallets.clone(),
+            token_caches: self.token_caches.clone(),
             tells_anew: self.tells_anew,
             ..config
         })
@@ -141,7 +141,7 @@ impl BrokerConfig {
             warnings: Vec::new(),
             tls: Arc::default(),
             issuers: Arc::default(),
-            wallets: Arc::default(),
+            token_caches: Arc::default(),
             implicit,
             tells_anew: false,
             advertised,

@@ -2,11 +2,11 @@
 
 use crate::config::value::Value;
 use crate::config::{BrokerConfig, ConfigError, Properties, java_options, keys, tls};
-use crate::identity::assertion::{Assertion, Signing};
-use crate::identity::retriever::{Endpoint, Grant, Retriever};
-use crate::identity::wallet::{Refresh, Wallet};
+use crate::http_client::{Timeouts, file_of, has_scheme};
 use crate::json::Json;
-use crate::web::{Patience, file_of, has_scheme};
+use crate::oauth::assertion::{Assertion, Signing};
+use crate::oauth::retriever::{Endpoint, Grant, Retriever};
+use crate::oauth::token_cache::{Refresh, TokenCache};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -19,15 +19,15 @@ const URL: &str = "sasl.oauthbearer.token.endpoint.url";
 impl BrokerConfig {
     /// The tokens with which this node logs in to other nodes on this listener. `options` contains the options of the
     /// JAAS login.
-    pub fn own_tokens(&self, listener: &str, options: &BTreeMap<String, String>) -> Result<Arc<Wallet>, String> {
+    pub fn own_tokens(&self, listener: &str, options: &BTreeMap<String, String>) -> Result<Arc<TokenCache>, String> {
         let value = |name: &str| self.mechanism_value(listener, "OAUTHBEARER", name);
         let given = Given { value: &value, options };
-        Ok(self.wallets.of(given.retriever()?, given.refresh()?))
+        Ok(self.token_caches.of(given.retriever()?, given.refresh()?))
     }
 }
 
 /// The source of a client's tokens, from its properties. `options` contains the options of the JAAS login.
-pub fn tokens_of_client(given: &Properties, options: &BTreeMap<String, String>) -> Result<Arc<Wallet>, String> {
+pub fn tokens_of_client(given: &Properties, options: &BTreeMap<String, String>) -> Result<Arc<TokenCache>, String> {
     let value = |name: &str| match (given.get(name), keys::broker(name)) {
         (Some(text), Some(key)) => key.parse(text),
         (None, Some(key)) => key.default_value(),
@@ -36,7 +36,7 @@ pub fn tokens_of_client(given: &Properties, options: &BTreeMap<String, String>) 
         (None, None) => Ok(Value::Null),
     };
     let given = Given { value: &value, options };
-    Ok(Arc::new(Wallet::new(given.retriever()?, given.refresh()?)))
+    Ok(Arc::new(TokenCache::new(given.retriever()?, given.refresh()?)))
 }
 
 /// The two sources of OAuth settings, so that nodes and clients can share the code that reads them.
@@ -130,10 +130,10 @@ impl Given<'_> {
                 ));
             }
         };
-        let usual = Patience::default();
+        let usual = Timeouts::default();
         Ok(Retriever::Endpoint(Box::new(Endpoint {
             settings: tls::client_settings(self.options).map_err(|error| error.to_string())?,
-            patience: Patience {
+            timeout: Timeouts {
                 connect: self.time("sasl.login.connect.timeout.ms")?.unwrap_or(usual.connect),
                 read: self.time("sasl.login.read.timeout.ms")?.unwrap_or(usual.read),
             },

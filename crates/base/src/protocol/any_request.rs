@@ -4,9 +4,9 @@
 use crate::protocol::header;
 use crate::protocol::header::Prefix;
 use bytes::Bytes;
-use ottla_schema::Message;
-use ottla_schema::wire::{DecodeError, Reader};
-use ottla_schema::writer::Writer;
+use ottla_messages::Message;
+use ottla_messages::wire::{DecodeError, Reader};
+use ottla_messages::writer::Writer;
 
 /// A request of any type.
 pub trait AnyRequest: Send + Sync {

@@ -6,10 +6,10 @@
 use crate::protocol::any_request::AnyRequest;
 use bytes::Bytes;
 use compact_str::CompactString;
-use ottla_schema::Message;
-use ottla_schema::request_header::RequestHeader;
-use ottla_schema::wire::{DecodeError, Reader};
-use ottla_schema::writer::{TooLong, Writer};
+use ottla_messages::Message;
+use ottla_messages::request_header::RequestHeader;
+use ottla_messages::wire::{DecodeError, Reader};
+use ottla_messages::writer::{TooLong, Writer};
 
 /// API key of ApiVersions.
 pub const API_VERSIONS: i16 = 18;

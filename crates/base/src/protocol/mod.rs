@@ -1,4 +1,4 @@
-//! Headers, features and principals of Kafka's protocol. The messages themselves are in the crate `ottla_schema`.
+//! Headers, features and principals of Kafka's protocol. The messages themselves are in the crate `ottla_messages`.
 //!
 //! Begin with `header`, which every request and response passes through.
 

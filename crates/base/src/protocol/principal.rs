@@ -5,10 +5,10 @@
 
 use bytes::Bytes;
 use compact_str::CompactString;
-use ottla_schema::Message;
-use ottla_schema::default_principal_data::DefaultPrincipalData;
-use ottla_schema::wire::Reader;
-use ottla_schema::writer::{TooLong, Writer};
+use ottla_messages::Message;
+use ottla_messages::default_principal_data::DefaultPrincipalData;
+use ottla_messages::wire::Reader;
+use ottla_messages::writer::{TooLong, Writer};
 use std::fmt;
 
 /// Version of the encoding, which is written in front of the data.

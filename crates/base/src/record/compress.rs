@@ -241,7 +241,7 @@ const ZSTD_HELD: usize = 1 << 20;
 /// From this level on, zstd would use windows above 8 MiB, for which some consumers do not have enough memory.
 const FIRST_ZSTD_LEVEL_WITH_LARGE_WINDOWS: i32 = 20;
 /// 2^23 bytes are 8 MiB.
-const LARGEST_ZSTD_WINDOW_LOG: u32 = 23;
+const MAX_ZSTD_WINDOW_LOG: u32 = 23;
 
 impl Zstd {
     fn new(level: i32) -> Zstd {
@@ -263,7 +263,7 @@ impl Zstd {
             Zstd::Held { level, plain } => {
                 let mut encoder = zstd::Encoder::new(Vec::new(), *level)?;
                 if *level >= FIRST_ZSTD_LEVEL_WITH_LARGE_WINDOWS {
-                    encoder.window_log(LARGEST_ZSTD_WINDOW_LOG)?;
+                    encoder.window_log(MAX_ZSTD_WINDOW_LOG)?;
                 }
                 encoder.write_all(plain)?;
                 let written = encoder.write(bytes)?;

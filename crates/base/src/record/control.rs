@@ -9,11 +9,11 @@ use crate::record::build::{BatchBuilder, BatchSpec};
 use crate::record::compress::Compression;
 use crate::types::{NodeId, Timestamp};
 use bytes::Bytes;
-use ottla_schema::Message;
-use ottla_schema::k_raft_version_record::KRaftVersionRecord;
-use ottla_schema::leader_change_message::{LeaderChangeMessage, Voter};
-use ottla_schema::snapshot_footer_record::SnapshotFooterRecord;
-use ottla_schema::snapshot_header_record::SnapshotHeaderRecord;
+use ottla_messages::Message;
+use ottla_messages::k_raft_version_record::KRaftVersionRecord;
+use ottla_messages::leader_change_message::{LeaderChangeMessage, Voter};
+use ottla_messages::snapshot_footer_record::SnapshotFooterRecord;
+use ottla_messages::snapshot_header_record::SnapshotHeaderRecord;
 
 /// Type of a control record. Its number is in the record's key, and follows from the order of the variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -165,7 +165,7 @@ fn skip_nullable(source: &mut (impl Source + ?Sized)) -> Option<i32> {
 mod tests {
     use super::*;
     use crate::record::varint::{put_nullable, put_varint, put_varlong};
-    use crate::system::seeded::Chance;
+    use crate::system::seeded::SeededRandom;
     use std::io::{BufReader, Read, Result};
 
     impl Record<'_> {
@@ -184,24 +184,24 @@ mod tests {
         }
     }
 
-    fn records(chance: &mut Chance) -> Vec<u8> {
+    fn records(random: &mut SeededRandom) -> Vec<u8> {
         let (mut out, mut scratch) = (Vec::new(), Vec::new());
-        for offset in 0..chance.index(6) as i64 {
+        for offset in 0..random.index(6) as i64 {
             let (text, mut header_bytes) = ([7; 200], Vec::new());
-            let header_count = chance.index(3) as u32;
+            let header_count = random.index(3) as u32;
             for _ in 0..header_count {
-                put_nullable(&mut header_bytes, Some(&text[..chance.index(5)]));
+                put_nullable(&mut header_bytes, Some(&text[..random.index(5)]));
                 put_nullable(
                     &mut header_bytes,
-                    Some(&text[..chance.index(80)]).filter(|text| text.len() > 9),
+                    Some(&text[..random.index(80)]).filter(|text| text.len() > 9),
                 );
             }
             let record = Record {
                 attributes: 0,
                 offset,
-                timestamp: 1 << chance.index(60),
-                key: Some(&text[..chance.index(20)]).filter(|text| text.len() > 3),
-                value: Some(&text[..chance.index(200)]),
+                timestamp: 1 << random.index(60),
+                key: Some(&text[..random.index(20)]).filter(|text| text.len() > 3),
+                value: Some(&text[..random.index(200)]),
                 header_count,
                 header_bytes: &header_bytes,
             };
@@ -210,17 +210,17 @@ mod tests {
         out
     }
 
-    fn spoil(chance: &mut Chance, bytes: &mut Vec<u8>) {
-        for _ in 0..chance.index(4) {
-            let at = chance.index(bytes.len());
-            match chance.index(4) {
+    fn spoil(random: &mut SeededRandom, bytes: &mut Vec<u8>) {
+        for _ in 0..random.index(4) {
+            let at = random.index(bytes.len());
+            match random.index(4) {
                 0 => bytes.truncate(at),
-                1 => bytes.insert(at, [0, 1, 0x7f, 0x80, 0xff][chance.index(5)]),
+                1 => bytes.insert(at, [0, 1, 0x7f, 0x80, 0xff][random.index(5)]),
                 _ => bytes
                     .iter_mut()
                     .skip(at)
                     .take(1)
-                    .for_each(|byte| *byte = chance.index(256) as u8),
+                    .for_each(|byte| *byte = random.index(256) as u8),
             }
         }
     }
@@ -240,12 +240,12 @@ mod tests {
 
     #[test]
     fn record_validation_does_not_depend_on_buffer_boundaries() {
-        let mut chance = Chance(0x9e37_79b9);
+        let mut random = SeededRandom(0x9e37_79b9);
         let mut found = [0; 2];
         for round in 0..20_000 {
-            let mut bytes = records(&mut chance);
-            spoil(&mut chance, &mut bytes);
-            let (window, fails) = (1 + chance.index(300), chance.index(2) == 1);
+            let mut bytes = records(&mut random);
+            spoil(&mut random, &mut bytes);
+            let (window, fails) = (1 + random.index(300), random.index(2) == 1);
             let stream = || Stream::new(BufReader::with_capacity(window, Decompressor(&bytes, fails)));
             let (mut quick, mut plain) = (stream(), stream());
             loop {

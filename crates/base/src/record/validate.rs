@@ -90,8 +90,8 @@ impl Accepted {
 
     /// Raises the append time to `earliest`, if the batch has one that is a little earlier. If it is much earlier, the clock was set back.
     pub fn append_not_before(&mut self, earliest: Timestamp) {
-        const LONGEST_VALIDATION_MS: i64 = 30_000;
-        let shortly_before = earliest.saturating_sub(LONGEST_VALIDATION_MS)..earliest;
+        const MAX_VALIDATION_MS: i64 = 30_000;
+        let shortly_before = earliest.saturating_sub(MAX_VALIDATION_MS)..earliest;
         if self.append_time.is_some_and(|time| shortly_before.contains(&time)) {
             let old = self.header;
             (self.append_time, self.header.max_timestamp) = (Some(earliest), earliest);

@@ -1,6 +1,6 @@
 //! Access to the operating system: tasks, threads, time, randomness, sockets and flushes.
 //!
-//! All other modules use these functions instead of the system's own (`tests/doors.rs` checks this). With the feature
+//! All other modules use these functions instead of the system's own (`tests/layering.rs` checks this). With the feature
 //! `simulation`, the same names belong to a simulated machine. Whole clusters then run on one thread, in virtual time
 //! and reproducible by a seed.
 //!
@@ -12,8 +12,8 @@ pub mod crash_point;
 mod enough_threads;
 mod heap;
 pub mod kernel_tls;
+mod line_writer;
 mod names;
-mod outlet;
 mod output;
 mod page_cache;
 pub mod pauses;
@@ -27,11 +27,11 @@ mod scratch;
 pub mod seeded;
 mod service_manager;
 mod shared_cells;
+mod signals;
 #[cfg(feature = "simulation")]
 pub mod simulated;
 mod socket_options;
 pub mod standard_error;
-mod stopping;
 mod test_folder;
 mod turns;
 
@@ -46,14 +46,14 @@ pub use portable::portable_io;
 pub use real::*;
 // These names take precedence over the same names in `real`.
 #[cfg(feature = "schedules")]
-pub use scheduled::{Home, JoinHandle, Worker, fail_next_flush, spawn, spawn_blocking};
+pub use scheduled::{JoinHandle, RuntimeHandle, Worker, fail_next_flush, spawn, spawn_blocking};
 pub use scratch::Scratch;
 pub use service_manager::notify_service_manager;
 pub use shared_cells::SharedCells;
+pub use signals::{asked_to_stop, stop_signal, stop_when_input_ends};
 #[cfg(feature = "simulation")]
 pub use simulated::machine::*;
 pub use socket_options::SocketOptions;
-pub use stopping::{asked_to_stop, stop_signal, stop_when_input_ends};
 pub use test_folder::TestFolder;
 pub use turns::Turns;
 

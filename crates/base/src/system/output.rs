@@ -1,13 +1,13 @@
 //! Standard output. A closed terminal is not an error.
 
-use crate::system::outlet::Outlet;
+use crate::system::line_writer::LineWriter;
 use crate::system::standard_error;
 use std::fmt::Display;
 use std::io;
 use std::io::Write;
 use std::time::Duration;
 
-static OUTPUT: Outlet = Outlet::new("standard-output", rustix::stdio::stdout);
+static OUTPUT: LineWriter = LineWriter::new("standard-output", rustix::stdio::stdout);
 
 /// Maximum time for which an ending process waits for a slow reader.
 const LAST_WORDS: Duration = Duration::from_secs(5);

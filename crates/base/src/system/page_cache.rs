@@ -46,12 +46,12 @@ fn has_no_disk(file: &File) -> bool {
 #[cfg(target_os = "linux")]
 fn in_memory(file: &File, position: u64, length: usize) -> usize {
     use std::os::fd::AsRawFd;
-    const MOST_PAGES: usize = 256;
+    const MAX_PAGES: usize = 256;
     let page = rustix::param::page_size();
     // A mapping must begin at a page boundary.
     let before = (position % page as u64) as usize;
-    let pages = (before + length).div_ceil(page).min(MOST_PAGES);
-    let mut states = [0; MOST_PAGES];
+    let pages = (before + length).div_ceil(page).min(MAX_PAGES);
+    let mut states = [0; MAX_PAGES];
     // SAFETY: the mapping is never accessed, and ends in this block.
     unsafe {
         let (shared, fd) = (libc::MAP_SHARED, file.as_raw_fd());

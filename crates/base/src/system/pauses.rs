@@ -14,13 +14,13 @@ static SEED: LazyLock<Option<u64>> = LazyLock::new(|| std::env::var("OTTLA_PAUSE
 static THREADS: AtomicU64 = AtomicU64::new(0);
 
 thread_local! {
-    static CHANCE: Cell<u64> = const { Cell::new(0) };
+    static RANDOM: Cell<u64> = const { Cell::new(0) };
 }
 
 /// On average, one of this many locks is delayed.
 const RARITY: u64 = 1_000;
 /// Maximum length of a pause in microseconds.
-const LONGEST_US: u64 = 20_000;
+const MAX_PAUSE_US: u64 = 20_000;
 
 /// Called before each lock is taken.
 #[inline(always)]
@@ -33,15 +33,15 @@ pub fn maybe_pause() {
 }
 
 fn pause(seed: u64) {
-    let drawn = CHANCE.get();
+    let drawn = RANDOM.get();
     let drawn = match drawn {
         // First lock of this thread.
         0 => mix(seed ^ mix(THREADS.fetch_add(1, Ordering::Relaxed))) | 1,
         drawn => mix(drawn),
     };
-    CHANCE.set(drawn);
+    RANDOM.set(drawn);
     if drawn.is_multiple_of(RARITY) {
-        std::thread::sleep(Duration::from_micros((drawn >> 32) % LONGEST_US));
+        std::thread::sleep(Duration::from_micros((drawn >> 32) % MAX_PAUSE_US));
     }
 }
 

@@ -21,7 +21,7 @@ use tokio::task::block_in_place;
 
 pub use tokio::net::{TcpListener, TcpStream};
 /// Handle of the runtime in which a task runs. Other threads can start tasks through it.
-pub use tokio::runtime::Handle as Home;
+pub use tokio::runtime::Handle as RuntimeHandle;
 pub use tokio::task::JoinHandle;
 pub use tokio::time::Instant;
 
@@ -76,14 +76,14 @@ pub fn container() -> Option<Container> {
 
 /// Total time for which all runtime threads have been busy, and their number.
 pub fn worked() -> (Duration, usize) {
-    let metrics = Home::current().metrics();
+    let metrics = RuntimeHandle::current().metrics();
     let threads = metrics.num_workers();
     let worked = (0..threads).map(|thread| metrics.worker_total_busy_duration(thread));
     (worked.sum(), threads)
 }
 
 /// Fills the buffer with random bytes from the operating system. They are good enough for secrets.
-pub fn fill_by_chance(bytes: &mut [u8]) -> io::Result<()> {
+pub fn fill_random(bytes: &mut [u8]) -> io::Result<()> {
     getrandom::fill(bytes).map_err(|error| io::Error::other(error.to_string()))
 }
 
@@ -100,7 +100,7 @@ pub fn pause(time: Duration) {
 
 /// Runs a function that may block. On a runtime thread, the other tasks of that thread move to another thread first.
 pub fn may_take_long<T>(act: impl FnOnce() -> T) -> T {
-    match Home::try_current() {
+    match RuntimeHandle::try_current() {
         Ok(home) if home.runtime_flavor() == RuntimeFlavor::MultiThread => block_in_place(act),
         _ => act(),
     }

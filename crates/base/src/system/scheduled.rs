@@ -62,11 +62,11 @@ pub fn spawn_blocking<T: Send + 'static>(act: impl FnOnce() -> T + Send + 'stati
 }
 
 /// Handle of the runtime. With shuttle there is only one.
-pub struct Home;
+pub struct RuntimeHandle;
 
-impl Home {
-    pub fn current() -> Home {
-        Home
+impl RuntimeHandle {
+    pub fn current() -> RuntimeHandle {
+        RuntimeHandle
     }
 
     pub fn id(&self) -> u8 {

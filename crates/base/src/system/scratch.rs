@@ -48,9 +48,9 @@ impl Scratch {
     fn make_in(place: &Path) -> io::Result<Scratch> {
         let mut swept = io::Error::from(io::ErrorKind::NotFound);
         for _ in 0..ATTEMPTS {
-            let mut chance = [0; 8];
-            system::fill_by_chance(&mut chance)?;
-            let path = place.join(format!("{PREFIX}{:016x}", u64::from_ne_bytes(chance)));
+            let mut random = [0; 8];
+            system::fill_random(&mut random)?;
+            let path = place.join(format!("{PREFIX}{:016x}", u64::from_ne_bytes(random)));
             // Other users of this machine must not see the data.
             DirBuilder::new().mode(0o700).create(&path)?;
             match take(&path) {

@@ -2,9 +2,9 @@
 //! runs are only useful as long as these sequences do not change.
 
 /// A random generator (xorshift) with the same numbers in every run. The seed must not be zero.
-pub struct Chance(pub u64);
+pub struct SeededRandom(pub u64);
 
-impl Chance {
+impl SeededRandom {
     /// The next number.
     #[inline]
     pub fn draw(&mut self) -> u64 {
@@ -58,6 +58,6 @@ mod tests {
             [split.draw(), split.draw()],
             [0xe220_a839_7b1d_cdaf, 0x6e78_9e6a_a1b9_65f4]
         );
-        assert_eq!(Chance(88_172_645_463_325_252).draw(), 8_748_534_153_485_358_512);
+        assert_eq!(SeededRandom(88_172_645_463_325_252).draw(), 8_748_534_153_485_358_512);
     }
 }

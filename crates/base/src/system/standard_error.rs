@@ -1,6 +1,6 @@
 //! Standard error: log lines and panic messages, in the order in which they occur.
 
-use crate::system::outlet::Outlet;
+use crate::system::line_writer::LineWriter;
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::cell::Cell;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -8,7 +8,7 @@ use std::panic::PanicHookInfo;
 use std::thread;
 use std::time::Duration;
 
-static ERRORS: Outlet = Outlet::new("standard-error", rustix::stdio::stderr);
+static ERRORS: LineWriter = LineWriter::new("standard-error", rustix::stdio::stderr);
 
 thread_local! {
     /// Number of the client that causes the current log lines of this thread; 0 for this process itself.

@@ -15,7 +15,7 @@ use ring::{digest, pbkdf2};
 use std::num::NonZeroU32;
 
 /// Maximum number of iterations; a file with more would only delay the start.
-const MOST_ROUNDS: u32 = 10_000_000;
+const MAX_ROUNDS: u32 = 10_000_000;
 
 /// Purpose of a key that PKCS#12 derives from a password. The number is part of the hashed input.
 #[derive(Clone, Copy)]
@@ -97,8 +97,8 @@ fn prepare(mut algorithm: Der<'_>, password: &str) -> Result<Decryption, String>
     let salt = parameters.field(OCTET_STRING).ok_or_else(unreadable)?;
     let rounds = parameters.number().ok_or_else(unreadable)?;
     let hash = &digest::SHA1_FOR_LEGACY_USE_ONLY;
-    let key = derive(hash, Use::Key, password, Salting { salt, rounds }, length);
-    let start = derive(hash, Use::Start, password, Salting { salt, rounds }, 8);
+    let key = derive(hash, Use::Key, password, KeyDerivation { salt, rounds }, length);
+    let start = derive(hash, Use::Start, password, KeyDerivation { salt, rounds }, 8);
     Ok(Decryption { cipher, key, start })
 }
 
@@ -131,7 +131,7 @@ fn by_parameters(mut parameters: Der<'_>, password: &str) -> Result<Decryption, 
         .field(OCTET_STRING)
         .filter(|_| by == DERIVED)
         .ok_or_else(unsupported)?;
-    let rounds = derivation.number().ok_or_else(unsupported)?.min(MOST_ROUNDS);
+    let rounds = derivation.number().ok_or_else(unsupported)?.min(MAX_ROUNDS);
     derivation.number(); // The optional length of the key.
     let hash = derivation.enter(SEQUENCE).and_then(|mut hash| hash.field(OBJECT_ID));
     // The last number of the object id names the HMAC. SHA-1 is the default.
@@ -152,7 +152,7 @@ fn by_parameters(mut parameters: Der<'_>, password: &str) -> Result<Decryption, 
 }
 
 /// The parameters that make a password expensive to guess.
-pub struct Salting<'a> {
+pub struct KeyDerivation<'a> {
     pub salt: &'a [u8],
     pub rounds: u32,
 }
@@ -162,7 +162,7 @@ pub fn derive(
     hash: &'static digest::Algorithm,
     purpose: Use,
     password: &str,
-    Salting { salt, rounds }: Salting<'_>,
+    KeyDerivation { salt, rounds }: KeyDerivation<'_>,
     length: usize,
 ) -> Vec<u8> {
     let block = hash.block_len();
@@ -178,7 +178,7 @@ pub fn derive(
     while key.len() < length {
         let first = [&vec![purpose as u8; block][..], &input].concat();
         let mut hashed = digest::digest(hash, &first);
-        for _ in 1..rounds.min(MOST_ROUNDS) {
+        for _ in 1..rounds.min(MAX_ROUNDS) {
             hashed = digest::digest(hash, hashed.as_ref());
         }
         key.extend_from_slice(hashed.as_ref());

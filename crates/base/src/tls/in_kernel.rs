@@ -25,7 +25,7 @@ const GOOD_FOR: u64 = 1 << 37;
 /// Estimated overhead of each response, which also counts towards this limit.
 const EACH: u64 = 32;
 /// Maximum number of key changes by a client, because each one costs time.
-const MOST_CHANGES: u32 = 1_000;
+const MAX_CHANGES: u32 = 1_000;
 
 /// TLS alerts, each as level and description.
 const CLOSE_NOTIFY: [u8; 2] = [1, 0];
@@ -142,7 +142,7 @@ impl InKernel {
     fn follow(&self) -> io::Result<()> {
         let mut keys = self.keys.lock();
         keys.changes += 1;
-        if !kernel_tls::renews() || keys.changes > MOST_CHANGES {
+        if !kernel_tls::renews() || keys.changes > MAX_CHANGES {
             return Err(self.worn_out());
         }
         let (version, next) = (keys.connection.protocol_version(), keys.connection.update_rx_secret());

@@ -110,7 +110,7 @@ fn check(safe: &[u8], mut integrity: Der<'_>, password: &str) -> Result<(), Stri
         hash,
         Use::Integrity,
         password,
-        encrypted::Salting { salt, rounds },
+        encrypted::KeyDerivation { salt, rounds },
         hash.output_len(),
     );
     hmac::verify(&hmac::Key::new(by, &key), safe, sum).map_err(|_| "the password does not fit".to_owned())

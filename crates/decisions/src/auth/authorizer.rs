@@ -28,7 +28,7 @@ pub struct Authorizer {
 
 /// The principal that sent a request, and its address.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Asker {
+pub struct Requester {
     /// Written `User:name`.
     pub principal: String,
     pub host: IpAddr,
@@ -83,7 +83,13 @@ impl Authorizer {
 
     /// Decides whether the operation is allowed. An ACL that denies it takes precedence over all that allow it. The
     /// result names the deciding rule, for the audit log; `Rule::allows` gives the answer.
-    pub fn judge<'a>(&self, acls: &'a Acls, asker: &Asker, operation: Operation, resource: Resource<'_>) -> Rule<'a> {
+    pub fn judge<'a>(
+        &self,
+        acls: &'a Acls,
+        asker: &Requester,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> Rule<'a> {
         if self.super_users.contains(&asker.principal) {
             return Rule::SuperUser;
         }
@@ -102,7 +108,7 @@ impl Authorizer {
 
     /// Whether the principal may have more rights from another address: an ACL allows something only elsewhere, or
     /// denies something only here. With an unspecified address, each ACL for a host or a subnet counts.
-    pub fn may_gain_elsewhere(&self, acls: &Acls, asker: &Asker) -> bool {
+    pub fn may_gain_elsewhere(&self, acls: &Acls, asker: &Requester) -> bool {
         let mut for_one_host = acls.naming(&asker.principal).filter(|acl| acl.host != WILDCARD);
         let denies = |acl: &Acl| acl.permission_type == Permission::Deny.code();
         let gains = |acl| asker.host.is_unspecified() || denies(acl) == is_at(acl, asker.host);
@@ -111,7 +117,7 @@ impl Authorizer {
 
     /// Whether the principal may do this on at least one resource of the type. A denied prefix overrides all allowed
     /// names and prefixes that begin with it.
-    pub fn judge_any(&self, acls: &Acls, asker: &Asker, operation: Operation, kind: ResourceType) -> bool {
+    pub fn judge_any(&self, acls: &Acls, asker: &Requester, operation: Operation, kind: ResourceType) -> bool {
         let nameless = match kind {
             ResourceType::Topic => Resource::Topic(NAMELESS),
             ResourceType::Group => Resource::Group(NAMELESS),

@@ -11,7 +11,7 @@ use sha2::{Digest, Sha256, Sha512};
 use std::num::NonZeroU32;
 
 /// Minimum number of iterations, as in Kafka. With fewer, a password would be too easy to guess from its stored keys.
-pub(crate) const FEWEST_ITERATIONS: i32 = 4096;
+pub(crate) const MIN_ITERATIONS: i32 = 4096;
 
 /// Hash function of a SCRAM mechanism. The numbers are those of Kafka's protocol and of the metadata log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,7 +1,7 @@
 //! Delegation tokens (KIP-48): a user creates a token with which others can log in as this user for a limited time,
 //! without the password.
 
-use crate::auth::scram::{FEWEST_ITERATIONS, Mechanism};
+use crate::auth::scram::{MIN_ITERATIONS, Mechanism};
 use crate::metadata::{DelegationToken, ScramCredential};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -30,12 +30,12 @@ impl Secret<'_> {
         let password = BASE64_STANDARD.encode(self.sign(token_id));
         // The token id is unique and its signature unpredictable, so a random salt adds nothing.
         let salt = token_id.as_bytes();
-        let salted = hash.salted_password(&password, salt, FEWEST_ITERATIONS);
+        let salted = hash.salted_password(&password, salt, MIN_ITERATIONS);
         ScramCredential {
             salt: salt.to_vec().into(),
             stored_key: hash.stored_key(&salted).into(),
             server_key: hash.server_key(&salted).into(),
-            iterations: FEWEST_ITERATIONS,
+            iterations: MIN_ITERATIONS,
         }
     }
 }

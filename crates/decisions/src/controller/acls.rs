@@ -7,15 +7,15 @@ use crate::controller::refusal::answer;
 use crate::controller::{Controller, MAX_RECORDS_PER_COMMAND, Moment, Outcome, Refusal};
 use crate::metadata::{Acl, MetadataRecord, MetadataVersion};
 use ottla_base::types::{ErrorCode, Uuid};
-use ottla_schema::create_acls_request::{AclCreation, CreateAclsRequest};
-use ottla_schema::create_acls_response::{AclCreationResult, CreateAclsResponse};
-use ottla_schema::delete_acls_response::{DeleteAclsFilterResult, DeleteAclsMatchingAcl, DeleteAclsResponse};
-use ottla_schema::remove_access_control_entry_record::RemoveAccessControlEntryRecord;
+use ottla_messages::create_acls_request::{AclCreation, CreateAclsRequest};
+use ottla_messages::create_acls_response::{AclCreationResult, CreateAclsResponse};
+use ottla_messages::delete_acls_response::{DeleteAclsFilterResult, DeleteAclsMatchingAcl, DeleteAclsResponse};
+use ottla_messages::remove_access_control_entry_record::RemoveAccessControlEntryRecord;
 use std::collections::{BTreeSet, HashSet};
 
 /// Maximum number of ACLs in a DeleteAcls response. The response lists the matches of each filter, and several filters
 /// can match the same ACLs.
-const MOST_SHOWN: usize = 10 * MAX_RECORDS_PER_COMMAND;
+const MAX_SHOWN: usize = 10 * MAX_RECORDS_PER_COMMAND;
 /// An ACL counts once more towards that limit for each time that its names have this many bytes.
 const LONG_NAMES: usize = 256;
 
@@ -73,7 +73,7 @@ impl Controller {
     /// Deletes all ACLs that match any of the filters.
     pub fn delete_acls(&self, filters: &[Filter<'_>]) -> Outcome<DeleteAclsResponse> {
         let mut removed: BTreeSet<Uuid> = BTreeSet::new();
-        let (mut filter_results, mut left) = (Vec::with_capacity(filters.len()), MOST_SHOWN);
+        let (mut filter_results, mut left) = (Vec::with_capacity(filters.len()), MAX_SHOWN);
         for filter in filters {
             let matching = filter.among(self.image().acls()).map_while(|(id, acl)| {
                 let bytes = acl.resource_name.len() + acl.principal.len() + acl.host.len();

@@ -3,10 +3,10 @@
 
 use crate::controller::Controller;
 use crate::metadata::{MetadataRecord, MetadataVersion, ResourceKind, feature};
-use ottla_schema::abort_transaction_record::AbortTransactionRecord;
-use ottla_schema::begin_transaction_record::BeginTransactionRecord;
-use ottla_schema::config_record::ConfigRecord;
-use ottla_schema::end_transaction_record::EndTransactionRecord;
+use ottla_messages::abort_transaction_record::AbortTransactionRecord;
+use ottla_messages::begin_transaction_record::BeginTransactionRecord;
+use ottla_messages::config_record::ConfigRecord;
+use ottla_messages::end_transaction_record::EndTransactionRecord;
 
 impl Controller {
     /// Returns the records to append before the first command. `bootstrap` holds the records that formatting the

@@ -10,15 +10,15 @@ use crate::controller::{Controller, Moment, Note, Outcome, Refusal};
 use crate::metadata::{Broker, MetadataRecord, feature};
 use ottla_base::clock::Uptime;
 use ottla_base::types::{ErrorCode, NodeId, Uuid};
-use ottla_schema::broker_heartbeat_request::BrokerHeartbeatRequest;
-use ottla_schema::broker_heartbeat_response::BrokerHeartbeatResponse;
-use ottla_schema::broker_registration_change_record::BrokerRegistrationChangeRecord;
-use ottla_schema::broker_registration_request::BrokerRegistrationRequest;
-use ottla_schema::broker_registration_response::BrokerRegistrationResponse;
-use ottla_schema::register_broker_record::{BrokerEndpoint, BrokerFeature, RegisterBrokerRecord};
-use ottla_schema::unregister_broker_record::UnregisterBrokerRecord;
-use ottla_schema::unregister_broker_request::UnregisterBrokerRequest;
-use ottla_schema::unregister_broker_response::UnregisterBrokerResponse;
+use ottla_messages::broker_heartbeat_request::BrokerHeartbeatRequest;
+use ottla_messages::broker_heartbeat_response::BrokerHeartbeatResponse;
+use ottla_messages::broker_registration_change_record::BrokerRegistrationChangeRecord;
+use ottla_messages::broker_registration_request::BrokerRegistrationRequest;
+use ottla_messages::broker_registration_response::BrokerRegistrationResponse;
+use ottla_messages::register_broker_record::{BrokerEndpoint, BrokerFeature, RegisterBrokerRecord};
+use ottla_messages::unregister_broker_record::UnregisterBrokerRecord;
+use ottla_messages::unregister_broker_request::UnregisterBrokerRequest;
+use ottla_messages::unregister_broker_response::UnregisterBrokerResponse;
 use std::collections::BTreeSet;
 
 /// From this version on, the request contains the broker epoch that the broker had when it last stopped cleanly
@@ -534,7 +534,7 @@ mod tests {
     use super::*;
     use crate::controller::testing::World;
     use crate::metadata::{NO_LEADER, Partition};
-    use ottla_schema::broker_registration_request::Listener;
+    use ottla_messages::broker_registration_request::Listener;
 
     fn partition(world: &World, topic: Uuid) -> Partition {
         (**world.image().partition(topic, 0).unwrap()).clone()
@@ -666,7 +666,7 @@ mod tests {
         let mut world = World::with_brokers(1);
         let name = feature::ELIGIBLE_LEADER_REPLICAS.into();
         world.write(vec![
-            ottla_schema::feature_level_record::FeatureLevelRecord { name, feature_level: 0 }.into(),
+            ottla_messages::feature_level_record::FeatureLevelRecord { name, feature_level: 0 }.into(),
         ]);
         let topic = world.topic("a", 1, 1);
         world.fence(0);

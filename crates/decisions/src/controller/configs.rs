@@ -8,14 +8,14 @@ use compact_str::CompactString;
 use ottla_base::config::alter::{Change, Operation, ResourceType, Rules};
 use ottla_base::config::{ConfigError, Properties, alter, keys};
 use ottla_base::types::ErrorCode;
-use ottla_schema::alter_configs_request::AlterConfigsRequest;
-use ottla_schema::alter_configs_response::AlterConfigsResponse;
-use ottla_schema::clear_elr_record::ClearElrRecord;
-use ottla_schema::config_record::ConfigRecord;
-use ottla_schema::incremental_alter_configs_request::IncrementalAlterConfigsRequest;
-use ottla_schema::incremental_alter_configs_response::IncrementalAlterConfigsResponse;
-use ottla_schema::partition_change_record::PartitionChangeRecord;
-use ottla_schema::{
+use ottla_messages::alter_configs_request::AlterConfigsRequest;
+use ottla_messages::alter_configs_response::AlterConfigsResponse;
+use ottla_messages::clear_elr_record::ClearElrRecord;
+use ottla_messages::config_record::ConfigRecord;
+use ottla_messages::incremental_alter_configs_request::IncrementalAlterConfigsRequest;
+use ottla_messages::incremental_alter_configs_response::IncrementalAlterConfigsResponse;
+use ottla_messages::partition_change_record::PartitionChangeRecord;
+use ottla_messages::{
     alter_configs_request, alter_configs_response, incremental_alter_configs_request,
     incremental_alter_configs_response,
 };
@@ -23,7 +23,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const MIN_ISR: &str = "min.insync.replicas";
 /// Checking more resources in one request would delay elections for seconds, even if none of them changes.
-const MOST_RESOURCES: usize = 50_000;
+const MAX_RESOURCES: usize = 50_000;
 
 /// Result for one resource. Both APIs use it.
 struct ResourceResult {
@@ -126,7 +126,7 @@ impl Controller {
         validate_only: bool,
         alter: impl Fn(&ConfigResource, &T) -> Result<Vec<MetadataRecord>, Refusal>,
     ) -> Outcome<Vec<ResourceResult>> {
-        if wanted.len() > MOST_RESOURCES {
+        if wanted.len() > MAX_RESOURCES {
             let refused = wanted
                 .into_iter()
                 .map(|resource| resource.refused(Refusal::bare(ErrorCode::PolicyViolation)));
@@ -444,7 +444,7 @@ fn values(configs: &[alter_configs_request::AlterableConfig]) -> Properties {
 mod tests {
     use super::*;
     use crate::controller::testing::World;
-    use ottla_schema::incremental_alter_configs_request as incremental;
+    use ottla_messages::incremental_alter_configs_request as incremental;
 
     fn resource(kind: i8, name: &str, configs: &[(&str, i8, Option<&str>)]) -> incremental::AlterConfigsResource {
         let config = |(name, config_operation, value): &(&str, i8, Option<&str>)| incremental::AlterableConfig {
@@ -539,7 +539,7 @@ mod tests {
             configs: Vec::new(),
         };
         let request = IncrementalAlterConfigsRequest {
-            resources: (0..=MOST_RESOURCES).map(resource).collect(),
+            resources: (0..=MAX_RESOURCES).map(resource).collect(),
             validate_only: true,
         };
         let reply =
@@ -684,7 +684,7 @@ mod tests {
         let topic = world.assigned_topic("a", &[&[0, 1]]);
         assert_eq!(alter(&mut world, 2, "a", &[("min.insync.replicas", 0, Some("2"))]).0, 0);
         world.fence(0);
-        let request = ottla_schema::unregister_broker_request::UnregisterBrokerRequest { broker_id: 0 };
+        let request = ottla_messages::unregister_broker_request::UnregisterBrokerRequest { broker_id: 0 };
         world.run(|controller, _| controller.unregister_broker(&request));
         assert!(!world.image().partition(topic, 0).unwrap().may_be_elected(0));
     }

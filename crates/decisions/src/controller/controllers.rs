@@ -3,11 +3,11 @@
 
 use crate::controller::{Controller, Outcome};
 use ottla_base::types::{ErrorCode, NodeId};
-use ottla_schema::controller_registration_request::ControllerRegistrationRequest;
-use ottla_schema::controller_registration_response::ControllerRegistrationResponse;
-use ottla_schema::register_controller_record::{ControllerEndpoint, ControllerFeature, RegisterControllerRecord};
-use ottla_schema::unregister_controller_record::UnregisterControllerRecord;
-use ottla_schema::unregister_controller_response::UnregisterControllerResponse;
+use ottla_messages::controller_registration_request::ControllerRegistrationRequest;
+use ottla_messages::controller_registration_response::ControllerRegistrationResponse;
+use ottla_messages::register_controller_record::{ControllerEndpoint, ControllerFeature, RegisterControllerRecord};
+use ottla_messages::unregister_controller_record::UnregisterControllerRecord;
+use ottla_messages::unregister_controller_response::UnregisterControllerResponse;
 
 impl Controller {
     /// Stores the listeners and features of a controller (KIP-919). The record replaces an earlier registration with
@@ -24,13 +24,13 @@ impl Controller {
                 ..Default::default()
             });
         }
-        let endpoint = |listener: &ottla_schema::controller_registration_request::Listener| ControllerEndpoint {
+        let endpoint = |listener: &ottla_messages::controller_registration_request::Listener| ControllerEndpoint {
             name: listener.name.clone(),
             host: listener.host.clone(),
             port: listener.port,
             security_protocol: listener.security_protocol,
         };
-        let feature = |feature: &ottla_schema::controller_registration_request::Feature| ControllerFeature {
+        let feature = |feature: &ottla_messages::controller_registration_request::Feature| ControllerFeature {
             name: feature.name.clone(),
             min_supported_version: feature.min_supported_version,
             max_supported_version: feature.max_supported_version,

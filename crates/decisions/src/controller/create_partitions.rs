@@ -6,10 +6,10 @@ use crate::controller::{Action, Caller, Controller, MAX_RECORDS_PER_COMMAND, Mom
 use crate::metadata::{MetadataRecord, Partition, Topic};
 use compact_str::CompactString;
 use ottla_base::types::{ErrorCode, PartitionId};
-use ottla_schema::create_partitions_request::{
+use ottla_messages::create_partitions_request::{
     CreatePartitionsAssignment, CreatePartitionsRequest, CreatePartitionsTopic,
 };
-use ottla_schema::create_partitions_response::{CreatePartitionsResponse, CreatePartitionsTopicResult};
+use ottla_messages::create_partitions_response::{CreatePartitionsResponse, CreatePartitionsTopicResult};
 use std::collections::BTreeMap;
 
 impl Controller {

@@ -8,9 +8,9 @@ use crate::controller::{Action, Caller, Controller, Outcome, Refusal};
 use crate::metadata::MetadataRecord;
 use compact_str::CompactString;
 use ottla_base::types::{ErrorCode, Uuid};
-use ottla_schema::delete_topics_request::DeleteTopicsRequest;
-use ottla_schema::delete_topics_response::{DeletableTopicResult, DeleteTopicsResponse};
-use ottla_schema::remove_topic_record::RemoveTopicRecord;
+use ottla_messages::delete_topics_request::DeleteTopicsRequest;
+use ottla_messages::delete_topics_response::{DeletableTopicResult, DeleteTopicsResponse};
+use ottla_messages::remove_topic_record::RemoveTopicRecord;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Rows of the response, and the topics to delete, by id.
@@ -198,7 +198,7 @@ impl Controller {
 mod tests {
     use super::*;
     use crate::controller::testing::World;
-    use ottla_schema::delete_topics_request::DeleteTopicState;
+    use ottla_messages::delete_topics_request::DeleteTopicState;
 
     #[test]
     fn duplicate_or_ambiguous_topics_in_delete_requests_are_not_deleted() {

@@ -4,10 +4,10 @@ use crate::controller::change::BrokerTransition;
 use crate::controller::{Controller, Outcome, Refusal};
 use crate::metadata::{Broker, MetadataRecord};
 use ottla_base::types::{ErrorCode, Uuid};
-use ottla_schema::assign_replicas_to_dirs_request::{AssignReplicasToDirsRequest, TopicData};
-use ottla_schema::assign_replicas_to_dirs_response as response;
-use ottla_schema::assign_replicas_to_dirs_response::AssignReplicasToDirsResponse;
-use ottla_schema::broker_registration_change_record::BrokerRegistrationChangeRecord;
+use ottla_messages::assign_replicas_to_dirs_request::{AssignReplicasToDirsRequest, TopicData};
+use ottla_messages::assign_replicas_to_dirs_response as response;
+use ottla_messages::assign_replicas_to_dirs_response::AssignReplicasToDirsResponse;
+use ottla_messages::broker_registration_change_record::BrokerRegistrationChangeRecord;
 
 impl Controller {
     /// Stores in which log dir a broker keeps each of these replicas (KIP-858). A replica that is assigned to an
@@ -115,9 +115,9 @@ mod tests {
     use crate::controller::testing::World;
     use crate::metadata::{NO_LEADER, directory};
     use ottla_base::types::NodeId;
-    use ottla_schema::assign_replicas_to_dirs_request::{DirectoryData, PartitionData};
-    use ottla_schema::broker_heartbeat_request::BrokerHeartbeatRequest;
-    use ottla_schema::broker_registration_request::BrokerRegistrationRequest;
+    use ottla_messages::assign_replicas_to_dirs_request::{DirectoryData, PartitionData};
+    use ottla_messages::broker_heartbeat_request::BrokerHeartbeatRequest;
+    use ottla_messages::broker_registration_request::BrokerRegistrationRequest;
 
     fn assign(world: &mut World, broker_id: NodeId, id: Uuid, (topic_id, index): (Uuid, i32)) -> i16 {
         let partitions = vec![PartitionData { partition_index: index }];

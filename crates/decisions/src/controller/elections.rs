@@ -5,8 +5,8 @@ use crate::controller::refusal::answer;
 use crate::controller::{Controller, MAX_RECORDS_PER_COMMAND, Outcome, Refusal};
 use crate::metadata::{MetadataRecord, Partition, Topic};
 use ottla_base::types::{ErrorCode, PartitionId};
-use ottla_schema::elect_leaders_request::{ElectLeadersRequest, TopicPartitions};
-use ottla_schema::elect_leaders_response::{ElectLeadersResponse, PartitionResult, ReplicaElectionResult};
+use ottla_messages::elect_leaders_request::{ElectLeadersRequest, TopicPartitions};
+use ottla_messages::elect_leaders_response::{ElectLeadersResponse, PartitionResult, ReplicaElectionResult};
 
 /// Maximum number of leaders that one round of balancing moves.
 const MAX_ELECTIONS_PER_ROUND: usize = 1_000;
@@ -226,7 +226,7 @@ mod tests {
     use super::*;
     use crate::controller::testing::World;
     use crate::metadata::{ConfigResource, NO_LEADER};
-    use ottla_schema::config_record::ConfigRecord;
+    use ottla_messages::config_record::ConfigRecord;
 
     fn ask(world: &mut World, election_type: i8, topic: &str, index: i32) -> (i16, String) {
         let topics = vec![TopicPartitions {
@@ -255,7 +255,7 @@ mod tests {
         assert_eq!(ask(&mut world, 0, "a", 0).0, 80, "the preferred one is not there");
         world.beat(0, false, false);
         assert_eq!(ask(&mut world, 0, "a", 0).0, 80, "and not in sync");
-        let isr = ottla_schema::partition_change_record::PartitionChangeRecord {
+        let isr = ottla_messages::partition_change_record::PartitionChangeRecord {
             topic_id: topic,
             partition_id: 0,
             isr: Some(vec![1, 0]),
@@ -282,7 +282,7 @@ mod tests {
             let mut world = World::with_brokers(2);
             let topic = world.assigned_topic("a", &[&[0, 1]]);
             world.write(vec![
-                ottla_schema::partition_change_record::PartitionChangeRecord {
+                ottla_messages::partition_change_record::PartitionChangeRecord {
                     topic_id: topic,
                     partition_id: 0,
                     isr: Some(vec![0]),

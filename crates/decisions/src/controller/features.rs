@@ -4,13 +4,13 @@ use crate::controller::{Caller, Controller, Outcome, Refusal};
 use crate::metadata::{ConfigResource, MetadataRecord, MetadataVersion, ResourceKind, VersionRange, feature};
 use compact_str::CompactString;
 use ottla_base::types::{ErrorCode, NodeId};
-use ottla_schema::clear_elr_record::ClearElrRecord;
-use ottla_schema::config_record::ConfigRecord;
-use ottla_schema::feature_level_record::FeatureLevelRecord;
-use ottla_schema::no_op_record::NoOpRecord;
-use ottla_schema::partition_change_record::PartitionChangeRecord;
-use ottla_schema::update_features_request::UpdateFeaturesRequest;
-use ottla_schema::update_features_response::{UpdatableFeatureResult, UpdateFeaturesResponse};
+use ottla_messages::clear_elr_record::ClearElrRecord;
+use ottla_messages::config_record::ConfigRecord;
+use ottla_messages::feature_level_record::FeatureLevelRecord;
+use ottla_messages::no_op_record::NoOpRecord;
+use ottla_messages::partition_change_record::PartitionChangeRecord;
+use ottla_messages::update_features_request::UpdateFeaturesRequest;
+use ottla_messages::update_features_response::{UpdatableFeatureResult, UpdateFeaturesResponse};
 use std::collections::BTreeMap;
 
 const MIN_ISR: &str = "min.insync.replicas";
@@ -46,7 +46,7 @@ impl Controller {
         caller: &Caller<'_>,
         request: &UpdateFeaturesRequest,
     ) -> Outcome<UpdateFeaturesResponse> {
-        let update = |key: &ottla_schema::update_features_request::FeatureUpdateKey| {
+        let update = |key: &ottla_messages::update_features_request::FeatureUpdateKey| {
             (
                 key.feature.clone(),
                 (key.max_version_level, UpgradeType::from_code(key.upgrade_type)),

@@ -1,7 +1,7 @@
 //! Valid topic names, and topics whose metrics would have the same name.
 
 use compact_str::CompactString;
-use ottla_schema::wire::LONGEST_TOPIC;
+use ottla_messages::wire::MAX_TOPIC_LENGTH;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Checks a topic name. The error has Kafka's wording.
@@ -11,8 +11,8 @@ pub fn check_topic_name(name: &str) -> Result<(), String> {
         "" => "the empty string is not allowed".to_owned(),
         "." => "'.' is not allowed".to_owned(),
         ".." => "'..' is not allowed".to_owned(),
-        name if name.encode_utf16().count() > LONGEST_TOPIC => {
-            format!("the length of '{name}' is longer than the max allowed length {LONGEST_TOPIC}")
+        name if name.encode_utf16().count() > MAX_TOPIC_LENGTH => {
+            format!("the length of '{name}' is longer than the max allowed length {MAX_TOPIC_LENGTH}")
         }
         name if !name.chars().all(legal) => {
             format!("'{name}' contains one or more characters other than ASCII alphanumerics, '.', '_' and '-'")

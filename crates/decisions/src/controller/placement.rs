@@ -134,7 +134,7 @@ struct Ring {
 
 impl Ring {
     /// Moves the start to a random broker, so that not every topic begins on the same one.
-    fn turn(&mut self, random: &mut Random) {
+    fn context(&mut self, random: &mut Random) {
         if !self.brokers.is_empty() {
             self.start = random.below(self.brokers.len());
         }
@@ -189,8 +189,8 @@ impl Racks {
         }
         let mut racks: Vec<Rack> = by_name.into_values().collect();
         for rack in &mut racks {
-            rack.fenced.turn(random);
-            rack.unfenced.turn(random);
+            rack.fenced.context(random);
+            rack.unfenced.context(random);
         }
         let start = if racks.is_empty() { 0 } else { random.below(racks.len()) };
         Racks {

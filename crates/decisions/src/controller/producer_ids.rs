@@ -2,9 +2,9 @@
 
 use crate::controller::{Controller, Outcome, Refusal};
 use ottla_base::types::ErrorCode;
-use ottla_schema::allocate_producer_ids_request::AllocateProducerIdsRequest;
-use ottla_schema::allocate_producer_ids_response::AllocateProducerIdsResponse;
-use ottla_schema::producer_ids_record::ProducerIdsRecord;
+use ottla_messages::allocate_producer_ids_request::AllocateProducerIdsRequest;
+use ottla_messages::allocate_producer_ids_response::AllocateProducerIdsResponse;
+use ottla_messages::producer_ids_record::ProducerIdsRecord;
 
 /// Number of producer ids in a block, as in Kafka.
 const BLOCK: i32 = 1000;

@@ -5,10 +5,10 @@ use crate::controller::{Controller, Outcome, Refusal};
 use crate::metadata::{MetadataRecord, QuotaEntity};
 use compact_str::CompactString;
 use ottla_base::types::ErrorCode;
-use ottla_schema::alter_client_quotas_request::{AlterClientQuotasRequest, EntryData};
-use ottla_schema::alter_client_quotas_response;
-use ottla_schema::alter_client_quotas_response::AlterClientQuotasResponse;
-use ottla_schema::client_quota_record::ClientQuotaRecord;
+use ottla_messages::alter_client_quotas_request::{AlterClientQuotasRequest, EntryData};
+use ottla_messages::alter_client_quotas_response;
+use ottla_messages::alter_client_quotas_response::AlterClientQuotasResponse;
+use ottla_messages::client_quota_record::ClientQuotaRecord;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
@@ -191,7 +191,7 @@ fn check_value(keys: &[(&str, Number)], key: &str, value: f64) -> Result<(), Ref
 mod tests {
     use super::*;
     use crate::controller::testing::World;
-    use ottla_schema::alter_client_quotas_request::{EntityData, OpData};
+    use ottla_messages::alter_client_quotas_request::{EntityData, OpData};
 
     fn entry(entity: &[(&str, Option<&str>)], ops: &[(&str, Option<f64>)]) -> EntryData {
         let part = |(kind, name): &(&str, Option<&str>)| EntityData {

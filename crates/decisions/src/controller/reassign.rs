@@ -8,12 +8,14 @@ use crate::controller::refusal::answer;
 use crate::controller::{Controller, Outcome, Refusal};
 use crate::metadata::{MetadataRecord, Partition, Topic};
 use ottla_base::types::{ErrorCode, NodeId};
-use ottla_schema::alter_partition_reassignments_request::{AlterPartitionReassignmentsRequest, ReassignablePartition};
-use ottla_schema::alter_partition_reassignments_response::{
+use ottla_messages::alter_partition_reassignments_request::{
+    AlterPartitionReassignmentsRequest, ReassignablePartition,
+};
+use ottla_messages::alter_partition_reassignments_response::{
     AlterPartitionReassignmentsResponse, ReassignablePartitionResponse, ReassignableTopicResponse,
 };
-use ottla_schema::list_partition_reassignments_request::ListPartitionReassignmentsRequest;
-use ottla_schema::list_partition_reassignments_response::{
+use ottla_messages::list_partition_reassignments_request::ListPartitionReassignmentsRequest;
+use ottla_messages::list_partition_reassignments_response::{
     ListPartitionReassignmentsResponse, OngoingPartitionReassignment, OngoingTopicReassignment,
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -235,10 +237,10 @@ mod tests {
     use super::*;
     use crate::controller::testing::World;
     use ottla_base::types::Uuid;
-    use ottla_schema::alter_partition_reassignments_request::ReassignableTopic;
-    use ottla_schema::alter_partition_request as isr;
-    use ottla_schema::config_record::ConfigRecord;
-    use ottla_schema::partition_change_record::PartitionChangeRecord;
+    use ottla_messages::alter_partition_reassignments_request::ReassignableTopic;
+    use ottla_messages::alter_partition_request as isr;
+    use ottla_messages::config_record::ConfigRecord;
+    use ottla_messages::partition_change_record::PartitionChangeRecord;
 
     fn ask(world: &mut World, index: i32, replicas: Option<&[i32]>, factor_may_change: bool) -> (i16, Option<String>) {
         let partition = ReassignablePartition {

@@ -1,21 +1,23 @@
 //! AlterUserScramCredentials: stores only the keys that are derived from a salted password, never a password.
 
-use crate::auth::scram::{FEWEST_ITERATIONS, Mechanism};
+use crate::auth::scram::{MIN_ITERATIONS, Mechanism};
 use crate::controller::refusal::answer;
 use crate::controller::{Controller, Outcome, Refusal};
 use crate::metadata::MetadataRecord;
 use compact_str::CompactString;
 use ottla_base::types::ErrorCode;
-use ottla_schema::alter_user_scram_credentials_request::{AlterUserScramCredentialsRequest, ScramCredentialUpsertion};
-use ottla_schema::alter_user_scram_credentials_response::{
+use ottla_messages::alter_user_scram_credentials_request::{
+    AlterUserScramCredentialsRequest, ScramCredentialUpsertion,
+};
+use ottla_messages::alter_user_scram_credentials_response::{
     AlterUserScramCredentialsResponse, AlterUserScramCredentialsResult,
 };
-use ottla_schema::remove_user_scram_credential_record::RemoveUserScramCredentialRecord;
-use ottla_schema::user_scram_credential_record::UserScramCredentialRecord;
+use ottla_messages::remove_user_scram_credential_record::RemoveUserScramCredentialRecord;
+use ottla_messages::user_scram_credential_record::UserScramCredentialRecord;
 use std::collections::BTreeMap;
 
 /// Maximum number of PBKDF2 iterations, as in Kafka.
-const MOST_ITERATIONS: i32 = 16384;
+const MAX_ITERATIONS: i32 = 16384;
 
 impl Controller {
     /// Sets and deletes SCRAM credentials (KIP-554). A user may appear only once in a request, even with different
@@ -99,8 +101,8 @@ fn upsert(wanted: &ScramCredentialUpsertion) -> Result<MetadataRecord, Refusal> 
     let mechanism = check_user(&wanted.name, wanted.mechanism)?;
     let unacceptable = |message: &str| Err(Refusal::new(ErrorCode::UnacceptableCredential, message));
     match wanted.iterations {
-        ..FEWEST_ITERATIONS => return unacceptable("Too few iterations"),
-        MOST_ITERATIONS.. if wanted.iterations > MOST_ITERATIONS => return unacceptable("Too many iterations"),
+        ..MIN_ITERATIONS => return unacceptable("Too few iterations"),
+        MAX_ITERATIONS.. if wanted.iterations > MAX_ITERATIONS => return unacceptable("Too many iterations"),
         _ => {}
     }
     Ok(MetadataRecord::UserScramCredential(UserScramCredentialRecord {
@@ -118,7 +120,7 @@ mod tests {
     use super::*;
     use crate::controller::testing::World;
     use bytes::Bytes;
-    use ottla_schema::alter_user_scram_credentials_request::ScramCredentialDeletion;
+    use ottla_messages::alter_user_scram_credentials_request::ScramCredentialDeletion;
 
     fn upsertion(name: &str, mechanism: i8, iterations: i32) -> ScramCredentialUpsertion {
         ScramCredentialUpsertion {

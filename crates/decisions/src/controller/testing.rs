@@ -5,13 +5,13 @@ use crate::metadata::{Image, MetadataRecord, Replay, VersionRange, feature};
 use ottla_base::clock::Uptime;
 use ottla_base::config::BrokerConfig;
 use ottla_base::types::{NodeId, Timestamp, Uuid};
-use ottla_schema::broker_heartbeat_request::BrokerHeartbeatRequest;
-use ottla_schema::broker_heartbeat_response::BrokerHeartbeatResponse;
-use ottla_schema::broker_registration_request::{BrokerRegistrationRequest, Feature};
-use ottla_schema::create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreateTopicsRequest};
-use ottla_schema::create_topics_response::CreatableTopicResult;
-use ottla_schema::feature_level_record::FeatureLevelRecord;
-use ottla_schema::update_features_request::{FeatureUpdateKey, UpdateFeaturesRequest};
+use ottla_messages::broker_heartbeat_request::BrokerHeartbeatRequest;
+use ottla_messages::broker_heartbeat_response::BrokerHeartbeatResponse;
+use ottla_messages::broker_registration_request::{BrokerRegistrationRequest, Feature};
+use ottla_messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreateTopicsRequest};
+use ottla_messages::create_topics_response::CreatableTopicResult;
+use ottla_messages::feature_level_record::FeatureLevelRecord;
+use ottla_messages::update_features_request::{FeatureUpdateKey, UpdateFeaturesRequest};
 
 /// Builds the update of one feature for a request.
 pub fn update_of(name: &str, level: i16, kind: i8) -> UpdateFeaturesRequest {

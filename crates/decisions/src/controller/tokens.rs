@@ -9,21 +9,21 @@ use crate::metadata::{DelegationToken, Image, MetadataRecord};
 use compact_str::CompactString;
 use ottla_base::config::BrokerConfig;
 use ottla_base::types::{ErrorCode, Timestamp};
-use ottla_schema::create_delegation_token_request::CreateDelegationTokenRequest;
-use ottla_schema::create_delegation_token_response::CreateDelegationTokenResponse;
-use ottla_schema::expire_delegation_token_request::ExpireDelegationTokenRequest;
-use ottla_schema::expire_delegation_token_response::ExpireDelegationTokenResponse;
-use ottla_schema::remove_delegation_token_record::RemoveDelegationTokenRecord;
-use ottla_schema::renew_delegation_token_request::RenewDelegationTokenRequest;
-use ottla_schema::renew_delegation_token_response::RenewDelegationTokenResponse;
+use ottla_messages::create_delegation_token_request::CreateDelegationTokenRequest;
+use ottla_messages::create_delegation_token_response::CreateDelegationTokenResponse;
+use ottla_messages::expire_delegation_token_request::ExpireDelegationTokenRequest;
+use ottla_messages::expire_delegation_token_response::ExpireDelegationTokenResponse;
+use ottla_messages::remove_delegation_token_record::RemoveDelegationTokenRecord;
+use ottla_messages::renew_delegation_token_request::RenewDelegationTokenRequest;
+use ottla_messages::renew_delegation_token_response::RenewDelegationTokenResponse;
 use std::collections::HashMap;
 
 /// Maximum number of expired tokens that one command removes. The next command follows at once.
-const MOST_REMOVED_AT_ONCE: usize = 1000;
+const MAX_REMOVED_AT_ONCE: usize = 1000;
 
 /// Maximum memory for the tokens of one user, enough for about ten thousand. Every authenticated user may create
 /// tokens, and every node keeps them in memory.
-const MOST_ROOM: usize = 16 << 20;
+const MAX_TOTAL_BYTES: usize = 16 << 20;
 
 /// Tokens by signature. Without this map, a request with an invalid signature would need the signatures of all tokens
 /// to be computed.
@@ -88,10 +88,10 @@ impl Signatures {
         }
     }
 
-    /// Whether the principal that requests this token stays within `MOST_ROOM` with it.
+    /// Whether the principal that requests this token stays within `MAX_TOTAL_BYTES` with it.
     fn has_room_for(&self, token: &DelegationToken) -> bool {
         let taken = self.rooms.get(&token.requester).copied().unwrap_or(0);
-        taken + room(token) <= MOST_ROOM
+        taken + room(token) <= MAX_TOTAL_BYTES
     }
 }
 
@@ -211,8 +211,8 @@ impl Controller {
     pub fn remove_expired_tokens(&self, now: Timestamp) -> Outcome<bool> {
         let tokens = self.image().delegation_tokens();
         let expired = tokens.filter(|token| is_expired(token, now));
-        let records: Vec<_> = expired.take(MOST_REMOVED_AT_ONCE).map(|token| removal(token)).collect();
-        let more = records.len() == MOST_REMOVED_AT_ONCE;
+        let records: Vec<_> = expired.take(MAX_REMOVED_AT_ONCE).map(|token| removal(token)).collect();
+        let more = records.len() == MAX_REMOVED_AT_ONCE;
         Outcome::of(records, more)
     }
 
@@ -277,7 +277,7 @@ mod tests {
             MetadataRecord::from(token)
         };
         let mut tokens = vec![token("lives".into(), 10, 10), token("is-old".into(), 20, 9)];
-        tokens.extend((0..MOST_REMOVED_AT_ONCE).map(|number| token(format!("expired-{number}"), 9, 20)));
+        tokens.extend((0..MAX_REMOVED_AT_ONCE).map(|number| token(format!("expired-{number}"), 9, 20)));
         world.write(tokens);
         assert!(world.run(|controller, _| controller.remove_expired_tokens(10)));
         assert!(!world.run(|controller, _| controller.remove_expired_tokens(10)));

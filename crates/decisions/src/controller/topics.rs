@@ -10,9 +10,9 @@ use crate::controller::placement::place;
 use crate::metadata::{ConfigResource, MetadataRecord, Partition};
 use compact_str::CompactString;
 use ottla_base::types::{ErrorCode, NodeId, Uuid};
-use ottla_schema::create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreateTopicsRequest};
-use ottla_schema::create_topics_response::{CreatableTopicConfigs, CreatableTopicResult, CreateTopicsResponse};
-use ottla_schema::topic_record::TopicRecord;
+use ottla_messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreateTopicsRequest};
+use ottla_messages::create_topics_response::{CreatableTopicConfigs, CreatableTopicResult, CreateTopicsResponse};
+use ottla_messages::topic_record::TopicRecord;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 /// The name of the metadata log. No topic may have it.
@@ -384,7 +384,7 @@ fn not_allowed(
 mod tests {
     use super::*;
     use crate::controller::testing::World;
-    use ottla_schema::create_topics_request::CreatableTopicConfig;
+    use ottla_messages::create_topics_request::CreatableTopicConfig;
 
     fn topic(name: &str, partitions: i32, factor: i16) -> CreatableTopic {
         CreatableTopic {

@@ -4,40 +4,40 @@
 //! tasks that they ask for.
 
 use crate::group::classic::refused_join;
-use crate::group::consumer::matching::Matching;
+use crate::group::consumer::regex_resolution::RegexResolution;
 use crate::group::consumer::target::Targets;
 use crate::group::consumer::{Changes, ConsumerGroup};
+use crate::group::context::CommandContext;
 use crate::group::groups::Group;
 use crate::group::membership::{Committer, JOIN, LEAVE, LEAVE_FOR_NOW, RETRY_MS, Refusal};
 use crate::group::migration::upgrade;
 use crate::group::records::Record;
-use crate::group::turn::Turn;
 use crate::group::{Client, Command, DescribedConsumerGroup, Groups, Timer, consumer};
 use crate::metadata::CoordinatorInputs;
 use compact_str::{CompactString, format_compact};
 use ottla_base::clock::Uptime;
 use ottla_base::types::{ErrorCode, Uuid};
-use ottla_schema::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
-use ottla_schema::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
-use ottla_schema::heartbeat_request::HeartbeatRequest;
-use ottla_schema::join_group_request::JoinGroupRequest;
-use ottla_schema::join_group_response::JoinGroupResponse;
-use ottla_schema::leave_group_request::MemberIdentity;
-use ottla_schema::offset_commit_request::OffsetCommitRequest;
-use ottla_schema::sync_group_request::SyncGroupRequest;
-use ottla_schema::sync_group_response::SyncGroupResponse;
+use ottla_messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
+use ottla_messages::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
+use ottla_messages::heartbeat_request::HeartbeatRequest;
+use ottla_messages::join_group_request::JoinGroupRequest;
+use ottla_messages::join_group_response::JoinGroupResponse;
+use ottla_messages::leave_group_request::MemberIdentity;
+use ottla_messages::offset_commit_request::OffsetCommitRequest;
+use ottla_messages::sync_group_request::SyncGroupRequest;
+use ottla_messages::sync_group_response::SyncGroupResponse;
 use tracing::warn;
 
 impl Groups {
     /// Handles ConsumerGroupHeartbeat. `fault` says why the member's regular expression is invalid, if it is.
     pub(in crate::group) fn consumer_heartbeat(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut CommandContext<'_>,
         client: &Client,
         request: &ConsumerGroupHeartbeatRequest,
         fault: Option<&str>,
     ) -> ConsumerGroupHeartbeatResponse {
-        self.beat(turn, client, request, fault)
+        self.beat(context, client, request, fault)
             .unwrap_or_else(|refusal| ConsumerGroupHeartbeatResponse {
                 error_code: refusal.error.code(),
                 // Messages of unexpected errors are not sent to clients.
@@ -49,26 +49,26 @@ impl Groups {
     /// Like `consumer_heartbeat`, but returns a refusal as an error.
     fn beat(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut CommandContext<'_>,
         client: &Client,
         request: &ConsumerGroupHeartbeatRequest,
         fault: Option<&str>,
     ) -> Result<ConsumerGroupHeartbeatResponse, Refusal> {
         let id = &request.group_id;
         if let Some(Group::Consumer(group)) = self.groups.get_mut(id) {
-            let outcome = group.heartbeat(turn.world, client, request, fault)?;
-            self.carry(turn, id, outcome.changes)?;
+            let outcome = group.heartbeat(context.world, client, request, fault)?;
+            self.carry(context, id, outcome.changes)?;
             return Ok(outcome.response);
         }
         // There is no consumer group with this id yet. The new one is stored only after its records were accepted.
-        let (mut group, mut changes) = self.begin(turn, client, request)?;
-        let mut outcome = group.heartbeat(turn.world, client, request, fault)?;
+        let (mut group, mut changes) = self.begin(context, client, request)?;
+        let mut outcome = group.heartbeat(context.world, client, request, fault)?;
         changes.records.append(&mut outcome.changes.records);
         changes.timers.extend_from_slice(&outcome.changes.timers);
-        self.carry(turn, id, changes)?;
+        self.carry(context, id, changes)?;
         group.decided(&mut outcome.changes);
         let before = self.groups.insert(id.clone(), Group::Consumer(Box::new(group)));
-        before.iter().for_each(|group| group.stop_timers(turn));
+        before.iter().for_each(|group| group.stop_timers(context));
         Ok(outcome.response)
     }
 
@@ -76,13 +76,13 @@ impl Groups {
     /// join succeeds.
     fn begin(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut CommandContext<'_>,
         client: &Client,
         request: &ConsumerGroupHeartbeatRequest,
     ) -> Result<(ConsumerGroup, Changes), Refusal> {
         let id = &request.group_id;
         let mut begun = ConsumerGroup::new(id.clone());
-        begun.check(turn.world, client, request)?;
+        begun.check(context.world, client, request)?;
         let mut changes = Changes::default();
         match self.groups.get_mut(id) {
             // An empty classic group is replaced, and one with members is converted.
@@ -91,9 +91,9 @@ impl Groups {
                 changes.records.push(group.tombstone());
             }
             Some(Group::Classic(group)) if request.member_epoch == JOIN => {
-                begun.check_upgrade(turn.world, group)?;
-                group.interrupt(turn);
-                return upgrade(turn.world, id, group);
+                begun.check_upgrade(context.world, group)?;
+                group.interrupt(context);
+                return upgrade(context.world, id, group);
             }
             None => {
                 let leaves = [LEAVE, LEAVE_FOR_NOW].contains(&request.member_epoch);
@@ -111,103 +111,119 @@ impl Groups {
 
     /// Adds the group's records and timers to the decision, and starts its background tasks. If the records cannot be
     /// written, it returns an error, and the group stays as it is.
-    fn carry(&mut self, turn: &mut Turn<'_>, id: &CompactString, mut changes: Changes) -> Result<(), Refusal> {
-        if !turn.world.is_writable && (!changes.records.is_empty() || changes.downgrade.is_some()) {
+    fn carry(
+        &mut self,
+        context: &mut CommandContext<'_>,
+        id: &CompactString,
+        mut changes: Changes,
+    ) -> Result<(), Refusal> {
+        if !context.world.is_writable && (!changes.records.is_empty() || changes.downgrade.is_some()) {
             // A failed append would make the coordinator load again. The member is alive, so its session goes on.
             let is_renewal =
                 |(timer, due): &(_, Option<_>)| matches!(timer, consumer::Timer::Session(_)) && due.is_some();
-            set_timers(turn, id, changes.timers.into_iter().filter(is_renewal));
+            set_timers(context, id, changes.timers.into_iter().filter(is_renewal));
             let error = ErrorCode::CoordinatorNotAvailable;
             return Err(Refusal::new(error, error.text()));
         }
         if let Some(downgrade) = changes.downgrade.take() {
-            return self.downgrade(turn, id, &downgrade, changes);
+            return self.downgrade(context, id, &downgrade, changes);
         }
-        let written = turn.record_all(std::mem::take(&mut changes.records));
+        let written = context.record_all(std::mem::take(&mut changes.records));
         written.map_err(|error| Refusal::new(error, error.text()))?;
         if let Some(group) = self.consumer_mut(id) {
             group.decided(&mut changes);
         }
-        set_timers(turn, id, changes.timers.into_iter());
+        set_timers(context, id, changes.timers.into_iter());
         if !changes.patterns.is_empty()
             && let Some(visible) = self.consumer_mut(id).and_then(|group| group.visible().cloned())
         {
-            let matching = Matching::new(turn.world.image.clone(), changes.patterns, visible);
-            go_on_matching(turn, id.clone(), matching);
+            let matching = RegexResolution::new(context.world.image.clone(), changes.patterns, visible);
+            go_on_matching(context, id.clone(), matching);
         }
         if changes.assigns
             && let Some(group) = self.consumer_mut(id)
         {
-            let (id, input) = (id.clone(), group.begin_assigning(turn.world));
-            let errand = move || Command::Assigned(id, input.epoch, input.assign());
-            turn.decision.errands.push(Box::new(errand));
+            let (id, input) = (id.clone(), group.begin_assigning(context.world));
+            let job = move || Command::Assigned(id, input.epoch, input.assign());
+            context.decision.jobs.push(Box::new(job));
         }
         Ok(())
     }
 
     /// Stores the target assignment that a background task has computed for a large group. It may take several batches.
-    pub(in crate::group) fn assigned(&mut self, turn: &mut Turn<'_>, id: CompactString, epoch: i32, targets: Targets) {
-        let room = turn.room();
+    pub(in crate::group) fn assigned(
+        &mut self,
+        context: &mut CommandContext<'_>,
+        id: CompactString,
+        epoch: i32,
+        targets: Targets,
+    ) {
+        let room = context.room();
         let Some(group) = self.consumer_mut(&id) else {
             return;
         };
-        let (changes, is_done) = group.finish_assigning(turn.world, epoch, &targets, room);
-        if let Err(refusal) = self.carry(turn, &id, changes) {
+        let (changes, is_done) = group.finish_assigning(context.world, epoch, &targets, room);
+        if let Err(refusal) = self.carry(context, &id, changes) {
             warn!("Group {id} gets no new target: {}", refusal.message);
             self.consumer_mut(&id)
                 .into_iter()
                 .for_each(ConsumerGroup::give_up_assigning);
         } else if !is_done {
-            let errand = move || Command::Assigned(id, epoch, targets);
-            turn.decision.errands.push(Box::new(errand));
+            let job = move || Command::Assigned(id, epoch, targets);
+            context.decision.jobs.push(Box::new(job));
         }
     }
 
     /// A background task has matched another pattern of the group. When all are matched, the results are written and
     /// the group epoch increases.
-    pub(in crate::group) fn matched(&mut self, turn: &mut Turn<'_>, id: CompactString, mut matching: Matching) {
+    pub(in crate::group) fn matched(
+        &mut self,
+        context: &mut CommandContext<'_>,
+        id: CompactString,
+        mut matching: RegexResolution,
+    ) {
         let Some(group) = self.consumer_mut(&id).filter(|group| group.is_resolving()) else {
             return;
         };
         if !matching.has_matched_all() {
-            return go_on_matching(turn, id, matching);
+            return go_on_matching(context, id, matching);
         }
         // The results may not fit into one batch, so each command writes one piece. An empty piece means that all are
         // written.
-        let piece = matching.next_piece(&id, turn.room());
+        let piece = matching.next_piece(&id, context.room());
         let is_last = piece.is_empty();
         let changes = if is_last {
-            group.finish_resolving(turn.world, &matching.image)
+            group.finish_resolving(context.world, &matching.image)
         } else {
-            group.learn(turn.world, piece, matching.image.offset)
+            group.learn(context.world, piece, matching.image.offset)
         };
-        if let Err(refusal) = self.carry(turn, &id, changes) {
+        if let Err(refusal) = self.carry(context, &id, changes) {
             warn!(
                 "Group {id}: the topics that match its patterns could not be stored: {}",
                 refusal.message
             );
             self.consumer_mut(&id)
                 .into_iter()
-                .for_each(|group| group.resolved_in_vain(turn.world));
+                .for_each(|group| group.resolved_in_vain(context.world));
         }
         if !is_last {
-            go_on_matching(turn, id, matching);
+            go_on_matching(context, id, matching);
         }
     }
 
     /// JoinGroup for a consumer group that has members. Returns `None` for other groups.
     pub(in crate::group) fn join_consumer_group(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut CommandContext<'_>,
         client: &Client,
         request: &JoinGroupRequest,
         fresh: Uuid,
     ) -> Option<JoinGroupResponse> {
         let id = &request.group_id;
         let group = self.consumer_mut(id).filter(|group| !group.is_empty())?;
-        let joined = group.join(turn.world, client, request, fresh);
+        let joined = group.join(context.world, client, request, fresh);
         let joined = joined.and_then(|(response, changes)| {
-            let carried = self.carry(turn, id, changes);
+            let carried = self.carry(context, id, changes);
             carried.map_err(|refusal| (CompactString::default(), refusal.error))?;
             Ok(response)
         });
@@ -217,11 +233,11 @@ impl Groups {
     /// SyncGroup of a member that uses the classic protocol in a consumer group.
     pub(in crate::group) fn sync_consumer_group(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut CommandContext<'_>,
         client: &Client,
         request: &SyncGroupRequest,
     ) -> Result<SyncGroupResponse, ErrorCode> {
-        self.of_classic_member(turn, &request.group_id, |group, world| {
+        self.of_classic_member(context, &request.group_id, |group, world| {
             group.sync(world, client, request)
         })
     }
@@ -229,10 +245,10 @@ impl Groups {
     /// Heartbeat of a member that uses the classic protocol in a consumer group.
     pub(in crate::group) fn heartbeat_of_consumer_group(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut CommandContext<'_>,
         request: &HeartbeatRequest,
     ) -> Result<(), ErrorCode> {
-        self.of_classic_member(turn, &request.group_id, |group, world| {
+        self.of_classic_member(context, &request.group_id, |group, world| {
             group.classic_heartbeat(world, request)
         })
     }
@@ -240,20 +256,20 @@ impl Groups {
     /// Runs a request of a classic member in a consumer group. The group may change even if the answer is an error.
     fn of_classic_member<R>(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut CommandContext<'_>,
         id: &CompactString,
         ask: impl FnOnce(&mut ConsumerGroup, &CoordinatorInputs) -> (Result<R, ErrorCode>, Changes),
     ) -> Result<R, ErrorCode> {
         let group = self.consumer_mut(id).ok_or(ErrorCode::UnknownMemberId)?;
-        let (answer, changes) = ask(group, turn.world);
-        self.carry(turn, id, changes).map_err(|refusal| refusal.error)?;
+        let (answer, changes) = ask(group, context.world);
+        self.carry(context, id, changes).map_err(|refusal| refusal.error)?;
         answer
     }
 
     /// LeaveGroup, for groups of either protocol.
     pub(in crate::group) fn remove_members(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut CommandContext<'_>,
         id: &CompactString,
         members: &[MemberIdentity],
     ) -> Result<Vec<Result<(), ErrorCode>>, ErrorCode> {
@@ -261,10 +277,10 @@ impl Groups {
             Some(Group::Share(_) | Group::Streams(_)) | None => {
                 Ok(vec![Err(ErrorCode::UnknownMemberId); members.len()])
             }
-            Some(Group::Classic(group)) => Ok(group.leave(turn, members)),
+            Some(Group::Classic(group)) => Ok(group.leave(context, members)),
             Some(Group::Consumer(group)) => {
-                let (results, changes) = group.remove(turn.world, members);
-                self.carry(turn, id, changes).map_err(|refusal| refusal.error)?;
+                let (results, changes) = group.remove(context.world, members);
+                self.carry(context, id, changes).map_err(|refusal| refusal.error)?;
                 Ok(results)
             }
         }
@@ -280,15 +296,15 @@ impl Groups {
     /// Passes an expired timer to its group. If the resulting records cannot be written, the timer is set again.
     pub(in crate::group) fn consumer_timer(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut CommandContext<'_>,
         id: &CompactString,
         timer: &consumer::Timer,
     ) {
         if let Some(Group::Consumer(group)) = self.groups.get_mut(id) {
-            let changes = group.expire(turn.world, timer);
-            if let Err(refusal) = self.carry(turn, id, changes) {
+            let changes = group.expire(context.world, timer);
+            if let Err(refusal) = self.carry(context, id, changes) {
                 warn!("Group {id} stays as it is for now: {}", refusal.message);
-                turn.set_timer(Timer::Consumer(id.clone(), timer.clone()), RETRY_MS);
+                context.set_timer(Timer::Consumer(id.clone(), timer.clone()), RETRY_MS);
             }
         }
     }
@@ -319,9 +335,13 @@ impl Groups {
     }
 
     /// ConsumerGroupDescribe for one group. A classic group counts as not found.
-    pub(in crate::group) fn describe_consumer(&mut self, turn: &Turn<'_>, id: CompactString) -> DescribedConsumerGroup {
+    pub(in crate::group) fn describe_consumer(
+        &mut self,
+        context: &CommandContext<'_>,
+        id: CompactString,
+    ) -> DescribedConsumerGroup {
         let (error, text) = match self.groups.get_mut(&id) {
-            Some(Group::Consumer(group)) => return group.describe(turn.world),
+            Some(Group::Consumer(group)) => return group.describe(context.world),
             _ if id.is_empty() => (ErrorCode::InvalidGroupId, None),
             Some(Group::Classic(_) | Group::Share(_) | Group::Streams(_)) => {
                 let text = format_compact!("Group {id} is not a consumer group.");
@@ -342,9 +362,9 @@ impl Groups {
 }
 
 /// Starts a background task for the next step of the matching. Its result comes back as `Command::Matched`.
-fn go_on_matching(turn: &mut Turn<'_>, id: CompactString, matching: Matching) {
-    let errand = move || Command::Matched(id, matching.go_on());
-    turn.decision.errands.push(Box::new(errand));
+fn go_on_matching(context: &mut CommandContext<'_>, id: CompactString, matching: RegexResolution) {
+    let job = move || Command::Matched(id, matching.go_on());
+    context.decision.jobs.push(Box::new(job));
 }
 
 /// Whether a client may commit these offsets of the group. The first partition that is refused refuses the whole
@@ -363,10 +383,10 @@ pub fn check_commit(group: &ConsumerGroup, client: &Client, request: &OffsetComm
 
 /// Adds the timers of a consumer group to the decision. A time of `None` stops the timer.
 pub fn set_timers(
-    turn: &mut Turn<'_>,
+    context: &mut CommandContext<'_>,
     id: &CompactString,
     timers: impl Iterator<Item = (consumer::Timer, Option<Uptime>)>,
 ) {
     let timers = timers.map(|(timer, at)| (Timer::Consumer(id.clone(), timer), at));
-    turn.decision.timers.extend(timers);
+    context.decision.timers.extend(timers);
 }

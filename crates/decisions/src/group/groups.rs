@@ -6,23 +6,23 @@
 use crate::group::classic::{ClassicGroup, leave, refused_join};
 use crate::group::consumer::ConsumerGroup;
 use crate::group::consumer_dispatch::set_timers;
+use crate::group::context::CommandContext;
 use crate::group::offsets::{Deletion, Offsets};
 use crate::group::records::Record;
 use crate::group::share::ShareGroup;
-use crate::group::size::LONGEST_TEXT;
+use crate::group::size::MAX_TEXT_LENGTH;
 use crate::group::streams::{StreamsGroup, StreamsTimer};
-use crate::group::turn::Turn;
 use crate::group::{Client, Command, Reply, consumer};
 use crate::metadata::CoordinatorInputs;
 use compact_str::CompactString;
 use ottla_base::machine::{Decision, Machine, Ticket};
 use ottla_base::types::{ErrorCode, ProducerId, Uuid};
-use ottla_schema::heartbeat_request::HeartbeatRequest;
-use ottla_schema::heartbeat_response::HeartbeatResponse;
-use ottla_schema::join_group_request::JoinGroupRequest;
-use ottla_schema::leave_group_request::LeaveGroupRequest;
-use ottla_schema::sync_group_request::SyncGroupRequest;
-use ottla_schema::sync_group_response::SyncGroupResponse;
+use ottla_messages::heartbeat_request::HeartbeatRequest;
+use ottla_messages::heartbeat_response::HeartbeatResponse;
+use ottla_messages::join_group_request::JoinGroupRequest;
+use ottla_messages::leave_group_request::LeaveGroupRequest;
+use ottla_messages::sync_group_request::SyncGroupRequest;
+use ottla_messages::sync_group_response::SyncGroupResponse;
 use std::collections::BTreeMap;
 
 /// A group with its protocol.
@@ -101,19 +101,25 @@ impl Groups {
     }
 
     /// Handles JoinGroup: validates the request, creates the group if necessary, and lets it answer now or later.
-    fn join(&mut self, turn: &mut Turn<'_>, asker: (Ticket, &Client), request: JoinGroupRequest, fresh: Uuid) {
+    fn join(
+        &mut self,
+        context: &mut CommandContext<'_>,
+        asker: (Ticket, &Client),
+        request: JoinGroupRequest,
+        fresh: Uuid,
+    ) {
         let (ticket, client) = asker;
         let refuse = |error| Reply::Join(refused_join(client, &request.member_id, error));
         let session = request.session_timeout_ms;
-        let sessions = turn.int("group.min.session.timeout.ms")..=turn.int("group.max.session.timeout.ms");
-        if request.group_id.is_empty() || request.group_id.len() > LONGEST_TEXT {
-            return turn.reply(ticket, refuse(ErrorCode::InvalidGroupId));
+        let sessions = context.int("group.min.session.timeout.ms")..=context.int("group.max.session.timeout.ms");
+        if request.group_id.is_empty() || request.group_id.len() > MAX_TEXT_LENGTH {
+            return context.reply(ticket, refuse(ErrorCode::InvalidGroupId));
         }
-        if texts(client, &request).any(|text| text.len() > LONGEST_TEXT) {
-            return turn.reply(ticket, refuse(ErrorCode::UnknownServerError));
+        if texts(client, &request).any(|text| text.len() > MAX_TEXT_LENGTH) {
+            return context.reply(ticket, refuse(ErrorCode::UnknownServerError));
         }
         if !sessions.contains(&session) {
-            return turn.reply(ticket, refuse(ErrorCode::InvalidSessionTimeout));
+            return context.reply(ticket, refuse(ErrorCode::InvalidSessionTimeout));
         }
         let is_of_other_type = match self.groups.get(&request.group_id) {
             Some(Group::Share(_)) => true,
@@ -121,39 +127,39 @@ impl Groups {
             Some(Group::Classic(_) | Group::Consumer(_)) | None => false,
         };
         if is_of_other_type {
-            return turn.reply(ticket, refuse(ErrorCode::InconsistentGroupProtocol));
+            return context.reply(ticket, refuse(ErrorCode::InconsistentGroupProtocol));
         }
-        if let Some(response) = self.join_consumer_group(turn, client, &request, fresh) {
-            return turn.reply(ticket, Reply::Join(response));
+        if let Some(response) = self.join_consumer_group(context, client, &request, fresh) {
+            return context.reply(ticket, Reply::Join(response));
         }
         // An empty consumer group or streams group is replaced by a classic one.
         if let Some(group @ (Group::Consumer(_) | Group::Streams(_))) = self.groups.get(&request.group_id)
             && group.is_empty()
             && request.member_id.is_empty()
         {
-            if let Err(error) = turn.record_all(group.tombstones()) {
-                return turn.reply(ticket, refuse(error));
+            if let Err(error) = context.record_all(group.tombstones()) {
+                return context.reply(ticket, refuse(error));
             }
-            group.stop_timers(turn);
+            group.stop_timers(context);
             self.groups.remove(&request.group_id);
         }
         if self.classic(&request.group_id).is_none() {
             // A client that already has a member id must belong to an existing group.
             if !request.member_id.is_empty() {
-                return turn.reply(ticket, refuse(ErrorCode::UnknownMemberId));
+                return context.reply(ticket, refuse(ErrorCode::UnknownMemberId));
             }
-            let group = ClassicGroup::new(request.group_id.clone(), Some(turn.now()));
-            turn.record(group.record_of_new());
+            let group = ClassicGroup::new(request.group_id.clone(), Some(context.now()));
+            context.record(group.record_of_new());
             self.groups
                 .insert(request.group_id.clone(), Group::Classic(Box::new(group)));
         }
         if let Some(group) = self.classic_mut(&request.group_id) {
-            group.join(turn, asker, request, fresh);
+            group.join(context, asker, request, fresh);
         }
     }
 
     /// Handles SyncGroup for a group of either type.
-    fn sync(&mut self, turn: &mut Turn<'_>, ticket: Ticket, client: &Client, request: &SyncGroupRequest) {
+    fn sync(&mut self, context: &mut CommandContext<'_>, ticket: Ticket, client: &Client, request: &SyncGroupRequest) {
         let refuse = |error: ErrorCode| {
             Reply::Sync(SyncGroupResponse {
                 error_code: error.code(),
@@ -162,34 +168,34 @@ impl Groups {
         };
         // From version 5 on, the request must repeat the protocol that JoinGroup returned (KIP-559).
         if client.version >= 5 && (request.protocol_type.is_none() || request.protocol_name.is_none()) {
-            return turn.reply(ticket, refuse(ErrorCode::InconsistentGroupProtocol));
+            return context.reply(ticket, refuse(ErrorCode::InconsistentGroupProtocol));
         }
         if request.group_id.is_empty() {
-            return turn.reply(ticket, refuse(ErrorCode::InvalidGroupId));
+            return context.reply(ticket, refuse(ErrorCode::InvalidGroupId));
         }
         match self.groups.get_mut(&request.group_id) {
             Some(Group::Classic(group)) if !group.is_empty() => {
-                if let Err(error) = group.sync(turn, ticket, request) {
-                    turn.reply(ticket, refuse(error));
+                if let Err(error) = group.sync(context, ticket, request) {
+                    context.reply(ticket, refuse(error));
                 }
             }
             Some(Group::Consumer(_)) => {
-                let response = self.sync_consumer_group(turn, client, request);
-                turn.reply(ticket, response.map_or_else(refuse, Reply::Sync));
+                let response = self.sync_consumer_group(context, client, request);
+                context.reply(ticket, response.map_or_else(refuse, Reply::Sync));
             }
-            _ => turn.reply(ticket, refuse(ErrorCode::UnknownMemberId)),
+            _ => context.reply(ticket, refuse(ErrorCode::UnknownMemberId)),
         }
     }
 
     /// Handles Heartbeat for a group of either type. A consumer group gets it from members that use the classic
     /// protocol.
-    fn heartbeat(&mut self, turn: &mut Turn<'_>, request: &HeartbeatRequest) -> Result<(), ErrorCode> {
+    fn heartbeat(&mut self, context: &mut CommandContext<'_>, request: &HeartbeatRequest) -> Result<(), ErrorCode> {
         if request.group_id.is_empty() {
             return Err(ErrorCode::InvalidGroupId);
         }
         match self.groups.get_mut(&request.group_id) {
-            Some(Group::Classic(group)) => group.heartbeat(turn, request),
-            Some(Group::Consumer(_)) => self.heartbeat_of_consumer_group(turn, request),
+            Some(Group::Classic(group)) => group.heartbeat(context, request),
+            Some(Group::Consumer(_)) => self.heartbeat_of_consumer_group(context, request),
             Some(Group::Share(_) | Group::Streams(_)) | None => Err(ErrorCode::UnknownMemberId),
         }
     }
@@ -203,9 +209,9 @@ impl Groups {
         }
     }
 
-    fn leave(&mut self, turn: &mut Turn<'_>, ticket: Ticket, client: &Client, request: LeaveGroupRequest) {
-        let reply = leave(self, turn, client, request);
-        turn.reply(ticket, Reply::Leave(reply));
+    fn leave(&mut self, context: &mut CommandContext<'_>, ticket: Ticket, client: &Client, request: LeaveGroupRequest) {
+        let reply = leave(self, context, client, request);
+        context.reply(ticket, Reply::Leave(reply));
     }
 }
 
@@ -224,75 +230,77 @@ impl Machine for Groups {
     type World = CoordinatorInputs;
 
     fn decide(&mut self, world: &CoordinatorInputs, ticket: Ticket, command: Command) -> Decision<Groups> {
-        let turn = &mut Turn::new(world);
+        let context = &mut CommandContext::new(world);
         // `None` means that the handler replies by itself, possibly in a later turn, or that no client waits.
         let reply = match command {
             Command::Join(client, request, fresh) => {
-                self.join(turn, (ticket, &client), request, fresh);
+                self.join(context, (ticket, &client), request, fresh);
                 None
             }
             Command::Sync(client, request) => {
-                self.sync(turn, ticket, &client, &request);
+                self.sync(context, ticket, &client, &request);
                 None
             }
             Command::Leave(client, request) => {
-                self.leave(turn, ticket, &client, request);
+                self.leave(context, ticket, &client, request);
                 None
             }
             Command::Heartbeat(_, request) => {
-                let error = self.heartbeat(turn, &request).err().unwrap_or(ErrorCode::None);
+                let error = self.heartbeat(context, &request).err().unwrap_or(ErrorCode::None);
                 Some(Reply::Heartbeat(HeartbeatResponse {
                     error_code: error.code(),
                     ..Default::default()
                 }))
             }
-            Command::Commit(client, request) => Some(Reply::Commit(self.commit(turn, &client, &request))),
-            Command::CommitInTransaction(request) => Some(Reply::Commit(self.commit_in_transaction(turn, &request))),
-            Command::FetchOffsets(request, stability) => {
-                Some(Reply::FetchOffsets(self.fetch(&turn.world.image, request, stability)))
-            }
-            Command::DeleteOffsets(request) => Some(Reply::DeleteOffsets(self.delete_offsets(turn, request))),
+            Command::Commit(client, request) => Some(Reply::Commit(self.commit(context, &client, &request))),
+            Command::CommitInTransaction(request) => Some(Reply::Commit(self.commit_in_transaction(context, &request))),
+            Command::FetchOffsets(request, stability) => Some(Reply::FetchOffsets(self.fetch(
+                &context.world.image,
+                request,
+                stability,
+            ))),
+            Command::DeleteOffsets(request) => Some(Reply::DeleteOffsets(self.delete_offsets(context, request))),
             Command::TopicsDeleted(topics) => {
-                let deletion = Deletion::Of(topics, turn.now());
-                self.topics_deleted(turn, &deletion, "");
+                let deletion = Deletion::Of(topics, context.now());
+                self.topics_deleted(context, &deletion, "");
                 Some(Reply::Done)
             }
             Command::Describe(client, group) => Some(Reply::Describe(self.describe(&client, group))),
-            Command::Delete(group) => Some(Reply::Delete(self.delete(turn, group))),
+            Command::Delete(group) => Some(Reply::Delete(self.delete(context, group))),
             Command::List(states, types) => Some(Reply::List(self.list(&states, &types))),
-            Command::DescribeConsumer(group) => Some(Reply::DescribeConsumer(self.describe_consumer(turn, group))),
+            Command::DescribeConsumer(group) => Some(Reply::DescribeConsumer(self.describe_consumer(context, group))),
             Command::ShareHeartbeat(client, request) => {
-                Some(Reply::ShareHeartbeat(self.share_heartbeat(turn, &client, &request)))
+                Some(Reply::ShareHeartbeat(self.share_heartbeat(context, &client, &request)))
             }
-            Command::DescribeShare(group) => Some(Reply::DescribeShare(self.describe_share(turn, &group))),
+            Command::DescribeShare(group) => Some(Reply::DescribeShare(self.describe_share(context, &group))),
             Command::SharePartitions(group, change) => Some(Reply::SharePartitions(
-                self.change_share_partitions(turn, &group, change),
+                self.change_share_partitions(context, &group, change),
             )),
-            Command::StreamsHeartbeat(client, request) => {
-                Some(Reply::StreamsHeartbeat(self.streams_heartbeat(turn, &client, &request)))
-            }
+            Command::StreamsHeartbeat(client, request) => Some(Reply::StreamsHeartbeat(
+                self.streams_heartbeat(context, &client, &request),
+            )),
             Command::DescribeStreams(group) => Some(Reply::DescribeStreams(self.describe_streams(&group))),
             Command::StreamsAssigned(group, targets) => {
-                self.streams_assigned(turn, &group, targets);
+                self.streams_assigned(context, &group, targets);
                 None
             }
             Command::Matched(group, matching) => {
-                self.matched(turn, group, matching);
+                self.matched(context, group, matching);
                 None
             }
             Command::Assigned(group, epoch, targets) => {
-                self.assigned(turn, group, epoch, targets);
+                self.assigned(context, group, epoch, targets);
                 None
             }
             Command::ConsumerHeartbeat(client, request, fault) => {
-                let response = self.consumer_heartbeat(turn, &client, &request, fault.as_deref());
+                let response = self.consumer_heartbeat(context, &client, &request, fault.as_deref());
                 Some(Reply::ConsumerHeartbeat(response))
             }
         };
         if let Some(reply) = reply {
-            turn.reply(ticket, reply);
+            context.reply(ticket, reply);
         }
-        std::mem::take(&mut turn.decision)
+        std::mem::take(&mut context.decision)
     }
 
     fn means_to_write(&self, command: &Command) -> bool {
@@ -320,30 +328,30 @@ impl Machine for Groups {
     }
 
     fn expire(&mut self, world: &CoordinatorInputs, timer: Timer) -> Decision<Groups> {
-        let turn = &mut Turn::new(world);
+        let context = &mut CommandContext::new(world);
         match &timer {
             Timer::Session(group, member) => {
                 if let Some(group) = self.classic_mut(group) {
-                    group.session_ended(turn, member);
+                    group.session_ended(context, member);
                 }
             }
             Timer::Join(group) => {
                 if let Some(group) = self.classic_mut(group) {
-                    group.joining_ended(turn);
+                    group.joining_ended(context);
                 }
             }
             Timer::Sync(group) => {
                 if let Some(group) = self.classic_mut(group) {
-                    group.syncing_ended(turn);
+                    group.syncing_ended(context);
                 }
             }
-            Timer::Consumer(group, timer) => self.consumer_timer(turn, group, timer),
-            Timer::ShareSession(group, member) => self.share_session_ended(turn, group, member),
-            Timer::Streams(group, timer) => self.streams_timer(turn, group, timer),
-            Timer::Expiry(from) => self.expire_offsets(turn, from),
-            Timer::TopicsDeleted(deletion, from) => self.topics_deleted(turn, deletion, from),
+            Timer::Consumer(group, timer) => self.consumer_timer(context, group, timer),
+            Timer::ShareSession(group, member) => self.share_session_ended(context, group, member),
+            Timer::Streams(group, timer) => self.streams_timer(context, group, timer),
+            Timer::Expiry(from) => self.expire_offsets(context, from),
+            Timer::TopicsDeleted(deletion, from) => self.topics_deleted(context, deletion, from),
         }
-        std::mem::take(&mut turn.decision)
+        std::mem::take(&mut context.decision)
     }
 
     fn apply(&mut self, record: &Record) {
@@ -410,21 +418,21 @@ impl Machine for Groups {
             let missing = || Group::Classic(Box::new(ClassicGroup::new(group.clone(), None)));
             self.groups.entry(group.clone()).or_insert_with(missing);
         }
-        let turn = &mut Turn::new(world);
+        let context = &mut CommandContext::new(world);
         for (id, group) in &mut self.groups {
             match group {
-                Group::Classic(group) => group.resume(turn),
-                Group::Share(group) => group.resume(turn),
-                Group::Streams(group) => group.resume(turn),
+                Group::Classic(group) => group.resume(context),
+                Group::Share(group) => group.resume(context),
+                Group::Streams(group) => group.resume(context),
                 Group::Consumer(group) => {
-                    let timers = group.loaded(turn.world);
-                    set_timers(turn, id, timers.into_iter());
+                    let timers = group.loaded(context.world);
+                    set_timers(context, id, timers.into_iter());
                 }
             }
         }
-        self.watch_offsets(turn);
+        self.watch_offsets(context);
         // Topics may have been deleted while no coordinator was running.
-        self.topics_deleted(turn, &Deletion::BeforeLoading, "");
-        std::mem::take(&mut turn.decision)
+        self.topics_deleted(context, &Deletion::BeforeLoading, "");
+        std::mem::take(&mut context.decision)
     }
 }

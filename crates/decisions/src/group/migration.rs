@@ -5,10 +5,10 @@ use crate::group::classic::ClassicGroup;
 use crate::group::classic::member::Member as ClassicMember;
 use crate::group::consumer::member::{CurrentAssignment, Member, MemberInfo, PartitionEpochs, classic_metadata};
 use crate::group::consumer::{Changes, ConsumerGroup, Downgrade};
+use crate::group::context::CommandContext;
 use crate::group::embedded::Malformed;
 use crate::group::groups::Group;
 use crate::group::membership::Refusal;
-use crate::group::turn::Turn;
 use crate::group::{Groups, consumer, embedded};
 use crate::metadata::CoordinatorInputs;
 use compact_str::CompactString;
@@ -107,7 +107,7 @@ impl Groups {
     /// log is loaded.
     pub(in crate::group) fn downgrade(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut CommandContext<'_>,
         id: &CompactString,
         downgrade: &Downgrade,
         mut changes: Changes,
@@ -115,7 +115,7 @@ impl Groups {
         let Some(Group::Consumer(before)) = self.groups.get(id) else {
             return Ok(());
         };
-        let mut group = downgraded(turn.world, before, downgrade).map_err(|_| {
+        let mut group = downgraded(context.world, before, downgrade).map_err(|_| {
             let why = "Buffer underflow while parsing consumer protocol's header";
             let message = format!("Cannot downgrade the classic group {id}: {why}.");
             Refusal::new(ErrorCode::GroupIdNotFound, message)
@@ -123,11 +123,11 @@ impl Groups {
         // One batch replaces the consumer group by the classic one, so that the log never has both or neither.
         changes.records.extend(before.tombstones_of(downgrade));
         changes.records.push(group.record());
-        let written = turn.record_all(changes.records);
+        let written = context.record_all(changes.records);
         written.map_err(|error| Refusal::new(error, error.text()))?;
-        group.go_on(turn, downgrade.rebalance);
+        group.go_on(context, downgrade.rebalance);
         let before = self.groups.insert(id.clone(), Group::Classic(Box::new(group)));
-        before.iter().for_each(|group| group.stop_timers(turn));
+        before.iter().for_each(|group| group.stop_timers(context));
         Ok(())
     }
 }

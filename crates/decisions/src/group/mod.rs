@@ -11,7 +11,8 @@
 mod classic;
 pub mod consumer;
 mod consumer_dispatch;
-mod describing;
+mod context;
+mod describe;
 mod embedded;
 mod groups;
 pub mod hash;
@@ -27,37 +28,36 @@ mod streams;
 mod testing;
 #[cfg(test)]
 mod tests;
-mod turn;
 
-use crate::group::consumer::matching::Matching;
+use crate::group::consumer::regex_resolution::RegexResolution;
 use crate::group::consumer::target::Targets;
 use crate::group::streams::StreamsTargets;
 use crate::share::ShareError;
 use compact_str::CompactString;
 use ottla_base::types::{ErrorCode, Uuid};
-use ottla_schema::consumer_group_describe_response::DescribedGroup as DescribedConsumerGroup;
-use ottla_schema::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
-use ottla_schema::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
-use ottla_schema::delete_groups_response::DeletableGroupResult;
-use ottla_schema::describe_groups_response::DescribedGroup;
-use ottla_schema::heartbeat_request::HeartbeatRequest;
-use ottla_schema::heartbeat_response::HeartbeatResponse;
-use ottla_schema::join_group_request::JoinGroupRequest;
-use ottla_schema::join_group_response::JoinGroupResponse;
-use ottla_schema::leave_group_request::LeaveGroupRequest;
-use ottla_schema::leave_group_response::LeaveGroupResponse;
-use ottla_schema::list_groups_response::ListedGroup;
-use ottla_schema::offset_commit_request::OffsetCommitRequest;
-use ottla_schema::offset_delete_request::OffsetDeleteRequest;
-use ottla_schema::offset_delete_response::OffsetDeleteResponse;
-use ottla_schema::offset_fetch_request::OffsetFetchRequestGroup;
-use ottla_schema::offset_fetch_response::OffsetFetchResponseGroup;
-use ottla_schema::share_group_describe_response::DescribedGroup as DescribedShareGroup;
-use ottla_schema::share_group_heartbeat_request::ShareGroupHeartbeatRequest;
-use ottla_schema::streams_group_describe_response::DescribedGroup as DescribedStreamsGroup;
-use ottla_schema::sync_group_request::SyncGroupRequest;
-use ottla_schema::sync_group_response::SyncGroupResponse;
-use ottla_schema::txn_offset_commit_request::TxnOffsetCommitRequest;
+use ottla_messages::consumer_group_describe_response::DescribedGroup as DescribedConsumerGroup;
+use ottla_messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
+use ottla_messages::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
+use ottla_messages::delete_groups_response::DeletableGroupResult;
+use ottla_messages::describe_groups_response::DescribedGroup;
+use ottla_messages::heartbeat_request::HeartbeatRequest;
+use ottla_messages::heartbeat_response::HeartbeatResponse;
+use ottla_messages::join_group_request::JoinGroupRequest;
+use ottla_messages::join_group_response::JoinGroupResponse;
+use ottla_messages::leave_group_request::LeaveGroupRequest;
+use ottla_messages::leave_group_response::LeaveGroupResponse;
+use ottla_messages::list_groups_response::ListedGroup;
+use ottla_messages::offset_commit_request::OffsetCommitRequest;
+use ottla_messages::offset_delete_request::OffsetDeleteRequest;
+use ottla_messages::offset_delete_response::OffsetDeleteResponse;
+use ottla_messages::offset_fetch_request::OffsetFetchRequestGroup;
+use ottla_messages::offset_fetch_response::OffsetFetchResponseGroup;
+use ottla_messages::share_group_describe_response::DescribedGroup as DescribedShareGroup;
+use ottla_messages::share_group_heartbeat_request::ShareGroupHeartbeatRequest;
+use ottla_messages::streams_group_describe_response::DescribedGroup as DescribedStreamsGroup;
+use ottla_messages::sync_group_request::SyncGroupRequest;
+use ottla_messages::sync_group_response::SyncGroupResponse;
+use ottla_messages::txn_offset_commit_request::TxnOffsetCommitRequest;
 use std::collections::HashSet;
 use std::fmt;
 use std::sync::Arc;
@@ -139,7 +139,7 @@ pub enum Command {
     /// from `consumer::fault`.
     ConsumerHeartbeat(Client, ConsumerGroupHeartbeatRequest, Option<String>),
     /// Result of a background task: the topics that match the patterns of a group.
-    Matched(CompactString, Matching),
+    Matched(CompactString, RegexResolution),
     /// Result of a background task: the target assignment of a large group for this epoch.
     Assigned(CompactString, i32, Targets),
     /// OffsetCommit. The request is shared, because the caller also builds the response from it.

@@ -7,17 +7,17 @@ use ottla_base::record::build::{BatchBuilder, BatchSpec};
 use ottla_base::record::compress::{Codec, Compression, room_before_compression};
 use ottla_base::topics::CONSUMER_OFFSETS;
 use ottla_base::types::Uuid;
-use ottla_schema::offset_commit_value::OffsetCommitValue;
+use ottla_messages::offset_commit_value::OffsetCommitValue;
 
 /// Maximum length of a text from a request. Strings in records have a two-byte length, and a member id is a client id
 /// with a suffix.
-pub const LONGEST_TEXT: usize = i16::MAX as usize - 64;
+pub const MAX_TEXT_LENGTH: usize = i16::MAX as usize - 64;
 
 /// Size of a batch header.
 const HEADER: usize = 61;
 
 /// Maximum size of the records of one command before compression, if they fit into a batch only after it.
-pub const MOST_UNCOMPRESSED: usize = 16 << 20;
+pub const MAX_UNCOMPRESSED: usize = 16 << 20;
 
 /// Stands for the size of a record that cannot be encoded.
 const TOO_MUCH: usize = i32::MAX as usize;
@@ -104,8 +104,8 @@ fn fit_with(compression: Compression, records: &[Record], world: &CoordinatorInp
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_schema::group_metadata_key::GroupMetadataKey;
-    use ottla_schema::offset_commit_key::OffsetCommitKey;
+    use ottla_messages::group_metadata_key::GroupMetadataKey;
+    use ottla_messages::offset_commit_key::OffsetCommitKey;
 
     #[test]
     fn the_predicted_size_of_a_record_in_a_batch_is_exact() {

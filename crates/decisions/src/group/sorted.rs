@@ -436,12 +436,12 @@ mod tests {
     fn sorted_maps_behave_like_btree_maps() {
         let (mut map, mut tree) = (SortedMap::new(), BTreeMap::new());
         let mut number = 1u32;
-        for (turn, bound) in [(0, 10), (1, 3), (2, 10), (3, 0)].into_iter().cycle().take(12) {
+        for (context, bound) in [(0, 10), (1, 3), (2, 10), (3, 0)].into_iter().cycle().take(12) {
             for _ in 0..1000 {
                 number = number.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
                 let (key, is_new) = (number >> 8 & 1023, number >> 20 & 15 < bound);
                 if is_new {
-                    assert_eq!(map.insert(key, turn), tree.insert(key, turn))
+                    assert_eq!(map.insert(key, context), tree.insert(key, context))
                 } else {
                     assert_eq!(map.remove(&key), tree.remove(&key))
                 }

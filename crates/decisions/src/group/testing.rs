@@ -6,18 +6,18 @@ use bytes::Bytes;
 use compact_str::CompactString;
 use ottla_base::machine::Ticket;
 use ottla_base::types::{ErrorCode, Uuid};
-use ottla_schema::heartbeat_request::HeartbeatRequest;
-use ottla_schema::join_group_request::{JoinGroupRequest, JoinGroupRequestProtocol};
-use ottla_schema::join_group_response::JoinGroupResponse;
-use ottla_schema::leave_group_request::{LeaveGroupRequest, MemberIdentity};
-use ottla_schema::leave_group_response::LeaveGroupResponse;
-use ottla_schema::offset_commit_request::{
+use ottla_messages::heartbeat_request::HeartbeatRequest;
+use ottla_messages::join_group_request::{JoinGroupRequest, JoinGroupRequestProtocol};
+use ottla_messages::join_group_response::JoinGroupResponse;
+use ottla_messages::leave_group_request::{LeaveGroupRequest, MemberIdentity};
+use ottla_messages::leave_group_response::LeaveGroupResponse;
+use ottla_messages::offset_commit_request::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
-use ottla_schema::offset_commit_response::OffsetCommitResponse;
-use ottla_schema::offset_fetch_request::OffsetFetchRequestGroup;
-use ottla_schema::sync_group_request::{SyncGroupRequest, SyncGroupRequestAssignment};
-use ottla_schema::sync_group_response::SyncGroupResponse;
+use ottla_messages::offset_commit_response::OffsetCommitResponse;
+use ottla_messages::offset_fetch_request::OffsetFetchRequestGroup;
+use ottla_messages::sync_group_request::{SyncGroupRequest, SyncGroupRequestAssignment};
+use ottla_messages::sync_group_response::SyncGroupResponse;
 use std::sync::Arc;
 
 pub const SESSION_MS: i64 = 10_000;
@@ -140,7 +140,7 @@ impl Driver {
         };
         let mut offsets = Vec::new();
         for topic in response.topics {
-            let of = |partition: &ottla_schema::offset_fetch_response::OffsetFetchResponsePartitions| {
+            let of = |partition: &ottla_messages::offset_fetch_response::OffsetFetchResponsePartitions| {
                 (
                     topic.name.clone(),
                     partition.partition_index,

@@ -32,7 +32,7 @@ type Entry = (Uuid, Arc<Acl>);
 
 /// The result of `Acls::about`: the ACLs that decide whether one principal may access one resource.
 #[derive(Default)]
-pub struct About<'a> {
+pub struct MatchingAcls<'a> {
     /// Whether there are entries for the resource, including those of other principals.
     pub exists: bool,
     /// The ACLs that name the principal or all users. The caller still has to compare host and operation.
@@ -127,8 +127,8 @@ impl Acls {
 
     /// Entries for a resource of this type, by its name, a prefix or the wildcard, that apply to this principal or to
     /// all users.
-    pub fn about(&self, resource_type: i8, name: &str, principal: &str) -> About<'_> {
-        let mut found = About::default();
+    pub fn about(&self, resource_type: i8, name: &str, principal: &str) -> MatchingAcls<'_> {
+        let mut found = MatchingAcls::default();
         // All prefixes of the name sort before it, the longest one last. So the search goes backwards from the name.
         let mut rest = name;
         loop {
@@ -166,7 +166,7 @@ impl Acls {
     }
 }
 
-impl<'a> About<'a> {
+impl<'a> MatchingAcls<'a> {
     /// Adds those entries of one resource name that have this pattern type and apply to the principal.
     fn add(&mut self, acls: &'a [Entry], pattern_type: i8, principal: &str) {
         let from = acls.partition_point(|(_, acl)| acl.pattern_type < pattern_type);

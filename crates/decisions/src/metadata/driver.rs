@@ -110,8 +110,8 @@ where
             assert!(self.asked.remove(&ticket), "{ticket:?} was answered twice");
             self.answers.insert(ticket, reply);
         }
-        for errand in decision.errands {
-            let decision = self.machine.decide(&self.world, Ticket::NOBODY, errand());
+        for job in decision.jobs {
+            let decision = self.machine.decide(&self.world, Ticket::NOBODY, job());
             self.carry_out(decision);
         }
     }

@@ -2,8 +2,8 @@
 
 use crate::metadata::{MetadataVersion, directory};
 use ottla_base::types::{LeaderEpoch, NodeId, PartitionId, Uuid};
-use ottla_schema::partition_change_record::PartitionChangeRecord;
-use ottla_schema::partition_record::PartitionRecord;
+use ottla_messages::partition_change_record::PartitionChangeRecord;
+use ottla_messages::partition_record::PartitionRecord;
 
 /// The leader id of a partition that has no leader.
 pub const NO_LEADER: NodeId = -1;

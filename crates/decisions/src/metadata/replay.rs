@@ -7,12 +7,12 @@ use crate::metadata::{
     ScramCredential, Topic,
 };
 use ottla_base::types::{LeaderEpoch, NodeId, Offset, Uuid};
-use ottla_schema::broker_registration_change_record::BrokerRegistrationChangeRecord;
-use ottla_schema::client_quota_record::ClientQuotaRecord;
-use ottla_schema::config_record::ConfigRecord;
-use ottla_schema::partition_change_record::PartitionChangeRecord;
-use ottla_schema::partition_record::PartitionRecord;
-use ottla_schema::topic_record::TopicRecord;
+use ottla_messages::broker_registration_change_record::BrokerRegistrationChangeRecord;
+use ottla_messages::client_quota_record::ClientQuotaRecord;
+use ottla_messages::config_record::ConfigRecord;
+use ottla_messages::partition_change_record::PartitionChangeRecord;
+use ottla_messages::partition_record::PartitionRecord;
+use ottla_messages::topic_record::TopicRecord;
 use std::fmt;
 use std::sync::Arc;
 
@@ -373,15 +373,15 @@ impl Replay {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_schema::abort_transaction_record::AbortTransactionRecord;
-    use ottla_schema::begin_transaction_record::BeginTransactionRecord;
-    use ottla_schema::end_transaction_record::EndTransactionRecord;
-    use ottla_schema::feature_level_record::FeatureLevelRecord;
-    use ottla_schema::no_op_record::NoOpRecord;
-    use ottla_schema::producer_ids_record::ProducerIdsRecord;
-    use ottla_schema::register_broker_record::RegisterBrokerRecord;
-    use ottla_schema::remove_topic_record::RemoveTopicRecord;
-    use ottla_schema::user_scram_credential_record::UserScramCredentialRecord;
+    use ottla_messages::abort_transaction_record::AbortTransactionRecord;
+    use ottla_messages::begin_transaction_record::BeginTransactionRecord;
+    use ottla_messages::end_transaction_record::EndTransactionRecord;
+    use ottla_messages::feature_level_record::FeatureLevelRecord;
+    use ottla_messages::no_op_record::NoOpRecord;
+    use ottla_messages::producer_ids_record::ProducerIdsRecord;
+    use ottla_messages::register_broker_record::RegisterBrokerRecord;
+    use ottla_messages::remove_topic_record::RemoveTopicRecord;
+    use ottla_messages::user_scram_credential_record::UserScramCredentialRecord;
 
     fn apply(replay: &mut Replay, record: impl Into<MetadataRecord>) -> Result<(), ReplayError> {
         let offset = replay.image().offset + 1;

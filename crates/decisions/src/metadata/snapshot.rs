@@ -1,12 +1,12 @@
 //! Converts an image to the records of a snapshot. Replaying them gives the same image.
 
 use crate::metadata::{Image, MetadataRecord, MetadataVersion, feature};
-use ottla_schema::client_quota_record::ClientQuotaRecord;
-use ottla_schema::config_record::ConfigRecord;
-use ottla_schema::feature_level_record::FeatureLevelRecord;
-use ottla_schema::producer_ids_record::ProducerIdsRecord;
-use ottla_schema::topic_record::TopicRecord;
-use ottla_schema::user_scram_credential_record::UserScramCredentialRecord;
+use ottla_messages::client_quota_record::ClientQuotaRecord;
+use ottla_messages::config_record::ConfigRecord;
+use ottla_messages::feature_level_record::FeatureLevelRecord;
+use ottla_messages::producer_ids_record::ProducerIdsRecord;
+use ottla_messages::topic_record::TopicRecord;
+use ottla_messages::user_scram_credential_record::UserScramCredentialRecord;
 
 impl Image {
     /// Passes all records to `hand`. Features come first, because a reader must know the metadata version before it

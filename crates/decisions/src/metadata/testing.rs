@@ -2,11 +2,11 @@
 
 use crate::metadata::{Image, MetadataRecord, Replay};
 use ottla_base::types::Uuid;
-use ottla_schema::config_record::ConfigRecord;
-use ottla_schema::partition_record::PartitionRecord;
-use ottla_schema::register_broker_record::RegisterBrokerRecord;
-use ottla_schema::remove_topic_record::RemoveTopicRecord;
-use ottla_schema::topic_record::TopicRecord;
+use ottla_messages::config_record::ConfigRecord;
+use ottla_messages::partition_record::PartitionRecord;
+use ottla_messages::register_broker_record::RegisterBrokerRecord;
+use ottla_messages::remove_topic_record::RemoveTopicRecord;
+use ottla_messages::topic_record::TopicRecord;
 
 /// Builds images of the cluster's metadata.
 #[derive(Default)]

@@ -40,7 +40,7 @@ impl Image {
 #[cfg(test)]
 mod tests {
     use crate::metadata::testing::Cluster;
-    use ottla_schema::register_broker_record::{BrokerEndpoint, RegisterBrokerRecord};
+    use ottla_messages::register_broker_record::{BrokerEndpoint, RegisterBrokerRecord};
 
     #[test]
     fn a_fenced_broker_names_itself_only_if_all_are_fenced() {

@@ -41,15 +41,15 @@ impl Use {
 /// The clients that share one quota: those of a user, those with a client id, or those with a certain user and client
 /// id.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Sharers {
+pub struct QuotaScope {
     /// For connection quotas, this is the client's IP address.
     pub user: Option<CompactString>,
     pub client_id: Option<CompactString>,
 }
 
-impl Sharers {
-    fn new(user: Option<&str>, client_id: Option<&str>) -> Sharers {
-        Sharers {
+impl QuotaScope {
+    fn new(user: Option<&str>, client_id: Option<&str>) -> QuotaScope {
+        QuotaScope {
             user: user.map(beginning),
             client_id: client_id.map(beginning),
         }
@@ -57,17 +57,17 @@ impl Sharers {
 }
 
 /// Maximum length of a stored name. Clients can send any number of made-up names of up to 32 KiB.
-const LONGEST_NAME: usize = 256;
+const MAX_NAME_LENGTH: usize = 256;
 
 fn beginning(name: &str) -> CompactString {
-    name.chars().take(LONGEST_NAME).collect()
+    name.chars().take(MAX_NAME_LENGTH).collect()
 }
 
 /// A limit per second, and the clients that share it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Quota {
     pub limit: f64,
-    pub sharers: Sharers,
+    pub sharers: QuotaScope,
 }
 
 /// The most specific quota that applies to a client, or `None` if it has no limit.
@@ -97,7 +97,7 @@ pub fn quota(image: &Image, what: Use, user: &str, client_id: &str) -> Option<Qu
         let entity = QuotaEntity::new(user_part.into_iter().chain(id_part));
         let limit = *image.quota(&entity)?.get(what.key())?;
         // A default quota is not shared by all clients: each user or client id gets one of its own.
-        let sharers = Sharers::new(of_user.as_ref().map(|_| user), of_id.as_ref().map(|_| client_id));
+        let sharers = QuotaScope::new(of_user.as_ref().map(|_| user), of_id.as_ref().map(|_| client_id));
         Some(Quota { limit, sharers })
     })
 }
@@ -112,7 +112,7 @@ pub fn of_address(image: &Image, address: IpAddr) -> Option<Quota> {
     });
     Some(Quota {
         limit: limits.next()?,
-        sharers: Sharers::new(Some(&address.to_string()), None),
+        sharers: QuotaScope::new(Some(&address.to_string()), None),
     })
 }
 
@@ -133,7 +133,7 @@ fn ways_to_write(address: IpAddr) -> Vec<CompactString> {
 /// Above this number of entries, old ones are removed.
 const MANY: usize = 10_000;
 /// Maximum number of entries.
-const MOST: usize = 100_000;
+const MAX_ENTRIES: usize = 100_000;
 /// Metrics show a client's usage for this time after its last request, as in Kafka.
 const WATCHED_MS: i64 = 3_600_000;
 
@@ -167,7 +167,7 @@ impl Weigh for Bucket {
 
 /// Removes the half of the entries with the least usage. A client can invent any number of names, and must not be
 /// able to push out its own usage in this way.
-fn forget_half<T: Weigh>(used: &mut HashMap<Sharers, T>) {
+fn forget_half<T: Weigh>(used: &mut HashMap<QuotaScope, T>) {
     let mut weights: Vec<f64> = used.values().map(T::weight).collect();
     let mut left = weights.len() / 2;
     let (_, middle, _) = weights.select_nth_unstable_by(left, f64::total_cmp);
@@ -182,7 +182,7 @@ fn forget_half<T: Weigh>(used: &mut HashMap<Sharers, T>) {
 pub struct Meter<T> {
     windows: Windows,
     /// The usage of each set of clients, and the number of entries at which old ones are removed next.
-    used: Mutex<(HashMap<Sharers, T>, usize)>,
+    used: Mutex<(HashMap<QuotaScope, T>, usize)>,
 }
 
 #[expect(private_bounds, reason = "only for the kinds of use in this file")]
@@ -200,10 +200,10 @@ impl<T: Default + Weigh> Meter<T> {
         let (used, many) = &mut *self.used.lock();
         if used.len() >= *many {
             used.retain(|_, one| !is_old(one));
-            if used.len() >= MOST {
+            if used.len() >= MAX_ENTRIES {
                 forget_half(used);
             }
-            *many = MANY.max(2 * used.len()).min(MOST);
+            *many = MANY.max(2 * used.len()).min(MAX_ENTRIES);
         }
         act(used.entry(quota.sharers.clone()).or_default())
     }
@@ -211,7 +211,7 @@ impl<T: Default + Weigh> Meter<T> {
 
 /// The recent usage of the clients that share a quota, for metrics.
 pub struct RecentUse {
-    pub sharers: Sharers,
+    pub sharers: QuotaScope,
     pub per_second: f64,
     /// Average throttle time, or NaN if there was none.
     pub pause_ms: f64,
@@ -304,25 +304,28 @@ mod tests {
         let windows = Windows::new(11, 1);
         let of = |limit: f64, id: &str| Quota {
             limit,
-            sharers: Sharers::new(None, Some(id)),
+            sharers: QuotaScope::new(None, Some(id)),
         };
         let (used, changed) = (Meter::<Used>::new(windows), Meter::<Bucket>::new(windows));
         assert!(used.note(&of(1.0, "heavy"), 1_000.0, Uptime(0)) > 0);
         assert!(changed.take(&of(1.0, "heavy"), 1_000.0, true, Uptime(0)) > 0);
-        for number in 0..3 * MOST {
+        for number in 0..3 * MAX_ENTRIES {
             let quota = of(1.0, &number.to_string());
             used.note(&quota, 1.0, Uptime(1));
             changed.take(&quota, 1.0, true, Uptime(1));
         }
         assert!(used.note(&of(1.0, "heavy"), 0.0, Uptime(2)) > 0);
         assert!(changed.take(&of(1.0, "heavy"), 0.0, true, Uptime(2)) > 0);
-        assert!(used.used.lock().0.len() <= MOST && changed.used.lock().0.len() <= MOST);
+        assert!(used.used.lock().0.len() <= MAX_ENTRIES && changed.used.lock().0.len() <= MAX_ENTRIES);
     }
 
     #[test]
     fn quotas_store_only_the_beginning_of_long_client_ids() {
-        let long = Sharers::new(Some("a"), Some(&"\u{fc}".repeat(16_000)));
-        assert_eq!(long, Sharers::new(Some("a"), Some(&"\u{fc}".repeat(LONGEST_NAME))));
-        assert_ne!(long, Sharers::new(Some("a"), Some("\u{fc}")));
+        let long = QuotaScope::new(Some("a"), Some(&"\u{fc}".repeat(16_000)));
+        assert_eq!(
+            long,
+            QuotaScope::new(Some("a"), Some(&"\u{fc}".repeat(MAX_NAME_LENGTH)))
+        );
+        assert_ne!(long, QuotaScope::new(Some("a"), Some("\u{fc}")));
     }
 }

@@ -6,9 +6,9 @@ use ottla_base::record::build::{BatchBuilder, BatchSpec};
 use ottla_base::record::compress::Compression;
 use ottla_base::record::control::ControlType;
 use ottla_base::types::{LeaderEpoch, Offset, Timestamp};
-use ottla_schema::Message;
-use ottla_schema::k_raft_version_record::KRaftVersionRecord;
-use ottla_schema::wire::Reader;
+use ottla_messages::Message;
+use ottla_messages::k_raft_version_record::KRaftVersionRecord;
+use ottla_messages::wire::Reader;
 use std::fmt;
 
 /// Maximum size of a decompressed batch. Kafka does not compress metadata.

@@ -5,9 +5,9 @@ use bytes::Bytes;
 use ottla_base::record::build::BatchSpec;
 use ottla_base::record::control::{ControlType, control_batch, kraft_version, leader_change};
 use ottla_base::types::{LeaderEpoch, NodeId, Offset, Timestamp, Uuid};
-use ottla_schema::voters_record::VotersRecord;
-use ottla_schema::wire::Reader;
-use ottla_schema::{Message, voters_record};
+use ottla_messages::voters_record::VotersRecord;
+use ottla_messages::wire::Reader;
+use ottla_messages::{Message, voters_record};
 
 /// The voter set of a dynamic quorum, encoded as a KRAFT_VOTERS record. A quorum is dynamic if its voters are stored in
 /// the log instead of the configuration (KIP-853).

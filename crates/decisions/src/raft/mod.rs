@@ -12,7 +12,7 @@
 pub mod entries;
 pub mod epoch;
 pub mod observers;
-pub mod questions;
 pub mod quorum_state;
 pub mod replica;
+pub mod requests;
 pub mod snapshot;

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 const SILENCE_MS: i64 = 300_000;
 /// Maximum number of observers, far more than any cluster has. The ids come from the requests, so a faulty client could
 /// invent any number of them.
-const MOST: usize = 1_000;
+const MAX_OBSERVERS: usize = 1_000;
 
 /// Node id and directory id. A node that comes back with another directory has lost its disk, so it counts as another
 /// replica.
@@ -75,7 +75,7 @@ impl Observers {
     /// longest ago.
     fn make_room(&mut self, now: Uptime) {
         self.forget_silent(now);
-        while self.0.len() >= MOST {
+        while self.0.len() >= MAX_OBSERVERS {
             let oldest = self.0.iter().min_by_key(|(_, progress)| progress.last_fetch);
             let Some(oldest) = oldest.map(|(replica, _)| *replica) else {
                 return;
@@ -131,11 +131,11 @@ mod tests {
         observers.fetched(REPLICA, 5, 5, Uptime(0));
         assert_eq!(observers.list(Uptime(SILENCE_MS - 1)).len(), 1);
         assert_eq!(observers.list(Uptime(SILENCE_MS)).len(), 0);
-        for id in 0..=MOST as NodeId {
+        for id in 0..=MAX_OBSERVERS as NodeId {
             observers.fetched((id, Uuid::ZERO), 0, 5, Uptime(id.into()));
         }
         let listed = observers.list(Uptime(0));
-        assert_eq!(listed.len(), MOST);
+        assert_eq!(listed.len(), MAX_OBSERVERS);
         assert_eq!(listed[0].0.0, 1, "the one that was silent for longest made room");
     }
 }

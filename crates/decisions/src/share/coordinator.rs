@@ -9,10 +9,10 @@ use crate::share::{ShareError, ShareKey, ShareState, StateBatch, state_batches};
 use ottla_base::machine::{Decision, Machine, Ticket};
 use ottla_base::topics::SHARE_GROUP_STATE;
 use ottla_base::types::{ErrorCode, LeaderEpoch, Offset, Timestamp};
-use ottla_schema::share_snapshot_key::ShareSnapshotKey;
-use ottla_schema::share_snapshot_value::{self, ShareSnapshotValue};
-use ottla_schema::share_update_key::ShareUpdateKey;
-use ottla_schema::share_update_value::{self, ShareUpdateValue};
+use ottla_messages::share_snapshot_key::ShareSnapshotKey;
+use ottla_messages::share_snapshot_value::{self, ShareSnapshotValue};
+use ottla_messages::share_update_key::ShareUpdateKey;
+use ottla_messages::share_update_value::{self, ShareUpdateValue};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::ops::Bound;
@@ -22,7 +22,7 @@ const BATCH_BYTES: usize = 20;
 /// Upper limit for the size of a record without its group id and its state batches, including the header of its batch.
 const RECORD_BYTES: usize = 200;
 /// The lowest value of `segment.bytes` that Kafka accepts.
-const SMALLEST_SEGMENT: usize = 1 << 20;
+const MIN_SEGMENT: usize = 1 << 20;
 
 /// A request to the share coordinator.
 pub enum Command {
@@ -237,7 +237,7 @@ fn update(
     changed.change(&change);
     // The state must always fit into a snapshot. A low `max.message.bytes` does not count, because the state may have
     // grown before it was lowered, and could then never shrink.
-    let largest = world.largest_batch(SHARE_GROUP_STATE).max(SMALLEST_SEGMENT);
+    let largest = world.largest_batch(SHARE_GROUP_STATE).max(MIN_SEGMENT);
     if record_size(key, changed.state.batches.len().max(change.batches.len())) > largest {
         return Err(ErrorCode::UnknownServerError.into());
     }

@@ -10,7 +10,7 @@
 //!   continue (`coordinator.rs`).
 
 mod acknowledgements;
-mod acquiring;
+mod acquisition;
 mod coordinator;
 mod dead_letters;
 mod partition;
@@ -21,7 +21,7 @@ mod state;
 mod tests;
 
 pub use acknowledgements::{AcknowledgeType, Acknowledgement};
-pub use acquiring::{AcquireLimits, Acquired, BatchSpan};
+pub use acquisition::{AcquireLimits, Acquired, BatchSpan};
 pub use coordinator::{Command, Reply, ShareStates, StateOperation};
 pub use dead_letters::{DEAD_LETTER_SWITCH, DeadLetter, DeadLetterTopic};
 pub use partition::SharePartition;

@@ -1,7 +1,7 @@
 //! A share partition on the leader of its partition: which records are available, acquired by a consumer, or done with.
 //!
 //! The records from the start offset to the end offset are *in flight*. They are kept as runs of offsets with the same
-//! state. `acquiring.rs` hands them to consumers, and `acknowledgements.rs` takes the results.
+//! state. `acquisition.rs` hands them to consumers, and `acknowledgements.rs` takes the results.
 //!
 //! Changes take effect at once, and are collected for the share coordinator (`take_changes`). The caller confirms an
 //! acknowledgement only after that write has succeeded. If it fails, the caller drops this value and reads the state again.

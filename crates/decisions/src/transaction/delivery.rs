@@ -11,13 +11,13 @@ use crate::metadata::Image;
 use crate::transaction::{Marker, MarkersWritten};
 use compact_str::CompactString;
 use ottla_base::types::{ErrorCode, LeaderEpoch, NodeId, PartitionId, ProducerId};
-use ottla_schema::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest};
-use ottla_schema::write_txn_markers_response::WriteTxnMarkersResponse;
+use ottla_messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest};
+use ottla_messages::write_txn_markers_response::WriteTxnMarkersResponse;
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 
 /// Maximum number of partitions in one WriteTxnMarkers request, not counting those of its last marker.
-const MOST_PARTITIONS: usize = 10_000;
+const MAX_PARTITIONS: usize = 10_000;
 
 /// The coordinator that has decided the outcome of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,7 +46,7 @@ impl Source {
 /// The marker of one transaction for the partitions that one broker leads. The caller passes the parcels of a request
 /// back to `Delivery::answered`.
 #[derive(Clone, Debug)]
-pub struct Parcel {
+pub struct MarkerDelivery {
     source: Source,
     marker: Arc<Marker>,
     partitions: Vec<(CompactString, PartitionId)>,
@@ -55,7 +55,7 @@ pub struct Parcel {
 /// Markers for one broker.
 #[derive(Default)]
 struct Line {
-    waiting: VecDeque<Parcel>,
+    waiting: VecDeque<MarkerDelivery>,
     /// Whether a request to this broker is in flight.
     is_being_told: bool,
 }
@@ -65,7 +65,7 @@ struct Line {
 pub struct Delivery {
     lines: BTreeMap<NodeId, Line>,
     /// Markers to try again later, for example because their partition has no leader.
-    later: Vec<Parcel>,
+    later: Vec<MarkerDelivery>,
     /// The current round of each partition of `__transaction_state`. Markers of other rounds are dropped.
     rounds: HashMap<PartitionId, u64>,
     /// Results that have not been reported to the coordinators yet, by partition of `__transaction_state`.
@@ -79,7 +79,7 @@ impl Delivery {
         let round = self.rounds.entry(source.partition).or_default();
         if *round != source.round {
             *round = source.round;
-            let is_current = |parcel: &Parcel| parcel.source.partition != source.partition;
+            let is_current = |parcel: &MarkerDelivery| parcel.source.partition != source.partition;
             self.later.retain(is_current);
             self.lines.values_mut().for_each(|line| line.waiting.retain(is_current));
         }
@@ -88,7 +88,7 @@ impl Delivery {
             let marker = Arc::new(marker);
             self.route(
                 image,
-                Parcel {
+                MarkerDelivery {
                     source,
                     marker,
                     partitions,
@@ -99,8 +99,8 @@ impl Delivery {
 
     /// Queues each partition's marker for the partition's current leader. A partition that no longer exists counts as
     /// done.
-    fn route(&mut self, image: &Image, parcel: Parcel) {
-        let Parcel {
+    fn route(&mut self, image: &Image, parcel: MarkerDelivery) {
+        let MarkerDelivery {
             source,
             marker,
             partitions,
@@ -121,7 +121,7 @@ impl Delivery {
             }
         }
         for (leader, partitions) in by_leader {
-            let parcel = Parcel {
+            let parcel = MarkerDelivery {
                 source,
                 marker: marker.clone(),
                 partitions,
@@ -159,14 +159,14 @@ impl Delivery {
     }
 
     /// Returns the next request, for a broker that has none in flight.
-    pub fn take_next(&mut self) -> Option<(NodeId, Vec<Parcel>)> {
+    pub fn take_next(&mut self) -> Option<(NodeId, Vec<MarkerDelivery>)> {
         let mut lines = self.lines.iter_mut();
         let (broker, line) = lines.find(|(_, line)| !line.is_being_told && !line.waiting.is_empty())?;
         line.is_being_told = true;
         // The response lists results by producer id, so a request may contain each producer only once.
         let (mut producers, mut size) = (HashSet::new(), 0);
         let (mut parcels, mut left) = (Vec::new(), VecDeque::new());
-        while size < MOST_PARTITIONS
+        while size < MAX_PARTITIONS
             && let Some(parcel) = line.waiting.pop_front()
         {
             if producers.insert(parcel.marker.producer.id) {
@@ -183,7 +183,7 @@ impl Delivery {
 
     /// Handles a broker's response, or `None` if there was none. Partitions that the broker has not confirmed are
     /// postponed until `try_again`.
-    pub fn answered(&mut self, broker: NodeId, parcels: Vec<Parcel>, answer: Option<WriteTxnMarkersResponse>) {
+    pub fn answered(&mut self, broker: NodeId, parcels: Vec<MarkerDelivery>, answer: Option<WriteTxnMarkersResponse>) {
         if let Some(line) = self.lines.get_mut(&broker) {
             line.is_being_told = false;
             // The broker may be dead, so the markers that waited for it look for their leaders again, too.
@@ -201,7 +201,7 @@ impl Delivery {
             let (known, unknown): (Vec<_>, Vec<_>) = parcel.partitions.into_iter().partition(knows);
             self.know(parcel.source, &parcel.marker, known);
             if !unknown.is_empty() {
-                self.later.push(Parcel {
+                self.later.push(MarkerDelivery {
                     partitions: unknown,
                     ..parcel
                 });
@@ -246,7 +246,7 @@ fn knows_the_end(error: ErrorCode) -> bool {
 }
 
 /// Builds the WriteTxnMarkers request for the parcels that `take_next` returned.
-pub fn request(parcels: &[Parcel]) -> WriteTxnMarkersRequest {
+pub fn request(parcels: &[MarkerDelivery]) -> WriteTxnMarkersRequest {
     let markers = parcels.iter().map(|parcel| {
         let mut topics: Vec<WritableTxnMarkerTopic> = Vec::new();
         for (name, index) in &parcel.partitions {

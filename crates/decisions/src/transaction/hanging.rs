@@ -4,10 +4,10 @@
 //! from the coordinator's log.
 //!
 //! A hanging transaction holds back the last stable offset, so consumers with read_committed cannot get past it. After
-//! such a failure the broker asks the coordinator for the `Fate` of each open transaction, and writes the marker again.
+//! such a failure the broker asks the coordinator for the `ExpectedOutcome` of each open transaction, and writes the marker again.
 //!
 //! A wrong marker is worse than none, so the coordinator names an outcome only if its log shows that this marker was due in this
-//! partition (`endings.rs`). A transaction that the coordinator has lost stays open, because it may have been committed.
+//! partition (`outcomes.rs`). A transaction that the coordinator has lost stays open, because it may have been committed.
 
 use crate::transaction::state::TransactionStatus;
 use crate::transaction::transaction::Transaction;
@@ -17,7 +17,7 @@ use ottla_base::types::{PartitionId, ProducerEpoch, Timestamp};
 
 /// How a transaction that is open in a partition will end, as far as its coordinator knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fate {
+pub enum ExpectedOutcome {
     /// The coordinator will send its marker to the partition.
     Pending,
     /// The transaction has ended, and the partition has lost the marker.
@@ -34,7 +34,7 @@ pub enum Fate {
 
 /// A transaction that is open in a partition.
 #[derive(Clone, Debug)]
-pub struct Unended {
+pub struct OpenTransaction {
     pub producer: Producer,
     pub topic: CompactString,
     pub partition: PartitionId,
@@ -50,7 +50,7 @@ pub struct Unended {
 }
 
 /// Whether the next marker that the coordinator sends will end this open transaction.
-fn will_end(current: &Transaction, unended: &Unended) -> bool {
+fn will_end(current: &Transaction, unended: &OpenTransaction) -> bool {
     // The partition refuses a marker with an epoch that is too old.
     let needs_later_epoch = current.version >= OWN_EPOCHS && current.state.is_prepared();
     let ahead = i32::from(current.producer.epoch) - i32::from(unended.producer.epoch);
@@ -59,9 +59,9 @@ fn will_end(current: &Transaction, unended: &Unended) -> bool {
 
 impl Transactions {
     /// Returns the `fate` of an open transaction, and remembers it if it stays open.
-    pub(in crate::transaction) fn check(&mut self, unended: &Unended) -> Fate {
+    pub(in crate::transaction) fn check(&mut self, unended: &OpenTransaction) -> ExpectedOutcome {
         let (fate, Producer { id, epoch }) = (self.fate(unended), unended.producer);
-        if fate == Fate::Unclear {
+        if fate == ExpectedOutcome::Unclear {
             let latest = self.left_open.entry(id).or_insert(epoch);
             *latest = epoch.max(*latest);
         }
@@ -70,20 +70,20 @@ impl Transactions {
 
     /// Tells how an open transaction will end or has ended. It uses the producer's current transaction, and the endings
     /// that were found in the log when it was loaded.
-    fn fate(&self, unended: &Unended) -> Fate {
+    fn fate(&self, unended: &OpenTransaction) -> ExpectedOutcome {
         let known = self.by_producer(unended.producer.id).map(|(_, known)| known);
         let fate = match (self.endings.get(&unended.producer.id), known) {
             (Some(endings), _) => endings.fate(unended),
-            (None, Some(_)) => Fate::Unclear,
-            (None, None) => Fate::Unknown,
+            (None, Some(_)) => ExpectedOutcome::Unclear,
+            (None, None) => ExpectedOutcome::Unknown,
         };
         let Some(current) = known.filter(|known| will_end(known, unended)) else {
             return fate;
         };
         match fate {
             // The next marker must not end an earlier transaction with another outcome.
-            Fate::Ended { commit, .. } if current.state != TransactionStatus::prepared(commit) => fate,
-            _ => Fate::Pending,
+            ExpectedOutcome::Ended { commit, .. } if current.state != TransactionStatus::prepared(commit) => fate,
+            _ => ExpectedOutcome::Pending,
         }
     }
 }

@@ -4,37 +4,37 @@
 //! `Command::Due`, sends them to the partition leaders, and reports the results with `Command::MarkersWritten`. A
 //! marker is handed out only after the outcome of its transaction is committed.
 //!
-//! A transaction is a two-phase commit. The producer registers each partition before it writes there (`producing.rs`).
-//! EndTxn stores the outcome in this coordinator's log, which makes it final (`ending.rs`). Then every partition gets a
+//! A transaction is a two-phase commit. The producer registers each partition before it writes there (`producers.rs`).
+//! EndTxn stores the outcome in this coordinator's log, which makes it final (`end_txn.rs`). Then every partition gets a
 //! commit or abort marker (`delivery.rs`), and the transaction is stored as complete. Begin with `transaction.rs`,
 //! which has these changes of state.
 
+mod context;
 pub mod delivery;
-mod describing;
-mod ending;
-mod endings;
+mod describe;
+mod end_txn;
 mod expiry;
 mod hanging;
-mod producing;
+mod outcomes;
+mod producers;
 pub(crate) mod records;
 mod state;
 #[cfg(test)]
 mod testing;
 #[cfg(test)]
 mod tests;
-#[expect(clippy::module_inception, reason = "one of the transactions in this room")]
+#[expect(clippy::module_inception, reason = "one of the transactions in this module")]
 mod transaction;
 mod transactions;
-mod turn;
 
 use compact_str::CompactString;
 use ottla_base::types::{ErrorCode, PartitionId, ProducerId, Timestamp};
-use ottla_schema::add_partitions_to_txn_request::AddPartitionsToTxnTransaction;
-use ottla_schema::describe_transactions_response::TransactionState;
+use ottla_messages::add_partitions_to_txn_request::AddPartitionsToTxnTransaction;
+use ottla_messages::describe_transactions_response::TransactionState;
 use std::collections::HashSet;
 use std::sync::Arc;
 
-pub use hanging::{Fate, Unended};
+pub use hanging::{ExpectedOutcome, OpenTransaction};
 pub use state::TransactionStatus;
 pub use transaction::{NO_EPOCH, NO_TIMEOUT, OWN_EPOCHS, Producer, SHARED_EPOCH};
 pub use transactions::{Timer, Transactions};
@@ -50,8 +50,8 @@ pub enum Command {
     /// One page of ListTransactions, starting with this transactional id.
     List(Arc<Filter>, CompactString),
     /// Asks for the outcome of a transaction that is still open in a partition.
-    Fate(Unended),
-    /// Frees the memory that `Fate` needs, because it will not be asked for any more.
+    Fate(OpenTransaction),
+    /// Frees the memory that `ExpectedOutcome` needs, because it will not be asked for any more.
     ForgetEndings,
     /// Asks for markers to send, and is answered as soon as there are any. The first request of a round returns all
     /// unconfirmed markers, including those that were returned in the previous round. A coordinator that has not
@@ -100,7 +100,7 @@ pub enum Reply {
     Partitions(Result<Vec<ErrorCode>, ErrorCode>),
     Described(TransactionState),
     Listed(Listed),
-    Fate(Fate),
+    Fate(ExpectedOutcome),
     /// The markers that the messenger must send. Never empty.
     Due(Vec<Marker>),
     /// The reply to `Command::MarkersWritten`.

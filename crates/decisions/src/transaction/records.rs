@@ -8,11 +8,11 @@ use crate::transaction::transaction::{NO_EPOCH, Partitions, Producer, Transactio
 use bytes::Bytes;
 use compact_str::CompactString;
 use ottla_base::machine::Written;
-use ottla_schema::Message;
-use ottla_schema::transaction_log_key::TransactionLogKey;
-use ottla_schema::transaction_log_value::{PartitionsSchema, TransactionLogValue};
-use ottla_schema::wire::{DecodeError, Reader};
-use ottla_schema::writer::Writer;
+use ottla_messages::Message;
+use ottla_messages::transaction_log_key::TransactionLogKey;
+use ottla_messages::transaction_log_value::{PartitionsSchema, TransactionLogValue};
+use ottla_messages::wire::{DecodeError, Reader};
+use ottla_messages::writer::Writer;
 
 /// The state of one transactional id in the log. `None` is a tombstone.
 #[derive(Clone, Debug, PartialEq)]

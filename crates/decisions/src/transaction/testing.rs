@@ -3,9 +3,9 @@
 use crate::metadata::{Image, Replay, driver, feature};
 use crate::transaction::{Begin, Command, End, Marker, MarkersWritten, Producer, Reply, Transactions};
 use ottla_base::types::{ErrorCode, PartitionId, ProducerId};
-use ottla_schema::add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction};
-use ottla_schema::describe_transactions_response::TransactionState;
-use ottla_schema::feature_level_record::FeatureLevelRecord;
+use ottla_messages::add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction};
+use ottla_messages::describe_transactions_response::TransactionState;
+use ottla_messages::feature_level_record::FeatureLevelRecord;
 use std::sync::Arc;
 
 pub const TIMEOUT_MS: i32 = 60_000;

@@ -2,11 +2,11 @@
 //! one.
 
 use crate::metadata::CoordinatorInputs;
-use crate::transaction::endings::Endings;
+use crate::transaction::context::CommandContext;
+use crate::transaction::outcomes::TxnOutcomes;
 use crate::transaction::records::Record;
 use crate::transaction::state::TransactionStatus;
 use crate::transaction::transaction::Transaction;
-use crate::transaction::turn::Turn;
 use crate::transaction::{Command, Marker, Reply};
 use compact_str::CompactString;
 use ottla_base::machine::{Decision, Machine, Ticket};
@@ -42,7 +42,7 @@ pub struct Transactions {
     /// again.
     pub(in crate::transaction) round: u64,
     /// How transactions have ended, as far as the log contained it when it was loaded.
-    pub(in crate::transaction) endings: HashMap<ProducerId, Endings>,
+    pub(in crate::transaction) endings: HashMap<ProducerId, TxnOutcomes>,
     /// The producers in a log that has lost records. Partitions may know later epochs of them, so a new producer gets a new id.
     pub(in crate::transaction) outdated: BTreeSet<ProducerId>,
     /// The producers with a transaction that stays open in a partition, and its epoch. They keep their id, because only their next
@@ -50,19 +50,19 @@ pub struct Transactions {
     pub(in crate::transaction) left_open: HashMap<ProducerId, ProducerEpoch>,
     /// How many gaps the log has had so far while it is loaded.
     gaps: u64,
-    /// Whether `apply` no longer collects `endings`, because the log is loaded or no `Fate` will be asked for.
+    /// Whether `apply` no longer collects `endings`, because the log is loaded or no `ExpectedOutcome` will be asked for.
     skips_endings: bool,
 }
 
 /// Maximum number of transactions in one answer to a messenger.
-const MOST_AT_ONCE: usize = 500;
+const MAX_AT_ONCE: usize = 500;
 
 impl Transactions {
     pub fn new() -> Transactions {
         Transactions::default()
     }
 
-    /// A coordinator that will not be asked for a `Fate`. It saves the memory for that, which can be many times the size of its log.
+    /// A coordinator that will not be asked for a `ExpectedOutcome`. It saves the memory for that, which can be many times the size of its log.
     pub fn without_endings() -> Transactions {
         Transactions {
             skips_endings: true,
@@ -91,14 +91,14 @@ impl Transactions {
 
     /// Gives the messenger the markers that are due, or lets it wait for the next one. In a new round, the markers that
     /// were taken before are due again.
-    fn due(&mut self, turn: &mut Turn<'_>, ticket: Ticket, round: u64) {
+    fn due(&mut self, context: &mut CommandContext<'_>, ticket: Ticket, round: u64) {
         if round != self.round {
             self.round = round;
             let mut taken = std::mem::take(&mut self.taken);
             self.due.append(&mut taken);
         }
         let mut markers = Vec::new();
-        while markers.len() < MOST_AT_ONCE
+        while markers.len() < MAX_AT_ONCE
             && let Some(id) = self.due.pop_first()
         {
             if let Some(transaction) = self.known.get(&id) {
@@ -110,7 +110,7 @@ impl Transactions {
             // If an earlier messenger is still registered, it is no longer waiting.
             self.messenger = Some(ticket);
         } else {
-            turn.reply(ticket, Reply::Due(markers));
+            context.reply(ticket, Reply::Due(markers));
         }
     }
 }
@@ -139,15 +139,15 @@ impl Machine for Transactions {
     type World = CoordinatorInputs;
 
     fn decide(&mut self, world: &CoordinatorInputs, ticket: Ticket, command: Command) -> Decision<Transactions> {
-        let turn = &mut Turn::new(world);
+        let context = &mut CommandContext::new(world);
         let reply = match command {
-            Command::Begin(begin) => Some(self.begin(turn, &begin)),
+            Command::Begin(begin) => Some(self.begin(context, &begin)),
             Command::AddPartitions(request, version) => {
-                Some(Reply::Partitions(self.add_partitions(turn, request, version)))
+                Some(Reply::Partitions(self.add_partitions(context, request, version)))
             }
-            Command::End(end) => Some(self.end(turn, &end)),
+            Command::End(end) => Some(self.end(context, &end)),
             Command::Describe(id) => Some(Reply::Described(self.describe(id))),
-            Command::List(filter, from) => Some(Reply::Listed(self.list(turn, &filter, &from))),
+            Command::List(filter, from) => Some(Reply::Listed(self.list(context, &filter, &from))),
             Command::Fate(unended) => Some(Reply::Fate(self.check(&unended))),
             Command::ForgetEndings => {
                 self.endings = HashMap::new();
@@ -159,18 +159,18 @@ impl Machine for Transactions {
                 Some(Reply::Refused(ErrorCode::NotCoordinator))
             }
             Command::Due { round, .. } => {
-                self.due(turn, ticket, round);
+                self.due(context, ticket, round);
                 None
             }
             Command::MarkersWritten(told) => {
-                told.iter().for_each(|told| self.told(turn, told));
+                told.iter().for_each(|told| self.told(context, told));
                 Some(Reply::Done)
             }
         };
         if let Some(reply) = reply {
-            turn.reply(ticket, reply);
+            context.reply(ticket, reply);
         }
-        std::mem::take(&mut turn.decision)
+        std::mem::take(&mut context.decision)
     }
 
     fn means_to_write(&self, command: &Command) -> bool {
@@ -183,13 +183,13 @@ impl Machine for Transactions {
     }
 
     fn expire(&mut self, world: &CoordinatorInputs, timer: Timer) -> Decision<Transactions> {
-        let turn = &mut Turn::new(world);
+        let context = &mut CommandContext::new(world);
         match timer {
-            Timer::Timeout(id) => self.timed_out(turn, &id),
-            Timer::Complete(id) => self.complete_if_all_know(turn, &id),
-            Timer::Expiry(from) => self.forget_unused(turn, &from),
+            Timer::Timeout(id) => self.timed_out(context, &id),
+            Timer::Complete(id) => self.complete_if_all_know(context, &id),
+            Timer::Expiry(from) => self.forget_unused(context, &from),
         }
-        std::mem::take(&mut turn.decision)
+        std::mem::take(&mut context.decision)
     }
 
     fn apply(&mut self, record: &Record) {
@@ -205,7 +205,7 @@ impl Machine for Transactions {
             let endings = self.endings.entry(transaction.producer.id);
             endings
                 .and_modify(|endings| endings.add(transaction, self.gaps))
-                .or_insert_with(|| Endings::since(transaction, self.gaps));
+                .or_insert_with(|| TxnOutcomes::since(transaction, self.gaps));
         }
         if transaction.state.is_prepared() {
             let whose = if record.is_taken {
@@ -227,19 +227,19 @@ impl Machine for Transactions {
         if world.has_lost_records {
             self.outdated = self.known.values().map(|known| known.producer.id).collect();
         }
-        let turn = &mut Turn::new(world);
+        let context = &mut CommandContext::new(world);
         for (id, known) in &self.known {
             if known.state == TransactionStatus::Ongoing
-                && let Some(left) = known.time_left(turn.now())
+                && let Some(left) = known.time_left(context.now())
             {
-                turn.time_out(id.clone(), left);
+                context.time_out(id.clone(), left);
             }
             // Kafka also writes this state for transactions without partitions.
             if known.state.is_prepared() && known.partitions.is_empty() {
-                turn.set_timer(Timer::Complete(id.clone()), 0);
+                context.set_timer(Timer::Complete(id.clone()), 0);
             }
         }
-        self.watch_unused(turn);
-        std::mem::take(&mut turn.decision)
+        self.watch_unused(context);
+        std::mem::take(&mut context.decision)
     }
 }

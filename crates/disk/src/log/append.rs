@@ -4,7 +4,7 @@
 //! both written.
 
 use crate::log::extents::OwnExtent;
-use crate::log::producers::{Change, Judge, Verdict};
+use crate::log::producers::{Change, ValidationRules, Verdict};
 use crate::log::replica::{Log, Writer, half_done};
 use crate::log::settings::LogSettings;
 use crate::log::verification::Proof;
@@ -19,7 +19,7 @@ use ottla_base::types::{ErrorCode, LeaderEpoch, Offset, Timestamp};
 
 /// How a leader appends a batch: its leader epoch, the source of the batch, and the proof that a transaction may begin.
 #[derive(Clone, Copy, Debug)]
-pub struct How {
+pub struct AppendOptions {
     pub leader_epoch: LeaderEpoch,
     pub origin: Origin,
     /// For transaction markers: the transaction version, which decides how the producer epoch is checked. 0 for
@@ -30,10 +30,10 @@ pub struct How {
     pub proof: Proof,
 }
 
-impl How {
+impl AppendOptions {
     /// For a producer's batch. To begin a transaction, the caller must also set `proof`.
-    pub fn client(leader_epoch: LeaderEpoch) -> How {
-        How {
+    pub fn client(leader_epoch: LeaderEpoch) -> AppendOptions {
+        AppendOptions {
             leader_epoch,
             origin: Origin::Client,
             transaction_version: 0,
@@ -42,8 +42,8 @@ impl How {
     }
 
     /// For a coordinator's records and for transaction markers.
-    pub fn coordinator(leader_epoch: LeaderEpoch) -> How {
-        How {
+    pub fn coordinator(leader_epoch: LeaderEpoch) -> AppendOptions {
+        AppendOptions {
             leader_epoch,
             origin: Origin::Coordinator,
             transaction_version: 0,
@@ -52,8 +52,8 @@ impl How {
     }
 
     /// For the metadata log.
-    pub fn raft(leader_epoch: LeaderEpoch) -> How {
-        How {
+    pub fn raft(leader_epoch: LeaderEpoch) -> AppendOptions {
+        AppendOptions {
             leader_epoch,
             origin: Origin::Raft,
             transaction_version: 0,
@@ -81,7 +81,7 @@ pub struct Appended {
 
 impl Log {
     /// Appends one batch as the leader.
-    pub fn append(&self, records: &Bytes, how: &How, now: Timestamp) -> Result<Appended, Rejection> {
+    pub fn append(&self, records: &Bytes, how: &AppendOptions, now: Timestamp) -> Result<Appended, Rejection> {
         self.usable()?;
         let settings = self.settings();
         let accepted = validate::validate(records, &settings.batches, how.origin, &self.name, now)?;
@@ -91,7 +91,12 @@ impl Log {
     }
 
     /// Like `append`, but appends nothing if the validation of the batch takes long.
-    pub fn append_if_quick(&self, records: &Bytes, how: &How, now: Timestamp) -> Result<Attempt<Appended>, Rejection> {
+    pub fn append_if_quick(
+        &self,
+        records: &Bytes,
+        how: &AppendOptions,
+        now: Timestamp,
+    ) -> Result<Attempt<Appended>, Rejection> {
         self.usable()?;
         let settings = self.settings();
         let (most, rules) = (validate::QUICK, &settings.batches);
@@ -114,7 +119,12 @@ impl Log {
     }
 
     /// Appends a batch that has already been validated.
-    pub fn append_validated(&self, accepted: Accepted, how: &How, now: Timestamp) -> Result<Appended, Rejection> {
+    pub fn append_validated(
+        &self,
+        accepted: Accepted,
+        how: &AppendOptions,
+        now: Timestamp,
+    ) -> Result<Appended, Rejection> {
         let mut writer = self.writer();
         self.usable()?;
         self.append_accepted(&mut writer, accepted, how, &self.settings(), now)
@@ -125,7 +135,7 @@ impl Log {
         &self,
         writer: &mut Writer,
         mut accepted: Accepted,
-        how: &How,
+        how: &AppendOptions,
         settings: &LogSettings,
         now: Timestamp,
     ) -> Result<Appended, Rejection> {
@@ -147,7 +157,7 @@ impl Log {
             let message = "It is not known yet whether the producer's last transaction is still open";
             return Err(Rejection::new(ErrorCode::NotEnoughReplicas, message));
         }
-        let judge = Judge {
+        let judge = ValidationRules {
             origin: Some(how.origin),
             transaction_version: how.transaction_version,
             proof: how.proof,
@@ -262,7 +272,7 @@ impl Log {
         &self,
         writer: &mut Writer,
         batch: &Batch<'_>,
-        judge: &Judge<'_>,
+        judge: &ValidationRules<'_>,
         settings: &LogSettings,
     ) -> Result<Verdict, Rejection> {
         let producers = &mut writer.producers;
@@ -310,7 +320,7 @@ impl Log {
         settings: &LogSettings,
         now: Timestamp,
     ) -> Result<(), Rejection> {
-        let judge = Judge {
+        let judge = ValidationRules {
             origin: None,
             transaction_version: 0,
             proof: Proof::Missing,

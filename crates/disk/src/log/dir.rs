@@ -5,9 +5,9 @@ use crate::log::last_stop;
 use crate::log::last_stop::{LOCK, LastStop};
 use crate::log::{losses, old_format};
 use crate::storage::checkpoint::{Offsets, TopicPartition};
+use crate::storage::directory_hints::spread_folders;
 use crate::storage::meta_properties::MetaProperties;
 use crate::storage::replace::{remove_if_there, replace};
-use crate::storage::spreading::spread_folders;
 use crate::storage::{checkpoint, limits, meta_properties};
 use ottla_base::locks::Mutex;
 use ottla_base::system::crash_point;
@@ -383,7 +383,7 @@ pub enum FolderName {
 }
 
 /// Maximum length of a file name on common file systems.
-const LONGEST_NAME: usize = 255;
+const MAX_NAME_LENGTH: usize = 255;
 pub const METADATA_TOPIC: &str = "__cluster_metadata";
 pub const CLUSTER_METADATA: &str = "__cluster_metadata-0";
 // Suffixes of folder names, the same as in Kafka.
@@ -414,7 +414,7 @@ impl FolderName {
     /// system.
     pub fn with_suffix(topic: &str, partition: PartitionId, unique: Uuid, suffix: &str) -> String {
         let tail = format!("-{partition}.{:032x}{suffix}", u128::from_be_bytes(unique.0));
-        let room = LONGEST_NAME - tail.len();
+        let room = MAX_NAME_LENGTH - tail.len();
         let topic = if suffix == FUTURE {
             topic
         } else {
@@ -426,7 +426,7 @@ impl FolderName {
     /// Whether the folder name of a copy fits into the file system's limit. It is never shortened, because the topic is
     /// read from it. A partition of a topic with a very long name cannot move to another log dir.
     pub fn has_room_for_copy(topic: &str, partition: PartitionId) -> bool {
-        FolderName::with_suffix(topic, partition, Uuid::ZERO, FUTURE).len() <= LONGEST_NAME
+        FolderName::with_suffix(topic, partition, Uuid::ZERO, FUTURE).len() <= MAX_NAME_LENGTH
     }
 }
 

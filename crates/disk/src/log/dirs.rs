@@ -1,7 +1,7 @@
 //! All logs of a broker, in the folders of `log.dirs`. A folder that fails takes only its own partitions offline.
 
 use crate::log::dir::{DELETE, Dir, DirError, FolderName};
-use crate::log::replica::{Kept, Log, LogLocation};
+use crate::log::replica::{CheckpointDir, Log, LogLocation};
 use crate::log::settings::LogSettings;
 use crate::log::table::{Broken, Table};
 use crate::storage::file_pool::FilePool;
@@ -22,7 +22,7 @@ pub type Random = Box<dyn Fn() -> [u8; 16] + Send + Sync>;
 
 /// A log and the log dir that it is in.
 #[derive(Clone)]
-pub struct Hosted {
+pub struct HostedLog {
     pub log: Arc<Log>,
     pub dir: Arc<Dir>,
 }
@@ -142,7 +142,7 @@ impl LogDirs {
         self.hosted(topic, partition).map(|hosted| hosted.log)
     }
 
-    pub fn hosted(&self, topic: &str, partition: PartitionId) -> Option<Hosted> {
+    pub fn hosted(&self, topic: &str, partition: PartitionId) -> Option<HostedLog> {
         self.table().logs.get(topic, partition).cloned()
     }
 
@@ -156,7 +156,7 @@ impl LogDirs {
     /// The topic id and the id of the log dir of a replica, even if that dir has failed.
     pub fn location_of(&self, topic: &str, partition: PartitionId) -> Option<(Uuid, Uuid)> {
         let table = self.table();
-        if let Some(Hosted { log, dir }) = table.logs.get(topic, partition) {
+        if let Some(HostedLog { log, dir }) = table.logs.get(topic, partition) {
             return Some((log.topic_id(), dir.id()?));
         }
         let broken = table.broken.get(&(topic.to_string(), partition))?;
@@ -195,7 +195,7 @@ impl LogDirs {
         let open = table
             .logs
             .iter()
-            .map(|Hosted { log, .. }| (log.topic().to_string(), log.topic_id(), log.partition()));
+            .map(|HostedLog { log, .. }| (log.topic().to_string(), log.topic_id(), log.partition()));
         let broken = table.broken.iter();
         let broken =
             broken.filter_map(|((topic, partition), broken)| Some((topic.clone(), broken.topic_id?, *partition)));
@@ -203,7 +203,7 @@ impl LogDirs {
     }
 
     /// Every log, without the copies that are being made.
-    pub fn all(&self) -> Vec<Hosted> {
+    pub fn all(&self) -> Vec<HostedLog> {
         self.table().logs.iter().cloned().collect()
     }
 
@@ -276,7 +276,7 @@ impl LogDirs {
         if !dir.is_online() {
             return Err(refuse(format!("log dir {path} is offline")));
         }
-        table.logs.insert(Hosted { log: log.clone(), dir });
+        table.logs.insert(HostedLog { log: log.clone(), dir });
         let orphan = table.copies.remove(topic, partition);
         drop(table);
         // The copy was made from a log that is lost now, and may hold the only remaining records. So it is kept under a
@@ -304,7 +304,7 @@ impl LogDirs {
             topic_id,
             pool: self.pool.clone(),
             attention: self.attention.clone(),
-            kept: Some(Kept {
+            kept: Some(CheckpointDir {
                 dir: Arc::downgrade(dir),
                 sealed: self.sealed.clone(),
                 failure: self.failure.clone(),
@@ -391,12 +391,12 @@ impl LogDirs {
     }
 
     /// Deletes a log that was already taken out of the table: renames its folder, which is removed at the time `due`.
-    pub(crate) fn doom(&self, hosted: &Hosted, due: Timestamp) -> Result<(), Rejection> {
+    pub(crate) fn doom(&self, hosted: &HostedLog, due: Timestamp) -> Result<(), Rejection> {
         let renamed = self.try_to_doom(hosted, due);
         renamed.map_err(|error| not_renamed(&hosted.log.path(), &error))
     }
 
-    fn try_to_doom(&self, hosted: &Hosted, due: Timestamp) -> io::Result<()> {
+    fn try_to_doom(&self, hosted: &HostedLog, due: Timestamp) -> io::Result<()> {
         let target = self.retire_as(hosted, DELETE)?;
         self.remove_later(&hosted.dir, target, due);
         Ok(())
@@ -410,7 +410,7 @@ impl LogDirs {
     }
 
     /// Closes a log, gives its folder a unique name with this suffix, and returns the new path.
-    pub(super) fn retire_as(&self, Hosted { log, dir }: &Hosted, suffix: &str) -> io::Result<PathBuf> {
+    pub(super) fn retire_as(&self, HostedLog { log, dir }: &HostedLog, suffix: &str) -> io::Result<PathBuf> {
         log.retire();
         let target = dir.path().join(self.unique_name(log.topic(), log.partition(), suffix));
         log.rename_folder(target.clone())?;

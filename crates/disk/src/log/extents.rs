@@ -206,8 +206,8 @@ fn key_of(number: impl Fn(usize) -> i64) -> Option<Key> {
 
 /// The logs that this file names. A file that cannot be read names none.
 fn keys_in(path: &Path) -> BTreeSet<Key> {
-    const MOST_BYTES: u64 = 64 << 20;
-    let bytes = read_if_small(path, MOST_BYTES).ok().flatten().unwrap_or_default();
+    const MAX_BYTES: u64 = 64 << 20;
+    let bytes = read_if_small(path, MAX_BYTES).ok().flatten().unwrap_or_default();
     let rows = bytes.as_chunks().0.as_chunks::<ROW>().0.iter();
     rows.filter_map(|row| key_of(|cell| i64::from_ne_bytes(row[cell])))
         .collect()

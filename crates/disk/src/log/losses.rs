@@ -12,7 +12,7 @@ use std::path::Path;
 
 const NAME: &str = ".ottla_lost";
 /// Enough for a million replicas. A larger file is damaged.
-const MOST_BYTES: u64 = 64 << 20;
+const MAX_BYTES: u64 = 64 << 20;
 
 /// Adds partitions to the list, flushes it, and returns the whole list.
 pub fn add(
@@ -34,7 +34,7 @@ pub fn exist(dir: &Path) -> bool {
 }
 
 fn read(dir: &Path) -> io::Result<BTreeSet<(Uuid, PartitionId)>> {
-    let bytes = read_small(&dir.join(NAME), MOST_BYTES)?.unwrap_or_default();
+    let bytes = read_small(&dir.join(NAME), MAX_BYTES)?.unwrap_or_default();
     let text = String::from_utf8_lossy(&bytes);
     let lines = text.lines().filter_map(|line| line.split_once(' '));
     Ok(lines

@@ -11,11 +11,12 @@
 //! - `last_stop`, `extents`, `segment_list`, `txn_checksums` and `losses` find out what was lost while the broker was down.
 //! - `doubt` and `spares` are for a log that has lost records and copies them again.
 //!
-//! `dirs` defines `LogDirs`, which has all logs of a broker. `loading`, `keeping` and `moving` add to that.
+//! `dirs` defines `LogDirs`, which has all logs of a broker. `loader`, `maintenance` and `dir_move` add to that.
 
 mod append;
 mod cleaner;
 pub(crate) mod dir;
+mod dir_move;
 pub(crate) mod dirs;
 mod doubt;
 mod durable;
@@ -24,11 +25,10 @@ mod extents;
 mod gaps;
 mod history;
 mod inventory;
-mod keeping;
 mod last_stop;
-mod loading;
+mod loader;
 mod losses;
-mod moving;
+mod maintenance;
 mod old_format;
 mod open;
 pub(crate) mod producers;
@@ -52,19 +52,19 @@ mod voter_mark;
 
 /// The pool of open files that all logs share. `LogDirs::lock` takes it.
 pub use crate::storage::file_pool::FilePool;
-pub use append::{Appended, How};
-pub use cleaner::{Brake, CleanError, CleanReport, Cleanable, CleanerLimits, Dirty};
+pub use append::{AppendOptions, Appended};
+pub use cleaner::{CleanError, CleanReport, Cleanable, CleanerLimits, CleanerThrottle, Dirty};
 pub use dir::Dir;
+pub use dir_move::{Copied, Move};
 pub use dirs::{Choice, DirInfo, LogDirs};
 pub use gaps::Missed;
-pub use keeping::FailedDir;
-pub use loading::{Catalogue, LoadReport, OfflineLog};
-pub use moving::{Copied, Move};
-pub use open::{Damaged, OpenHow, OpenReport};
+pub use loader::{Catalogue, LoadReport, OfflineLog};
+pub use maintenance::FailedDir;
+pub use open::{Damaged, LogOpenOptions, OpenReport};
 pub use read::{LogSlice, ReadError};
 pub use replica::{ActiveProducer, Log, LogLocation};
 pub use settings::LogSettings;
 pub use spares::Undelivered;
 pub use times::TimedOffset;
-pub use verification::{Beginner, Proof};
+pub use verification::{Proof, TxnProducer};
 pub use voter_mark::VoterMark;

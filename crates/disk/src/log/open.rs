@@ -18,7 +18,7 @@ use crate::log::history::{Load, oldest_snapshot};
 use crate::log::inventory::{Files, Inventory};
 use crate::log::producers::Producers;
 use crate::log::recover::{Recovered, Replay};
-use crate::log::replica::{Beginning, Log, LogLocation, bytes_of, segment_of};
+use crate::log::replica::{InitialState, Log, LogLocation, bytes_of, segment_of};
 use crate::log::segment_list::SegmentList;
 use crate::log::settings::LogSettings;
 use crate::log::start;
@@ -39,7 +39,7 @@ use std::sync::atomic::Ordering;
 
 /// What checkpoints and metadata say about a log before it is opened.
 #[derive(Clone, Copy, Debug)]
-pub struct OpenHow {
+pub struct LogOpenOptions {
     /// The broker shut down cleanly, so the file sizes can be trusted.
     pub clean: bool,
     /// All records below this offset were flushed to disk.
@@ -97,9 +97,9 @@ pub struct Damaged {
     pub next_offset: Offset,
 }
 
-impl OpenHow {
+impl LogOpenOptions {
     /// A recovery point beyond the known end of the log is damaged. An only replica would fence off the offsets up to it for good.
-    fn with_possible_recovery_point(mut self) -> OpenHow {
+    fn with_possible_recovery_point(mut self) -> LogOpenOptions {
         if let Some(had) = self.extent_at_stop.filter(|_| !self.replicated) {
             self.recovery_point = self.recovery_point.min(had.end);
         }
@@ -119,13 +119,13 @@ impl OpenHow {
 
 impl Log {
     /// Opens the folder of a replica. An error takes only this replica offline.
-    pub fn open(place: LogLocation, settings: Arc<LogSettings>, how: &OpenHow) -> io::Result<(Log, OpenReport)> {
+    pub fn open(place: LogLocation, settings: Arc<LogSettings>, how: &LogOpenOptions) -> io::Result<(Log, OpenReport)> {
         let how = &how.with_possible_recovery_point();
         let folder = Arc::new(Folder::new(place.folder.clone()));
         let mut inventory = Inventory::take(&folder)?;
         let spares = std::mem::take(&mut inventory.spares);
         let stored_start = start::read(&folder, &place)?;
-        let mut opening = Opening {
+        let mut opening = LogOpener {
             place: &place,
             folder: &folder,
             settings: &settings,
@@ -186,11 +186,11 @@ impl Log {
 }
 
 /// State while one log is being opened.
-struct Opening<'a> {
+struct LogOpener<'a> {
     place: &'a LogLocation,
     folder: &'a Arc<Folder>,
     settings: &'a Arc<LogSettings>,
-    how: OpenHow,
+    how: LogOpenOptions,
     report: OpenReport,
     /// Base offsets of the segments whose transaction index cannot be trusted.
     untrusted_lists: Vec<Offset>,
@@ -216,7 +216,7 @@ struct Opening<'a> {
     listed: Option<SegmentList>,
 }
 
-impl Opening<'_> {
+impl LogOpener<'_> {
     fn warn(&mut self, message: String) {
         self.report.warnings.push(message);
     }
@@ -321,7 +321,7 @@ impl Opening<'_> {
     /// The steps of opening, in order: read the epochs and the segments, find the first segment that cannot be trusted,
     /// rebuild the producer state up to there, recover the rest, and repair the files that are derived from the
     /// batches.
-    fn begin(&mut self, mut inventory: Inventory) -> io::Result<Beginning> {
+    fn begin(&mut self, mut inventory: Inventory) -> io::Result<InitialState> {
         let mut epochs;
         (epochs, self.epochs_are_new) = self.epochs(&inventory)?;
         if self.how.is_foreign {
@@ -368,7 +368,7 @@ impl Opening<'_> {
         };
         let trusted = first_scanned.unwrap_or(segments.len()).min(segments.len());
         self.check_lists(&segments, trusted, &inventory, (&snapshots, &producers))?;
-        self.mend_txn_indexes(&segments[..trusted], &snapshots)?;
+        self.repair_txn_indexes(&segments[..trusted], &snapshots)?;
         let cut = epochs.truncate_end(end_offset.saturating_add(1));
         let filled = segments.iter().rposition(|segment| segment.size() > 0).unwrap_or(0);
         if cut
@@ -417,7 +417,7 @@ impl Opening<'_> {
         (mut end_offset, last_snapshot): (Offset, Offset),
         epochs: Epochs,
         mut producers: Producers,
-    ) -> io::Result<Beginning> {
+    ) -> io::Result<InitialState> {
         let base = segments.first().map_or(0, |first| first.base_offset);
         let log_start = base.max(self.how.log_start);
         if log_start > end_offset {
@@ -447,7 +447,7 @@ impl Opening<'_> {
         let high_watermark = self.how.high_watermark.clamp(log_start, end_offset);
         producers.on_high_watermark(high_watermark);
         let may_lack_markers = self.note_unchecked(&producers)?;
-        Ok(Beginning {
+        Ok(InitialState {
             settings: self.settings.clone(),
             segments,
             end_offset,
@@ -508,7 +508,7 @@ impl Opening<'_> {
     }
 
     /// Takes over the files of one segment. Implausible indexes are rebuilt or ignored, and a suspect transaction index
-    /// is noted for `mend_txn_indexes`.
+    /// is noted for `repair_txn_indexes`.
     fn segment(&mut self, base: Offset, files: &Files) -> io::Result<Segment> {
         let size = files.log.unwrap_or(0);
         let segment = Segment::new(self.folder, base, size, &self.place.pool);

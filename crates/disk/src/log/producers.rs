@@ -22,7 +22,7 @@ const NO_SEQUENCE: i32 = -1;
 
 /// What is remembered of a batch to recognize a retry of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Remembered {
+pub struct BatchMetadata {
     pub last_sequence: i32,
     pub last_offset: Offset,
     /// Last minus first offset. The sequence numbers span the same range.
@@ -31,9 +31,9 @@ pub struct Remembered {
     pub timestamp: Timestamp,
 }
 
-impl Remembered {
-    fn of(header: &BatchHeader) -> Remembered {
-        Remembered {
+impl BatchMetadata {
+    fn of(header: &BatchHeader) -> BatchMetadata {
+        BatchMetadata {
             last_sequence: header.last_sequence(),
             last_offset: header.last_offset(),
             offset_delta: header.last_offset_delta,
@@ -60,7 +60,7 @@ impl Remembered {
 pub struct Producer {
     pub epoch: ProducerEpoch,
     /// The latest batches of the current epoch, oldest first.
-    pub batches: VecDeque<Remembered>,
+    pub batches: VecDeque<BatchMetadata>,
     /// Timestamp of its last batch or marker.
     pub last_timestamp: Timestamp,
     /// Coordinator epoch of its last marker; -1 if there was none. Markers with a lower one are refused.
@@ -104,7 +104,7 @@ impl Producer {
         }
     }
 
-    fn remember(&mut self, batch: Remembered) {
+    fn remember(&mut self, batch: BatchMetadata) {
         if self.batches.len() == REMEMBERED {
             self.batches.pop_front();
         }
@@ -116,7 +116,7 @@ impl Producer {
 #[derive(Debug)]
 pub enum Verdict {
     /// The batch was written before.
-    Duplicate(Remembered),
+    Duplicate(BatchMetadata),
     /// The batch is new. Pass the change to `Producers::apply` after writing it.
     Fresh(Change),
 }
@@ -128,12 +128,12 @@ pub struct Change {
     producer: Producer,
     /// First offset of the transaction that this batch begins, if it begins one.
     started: Option<Offset>,
-    ended: Option<Ended>,
+    ended: Option<CompletedTxn>,
 }
 
 /// A transaction that the batch ends.
 #[derive(Clone, Copy, Debug)]
-struct Ended {
+struct CompletedTxn {
     first_offset: Offset,
     marker_offset: Offset,
     aborted: bool,
@@ -141,7 +141,7 @@ struct Ended {
 
 /// By which rules a batch is checked.
 #[derive(Clone, Copy, Debug)]
-pub struct Judge<'a> {
+pub struct ValidationRules<'a> {
     /// The source of the batch. `None` during replication and recovery, when the leader has already checked it.
     pub origin: Option<Origin>,
     /// For transaction markers: from transaction version 2 on, the marker's epoch must be greater than the producer's
@@ -179,7 +179,7 @@ impl Producers {
     }
 
     /// Checks a batch that has a producer id, without changing any state.
-    pub fn check(&self, batch: &Batch<'_>, judge: &Judge<'_>) -> Result<Verdict, Rejection> {
+    pub fn check(&self, batch: &Batch<'_>, judge: &ValidationRules<'_>) -> Result<Verdict, Rejection> {
         let header = &batch.header;
         let known = self.known.get(&header.producer_id);
         if judge.origin == Some(Origin::Client)
@@ -377,7 +377,7 @@ impl Producers {
                 .front()
                 .is_some_and(|first| header.last_offset() < first.first_offset());
             if older && producer.epoch == header.producer_epoch && producer.batches.len() < REMEMBERED {
-                producer.batches.push_front(Remembered::of(header));
+                producer.batches.push_front(BatchMetadata::of(header));
             }
         }
     }
@@ -386,7 +386,7 @@ impl Producers {
 /// The earlier batch that this one repeats. Only batches of the current transaction count. When librdkafka aborts, it
 /// drops records that it has sent but that were not acknowledged, and reuses their sequence numbers in the next
 /// transaction. Those new records would otherwise be acknowledged as duplicates and lost.
-fn duplicate(producer: &Producer, header: &BatchHeader) -> Option<Remembered> {
+fn duplicate(producer: &Producer, header: &BatchHeader) -> Option<BatchMetadata> {
     // The next batch is new, even if a flipped bit has given an old one the same numbers.
     if header.base_sequence == producer.last_sequence().wrapping_add(1) {
         return None;
@@ -396,7 +396,7 @@ fn duplicate(producer: &Producer, header: &BatchHeader) -> Option<Remembered> {
     } else {
         0
     };
-    let same = |batch: &&Remembered| {
+    let same = |batch: &&BatchMetadata| {
         batch.first_offset() >= since
             && batch.first_sequence() == header.base_sequence
             && batch.last_sequence == header.last_sequence()
@@ -407,7 +407,7 @@ fn duplicate(producer: &Producer, header: &BatchHeader) -> Option<Remembered> {
 }
 
 /// Checks a data batch. The first transactional one after a marker opens a transaction.
-fn data(mut change: Change, header: &BatchHeader, judge: &Judge<'_>) -> Result<Verdict, Rejection> {
+fn data(mut change: Change, header: &BatchHeader, judge: &ValidationRules<'_>) -> Result<Verdict, Rejection> {
     let (epoch, offset) = (header.producer_epoch, header.base_offset);
     check_epoch(&change, epoch, offset, -1, judge)?;
     if judge.origin == Some(Origin::Client) {
@@ -415,7 +415,7 @@ fn data(mut change: Change, header: &BatchHeader, judge: &Judge<'_>) -> Result<V
     }
     let producer = &mut change.producer;
     producer.in_epoch(epoch);
-    producer.remember(Remembered::of(header));
+    producer.remember(BatchMetadata::of(header));
     producer.last_timestamp = header.max_timestamp;
     producer.last_append = judge.now;
     match (producer.txn_first_offset, header.is_transactional()) {
@@ -437,7 +437,12 @@ fn data(mut change: Change, header: &BatchHeader, judge: &Judge<'_>) -> Result<V
 
 /// Checks a transaction marker. It is also accepted if no transaction is open, and then only updates the producer's
 /// state.
-fn end(mut change: Change, header: &BatchHeader, marker: EndMarker, judge: &Judge<'_>) -> Result<Verdict, Rejection> {
+fn end(
+    mut change: Change,
+    header: &BatchHeader,
+    marker: EndMarker,
+    judge: &ValidationRules<'_>,
+) -> Result<Verdict, Rejection> {
     let offset = header.base_offset;
     check_epoch(&change, header.producer_epoch, offset, judge.transaction_version, judge)?;
     let held = change.producer.coordinator_epoch;
@@ -463,7 +468,7 @@ fn end(mut change: Change, header: &BatchHeader, marker: EndMarker, judge: &Judg
     producer.last_timestamp = marker.timestamp;
     producer.last_marker = Some(marker.timestamp);
     producer.last_append = judge.now;
-    change.ended = producer.txn_first_offset.take().map(|first_offset| Ended {
+    change.ended = producer.txn_first_offset.take().map(|first_offset| CompletedTxn {
         first_offset,
         marker_offset: offset,
         aborted: !marker.commit,
@@ -477,7 +482,7 @@ fn check_epoch(
     epoch: ProducerEpoch,
     offset: Offset,
     version: i16,
-    judge: &Judge<'_>,
+    judge: &ValidationRules<'_>,
 ) -> Result<(), Rejection> {
     let current = change.producer.epoch;
     let fenced = if version >= 2 && holds(Rule::BumpEpochs) {
@@ -502,7 +507,7 @@ fn check_epoch(
 }
 
 /// A batch must continue the producer's last sequence number, or begin at 0 in a new epoch.
-fn check_sequence(change: &Change, header: &BatchHeader, judge: &Judge<'_>) -> Result<(), Rejection> {
+fn check_sequence(change: &Change, header: &BatchHeader, judge: &ValidationRules<'_>) -> Result<(), Rejection> {
     let (id, first, offset) = (change.producer_id, header.base_sequence, header.base_offset);
     let producer = &change.producer;
     let refuse = |message: String| Err(Rejection::new(ErrorCode::OutOfOrderSequenceNumber, message));
@@ -545,7 +550,7 @@ fn entry(id: ProducerId, producer: &Producer) -> ProducerEntry {
 }
 
 fn producer(entry: &ProducerEntry, now: Timestamp) -> (ProducerId, Producer) {
-    let last = Remembered {
+    let last = BatchMetadata {
         last_sequence: entry.last_sequence,
         last_offset: entry.last_offset,
         offset_delta: entry.offset_delta,

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use ottla_base::blocking::Thread;
 use ottla_base::record::header::{BatchHeader, HEADER_SIZE};
 use ottla_base::types::{ErrorCode, Offset};
-use ottla_schema::file_range::FileRange;
+use ottla_messages::file_range::FileRange;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

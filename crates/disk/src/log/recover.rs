@@ -8,7 +8,7 @@
 
 use crate::log::epochs::{EpochOrder, Epochs};
 use crate::log::open::Damaged;
-use crate::log::producers::{Judge, Producers, Verdict};
+use crate::log::producers::{Producers, ValidationRules, Verdict};
 use crate::log::replica::aborted_between;
 use crate::log::settings::LogSettings;
 use crate::log::verification::Proof;
@@ -199,7 +199,7 @@ impl Replay {
             body.resize(size - HEADER_SIZE, 0);
             read_at_most(&*segment.file()?, &mut body, position + HEADER_SIZE as u64)?;
         }
-        let judge = Judge {
+        let judge = ValidationRules {
             origin: None,
             transaction_version: 0,
             proof: Proof::Missing,

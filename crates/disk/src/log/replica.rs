@@ -3,7 +3,7 @@
 //! Readers take a snapshot of the list of segments and of the log end. Writers hold the lock `writer`, and publish a
 //! batch only once all of it is in the page cache.
 
-use crate::log::cleaner::Cleaning;
+use crate::log::cleaner::CleanerState;
 use crate::log::dir::Dir;
 use crate::log::epochs::Epochs;
 use crate::log::extents::{Extent, OwnExtent};
@@ -52,12 +52,12 @@ pub struct LogLocation {
     /// Notified when files are waiting to be deleted.
     pub attention: Arc<Notify>,
     /// The log dir whose checkpoints cover this log. `None` if no checkpoint file covers it, as for the metadata log.
-    pub kept: Option<Kept>,
+    pub kept: Option<CheckpointDir>,
 }
 
 /// The log dir whose checkpoints cover a log.
 #[derive(Clone)]
-pub struct Kept {
+pub struct CheckpointDir {
     /// Weak, so that the log dir is released when the broker stops, even if a fetch still reads from one of its logs.
     pub dir: Weak<Dir>,
     /// Notified when a segment is full and should be flushed soon.
@@ -173,7 +173,7 @@ pub struct Log {
     failure: OnceLock<String>,
     /// Set by a clean shutdown and when the replica is deleted. Appends fail from then on.
     pub(super) closed: AtomicBool,
-    pub(super) cleaning: Cleaning,
+    pub(super) cleaning: CleanerState,
 }
 
 /// State that is protected by the writer's lock.
@@ -199,7 +199,7 @@ pub(crate) struct Writer {
 }
 
 /// Initial state of a `Log`, assembled by `create` and `open`.
-pub(crate) struct Beginning {
+pub(crate) struct InitialState {
     pub settings: Arc<LogSettings>,
     pub segments: Vec<Arc<Segment>>,
     pub end_offset: Offset,
@@ -269,7 +269,7 @@ impl Log {
             let _ = replace::remove_if_there(&folder.file(start, folder::LOG));
             let _ = std::fs::remove_dir(&place.folder);
         })?;
-        let beginning = Beginning {
+        let beginning = InitialState {
             settings,
             segments: vec![Arc::new(segment)],
             end_offset: start,
@@ -288,7 +288,7 @@ impl Log {
     }
 
     /// Builds the log from files that are already in order, and registers it in the extents file of its log dir.
-    pub(crate) fn begin(place: LogLocation, folder: Arc<Folder>, from: Beginning) -> Log {
+    pub(crate) fn begin(place: LogLocation, folder: Arc<Folder>, from: InitialState) -> Log {
         let name = format!("{}-{}", place.topic, place.partition);
         let empty = || Arc::new(Segment::new(&folder, from.end_offset, 0, &place.pool));
         let active = from.segments.last().cloned().unwrap_or_else(empty);
@@ -343,7 +343,7 @@ impl Log {
             flushing: Mutex::default(),
             failure: OnceLock::new(),
             closed: AtomicBool::new(false),
-            cleaning: Cleaning::default(),
+            cleaning: CleanerState::default(),
         };
         log.tell_extent();
         log
@@ -654,9 +654,9 @@ impl Log {
     /// Header of a producer's last batch below `end`. `None` if it lies far back, or before a gap that may have had a later
     /// one.
     pub fn previous_batch_of(&self, id: ProducerId, mut end: Offset) -> Option<BatchHeader> {
-        const MOST_BATCHES: usize = 50_000;
+        const MAX_BATCHES: usize = 50_000;
         let mut headers = Vec::new();
-        for _ in 0..MOST_BATCHES {
+        for _ in 0..MAX_BATCHES {
             if headers.is_empty() {
                 // Batches can only be read forwards, so the search goes back in steps.
                 headers = self.headers_between((end - OFFSETS_AT_ONCE).max(self.log_start()), end)?;

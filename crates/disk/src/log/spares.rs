@@ -38,7 +38,7 @@ const FREE_SEGMENTS: u64 = 8;
 
 /// How much room a disk has for a copy with spares.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Room {
+pub(super) enum FreeSpace {
     Enough,
     /// No spare is made, and each is deleted as soon as the copy reaches it.
     Scarce,
@@ -46,15 +46,15 @@ pub(super) enum Room {
     None,
 }
 
-impl Room {
-    pub(super) fn of(total: u64, free: u64, segment_bytes: u32) -> Room {
+impl FreeSpace {
+    pub(super) fn of(total: u64, free: u64, segment_bytes: u32) -> FreeSpace {
         let wanted = (u64::from(segment_bytes) * FREE_SEGMENTS).max(2 * LAST_BYTES);
         if free >= wanted.min(total / 50) {
-            Room::Enough
+            FreeSpace::Enough
         } else if free >= LAST_BYTES.min(total / 100) {
-            Room::Scarce
+            FreeSpace::Scarce
         } else {
-            Room::None
+            FreeSpace::None
         }
     }
 }
@@ -116,7 +116,7 @@ pub enum Undelivered {
 
 /// How much to take from a spare.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Wanted {
+enum SpareLimits {
     /// The batches up to the first damaged one.
     UntilDamage,
     /// All intact batches below this offset.
@@ -129,10 +129,10 @@ enum Wanted {
     Next,
 }
 
-impl Wanted {
+impl SpareLimits {
     /// The first offset to look for, if the log ends at `end`.
     fn start(self, end: Offset) -> Offset {
-        if let Wanted::Batch(base) | Wanted::Between(base, _) = self {
+        if let SpareLimits::Batch(base) | SpareLimits::Between(base, _) = self {
             base.max(end)
         } else {
             end
@@ -144,10 +144,10 @@ impl Wanted {
         let header = &next.header;
         header.base_offset >= end
             && match self {
-                Wanted::UntilDamage => header.base_offset == end,
-                Wanted::Below(until) | Wanted::Between(_, until) => header.next_offset() <= until,
-                Wanted::Batch(base) => header.base_offset == base,
-                Wanted::Next => header.base_offset == end || !next.follows_damage,
+                SpareLimits::UntilDamage => header.base_offset == end,
+                SpareLimits::Below(until) | SpareLimits::Between(_, until) => header.next_offset() <= until,
+                SpareLimits::Batch(base) => header.base_offset == base,
+                SpareLimits::Next => header.base_offset == end || !next.follows_damage,
             }
     }
 }
@@ -247,7 +247,7 @@ impl Log {
         crash_point::reached();
         if cut < segment.base_offset && position == 0 {
             fs::hard_link(segment.log_path(), &path)?;
-        } else if self.room_after(segment.size() - position) != Room::Enough {
+        } else if self.room_after(segment.size() - position) != FreeSpace::Enough {
             return Err(io::ErrorKind::StorageFull.into());
         } else {
             // The truncation shortens this file, so a link would lose the records, too.
@@ -277,18 +277,18 @@ impl Log {
         // In a compacted log, a spare may have deleted records, and aborted ones whose marker the leader has removed. So as little
         // as possible is taken.
         let wanted = match undelivered {
-            Undelivered::Below(next) => Wanted::Below(next),
-            Undelivered::Segments(from, until) => Wanted::Between(from, until),
-            _ if !self.was_compacted() => Wanted::UntilDamage,
-            Undelivered::Batch(base) if base >= end => Wanted::Batch(base),
+            Undelivered::Below(next) => SpareLimits::Below(next),
+            Undelivered::Segments(from, until) => SpareLimits::Between(from, until),
+            _ if !self.was_compacted() => SpareLimits::UntilDamage,
+            Undelivered::Batch(base) if base >= end => SpareLimits::Batch(base),
             // A batch that is in the log already is sent again if its damaged header claims later offsets.
-            Undelivered::Batch(_) | Undelivered::Unknown => Wanted::Next,
+            Undelivered::Batch(_) | Undelivered::Unknown => SpareLimits::Next,
         };
         let mut files = self.sorted_spares();
         files.retain(|offsets| offsets.end > wanted.start(end));
         // Compaction may have removed the last batches of a spare, so the next one is tried, too.
         let mut reach = match wanted {
-            Wanted::Below(until) | Wanted::Between(_, until) => until - 1,
+            SpareLimits::Below(until) | SpareLimits::Between(_, until) => until - 1,
             _ => wanted.start(end),
         };
         for file in files.iter().take_while(|_| self.end_offset() == end) {
@@ -387,7 +387,7 @@ impl Log {
             );
             self.doubt_end();
             for file in files.iter().filter(|offsets| offsets.end > end) {
-                self.append_from(file, 0, Wanted::Below(Offset::MAX), leader_epoch, now);
+                self.append_from(file, 0, SpareLimits::Below(Offset::MAX), leader_epoch, now);
                 // The disk may not have room for all of them twice.
                 self.release_spares(&mut self.writer());
                 self.delete_passed_spares(now);
@@ -434,13 +434,20 @@ impl Log {
     }
 
     /// Appends batches of one spare. The search for them begins at `position`. An error only ends that.
-    fn append_from(&self, offsets: &Range<Offset>, position: u64, wanted: Wanted, epoch: LeaderEpoch, now: Timestamp) {
+    fn append_from(
+        &self,
+        offsets: &Range<Offset>,
+        position: u64,
+        wanted: SpareLimits,
+        epoch: LeaderEpoch,
+        now: Timestamp,
+    ) {
         let [path, aborted] = self.spare_paths(offsets);
         let append = || -> io::Result<()> {
             crash_point::before_opening()?;
             let file = File::open(&path)?;
             // Only these modes pass over damage.
-            let aborted = if let Wanted::Below(until) | Wanted::Between(_, until) = wanted {
+            let aborted = if let SpareLimits::Below(until) | SpareLimits::Between(_, until) = wanted {
                 Vec::from_iter(read_aborted(&aborted).into_iter().filter(|txn| txn.last_offset < until))
             } else {
                 Vec::new()
@@ -457,10 +464,12 @@ impl Log {
                     return self.restore_aborts(&aborted, next.header.base_offset, now);
                 }
                 // The leader may have removed the marker.
-                if matches!(wanted, Wanted::Next | Wanted::Between(..)) && self.begins_transaction(&next.header) {
+                if matches!(wanted, SpareLimits::Next | SpareLimits::Between(..))
+                    && self.begins_transaction(&next.header)
+                {
                     match self.find_marker(&next.header, Some((offsets, scan.position())), epoch)? {
                         Some(marker) => drop(self.writer().spares.markers.insert(marker.header.base_offset, marker)),
-                        None if wanted == Wanted::Next => return Ok(()),
+                        None if wanted == SpareLimits::Next => return Ok(()),
                         None => continue,
                     }
                 }
@@ -473,7 +482,7 @@ impl Log {
                     position: scan.position(),
                     next_offset: next.header.next_offset(),
                 });
-                if matches!(wanted, Wanted::Batch(_) | Wanted::Next) {
+                if matches!(wanted, SpareLimits::Batch(_) | SpareLimits::Next) {
                     break;
                 }
             }
@@ -527,15 +536,15 @@ impl Log {
 
     /// If `room` finds the disk nearly full, deletes the spare that the copy has reached. Later ones
     /// stay, because no other follower may have their records. Fails if they leave no room at all.
-    pub(super) fn make_room(&self, room: impl Fn() -> Room, writer: &mut Writer) -> Result<(), Rejection> {
-        if writer.spares.files.is_empty() || self.usable().is_err() || room() == Room::Enough {
+    pub(super) fn make_room(&self, room: impl Fn() -> FreeSpace, writer: &mut Writer) -> Result<(), Rejection> {
+        if writer.spares.files.is_empty() || self.usable().is_err() || room() == FreeSpace::Enough {
             return Ok(());
         }
         let (end, files) = (self.end_offset(), &mut writer.spares.files);
         for offsets in files.extract_if(.., |offsets| offsets.start <= end) {
             self.remove_spare(&offsets);
         }
-        if files.is_empty() || room() != Room::None {
+        if files.is_empty() || room() != FreeSpace::None {
             return Ok(());
         }
         let message =
@@ -558,10 +567,10 @@ impl Log {
     }
 
     /// The room that would be left if these bytes were written.
-    pub(super) fn room_after(&self, bytes: u64) -> Room {
+    pub(super) fn room_after(&self, bytes: u64) -> FreeSpace {
         let room =
-            |(total, free): (u64, u64)| Room::of(total, free.saturating_sub(bytes), self.settings().segment_bytes);
-        disk_space(&self.path()).map_or(Room::Scarce, room)
+            |(total, free): (u64, u64)| FreeSpace::of(total, free.saturating_sub(bytes), self.settings().segment_bytes);
+        disk_space(&self.path()).map_or(FreeSpace::Scarce, room)
     }
 
     /// Has the spares deleted whose records are all in the log again.

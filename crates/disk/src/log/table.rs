@@ -3,8 +3,8 @@
 //! Everything is protected by one lock, which is never held during disk access.
 
 use crate::log::dir::Dir;
-use crate::log::dirs::Hosted;
-use crate::log::keeping::FailedDir;
+use crate::log::dirs::HostedLog;
+use crate::log::maintenance::FailedDir;
 use crate::log::replica::Log;
 use crate::storage::checkpoint::TopicPartition;
 use ottla_base::types::{PartitionId, Timestamp, Uuid};
@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 /// Maximum number of wishes, because clients can name topics that are never created.
-const MOST_WISHES: usize = 10_000;
+const MAX_PREFERRED_DIRS: usize = 10_000;
 
 /// All logs of the broker by state.
 #[derive(Default)]
@@ -47,7 +47,7 @@ pub struct Broken {
 impl Table {
     /// Remembers the log dir for a replica that does not exist yet. It takes precedence over the controller's choice.
     pub fn wish(&mut self, topic: &str, partition: PartitionId, dir: &Arc<Dir>) {
-        if self.wishes.len() < MOST_WISHES {
+        if self.wishes.len() < MAX_PREFERRED_DIRS {
             self.wishes.insert((topic.to_string(), partition), dir.clone());
         }
     }
@@ -58,7 +58,7 @@ impl Table {
 
     /// Logs that are moving to another log dir, each with its copy. A copy without its log is left out, because it may
     /// hold the only remaining records.
-    pub fn moving(&self) -> impl Iterator<Item = (Hosted, Hosted)> {
+    pub fn moving(&self) -> impl Iterator<Item = (HostedLog, HostedLog)> {
         let copies = self.copies.iter();
         copies.filter_map(|copy| {
             Some((
@@ -71,10 +71,10 @@ impl Table {
 
 /// Logs by topic and partition.
 #[derive(Default)]
-pub struct Logs(HashMap<Arc<str>, HashMap<PartitionId, Hosted>>);
+pub struct Logs(HashMap<Arc<str>, HashMap<PartitionId, HostedLog>>);
 
 impl Logs {
-    pub fn get(&self, topic: &str, partition: PartitionId) -> Option<&Hosted> {
+    pub fn get(&self, topic: &str, partition: PartitionId) -> Option<&HostedLog> {
         self.0.get(topic)?.get(&partition)
     }
 
@@ -84,19 +84,19 @@ impl Logs {
         found.is_some_and(|found| Arc::ptr_eq(&found.log, log))
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = &Hosted> {
+    pub fn iter(&self) -> impl Iterator<Item = &HostedLog> {
         self.0.values().flat_map(HashMap::values)
     }
 
     /// Adds a log. Returns the one that it replaces.
-    pub fn insert(&mut self, hosted: Hosted) -> Option<Hosted> {
+    pub fn insert(&mut self, hosted: HostedLog) -> Option<HostedLog> {
         hosted.dir.logs.fetch_add(1, Ordering::Relaxed);
         let partition = hosted.log.partition();
         let partitions = self.0.entry(hosted.log.topic().clone()).or_default();
         partitions.insert(partition, hosted).inspect(uncount)
     }
 
-    pub fn remove(&mut self, topic: &str, partition: PartitionId) -> Option<Hosted> {
+    pub fn remove(&mut self, topic: &str, partition: PartitionId) -> Option<HostedLog> {
         let partitions = self.0.get_mut(topic)?;
         let removed = partitions.remove(&partition);
         if partitions.is_empty() {
@@ -117,6 +117,6 @@ impl Logs {
     }
 }
 
-fn uncount(hosted: &Hosted) {
+fn uncount(hosted: &HostedLog) {
     hosted.dir.logs.fetch_sub(1, Ordering::Relaxed);
 }

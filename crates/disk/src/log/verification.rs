@@ -5,7 +5,7 @@
 //! coordinator ever ends. The broker calls `Log::begin_verification`, asks the coordinator, and then appends with the
 //! `Proof`.
 
-use crate::log::producers::{Judge, Producers};
+use crate::log::producers::{Producers, ValidationRules};
 use crate::log::replica::Log;
 use ottla_base::clock::ClockStep;
 use ottla_base::record::header::BatchHeader;
@@ -47,7 +47,7 @@ pub enum Proof {
 
 /// A producer that wants to begin a transaction in this partition.
 #[derive(Clone, Copy, Debug)]
-pub struct Beginner {
+pub struct TxnProducer {
     pub id: ProducerId,
     pub epoch: ProducerEpoch,
     pub first_sequence: i32,
@@ -77,7 +77,7 @@ pub struct Verifications {
 
 impl Verifications {
     /// Starts a verification, or joins the producer's pending one, so that several requests in flight share one guard.
-    pub fn begin(&mut self, beginner: &Beginner, now: Timestamp) -> Guard {
+    pub fn begin(&mut self, beginner: &TxnProducer, now: Timestamp) -> Guard {
         let fresh = Verification {
             guard: Guard::unique(),
             epoch: beginner.epoch,
@@ -144,14 +144,14 @@ impl Verifications {
 impl Producers {
     /// Starts a verification before the coordinator is asked. Returns `None` if the transaction is already open in this
     /// partition.
-    fn begin_verification(&mut self, beginner: &Beginner, now: Timestamp) -> Result<Option<Guard>, Rejection> {
+    fn begin_verification(&mut self, beginner: &TxnProducer, now: Timestamp) -> Result<Option<Guard>, Rejection> {
         self.check_not_fenced(beginner.id, beginner.epoch)?;
         let is_open = self.has_ongoing_transaction(beginner.id, beginner.epoch);
         Ok((!is_open).then(|| self.verifications.begin(beginner, now)))
     }
 
     /// Refuses transactional batches if the coordinator does not know that the transaction includes this partition.
-    pub(super) fn check_begun(&self, header: &BatchHeader, judge: &Judge<'_>) -> Result<(), Rejection> {
+    pub(super) fn check_begun(&self, header: &BatchHeader, judge: &ValidationRules<'_>) -> Result<(), Rejection> {
         let (id, epoch) = (header.producer_id, header.producer_epoch);
         if judge.origin.is_none() {
             return Ok(());
@@ -178,7 +178,7 @@ impl Producers {
 
     /// If a producer has sent several batches before the first one is appended, they must be appended in order, even if
     /// the partition has no state of this producer yet.
-    fn check_first_sequence(&self, header: &BatchHeader, judge: &Judge<'_>) -> Result<(), Rejection> {
+    fn check_first_sequence(&self, header: &BatchHeader, judge: &ValidationRules<'_>) -> Result<(), Rejection> {
         let (id, first, offset) = (header.producer_id, header.base_sequence, header.base_offset);
         let Some(verification) = self.verifications.of(id) else {
             return Ok(());
@@ -216,7 +216,7 @@ fn verify_again() -> Rejection {
 impl Log {
     /// Starts a verification before the coordinator is asked whether the transaction may begin in this partition.
     /// Returns the proof that the first batch must present; `None` if the transaction is already open.
-    pub fn begin_verification(&self, beginner: &Beginner, now: Timestamp) -> Result<Option<Proof>, Rejection> {
+    pub fn begin_verification(&self, beginner: &TxnProducer, now: Timestamp) -> Result<Option<Proof>, Rejection> {
         let mut writer = self.writer();
         let guard = writer.producers.begin_verification(beginner, now)?;
         if self.holds_transaction_of(&writer.producers, beginner.id) {

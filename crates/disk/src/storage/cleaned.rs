@@ -24,7 +24,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 /// Maximum size of the `.log` file, as in Kafka, because the offset index stores positions in 32 bits.
-const LARGEST: u64 = i32::MAX as u64;
+const MAX_BYTES: u64 = i32::MAX as u64;
 
 /// A compacted segment that is being written.
 pub struct CleanedSegment {
@@ -75,7 +75,7 @@ impl CleanedSegment {
     pub fn push(&mut self, header: &BatchHeader, body: &[u8]) -> io::Result<()> {
         let bytes = HEADER_SIZE + body.len();
         let relative = header.last_offset() - self.base_offset;
-        if self.size + bytes as u64 > LARGEST || relative > i64::from(i32::MAX) {
+        if self.size + bytes as u64 > MAX_BYTES || relative > i64::from(i32::MAX) {
             return Err(io::Error::other("the cleaned segment would be too large for its index"));
         }
         self.builder.add(self.size, header);

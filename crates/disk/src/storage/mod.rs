@@ -7,7 +7,7 @@
 
 pub mod checkpoint;
 pub(crate) mod cleaned;
-pub(crate) mod cuts;
+pub(crate) mod directory_hints;
 pub(crate) mod entry_file;
 pub mod epoch_checkpoint;
 pub mod file_pool;
@@ -22,6 +22,6 @@ pub mod producer_snapshot;
 pub mod replace;
 pub(crate) mod scan;
 pub(crate) mod segment;
-pub(crate) mod spreading;
 pub(crate) mod time_index;
+pub(crate) mod truncations;
 pub(crate) mod txn_index;

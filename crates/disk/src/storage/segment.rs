@@ -3,7 +3,6 @@
 //! Batches are stored byte for byte as they arrived, so a fetch can send a range of the file with `sendfile`, without
 //! copying. One thread appends. Readers share the file and see only what the log has published.
 
-use crate::storage::cuts::Cuts;
 use crate::storage::entry_file::Aside;
 use crate::storage::file_pool::{FilePool, PooledFile};
 use crate::storage::folder::Folder;
@@ -13,6 +12,7 @@ use crate::storage::positioned::{read_on, write_pair_at};
 use crate::storage::replace::{remove_if_there, rename_if_there, with_suffix};
 use crate::storage::scan::{LARGE_WINDOW, SMALL_WINDOW, Scan, Scanned};
 use crate::storage::time_index::{TimeEntry, TimeIndex};
+use crate::storage::truncations::Truncations;
 use crate::storage::txn_index::TxnIndex;
 use crate::storage::{folder, limits};
 use ottla_base::blocking::Thread;
@@ -23,7 +23,7 @@ use ottla_base::system;
 use ottla_base::system::crash_point;
 use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::{NO_TIMESTAMP, Offset, Timestamp};
-use ottla_schema::file_range::{FileRange, Source};
+use ottla_messages::file_range::{FileRange, Source};
 use std::fs::File;
 use std::io;
 use std::path::PathBuf;
@@ -51,7 +51,7 @@ pub struct Segment {
     size: AtomicU64,
     state: Mutex<WriterState>,
     damage: RwLock<Vec<Damage>>,
-    cuts: Cuts,
+    cuts: Truncations,
     /// Whether the files were renamed to `.deleted`.
     aside: Aside,
     /// Whether this process has compacted other segments into this one.
@@ -139,7 +139,7 @@ impl Segment {
                 dirty: false,
             }),
             damage: RwLock::default(),
-            cuts: Cuts::default(),
+            cuts: Truncations::default(),
             aside: Aside::default(),
             is_successor: false,
         }

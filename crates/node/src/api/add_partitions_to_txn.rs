@@ -5,8 +5,8 @@
 //!
 //! A producer needs Write on the transactional id and on each topic. A broker needs ClusterAction.
 
+use crate::api_common::transactional_ids::as_known;
 use crate::coordinator::transactions::{failed, refused};
-use crate::handling::transactional_ids::as_known;
 use crate::services::{Coordination, Metadata};
 use crate::session::context::Context;
 use ottla_base::system::Tasks;
@@ -15,11 +15,11 @@ use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::metadata::Image;
 use ottla_decisions::transaction::SHARED_EPOCH;
-use ottla_schema::Failing;
-use ottla_schema::add_partitions_to_txn_request::{
+use ottla_messages::Failing;
+use ottla_messages::add_partitions_to_txn_request::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
 };
-use ottla_schema::add_partitions_to_txn_response::{
+use ottla_messages::add_partitions_to_txn_response::{
     AddPartitionsToTxnResponse, AddPartitionsToTxnResult, AddPartitionsToTxnTopicResult,
 };
 use std::sync::Arc;
@@ -29,7 +29,7 @@ const FIRST_OF_BROKERS: i16 = 4;
 /// First version whose clients know PRODUCER_FENCED (KIP-588). Older ones get INVALID_PRODUCER_EPOCH.
 const FIRST_WITH_PRODUCER_FENCED: i16 = 2;
 /// Maximum number of transactions that are handled at the same time.
-const MOST_AT_ONCE: usize = 100;
+const MAX_AT_ONCE: usize = 100;
 
 pub async fn handle(
     cx: &Context,
@@ -96,7 +96,7 @@ async fn add_all(
     for transaction in transactions {
         let (coordinators, image) = (coordinators.transactions.clone(), image.clone());
         adding.spawn(async move { coordinators.add_partitions(&image, transaction).await });
-        if adding.len() >= MOST_AT_ONCE {
+        if adding.len() >= MAX_AT_ONCE {
             results.extend(adding.join_next().await.and_then(Result::ok));
         }
     }

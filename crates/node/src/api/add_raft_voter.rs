@@ -8,8 +8,8 @@ use crate::session::context::Context;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::Operation;
 use ottla_decisions::controller::Refusal;
-use ottla_schema::add_raft_voter_request::AddRaftVoterRequest;
-use ottla_schema::add_raft_voter_response::AddRaftVoterResponse;
+use ottla_messages::add_raft_voter_request::AddRaftVoterRequest;
+use ottla_messages::add_raft_voter_response::AddRaftVoterResponse;
 
 pub async fn handle(
     cx: &Context,

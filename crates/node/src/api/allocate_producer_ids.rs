@@ -3,12 +3,12 @@
 //! The end of the block is written to the metadata log before the response is sent, so no id is given out twice.
 //! `coordinator/producer_ids.rs` hands the ids on to producers.
 
-use crate::handling::quorum_requests;
+use crate::api_common::quorum_requests;
 use crate::quorum::active_controller::Stopped;
 use crate::services::ControllerAccess;
 use crate::session::context::Context;
-use ottla_schema::allocate_producer_ids_request::AllocateProducerIdsRequest;
-use ottla_schema::allocate_producer_ids_response::AllocateProducerIdsResponse;
+use ottla_messages::allocate_producer_ids_request::AllocateProducerIdsRequest;
+use ottla_messages::allocate_producer_ids_response::AllocateProducerIdsResponse;
 
 pub async fn handle(
     _: &Context,

@@ -4,14 +4,14 @@
 //! (`session/throttle.rs`).
 
 use crate::quorum::active_controller::Stopped;
-use crate::services::{Controlled, ControllerAccess};
+use crate::services::{ControllerAccess, ControllerRequest};
 use crate::session::context::Context;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::Operation;
 use ottla_decisions::controller::{Caller, Controller, Moment, Outcome};
-use ottla_schema::alter_client_quotas_request;
-use ottla_schema::alter_client_quotas_request::AlterClientQuotasRequest;
-use ottla_schema::alter_client_quotas_response::{AlterClientQuotasResponse, EntityData, EntryData};
+use ottla_messages::alter_client_quotas_request;
+use ottla_messages::alter_client_quotas_request::AlterClientQuotasRequest;
+use ottla_messages::alter_client_quotas_response::{AlterClientQuotasResponse, EntityData, EntryData};
 
 pub async fn handle(
     cx: &Context,
@@ -21,7 +21,7 @@ pub async fn handle(
     controller.control(cx, request).await
 }
 
-impl Controlled for AlterClientQuotasRequest {
+impl ControllerRequest for AlterClientQuotasRequest {
     const NEEDS: Option<Operation> = Some(Operation::AlterConfigs);
 
     fn decide(

@@ -2,12 +2,12 @@
 //! their defaults.
 //!
 //! A broker first checks changes of its own configs, because only it can tell whether it could use them, for example a
-//! new key store. Changes that pass go on to the controller, which stores them. `handling/altering.rs` puts the results
+//! new key store. Changes that pass go on to the controller, which stores them. `api_common/alter_configs.rs` puts the results
 //! of both together.
 
-use crate::handling::altering::{Verdict, answer_all, judge_all, judge_broker, unknown_type};
+use crate::api_common::alter_configs::{Verdict, answer_all, judge_all, judge_broker, unknown_type};
 use crate::quorum::active_controller::Stopped;
-use crate::services::{Controlled, ControllerAccess, Metadata};
+use crate::services::{ControllerAccess, ControllerRequest, Metadata};
 use crate::session::context::Context;
 use compact_str::CompactString;
 use ottla_base::config::alter::{Change, Operation};
@@ -16,8 +16,8 @@ use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource;
 use ottla_decisions::controller::{Caller, Controller, Moment, Outcome};
 use ottla_decisions::metadata::ResourceKind;
-use ottla_schema::alter_configs_request::{AlterConfigsRequest, AlterConfigsResource};
-use ottla_schema::alter_configs_response::{AlterConfigsResourceResponse, AlterConfigsResponse};
+use ottla_messages::alter_configs_request::{AlterConfigsRequest, AlterConfigsResource};
+use ottla_messages::alter_configs_response::{AlterConfigsResourceResponse, AlterConfigsResponse};
 
 pub async fn handle(
     cx: &Context,
@@ -99,7 +99,7 @@ fn judge(cx: &Context, metadata: &Metadata, resource: &AlterConfigsResource) -> 
     }
 }
 
-impl Controlled for AlterConfigsRequest {
+impl ControllerRequest for AlterConfigsRequest {
     /// The controller checks AlterConfigs for each resource.
     const NEEDS: Option<resource::Operation> = None;
 

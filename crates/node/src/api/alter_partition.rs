@@ -2,14 +2,14 @@
 //! KIP-903).
 //!
 //! The request names the leader epoch and the partition epoch on which each new ISR is based, so that the controller
-//! can refuse an outdated one. `chores/isr.rs` is the sending side.
+//! can refuse an outdated one. `background/isr.rs` is the sending side.
 
-use crate::handling::quorum_requests;
+use crate::api_common::quorum_requests;
 use crate::quorum::active_controller::Stopped;
 use crate::services::ControllerAccess;
 use crate::session::context::Context;
-use ottla_schema::alter_partition_request::AlterPartitionRequest;
-use ottla_schema::alter_partition_response::AlterPartitionResponse;
+use ottla_messages::alter_partition_request::AlterPartitionRequest;
+use ottla_messages::alter_partition_response::AlterPartitionResponse;
 
 pub async fn handle(
     cx: &Context,

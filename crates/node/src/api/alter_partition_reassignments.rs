@@ -5,13 +5,15 @@
 //! ListPartitionReassignments shows which moves are still going on.
 
 use crate::quorum::active_controller::Stopped;
-use crate::services::{Controlled, ControllerAccess};
+use crate::services::{ControllerAccess, ControllerRequest};
 use crate::session::context::Context;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::Operation;
 use ottla_decisions::controller::{Caller, Controller, Moment, Outcome};
-use ottla_schema::alter_partition_reassignments_request::{AlterPartitionReassignmentsRequest, ReassignablePartition};
-use ottla_schema::alter_partition_reassignments_response::{
+use ottla_messages::alter_partition_reassignments_request::{
+    AlterPartitionReassignmentsRequest, ReassignablePartition,
+};
+use ottla_messages::alter_partition_reassignments_response::{
     AlterPartitionReassignmentsResponse, ReassignablePartitionResponse, ReassignableTopicResponse,
 };
 
@@ -23,7 +25,7 @@ pub async fn handle(
     controller.control(cx, request).await
 }
 
-impl Controlled for AlterPartitionReassignmentsRequest {
+impl ControllerRequest for AlterPartitionReassignmentsRequest {
     const NEEDS: Option<Operation> = Some(Operation::Alter);
 
     fn decide(

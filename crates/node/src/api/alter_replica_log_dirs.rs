@@ -1,6 +1,6 @@
 //! AlterReplicaLogDirs (key 34, v1–2): moves partitions to other log dirs of this broker (KIP-113).
 //!
-//! The response only says that the move has begun. `chores/housekeeping.rs` then copies the log, and DescribeLogDirs
+//! The response only says that the move has begun. `background/log_maintenance.rs` then copies the log, and DescribeLogDirs
 //! shows the copy as a future replica until it replaces the log.
 
 use crate::services::{Metadata, Partitions};
@@ -8,8 +8,8 @@ use crate::session::context::Context;
 use ottla_base::blocking::may_take_long;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
-use ottla_schema::alter_replica_log_dirs_request::AlterReplicaLogDirsRequest;
-use ottla_schema::alter_replica_log_dirs_response::{
+use ottla_messages::alter_replica_log_dirs_request::AlterReplicaLogDirsRequest;
+use ottla_messages::alter_replica_log_dirs_response::{
     AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult, AlterReplicaLogDirsResponse,
 };
 use std::collections::BTreeMap;
@@ -67,8 +67,8 @@ fn begin(
     topic: &str,
     partition: i32,
 ) -> Result<(), ErrorCode> {
-    let hosting = &partitions.hosting;
-    let begun = hosting.begin_move(topic, partition, path, partitions.clock.now());
+    let replica_manager = &partitions.replica_manager;
+    let begun = replica_manager.begin_move(topic, partition, path, partitions.clock.now());
     begun.map_err(|rejection| match rejection.code {
         ErrorCode::ReplicaNotAvailable if !is_known(metadata, topic, partition) => ErrorCode::UnknownTopicOrPartition,
         code => code,

@@ -1,8 +1,8 @@
 //! AlterShareGroupOffsets (key 91, v0): sets the start offsets of a share group without members. All records from there on
 //! are delivered again, with new delivery counts.
 
-use crate::handling::creatable::image_with;
-use crate::handling::share_states::change_partitions;
+use crate::api_common::auto_topics::image_with;
+use crate::api_common::share_states::change_partitions;
 use crate::services::{ControllerAccess, Coordination, Metadata};
 use crate::session::context::Context;
 use compact_str::CompactString;
@@ -13,8 +13,8 @@ use ottla_base::types::{ErrorCode, Offset, PartitionId, Uuid};
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::group::{PartitionSet, PartitionsChange};
 use ottla_decisions::share::{ShareError, ShareKey, StateOperation};
-use ottla_schema::alter_share_group_offsets_request::AlterShareGroupOffsetsRequest;
-use ottla_schema::alter_share_group_offsets_response::{
+use ottla_messages::alter_share_group_offsets_request::AlterShareGroupOffsetsRequest;
+use ottla_messages::alter_share_group_offsets_response::{
     AlterShareGroupOffsetsResponse, AlterShareGroupOffsetsResponsePartition as PartitionResult,
     AlterShareGroupOffsetsResponseTopic as TopicResult,
 };

@@ -5,13 +5,13 @@
 //! metadata image. Clients that are already logged in stay connected.
 
 use crate::quorum::active_controller::Stopped;
-use crate::services::{Controlled, ControllerAccess};
+use crate::services::{ControllerAccess, ControllerRequest};
 use crate::session::context::Context;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::Operation;
 use ottla_decisions::controller::{Caller, Controller, Moment, Outcome};
-use ottla_schema::alter_user_scram_credentials_request::AlterUserScramCredentialsRequest;
-use ottla_schema::alter_user_scram_credentials_response::{
+use ottla_messages::alter_user_scram_credentials_request::AlterUserScramCredentialsRequest;
+use ottla_messages::alter_user_scram_credentials_response::{
     AlterUserScramCredentialsResponse, AlterUserScramCredentialsResult,
 };
 use std::collections::BTreeSet;
@@ -24,7 +24,7 @@ pub async fn handle(
     controller.control(cx, request).await
 }
 
-impl Controlled for AlterUserScramCredentialsRequest {
+impl ControllerRequest for AlterUserScramCredentialsRequest {
     const NEEDS: Option<Operation> = Some(Operation::Alter);
 
     fn decide(

@@ -1,14 +1,14 @@
 //! AssignReplicasToDirs (key 73, v0): a broker reports in which of its log dirs its replicas are (KIP-858).
 //!
 //! When a log dir fails, the broker reports only the id of that dir. The controller then knows from these assignments
-//! which replicas are offline. `chores/placing.rs` is the sending side.
+//! which replicas are offline. `background/dir_assignments.rs` is the sending side.
 
-use crate::handling::quorum_requests;
+use crate::api_common::quorum_requests;
 use crate::quorum::active_controller::Stopped;
 use crate::services::ControllerAccess;
 use crate::session::context::Context;
-use ottla_schema::assign_replicas_to_dirs_request::AssignReplicasToDirsRequest;
-use ottla_schema::assign_replicas_to_dirs_response::AssignReplicasToDirsResponse;
+use ottla_messages::assign_replicas_to_dirs_request::AssignReplicasToDirsRequest;
+use ottla_messages::assign_replicas_to_dirs_response::AssignReplicasToDirsResponse;
 
 pub async fn handle(
     _: &Context,

@@ -1,14 +1,14 @@
 //! BrokerHeartbeat (key 63, v0–2): a broker reports that it is alive, and whether it is ready to serve or wants to shut
 //! down (KIP-631).
 //!
-//! A broker that stays silent for `broker.session.timeout.ms` is fenced. `chores/lifecycle.rs` is the sending side.
+//! A broker that stays silent for `broker.session.timeout.ms` is fenced. `background/lifecycle.rs` is the sending side.
 
-use crate::handling::quorum_requests;
+use crate::api_common::quorum_requests;
 use crate::quorum::active_controller::Stopped;
 use crate::services::ControllerAccess;
 use crate::session::context::Context;
-use ottla_schema::broker_heartbeat_request::BrokerHeartbeatRequest;
-use ottla_schema::broker_heartbeat_response::BrokerHeartbeatResponse;
+use ottla_messages::broker_heartbeat_request::BrokerHeartbeatRequest;
+use ottla_messages::broker_heartbeat_response::BrokerHeartbeatResponse;
 
 pub async fn handle(
     _: &Context,

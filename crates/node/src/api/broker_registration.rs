@@ -3,12 +3,12 @@
 //! The response has the broker epoch, which the broker must name in its later requests. A broker in the controller's
 //! own process does not come this way: it uses `LocalChannel`.
 
-use crate::handling::quorum_requests;
+use crate::api_common::quorum_requests;
 use crate::quorum::active_controller::Stopped;
 use crate::services::ControllerAccess;
 use crate::session::context::Context;
-use ottla_schema::broker_registration_request::BrokerRegistrationRequest;
-use ottla_schema::broker_registration_response::BrokerRegistrationResponse;
+use ottla_messages::broker_registration_request::BrokerRegistrationRequest;
+use ottla_messages::broker_registration_response::BrokerRegistrationResponse;
 
 pub async fn handle(
     cx: &Context,

@@ -1,14 +1,14 @@
 //! ConsumerGroupDescribe (key 69, v0–1): describes groups that use the consumer protocol, with the current and the
 //! target assignment of each member (KIP-848).
 
-use crate::handling::once::each_once;
+use crate::api_common::duplicates::each_once;
 use crate::services::{Coordination, Metadata, only};
 use crate::session::context::Context;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::group::Command;
-use ottla_schema::consumer_group_describe_request::ConsumerGroupDescribeRequest;
-use ottla_schema::consumer_group_describe_response::{ConsumerGroupDescribeResponse, DescribedGroup};
+use ottla_messages::consumer_group_describe_request::ConsumerGroupDescribeRequest;
+use ottla_messages::consumer_group_describe_response::{ConsumerGroupDescribeResponse, DescribedGroup};
 use std::collections::BTreeSet;
 
 pub async fn handle(

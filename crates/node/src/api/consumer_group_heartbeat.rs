@@ -10,8 +10,8 @@ use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::group;
 use ottla_decisions::group::Command;
-use ottla_schema::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
-use ottla_schema::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
+use ottla_messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
+use ottla_messages::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
 
 /// From this version on, members choose their ids.
 const CLIENT_CHOOSES_ID: i16 = 1;

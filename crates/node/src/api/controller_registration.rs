@@ -4,8 +4,8 @@
 use crate::quorum::active_controller::Stopped;
 use crate::services::ControllerAccess;
 use crate::session::context::Context;
-use ottla_schema::controller_registration_request::ControllerRegistrationRequest;
-use ottla_schema::controller_registration_response::ControllerRegistrationResponse;
+use ottla_messages::controller_registration_request::ControllerRegistrationRequest;
+use ottla_messages::controller_registration_response::ControllerRegistrationResponse;
 
 pub async fn handle(
     _: &Context,

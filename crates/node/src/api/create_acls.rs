@@ -3,15 +3,15 @@
 //! The controller stores them in the metadata log, and they take effect on each node when it has applied that record.
 //! The client needs Alter on the cluster.
 
-use crate::handling::acls;
-use crate::services::{ClientSecurity, Controlled, ControllerAccess};
+use crate::api_common::acls;
+use crate::services::{ClientSecurity, ControllerAccess, ControllerRequest};
 use crate::session::context::Context;
 use crate::session::outcome::Reply;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::Operation;
 use ottla_decisions::controller::{Caller, Controller, Moment, Outcome};
-use ottla_schema::create_acls_request::CreateAclsRequest;
-use ottla_schema::create_acls_response::{AclCreationResult, CreateAclsResponse};
+use ottla_messages::create_acls_request::CreateAclsRequest;
+use ottla_messages::create_acls_response::{AclCreationResult, CreateAclsResponse};
 
 pub async fn handle(
     cx: &Context,
@@ -42,7 +42,7 @@ pub async fn handle(
     acls::reply(controller.control(cx, request).await)
 }
 
-impl Controlled for CreateAclsRequest {
+impl ControllerRequest for CreateAclsRequest {
     const NEEDS: Option<Operation> = Some(Operation::Alter);
 
     fn decide(&self, controller: &Controller, moment: &mut Moment<'_>, _: &Caller<'_>) -> Outcome<CreateAclsResponse> {

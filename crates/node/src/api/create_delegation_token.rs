@@ -4,16 +4,16 @@
 //! This node checks who may ask, and the controller creates the token. A token for another user needs CreateTokens on
 //! that user.
 
-use crate::handling::delegation_tokens::{NO_TIME, may_ask};
+use crate::api_common::delegation_tokens::{NO_TIME, may_ask};
 use crate::quorum::active_controller::Stopped;
-use crate::services::{Controlled, ControllerAccess};
+use crate::services::{ControllerAccess, ControllerRequest};
 use crate::session::context::Context;
 use ottla_base::protocol::principal::Principal;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::controller::{Caller, Controller, Moment, Outcome};
-use ottla_schema::create_delegation_token_request::CreateDelegationTokenRequest;
-use ottla_schema::create_delegation_token_response::CreateDelegationTokenResponse;
+use ottla_messages::create_delegation_token_request::CreateDelegationTokenRequest;
+use ottla_messages::create_delegation_token_response::CreateDelegationTokenResponse;
 
 pub async fn handle(
     cx: &Context,
@@ -59,7 +59,7 @@ fn refused(error: ErrorCode, owner: &Principal, requester: &Principal) -> Create
     }
 }
 
-impl Controlled for CreateDelegationTokenRequest {
+impl ControllerRequest for CreateDelegationTokenRequest {
     /// Every authenticated user may create own tokens.
     const NEEDS: Option<Operation> = None;
 

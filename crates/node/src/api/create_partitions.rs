@@ -1,13 +1,13 @@
 //! CreatePartitions (key 37, v0–3): adds partitions to existing topics.
 
 use crate::quorum::active_controller::Stopped;
-use crate::services::{Controlled, ControllerAccess};
+use crate::services::{ControllerAccess, ControllerRequest};
 use crate::session::context::Context;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::Operation;
 use ottla_decisions::controller::{Caller, Controller, Moment, Outcome};
-use ottla_schema::create_partitions_request::CreatePartitionsRequest;
-use ottla_schema::create_partitions_response::{CreatePartitionsResponse, CreatePartitionsTopicResult};
+use ottla_messages::create_partitions_request::CreatePartitionsRequest;
+use ottla_messages::create_partitions_response::{CreatePartitionsResponse, CreatePartitionsTopicResult};
 
 pub async fn handle(
     cx: &Context,
@@ -17,7 +17,7 @@ pub async fn handle(
     controller.control(cx, request).await
 }
 
-impl Controlled for CreatePartitionsRequest {
+impl ControllerRequest for CreatePartitionsRequest {
     /// The controller checks Alter for each topic.
     const NEEDS: Option<Operation> = None;
     const STRICT_SINCE: i16 = 3;

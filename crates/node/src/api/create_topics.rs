@@ -1,17 +1,17 @@
 //! CreateTopics (key 19, v2–7): creates topics, either with a number of partitions or with a given assignment of
 //! replicas.
 //!
-//! This file only connects the request to the controller, through `Controlled`. The controller checks the topics and
+//! This file only connects the request to the controller, through `ControllerRequest`. The controller checks the topics and
 //! places their replicas. Each broker creates its logs when it sees the new records in the metadata.
 
 use crate::quorum::active_controller::Stopped;
-use crate::services::{Controlled, ControllerAccess};
+use crate::services::{ControllerAccess, ControllerRequest};
 use crate::session::context::Context;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::Operation;
 use ottla_decisions::controller::{Caller, Controller, Moment, Outcome};
-use ottla_schema::create_topics_request::CreateTopicsRequest;
-use ottla_schema::create_topics_response::{CreatableTopicResult, CreateTopicsResponse};
+use ottla_messages::create_topics_request::CreateTopicsRequest;
+use ottla_messages::create_topics_response::{CreatableTopicResult, CreateTopicsResponse};
 
 pub async fn handle(
     cx: &Context,
@@ -21,7 +21,7 @@ pub async fn handle(
     controller.control(cx, request).await
 }
 
-impl Controlled for CreateTopicsRequest {
+impl ControllerRequest for CreateTopicsRequest {
     /// The controller checks each topic: the client needs Create on it or on the cluster.
     const NEEDS: Option<Operation> = None;
     const STRICT_SINCE: i16 = 6;

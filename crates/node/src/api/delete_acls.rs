@@ -2,8 +2,8 @@
 //!
 //! The response lists the deleted entries for each filter. The client needs Alter on the cluster.
 
-use crate::handling::acls;
-use crate::services::{ClientSecurity, Controlled, ControllerAccess};
+use crate::api_common::acls;
+use crate::services::{ClientSecurity, ControllerAccess, ControllerRequest};
 use crate::session::context::Context;
 use crate::session::outcome::Reply;
 use compact_str::CompactString;
@@ -11,8 +11,8 @@ use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::filter::Filter;
 use ottla_decisions::auth::resource::Operation;
 use ottla_decisions::controller::{Caller, Controller, Moment, Outcome};
-use ottla_schema::delete_acls_request::{DeleteAclsFilter, DeleteAclsRequest};
-use ottla_schema::delete_acls_response::{DeleteAclsFilterResult, DeleteAclsResponse};
+use ottla_messages::delete_acls_request::{DeleteAclsFilter, DeleteAclsRequest};
+use ottla_messages::delete_acls_response::{DeleteAclsFilterResult, DeleteAclsResponse};
 
 pub async fn handle(
     cx: &Context,
@@ -63,7 +63,7 @@ fn failed(request: &DeleteAclsRequest, error: ErrorCode, message: Option<Compact
     }
 }
 
-impl Controlled for DeleteAclsRequest {
+impl ControllerRequest for DeleteAclsRequest {
     const NEEDS: Option<Operation> = Some(Operation::Alter);
 
     fn decide(&self, controller: &Controller, _: &mut Moment<'_>, _: &Caller<'_>) -> Outcome<DeleteAclsResponse> {

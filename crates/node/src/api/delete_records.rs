@@ -17,8 +17,8 @@ use ottla_base::topics;
 use ottla_base::types::{ErrorCode, Offset, PartitionId};
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::metadata::Image;
-use ottla_schema::delete_records_request::DeleteRecordsRequest;
-use ottla_schema::delete_records_response::{
+use ottla_messages::delete_records_request::DeleteRecordsRequest;
+use ottla_messages::delete_records_response::{
     DeleteRecordsPartitionResult, DeleteRecordsResponse, DeleteRecordsTopicResult,
 };
 use std::collections::BTreeMap;
@@ -29,7 +29,7 @@ use tokio::time::timeout_at;
 const ALL: Offset = -1;
 
 /// The indexes of a topic and of its partition in the response.
-type Place = (usize, usize);
+type ResponseIndex = (usize, usize);
 
 pub async fn handle(
     cx: &Context,
@@ -71,7 +71,7 @@ fn check_all(
     image: &Image,
     partitions: &Partitions,
     request: DeleteRecordsRequest,
-) -> (DeleteRecordsResponse, Vec<(Place, Arc<Partition>, Offset)>) {
+) -> (DeleteRecordsResponse, Vec<(ResponseIndex, Arc<Partition>, Offset)>) {
     let (mut response, mut deletions) = (DeleteRecordsResponse::default(), Vec::new());
     for (place, (name, offsets)) in offsets_by_topic(request).into_iter().enumerate() {
         let is_allowed = cx.allows(Operation::Delete, Resource::Topic(&name));
@@ -115,7 +115,10 @@ fn offsets_by_topic(request: DeleteRecordsRequest) -> BTreeMap<CompactString, BT
     topics
 }
 
-fn result_at(response: &mut DeleteRecordsResponse, (topic, index): Place) -> Option<&mut DeleteRecordsPartitionResult> {
+fn result_at(
+    response: &mut DeleteRecordsResponse,
+    (topic, index): ResponseIndex,
+) -> Option<&mut DeleteRecordsPartitionResult> {
     response.topics.get_mut(topic)?.partitions.get_mut(index)
 }
 
@@ -141,7 +144,7 @@ async fn wait_for_followers(
 
 /// Writes the log start offsets of all partitions to disk. Returns false if that failed.
 async fn keep_log_starts(partitions: &Partitions) -> bool {
-    let dirs = partitions.hosting.dirs.clone();
+    let dirs = partitions.replica_manager.dirs.clone();
     let kept = spawn_blocking(move || dirs.keep_log_starts()).await;
     kept.is_ok_and(|kept| kept.is_ok())
 }

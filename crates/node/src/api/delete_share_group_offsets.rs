@@ -1,14 +1,14 @@
 //! DeleteShareGroupOffsets (key 92, v0): makes a share group without members forget how far it has read some topics.
 
-use crate::handling::once::each_once;
-use crate::handling::share_states::delete_states;
+use crate::api_common::duplicates::each_once;
+use crate::api_common::share_states::delete_states;
 use crate::services::{Coordination, Metadata};
 use crate::session::context::Context;
 use ottla_base::types::{ErrorCode, Uuid};
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::share::ShareError;
-use ottla_schema::delete_share_group_offsets_request::DeleteShareGroupOffsetsRequest;
-use ottla_schema::delete_share_group_offsets_response::{
+use ottla_messages::delete_share_group_offsets_request::DeleteShareGroupOffsetsRequest;
+use ottla_messages::delete_share_group_offsets_response::{
     DeleteShareGroupOffsetsResponse, DeleteShareGroupOffsetsResponseTopic as TopicResult,
 };
 

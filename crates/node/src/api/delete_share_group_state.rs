@@ -1,11 +1,11 @@
 //! DeleteShareGroupState (key 86, v0): a group coordinator deletes the states of share partitions.
 
-use crate::handling::share_states::StateRequest;
+use crate::api_common::share_states::StateRequest;
 use crate::services::Coordination;
 use crate::session::context::Context;
 use ottla_decisions::share::{ShareError, StateOperation};
-use ottla_schema::delete_share_group_state_request::DeleteShareGroupStateRequest;
-use ottla_schema::delete_share_group_state_response::{
+use ottla_messages::delete_share_group_state_request::DeleteShareGroupStateRequest;
+use ottla_messages::delete_share_group_state_response::{
     DeleteShareGroupStateResponse, DeleteStateResult, PartitionResult,
 };
 

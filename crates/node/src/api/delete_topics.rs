@@ -3,13 +3,13 @@
 //! The response does not wait for files. Each broker deletes its logs when it sees the change in the metadata.
 
 use crate::quorum::active_controller::Stopped;
-use crate::services::{Controlled, ControllerAccess};
+use crate::services::{ControllerAccess, ControllerRequest};
 use crate::session::context::Context;
 use ottla_base::types::{ErrorCode, Uuid};
 use ottla_decisions::auth::resource::Operation;
 use ottla_decisions::controller::{Caller, Controller, Moment, Outcome};
-use ottla_schema::delete_topics_request::DeleteTopicsRequest;
-use ottla_schema::delete_topics_response::{DeletableTopicResult, DeleteTopicsResponse};
+use ottla_messages::delete_topics_request::DeleteTopicsRequest;
+use ottla_messages::delete_topics_response::{DeletableTopicResult, DeleteTopicsResponse};
 
 pub async fn handle(
     cx: &Context,
@@ -19,7 +19,7 @@ pub async fn handle(
     controller.delete_topics(cx, request).await
 }
 
-impl Controlled for DeleteTopicsRequest {
+impl ControllerRequest for DeleteTopicsRequest {
     /// The controller checks each topic: the client needs Delete on it or on the cluster.
     const NEEDS: Option<Operation> = None;
     const STRICT_SINCE: i16 = 5;

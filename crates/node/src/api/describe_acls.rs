@@ -3,15 +3,15 @@
 //! The entries come from this node's metadata image, without asking the controller. The response groups them by
 //! resource pattern.
 
-use crate::handling::acls;
+use crate::api_common::acls;
 use crate::services::{ClientSecurity, Metadata};
 use crate::session::context::Context;
 use crate::session::outcome::Reply;
 use compact_str::CompactString;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
-use ottla_schema::describe_acls_request::DescribeAclsRequest;
-use ottla_schema::describe_acls_response::{AclDescription, DescribeAclsResource, DescribeAclsResponse};
+use ottla_messages::describe_acls_request::DescribeAclsRequest;
+use ottla_messages::describe_acls_response::{AclDescription, DescribeAclsResource, DescribeAclsResponse};
 use std::collections::BTreeMap;
 
 pub async fn handle(

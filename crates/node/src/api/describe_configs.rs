@@ -13,20 +13,20 @@ use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::controller::check_topic_name;
 use ottla_decisions::metadata::{Image, ResourceKind};
-use ottla_schema::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
-use ottla_schema::describe_configs_response::{
+use ottla_messages::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
+use ottla_messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResponse, DescribeConfigsResult, DescribeConfigsSynonym,
 };
 use std::collections::HashSet;
 use tokio::task::yield_now;
 
 /// Maximum number of configs of topics and brokers in one response. It is enough for 60,000 topics, which Kafka's tools ask for at once.
-const MOST_CONFIGS: usize = 2_000_000;
+const MAX_CONFIGS: usize = 2_000_000;
 /// The same if the response includes their documentation.
-const MOST_DOCUMENTED: usize = 500_000;
+const MAX_DOCUMENTED: usize = 500_000;
 /// The same for configs of groups and client metrics subscriptions. They have configs even if they do not exist, so a
 /// client could request any number.
-const MOST_OF_ANY_NAME: usize = 100_000;
+const MAX_ARBITRARY_NAMES: usize = 100_000;
 
 const TOO_MANY: CompactString = CompactString::const_new("Too many configs are asked for at once");
 
@@ -48,11 +48,11 @@ pub async fn handle(
     // The response is far larger than its request. So each resource is described only once, even if the request repeats
     // it, and the number of configs is limited.
     let mut room = if request.include_documentation {
-        MOST_DOCUMENTED
+        MAX_DOCUMENTED
     } else {
-        MOST_CONFIGS
+        MAX_CONFIGS
     };
-    let (mut told, mut room_for_any) = (HashSet::new(), MOST_OF_ANY_NAME);
+    let (mut told, mut room_for_any) = (HashSet::new(), MAX_ARBITRARY_NAMES);
     let resources = request.resources.iter();
     let resources = resources.filter(|resource| told.insert((resource.resource_type, spelled(resource))));
     let (mut results, mut denied) = (Vec::new(), Vec::new());

@@ -1,14 +1,14 @@
 //! DescribeDelegationToken (key 41, v1–3): the delegation tokens that the client may see, with their secrets (KIP-48).
 
-use crate::handling::delegation_tokens::may_ask;
+use crate::api_common::delegation_tokens::may_ask;
 use crate::services::Metadata;
 use crate::session::context::Context;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::auth::tokens::{Secret, concerned, parts};
 use ottla_decisions::metadata::DelegationToken;
-use ottla_schema::describe_delegation_token_request::DescribeDelegationTokenRequest;
-use ottla_schema::describe_delegation_token_response::{
+use ottla_messages::describe_delegation_token_request::DescribeDelegationTokenRequest;
+use ottla_messages::describe_delegation_token_response::{
     DescribeDelegationTokenResponse, DescribedDelegationToken, DescribedDelegationTokenRenewer,
 };
 use std::collections::HashSet;

@@ -2,14 +2,14 @@
 //!
 //! Each group must be asked for at its own coordinator. Groups of other brokers get NOT_COORDINATOR.
 
-use crate::handling::once::each_once;
+use crate::api_common::duplicates::each_once;
 use crate::services::{Coordination, only};
 use crate::session::context::Context;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::group::Command;
-use ottla_schema::describe_groups_request::DescribeGroupsRequest;
-use ottla_schema::describe_groups_response::{DescribeGroupsResponse, DescribedGroup};
+use ottla_messages::describe_groups_request::DescribeGroupsRequest;
+use ottla_messages::describe_groups_response::{DescribeGroupsResponse, DescribedGroup};
 
 pub async fn handle(
     cx: &Context,

@@ -3,7 +3,7 @@
 //! The response covers only this broker. A log that is being moved appears twice: in its current log dir, and as a
 //! future replica in the new one.
 
-use crate::replication::hosting::DirInfo;
+use crate::replication::replica_manager::DirInfo;
 use crate::services::{Metadata, Partitions};
 use crate::session::context::Context;
 use compact_str::CompactString;
@@ -11,9 +11,9 @@ use ottla_base::system::spawn_blocking;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::metadata::MetadataVersion;
-use ottla_schema::Failing;
-use ottla_schema::describe_log_dirs_request::DescribeLogDirsRequest;
-use ottla_schema::describe_log_dirs_response::{
+use ottla_messages::Failing;
+use ottla_messages::describe_log_dirs_request::DescribeLogDirsRequest;
+use ottla_messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResponse, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
 use std::collections::{BTreeMap, HashSet};
@@ -27,12 +27,12 @@ pub async fn handle(
     if !cx.allows(Operation::Describe, Resource::Cluster) {
         return DescribeLogDirsResponse::failed(ErrorCode::ClusterAuthorizationFailed.code());
     }
-    let hosting = partitions.hosting.clone();
+    let replica_manager = partitions.replica_manager.clone();
     // Runs on a blocking thread, because it asks the file systems for their free space. Before that, it creates logs
     // that are only planned so far, so that the response can say in which log dir they are.
     let described = spawn_blocking(move || {
-        hosting.replicas.make_planned(|| true);
-        hosting.dirs.describe()
+        replica_manager.replicas.make_planned(|| true);
+        replica_manager.dirs.describe()
     });
     let dirs = described.await.unwrap_or_default();
     let wanted: Option<HashSet<(&str, i32)>> = request.topics.as_ref().map(|topics| {
@@ -105,7 +105,7 @@ fn cordons(metadata: &Metadata) -> bool {
 /// How many offsets a log is behind the high watermark. For a copy in another log dir, how many offsets it is behind
 /// the current log.
 fn lag(partitions: &Partitions, is_future: bool, topic: &str, (partition, end): (i32, i64)) -> i64 {
-    let Some(log) = partitions.hosting.dirs.get(topic, partition) else {
+    let Some(log) = partitions.replica_manager.dirs.get(topic, partition) else {
         return -1;
     };
     let ahead = if is_future {

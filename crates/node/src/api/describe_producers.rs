@@ -11,8 +11,8 @@ use ottla_base::types::{ErrorCode, Offset};
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::controller::check_topic_name;
 use ottla_decisions::metadata::Image;
-use ottla_schema::describe_producers_request::DescribeProducersRequest;
-use ottla_schema::describe_producers_response::{
+use ottla_messages::describe_producers_request::DescribeProducersRequest;
+use ottla_messages::describe_producers_response::{
     DescribeProducersResponse, PartitionResponse, ProducerState, TopicResponse,
 };
 use std::collections::HashSet;
@@ -20,7 +20,7 @@ use std::collections::HashSet;
 /// Start offset of the transaction for a producer that has no open transaction.
 const NO_OFFSET: Offset = -1;
 /// Only this many partitions of a response get an error message, which may be a hundred times as long as their number.
-const MOST_MESSAGES: usize = 10_000;
+const MAX_MESSAGES: usize = 10_000;
 
 pub async fn handle(
     cx: &Context,
@@ -40,7 +40,7 @@ pub async fn handle(
         let describe = |index: &i32| {
             let mut described = describe(cx, partitions, &image, &topic.name, *index);
             count += 1;
-            described.error_message.take_if(|_| count > MOST_MESSAGES);
+            described.error_message.take_if(|_| count > MAX_MESSAGES);
             described
         };
         let partitions = topic.partition_indexes.iter().map(describe).collect();

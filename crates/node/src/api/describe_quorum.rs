@@ -1,15 +1,15 @@
 //! DescribeQuorum (key 55, v0–2): the leader of the metadata quorum, and how far its voters and observers have
 //! replicated the log (KIP-595, KIP-853).
 //!
-//! A broker forwards the request to the leader of the quorum, where `raft/replica/describing.rs` answers it.
+//! A broker forwards the request to the leader of the quorum, where `raft/replica/describe_quorum.rs` answers it.
 
 use crate::quorum::active_controller::Stopped;
 use crate::services::ControllerAccess;
 use crate::session::context::Context;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::Operation;
-use ottla_schema::describe_quorum_request::DescribeQuorumRequest;
-use ottla_schema::describe_quorum_response::DescribeQuorumResponse;
+use ottla_messages::describe_quorum_request::DescribeQuorumRequest;
+use ottla_messages::describe_quorum_response::DescribeQuorumResponse;
 
 pub async fn handle(
     cx: &Context,

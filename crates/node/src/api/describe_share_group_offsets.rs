@@ -1,8 +1,8 @@
 //! DescribeShareGroupOffsets (key 90, v0–1): the start offsets of a share group's partitions, and from v1 on their lag.
 
-use crate::handling::once::each_once;
-use crate::handling::share_consumers::MOST_PARTITIONS;
-use crate::handling::share_states::change_partitions;
+use crate::api_common::duplicates::each_once;
+use crate::api_common::share_consumers::MAX_PARTITIONS;
+use crate::api_common::share_states::change_partitions;
 use crate::services::{Coordination, Metadata};
 use crate::session::context::Context;
 use compact_str::CompactString;
@@ -11,10 +11,10 @@ use ottla_base::types::{ErrorCode, PartitionId};
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::group::PartitionsChange;
 use ottla_decisions::share::{ShareError, ShareKey, StateOperation};
-use ottla_schema::describe_share_group_offsets_request::{
+use ottla_messages::describe_share_group_offsets_request::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup as WantedGroup,
 };
-use ottla_schema::describe_share_group_offsets_response::{
+use ottla_messages::describe_share_group_offsets_response::{
     DescribeShareGroupOffsetsResponse, DescribeShareGroupOffsetsResponseGroup as DescribedGroup,
     DescribeShareGroupOffsetsResponsePartition as DescribedPartition,
     DescribeShareGroupOffsetsResponseTopic as DescribedTopic,
@@ -29,7 +29,7 @@ pub async fn handle(
 ) -> DescribeShareGroupOffsetsResponse {
     let (mut groups, mut seen, began) = (Vec::new(), HashSet::new(), Instant::now());
     let topics = request.groups.iter().flat_map(|group| group.topics.iter().flatten());
-    let is_too_large = topics.map(|topic| topic.partitions.len()).sum::<usize>() > MOST_PARTITIONS;
+    let is_too_large = topics.map(|topic| topic.partitions.len()).sum::<usize>() > MAX_PARTITIONS;
     for group in request
         .groups
         .into_iter()

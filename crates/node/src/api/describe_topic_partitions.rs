@@ -14,8 +14,8 @@ use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::controller::check_topic_name;
 use ottla_decisions::metadata::{Image, Topic};
-use ottla_schema::describe_topic_partitions_request::DescribeTopicPartitionsRequest;
-use ottla_schema::describe_topic_partitions_response::{
+use ottla_messages::describe_topic_partitions_request::DescribeTopicPartitionsRequest;
+use ottla_messages::describe_topic_partitions_response::{
     Cursor, DescribeTopicPartitionsResponse, DescribeTopicPartitionsResponsePartition,
     DescribeTopicPartitionsResponseTopic,
 };

@@ -1,14 +1,14 @@
 //! DescribeTransactions (key 65, v0): the state of the transactions with the given transactional ids (KIP-664).
 
-use crate::handling::once::each_once;
+use crate::api_common::duplicates::each_once;
 use crate::services::{Coordination, Metadata};
 use crate::session::context::Context;
 use compact_str::CompactString;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::transaction::{Command, Reply};
-use ottla_schema::describe_transactions_request::DescribeTransactionsRequest;
-use ottla_schema::describe_transactions_response::{DescribeTransactionsResponse, TransactionState};
+use ottla_messages::describe_transactions_request::DescribeTransactionsRequest;
+use ottla_messages::describe_transactions_response::{DescribeTransactionsResponse, TransactionState};
 
 pub async fn handle(
     cx: &Context,

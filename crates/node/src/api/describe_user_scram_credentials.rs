@@ -6,8 +6,8 @@ use compact_str::CompactString;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::metadata::Image;
-use ottla_schema::describe_user_scram_credentials_request::DescribeUserScramCredentialsRequest;
-use ottla_schema::describe_user_scram_credentials_response::{
+use ottla_messages::describe_user_scram_credentials_request::DescribeUserScramCredentialsRequest;
+use ottla_messages::describe_user_scram_credentials_response::{
     CredentialInfo, DescribeUserScramCredentialsResponse, DescribeUserScramCredentialsResult,
 };
 use std::collections::BTreeMap;

@@ -5,13 +5,13 @@
 //! election chooses a replica that is not in sync, and may lose committed records (KIP-460).
 
 use crate::quorum::active_controller::Stopped;
-use crate::services::{Controlled, ControllerAccess};
+use crate::services::{ControllerAccess, ControllerRequest};
 use crate::session::context::Context;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::Operation;
 use ottla_decisions::controller::{Caller, Controller, Moment, Outcome};
-use ottla_schema::elect_leaders_request::ElectLeadersRequest;
-use ottla_schema::elect_leaders_response::{ElectLeadersResponse, PartitionResult, ReplicaElectionResult};
+use ottla_messages::elect_leaders_request::ElectLeadersRequest;
+use ottla_messages::elect_leaders_response::{ElectLeadersResponse, PartitionResult, ReplicaElectionResult};
 
 pub async fn handle(
     cx: &Context,
@@ -21,7 +21,7 @@ pub async fn handle(
     controller.control(cx, request).await
 }
 
-impl Controlled for ElectLeadersRequest {
+impl ControllerRequest for ElectLeadersRequest {
     const NEEDS: Option<Operation> = Some(Operation::Alter);
 
     fn decide(&self, controller: &Controller, _: &mut Moment<'_>, _: &Caller<'_>) -> Outcome<ElectLeadersResponse> {

@@ -13,9 +13,9 @@ use bytes::{Bytes, BytesMut};
 use ottla_base::protocol::header::Prefix;
 use ottla_base::protocol::principal::Principal;
 use ottla_base::types::ErrorCode;
-use ottla_schema::envelope_request::EnvelopeRequest;
-use ottla_schema::envelope_response::EnvelopeResponse;
-use ottla_schema::writer::Part;
+use ottla_messages::envelope_request::EnvelopeRequest;
+use ottla_messages::envelope_response::EnvelopeResponse;
+use ottla_messages::writer::Part;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 

@@ -1,14 +1,14 @@
 //! ExpireDelegationToken (key 40, v1–2): sets when a delegation token expires, which may be at once (KIP-48).
 
-use crate::handling::delegation_tokens::{NO_TIME, may_ask};
+use crate::api_common::delegation_tokens::{NO_TIME, may_ask};
 use crate::quorum::active_controller::Stopped;
-use crate::services::{Controlled, ControllerAccess};
+use crate::services::{ControllerAccess, ControllerRequest};
 use crate::session::context::Context;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::Operation;
 use ottla_decisions::controller::{Caller, Controller, Moment, Outcome};
-use ottla_schema::expire_delegation_token_request::ExpireDelegationTokenRequest;
-use ottla_schema::expire_delegation_token_response::ExpireDelegationTokenResponse;
+use ottla_messages::expire_delegation_token_request::ExpireDelegationTokenRequest;
+use ottla_messages::expire_delegation_token_response::ExpireDelegationTokenResponse;
 
 pub async fn handle(
     cx: &Context,
@@ -24,7 +24,7 @@ pub async fn handle(
     })
 }
 
-impl Controlled for ExpireDelegationTokenRequest {
+impl ControllerRequest for ExpireDelegationTokenRequest {
     /// The token itself names the users who may change it.
     const NEEDS: Option<Operation> = None;
 

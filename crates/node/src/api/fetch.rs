@@ -13,9 +13,9 @@
 //! 4. Apply the quotas. A consumer that exceeds one gets an empty response with a throttle time.
 //! 5. Close the session, which removes partitions without news from the response.
 
-use crate::handling::leaders::Leaders;
-use crate::replication::partition::{Follower, Partition, Reading, Upto};
-use crate::replication::session::{Fetch, FetchPartition, Key, NO_SESSION, NewSession, Opening};
+use crate::api_common::leaders::Leaders;
+use crate::replication::partition::{FetchIsolation, Follower, Partition, ReadRequest};
+use crate::replication::session::{Fetch, FetchPartition, Key, NO_SESSION, NewSession, SessionRequest};
 use crate::services::{Metadata, Partitions};
 use crate::session::context::Context;
 use bytes::Bytes;
@@ -26,11 +26,11 @@ use ottla_base::types::{ErrorCode, NodeId, Uuid};
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::metadata::Image;
 use ottla_decisions::quota::clients::Quota;
-use ottla_schema::fetch_request::FetchRequest;
-use ottla_schema::fetch_response::{
+use ottla_messages::fetch_request::FetchRequest;
+use ottla_messages::fetch_response::{
     FetchResponse, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
 };
-use ottla_schema::writer::Records;
+use ottla_messages::writer::Records;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -135,7 +135,7 @@ async fn read_within_quotas(source: &Source<'_>, fetch: &Fetch, limits: &mut Lim
         (reading.await, 0)
     };
     if read.throttled > 0 {
-        let throttle = &partitions.hosting.brokers.throttles.leader;
+        let throttle = &partitions.replica_manager.brokers.throttles.leader;
         throttle.copied(read.throttled as u64, partitions.clock.uptime());
     }
     let quota = limits.quota.as_ref();
@@ -178,7 +178,7 @@ fn count(cx: &Context, partitions: &Partitions, image: &Image, key: &Key, answer
 
 /// The part of the request that the session cache needs. If a partition is named twice, it keeps its first
 /// position and gets its last values, as in Kafka.
-fn opening(cx: &Context, request: &FetchRequest, uses_topic_ids: bool) -> Opening {
+fn opening(cx: &Context, request: &FetchRequest, uses_topic_ids: bool) -> SessionRequest {
     let mut partitions = Vec::new();
     let mut positions = HashMap::new();
     for topic in &request.topics {
@@ -210,7 +210,7 @@ fn opening(cx: &Context, request: &FetchRequest, uses_topic_ids: bool) -> Openin
         };
         topic.partitions.iter().map(key)
     });
-    Opening {
+    SessionRequest {
         owner: cx.peer.principal.name.clone(),
         session_id: request.session_id,
         session_epoch: request.session_epoch,
@@ -228,7 +228,7 @@ struct Limits {
     /// The request waits until there are this many bytes. It is never above `max_bytes`, which could not be reached.
     min_bytes: usize,
     max_wait: Duration,
-    upto: Upto,
+    upto: FetchIsolation,
     /// Whether this broker may serve partitions that it only follows.
     any_replica: bool,
     /// The follower that the client claims to be. Only `is_node` says that the claim was authorized.
@@ -263,9 +263,9 @@ impl Limits {
             min_bytes: request.min_bytes.min(max_bytes).max(0) as usize,
             max_wait: milliseconds(request.max_wait_ms),
             upto: match (follower, request.isolation_level) {
-                (Some(_), _) => Upto::LogEnd,
-                (None, 1) => Upto::LastStableOffset,
-                (None, _) => Upto::HighWatermark,
+                (Some(_), _) => FetchIsolation::LogEnd,
+                (None, 1) => FetchIsolation::LastStableOffset,
+                (None, _) => FetchIsolation::HighWatermark,
             },
             any_replica: follower.is_none() && cx.prefix.version >= FIRST_FROM_ANY_REPLICA,
             follower,
@@ -425,7 +425,7 @@ impl Read {
 }
 
 /// Reads all partitions once, without waiting. Earlier partitions use up the size limit first. `reports` is true only
-/// for the first read of a request: see `Reading::reports`.
+/// for the first read of a request: see `ReadRequest::reports`.
 fn read(source: &Source<'_>, partitions: &[(Key, FetchPartition)], limits: &Limits, reports: bool) -> Read {
     let (cx, image) = (source.cx, source.metadata.image());
     let mut read = Read {
@@ -447,7 +447,7 @@ fn read(source: &Source<'_>, partitions: &[(Key, FetchPartition)], limits: &Limi
                 continue;
             }
         };
-        let reading = Reading {
+        let reading = ReadRequest {
             wanted: *wanted,
             max_bytes: left.min(wanted.max_bytes.max(0) as u32),
             // The first batch is returned whole even if it exceeds all limits. Otherwise the client could never get
@@ -531,13 +531,17 @@ fn failed(key: &Key, error: ErrorCode) -> PartitionData {
 struct Waiting<'a> {
     source: &'a Source<'a>,
     partitions: &'a [(Key, FetchPartition)],
-    upto: Upto,
+    upto: FetchIsolation,
     notify: Arc<Notify>,
 }
 
 impl Waiting<'_> {
     /// Adds the fetch to the waiting list of each of its partitions on this broker. Any of them can wake it.
-    fn register<'a>(source: &'a Source<'a>, partitions: &'a [(Key, FetchPartition)], upto: Upto) -> Waiting<'a> {
+    fn register<'a>(
+        source: &'a Source<'a>,
+        partitions: &'a [(Key, FetchPartition)],
+        upto: FetchIsolation,
+    ) -> Waiting<'a> {
         let waiting = Waiting {
             source,
             partitions,

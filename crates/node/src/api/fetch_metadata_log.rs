@@ -2,13 +2,13 @@
 //!
 //! A follower names its log end offset and the epoch of its last record. It gets one of three answers: the next
 //! batches, the offset to which it must truncate, or the id of a snapshot that it must get with FetchSnapshot.
-//! `raft/replica/serving.rs` decides which.
+//! `raft/replica/fetch_handler.rs` decides which.
 
 use crate::quorum::active_controller::Stopped;
 use crate::services::ControllerAccess;
 use crate::session::context::Context;
-use ottla_schema::fetch_request::FetchRequest;
-use ottla_schema::fetch_response::FetchResponse;
+use ottla_messages::fetch_request::FetchRequest;
+use ottla_messages::fetch_response::FetchResponse;
 
 /// First version in which the response names the leader's endpoint. The field is older, but Kafka's leader leaves it
 /// empty before.

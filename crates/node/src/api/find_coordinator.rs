@@ -4,7 +4,7 @@
 //! The hash of the name selects a partition of the internal topic, and the leader of that
 //! partition is the coordinator. So any broker can answer from its metadata.
 
-use crate::handling::creatable::image_with;
+use crate::api_common::auto_topics::image_with;
 use crate::services::{ControllerAccess, Coordination, Metadata};
 use crate::session::context::Context;
 use compact_str::CompactString;
@@ -13,8 +13,8 @@ use ottla_base::types::{ErrorCode, NodeId};
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::metadata::Image;
 use ottla_decisions::share::ShareKey;
-use ottla_schema::find_coordinator_request::FindCoordinatorRequest;
-use ottla_schema::find_coordinator_response::{Coordinator, FindCoordinatorResponse};
+use ottla_messages::find_coordinator_request::FindCoordinatorRequest;
+use ottla_messages::find_coordinator_response::{Coordinator, FindCoordinatorResponse};
 use std::sync::Arc;
 use tokio::sync::OnceCell;
 

@@ -5,9 +5,9 @@
 //! Each change sets or deletes a value, or appends to or subtracts from a list. Log levels are not stored, so they last
 //! only until the node stops.
 
-use crate::handling::altering::{Verdict, answer_all, judge_all, judge_broker, unknown_type};
+use crate::api_common::alter_configs::{Verdict, answer_all, judge_all, judge_broker, unknown_type};
 use crate::quorum::active_controller::Stopped;
-use crate::services::{Controlled, ControllerAccess, Metadata, Process};
+use crate::services::{ControllerAccess, ControllerRequest, Metadata, Process};
 use crate::session::context::Context;
 use compact_str::CompactString;
 use ottla_base::config::alter::{Change, Operation};
@@ -16,8 +16,10 @@ use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource;
 use ottla_decisions::controller::{Caller, Controller, Moment, Outcome};
 use ottla_decisions::metadata::ResourceKind;
-use ottla_schema::incremental_alter_configs_request::{AlterConfigsResource, IncrementalAlterConfigsRequest};
-use ottla_schema::incremental_alter_configs_response::{AlterConfigsResourceResponse, IncrementalAlterConfigsResponse};
+use ottla_messages::incremental_alter_configs_request::{AlterConfigsResource, IncrementalAlterConfigsRequest};
+use ottla_messages::incremental_alter_configs_response::{
+    AlterConfigsResourceResponse, IncrementalAlterConfigsResponse,
+};
 
 pub async fn handle(
     cx: &Context,
@@ -148,7 +150,7 @@ fn judge(
     }
 }
 
-impl Controlled for IncrementalAlterConfigsRequest {
+impl ControllerRequest for IncrementalAlterConfigsRequest {
     /// The controller checks AlterConfigs for each resource.
     const NEEDS: Option<resource::Operation> = None;
 

@@ -4,14 +4,14 @@
 //! Without a transactional id, any broker can answer, and the producer gets a new id with epoch 0. With one, the
 //! request must go to the transaction coordinator.
 
-use crate::handling::transactional_ids::{as_known, producer_after};
+use crate::api_common::transactional_ids::{as_known, producer_after};
 use crate::services::{Coordination, Metadata};
 use crate::session::context::Context;
 use ottla_base::types::{ErrorCode, NO_PRODUCER_ID};
 use ottla_decisions::auth::resource::{Operation, Resource, ResourceType};
 use ottla_decisions::transaction::{Begin, Command, NO_EPOCH, NO_TIMEOUT, Producer};
-use ottla_schema::init_producer_id_request::InitProducerIdRequest;
-use ottla_schema::init_producer_id_response::InitProducerIdResponse;
+use ottla_messages::init_producer_id_request::InitProducerIdRequest;
+use ottla_messages::init_producer_id_response::InitProducerIdResponse;
 
 /// First version whose clients know PRODUCER_FENCED (KIP-588). Older ones get INVALID_PRODUCER_EPOCH.
 const FIRST_WITH_PRODUCER_FENCED: i16 = 4;

@@ -1,11 +1,11 @@
 //! InitializeShareGroupState (key 83, v0): a group coordinator creates or resets the states of share partitions.
 
-use crate::handling::share_states::StateRequest;
+use crate::api_common::share_states::StateRequest;
 use crate::services::Coordination;
 use crate::session::context::Context;
 use ottla_decisions::share::{ShareError, StateOperation};
-use ottla_schema::initialize_share_group_state_request::InitializeShareGroupStateRequest;
-use ottla_schema::initialize_share_group_state_response::{
+use ottla_messages::initialize_share_group_state_request::InitializeShareGroupStateRequest;
+use ottla_messages::initialize_share_group_state_response::{
     InitializeShareGroupStateResponse, InitializeStateResult, PartitionResult,
 };
 

@@ -10,11 +10,11 @@ use compact_str::CompactString;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::group::Command;
-use ottla_schema::join_group_request::JoinGroupRequest;
-use ottla_schema::join_group_response::JoinGroupResponse;
+use ottla_messages::join_group_request::JoinGroupRequest;
+use ottla_messages::join_group_response::JoinGroupResponse;
 
 /// Clients offer a few protocols. Millions would delay all other groups of the coordinator.
-const MOST_PROTOCOLS: usize = 100_000;
+const MAX_PROTOCOLS: usize = 100_000;
 
 pub async fn handle(
     cx: &Context,
@@ -31,7 +31,7 @@ pub async fn handle(
     if !cx.allows(Operation::Read, Resource::Group(&request.group_id)) {
         return refuse(ErrorCode::GroupAuthorizationFailed);
     }
-    if request.protocols.len() > MOST_PROTOCOLS {
+    if request.protocols.len() > MAX_PROTOCOLS {
         return refuse(ErrorCode::InconsistentGroupProtocol);
     }
     // Used for the member id if the member is new. It is generated here, because the group's state machine must stay

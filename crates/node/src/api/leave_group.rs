@@ -8,8 +8,8 @@ use crate::session::context::Context;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::group::Command;
-use ottla_schema::leave_group_request::LeaveGroupRequest;
-use ottla_schema::leave_group_response::LeaveGroupResponse;
+use ottla_messages::leave_group_request::LeaveGroupRequest;
+use ottla_messages::leave_group_response::LeaveGroupResponse;
 
 pub async fn handle(cx: &Context, coordinators: &Coordination, request: LeaveGroupRequest) -> LeaveGroupResponse {
     let refuse = |error: ErrorCode| LeaveGroupResponse {

@@ -7,9 +7,9 @@ use compact_str::{CompactString, ToCompactString};
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::metadata::ResourceKind;
-use ottla_schema::Failing;
-use ottla_schema::list_config_resources_request::ListConfigResourcesRequest;
-use ottla_schema::list_config_resources_response::{ConfigResource, ListConfigResourcesResponse};
+use ottla_messages::Failing;
+use ottla_messages::list_config_resources_request::ListConfigResourcesRequest;
+use ottla_messages::list_config_resources_response::{ConfigResource, ListConfigResourcesResponse};
 
 /// In the order in which Kafka lists them.
 const ALL: [ResourceKind; 5] = [

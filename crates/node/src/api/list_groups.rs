@@ -9,8 +9,8 @@ use crate::session::memory::turn_to_collect;
 use compact_str::CompactString;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::group::Filter;
-use ottla_schema::list_groups_request::ListGroupsRequest;
-use ottla_schema::list_groups_response::ListGroupsResponse;
+use ottla_messages::list_groups_request::ListGroupsRequest;
+use ottla_messages::list_groups_response::ListGroupsResponse;
 use std::sync::Arc;
 
 pub async fn handle(cx: &Context, coordinators: &Coordination, request: ListGroupsRequest) -> ListGroupsResponse {

@@ -3,15 +3,15 @@
 //! "Earliest" and "latest" are answered from memory. A search by timestamp reads the log, so it runs on a blocking
 //! thread. A consumer is never told an offset beyond what it could fetch with its isolation level.
 
-use crate::replication::partition::{Partition, Position, Upto};
+use crate::replication::partition::{FetchIsolation, Partition, Position};
 use crate::services::{Metadata, Partitions};
 use crate::session::context::Context;
 use ottla_base::system::spawn_blocking;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::metadata::Image;
-use ottla_schema::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest};
-use ottla_schema::list_offsets_response::{
+use ottla_messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest};
+use ottla_messages::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsResponse, ListOffsetsTopicResponse,
 };
 use std::collections::{HashMap, HashSet};
@@ -39,12 +39,12 @@ pub async fn handle(
 ) -> ListOffsetsResponse {
     let image = metadata.image();
     let seen = count(&request);
-    let asker = Asker {
+    let asker = ClientView {
         version: cx.prefix.version,
         upto: match (request.replica_id, request.isolation_level) {
-            (CONSUMER, 1) => Upto::LastStableOffset,
-            (CONSUMER, _) => Upto::HighWatermark,
-            _ => Upto::LogEnd,
+            (CONSUMER, 1) => FetchIsolation::LastStableOffset,
+            (CONSUMER, _) => FetchIsolation::HighWatermark,
+            _ => FetchIsolation::LogEnd,
         },
         any_replica: request.replica_id == DEBUGGING,
     };
@@ -107,9 +107,9 @@ fn count(request: &ListOffsetsRequest) -> HashMap<(&str, i32), usize> {
 }
 
 /// What the client may see, and which version it uses.
-struct Asker {
+struct ClientView {
     version: i16,
-    upto: Upto,
+    upto: FetchIsolation,
     /// Whether a follower may answer, too.
     any_replica: bool,
 }
@@ -117,7 +117,7 @@ struct Asker {
 /// `Ok(None)` means that there is no such record. The response then has the offset -1 and no error.
 type FoundOffset = Result<Option<Position>, ErrorCode>;
 
-impl Asker {
+impl ClientView {
     /// Looks up one partition, checks that this broker may answer for it, and finds the offset.
     async fn find(
         &self,
@@ -136,7 +136,7 @@ impl Asker {
             Err(ErrorCode::NotLeaderOrFollower) if self.any_replica => {}
             checked => drop(checked?),
         }
-        if self.upto != Upto::LogEnd {
+        if self.upto != FetchIsolation::LogEnd {
             partition.log_for_clients()?;
         }
         let found = self.at(partition.clone(), wanted.timestamp).await;

@@ -1,13 +1,13 @@
 //! ListPartitionReassignments (key 46, v0): the partitions that are being moved to other brokers (KIP-455).
 
 use crate::quorum::active_controller::Stopped;
-use crate::services::{Controlled, ControllerAccess};
+use crate::services::{ControllerAccess, ControllerRequest};
 use crate::session::context::Context;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::Operation;
 use ottla_decisions::controller::{Caller, Controller, Moment, Outcome};
-use ottla_schema::list_partition_reassignments_request::ListPartitionReassignmentsRequest;
-use ottla_schema::list_partition_reassignments_response::{
+use ottla_messages::list_partition_reassignments_request::ListPartitionReassignmentsRequest;
+use ottla_messages::list_partition_reassignments_response::{
     ListPartitionReassignmentsResponse, OngoingPartitionReassignment, OngoingTopicReassignment,
 };
 
@@ -19,7 +19,7 @@ pub async fn handle(
     controller.control(cx, request).await
 }
 
-impl Controlled for ListPartitionReassignmentsRequest {
+impl ControllerRequest for ListPartitionReassignmentsRequest {
     const NEEDS: Option<Operation> = Some(Operation::Describe);
 
     fn decide(

@@ -12,8 +12,8 @@ use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::group::consumer::Pattern;
 use ottla_decisions::transaction::{Filter, Listed, TransactionStatus};
-use ottla_schema::list_transactions_request::ListTransactionsRequest;
-use ottla_schema::list_transactions_response::{ListTransactionsResponse, TransactionState};
+use ottla_messages::list_transactions_request::ListTransactionsRequest;
+use ottla_messages::list_transactions_response::{ListTransactionsResponse, TransactionState};
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 

@@ -4,7 +4,7 @@
 //! The response comes from one metadata image of this broker. It lists the unfenced brokers, or else itself, each with its endpoint
 //! for the listener that the client uses, because that is the network in which the client is.
 
-use crate::handling::creatable::creatable;
+use crate::api_common::auto_topics::creatable;
 use crate::services::{ControllerAccess, Metadata};
 use crate::session::context::Context;
 use compact_str::CompactString;
@@ -13,8 +13,8 @@ use ottla_base::types::{ErrorCode, Uuid};
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::controller::check_topic_name;
 use ottla_decisions::metadata::{Image, Partition, Topic};
-use ottla_schema::metadata_request::MetadataRequest;
-use ottla_schema::metadata_response::{
+use ottla_messages::metadata_request::MetadataRequest;
+use ottla_messages::metadata_response::{
     MetadataResponse, MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
 use std::collections::BTreeSet;
@@ -74,7 +74,7 @@ pub async fn handle(
 }
 
 /// Which topics a request is about.
-enum Asked {
+enum RequestedTopics {
     All,
     Names(BTreeSet<CompactString>),
     Ids(BTreeSet<Uuid>),
@@ -83,13 +83,13 @@ enum Asked {
 /// Finds out which topics the client wants. A null list means all topics, and in v0 an empty one does, too. Topic ids
 /// are allowed from v12 on; if there are any, names are ignored. The error has the topics for the response to an
 /// invalid request.
-fn asked(version: i16, request: &MetadataRequest) -> Result<Asked, Vec<MetadataResponseTopic>> {
+fn asked(version: i16, request: &MetadataRequest) -> Result<RequestedTopics, Vec<MetadataResponseTopic>> {
     let Some(topics) = request
         .topics
         .as_ref()
         .filter(|topics| version > 0 || !topics.is_empty())
     else {
-        return Ok(Asked::All);
+        return Ok(RequestedTopics::All);
     };
     let misused = topics
         .iter()
@@ -109,9 +109,9 @@ fn asked(version: i16, request: &MetadataRequest) -> Result<Asked, Vec<MetadataR
         .filter(|id| *id != Uuid::ZERO)
         .collect();
     if !ids.is_empty() {
-        Ok(Asked::Ids(ids))
+        Ok(RequestedTopics::Ids(ids))
     } else {
-        Ok(Asked::Names(
+        Ok(RequestedTopics::Names(
             topics.iter().filter_map(|topic| topic.name.clone()).collect(),
         ))
     }
@@ -125,12 +125,12 @@ async fn answer_topics(
     cx: &Context,
     metadata: &Metadata,
     image: &Image,
-    asked: &Asked,
+    asked: &RequestedTopics,
     creator: Option<&ControllerAccess>,
 ) -> (Topics, Topics) {
     let mut denied = Vec::new();
     match asked {
-        Asked::All => {
+        RequestedTopics::All => {
             let mut shown = Vec::new();
             for topic in image.topics() {
                 if cx.would_allow(Operation::Describe, Resource::Topic(&topic.name)) {
@@ -139,8 +139,8 @@ async fn answer_topics(
             }
             (shown, denied)
         }
-        Asked::Ids(ids) => answer_ids(cx, image, ids),
-        Asked::Names(names) => {
+        RequestedTopics::Ids(ids) => answer_ids(cx, image, ids),
+        RequestedTopics::Names(names) => {
             let mut answers = Vec::with_capacity(names.len());
             let mut missing = Vec::new();
             let creator = creator.filter(|_| metadata.config().auto_create_topics_enable());

@@ -117,11 +117,11 @@ use ottla_base::protocol::header::Prefix;
 use ottla_base::system::{Lane, aside};
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
-use ottla_schema::envelope_request::EnvelopeRequest;
-use ottla_schema::fetch_request::FetchRequest;
-use ottla_schema::produce_request::ProduceRequest;
-use ottla_schema::wire::{DecodeError, Reader};
-use ottla_schema::{Failing, Message};
+use ottla_messages::envelope_request::EnvelopeRequest;
+use ottla_messages::fetch_request::FetchRequest;
+use ottla_messages::produce_request::ProduceRequest;
+use ottla_messages::wire::{DecodeError, Reader};
+use ottla_messages::{Failing, Message};
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::{Arc, Once};
@@ -129,7 +129,7 @@ use std::task::{self, Poll};
 
 /// Which listeners serve an API.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum On {
+pub enum ServedOn {
     /// Only the listeners of a broker.
     Broker,
     /// Only the listeners in `controller.listener.names`. The client needs ClusterAction on the cluster.
@@ -153,7 +153,7 @@ pub struct Api {
     /// First version with compact strings and tagged fields (KIP-482). It also decides the format of the request
     /// header.
     first_flexible: i16,
-    on: On,
+    on: ServedOn,
     /// Decodes the request after its header, and returns the future that runs the handler.
     run: fn(&Services, Context, Reader) -> Result<Answering<'_>, DecodeError>,
 }
@@ -162,9 +162,9 @@ impl Api {
     /// Whether a listener serves this API. `controller` says whether it is a listener of the controller.
     pub fn is_on(&self, controller: bool) -> bool {
         match self.on {
-            On::Both => true,
-            On::Broker => !controller,
-            On::Controller => controller,
+            ServedOn::Both => true,
+            ServedOn::Broker => !controller,
+            ServedOn::Controller => controller,
         }
     }
 
@@ -216,20 +216,20 @@ macro_rules! apis {
     ($($on:ident $module:ident($($group:ident),*) $schema:ident::$request:ident $first:literal..=$last:literal;)*) => {
         /// All APIs that this program serves, with the versions that ApiVersions advertises.
         pub static APIS: &[Api] = &[$({
-            use ottla_schema::$schema::$request as Request;
+            use ottla_messages::$schema::$request as Request;
             Api {
                 key: Request::KEY,
                 name: stringify!($request),
                 advertised: ($first, $last),
                 first_served: Request::FIRST_VERSION,
                 first_flexible: Request::FIRST_FLEXIBLE,
-                on: On::$on,
+                on: ServedOn::$on,
                 run: |_services, cx, mut reader| {
                     let request = Request::decode(&mut reader, cx.prefix.version)?;
                     Ok(Box::pin(async move {
                         let working = async { serve!($on, cx, $module::handle(&cx, $(group!(_services, $group),)* request)) };
                         let (answer, pause_ms) = cx.timed(working).await;
-                        IntoOutcome::<<Request as ottla_schema::Request>::Answer>::into_outcome(answer, cx.prefix, pause_ms)
+                        IntoOutcome::<<Request as ottla_messages::Request>::Answer>::into_outcome(answer, cx.prefix, pause_ms)
                     }))
                 },
             }
@@ -418,7 +418,7 @@ const QUICKLY_DECODED: usize = 256 << 10;
 
 /// The same for any Produce or Fetch request, which is enough for a million partitions. These requests reserve no memory for their
 /// response.
-const LARGEST_UNRESERVED: usize = 128 << 20;
+const MAX_UNRESERVED_BYTES: usize = 128 << 20;
 
 /// Ordinary clients hardly send larger requests, apart from records. Each can occupy a thread for seconds.
 const HUGE_FRAME: usize = 512 << 10;
@@ -506,7 +506,7 @@ pub(crate) fn name_of(key: i16) -> &'static str {
 /// Decodes a request that may be large, and returns the future that handles it.
 fn begin<'a>(services: &'a Services, peer: &Arc<Peer>, frame: Bytes) -> Result<Answering<'a>, Outcome> {
     let budget = if is_produce(&frame) || frame.starts_with(&FetchRequest::KEY.to_be_bytes()) {
-        LARGEST_UNRESERVED
+        MAX_UNRESERVED_BYTES
     } else {
         usize::MAX
     };

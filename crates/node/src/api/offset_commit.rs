@@ -4,7 +4,7 @@
 //! coordinator gets the rest, and replies once the offsets are committed in `__consumer_offsets`. So one request can
 //! succeed for some partitions and fail for others.
 
-use crate::handling::rows::Rows;
+use crate::api_common::rows::Rows;
 use crate::services::{Coordination, Metadata, only};
 use crate::session::context::Context;
 use compact_str::CompactString;
@@ -12,10 +12,10 @@ use ottla_base::types::{ErrorCode, Uuid};
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::group::{Command, answer_to_commit};
 use ottla_decisions::metadata::Image;
-use ottla_schema::offset_commit_request::{
+use ottla_messages::offset_commit_request::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
-use ottla_schema::offset_commit_response::{
+use ottla_messages::offset_commit_response::{
     OffsetCommitResponse, OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
 use std::sync::Arc;

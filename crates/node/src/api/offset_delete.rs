@@ -3,15 +3,15 @@
 //! The client needs Delete on the group and Read on each topic. Partitions that are unknown or forbidden get their
 //! errors here, and the coordinator sees only the others.
 
-use crate::handling::rows::Rows;
+use crate::api_common::rows::Rows;
 use crate::services::{Coordination, Metadata, only};
 use crate::session::context::Context;
 use compact_str::CompactString;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::group::Command;
-use ottla_schema::offset_delete_request::{OffsetDeleteRequest, OffsetDeleteRequestTopic};
-use ottla_schema::offset_delete_response::{
+use ottla_messages::offset_delete_request::{OffsetDeleteRequest, OffsetDeleteRequestTopic};
+use ottla_messages::offset_delete_response::{
     OffsetDeleteResponse, OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
 };
 

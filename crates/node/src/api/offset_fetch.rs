@@ -13,10 +13,10 @@ use ottla_base::types::{ErrorCode, PartitionId, Uuid};
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::group::{Command, Stability};
 use ottla_decisions::metadata::Image;
-use ottla_schema::offset_fetch_request::{
+use ottla_messages::offset_fetch_request::{
     OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
 };
-use ottla_schema::offset_fetch_response::{
+use ottla_messages::offset_fetch_response::{
     OffsetFetchResponse, OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions,
     OffsetFetchResponseTopic, OffsetFetchResponseTopics,
 };
@@ -51,13 +51,13 @@ pub async fn handle(
             topics: request.topics.map(|topics| topics.into_iter().map(named).collect()),
             ..OffsetFetchRequestGroup::default()
         };
-        Asked::default().is_new(&mut asked);
+        RequestedOffsets::default().is_new(&mut asked);
         return alone(
             cx.prefix.version,
             fetch(cx, metadata, coordinators, asked, stability).await,
         );
     }
-    let mut asked = Asked::default();
+    let mut asked = RequestedOffsets::default();
     let mut groups = Vec::with_capacity(request.groups.len());
     let (mut bytes, mut turn) = (0, None);
     for mut group in request.groups {
@@ -86,14 +86,14 @@ fn size_of_offsets(group: &OffsetFetchResponseGroup) -> usize {
 /// Offsets that a request has asked for so far. Each is returned only once, because its metadata can be a thousand
 /// times as long as the part of the request that names it.
 #[derive(Default)]
-struct Asked {
+struct RequestedOffsets {
     /// Groups for which all offsets were requested.
     whole: HashSet<CompactString>,
     /// The partitions that were requested, by group and by the name and id of their topic.
     partitions: HashMap<CompactString, HashMap<(CompactString, Uuid), HashSet<PartitionId>>>,
 }
 
-impl Asked {
+impl RequestedOffsets {
     /// Removes partitions that were already requested. Returns whether anything is left.
     fn is_new(&mut self, group: &mut OffsetFetchRequestGroup) -> bool {
         let Some(topics) = &mut group.topics else {
@@ -257,7 +257,7 @@ mod tests {
             topics,
             ..OffsetFetchRequestGroup::default()
         };
-        let mut asked = Asked::default();
+        let mut asked = RequestedOffsets::default();
         let mut left = |id, topics| {
             let mut group = group(id, topics);
             asked.is_new(&mut group).then_some(group.topics)

@@ -10,8 +10,8 @@ use crate::session::context::Context;
 use ottla_base::types::{ErrorCode, LeaderEpoch, Offset};
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::metadata::Image;
-use ottla_schema::offset_for_leader_epoch_request::{OffsetForLeaderEpochRequest, OffsetForLeaderPartition};
-use ottla_schema::offset_for_leader_epoch_response::{
+use ottla_messages::offset_for_leader_epoch_request::{OffsetForLeaderEpochRequest, OffsetForLeaderPartition};
+use ottla_messages::offset_for_leader_epoch_response::{
     EpochEndOffset, OffsetForLeaderEpochResponse, OffsetForLeaderTopicResult,
 };
 use tokio::task::coop::consume_budget;

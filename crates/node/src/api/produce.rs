@@ -16,7 +16,7 @@
 mod transactional;
 
 use crate::api::produce::transactional::{Proofs, Transactional};
-use crate::handling::leaders::Leaders;
+use crate::api_common::leaders::Leaders;
 use crate::replication::in_sync::Uncommitted;
 use crate::replication::partition::{Appended, Partition};
 use crate::replication::transactions::Proof;
@@ -37,12 +37,12 @@ use ottla_base::topics;
 use ottla_base::types::{ErrorCode, NO_TIMESTAMP, Timestamp, Uuid};
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::metadata::{Image, Topic};
-use ottla_schema::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
-use ottla_schema::produce_response::{
+use ottla_messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
+use ottla_messages::produce_response::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse, ProduceResponse,
     TopicProduceResponse,
 };
-use ottla_schema::writer::Records;
+use ottla_messages::writer::Records;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 use tokio::time::timeout_at;
@@ -54,7 +54,7 @@ const ALL: i16 = -1;
 const ADMIN_CLIENT: &str = "__admin_client";
 /// After this time, the remaining batches of a request are validated on other threads. Each batch may be quick, but
 /// thousands of highly compressed ones would keep other clients waiting.
-const LONGEST_TURN_MS: Timestamp = 50;
+const MAX_TURN_MS: Timestamp = 50;
 
 pub async fn handle(
     cx: &Context,
@@ -122,7 +122,7 @@ pub async fn handle(
         return Reply::Send(response);
     }
     let deadline = Instant::now() + milliseconds(request.timeout_ms);
-    if is_numbered || size(&response) > MOST_LATER {
+    if is_numbered || size(&response) > MAX_PENDING_RESPONSE_BYTES {
         // Boxed, so that the futures of other requests stay small.
         Box::pin(wait_for_followers(&cx.peer, to_commit, deadline, &mut response)).await;
         name_leaders(metadata, &cx.peer, version, &metadata.image(), &mut response);
@@ -154,7 +154,7 @@ fn may_write_in_transaction(cx: &Context, request: &ProduceRequest) -> bool {
 
 /// Largest response, in bytes of memory, that may wait for followers while the connection handles its next requests. A
 /// connection may have a hundred of them. A response for some hundred partitions fits.
-const MOST_LATER: usize = 64 << 10;
+const MAX_PENDING_RESPONSE_BYTES: usize = 64 << 10;
 
 /// Approximate memory that the response uses, in bytes.
 fn size(response: &ProduceResponse) -> usize {
@@ -342,7 +342,7 @@ fn is_kept_from(cx: &Context, topic: &str) -> bool {
 }
 
 /// Limit for the invalid records that a response names.
-const MOST_NAMED: usize = 10_000;
+const MAX_NAMED: usize = 10_000;
 
 /// Appends the batches of one request, and collects those that need more work.
 struct Appender<'a> {
@@ -417,7 +417,7 @@ impl Appender<'_> {
         if let Err(refusal) = &mut appended {
             refusal
                 .records
-                .truncate(MOST_NAMED.saturating_sub(self.named_records).max(1));
+                .truncate(MAX_NAMED.saturating_sub(self.named_records).max(1));
             refusal.records.shrink_to_fit();
             self.named_records += refusal.records.len();
         }
@@ -466,7 +466,7 @@ impl Appender<'_> {
         {
             return Err(error.into());
         }
-        let attempt = if now - *self.began.get_or_insert(now) > LONGEST_TURN_MS {
+        let attempt = if now - *self.began.get_or_insert(now) > MAX_TURN_MS {
             Ok(Attempt::TakesLong)
         } else {
             partition.append(records, self.acks == ALL, proof, now)

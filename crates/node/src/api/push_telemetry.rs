@@ -10,8 +10,8 @@ use crate::telemetry::Sender;
 use ottla_base::blocking::may_take_long;
 use ottla_base::record::compress::{Codec, decompress};
 use ottla_base::types::ErrorCode;
-use ottla_schema::push_telemetry_request::PushTelemetryRequest;
-use ottla_schema::push_telemetry_response::PushTelemetryResponse;
+use ottla_messages::push_telemetry_request::PushTelemetryRequest;
+use ottla_messages::push_telemetry_response::PushTelemetryResponse;
 use tokio::sync::Semaphore;
 
 /// Large pushes are read one at a time. A small request may contain one, because it is compressed.

@@ -1,12 +1,12 @@
 //! ReadShareGroupState (key 84, v0): the leader of a partition reads its state for a share group, which fences earlier
 //! leaders.
 
-use crate::handling::share_states::StateRequest;
+use crate::api_common::share_states::StateRequest;
 use crate::services::Coordination;
 use crate::session::context::Context;
 use ottla_decisions::share::{ShareError, ShareState, StateOperation, state_batches};
-use ottla_schema::read_share_group_state_request::ReadShareGroupStateRequest;
-use ottla_schema::read_share_group_state_response::{
+use ottla_messages::read_share_group_state_request::ReadShareGroupStateRequest;
+use ottla_messages::read_share_group_state_response::{
     PartitionResult, ReadShareGroupStateResponse, ReadStateResult, StateBatch,
 };
 

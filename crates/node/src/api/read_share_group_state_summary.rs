@@ -1,12 +1,12 @@
 //! ReadShareGroupStateSummary (key 87, v0–1): a group coordinator reads the start offsets of share partitions, to describe
 //! them.
 
-use crate::handling::share_states::StateRequest;
+use crate::api_common::share_states::StateRequest;
 use crate::services::Coordination;
 use crate::session::context::Context;
 use ottla_decisions::share::{ShareError, ShareState, StateOperation};
-use ottla_schema::read_share_group_state_summary_request::ReadShareGroupStateSummaryRequest;
-use ottla_schema::read_share_group_state_summary_response::{
+use ottla_messages::read_share_group_state_summary_request::ReadShareGroupStateSummaryRequest;
+use ottla_messages::read_share_group_state_summary_response::{
     PartitionResult, ReadShareGroupStateSummaryResponse, ReadStateSummaryResult,
 };
 

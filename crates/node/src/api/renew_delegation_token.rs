@@ -1,14 +1,14 @@
 //! RenewDelegationToken (key 39, v1–2): extends the lifetime of a delegation token (KIP-48).
 
-use crate::handling::delegation_tokens::{NO_TIME, may_ask};
+use crate::api_common::delegation_tokens::{NO_TIME, may_ask};
 use crate::quorum::active_controller::Stopped;
-use crate::services::{Controlled, ControllerAccess};
+use crate::services::{ControllerAccess, ControllerRequest};
 use crate::session::context::Context;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::Operation;
 use ottla_decisions::controller::{Caller, Controller, Moment, Outcome};
-use ottla_schema::renew_delegation_token_request::RenewDelegationTokenRequest;
-use ottla_schema::renew_delegation_token_response::RenewDelegationTokenResponse;
+use ottla_messages::renew_delegation_token_request::RenewDelegationTokenRequest;
+use ottla_messages::renew_delegation_token_response::RenewDelegationTokenResponse;
 
 pub async fn handle(
     cx: &Context,
@@ -24,7 +24,7 @@ pub async fn handle(
     })
 }
 
-impl Controlled for RenewDelegationTokenRequest {
+impl ControllerRequest for RenewDelegationTokenRequest {
     /// The token itself names the users who may change it.
     const NEEDS: Option<Operation> = None;
 

@@ -3,8 +3,8 @@
 
 use crate::session::context::Context;
 use ottla_base::types::ErrorCode;
-use ottla_schema::sasl_authenticate_request::SaslAuthenticateRequest;
-use ottla_schema::sasl_authenticate_response::SaslAuthenticateResponse;
+use ottla_messages::sasl_authenticate_request::SaslAuthenticateRequest;
+use ottla_messages::sasl_authenticate_response::SaslAuthenticateResponse;
 
 pub async fn handle(_: &Context, _: SaslAuthenticateRequest) -> SaslAuthenticateResponse {
     SaslAuthenticateResponse {

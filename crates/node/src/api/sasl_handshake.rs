@@ -3,9 +3,9 @@
 
 use crate::session::context::Context;
 use ottla_base::types::ErrorCode;
-use ottla_schema::Failing;
-use ottla_schema::sasl_handshake_request::SaslHandshakeRequest;
-use ottla_schema::sasl_handshake_response::SaslHandshakeResponse;
+use ottla_messages::Failing;
+use ottla_messages::sasl_handshake_request::SaslHandshakeRequest;
+use ottla_messages::sasl_handshake_response::SaslHandshakeResponse;
 
 pub async fn handle(_: &Context, _: SaslHandshakeRequest) -> SaslHandshakeResponse {
     SaslHandshakeResponse::failed(ErrorCode::IllegalSaslState.code())

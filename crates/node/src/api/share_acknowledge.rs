@@ -1,15 +1,15 @@
 //! ShareAcknowledge (key 79, v1–2): accepts, releases or rejects records that a member of a share group has acquired, or
 //! renews their locks. The response comes once that is stored in the share coordinator.
 
-use crate::handling::leaders::Leaders;
-use crate::handling::share_consumers::{ShareConsumer, acknowledgements, by_topic, check_member, leader_hint};
+use crate::api_common::leaders::Leaders;
+use crate::api_common::share_consumers::{ShareConsumer, acknowledgements, by_topic, check_member, leader_hint};
 use crate::services::{Coordination, Metadata};
 use crate::session::context::Context;
-use crate::sharing::CLOSE;
+use crate::share_fetch::CLOSE;
 use ottla_decisions::share::ShareError;
-use ottla_schema::Failing;
-use ottla_schema::share_acknowledge_request::ShareAcknowledgeRequest;
-use ottla_schema::share_acknowledge_response::{
+use ottla_messages::Failing;
+use ottla_messages::share_acknowledge_request::ShareAcknowledgeRequest;
+use ottla_messages::share_acknowledge_response::{
     LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareAcknowledgeResponse, ShareAcknowledgeTopicResponse,
 };
 

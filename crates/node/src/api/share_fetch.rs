@@ -3,23 +3,23 @@
 //! The acknowledgements are applied first, which makes room for new records. They are stored while the fetch goes on, and
 //! the response waits for both.
 
-use crate::handling::leaders::Leaders;
-use crate::handling::share_consumers::{
-    MOST_PARTITIONS, ShareConsumer, acknowledgements, by_topic, check_member, leader_hint,
+use crate::api_common::leaders::Leaders;
+use crate::api_common::share_consumers::{
+    MAX_PARTITIONS, ShareConsumer, acknowledgements, by_topic, check_member, leader_hint,
 };
 use crate::services::{Coordination, Metadata};
 use crate::session::context::Context;
-use crate::sharing::{self, CLOSE, FetchLimits, OPEN, SessionUpdate, Source, TopicPartition};
+use crate::share_fetch::{self, CLOSE, FetchLimits, OPEN, SessionUpdate, Source, TopicPartition};
 use bytes::Bytes;
 use ottla_base::clock::milliseconds;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::share::{AcquireLimits, ShareError};
-use ottla_schema::Failing;
-use ottla_schema::share_fetch_request::ShareFetchRequest;
-use ottla_schema::share_fetch_response::{
+use ottla_messages::Failing;
+use ottla_messages::share_fetch_request::ShareFetchRequest;
+use ottla_messages::share_fetch_response::{
     AcquiredRecords, LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareFetchResponse, ShareFetchableTopicResponse,
 };
-use ottla_schema::writer::Records;
+use ottla_messages::writer::Records;
 use std::collections::BTreeMap;
 
 /// The value of `share_acquire_mode` with which `max_records` is a strict limit.
@@ -49,7 +49,7 @@ async fn answer(
     let key = check_member(cx, metadata, request.group_id.as_deref(), request.member_id.as_deref())?;
     let mut acknowledgements = acknowledgements!(request)?;
     let forgotten = request.forgotten_topics_data.iter().map(|topic| topic.partitions.len());
-    if forgotten.sum::<usize>() > MOST_PARTITIONS {
+    if forgotten.sum::<usize>() > MAX_PARTITIONS {
         return Err(ErrorCode::InvalidRequest);
     }
     let update = session_update(request, acknowledgements.keys().copied().collect());
@@ -140,7 +140,7 @@ async fn fetch(
         max_wait: milliseconds(request.max_wait_ms),
         settings: consumer.settings,
     };
-    sharing::fetch(&coordinators.sharing, sources, limits).await;
+    share_fetch::fetch(&coordinators.sharing, sources, limits).await;
     let deliveries = sources.iter().filter_map(|source| source.delivery.as_ref());
     let partitions = deliveries.clone().count().max(1);
     let records = deliveries.map(|delivery| delivery.batches.length as usize).sum();

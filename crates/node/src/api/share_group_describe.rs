@@ -1,6 +1,6 @@
 //! ShareGroupDescribe (key 77, v1): describes share groups, with the assignment of each member.
 
-use crate::handling::once::each_once;
+use crate::api_common::duplicates::each_once;
 use crate::services::{Coordination, Metadata, only};
 use crate::session::context::Context;
 use compact_str::CompactString;
@@ -8,8 +8,8 @@ use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::group::Command;
 use ottla_decisions::share::ShareError;
-use ottla_schema::share_group_describe_request::ShareGroupDescribeRequest;
-use ottla_schema::share_group_describe_response::{DescribedGroup, ShareGroupDescribeResponse};
+use ottla_messages::share_group_describe_request::ShareGroupDescribeRequest;
+use ottla_messages::share_group_describe_response::{DescribedGroup, ShareGroupDescribeResponse};
 use std::collections::BTreeSet;
 
 pub async fn handle(

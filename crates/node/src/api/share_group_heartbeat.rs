@@ -3,8 +3,8 @@
 //! A partition is assigned only once its state exists in the share coordinator. So a heartbeat that brings new partitions
 //! starts a task that creates their states, and a later heartbeat gets them.
 
-use crate::handling::creatable::image_with;
-use crate::handling::share_consumers::check_member;
+use crate::api_common::auto_topics::image_with;
+use crate::api_common::share_consumers::check_member;
 use crate::services::{ControllerAccess, Coordination, Metadata, only};
 use crate::session::context::Context;
 use ottla_base::topics::SHARE_GROUP_STATE;
@@ -12,9 +12,9 @@ use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::group::{Command, ShareHeartbeat};
 use ottla_decisions::share::ShareError;
-use ottla_schema::Failing;
-use ottla_schema::share_group_heartbeat_request::ShareGroupHeartbeatRequest;
-use ottla_schema::share_group_heartbeat_response::ShareGroupHeartbeatResponse;
+use ottla_messages::Failing;
+use ottla_messages::share_group_heartbeat_request::ShareGroupHeartbeatRequest;
+use ottla_messages::share_group_heartbeat_response::ShareGroupHeartbeatResponse;
 
 pub async fn handle(
     cx: &Context,

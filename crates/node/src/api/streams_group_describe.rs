@@ -1,15 +1,15 @@
 //! StreamsGroupDescribe (key 89, v0): describes streams groups, with their topology and the tasks of each member
 //! (KIP-1071).
 
-use crate::handling::once::each_once;
+use crate::api_common::duplicates::each_once;
 use crate::services::{Coordination, Metadata, only};
 use crate::session::context::Context;
 use compact_str::CompactString;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::group::{Command, Refusal};
-use ottla_schema::streams_group_describe_request::StreamsGroupDescribeRequest;
-use ottla_schema::streams_group_describe_response::{DescribedGroup, StreamsGroupDescribeResponse};
+use ottla_messages::streams_group_describe_request::StreamsGroupDescribeRequest;
+use ottla_messages::streams_group_describe_response::{DescribedGroup, StreamsGroupDescribeResponse};
 use std::collections::BTreeSet;
 
 pub async fn handle(

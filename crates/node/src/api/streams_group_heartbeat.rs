@@ -10,14 +10,14 @@ use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::controller::check_topic_name;
 use ottla_decisions::group::{Command, Refusal, StreamsHeartbeat, StreamsRequest, StreamsStatus};
-use ottla_schema::Failing;
-use ottla_schema::create_topics_request::CreatableTopic;
-use ottla_schema::streams_group_heartbeat_request::{StreamsGroupHeartbeatRequest, Topology};
-use ottla_schema::streams_group_heartbeat_response::StreamsGroupHeartbeatResponse;
+use ottla_messages::Failing;
+use ottla_messages::create_topics_request::CreatableTopic;
+use ottla_messages::streams_group_heartbeat_request::{StreamsGroupHeartbeatRequest, Topology};
+use ottla_messages::streams_group_heartbeat_response::StreamsGroupHeartbeatResponse;
 use std::collections::HashSet;
 
 /// How many failures of topic creation a status names.
-const MOST_FAILURES: usize = 3;
+const MAX_FAILURES: usize = 3;
 
 pub async fn handle(
     cx: &Context,
@@ -63,8 +63,8 @@ async fn ask_group(
     if !cx.allows(Operation::Read, Resource::Group(&request.group_id)) {
         return Err(ErrorCode::GroupAuthorizationFailed.into());
     }
-    if cx.size > StreamsRequest::LARGEST {
-        let message = format!("The request can't be larger than {} bytes.", StreamsRequest::LARGEST);
+    if cx.size > StreamsRequest::MAX_BYTES {
+        let message = format!("The request can't be larger than {} bytes.", StreamsRequest::MAX_BYTES);
         return Err(Refusal::new(ErrorCode::InvalidRequest, message));
     }
     if let Some(topology) = &request.topology {
@@ -131,7 +131,7 @@ async fn create(cx: &Context, controller: &ControllerAccess, topics: &[Creatable
                 Some(format!("{} ({})", result.name, message.unwrap_or(error.text())))
             }
         });
-    let named: Vec<String> = failures.by_ref().take(MOST_FAILURES).collect();
+    let named: Vec<String> = failures.by_ref().take(MAX_FAILURES).collect();
     match failures.count() {
         _ if named.is_empty() => Ok(()),
         0 => Err(format!("Creation failed: {}", named.join(", "))),

@@ -8,8 +8,8 @@ use crate::session::context::Context;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::group::Command;
-use ottla_schema::sync_group_request::SyncGroupRequest;
-use ottla_schema::sync_group_response::SyncGroupResponse;
+use ottla_messages::sync_group_request::SyncGroupRequest;
+use ottla_messages::sync_group_response::SyncGroupResponse;
 
 pub async fn handle(cx: &Context, coordinators: &Coordination, request: SyncGroupRequest) -> SyncGroupResponse {
     // Both fields are required from v5 on.

@@ -7,9 +7,9 @@
 //! The offsets are written to `__consumer_offsets` as a transactional batch of the producer. So the transaction is
 //! verified first, as for Produce, and its marker later decides whether they count.
 
+use crate::api_common::rows::Rows;
+use crate::api_common::txn_verification::{ProducerSupport, Writer, Written, verify_transaction};
 use crate::coordinator::transactional::Within;
-use crate::handling::enlisting::{Ability, Writer, Written, enlist};
-use crate::handling::rows::Rows;
 use crate::replication::partition::Partition;
 use crate::replication::transactions::Proof;
 use crate::services::{Coordination, Metadata, Partitions, only};
@@ -19,10 +19,10 @@ use ottla_base::types::{ErrorCode, NO_PRODUCER_ID, Uuid};
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::group::{Command, answer_to_transactional_commit};
 use ottla_decisions::metadata::{Image, Topic};
-use ottla_schema::txn_offset_commit_request::{
+use ottla_messages::txn_offset_commit_request::{
     TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
-use ottla_schema::txn_offset_commit_response::{
+use ottla_messages::txn_offset_commit_response::{
     TxnOffsetCommitResponse, TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
 };
 use std::sync::Arc;
@@ -211,12 +211,12 @@ async fn prove(
         producer_id: request.producer_id,
         producer_epoch: request.producer_epoch,
         ability: match cx.prefix.version {
-            ..=3 => Ability::Verify,
-            4 => Ability::VerifyOrAbort,
-            5.. => Ability::Add,
+            ..=3 => ProducerSupport::Verify,
+            4 => ProducerSupport::VerifyOrAbort,
+            5.. => ProducerSupport::Add,
         },
     };
-    let proven = enlist(coordinators, image, &writer, &[written]).await;
+    let proven = verify_transaction(coordinators, image, &writer, &[written]).await;
     proven.into_iter().next().unwrap_or(Err(ErrorCode::UnknownServerError))
 }
 

@@ -1,13 +1,13 @@
 //! UnregisterBroker (key 64, v0): removes the registration of a broker that will not come back (KIP-500).
 
 use crate::quorum::active_controller::Stopped;
-use crate::services::{Controlled, ControllerAccess};
+use crate::services::{ControllerAccess, ControllerRequest};
 use crate::session::context::Context;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::Operation;
 use ottla_decisions::controller::{Caller, Controller, Moment, Outcome};
-use ottla_schema::unregister_broker_request::UnregisterBrokerRequest;
-use ottla_schema::unregister_broker_response::UnregisterBrokerResponse;
+use ottla_messages::unregister_broker_request::UnregisterBrokerRequest;
+use ottla_messages::unregister_broker_response::UnregisterBrokerResponse;
 
 pub async fn handle(
     cx: &Context,
@@ -17,7 +17,7 @@ pub async fn handle(
     controller.control(cx, request).await
 }
 
-impl Controlled for UnregisterBrokerRequest {
+impl ControllerRequest for UnregisterBrokerRequest {
     const NEEDS: Option<Operation> = Some(Operation::Alter);
 
     fn decide(&self, controller: &Controller, _: &mut Moment<'_>, _: &Caller<'_>) -> Outcome<UnregisterBrokerResponse> {

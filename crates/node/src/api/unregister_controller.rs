@@ -1,13 +1,13 @@
 //! UnregisterController (key 94, v0): removes the registration of a controller that will not come back (KIP-1312).
 
 use crate::quorum::active_controller::Stopped;
-use crate::services::{Controlled, ControllerAccess};
+use crate::services::{ControllerAccess, ControllerRequest};
 use crate::session::context::Context;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::Operation;
 use ottla_decisions::controller::{Caller, Controller, Moment, Outcome};
-use ottla_schema::unregister_controller_request::UnregisterControllerRequest;
-use ottla_schema::unregister_controller_response::UnregisterControllerResponse;
+use ottla_messages::unregister_controller_request::UnregisterControllerRequest;
+use ottla_messages::unregister_controller_response::UnregisterControllerResponse;
 
 pub async fn handle(
     cx: &Context,
@@ -17,7 +17,7 @@ pub async fn handle(
     controller.control(cx, request).await
 }
 
-impl Controlled for UnregisterControllerRequest {
+impl ControllerRequest for UnregisterControllerRequest {
     const NEEDS: Option<Operation> = Some(Operation::Alter);
 
     fn decide(

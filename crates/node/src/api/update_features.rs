@@ -3,13 +3,13 @@
 //! The controller checks the new levels and writes them to the metadata log. Clients see the result in ApiVersions.
 
 use crate::quorum::active_controller::Stopped;
-use crate::services::{Controlled, ControllerAccess};
+use crate::services::{ControllerAccess, ControllerRequest};
 use crate::session::context::Context;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::Operation;
 use ottla_decisions::controller::{Caller, Controller, Moment, Outcome};
-use ottla_schema::update_features_request::UpdateFeaturesRequest;
-use ottla_schema::update_features_response::UpdateFeaturesResponse;
+use ottla_messages::update_features_request::UpdateFeaturesRequest;
+use ottla_messages::update_features_response::UpdateFeaturesResponse;
 
 pub async fn handle(
     cx: &Context,
@@ -19,7 +19,7 @@ pub async fn handle(
     controller.control(cx, request).await
 }
 
-impl Controlled for UpdateFeaturesRequest {
+impl ControllerRequest for UpdateFeaturesRequest {
     const NEEDS: Option<Operation> = Some(Operation::Alter);
 
     fn decide(

@@ -6,8 +6,8 @@
 use crate::quorum::active_controller::Stopped;
 use crate::services::ControllerAccess;
 use crate::session::context::Context;
-use ottla_schema::vote_request::VoteRequest;
-use ottla_schema::vote_response::VoteResponse;
+use ottla_messages::vote_request::VoteRequest;
+use ottla_messages::vote_response::VoteResponse;
 
 pub async fn handle(
     cx: &Context,

@@ -1,11 +1,13 @@
 //! WriteShareGroupState (key 85, v0–1): the leader of a partition stores what a share group has done with its records.
 
-use crate::handling::share_states::StateRequest;
+use crate::api_common::share_states::StateRequest;
 use crate::services::Coordination;
 use crate::session::context::Context;
 use ottla_decisions::share::{ShareError, ShareState, StateOperation, state_batches};
-use ottla_schema::write_share_group_state_request::WriteShareGroupStateRequest;
-use ottla_schema::write_share_group_state_response::{PartitionResult, WriteShareGroupStateResponse, WriteStateResult};
+use ottla_messages::write_share_group_state_request::WriteShareGroupStateRequest;
+use ottla_messages::write_share_group_state_response::{
+    PartitionResult, WriteShareGroupStateResponse, WriteStateResult,
+};
 
 pub async fn handle(
     cx: &Context,

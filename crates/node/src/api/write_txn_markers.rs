@@ -9,8 +9,8 @@ use crate::replication::transactions::Proof;
 use crate::services::Coordination;
 use crate::session::context::Context;
 use ottla_decisions::auth::resource::{Operation, Resource};
-use ottla_schema::write_txn_markers_request::WriteTxnMarkersRequest;
-use ottla_schema::write_txn_markers_response::WriteTxnMarkersResponse;
+use ottla_messages::write_txn_markers_request::WriteTxnMarkersRequest;
+use ottla_messages::write_txn_markers_response::WriteTxnMarkersResponse;
 
 pub async fn handle(
     cx: &Context,

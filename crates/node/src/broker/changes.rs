@@ -38,14 +38,14 @@ impl Changed {
     /// metadata.
     pub fn host(&self) {
         let (image, now) = (self.services.metadata.image(), self.services.process.clock.now());
-        self.services.partitions.hosting.drop_what_left(&image, now);
+        self.services.partitions.replica_manager.drop_what_left(&image, now);
         self.hosts.store(true, Ordering::Release);
     }
 
     /// Marks the log dirs that get no new partitions (KIP-1066).
     fn cordon(&self, config: &BrokerConfig) {
         let cordoned = config.cordoned_log_dirs().iter().map(|path| absolute(path));
-        self.services.partitions.hosting.dirs.set_cordoned(cordoned);
+        self.services.partitions.replica_manager.dirs.set_cordoned(cordoned);
     }
 
     /// Counts new unclean leader elections. The published image is still the previous one, so the two can be compared.
@@ -111,7 +111,10 @@ impl ImageListener for Changed {
             return;
         }
         let now = self.services.process.clock.now();
-        self.services.partitions.hosting.apply(image, changes, &live, now);
+        self.services
+            .partitions
+            .replica_manager
+            .apply(image, changes, &live, now);
         self.fetchers.follow(image, changes);
         // Coordinators come after the partitions, because they load their state from the partitions that this broker
         // leads now.

@@ -1,7 +1,7 @@
 //! Opens the metadata log of a node, and lets it join the quorum.
 
 use crate::broker::folders::Folders;
-use crate::broker::registering::controller_endpoints;
+use crate::broker::registration::controller_endpoints;
 use crate::broker::sockets::Bound;
 use crate::broker::{Failure, random};
 use crate::quorum::metadata_files::StoreSettings;

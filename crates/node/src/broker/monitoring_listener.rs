@@ -3,7 +3,7 @@
 use crate::broker::sockets::Bound;
 use crate::broker::{Failure, sockets};
 use crate::monitoring;
-use crate::monitoring::{Connections, OwnListener, Page, Watched, Writes};
+use crate::monitoring::{Connections, MonitoredNode, OwnListener, Page, Writes};
 use crate::services::Services;
 use ottla_base::config::BrokerConfig;
 use ottla_base::config::broker::{HTTP_CLIENT_LISTENER, HTTP_LISTENER, HTTP_WRITES};
@@ -30,8 +30,8 @@ pub struct HttpSocket {
 }
 
 /// The running HTTP listener.
-pub struct Watching {
-    watched: Arc<Watched>,
+pub struct HttpListener {
+    watched: Arc<MonitoredNode>,
     stop: watch::Sender<bool>,
     serving: JoinHandle<()>,
 }
@@ -116,14 +116,19 @@ fn own_listeners(sockets: &[Bound]) -> BTreeMap<String, OwnListener> {
     addresses.collect()
 }
 
-impl Watching {
+impl HttpListener {
     /// `sockets`: the listeners of this broker, through which the web page reaches it.
-    pub fn start(http: HttpSocket, services: &Arc<Services>, connections: Connections, sockets: &[Bound]) -> Watching {
+    pub fn start(
+        http: HttpSocket,
+        services: &Arc<Services>,
+        connections: Connections,
+        sockets: &[Bound],
+    ) -> HttpListener {
         let (stop, stopping) = watch::channel(false);
         let page = Page::new(own_listeners(sockets), http.writes);
-        let watched = Arc::new(Watched::new(services.clone(), connections, page));
+        let watched = Arc::new(MonitoredNode::new(services.clone(), connections, page));
         let serving = system::spawn(monitoring::serve(http.socket, watched.clone(), stopping));
-        Watching { watched, stop, serving }
+        HttpListener { watched, stop, serving }
     }
 
     /// Sets whether clients are served now, for `/health`.

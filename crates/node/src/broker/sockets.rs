@@ -46,7 +46,7 @@ pub fn open(endpoint: &Endpoint, controller: bool, config: &BrokerConfig) -> Res
 pub fn options(config: &BrokerConfig) -> SocketOptions {
     let meant = |size: i32| u32::try_from(size).ok().filter(|size| *size != 102_400);
     SocketOptions {
-        backlog: (config.socket_listen_backlog_size().max(0) as u32).max(LEAST_BACKLOG),
+        backlog: (config.socket_listen_backlog_size().max(0) as u32).max(MIN_BACKLOG),
         send_buffer: meant(config.socket_send_buffer_bytes()),
         receive_buffer: meant(config.socket_receive_buffer_bytes()),
     }
@@ -55,7 +55,7 @@ pub fn options(config: &BrokerConfig) -> SocketOptions {
 /// Minimum length of the queue of new connections. With Kafka's default of 50, the kernel refuses most of a thousand
 /// clients that reconnect at once after a restart, and they retry only after a second or more. The system's own limit
 /// still applies.
-const LEAST_BACKLOG: u32 = 4096;
+const MIN_BACKLOG: u32 = 4096;
 
 /// Listeners in the metadata log replace those of the configuration file. If an address cannot be opened, the listener
 /// is left out or keeps its address from the file: an administrator can correct the configuration only while the broker

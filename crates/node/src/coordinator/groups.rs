@@ -7,7 +7,7 @@ use crate::coordinator::runtime::Linger;
 use crate::coordinator::topic::{Host, Topic, Tuning};
 use crate::coordinator::transactional::Within;
 use crate::replication::in_sync::Uncommitted;
-use crate::replication::transactions::Ending;
+use crate::replication::transactions::MarkerRequest;
 use ottla_base::clock::milliseconds;
 use ottla_base::topics::CONSUMER_OFFSETS;
 use ottla_base::types::{ErrorCode, PartitionId};
@@ -25,13 +25,13 @@ impl GroupCoordinators {
         let own = (host.config)();
         let linger = Linger::of_ms(own.values().int("group.coordinator.append.linger.ms"));
         let compression = offsets_compression(&own);
-        let patience = own.values().int("offsets.commit.timeout.ms");
-        let errands = own.values().int("group.coordinator.background.threads");
+        let timeout = own.values().int("offsets.commit.timeout.ms");
+        let jobs = own.values().int("group.coordinator.background.threads");
         let tuning = Tuning {
             compression,
             linger,
-            patience: milliseconds(patience),
-            errands: usize::try_from(errands).unwrap_or(1),
+            timeout: milliseconds(timeout),
+            jobs: usize::try_from(jobs).unwrap_or(1),
         };
         GroupCoordinators {
             topic: Topic::new(CONSUMER_OFFSETS, Groups::new, host, tuning),
@@ -87,7 +87,11 @@ impl GroupCoordinators {
     }
 
     /// Ends a transaction that has committed offsets in this partition.
-    pub fn end_transaction(&self, partition: PartitionId, ending: &Ending) -> Result<Option<Uncommitted>, ErrorCode> {
+    pub fn end_transaction(
+        &self,
+        partition: PartitionId,
+        ending: &MarkerRequest,
+    ) -> Result<Option<Uncommitted>, ErrorCode> {
         self.topic.coordinators.end_transaction(partition, ending)
     }
 

@@ -12,14 +12,14 @@ use crate::coordinator::transactions::TransactionCoordinators;
 use crate::quorum::observer::Published;
 use crate::replication::partition::Partition;
 use crate::replication::replicas::Replicas;
-use crate::replication::transactions::{Ending, Proof};
+use crate::replication::transactions::{MarkerRequest, Proof};
 use ottla_base::blocking::may_take_long;
 use ottla_base::clock::SharedClock;
 use ottla_base::record::BatchHeader;
 use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::{ErrorCode, NO_TIMESTAMP, Offset, PartitionId, ProducerEpoch, ProducerId, Timestamp, Uuid};
 use ottla_decisions::metadata;
-use ottla_decisions::transaction::{Fate, Producer, Unended};
+use ottla_decisions::transaction::{ExpectedOutcome, OpenTransaction, Producer};
 use ottla_disk::log::{ActiveProducer, Log};
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -31,11 +31,11 @@ use tracing::warn;
 
 /// First pause before transactions are checked again that may still end normally. It doubles each time.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
-const LONGEST_PAUSE: Duration = Duration::from_secs(10);
+const MAX_PAUSE: Duration = Duration::from_secs(10);
 
 /// Maximum time for which the coordinators refuse producers until all open transactions were checked. These transactions
 /// themselves stay held in their partitions for as long as it takes.
-const LONGEST_HOLD: Duration = Duration::from_secs(30);
+const MAX_HOLD: Duration = Duration::from_secs(30);
 
 /// What the check for hanging transactions needs.
 pub struct Hanging {
@@ -73,7 +73,7 @@ struct Open {
 }
 
 impl Open {
-    /// Timestamp of the producer's last marker, as `Unended::last_marker` needs it. `first` is the transaction's first batch.
+    /// Timestamp of the producer's last marker, as `OpenTransaction::last_marker` needs it. `first` is the transaction's first batch.
     fn last_marker(&self, log: &Log, producer: &ActiveProducer, first: &BatchHeader) -> Option<Timestamp> {
         let is_damaged = log.has_lost_records();
         // A damaged marker may have ended a part of what looks like one transaction.
@@ -108,8 +108,8 @@ impl OpenTransactions {
     pub async fn end(self, mut stop: watch::Receiver<bool>) {
         let held: Vec<Arc<Partition>> = self.hanging.partitions_of(&self.open).collect();
         let is_overdue = AtomicBool::new(false);
-        let patience = async {
-            sleep(LONGEST_HOLD).await;
+        let timeout = async {
+            sleep(MAX_HOLD).await;
             is_overdue.store(true, Ordering::Relaxed);
             self.hanging.transactions.hold_back(false);
             std::future::pending::<()>().await;
@@ -117,12 +117,12 @@ impl OpenTransactions {
         let checking = async {
             self.hanging.end_all(self.open, &held, &is_overdue).await;
             while !self.hanging.transactions.forget_endings().await {
-                sleep(LONGEST_PAUSE).await;
+                sleep(MAX_PAUSE).await;
             }
         };
         tokio::select! {
             () = checking => {}
-            () = patience => {}
+            () = timeout => {}
             _ = stop.wait_for(|stopping| *stopping) => {}
         }
     }
@@ -184,7 +184,7 @@ impl Hanging {
             }
             sleep(pause).await;
             pause = if waiting.is_empty() {
-                LONGEST_PAUSE.min(pause * 2)
+                MAX_PAUSE.min(pause * 2)
             } else {
                 FIRST_PAUSE
             };
@@ -241,7 +241,7 @@ impl Hanging {
         let has_append_time = log
             .header_at(open.last_offset)
             .is_some_and(|last| last.is_log_append_time());
-        let unended = Unended {
+        let unended = OpenTransaction {
             producer: Producer {
                 id: producer.producer_id,
                 epoch: producer.epoch,
@@ -263,18 +263,20 @@ impl Hanging {
         match fate {
             Err(ErrorCode::CoordinatorLoadInProgress) => Look::TooEarly,
             _ if !can_hang => Look::Over,
-            Ok(Fate::Ended { commit, epoch }) => self.end(open, commit, epoch),
+            Ok(ExpectedOutcome::Ended { commit, epoch }) => self.end(open, commit, epoch),
             // It has ended while its coordinator was asked.
-            Ok(Fate::Unknown | Fate::Unclear) if self.unchanged(open).is_none() => Look::Over,
-            Ok(Fate::Unknown | Fate::Unclear) if !holds(Rule::ProveOutcomes) => self.end(open, false, producer.epoch),
-            Ok(Fate::Unknown | Fate::Unclear) => {
+            Ok(ExpectedOutcome::Unknown | ExpectedOutcome::Unclear) if self.unchanged(open).is_none() => Look::Over,
+            Ok(ExpectedOutcome::Unknown | ExpectedOutcome::Unclear) if !holds(Rule::ProveOutcomes) => {
+                self.end(open, false, producer.epoch)
+            }
+            Ok(ExpectedOutcome::Unknown | ExpectedOutcome::Unclear) => {
                 warn!(
                     "{}-{}: the end of the transaction that producer {} began at offset {} may be lost, and its outcome is not known. If it stays open, see `ottla transactions find-hanging`",
                     partition.topic, partition.index, open.producer_id, open.first_offset
                 );
                 Look::Over
             }
-            Ok(Fate::Pending) | Err(_) => Look::Pending,
+            Ok(ExpectedOutcome::Pending) | Err(_) => Look::Pending,
         }
     }
 
@@ -284,7 +286,7 @@ impl Hanging {
         let Some((partition, producer)) = self.unchanged(open) else {
             return Look::Over;
         };
-        let ending = Ending {
+        let ending = MarkerRequest {
             producer_id: producer.producer_id,
             producer_epoch,
             coordinator_epoch: producer.coordinator_epoch.max(0),

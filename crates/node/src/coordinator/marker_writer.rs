@@ -5,14 +5,14 @@ use crate::coordinator::Host;
 use crate::coordinator::groups::GroupCoordinators;
 use crate::replication::in_sync::Uncommitted;
 use crate::replication::partition::Partition;
-use crate::replication::transactions::{Ending, Proof};
+use crate::replication::transactions::{MarkerRequest, Proof};
 use compact_str::CompactString;
 use ottla_base::clock::milliseconds;
 use ottla_base::system::Instant;
 use ottla_base::types::{ErrorCode, PartitionId, ProducerId};
 use ottla_decisions::metadata::Image;
-use ottla_schema::write_txn_markers_request::{WritableTxnMarker, WriteTxnMarkersRequest};
-use ottla_schema::write_txn_markers_response::{
+use ottla_messages::write_txn_markers_request::{WritableTxnMarker, WriteTxnMarkersRequest};
+use ottla_messages::write_txn_markers_response::{
     WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult, WriteTxnMarkersResponse,
 };
 use std::collections::{BTreeMap, HashSet};
@@ -36,13 +36,13 @@ impl MarkerWriter {
     /// meanwhile, so they could end the next transaction of the same epoch.
     pub async fn write(&self, request: WriteTxnMarkersRequest, proof: Proof) -> WriteTxnMarkersResponse {
         let image = self.host.published.image();
-        let patience = milliseconds((self.host.config)().request_timeout_ms());
+        let timeout = milliseconds((self.host.config)().request_timeout_ms());
         let (began, mut is_first) = (Instant::now(), true);
-        let mut is_late = || !std::mem::take(&mut is_first) && began.elapsed() >= HELD_UP.min(patience);
+        let mut is_late = || !std::mem::take(&mut is_first) && began.elapsed() >= HELD_UP.min(timeout);
         let append = |marker| self.append_all(&image, marker, proof, &mut is_late);
         let written: Vec<_> = request.markers.into_iter().map(append).collect();
-        let deadline = Instant::now() + patience;
-        let mut ended = Ended::new();
+        let deadline = Instant::now() + timeout;
+        let mut ended = MarkerResults::new();
         for (producer_id, topics) in written {
             let of_producer = ended.entry(producer_id).or_default();
             for (topic, partitions) in topics {
@@ -66,7 +66,7 @@ impl MarkerWriter {
         proof: Proof,
         mut is_late: impl FnMut() -> bool,
     ) -> (ProducerId, OfMarker) {
-        let ending = Ending {
+        let ending = MarkerRequest {
             producer_id: marker.producer_id,
             producer_epoch: marker.producer_epoch,
             coordinator_epoch: marker.coordinator_epoch,
@@ -91,7 +91,7 @@ impl MarkerWriter {
     }
 
     /// Appends a marker to one partition, without waiting for the followers.
-    fn append(&self, image: &Image, ending: &Ending, topic: &str, index: PartitionId) -> Written {
+    fn append(&self, image: &Image, ending: &MarkerRequest, topic: &str, index: PartitionId) -> Written {
         let id = image.topic_id(topic).ok_or(ErrorCode::UnknownTopicOrPartition)?;
         // This is also the error if another broker leads the partition. The coordinator then looks for the leader
         // again.
@@ -111,7 +111,7 @@ impl MarkerWriter {
 
 /// The response for a client that may not write markers.
 pub fn denied(request: &WriteTxnMarkersRequest) -> WriteTxnMarkersResponse {
-    let mut ended = Ended::new();
+    let mut ended = MarkerResults::new();
     for marker in &request.markers {
         let of_producer = ended.entry(marker.producer_id).or_default();
         for topic in &marker.topics {
@@ -124,9 +124,9 @@ pub fn denied(request: &WriteTxnMarkersRequest) -> WriteTxnMarkersResponse {
 }
 
 /// Results by producer. A producer with several markers gets one row in the response.
-type Ended = BTreeMap<ProducerId, BTreeMap<CompactString, BTreeMap<PartitionId, ErrorCode>>>;
+type MarkerResults = BTreeMap<ProducerId, BTreeMap<CompactString, BTreeMap<PartitionId, ErrorCode>>>;
 
-fn encode(ended: Ended) -> WriteTxnMarkersResponse {
+fn encode(ended: MarkerResults) -> WriteTxnMarkersResponse {
     let partitions = |partitions: BTreeMap<PartitionId, ErrorCode>| {
         let partitions = partitions.into_iter();
         let partitions = partitions.map(|(partition_index, error)| WritableTxnMarkerPartitionResult {

@@ -12,11 +12,11 @@ use crate::replication::transactions::Proof;
 use ottla_base::config::BrokerConfig;
 use ottla_base::system::{Instant, Tasks};
 use ottla_base::types::{ErrorCode, NodeId, PartitionId};
+use ottla_client::peers::broker::RemoteBroker;
 use ottla_decisions::metadata::{Image, MetadataVersion};
-use ottla_decisions::transaction::delivery::{Delivery, Parcel, Source};
+use ottla_decisions::transaction::delivery::{Delivery, MarkerDelivery, Source};
 use ottla_decisions::transaction::{Command, Marker, MarkersWritten, Reply, delivery};
-use ottla_remote::peers::broker::RemoteBroker;
-use ottla_schema::write_txn_markers_response::WriteTxnMarkersResponse;
+use ottla_messages::write_txn_markers_response::WriteTxnMarkersResponse;
 use std::collections::{HashMap, HashSet};
 use std::io;
 use std::panic::resume_unwind;
@@ -50,7 +50,7 @@ enum Done {
     /// broker.
     Asked(
         NodeId,
-        Vec<Parcel>,
+        Vec<MarkerDelivery>,
         io::Result<WriteTxnMarkersResponse>,
         Option<RemoteBroker>,
     ),
@@ -181,7 +181,12 @@ impl Markers {
     }
 
     /// Sends one WriteTxnMarkers request to a broker, or writes the markers directly if it is this broker.
-    async fn ask(self: Arc<Self>, broker: NodeId, parcels: Vec<Parcel>, connection: Option<RemoteBroker>) -> Done {
+    async fn ask(
+        self: Arc<Self>,
+        broker: NodeId,
+        parcels: Vec<MarkerDelivery>,
+        connection: Option<RemoteBroker>,
+    ) -> Done {
         let request = delivery::request(&parcels);
         if broker == self.node_id {
             let answer = self.here.write(request, Proof::Missing).await;

@@ -9,9 +9,9 @@ use tokio::sync::Mutex;
 use tokio::time::timeout;
 
 /// How long a request waits while another one fetches a block. If the controller hangs, the requests would otherwise pile up.
-const LONGEST_WAIT: Duration = Duration::from_secs(1);
+const MAX_WAIT: Duration = Duration::from_secs(1);
 /// Maximum number of blocks that one request fetches. It needs more than one if clients have used ids that they were not given.
-const MOST_BLOCKS: usize = 500;
+const MAX_BLOCKS: usize = 500;
 
 /// The unused rest of the current block of producer ids.
 #[derive(Default)]
@@ -34,9 +34,9 @@ impl ProducerIds {
     where
         F: Future<Output = Result<Range<ProducerId>, ErrorCode>>,
     {
-        let left = timeout(LONGEST_WAIT, self.left.lock()).await;
+        let left = timeout(MAX_WAIT, self.left.lock()).await;
         let mut left = left.map_err(|_| ErrorCode::CoordinatorLoadInProgress)?;
-        for _ in 0..MOST_BLOCKS {
+        for _ in 0..MAX_BLOCKS {
             if left.is_empty() {
                 *left = fetch().await?;
             }

@@ -10,18 +10,18 @@
 //! A command takes this way: `run` locks the coordinator, `judge` lets it decide, `write` adds the records to the open
 //! batch and applies them, `close` appends the batch, and `watch_commits` sends the replies.
 
-use crate::coordinator::replaying;
+use crate::coordinator::loader;
 use crate::coordinator::shard::{Part, Shard, State, Unclosed};
 use crate::replication::in_sync::Uncommitted;
 use crate::replication::partition::Partition;
 use ottla_base::clock::SharedClock;
 use ottla_base::locks::RwLock;
-use ottla_base::machine::{Decision, Errand, Machine, Ticket, Written};
+use ottla_base::machine::{BackgroundJob, Decision, Machine, Ticket, Written};
 use ottla_base::record::compress::{Codec, Compression, room_before_compression};
 use ottla_base::system;
-use ottla_base::system::{Home, Instant};
+use ottla_base::system::{Instant, RuntimeHandle};
 use ottla_base::types::{ErrorCode, LeaderEpoch, PartitionId};
-use ottla_disk::log::How;
+use ottla_disk::log::AppendOptions;
 use std::any::Any;
 use std::collections::HashMap;
 use std::panic;
@@ -34,16 +34,16 @@ use tokio::time::timeout;
 use tracing::{error, info, warn};
 
 /// How to create a coordinator, and the settings that it runs with.
-pub struct Maker<M: Machine> {
+pub struct CoordinatorFactory<M: Machine> {
     /// Creates an empty state machine. It is called again for each load.
     pub machine: Box<dyn Fn() -> M + Send + Sync>,
     pub world: MakeWorld<M>,
     pub compression: Compression,
     pub linger: Linger,
     /// Maximum time that a reply waits for other replicas.
-    pub patience: Duration,
-    /// How many background tasks (`Errand`) run at the same time.
-    pub errands: usize,
+    pub time_limit: Duration,
+    /// How many background tasks (`BackgroundJob`) run at the same time.
+    pub jobs: usize,
 }
 
 /// Builds the input of one decision, for the coordinator of this partition.
@@ -67,12 +67,12 @@ impl Linger {
 
 /// The coordinators of one internal topic on this broker.
 pub struct Coordinators<M: Machine> {
-    pub(super) maker: Maker<M>,
+    pub(super) maker: CoordinatorFactory<M>,
     pub(super) clock: SharedClock,
     /// The runtime on which background tasks are started, even if a request is handled on another one.
-    runtime: Home,
+    runtime: RuntimeHandle,
     /// Limits how many background tasks run at once, for all coordinators of the topic together.
-    errands: Semaphore,
+    jobs: Semaphore,
     shards: RwLock<HashMap<PartitionId, Arc<Shard<M>>>>,
 }
 
@@ -85,12 +85,12 @@ const UNTIL_IN_SYNC: Duration = Duration::from_millis(100);
 
 impl<M: Machine<Record: Written>> Coordinators<M> {
     /// Must be called within a tokio runtime.
-    pub fn new(maker: Maker<M>, clock: SharedClock) -> Arc<Coordinators<M>> {
+    pub fn new(maker: CoordinatorFactory<M>, clock: SharedClock) -> Arc<Coordinators<M>> {
         Arc::new(Coordinators {
-            errands: Semaphore::new(maker.errands),
+            jobs: Semaphore::new(maker.jobs),
             maker,
             clock,
-            runtime: Home::current(),
+            runtime: RuntimeHandle::current(),
             shards: RwLock::default(),
         })
     }
@@ -133,7 +133,7 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
         if begins {
             // On the runtime for expensive requests this task may be delayed, which would delay all commands in the
             // batch. So the background task closes the batch in that case.
-            let at_home = Home::current().id() == self.runtime.id();
+            let at_home = RuntimeHandle::current().id() == self.runtime.id();
             match self.maker.linger {
                 Linger::WhileBusy if at_home => self.close_own(&shard).await,
                 _ => shard.batch_begun.notify_one(),
@@ -299,7 +299,7 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
             return false;
         }
         let (this, partition) = (self.clone(), shard.partition.clone());
-        let loaded = system::spawn_blocking(move || replaying::load(&partition, &this.maker.machine));
+        let loaded = system::spawn_blocking(move || loader::load(&partition, &this.maker.machine));
         let loaded = loaded.await;
         let mut state = shard.lock();
         let machine = match loaded {
@@ -388,13 +388,13 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
     }
 
     /// Runs expensive work on a blocking thread, without the coordinator's lock. The result comes back as a command.
-    fn run_errand(self: &Arc<Self>, shard: &Arc<Shard<M>>, errand: Errand<M>) {
+    fn run_job(self: &Arc<Self>, shard: &Arc<Shard<M>>, job: BackgroundJob<M>) {
         let (this, shard) = (self.clone(), shard.clone());
         self.runtime.spawn(async move {
-            let Ok(permit) = this.errands.acquire().await else {
+            let Ok(permit) = this.jobs.acquire().await else {
                 return;
             };
-            let done = system::spawn_blocking(errand).await;
+            let done = system::spawn_blocking(job).await;
             drop(permit);
             let mut state = shard.lock();
             match done {
@@ -432,10 +432,7 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
             shard.timers_changed.notify_one();
         }
         state.answer_in_order(decision.replies);
-        decision
-            .errands
-            .into_iter()
-            .for_each(|errand| self.run_errand(shard, errand));
+        decision.jobs.into_iter().for_each(|job| self.run_job(shard, job));
         begins
     }
 
@@ -478,7 +475,7 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
         };
         let (partition, bytes) = (&shard.partition, batch.builder.finish(self.maker.compression));
         let still_leads = || partition.check_leadership(shard.epoch).is_ok();
-        match partition.append_own(&bytes, &How::coordinator(shard.epoch), self.clock.now()) {
+        match partition.append_own(&bytes, &AppendOptions::coordinator(shard.epoch), self.clock.now()) {
             Ok(None) => {
                 state.answer(batch.replies);
                 true
@@ -533,7 +530,7 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
         while let Some(end) = next() {
             let mut committed = pin!(shard.partition.committed(end));
             let outcome = loop {
-                match timeout(self.maker.patience, committed.as_mut()).await {
+                match timeout(self.maker.time_limit, committed.as_mut()).await {
                     Ok(outcome) => break outcome,
                     // The clients get an error, but the wait goes on: the records are applied, and later replies depend
                     // on them.

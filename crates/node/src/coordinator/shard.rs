@@ -12,7 +12,7 @@ use ottla_base::machine::{Machine, Ticket, Written};
 use ottla_base::record::build::{BatchBuilder, BatchSpec};
 use ottla_base::system::Instant;
 use ottla_base::types::{ErrorCode, LeaderEpoch, Timestamp};
-use ottla_schema::writer::{TooLong, Writer};
+use ottla_messages::writer::{TooLong, Writer};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -74,7 +74,7 @@ impl<M: Machine> Shard<M> {
     pub fn pause(&self) -> Duration {
         match self.failures {
             0 | 1 => Duration::ZERO,
-            failures => (FIRST_PAUSE * 2_u32.saturating_pow(failures - 2)).min(LONGEST_PAUSE),
+            failures => (FIRST_PAUSE * 2_u32.saturating_pow(failures - 2)).min(MAX_PAUSE),
         }
     }
 
@@ -136,7 +136,7 @@ struct RecordEnds {
 impl Part {
     /// Encodes the records. Fails if a field is too long for its format.
     pub fn of<R: Written>(records: &[R], now: Timestamp) -> Result<Part, TooLong> {
-        let mut writer = Writer::with_capacity(records.len() * USUAL);
+        let mut writer = Writer::with_capacity(records.len() * TYPICAL_RECORD_BYTES);
         let one = |record| {
             let (key_end, has_value) = Written::write(record, &mut writer);
             RecordEnds {
@@ -404,13 +404,13 @@ const SPINS: usize = 200;
 /// Upper limit of a record's size in a batch, without its key and value.
 const FRAME: usize = 40;
 /// Typical size of a committed offset with its key.
-const USUAL: usize = 128;
+const TYPICAL_RECORD_BYTES: usize = 128;
 /// How many commands arrive between two searches for disconnected clients.
 const SWEEP_EVERY: u64 = 1024;
 /// If a coordinator has run for this long, its failure is not counted together with earlier ones.
 const CALM: Duration = Duration::from_secs(60);
 /// Pause before a coordinator is loaded that has failed twice in a row. It doubles with each further failure.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
-const LONGEST_PAUSE: Duration = Duration::from_secs(10);
+const MAX_PAUSE: Duration = Duration::from_secs(10);
 /// Sleep time if no timer is set.
 const LONG_TIME: Duration = Duration::from_secs(3600);

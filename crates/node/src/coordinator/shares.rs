@@ -30,8 +30,8 @@ impl ShareCoordinators {
         let tuning = Tuning {
             compression: Compression::of(codec.and_then(Codec::from_id).unwrap_or(Codec::None)),
             linger: Linger::of_ms(int("share.coordinator.append.linger.ms")),
-            patience: milliseconds(int("share.coordinator.write.timeout.ms")),
-            errands: 1,
+            timeout: milliseconds(int("share.coordinator.write.timeout.ms")),
+            jobs: 1,
         };
         ShareCoordinators {
             topic: Topic::new(SHARE_GROUP_STATE, ShareStates::default, host, tuning),

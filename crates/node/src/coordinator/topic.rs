@@ -1,7 +1,7 @@
 //! The internal topic of one kind of coordinator: which partition holds a group or transactional id, and which
 //! partitions this broker leads.
 
-use crate::coordinator::runtime::{Coordinators, Linger, Maker};
+use crate::coordinator::runtime::{CoordinatorFactory, Coordinators, Linger};
 use crate::quorum::observer::Published;
 use crate::replication::partition::Partition;
 use crate::replication::replicas::Replicas;
@@ -47,12 +47,12 @@ impl Host {
     }
 }
 
-/// The settings in which the kinds of coordinators differ. `Maker` explains them.
+/// The settings in which the kinds of coordinators differ. `CoordinatorFactory` explains them.
 pub struct Tuning {
     pub compression: Compression,
     pub linger: Linger,
-    pub patience: Duration,
-    pub errands: usize,
+    pub timeout: Duration,
+    pub jobs: usize,
 }
 
 /// An internal topic and the coordinators of its partitions.
@@ -80,13 +80,13 @@ impl<M: Machine<Record: Written>> Topic<M> {
         M: Machine<World = CoordinatorInputs>,
     {
         let of_world = host.clone();
-        let maker = Maker {
+        let maker = CoordinatorFactory {
             machine: Box::new(machine),
             world: Box::new(move |partition| of_world.world(partition)),
             compression: tuning.compression,
             linger: tuning.linger,
-            patience: tuning.patience,
-            errands: tuning.errands,
+            time_limit: tuning.timeout,
+            jobs: tuning.jobs,
         };
         Topic {
             name,

@@ -7,11 +7,11 @@
 use crate::coordinator::runtime::Coordinators;
 use crate::coordinator::shard::{Part, Shard};
 use crate::replication::in_sync::Uncommitted;
-use crate::replication::transactions::{Ending, Proof};
+use crate::replication::transactions::{MarkerRequest, Proof};
 use ottla_base::machine::{Decision, Machine, Written};
 use ottla_base::record::build::{BatchBuilder, BatchSpec};
 use ottla_base::types::{ErrorCode, PartitionId, ProducerEpoch, ProducerId};
-use ottla_disk::log::How;
+use ottla_disk::log::AppendOptions;
 use std::sync::Arc;
 
 /// The transaction that a command belongs to.
@@ -82,9 +82,9 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
             ..BatchSpec::default()
         });
         part.put_into(&mut builder);
-        let how = How {
+        let how = AppendOptions {
             proof: within.proof,
-            ..How::coordinator(shard.epoch)
+            ..AppendOptions::coordinator(shard.epoch)
         };
         let appended = shard
             .partition
@@ -97,7 +97,7 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
     pub(crate) fn end_transaction(
         self: &Arc<Self>,
         partition: PartitionId,
-        ending: &Ending,
+        ending: &MarkerRequest,
     ) -> Result<Option<Uncommitted>, ErrorCode> {
         let shard = self.shard(partition).ok_or(ErrorCode::NotCoordinator)?;
         let mut state = shard.lock();

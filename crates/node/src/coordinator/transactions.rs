@@ -15,16 +15,18 @@ use ottla_base::topics::TRANSACTION_STATE;
 use ottla_base::types::{ErrorCode, LeaderEpoch, NodeId, PartitionId};
 use ottla_decisions::metadata;
 use ottla_decisions::metadata::{Changes, Image};
-use ottla_decisions::transaction::{Command, Fate, Filter, Listed, OWN_EPOCHS, Reply, Transactions, Unended};
-use ottla_schema::add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction};
-use ottla_schema::add_partitions_to_txn_response::{
+use ottla_decisions::transaction::{
+    Command, ExpectedOutcome, Filter, Listed, OWN_EPOCHS, OpenTransaction, Reply, Transactions,
+};
+use ottla_messages::add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction};
+use ottla_messages::add_partitions_to_txn_response::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnResult, AddPartitionsToTxnTopicResult,
 };
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Transaction coordinators have no background tasks so far.
-const ERRANDS: usize = 1;
+const MAX_JOBS: usize = 1;
 
 /// All transaction coordinators of this broker.
 pub struct TransactionCoordinators {
@@ -39,12 +41,12 @@ pub struct TransactionCoordinators {
 impl TransactionCoordinators {
     /// Must be called within a tokio runtime.
     pub fn new(host: &Host) -> TransactionCoordinators {
-        let patience = (host.config)().request_timeout_ms();
+        let timeout = (host.config)().request_timeout_ms();
         let tuning = Tuning {
             compression: Compression::NONE,
             linger: Linger::WhileBusy,
-            patience: milliseconds(patience),
-            errands: ERRANDS,
+            timeout: milliseconds(timeout),
+            jobs: MAX_JOBS,
         };
         let needs_endings = Arc::new(AtomicBool::new(true));
         let are_needed = needs_endings.clone();
@@ -186,7 +188,7 @@ impl TransactionCoordinators {
 
     /// How a transaction that is open in a partition will end. Fails if its coordinator may be on another broker or is
     /// still loading.
-    pub async fn fate(&self, image: &Image, unended: &Unended) -> Result<Fate, ErrorCode> {
+    pub async fn fate(&self, image: &Image, unended: &OpenTransaction) -> Result<ExpectedOutcome, ErrorCode> {
         // A log knows only the producer id, which does not tell the partition of the coordinator. So all coordinators
         // are asked.
         let command = || Command::Fate(unended.clone());
@@ -194,7 +196,7 @@ impl TransactionCoordinators {
         let mut lacks_answers = false;
         for answer in &answers {
             match answer {
-                Ok(Reply::Fate(Fate::Unknown)) => {}
+                Ok(Reply::Fate(ExpectedOutcome::Unknown)) => {}
                 Ok(Reply::Fate(fate)) => return Ok(*fate),
                 Ok(_) | Err(_) => lacks_answers = true,
             }
@@ -213,7 +215,7 @@ impl TransactionCoordinators {
         let are_all_here = answers.len() == partitions.len();
         // The transaction is unknown only if every coordinator of the cluster has been asked.
         if are_all_here {
-            Ok(Fate::Unknown)
+            Ok(ExpectedOutcome::Unknown)
         } else {
             Err(ErrorCode::NotCoordinator)
         }

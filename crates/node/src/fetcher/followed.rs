@@ -5,11 +5,11 @@
 //! A partition is fetched only while the state of its log is known. After a new leader epoch or a failure that state is
 //! dropped, and the task has to look it up again (`unknown`, then `found`).
 
-use crate::replication::following::{Diverging, Fetched, Standing};
+use crate::replication::follower::{Diverging, Fetched, FollowerProgress};
 use ottla_base::clock::Uptime;
 use ottla_base::types::{ErrorCode, LeaderEpoch, Offset, PartitionId, Uuid};
-use ottla_schema::fetch_response::PartitionData;
-use ottla_schema::writer::Records;
+use ottla_messages::fetch_response::PartitionData;
+use ottla_messages::writer::Records;
 use std::collections::{HashMap, HashSet};
 
 /// Topic id and partition number.
@@ -20,15 +20,15 @@ const FIRST_PAUSE_MS: i64 = 25;
 
 /// What was requested for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Asked {
+pub struct RequestedPartition {
     pub leader_epoch: LeaderEpoch,
     /// The state of the log when the request was built. Its end is the fetch offset.
-    pub standing: Standing,
+    pub standing: FollowerProgress,
 }
 
 /// What to do after a response for one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Meaning {
+pub enum NextAction {
     /// The partition's leader epoch or log end offset has changed since the request.
     Outdated,
     /// The normal case: append the records, if there are any, and take over the leader's high watermark.
@@ -46,11 +46,11 @@ pub enum Meaning {
     Refused(ErrorCode),
 }
 
-impl Meaning {
+impl NextAction {
     /// The batches in the response.
     pub fn records(&self) -> &[u8] {
         match self {
-            Meaning::Append(fetched) => &fetched.records,
+            NextAction::Append(fetched) => &fetched.records,
             _ => &[],
         }
     }
@@ -89,7 +89,7 @@ impl Range {
 struct One {
     leader_epoch: LeaderEpoch,
     /// State of the log; `None` until it was looked up.
-    standing: Option<Standing>,
+    standing: Option<FollowerProgress>,
     /// High watermark in the leader's last response.
     committed: Option<Offset>,
     paused_until: Option<Uptime>,
@@ -100,9 +100,10 @@ struct One {
 }
 
 impl One {
-    fn asked(&self) -> Option<Asked> {
+    fn asked(&self) -> Option<RequestedPartition> {
         let leader_epoch = self.leader_epoch;
-        self.standing.map(|standing| Asked { leader_epoch, standing })
+        self.standing
+            .map(|standing| RequestedPartition { leader_epoch, standing })
     }
 
     /// Whether the log has reached the leader's last known high watermark. This is the follower's own estimate, for the
@@ -223,7 +224,7 @@ impl Followed {
 
     /// All partitions to fetch. Those that have waited longest for records come first. The leader fills its response in
     /// this order, so no partition starves.
-    pub fn all(&mut self) -> Vec<(Key, Asked)> {
+    pub fn all(&mut self) -> Vec<(Key, RequestedPartition)> {
         self.touched.clear();
         let known = self.partitions.iter();
         let known = known.filter(|(key, _)| !self.held_back.contains(key));
@@ -235,7 +236,7 @@ impl Followed {
     }
 
     /// Changes since the last request to this leader; `None` for partitions that are not fetched any more.
-    pub fn news(&mut self) -> Vec<(Key, Option<Asked>)> {
+    pub fn news(&mut self) -> Vec<(Key, Option<RequestedPartition>)> {
         let touched = std::mem::take(&mut self.touched).into_iter();
         let known = |key: &Key| self.partitions.get(key).filter(|_| !self.held_back.contains(key));
         let asked = |key: &Key| known(key).and_then(One::asked);
@@ -243,7 +244,7 @@ impl Followed {
     }
 
     /// Interprets a response by the current state, which may have changed since the request.
-    pub fn read(&mut self, key: &Key, asked: &Asked, answer: PartitionData) -> Meaning {
+    pub fn read(&mut self, key: &Key, asked: &RequestedPartition, answer: PartitionData) -> NextAction {
         let current = self.partitions.get_mut(key).filter(|one| {
             let same_place = one.standing.is_some_and(|standing| standing.end == asked.standing.end);
             one.leader_epoch == asked.leader_epoch && same_place
@@ -260,9 +261,9 @@ impl Followed {
             log_start: answer.log_start_offset,
         };
         match ErrorCode::from_code(answer.error_code) {
-            _ if !is_current => Meaning::Outdated,
-            ErrorCode::None if diverging.end >= 0 => Meaning::Cut(diverging),
-            ErrorCode::None => Meaning::Append(Fetched {
+            _ if !is_current => NextAction::Outdated,
+            ErrorCode::None if diverging.end >= 0 => NextAction::Cut(diverging),
+            ErrorCode::None => NextAction::Append(Fetched {
                 records: match answer.records {
                     Some(Records::Bytes(records)) => records,
                     _ => Default::default(),
@@ -271,15 +272,17 @@ impl Followed {
                 log_start: answer.log_start_offset,
                 hole: answer.aborted_transactions.as_deref().and_then(Fetched::decode_hole),
             }),
-            ErrorCode::NotLeaderOrFollower if diverging.end >= 0 => Meaning::Compare(diverging, answer.high_watermark),
-            ErrorCode::OffsetOutOfRange if asked.standing.is_to_be_cut => Meaning::CopyAgain,
-            ErrorCode::OffsetOutOfRange => Meaning::OutOfRange,
-            error => Meaning::Refused(error),
+            ErrorCode::NotLeaderOrFollower if diverging.end >= 0 => {
+                NextAction::Compare(diverging, answer.high_watermark)
+            }
+            ErrorCode::OffsetOutOfRange if asked.standing.is_to_be_cut => NextAction::CopyAgain,
+            ErrorCode::OffsetOutOfRange => NextAction::OutOfRange,
+            error => NextAction::Refused(error),
         }
     }
 
     /// Stores the state of a log that was looked up.
-    pub fn found(&mut self, key: &Key, leader_epoch: LeaderEpoch, standing: Standing) {
+    pub fn found(&mut self, key: &Key, leader_epoch: LeaderEpoch, standing: FollowerProgress) {
         if let Some(one) = self.of(key, leader_epoch) {
             one.standing = Some(standing);
             self.waiting.remove(key);
@@ -288,7 +291,7 @@ impl Followed {
     }
 
     /// Stores the state of a log after a response was processed.
-    pub fn done(&mut self, key: &Key, leader_epoch: LeaderEpoch, standing: Standing) {
+    pub fn done(&mut self, key: &Key, leader_epoch: LeaderEpoch, standing: FollowerProgress) {
         let servings = self.servings + 1;
         let Some(one) = self.of(key, leader_epoch) else { return };
         one.failures = 0;
@@ -327,15 +330,15 @@ impl Followed {
 mod tests {
     use super::*;
     use bytes::Bytes;
-    use ottla_schema::fetch_response::EpochEndOffset;
+    use ottla_messages::fetch_response::EpochEndOffset;
 
     const KEY: Key = (Uuid::ONE, 0);
     const OTHER: Key = (Uuid::ONE, 1);
     const EPOCH: LeaderEpoch = 4;
-    const LONGEST: i64 = 1_000;
+    const MAX_BACKOFF_MS: i64 = 1_000;
 
-    fn at(end: Offset) -> Standing {
-        Standing {
+    fn at(end: Offset) -> FollowerProgress {
+        FollowerProgress {
             end,
             is_to_be_cut: false,
             is_start_unchecked: false,
@@ -345,8 +348,8 @@ mod tests {
         }
     }
 
-    fn asked(end: Offset) -> Asked {
-        Asked {
+    fn asked(end: Offset) -> RequestedPartition {
+        RequestedPartition {
             leader_epoch: EPOCH,
             standing: at(end),
         }
@@ -371,9 +374,9 @@ mod tests {
         let mut followed = Followed::default();
         (0..1_000).for_each(|index| followed.follow((Uuid::ONE, index), EPOCH));
         let mut seen = HashSet::new();
-        for now in (0..10).map(|round| Uptime(round * LONGEST)) {
+        for now in (0..10).map(|round| Uptime(round * MAX_BACKOFF_MS)) {
             for (key, epoch) in followed.unknown(now).into_iter().take(100) {
-                followed.failed(&key, epoch, now, LONGEST);
+                followed.failed(&key, epoch, now, MAX_BACKOFF_MS);
                 seen.insert(key);
             }
         }
@@ -411,7 +414,7 @@ mod tests {
             end: 7,
             log_start: 2,
         };
-        let later = Asked {
+        let later = RequestedPartition {
             leader_epoch: EPOCH + 1,
             ..asked(10)
         };
@@ -422,36 +425,40 @@ mod tests {
                 "nothing there, as it was asked for",
                 damaged,
                 error(ErrorCode::OffsetOutOfRange),
-                Meaning::CopyAgain,
+                NextAction::CopyAgain,
             ),
-            ("records", asked(10), answer.clone(), Meaning::Append(fetched)),
-            ("another offset", asked(9), answer.clone(), Meaning::Outdated),
-            ("another epoch", later, answer.clone(), Meaning::Outdated),
-            ("other records", asked(10), diverging, Meaning::Cut(cut)),
+            ("records", asked(10), answer.clone(), NextAction::Append(fetched)),
+            ("another offset", asked(9), answer.clone(), NextAction::Outdated),
+            ("another epoch", later, answer.clone(), NextAction::Outdated),
+            ("other records", asked(10), diverging, NextAction::Cut(cut)),
             (
                 "nothing there",
                 asked(10),
                 error(ErrorCode::OffsetOutOfRange),
-                Meaning::OutOfRange,
+                NextAction::OutOfRange,
             ),
             (
                 "no leader",
                 asked(10),
                 error(ErrorCode::NotLeaderOrFollower),
-                Meaning::Refused(ErrorCode::NotLeaderOrFollower),
+                NextAction::Refused(ErrorCode::NotLeaderOrFollower),
             ),
             (
                 "an error of another epoch",
                 later,
                 error(ErrorCode::FencedLeaderEpoch),
-                Meaning::Outdated,
+                NextAction::Outdated,
             ),
         ] {
             assert_eq!(followed().read(&KEY, &asked, answer), expected, "{case}");
         }
         let mut left = followed();
         left.leave(&KEY);
-        assert_eq!(left.read(&KEY, &asked(10), answer), Meaning::Outdated, "left meanwhile");
+        assert_eq!(
+            left.read(&KEY, &asked(10), answer),
+            NextAction::Outdated,
+            "left meanwhile"
+        );
     }
 
     #[test]
@@ -481,7 +488,7 @@ mod tests {
             (7, 1_000),
             (8, 1_000),
         ] {
-            assert_eq!(followed.failed(&KEY, EPOCH, now, LONGEST), failures);
+            assert_eq!(followed.failed(&KEY, EPOCH, now, MAX_BACKOFF_MS), failures);
             assert_eq!(followed.unknown(now), []);
             assert_eq!(followed.until(now), Some(now + pause));
             assert_eq!(keys(&mut followed), [OTHER]);
@@ -491,18 +498,22 @@ mod tests {
             assert_eq!(keys(&mut followed), [KEY, OTHER]);
         }
         followed.done(&KEY, EPOCH, at(10));
-        assert_eq!(followed.failed(&KEY, EPOCH, now, LONGEST), 1, "all is well again");
+        assert_eq!(
+            followed.failed(&KEY, EPOCH, now, MAX_BACKOFF_MS),
+            1,
+            "all is well again"
+        );
     }
 
     #[test]
     fn after_a_new_leader_epoch_the_fetcher_checks_the_log_end_again() {
         let mut followed = followed();
-        followed.failed(&KEY, EPOCH, Uptime(0), LONGEST);
+        followed.failed(&KEY, EPOCH, Uptime(0), MAX_BACKOFF_MS);
         followed.follow(KEY, EPOCH + 1);
         assert_eq!(followed.unknown(Uptime(0)), [(KEY, EPOCH + 1)]);
         followed.found(&KEY, EPOCH, at(10));
         followed.done(&KEY, EPOCH, at(10));
-        assert_eq!(followed.failed(&KEY, EPOCH, Uptime(0), LONGEST), 0);
+        assert_eq!(followed.failed(&KEY, EPOCH, Uptime(0), MAX_BACKOFF_MS), 0);
         assert_eq!(
             followed.unknown(Uptime(0)),
             [(KEY, EPOCH + 1)],
@@ -519,7 +530,7 @@ mod tests {
         assert_eq!(followed.news(), []);
         followed.done(&KEY, EPOCH, at(11));
         assert_eq!(followed.news(), [(KEY, Some(asked(11)))]);
-        followed.failed(&KEY, EPOCH, Uptime(0), LONGEST);
+        followed.failed(&KEY, EPOCH, Uptime(0), MAX_BACKOFF_MS);
         assert_eq!(followed.news(), [(KEY, None)]);
         followed.found(&KEY, EPOCH, at(11));
         assert_eq!(followed.news(), [(KEY, Some(asked(11)))]);

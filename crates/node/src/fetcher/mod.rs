@@ -11,7 +11,7 @@ mod task;
 use crate::fetcher::followed::{Followed, Key};
 use crate::fetcher::task::Fetcher;
 use crate::replication::brokers::Brokers;
-use crate::replication::hosting::Hosting;
+use crate::replication::replica_manager::ReplicaManager;
 use crate::replication::replicas::Replicas;
 use arc_swap::ArcSwap;
 use ottla_base::clock::SharedClock;
@@ -89,14 +89,14 @@ pub struct Fetchers {
 impl Fetchers {
     /// No fetcher runs yet: `follow` assigns partitions, and `begin` lets the tasks start.
     pub fn new(
-        hosting: &Hosting,
+        replica_manager: &ReplicaManager,
         clock: SharedClock,
         config: impl Fn() -> Arc<BrokerConfig> + Send + Sync + 'static,
     ) -> Fetchers {
         let around = Surroundings {
-            node_id: hosting.node_id,
-            replicas: hosting.replicas.clone(),
-            brokers: hosting.brokers.clone(),
+            node_id: replica_manager.node_id,
+            replicas: replica_manager.replicas.clone(),
+            brokers: replica_manager.brokers.clone(),
             clock,
             config: Box::new(config),
             image: ArcSwap::default(),

@@ -1,13 +1,13 @@
 //! Builds the requests that a follower sends to its leader.
 
-use crate::fetcher::followed::{Asked, Key};
-use crate::fetcher::session::Questions;
+use crate::fetcher::followed::{Key, RequestedPartition};
+use crate::fetcher::session::FetchContent;
 use compact_str::CompactString;
 use ottla_base::clock::Uptime;
 use ottla_base::config::BrokerConfig;
 use ottla_base::types::{LeaderEpoch, Offset, PartitionId};
-use ottla_schema::fetch_request::{FetchPartition, FetchRequest, FetchTopic, ForgottenTopic, ReplicaState};
-use ottla_schema::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
+use ottla_messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic, ForgottenTopic, ReplicaState};
+use ottla_messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
 
 /// Special timestamps of ListOffsets.
 pub const LATEST: i64 = -1;
@@ -16,17 +16,17 @@ pub const EARLIEST: i64 = -2;
 /// The follower's identity. The leader compares the broker epoch, so that a follower that has restarted meanwhile does
 /// not count as in sync (KIP-903).
 #[derive(Clone, Copy, Debug)]
-pub struct Asker {
+pub struct FollowerIdentity {
     pub node_id: i32,
     pub broker_epoch: i64,
 }
 
-impl Asker {
+impl FollowerIdentity {
     /// Builds a fetch request. The leader should answer before `until`, because the next request is due then.
     pub fn fetch(
         self,
         config: &BrokerConfig,
-        questions: Questions,
+        questions: FetchContent,
         now: Uptime,
         until: Option<Uptime>,
     ) -> FetchRequest {
@@ -93,8 +93,8 @@ impl Asker {
 pub const BEHIND_ALL_LOGS: Offset = Offset::MAX;
 
 /// The entry for one partition. The fetch offset also tells the leader how far this replica has come.
-fn partition(index: PartitionId, asked: Asked, most_bytes: i32) -> FetchPartition {
-    let Asked { leader_epoch, standing } = asked;
+fn partition(index: PartitionId, asked: RequestedPartition, most_bytes: i32) -> FetchPartition {
+    let RequestedPartition { leader_epoch, standing } = asked;
     if standing.is_to_be_cut || standing.is_start_unchecked {
         // If it requested the end of its log, this replica could join the ISR, be elected, and then bring back records
         // that must be truncated, or lack those before its start.
@@ -137,12 +137,12 @@ fn forgotten(keys: Vec<Key>) -> Vec<ForgottenTopic> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::replication::following::Standing;
+    use crate::replication::follower::FollowerProgress;
 
     #[test]
     fn a_damaged_replica_does_not_claim_any_records() {
         for (is_to_be_cut, offset, epoch) in [(false, 7, 3), (true, BEHIND_ALL_LOGS, -1)] {
-            let standing = Standing {
+            let standing = FollowerProgress {
                 end: 7,
                 is_to_be_cut,
                 is_start_unchecked: false,
@@ -150,7 +150,7 @@ mod tests {
                 log_start: 0,
                 high_watermark: 5,
             };
-            let asked = Asked {
+            let asked = RequestedPartition {
                 leader_epoch: 4,
                 standing,
             };

@@ -3,7 +3,7 @@
 //! The first request has epoch 0 and names all partitions. If the leader creates a session, its response has the id,
 //! and each later request increases the epoch by one. After an error the follower starts again with epoch 0.
 
-use crate::fetcher::followed::{Asked, Key};
+use crate::fetcher::followed::{Key, RequestedPartition};
 use std::collections::HashMap;
 
 /// The session id in the response of a leader that keeps no session.
@@ -18,16 +18,16 @@ pub struct Session {
     /// The epoch of the next request.
     epoch: i32,
     /// The latest request for each partition in the session.
-    asked: HashMap<Key, Asked>,
+    asked: HashMap<Key, RequestedPartition>,
 }
 
 /// The content of the next fetch request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Questions {
+pub struct FetchContent {
     pub session_id: i32,
     pub session_epoch: i32,
     /// The partitions that are new in the session, or whose request has changed.
-    pub ask: Vec<(Key, Asked)>,
+    pub ask: Vec<(Key, RequestedPartition)>,
     /// The partitions that the leader should remove from the session.
     pub forget: Vec<Key>,
 }
@@ -39,13 +39,13 @@ impl Session {
     }
 
     /// Starts a session with all partitions; `None` if there are none.
-    pub fn begin(&mut self, all: Vec<(Key, Asked)>) -> Option<Questions> {
+    pub fn begin(&mut self, all: Vec<(Key, RequestedPartition)>) -> Option<FetchContent> {
         self.asked = all.iter().copied().collect();
         self.questions(all, Vec::new())
     }
 
     /// Continues the session with changed partitions; `None` if nothing is fetched any more.
-    pub fn go_on(&mut self, news: Vec<(Key, Option<Asked>)>) -> Option<Questions> {
+    pub fn go_on(&mut self, news: Vec<(Key, Option<RequestedPartition>)>) -> Option<FetchContent> {
         let (mut ask, mut forget) = (Vec::new(), Vec::new());
         for (key, asked) in news {
             let known = match asked {
@@ -63,9 +63,9 @@ impl Session {
 
     /// Returns `None` if there is nothing to fetch and nothing to forget. A request without any change is still needed,
     /// because it fetches all partitions of the session.
-    fn questions(&self, ask: Vec<(Key, Asked)>, forget: Vec<Key>) -> Option<Questions> {
+    fn questions(&self, ask: Vec<(Key, RequestedPartition)>, forget: Vec<Key>) -> Option<FetchContent> {
         let is_something = !self.asked.is_empty() || !forget.is_empty();
-        is_something.then_some(Questions {
+        is_something.then_some(FetchContent {
             session_id: self.id,
             session_epoch: self.epoch,
             ask,
@@ -79,7 +79,7 @@ impl Session {
     }
 
     /// The request for this partition as the leader remembers it. It may have been sent many fetches ago.
-    pub fn asked(&self, key: &Key) -> Option<&Asked> {
+    pub fn asked(&self, key: &Key) -> Option<&RequestedPartition> {
         self.asked.get(key)
     }
 
@@ -101,11 +101,11 @@ impl Session {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::replication::following::Standing;
+    use crate::replication::follower::FollowerProgress;
     use ottla_base::types::Uuid;
 
-    fn at(index: i32, end: i64) -> (Key, Asked) {
-        let standing = Standing {
+    fn at(index: i32, end: i64) -> (Key, RequestedPartition) {
+        let standing = FollowerProgress {
             end,
             is_to_be_cut: false,
             is_start_unchecked: false,
@@ -114,11 +114,11 @@ mod tests {
             high_watermark: 0,
         };
         let leader_epoch = 0;
-        ((Uuid::ONE, index), Asked { leader_epoch, standing })
+        ((Uuid::ONE, index), RequestedPartition { leader_epoch, standing })
     }
 
-    fn questions(id: i32, epoch: i32, ask: &[(Key, Asked)], forget: &[Key]) -> Option<Questions> {
-        Some(Questions {
+    fn questions(id: i32, epoch: i32, ask: &[(Key, RequestedPartition)], forget: &[Key]) -> Option<FetchContent> {
+        Some(FetchContent {
             session_id: id,
             session_epoch: epoch,
             ask: ask.to_vec(),
@@ -132,7 +132,7 @@ mod tests {
         let all = [at(0, 5), at(1, 5)];
         assert_eq!(session.begin(all.to_vec()), questions(0, 0, &all, &[]));
         session.answered(7);
-        let news = |(key, asked): (Key, Asked)| (key, Some(asked));
+        let news = |(key, asked): (Key, RequestedPartition)| (key, Some(asked));
         assert_eq!(
             session.go_on(vec![news(at(0, 6)), news(at(1, 5))]),
             questions(7, 1, &[at(0, 6)], &[])

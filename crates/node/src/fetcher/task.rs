@@ -3,11 +3,11 @@
 //! Each round looks up the logs of new partitions, sends one Fetch request, and processes its response. An error of a
 //! partition pauses only that partition. If the whole request fails, the fetcher pauses and begins a new fetch session.
 
-use crate::fetcher::followed::{Asked, Key, Meaning, Range, Reset, pause};
-use crate::fetcher::requests::Asker;
-use crate::fetcher::session::{Questions, Session};
+use crate::fetcher::followed::{Key, NextAction, Range, RequestedPartition, Reset, pause};
+use crate::fetcher::requests::FollowerIdentity;
+use crate::fetcher::session::{FetchContent, Session};
 use crate::fetcher::{FetcherKey, Post, Surroundings, requests};
-use crate::replication::following::Standing;
+use crate::replication::follower::FollowerProgress;
 use crate::replication::partition::Partition;
 use compact_str::CompactString;
 use ottla_base::blocking::may_take_long;
@@ -15,10 +15,10 @@ use ottla_base::clock::{SharedClock, Uptime, milliseconds};
 use ottla_base::config::BrokerConfig;
 use ottla_base::record::validate::Rejection;
 use ottla_base::types::{ErrorCode, LeaderEpoch, Offset};
+use ottla_client::peers::broker::RemoteBroker;
 use ottla_decisions::metadata::{Image, MetadataVersion};
-use ottla_remote::peers::broker::RemoteBroker;
-use ottla_schema::fetch_response::{FetchResponse, PartitionData};
-use ottla_schema::list_offsets_response::ListOffsetsResponse;
+use ottla_messages::fetch_response::{FetchResponse, PartitionData};
+use ottla_messages::list_offsets_response::ListOffsetsResponse;
 use std::collections::HashMap;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -37,7 +37,7 @@ const BEFORE_NEWCOMERS: Duration = Duration::from_millis(10);
 /// Additional wait for each partition in the request, because the whole request must be sent again.
 const PER_PARTITION: Duration = Duration::from_micros(100);
 /// Time limit for looking up logs between two requests. Creating thousands of them would stop the replication of the others.
-const LONGEST_LOOK_MS: i64 = 50;
+const MAX_CHECK_INTERVAL_MS: i64 = 50;
 /// Number of failures before a problem is logged. A few are normal, because brokers learn of a metadata change at
 /// different times.
 const PASSING: u32 = 10;
@@ -63,7 +63,7 @@ pub struct Fetcher {
 /// What was requested for a partition, and the response.
 struct PartitionAnswer {
     key: Key,
-    asked: Asked,
+    asked: RequestedPartition,
     data: PartitionData,
 }
 
@@ -120,14 +120,14 @@ impl Fetcher {
                 Ok(standing) => self.post.followed.lock().found(&key, epoch, standing),
                 failed => self.settle(&key, epoch, failed),
             }
-            if self.now() - began > LONGEST_LOOK_MS {
+            if self.now() - began > MAX_CHECK_INTERVAL_MS {
                 break;
             }
         }
     }
 
     /// The next request, if there is one, and the time at which the one after that is due.
-    fn next(&mut self, now: Uptime) -> (Option<Questions>, Option<Uptime>) {
+    fn next(&mut self, now: Uptime) -> (Option<FetchContent>, Option<Uptime>) {
         let throttle = &self.around.brokers.throttles.follower;
         let free_at = throttle.free_at(now);
         let mut followed = self.post.followed.lock();
@@ -156,7 +156,7 @@ impl Fetcher {
     }
 
     /// Sends one request and processes the response. An error means that the request has failed as a whole.
-    async fn fetch(&mut self, questions: Questions, now: Uptime, until: Option<Uptime>) -> io::Result<()> {
+    async fn fetch(&mut self, questions: FetchContent, now: Uptime, until: Option<Uptime>) -> io::Result<()> {
         let (image, config) = (self.around.image(), (self.around.config)());
         let request = self.asker().fetch(&config, questions, now, until);
         let version = MetadataVersion::replica_fetch_version;
@@ -207,15 +207,15 @@ impl Fetcher {
 
     /// The identity for the next request. The broker epoch is read each time, because it changes if the broker
     /// registers again.
-    fn asker(&self) -> Asker {
-        Asker {
+    fn asker(&self) -> FollowerIdentity {
+        FollowerIdentity {
             node_id: self.around.node_id,
             broker_epoch: self.broker_epoch.load(Ordering::Relaxed),
         }
     }
 
     /// Processes a response. Returns the partitions whose requested offset the leader does not have.
-    fn take_in(&mut self, response: FetchResponse) -> Vec<(Key, Asked)> {
+    fn take_in(&mut self, response: FetchResponse) -> Vec<(Key, RequestedPartition)> {
         let mut answers = Vec::new();
         let mut bytes = 0;
         for topic in response.responses {
@@ -234,8 +234,8 @@ impl Fetcher {
             for PartitionAnswer { key, asked, data } in answers {
                 let meaning = self.post.followed.lock().read(&key, &asked, data);
                 match meaning {
-                    Meaning::Outdated => outdated = true,
-                    Meaning::OutOfRange => lost.push((key, asked)),
+                    NextAction::Outdated => outdated = true,
+                    NextAction::OutOfRange => lost.push((key, asked)),
                     meaning => outdated |= !self.obey(&key, &asked, meaning),
                 }
             }
@@ -256,11 +256,11 @@ impl Fetcher {
     /// Changes the log of one partition as the response demands. A response that should have changed the log but did
     /// not counts as a failure, because the same request would otherwise be repeated without a pause. Returns `false` if the
     /// response came too late for its leader epoch.
-    fn obey(&self, key: &Key, asked: &Asked, meaning: Meaning) -> bool {
+    fn obey(&self, key: &Key, asked: &RequestedPartition, meaning: NextAction) -> bool {
         let (epoch, now) = (asked.leader_epoch, self.around.clock.now());
         let throttle = &self.around.brokers.throttles.follower;
         let done = self.act(key, |partition| match meaning {
-            Meaning::Append(ref fetched) => {
+            NextAction::Append(ref fetched) => {
                 let standing = partition.append_fetched(epoch, fetched, now)?;
                 if throttle.concerns(key.0, key.1) {
                     throttle.copied(fetched.records.len() as u64, self.now());
@@ -274,7 +274,7 @@ impl Fetcher {
                     ))
                 }
             }
-            Meaning::Cut(diverging) => {
+            NextAction::Cut(diverging) => {
                 let standing = may_take_long(|| partition.cut_diverging(epoch, diverging, now))?;
                 tell_cut(partition, &asked.standing, &standing);
                 if standing != asked.standing {
@@ -286,13 +286,13 @@ impl Fetcher {
                     ))
                 }
             }
-            Meaning::Compare(theirs, committed) => match partition.answer_comparison(epoch, theirs, committed)? {
+            NextAction::Compare(theirs, committed) => match partition.answer_comparison(epoch, theirs, committed)? {
                 standing if standing != asked.standing => Ok(standing),
                 _ => Err(Rejection::new(ErrorCode::NotLeaderOrFollower, "it does not serve yet")),
             },
-            Meaning::CopyAgain => may_take_long(|| partition.copy_again(epoch, now)),
-            Meaning::Refused(error) => Err(Rejection::new(error, error.name())),
-            Meaning::Outdated | Meaning::OutOfRange => partition.standing(epoch),
+            NextAction::CopyAgain => may_take_long(|| partition.copy_again(epoch, now)),
+            NextAction::Refused(error) => Err(Rejection::new(error, error.name())),
+            NextAction::Outdated | NextAction::OutOfRange => partition.standing(epoch),
         });
         let done = done.or_else(|rejection| match rejection.code {
             ErrorCode::CorruptMessage => self.act(key, |partition| {
@@ -300,11 +300,11 @@ impl Fetcher {
             }),
             _ => Err(rejection),
         });
-        let is_late = matches!(meaning, Meaning::Append(_))
+        let is_late = matches!(meaning, NextAction::Append(_))
             && matches!(&done, Err(rejection) if rejection.code == ErrorCode::FencedLeaderEpoch);
         match done {
             // This is no progress, so the pauses keep growing.
-            Ok(standing) if matches!(meaning, Meaning::Compare(..)) => {
+            Ok(standing) if matches!(meaning, NextAction::Compare(..)) => {
                 self.post.followed.lock().found(key, epoch, standing)
             }
             done => self.settle(key, epoch, done),
@@ -316,8 +316,8 @@ impl Fetcher {
     fn act(
         &self,
         key: &Key,
-        act: impl FnOnce(&Partition) -> Result<Standing, Rejection>,
-    ) -> Result<Standing, Rejection> {
+        act: impl FnOnce(&Partition) -> Result<FollowerProgress, Rejection>,
+    ) -> Result<FollowerProgress, Rejection> {
         let act_alone = || {
             // After a change of `num.replica.fetchers`, two fetchers know this log in the same leader epoch. The old one could
             // remove what the new one has copied. So it checks under the claim that it has not been replaced.
@@ -342,7 +342,7 @@ impl Fetcher {
 
     /// Stores the new state of a log, or pauses the partition after a failure. A series of failures is logged at most
     /// once.
-    fn settle(&self, key: &Key, epoch: LeaderEpoch, done: Result<Standing, Rejection>) {
+    fn settle(&self, key: &Key, epoch: LeaderEpoch, done: Result<FollowerProgress, Rejection>) {
         let rejection = match done {
             Ok(standing) => return self.post.followed.lock().done(key, epoch, standing),
             Err(rejection) => rejection,
@@ -363,7 +363,12 @@ impl Fetcher {
     }
 
     /// Asks the leader for the start and end of its logs, and adjusts the local logs to them.
-    async fn find_ranges(&mut self, lost: Vec<(Key, Asked)>, image: &Image, config: &BrokerConfig) -> io::Result<()> {
+    async fn find_ranges(
+        &mut self,
+        lost: Vec<(Key, RequestedPartition)>,
+        image: &Image,
+        config: &BrokerConfig,
+    ) -> io::Result<()> {
         let mut named: Vec<_> = lost
             .iter()
             .filter_map(|(key, asked)| {
@@ -485,7 +490,7 @@ fn passes(error: ErrorCode) -> bool {
 }
 
 /// Logs a truncation. It is a warning if committed records are lost, as after an unclean leader election.
-fn tell_cut(partition: &Partition, before: &Standing, after: &Standing) {
+fn tell_cut(partition: &Partition, before: &FollowerProgress, after: &FollowerProgress) {
     let name = format!("{}-{}", partition.topic, partition.index);
     let (from, to) = (before.end, after.end);
     if after.end < before.high_watermark {

@@ -11,7 +11,7 @@ use ottla_base::record::{BatchBuilder, BatchSpec};
 use ottla_base::types::{Offset, Timestamp};
 use ottla_decisions::metadata::MetadataRecord;
 use ottla_decisions::raft::epoch::{VoterSet, voter};
-use ottla_schema::voters_record;
+use ottla_messages::voters_record;
 
 /// Formats a record like Kafka's storage tool, but hides the keys of credentials.
 pub fn shown(record: &MetadataRecord) -> String {
@@ -92,7 +92,7 @@ mod tests {
     use super::*;
     use ottla_base::types::Uuid;
     use ottla_decisions::metadata::MetadataVersion;
-    use ottla_schema::feature_level_record::FeatureLevelRecord;
+    use ottla_messages::feature_level_record::FeatureLevelRecord;
 
     fn bytes(hex: &str) -> Vec<u8> {
         let digits: Vec<u8> = hex.bytes().filter(|byte| !byte.is_ascii_whitespace()).collect();

@@ -131,7 +131,7 @@ impl Feature {
 
 /// The options for formatting that concern features.
 #[derive(Clone, Debug, Default)]
-pub struct Wishes {
+pub struct FeatureOptions {
     /// `--release-version`; `None` for the default release.
     pub release: Option<MetadataVersion>,
     /// Levels from `--feature`, by name. Features that are not listed get the default of the release.
@@ -143,7 +143,7 @@ pub struct Wishes {
 }
 
 /// Decides the release and the level of every feature, including `metadata.version` and `kraft.version`.
-pub fn decide(wishes: &Wishes) -> Result<(MetadataVersion, BTreeMap<String, i16>), FormatError> {
+pub fn decide(wishes: &FeatureOptions) -> Result<(MetadataVersion, BTreeMap<String, i16>), FormatError> {
     let release = decide_release(wishes)?;
     if let Some(name) = wishes
         .levels
@@ -171,7 +171,7 @@ pub fn decide(wishes: &Wishes) -> Result<(MetadataVersion, BTreeMap<String, i16>
 }
 
 /// The release: from `--release-version`, from a level for `metadata.version`, or else the default one.
-fn decide_release(wishes: &Wishes) -> Result<MetadataVersion, FormatError> {
+fn decide_release(wishes: &FeatureOptions) -> Result<MetadataVersion, FormatError> {
     let release = match (wishes.levels.get(feature::METADATA_VERSION), wishes.release) {
         (Some(_), Some(_)) => {
             return Err(FormatError::new(
@@ -217,19 +217,19 @@ fn decide_kraft(wished: Option<i16>, dynamic: bool) -> Result<i16, FormatError> 
 mod tests {
     use super::*;
 
-    fn wishes(levels: &[(&str, i16)]) -> Wishes {
+    fn wishes(levels: &[(&str, i16)]) -> FeatureOptions {
         let levels = levels
             .iter()
             .map(|(name, level)| ((*name).to_owned(), *level))
             .collect();
-        Wishes {
+        FeatureOptions {
             levels,
             dynamic_quorum: true,
-            ..Wishes::default()
+            ..FeatureOptions::default()
         }
     }
 
-    fn shown(wishes: &Wishes) -> Result<String, String> {
+    fn shown(wishes: &FeatureOptions) -> Result<String, String> {
         let (_, levels) = decide(wishes).map_err(|error| error.0)?;
         Ok(levels.values().map(i16::to_string).collect::<Vec<_>>().join(" "))
     }
@@ -245,20 +245,20 @@ mod tests {
         ] {
             let release = Some(release_of_name(name, false).expect(name));
             assert_eq!(
-                shown(&Wishes { release, ..wishes(&[]) }),
+                shown(&FeatureOptions { release, ..wishes(&[]) }),
                 Ok(levels.to_owned()),
                 "{name}"
             );
         }
         assert_eq!(
-            shown(&Wishes {
+            shown(&FeatureOptions {
                 dynamic_quorum: false,
                 ..wishes(&[])
             }),
             Ok("1 1 0 30 1 1 2".to_owned())
         );
         assert_eq!(
-            shown(&Wishes {
+            shown(&FeatureOptions {
                 unstable: true,
                 ..wishes(&[])
             }),
@@ -296,12 +296,12 @@ mod tests {
             shown(&wishes(&[("kraft.version", 0)]))
                 .is_err_and(|said| said.starts_with("Cannot set kraft.version to 0 if"))
         );
-        let fixed = Wishes {
+        let fixed = FeatureOptions {
             dynamic_quorum: false,
             ..wishes(&[("kraft.version", 1)])
         };
         assert!(shown(&fixed).is_err_and(|said| said.starts_with("Cannot set kraft.version to 1 unless")));
-        let both = Wishes {
+        let both = FeatureOptions {
             release: Some(MetadataVersion::LATEST),
             ..wishes(&[("metadata.version", 30)])
         };

@@ -32,7 +32,7 @@ impl World<'_> {
     /// Calls `act` with the time and the random numbers of this machine.
     pub fn with<T>(act: impl FnOnce(&mut World<'_>) -> T) -> T {
         let mut random = |bytes: &mut [u8]| {
-            if let Err(error) = system::fill_by_chance(bytes) {
+            if let Err(error) = system::fill_random(bytes) {
                 panic!("the operating system gives no random numbers: {error}");
             }
         };

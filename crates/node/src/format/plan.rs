@@ -1,14 +1,14 @@
 //! Decides what formatting will write, before it writes anything.
 
 use crate::format::error::FormatError;
-use crate::format::features::Wishes;
+use crate::format::features::FeatureOptions;
 use crate::format::voters::Voter;
 use crate::format::{World, features};
 use ottla_base::config::BrokerConfig;
 use ottla_base::types::NodeId;
 use ottla_decisions::metadata::{MetadataRecord, MetadataVersion, feature};
-use ottla_schema::feature_level_record::FeatureLevelRecord;
-use ottla_schema::user_scram_credential_record::UserScramCredentialRecord;
+use ottla_messages::feature_level_record::FeatureLevelRecord;
+use ottla_messages::user_scram_credential_record::UserScramCredentialRecord;
 use std::collections::BTreeSet;
 
 /// What to write into which log dirs.
@@ -35,7 +35,7 @@ pub struct Plan {
 impl Plan {
     /// A plan for the log dirs in the configuration, with the feature levels that follow from `wishes`. It has no
     /// voters and no credentials yet.
-    pub fn new(config: &BrokerConfig, cluster_id: String, wishes: &Wishes) -> Result<Plan, FormatError> {
+    pub fn new(config: &BrokerConfig, cluster_id: String, wishes: &FeatureOptions) -> Result<Plan, FormatError> {
         let (release, levels) = features::decide(wishes)?;
         let level = |name: &str| levels.get(name).copied().unwrap_or(0);
         let level_record = |name: &str| {
@@ -70,10 +70,10 @@ impl Plan {
 
     /// The plan for a node whose log dirs are empty when it starts. A controller becomes the only voter.
     pub fn of_its_own(config: &BrokerConfig, world: &mut World<'_>) -> Result<Plan, FormatError> {
-        let wishes = Wishes {
+        let wishes = FeatureOptions {
             unstable: config.unstable_feature_versions(),
             dynamic_quorum: config.voters.is_empty(),
-            ..Wishes::default()
+            ..FeatureOptions::default()
         };
         let mut plan = Plan::new(config, world.fresh_id().to_string(), &wishes)?;
         if config.roles.controller && config.voters.is_empty() {

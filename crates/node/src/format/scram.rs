@@ -8,13 +8,13 @@ use crate::format::error::FormatError;
 use bytes::Bytes;
 use ottla_base::types::from_base64;
 use ottla_decisions::auth::scram::Mechanism;
-use ottla_schema::user_scram_credential_record::UserScramCredentialRecord;
+use ottla_messages::user_scram_credential_record::UserScramCredentialRecord;
 use std::collections::BTreeMap;
 
 /// Kafka's minimum for both mechanisms, and its default.
-const LEAST_ITERATIONS: i32 = 4096;
+const MIN_ITERATIONS: i32 = 4096;
 /// Kafka's maximum for both mechanisms.
-const MOST_ITERATIONS: i32 = 16_384;
+const MAX_ITERATIONS: i32 = 16_384;
 
 /// Reads `SCRAM-SHA-256=[name=alice,password=secret]` and computes the credential.
 pub fn parse(argument: &str, world: &mut World<'_>) -> Result<UserScramCredentialRecord, FormatError> {
@@ -88,7 +88,7 @@ fn credential(
         Some(text) => text
             .parse()
             .map_err(|_| FormatError(format!("Failed to parse iterations count: {text}")))?,
-        None => LEAST_ITERATIONS,
+        None => MIN_ITERATIONS,
     };
     let (password, salted) = (given.remove("password"), given.remove("saltedpassword"));
     let secret = secret(password, salted, salt.is_some())?;
@@ -148,8 +148,8 @@ fn check_iterations(mechanism: Mechanism, iterations: i32) -> Result<(), FormatE
         )))
     };
     match iterations {
-        few if few < LEAST_ITERATIONS => refuse(">=", LEAST_ITERATIONS),
-        many if many > MOST_ITERATIONS => refuse("<=", MOST_ITERATIONS),
+        few if few < MIN_ITERATIONS => refuse(">=", MIN_ITERATIONS),
+        many if many > MAX_ITERATIONS => refuse("<=", MAX_ITERATIONS),
         _ => Ok(()),
     }
 }

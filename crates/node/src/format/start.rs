@@ -12,7 +12,7 @@ use ottla_base::config::BrokerConfig;
 use ottla_disk::storage::meta_properties::MetaProperties;
 use ottla_disk::storage::replace::replace;
 use ottla_disk::storage::{checkpoint, meta_properties};
-use ottla_schema::user_scram_credential_record::UserScramCredentialRecord;
+use ottla_messages::user_scram_credential_record::UserScramCredentialRecord;
 use std::net::{ToSocketAddrs, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::{fs, io};

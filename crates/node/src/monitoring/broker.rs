@@ -3,7 +3,7 @@
 //! They are computed for each request from the partitions on this broker and the metadata image. The ISR is the one
 //! that the controller has confirmed.
 
-use crate::monitoring::Watched;
+use crate::monitoring::MonitoredNode;
 use crate::monitoring::exposition::Exposition;
 use crate::monitoring::exposition::Kind::{Counter, Gauge};
 use crate::replication::partition::Partition;
@@ -45,7 +45,7 @@ impl Hosted {
 }
 
 /// Writes all metrics of the broker role. Partitions whose logs are offline or not created yet are left out.
-pub fn write(watched: &Watched, exposition: &mut Exposition) {
+pub fn write(watched: &MonitoredNode, exposition: &mut Exposition) {
     let services = &watched.services;
     let image = services.metadata.image();
     let hosted = services.partitions.replicas.all().into_iter().filter_map(|partition| {
@@ -63,7 +63,7 @@ pub fn write(watched: &Watched, exposition: &mut Exposition) {
     hosted.sort_by(|a, b| (&a.partition.topic, a.partition.index).cmp(&(&b.partition.topic, b.partition.index)));
     write_totals(&hosted, exposition);
     write_partitions(&hosted, exposition);
-    write_traffic(&services.partitions.hosting.brokers.topics.all(), exposition);
+    write_traffic(&services.partitions.replica_manager.brokers.topics.all(), exposition);
     let mut acknowledged = exposition.family(
         "kafka_server_sharegroupmetrics_recordacknowledgements_total",
         Counter,

@@ -1,6 +1,6 @@
 //! Metrics of the whole cluster, reported by its controller, and of the metadata quorum.
 
-use crate::monitoring::Watched;
+use crate::monitoring::MonitoredNode;
 use crate::monitoring::exposition::Exposition;
 use crate::monitoring::exposition::Kind::{Counter, Gauge};
 use ottla_decisions::metadata::Image;
@@ -8,7 +8,7 @@ use ottla_decisions::raft::replica::RoleName;
 use std::sync::atomic::Ordering;
 
 /// Writes the metrics of the controller and of the quorum. Every node calls this, also one that is only a broker.
-pub fn write(watched: &Watched, exposition: &mut Exposition) {
+pub fn write(watched: &MonitoredNode, exposition: &mut Exposition) {
     let image = watched.services.metadata.image();
     let active = watched.services.controller.quorum.is_active();
     exposition.single(
@@ -71,7 +71,7 @@ fn write_cluster(image: &Image, exposition: &mut Exposition) {
 }
 
 /// This node's view of the metadata quorum.
-fn write_quorum(watched: &Watched, image: &Image, exposition: &mut Exposition) {
+fn write_quorum(watched: &MonitoredNode, image: &Image, exposition: &mut Exposition) {
     let quorum = &watched.services.controller.quorum;
     let status = quorum.status();
     let state = match status.role {

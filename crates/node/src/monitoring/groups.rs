@@ -1,13 +1,13 @@
 //! Metrics of the groups that this broker coordinates, with the names that Strimzi's Kafka Exporter uses.
 
-use crate::monitoring::Watched;
+use crate::monitoring::MonitoredNode;
 use crate::monitoring::exposition::Exposition;
 use crate::monitoring::exposition::Kind::Gauge;
 use crate::services::only;
 use compact_str::CompactString;
 use ottla_base::types::{Offset, PartitionId};
 use ottla_decisions::group::{Command, Filter, Stability};
-use ottla_schema::offset_fetch_request::OffsetFetchRequestGroup;
+use ottla_messages::offset_fetch_request::OffsetFetchRequestGroup;
 use std::collections::HashSet;
 
 /// The committed offset of a group in a partition.
@@ -22,7 +22,7 @@ pub struct Progress {
 
 /// Collects the committed offsets of all groups on this broker. A group whose coordinator fails is left out. While a
 /// coordinator is loading, all groups are.
-pub async fn collect(watched: &Watched) -> Vec<Progress> {
+pub async fn collect(watched: &MonitoredNode) -> Vec<Progress> {
     if !watched.services.metadata.config().roles.broker {
         return Vec::new();
     }
@@ -64,7 +64,7 @@ pub async fn collect(watched: &Watched) -> Vec<Progress> {
 
 /// The high watermark of the local replica minus the committed offset. Other brokers are not asked, so a partition
 /// without a replica here has no lag.
-fn lag(watched: &Watched, topic: &str, partition: PartitionId, offset: Offset) -> Option<Offset> {
+fn lag(watched: &MonitoredNode, topic: &str, partition: PartitionId, offset: Offset) -> Option<Offset> {
     let id = watched.services.metadata.image().topic_id(topic)?;
     let end = watched
         .services

@@ -18,30 +18,30 @@ use tokio::sync::{Semaphore, SemaphorePermit, watch};
 use tokio::time::{sleep, timeout};
 
 /// Maximum number of connections that have sent nothing yet; more wait in the system's queue. They take hardly any memory.
-const MOST_SILENT: u64 = 1_024;
+const MAX_SILENT: u64 = 1_024;
 /// Maximum number of connections whose request is being read or answered.
-const MOST_CONNECTIONS: usize = 64;
+const MAX_CONNECTIONS: usize = 64;
 /// Maximum number of requests that are handled at once, except logins, `/health` and `/metrics`. All other
 /// connections only send or receive, and can be closed to make room.
-const MOST_ANSWERED: usize = 16;
+const MAX_ANSWERED: usize = 16;
 /// The same for `/metrics`. It has its own limit, because requests of the page may wait for brokers that hang.
-const MOST_SCRAPES: usize = 4;
+const MAX_SCRAPES: usize = 4;
 /// The same for logins, so that someone who guesses passwords does not lock out the viewers that are logged in.
-const MOST_LOGINS: usize = 8;
+const MAX_LOGINS: usize = 8;
 /// Maximum size of the body of a POST request.
-const LARGEST_BODY: usize = 256 << 10;
+const MAX_BODY_BYTES: usize = 256 << 10;
 /// Maximum size of the headers. It is large because browsers send the cookies of all programs that ever ran on the same
 /// host.
-const LARGEST_HEAD: usize = 64 << 10;
+const MAX_HEAD_BYTES: usize = 64 << 10;
 /// Maximum number of headers in a request.
-const MOST_HEADERS: usize = 64;
+const MAX_HEADERS: usize = 64;
 /// Time limit for a whole request and its response.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// Time limit for sending a request, and for waiting to be handled, while all connections are in use. A health probe sends
 /// its request as soon as it connects, and never waits. Even with thousands of other clients per second, there is room for it.
-const PATIENCE_TO_ASK: Duration = Duration::from_millis(10);
+const BUSY_REQUEST_TIMEOUT: Duration = Duration::from_millis(10);
 /// Time limit for reading the next piece of a response while all connections are in use.
-const PATIENCE_IN_A_CROWD: Duration = Duration::from_millis(250);
+const BUSY_WRITE_TIMEOUT: Duration = Duration::from_millis(250);
 /// Responses are sent in pieces of this size.
 const PIECE: usize = 64 << 10;
 /// Pause after a failed accept.
@@ -134,7 +134,7 @@ pub trait Site: Clone + Send + Sync + 'static {
 struct Places {
     silent: Arc<Semaphore>,
     /// Time limit for the first byte while all of `silent` are in use.
-    patience_to_begin: Duration,
+    start_timeout: Duration,
     connections: Semaphore,
     turns: Semaphore,
     scrapes: Semaphore,
@@ -144,15 +144,15 @@ struct Places {
 /// Serves until `stop` changes. Each connection gets one response and is closed.
 pub async fn serve(socket: Arc<TcpListener>, site: impl Site, mut stop: watch::Receiver<bool>) {
     let open_files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
-    let silent = (open_files / 32).clamp(16, MOST_SILENT) as usize;
+    let silent = (open_files / 32).clamp(16, MAX_SILENT) as usize;
     let places = Arc::new(Places {
         silent: Arc::new(Semaphore::new(silent)),
         // With more places, each connection gets more time, and the system's queue still moves just as fast.
-        patience_to_begin: PATIENCE_TO_ASK * silent.div_ceil(MOST_CONNECTIONS) as u32,
-        connections: Semaphore::new(MOST_CONNECTIONS),
-        turns: Semaphore::new(MOST_ANSWERED),
-        scrapes: Semaphore::new(MOST_SCRAPES),
-        logins: Semaphore::new(MOST_LOGINS),
+        start_timeout: BUSY_REQUEST_TIMEOUT * silent.div_ceil(MAX_CONNECTIONS) as u32,
+        connections: Semaphore::new(MAX_CONNECTIONS),
+        turns: Semaphore::new(MAX_ANSWERED),
+        scrapes: Semaphore::new(MAX_SCRAPES),
+        logins: Semaphore::new(MAX_LOGINS),
     });
     loop {
         // The semaphore is never closed.
@@ -170,13 +170,13 @@ pub async fn serve(socket: Arc<TcpListener>, site: impl Site, mut stop: watch::R
         let (site, places) = (site.clone(), places.clone());
         system::spawn(async move {
             let serving = async {
-                let first = unless_crowded(&places.silent, places.patience_to_begin, stream.read_u8()).await?;
+                let first = unless_crowded(&places.silent, places.start_timeout, stream.read_u8()).await?;
                 let _connection = places.connections.acquire().await;
                 drop(place);
                 Box::pin(exchange(stream, first, peer.ip().to_canonical(), &site, &places)).await
             };
             // An error means that the client has disconnected, so it can be ignored.
-            let _ = timeout(PATIENCE, serving).await;
+            let _ = timeout(TIMEOUT, serving).await;
         });
     }
 }
@@ -186,7 +186,13 @@ async fn exchange(mut stream: TcpStream, first: u8, peer: IpAddr, site: &impl Si
     let is_loopback = |address: SocketAddr| address.ip().to_canonical().is_loopback();
     let is_local = stream.local_addr().is_ok_and(is_loopback);
     let mut is_head = false;
-    let response = match unless_crowded(&places.connections, PATIENCE_TO_ASK, read(&mut stream, first, peer)).await? {
+    let response = match unless_crowded(
+        &places.connections,
+        BUSY_REQUEST_TIMEOUT,
+        read(&mut stream, first, peer),
+    )
+    .await?
+    {
         Parsed::Request(request) if !request.may_be_answered(is_local, |name| site.is_called(name)) => {
             Response::text(403, "call this node by its address or by its advertised name\n")
         }
@@ -209,7 +215,7 @@ async fn exchange(mut stream: TcpStream, first: u8, peer: IpAddr, site: &impl Si
     let body = if is_head { &[][..] } else { &response.body };
     for piece in body.chunks(PIECE) {
         let writing = stream.write_all(piece);
-        unless_crowded(&places.connections, PATIENCE_IN_A_CROWD, writing).await?;
+        unless_crowded(&places.connections, BUSY_WRITE_TIMEOUT, writing).await?;
     }
     stream.shutdown().await
 }
@@ -218,20 +224,20 @@ impl Places {
     /// Waits until another request may be handled.
     async fn turn<'a>(&self, turns: &'a Semaphore) -> io::Result<SemaphorePermit<'a>> {
         let turn = async { turns.acquire().await.map_err(io::Error::other) };
-        unless_crowded(&self.connections, PATIENCE_TO_ASK, turn).await
+        unless_crowded(&self.connections, BUSY_REQUEST_TIMEOUT, turn).await
     }
 }
 
-/// Runs a step, but gives up if it takes longer than `patience` while all `places` are in use. Otherwise silent
+/// Runs a step, but gives up if it takes longer than `time_limit` while all `places` are in use. Otherwise silent
 /// clients could keep a health probe from getting its response.
 async fn unless_crowded<T>(
     places: &Semaphore,
-    patience: Duration,
+    time_limit: Duration,
     step: impl Future<Output = io::Result<T>>,
 ) -> io::Result<T> {
     let mut step = pin!(step);
     loop {
-        match timeout(patience, &mut step).await {
+        match timeout(time_limit, &mut step).await {
             Ok(done) => return done,
             Err(_) if places.available_permits() == 0 => return Err(io::ErrorKind::TimedOut.into()),
             Err(_) => {}
@@ -284,7 +290,7 @@ enum Parsed {
     Request(Request),
     /// A request with a method that is not served.
     OtherMethod,
-    /// The body is longer than `LARGEST_BODY`.
+    /// The body is longer than `MAX_BODY_BYTES`.
     TooLarge,
     /// The request is not complete yet.
     Partial,
@@ -293,11 +299,11 @@ enum Parsed {
 
 /// Parses a request. The result is `Partial` only while the bytes are within the limits for headers and body.
 fn parse(bytes: &[u8], peer: IpAddr) -> Parsed {
-    let mut headers = [httparse::EMPTY_HEADER; MOST_HEADERS];
+    let mut headers = [httparse::EMPTY_HEADER; MAX_HEADERS];
     let mut request = httparse::Request::new(&mut headers);
     let rest = match request.parse(bytes) {
         Ok(httparse::Status::Complete(length)) => bytes.get(length..).unwrap_or_default(),
-        Ok(httparse::Status::Partial) if bytes.len() < LARGEST_HEAD => return Parsed::Partial,
+        Ok(httparse::Status::Partial) if bytes.len() < MAX_HEAD_BYTES => return Parsed::Partial,
         Ok(httparse::Status::Partial) | Err(_) => return Parsed::Nonsense,
     };
     let method = match request.method {
@@ -308,7 +314,7 @@ fn parse(bytes: &[u8], peer: IpAddr) -> Parsed {
     };
     let headers = Headers(request.headers);
     let body = match headers.get("content-length").map_or(Ok(0), |length| length.parse()) {
-        Ok(length) if length > LARGEST_BODY => return Parsed::TooLarge,
+        Ok(length) if length > MAX_BODY_BYTES => return Parsed::TooLarge,
         Ok(length) => rest.get(..length),
         Err(_) => return Parsed::Nonsense,
     };

@@ -37,7 +37,7 @@ use tokio::sync::watch;
 pub type Connections = Box<dyn Fn() -> Vec<(Arc<str>, usize)> + Send + Sync>;
 
 /// What monitoring needs to know about this node.
-pub struct Watched {
+pub struct MonitoredNode {
     services: Arc<Services>,
     connections: Connections,
     page: Page,
@@ -49,10 +49,10 @@ pub struct Watched {
     window: Mutex<requests::Window>,
 }
 
-impl Watched {
+impl MonitoredNode {
     /// The node counts as not open until `is_open` is set, so `/health` fails while it starts.
-    pub fn new(services: Arc<Services>, connections: Connections, page: Page) -> Watched {
-        Watched {
+    pub fn new(services: Arc<Services>, connections: Connections, page: Page) -> MonitoredNode {
+        MonitoredNode {
             services,
             connections,
             page,
@@ -74,7 +74,7 @@ impl Watched {
 }
 
 /// Serves until `stop` changes.
-pub async fn serve(socket: Arc<TcpListener>, watched: Arc<Watched>, stop: watch::Receiver<bool>) {
+pub async fn serve(socket: Arc<TcpListener>, watched: Arc<MonitoredNode>, stop: watch::Receiver<bool>) {
     http::serve(socket, watched, stop).await;
 }
 
@@ -97,7 +97,7 @@ impl Site for Starting {
     }
 }
 
-impl Site for Arc<Watched> {
+impl Site for Arc<MonitoredNode> {
     fn is_called(&self, name: &str) -> bool {
         let image = self.services.metadata.image();
         let own = image.broker(self.services.metadata.node_id);
@@ -110,7 +110,7 @@ impl Site for Arc<Watched> {
     }
 }
 
-async fn answer(watched: Arc<Watched>, request: Request) -> Response {
+async fn answer(watched: Arc<MonitoredNode>, request: Request) -> Response {
     match request.path.as_str() {
         METRICS => metrics(watched).await,
         HEALTH => health(&watched),
@@ -119,7 +119,7 @@ async fn answer(watched: Arc<Watched>, request: Request) -> Response {
 }
 
 /// A broker is healthy while it serves clients and is not fenced.
-fn health(watched: &Watched) -> Response {
+fn health(watched: &MonitoredNode) -> Response {
     let (image, own) = (watched.services.metadata.image(), watched.services.metadata.node_id);
     let is_fenced = || image.broker(own).is_none_or(|broker| broker.fenced);
     if !watched.is_open.load(Ordering::Relaxed) {
@@ -132,7 +132,7 @@ fn health(watched: &Watched) -> Response {
 }
 
 /// The response for `/metrics`, in Prometheus's text format.
-async fn metrics(watched: Arc<Watched>) -> Response {
+async fn metrics(watched: Arc<MonitoredNode>) -> Response {
     let groups = groups::collect(&watched).await;
     // This takes long with thousands of partitions, so it runs on a blocking thread.
     let written = system::spawn_blocking(move || {

@@ -3,7 +3,7 @@
 //! The exporter is one process for a whole cluster, and its dashboards add up all samples. So each sample comes from
 //! one broker only: that of a partition from its leader, and all others from the unfenced broker with the lowest id.
 
-use crate::monitoring::Watched;
+use crate::monitoring::MonitoredNode;
 use crate::monitoring::exposition::Exposition;
 use crate::monitoring::exposition::Kind::Gauge;
 use ottla_base::types::{Offset, PartitionId};
@@ -19,7 +19,7 @@ struct Reported<'a> {
     offsets: Option<(Offset, Offset)>,
 }
 
-pub fn write(watched: &Watched, exposition: &mut Exposition) {
+pub fn write(watched: &MonitoredNode, exposition: &mut Exposition) {
     let (image, own) = (watched.services.metadata.image(), watched.services.metadata.node_id);
     let serving = image.brokers().filter(|broker| !broker.fenced);
     let reports_cluster = serving.map(|broker| broker.id).min() == Some(own);
@@ -49,7 +49,7 @@ pub fn write(watched: &Watched, exposition: &mut Exposition) {
     write_partitions(&reported, exposition);
 }
 
-fn write_cluster(watched: &Watched, image: &Image, exposition: &mut Exposition) {
+fn write_cluster(watched: &MonitoredNode, image: &Image, exposition: &mut Exposition) {
     let serving = || image.brokers().filter(|broker| !broker.fenced);
     exposition.single("kafka_brokers", Gauge, "Brokers that serve.", serving().count());
     let listener = &watched.services.metadata.config().inter_broker_listener;

@@ -16,7 +16,7 @@ const SMALL_KEPT: usize = 256;
 /// Maximum number of unused large buffers.
 const LARGE_KEPT: usize = 16;
 /// Buffers above this size are freed instead of kept.
-const LARGEST_KEPT: usize = 8 << 20;
+const MAX_KEPT_BYTES: usize = 8 << 20;
 
 /// Unused buffers, shared by all connections.
 #[derive(Default)]
@@ -46,7 +46,7 @@ impl Buffers {
         }
         let (kept, most) = match buffer.capacity() {
             0..=SMALL => (&self.small, SMALL_KEPT),
-            capacity if capacity <= LARGEST_KEPT => (&self.large, LARGE_KEPT),
+            capacity if capacity <= MAX_KEPT_BYTES => (&self.large, LARGE_KEPT),
             _ => return,
         };
         let mut kept = kept.lock();

@@ -2,32 +2,32 @@
 //!
 //! Kafka mutes a connection while it handles a request, and clients rely on that to read their own writes. There is one
 //! exception: while a Produce request waits for followers, the next Produce request is appended. Responses keep the
-//! order of the requests even then (`later.rs`). Small responses to requests that arrived together are sent together,
+//! order of the requests even then (`pending_responses.rs`). Small responses to requests that arrived together are sent together,
 //! unless one of them has to wait for something.
 
 use crate::api;
 use crate::net::budget::Budget;
 use crate::net::buffers::{Buffers, SMALL};
 use crate::net::connection_limits::ConnectionSlot;
-use crate::net::departure::Departure;
-use crate::net::later::Later;
+use crate::net::disconnect::Departure;
 use crate::net::listener::Refused;
+use crate::net::pending_responses::PendingResponses;
 use crate::net::responses::Responses;
 use crate::net::{send, unread};
 use crate::services::Services;
-use crate::session::authentication::{Authentication, Heard, Session};
-use crate::session::harm::Harm;
+use crate::session::authentication::{Authentication, LoginStep, Session};
 use crate::session::memory::LARGE_FRAME;
 use crate::session::outcome::Outcome;
 use crate::session::peer::Peer;
 use crate::session::request_times::Timing;
+use crate::session::stale_requests::StaleRisk;
 use crate::session::{authentication, logins};
 use bytes::{Bytes, BytesMut};
 use ottla_base::clock::milliseconds;
 use ottla_base::system::standard_error::caused_by;
 use ottla_base::system::{Instant, Turns, has_peer_closed};
 use ottla_base::tls::Stream;
-use ottla_schema::writer::Part;
+use ottla_messages::writer::Part;
 use std::future::poll_fn;
 use std::io;
 use std::pin::{Pin, pin};
@@ -190,11 +190,11 @@ impl Connection {
         } else {
             (logins::Outcome::Successful, logins::Outcome::Failed)
         };
-        let patience = match before {
+        let time_limit = match before {
             Some(_) => LOGIN,
-            None => self.place.patience(LOGIN),
+            None => self.place.timeout(LOGIN),
         };
-        let deadline = Instant::now() + patience;
+        let deadline = Instant::now() + time_limit;
         let (users, fresh_id) = (&self.services.security.users, self.services.process.fresh_id);
         let mut authentication = Authentication::new(users, fresh_id, &self.peer, before);
         loop {
@@ -215,8 +215,8 @@ impl Connection {
             };
             let dispatch = |frame| api::answer(&self.services, &self.peer, frame, None);
             match authentication.hear(frame, dispatch).await {
-                Heard::Answer(parts) => self.send_until(deadline, parts).await?,
-                Heard::Enters(parts, session) => {
+                LoginStep::Answer(parts) => self.send_until(deadline, parts).await?,
+                LoginStep::Enters(parts, session) => {
                     let (address, now) = (self.peer.address.ip(), self.services.process.clock.uptime());
                     let delay = self
                         .services
@@ -230,11 +230,11 @@ impl Connection {
                     self.send_until(deadline, parts).await?;
                     return Ok(Some(session));
                 }
-                Heard::Leaves(reason) => {
+                LoginStep::Leaves(reason) => {
                     info!(peer = %self.peer.address, "closing in the middle of a login: {reason}");
                     return Ok(None);
                 }
-                Heard::Refused(parts, reason) => {
+                LoginStep::Refused(parts, reason) => {
                     let (peer, listener) = (self.peer.address, &self.peer.listener);
                     if self.refused.is_news(peer.ip(), reason.clone()) {
                         warn!(%peer, %listener, "Failed authentication ({reason})")
@@ -262,7 +262,7 @@ impl Connection {
     async fn serve_frames(&self, mut incoming: Incoming, mut session: Option<Session>) -> Result<(), Failure> {
         // `unsent` has finished responses that wait to share a write with the next one. `later` has responses that wait
         // for followers, and those behind them.
-        let (mut unsent, mut later) = (Responses::default(), Later::default());
+        let (mut unsent, mut later) = (Responses::default(), PendingResponses::default());
         let (mut peer, clock) = (self.peer.clone(), &*self.services.process.clock);
         let mut departure = Departure::new(clock);
         loop {
@@ -288,7 +288,7 @@ impl Connection {
                 self.send_next(&mut later).await?;
             }
             let Some(frame) = next? else { return Ok(()) };
-            departure.harm = Harm::of(&frame);
+            departure.risk = StaleRisk::of(&frame);
             if departure.is_abandoned(self.stream.socket(), clock) {
                 return Ok(self.send(&mut unsent).await?);
             }
@@ -334,7 +334,7 @@ impl Connection {
                 // The pending responses also contain the throttle time, so they are sent before the connection is
                 // muted.
                 self.send_all(&mut later).await?;
-                self.patiently(sleep(peer.silence())).await?;
+                self.with_timeout(sleep(peer.silence())).await?;
             }
             departure.note_presence(self.stream.socket(), clock);
             // The response may wait and be sent together with the next one, unless requests of other clients could
@@ -349,7 +349,7 @@ impl Connection {
 
     /// Closes an idle connection after `connections.max.idle.ms`, as Kafka does, even if the client asked for a longer
     /// wait: it may be gone, and would keep its connection slot.
-    async fn patiently<T>(&self, waiting: impl Future<Output = T>) -> Result<T, Failure> {
+    async fn with_timeout<T>(&self, waiting: impl Future<Output = T>) -> Result<T, Failure> {
         let mut waiting = pin!(waiting);
         tokio::select! {
             biased;
@@ -390,13 +390,13 @@ impl Connection {
     }
 
     /// Waits for the oldest pending response and sends it, together with those that are ready behind it.
-    async fn send_next(&self, later: &mut Later) -> Result<(), Failure> {
-        self.patiently(later.next()).await?;
+    async fn send_next(&self, later: &mut PendingResponses) -> Result<(), Failure> {
+        self.with_timeout(later.next()).await?;
         Ok(self.send(&mut later.leaving).await?)
     }
 
     /// Waits for all pending responses and sends them.
-    async fn send_all(&self, later: &mut Later) -> Result<(), Failure> {
+    async fn send_all(&self, later: &mut PendingResponses) -> Result<(), Failure> {
         while !later.is_empty() {
             self.send_next(later).await?;
         }
@@ -411,7 +411,7 @@ impl Connection {
     }
 
     /// Runs `doing`, and sends pending responses as soon as they are ready.
-    async fn meanwhile<T>(&self, later: &mut Later, doing: impl Future<Output = T>) -> io::Result<T> {
+    async fn meanwhile<T>(&self, later: &mut PendingResponses, doing: impl Future<Output = T>) -> io::Result<T> {
         if later.is_empty() {
             return Ok(doing.await);
         }
@@ -456,11 +456,11 @@ impl Connection {
         if api::may_answer_much(&frame) {
             unread::ANSWERS.has_room().await;
         }
-        let harm = departure.harm;
-        let needs_client = harm == Some(Harm::UsesUpDelivery);
-        let ends_unattended = harm == Some(Harm::UndoesLaterChange) || api::holds_much_memory(&frame);
+        let risk = departure.risk;
+        let needs_client = risk == Some(StaleRisk::UsesUpDelivery);
+        let ends_unattended = risk == Some(StaleRisk::UndoesLaterChange) || api::holds_much_memory(&frame);
         let mut leaving = ends_unattended.then(|| Box::pin(self.client_leaves()));
-        let may_be_overtaken = harm.is_some() && frame.len() > LARGE_FRAME;
+        let may_be_overtaken = risk.is_some() && frame.len() > LARGE_FRAME;
         let is_abandoned = may_be_overtaken.then(|| self.departure_check(departure));
         let mut handler = pin!(api::answer(&self.services, peer, frame, is_abandoned));
         let measured = poll_fn(|task| {
@@ -479,7 +479,7 @@ impl Connection {
             }
             Poll::Ready(outcome)
         });
-        let mut answering = pin!(self.patiently(measured));
+        let mut answering = pin!(self.with_timeout(measured));
         if !unsent.is_empty() {
             tokio::select! {
                 biased;

@@ -5,7 +5,7 @@
 //! exceed this limit, up to the system's limit of open files. To make room again, the connections on other listeners
 //! that were idle for longest are closed.
 
-use crate::net::pace::{Pace, Window};
+use crate::net::connection_rate::{ConnectionRate, Window};
 use ottla_base::config::BrokerConfig;
 use ottla_base::config::value::Value;
 use ottla_base::locks::{Mutex, MutexGuard};
@@ -50,8 +50,8 @@ struct State {
     /// Connections that were told to close and are still counted.
     leaving: usize,
     /// The rate of new connections on all listeners except the protected one.
-    pace: Pace,
-    pace_by_listener: HashMap<Arc<str>, Pace>,
+    pace: ConnectionRate,
+    pace_by_listener: HashMap<Arc<str>, ConnectionRate>,
 }
 
 /// Limits from the configuration.
@@ -67,7 +67,7 @@ pub struct Limits {
     rate_by_listener: HashMap<Arc<str>, usize>,
     window: Window,
     /// `max.connections.per.ip`, for addresses that have no entry in `by_address`.
-    usual_per_address: usize,
+    default_per_address: usize,
     /// `max.connections.per.ip.overrides`, with the host names resolved.
     by_address: HashMap<IpAddr, usize>,
     /// The listener between brokers, whose connections are never closed to make room. `None` if it is the only
@@ -84,7 +84,7 @@ impl Default for Limits {
             rate: usize::MAX,
             rate_by_listener: HashMap::new(),
             window: Window::default(),
-            usual_per_address: usize::MAX,
+            default_per_address: usize::MAX,
             by_address: HashMap::new(),
             protected: None,
         }
@@ -137,7 +137,7 @@ impl Limits {
                 whole: step.saturating_mul(u32::try_from(config.quota_window_num() - 1).unwrap_or(0)),
                 step,
             },
-            usual_per_address: count(config.max_connections_per_ip()),
+            default_per_address: count(config.max_connections_per_ip()),
             by_address,
             protected: names().find(|name| config.listeners.len() > 1 && **name == *config.inter_broker_listener),
         }
@@ -261,10 +261,10 @@ impl Quotas {
         }
         let Limits {
             by_address,
-            usual_per_address,
+            default_per_address,
             ..
         } = &*state.limits;
-        let allowed = by_address.get(&address).copied().unwrap_or(*usual_per_address);
+        let allowed = by_address.get(&address).copied().unwrap_or(*default_per_address);
         let held = state.by_address.get(&address).copied().unwrap_or(0);
         if held >= allowed {
             warn!(%address, "too many connections: {held}, allowed are {allowed}");
@@ -345,7 +345,7 @@ impl ConnectionSlot {
 
     /// Time limit for authentication; shorter than `usually` if many connections are in use, so that strangers do not
     /// keep others out.
-    pub fn patience(&self, usually: Duration) -> Duration {
+    pub fn timeout(&self, usually: Duration) -> Duration {
         if self.quotas.lock().fills(&self.guest.listener) {
             usually.min(HURRY)
         } else {

@@ -31,17 +31,17 @@ const SILENCE: Duration = Duration::from_secs(60);
 
 /// If the listener has more connections than this, one beyond the rate limit is closed at once instead of after a
 /// delay.
-const MOST_HELD: usize = 1_000;
+const MAX_HELD: usize = 1_000;
 
 /// Time limit for a TLS handshake.
 const HANDSHAKE: Duration = Duration::from_secs(30);
 
-/// If other tasks keep the thread for longer than this after a connection was accepted, the next `MOST_AT_ONCE`
+/// If other tasks keep the thread for longer than this after a connection was accepted, the next `MAX_AT_ONCE`
 /// connections are accepted without letting them run in between. Otherwise a thousand new clients would wait for a
 /// thousand turns of each connected client.
 const BUSY: Duration = Duration::from_millis(1);
 /// See `BUSY`.
-const MOST_AT_ONCE: usize = 64;
+const MAX_AT_ONCE: usize = 64;
 
 /// A listener, with the limits for its connections.
 pub struct Listener {
@@ -85,7 +85,7 @@ async fn serve_connection(
     } = accepted;
     let entered = tokio::select! {
         biased;
-        entered = enter(stream, &mut peer, &listener, &services, place.patience(HANDSHAKE)) => entered,
+        entered = enter(stream, &mut peer, &listener, &services, place.timeout(HANDSHAKE)) => entered,
         () = place.taken_back() => None,
     };
     let Some(stream) = entered else { return };
@@ -141,7 +141,7 @@ pub async fn serve(
         let mut peer = Peer::new(address, listener.name.clone(), listener.controller);
         if let Some(pause) = services.security.usage.too_often(peer.address.ip()) {
             // Hold the connection for a while before it is closed: a client that is refused at once reconnects at once.
-            if connections.len() < MOST_HELD.min(listener.quotas.beside()) {
+            if connections.len() < MAX_HELD.min(listener.quotas.beside()) {
                 connections.spawn(async move {
                     tokio::time::sleep(pause).await;
                     drop(stream);
@@ -174,7 +174,7 @@ pub async fn serve(
         let others = Instant::now();
         tokio::task::yield_now().await;
         if others.elapsed() > BUSY {
-            at_once = MOST_AT_ONCE;
+            at_once = MAX_AT_ONCE;
         }
     }
     drop(socket); // Clients that are disconnected now must not be able to connect again.
@@ -187,7 +187,7 @@ async fn enter(
     peer: &mut Peer,
     listener: &Listener,
     services: &Services,
-    patience: Duration,
+    time_limit: Duration,
 ) -> Option<Stream> {
     if !listener.secure {
         return Some(Stream::Plain(socket));
@@ -204,9 +204,9 @@ async fn enter(
         }
         Ok(stream)
     };
-    let patience = patience.min(listener.limits.idle);
+    let time_limit = time_limit.min(listener.limits.idle);
     // Boxed, so that the futures of connections without TLS stay small.
-    let entered = timeout(patience, Box::pin(entering)).await;
+    let entered = timeout(time_limit, Box::pin(entering)).await;
     let entered =
         entered.unwrap_or_else(|_| Err(io::Error::other("the client has not finished the handshake in time")));
     let refused = |error: &io::Error| {
@@ -230,7 +230,7 @@ async fn enter(
 }
 
 /// Maximum number of refusals that are logged within `SILENCE`, because strangers can cause any number of them.
-const MOST_TOLD: usize = 100;
+const MAX_LOGGED: usize = 100;
 
 /// Addresses that were refused recently, with the reason and the time of the log line. Clients may reconnect many times
 /// a second, and each reason is logged once.
@@ -244,7 +244,8 @@ impl Refused {
         while told.front().is_some_and(|(_, _, since)| since.elapsed() >= SILENCE) {
             told.pop_front();
         }
-        let is_news = told.len() < MOST_TOLD && !told.iter().any(|(known, why, _)| (*known, why) == (address, &reason));
+        let is_news =
+            told.len() < MAX_LOGGED && !told.iter().any(|(known, why, _)| (*known, why) == (address, &reason));
         if is_news {
             told.push_back((address, reason, Instant::now()));
         }
@@ -261,6 +262,6 @@ mod tests {
         let refused = Refused::default();
         let address = IpAddr::from([127, 0, 0, 1]);
         let told = (0..1000).filter(|number: &i32| refused.is_news(address, number.to_string()));
-        assert_eq!(told.count(), MOST_TOLD);
+        assert_eq!(told.count(), MAX_LOGGED);
     }
 }

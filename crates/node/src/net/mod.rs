@@ -2,17 +2,17 @@
 //! requests mean.
 //!
 //! Begin with `listener`, which accepts connections, and `connection`, which serves one of them and passes its frames
-//! to `api`. `send` writes the responses. The other files limit connections (`connection_limits`, `pace`) and memory
+//! to `api`. `send` writes the responses. The other files limit connections (`connection_limits`, `connection_rate`) and memory
 //! (`budget`, `buffers`, `unread`).
 
 pub mod budget;
 pub mod buffers;
 pub mod connection;
 pub mod connection_limits;
-mod departure;
-mod later;
+mod connection_rate;
+mod disconnect;
 pub mod listener;
-mod pace;
+mod pending_responses;
 mod responses;
 pub mod send;
 mod unread;

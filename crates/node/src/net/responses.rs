@@ -1,7 +1,7 @@
 //! Responses that are ready and leave with one write.
 
 use crate::session::request_times::Timing;
-use ottla_schema::writer::Part;
+use ottla_messages::writer::Part;
 
 /// The bytes of some responses, with the times of their requests.
 #[derive(Default)]

@@ -8,13 +8,13 @@
 //! that they need few system calls.
 
 use crate::net::unread;
-use crate::net::unread::Held;
+use crate::net::unread::UnreadBytes;
 use bytes::{Buf, Bytes, BytesMut};
 use ottla_base::system;
 use ottla_base::system::{Instant, TcpStream, portable_io, read_cached, spawn_blocking};
 use ottla_base::tls::Stream;
-use ottla_schema::file_range::FileRange;
-use ottla_schema::writer::Part;
+use ottla_messages::file_range::FileRange;
+use ottla_messages::writer::Part;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
@@ -98,10 +98,10 @@ struct Client<'a> {
 /// Most clients accept more bytes within this time. Only the others are watched more closely.
 const SOON: Duration = Duration::from_millis(100);
 /// If unread responses use too much memory, a client that reads nothing for this time is disconnected.
-const LITTLE_PATIENCE: Duration = Duration::from_secs(5);
-/// A client that would need more than this many times `LITTLE_PATIENCE` for the whole response counts as reading
+const SHORT_TIMEOUT: Duration = Duration::from_secs(5);
+/// A client that would need more than this many times `SHORT_TIMEOUT` for the whole response counts as reading
 /// nothing.
-const MOST_TIMES: usize = 60;
+const MAX_ATTEMPTS: usize = 60;
 
 impl Client<'_> {
     /// Waits until the socket accepts more bytes.
@@ -119,19 +119,19 @@ impl Client<'_> {
 
     /// Waits for a client that reads slowly, and disconnects it if it reads too little. The socket becomes writable
     /// only after a third of its buffer was read, so this looks at the number of unread bytes instead.
-    async fn wait_for_slow_one(&self, mut _answer: Held) -> io::Result<()> {
+    async fn wait_for_slow_one(&self, mut _answer: UnreadBytes) -> io::Result<()> {
         let socket = self.stream.socket();
         let mut until = Instant::now() + self.idle;
         let mut untaken = system::untaken(socket);
         let mut _sent = None;
         loop {
-            let step = (Instant::now() + LITTLE_PATIENCE).min(until);
+            let step = (Instant::now() + SHORT_TIMEOUT).min(until);
             if let Ok(writable) = timeout_at(step, socket.writable()).await {
                 return writable;
             }
             let before = std::mem::replace(&mut untaken, system::untaken(socket));
             let taken = before.saturating_sub(untaken);
-            let ends = if taken > 0 && taken.saturating_mul(MOST_TIMES) >= untaken {
+            let ends = if taken > 0 && taken.saturating_mul(MAX_ATTEMPTS) >= untaken {
                 until = Instant::now() + self.idle;
                 (_answer, _sent) = (unread::READ_SLOWLY.hold(self.bytes), None);
                 unread::READ_SLOWLY.is_overdrawn()

@@ -12,7 +12,7 @@ use tokio::time::sleep;
 /// Interval at which `has_room` checks an overdrawn account.
 const PAUSE: Duration = Duration::from_millis(50);
 /// Maximum number of these intervals: together they take two seconds.
-const MOST_PAUSES: usize = 40;
+const MAX_PAUSES: usize = 40;
 
 /// If an account holds this many times its limit, responses over `LARGE` bytes do not wait for slow clients any more.
 const FAR_OVER: usize = 3;
@@ -42,15 +42,15 @@ impl Account {
     }
 
     /// Counts these bytes until the returned value is dropped.
-    pub fn hold(&'static self, bytes: usize) -> Held {
+    pub fn hold(&'static self, bytes: usize) -> UnreadBytes {
         self.held.fetch_add(bytes, Ordering::Relaxed);
-        Held { account: self, bytes }
+        UnreadBytes { account: self, bytes }
     }
 
     /// Waits while the account is overdrawn, but not for long. Meanwhile clients that read nothing are disconnected,
     /// but those that read slowly are not.
     pub async fn has_room(&self) {
-        for _ in 0..MOST_PAUSES {
+        for _ in 0..MAX_PAUSES {
             if !self.is_overdrawn() {
                 return;
             }
@@ -65,12 +65,12 @@ impl Account {
 }
 
 /// Bytes that count towards an account until this is dropped.
-pub struct Held {
+pub struct UnreadBytes {
     account: &'static Account,
     bytes: usize,
 }
 
-impl Held {
+impl UnreadBytes {
     /// Whether these bytes must be given up at once, because they are many and the others are already far over the limit.
     pub fn is_unaffordable(&self) -> bool {
         let others = self.account.held.load(Ordering::Relaxed).saturating_sub(self.bytes);
@@ -78,7 +78,7 @@ impl Held {
     }
 }
 
-impl Drop for Held {
+impl Drop for UnreadBytes {
     fn drop(&mut self) {
         self.account.held.fetch_sub(self.bytes, Ordering::Relaxed);
     }
@@ -93,7 +93,10 @@ mod tests {
         static ACCOUNT: Account = Account::new(|| 10 << 20);
         let huge = ACCOUNT.hold(100 << 20);
         let (small, large) = (ACCOUNT.hold(1 << 10), ACCOUNT.hold(2 << 20));
-        assert_eq!([&huge, &small, &large].map(Held::is_unaffordable), [false, false, true]);
+        assert_eq!(
+            [&huge, &small, &large].map(UnreadBytes::is_unaffordable),
+            [false, false, true]
+        );
         drop(huge);
         assert!(!large.is_unaffordable());
     }

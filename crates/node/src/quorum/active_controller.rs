@@ -4,7 +4,7 @@
 //! everything that it depends on is committed. Many commands share one flush.
 //!
 //! The controller is built from the committed metadata when a term begins, and dropped when it ends. So records that the
-//! next leader removes leave no trace. The steps of a decision are in `deciding.rs`.
+//! next leader removes leave no trace. The steps of a decision are in `decision_queue.rs`.
 
 use crate::quorum::controller_tasks;
 use crate::quorum::replica::{QuorumHandle, Shared};
@@ -68,10 +68,10 @@ pub(super) struct Active {
 }
 
 /// The right to make one decision, with the controller if this node has one.
-pub(super) type Turn = OwnedMutexGuard<Option<Active>>;
+pub(super) type DecisionPermit = OwnedMutexGuard<Option<Active>>;
 
 /// The place of the controller. It is empty while this node does not lead.
-pub(super) struct Seat {
+pub(super) struct ControllerSlot {
     /// Locked for the length of one decision, but not for the flush.
     active: Arc<tokio::sync::Mutex<Option<Active>>>,
     /// Held by the client command that may wait for `active`. All others queue here, so that a broker's request waits
@@ -83,9 +83,9 @@ pub(super) struct Seat {
     seeds: Mutex<Random>,
 }
 
-impl Seat {
-    pub fn new(seed: [u8; 32]) -> Seat {
-        Seat {
+impl ControllerSlot {
+    pub fn new(seed: [u8; 32]) -> ControllerSlot {
+        ControllerSlot {
             active: Arc::default(),
             commands: tokio::sync::Mutex::default(),
             decided: Notify::new(),
@@ -93,12 +93,12 @@ impl Seat {
         }
     }
 
-    pub async fn turn(&self) -> Turn {
+    pub async fn turn(&self) -> DecisionPermit {
         self.active.clone().lock_owned().await
     }
 
     /// Like `turn`, but `None` if a decision is running.
-    pub fn free_turn(&self) -> Option<Turn> {
+    pub fn free_turn(&self) -> Option<DecisionPermit> {
         self.active.clone().try_lock_owned().ok()
     }
 

@@ -2,11 +2,11 @@
 
 use ottla_base::config::voters::Address;
 use ottla_base::protocol::any_request::{AnyAnswer, AnyRequest};
-use ottla_remote::peers::connection::Connection;
-use ottla_remote::peers::entrance::Entrance;
-use ottla_remote::peers::kept::Kept;
-use ottla_schema::Message;
-use ottla_schema::api_versions_response::ApiVersion;
+use ottla_client::peers::cached_connection::CachedConnection;
+use ottla_client::peers::connection::Connection;
+use ottla_client::peers::security::ConnectionSecurity;
+use ottla_messages::Message;
+use ottla_messages::api_versions_response::ApiVersion;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,10 +16,10 @@ pub type Choice<'a> = dyn Fn(&[ApiVersion]) -> io::Result<i16> + Sync + 'a;
 
 /// A connection that reconnects to the current controller.
 pub struct ControllerPeer {
-    entrance: Entrance,
+    security: ConnectionSecurity,
     client_id: String,
-    patience: Duration,
-    open: Kept<Open>,
+    timeout: Duration,
+    open: CachedConnection<Open>,
 }
 
 /// An open connection, with the response to the ApiVersions request that was sent first on it.
@@ -35,19 +35,19 @@ impl AsRef<Connection> for Open {
 }
 
 impl ControllerPeer {
-    /// `patience` is the time limit for each single step: connecting, and each response.
-    pub fn new(entrance: Entrance, client_id: String, patience: Duration) -> ControllerPeer {
+    /// `timeout` is the time limit for each single step: connecting, and each response.
+    pub fn new(security: ConnectionSecurity, client_id: String, timeout: Duration) -> ControllerPeer {
         ControllerPeer {
-            entrance,
+            security,
             client_id,
-            patience,
-            open: Kept::default(),
+            timeout,
+            open: CachedConnection::default(),
         }
     }
 
     /// Closes the connection. The next request opens a new one.
     pub fn close(&mut self) {
-        self.open = Kept::default();
+        self.open = CachedConnection::default();
     }
 
     /// APIs and versions that the controller supports; `None` without a connection.
@@ -80,15 +80,15 @@ impl ControllerPeer {
             None => self.connect(address).await?,
         };
         let version = version(&open.served)?;
-        let answer = open.connection.ask(request, version, self.patience).await?;
+        let answer = open.connection.ask(request, version, self.timeout).await?;
         self.open.put_back(address.clone(), open);
         Ok(answer)
     }
 
     /// Connects, logs in if that is configured, and asks which APIs the controller supports.
     async fn connect(&self, address: &Address) -> io::Result<Open> {
-        let mut connection = self.entrance.open(address, &self.client_id, self.patience).await?;
-        let served = connection.versions(self.patience).await?.api_keys;
+        let mut connection = self.security.open(address, &self.client_id, self.timeout).await?;
+        let served = connection.versions(self.timeout).await?.api_keys;
         Ok(Open {
             connection,
             served: Arc::new(served),

@@ -8,7 +8,7 @@ use ottla_base::critical_task;
 use ottla_base::system::JoinHandle;
 use ottla_base::types::Timestamp;
 use ottla_decisions::controller::{Controller, Outcome};
-use ottla_schema::no_op_record::NoOpRecord;
+use ottla_messages::no_op_record::NoOpRecord;
 use std::time::Duration;
 
 /// Sleep time if no broker session is about to end.

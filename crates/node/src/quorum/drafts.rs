@@ -5,7 +5,7 @@ use bytes::Bytes;
 use ottla_base::record::header::HEADER_SIZE;
 use ottla_decisions::controller::MAX_RECORDS_PER_COMMAND;
 use ottla_decisions::metadata::{MetadataRecord, MetadataVersion};
-use ottla_schema::writer::TooLong;
+use ottla_messages::writer::TooLong;
 use std::fmt;
 
 /// Maximum size of a record's overhead: lengths, attributes and deltas.
@@ -81,7 +81,7 @@ pub fn draft(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_schema::config_record::ConfigRecord;
+    use ottla_messages::config_record::ConfigRecord;
 
     fn config(length: usize) -> MetadataRecord {
         MetadataRecord::Config(ConfigRecord {

@@ -6,7 +6,7 @@
 //! All functions that access files block. `write` and `commit` must be called one at a time.
 
 use crate::quorum::metadata_files::{MetadataFiles, StoreSettings};
-use crate::quorum::metadata_loading::{Cluster, Loaded, bootstrap_records};
+use crate::quorum::metadata_loader::{Cluster, Loaded, bootstrap_records};
 use crate::quorum::metadata_log::{MetadataBatch, MetadataRead};
 use crate::quorum::snapshots;
 use crate::quorum::store_error::StoreError;
@@ -22,11 +22,11 @@ use ottla_decisions::raft::quorum_state::QuorumState;
 use ottla_decisions::raft::replica::{LogOutline, Source, StoredSnapshot, Write};
 use ottla_decisions::raft::snapshot::{SnapshotHead, SnapshotId};
 use ottla_disk::log::{LogLocation, ReadError, VoterMark};
-use ottla_schema::file_range::FileRange;
-use ottla_schema::writer::Records;
+use ottla_messages::file_range::FileRange;
+use ottla_messages::writer::Records;
 use std::sync::Arc;
 
-pub use ottla_decisions::raft::questions::TOPIC;
+pub use ottla_decisions::raft::requests::TOPIC;
 
 /// The metadata log of this node.
 pub struct MetadataStore {

@@ -211,7 +211,7 @@ async fn act(listener: &Arc<dyn ImageListener>, published: &Published, image: Ar
 mod tests {
     use super::*;
     use ottla_base::types::Uuid;
-    use ottla_schema::topic_record::TopicRecord;
+    use ottla_messages::topic_record::TopicRecord;
 
     struct Looks(Arc<Published>);
 

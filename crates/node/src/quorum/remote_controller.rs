@@ -20,27 +20,27 @@ use ottla_base::protocol::header::Prefix;
 use ottla_base::protocol::principal::Principal;
 use ottla_base::system::Instant;
 use ottla_base::types::{ErrorCode, NodeId};
-use ottla_decisions::raft::questions::highest_common;
-use ottla_remote::peers::entrance::Entrance;
-use ottla_schema::Message;
-use ottla_schema::allocate_producer_ids_request::AllocateProducerIdsRequest;
-use ottla_schema::allocate_producer_ids_response::AllocateProducerIdsResponse;
-use ottla_schema::alter_partition_request::AlterPartitionRequest;
-use ottla_schema::alter_partition_response::AlterPartitionResponse;
-use ottla_schema::api_versions_response::ApiVersion;
-use ottla_schema::assign_replicas_to_dirs_request::AssignReplicasToDirsRequest;
-use ottla_schema::assign_replicas_to_dirs_response::AssignReplicasToDirsResponse;
-use ottla_schema::broker_heartbeat_request::BrokerHeartbeatRequest;
-use ottla_schema::broker_heartbeat_response::BrokerHeartbeatResponse;
-use ottla_schema::broker_registration_request::BrokerRegistrationRequest;
-use ottla_schema::broker_registration_response::BrokerRegistrationResponse;
-use ottla_schema::controller_registration_request::ControllerRegistrationRequest;
-use ottla_schema::controller_registration_response::ControllerRegistrationResponse;
-use ottla_schema::create_topics_request::CreateTopicsRequest;
-use ottla_schema::create_topics_response::CreateTopicsResponse;
-use ottla_schema::envelope_request::EnvelopeRequest;
-use ottla_schema::envelope_response::EnvelopeResponse;
-use ottla_schema::wire::DecodeError;
+use ottla_client::peers::security::ConnectionSecurity;
+use ottla_decisions::raft::requests::highest_common;
+use ottla_messages::Message;
+use ottla_messages::allocate_producer_ids_request::AllocateProducerIdsRequest;
+use ottla_messages::allocate_producer_ids_response::AllocateProducerIdsResponse;
+use ottla_messages::alter_partition_request::AlterPartitionRequest;
+use ottla_messages::alter_partition_response::AlterPartitionResponse;
+use ottla_messages::api_versions_response::ApiVersion;
+use ottla_messages::assign_replicas_to_dirs_request::AssignReplicasToDirsRequest;
+use ottla_messages::assign_replicas_to_dirs_response::AssignReplicasToDirsResponse;
+use ottla_messages::broker_heartbeat_request::BrokerHeartbeatRequest;
+use ottla_messages::broker_heartbeat_response::BrokerHeartbeatResponse;
+use ottla_messages::broker_registration_request::BrokerRegistrationRequest;
+use ottla_messages::broker_registration_response::BrokerRegistrationResponse;
+use ottla_messages::controller_registration_request::ControllerRegistrationRequest;
+use ottla_messages::controller_registration_response::ControllerRegistrationResponse;
+use ottla_messages::create_topics_request::CreateTopicsRequest;
+use ottla_messages::create_topics_response::CreateTopicsResponse;
+use ottla_messages::envelope_request::EnvelopeRequest;
+use ottla_messages::envelope_response::EnvelopeResponse;
+use ottla_messages::wire::DecodeError;
 use std::io;
 use std::net::IpAddr;
 use std::pin::pin;
@@ -51,7 +51,7 @@ use tokio::time::{sleep, timeout, timeout_at};
 use tracing::debug;
 
 /// How long a client's request is retried while no controller accepts it.
-pub(crate) const FORWARDING_PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const FORWARDING_TIMEOUT: Duration = Duration::from_secs(60);
 /// Pause before a client's request is sent again.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// Requests above this size use their own connection, because the controller needs longer for them.
@@ -59,7 +59,7 @@ const LARGE: usize = 64 << 10;
 /// Number of attempts to send a heartbeat within a session timeout, each with a new connection.
 const ATTEMPTS_PER_SESSION: u32 = 3;
 /// Remaining time for a response after a later request was answered. Both may arrive at the same moment.
-const LAST_CHANCE: Duration = Duration::from_millis(500);
+const GRACE_PERIOD: Duration = Duration::from_millis(500);
 
 /// The connections of this broker to the quorum leader.
 pub struct RemoteController {
@@ -74,7 +74,7 @@ pub struct RemoteController {
     large: Lane,
     /// APIs that the controller supports; `None` before its first response.
     served: Arc<ArcSwapOption<Vec<ApiVersion>>>,
-    forwarding_patience: Duration,
+    forwarding_timeout: Duration,
 }
 
 /// Why a forwarded request has no response from the controller.
@@ -88,7 +88,7 @@ pub enum NotForwarded {
 }
 
 /// The client whose request is forwarded.
-pub struct Asker<'a> {
+pub struct Requester<'a> {
     /// The controller authorizes the request for this principal and `address`, not for the forwarding broker.
     pub principal: &'a Principal,
     /// The version in which the request is encoded, and in which the response comes back.
@@ -99,44 +99,52 @@ pub struct Asker<'a> {
 }
 
 impl RemoteController {
-    /// `forwarding_patience` limits how long a client's request is retried.
+    /// `forwarding_timeout` limits how long a client's request is retried.
     pub fn new(
         config: &BrokerConfig,
         leader: watch::Receiver<Option<Leader>>,
-        forwarding_patience: Duration,
+        forwarding_timeout: Duration,
     ) -> RemoteController {
         let (served, deaths) = (Arc::default(), Arc::new(watch::Sender::new(0)));
-        let patience = milliseconds(config.controller_socket_timeout_ms());
+        let time_limit = milliseconds(config.controller_socket_timeout_ms());
         let session = milliseconds(config.broker_session_timeout_ms());
-        let lane = |patience| Lane {
+        let lane = |time_limit| Lane {
             served: Arc::clone(&served),
-            patience,
+            time_limit,
             leader: leader.clone(),
             deaths: Arc::clone(&deaths),
             place: Mutex::new(LaneState {
-                peer: ControllerPeer::new(Entrance::to_controllers(config), config.node_id.to_string(), patience),
+                peer: ControllerPeer::new(
+                    ConnectionSecurity::to_controllers(config),
+                    config.node_id.to_string(),
+                    time_limit,
+                ),
                 asked: None,
                 unanswered: false,
             }),
         };
         RemoteController {
-            life: lane(patience.min(session / ATTEMPTS_PER_SESSION)),
-            partitions: lane(patience),
-            forwarding: lane(patience),
-            large: lane(patience),
+            life: lane(time_limit.min(session / ATTEMPTS_PER_SESSION)),
+            partitions: lane(time_limit),
+            forwarding: lane(time_limit),
+            large: lane(time_limit),
             served: served.clone(),
-            forwarding_patience,
+            forwarding_timeout,
         }
     }
 
     /// Forwards a client's request to the controller and returns its response.
-    pub async fn forward<A: Message>(&self, request: &dyn AnyRequest, asker: &Asker<'_>) -> Result<A, NotForwarded> {
+    pub async fn forward<A: Message>(
+        &self,
+        request: &dyn AnyRequest,
+        asker: &Requester<'_>,
+    ) -> Result<A, NotForwarded> {
         self.carry(request, asker).await?.read().map_err(unreadable)
     }
 
     /// Wraps the request in an Envelope, and sends it until a controller accepts it. Returns the inner response
     /// undecoded.
-    async fn carry(&self, request: &dyn AnyRequest, asker: &Asker<'_>) -> Result<AnyAnswer, NotForwarded> {
+    async fn carry(&self, request: &dyn AnyRequest, asker: &Requester<'_>) -> Result<AnyAnswer, NotForwarded> {
         let prefix = Prefix {
             key: request.key(),
             version: asker.version,
@@ -156,7 +164,7 @@ impl RemoteController {
         } else {
             &self.forwarding
         };
-        let deadline = Instant::now() + self.forwarding_patience;
+        let deadline = Instant::now() + self.forwarding_timeout;
         loop {
             let answered = timeout_at(deadline, lane.call::<EnvelopeResponse>(&envelope));
             match answered.await {
@@ -216,7 +224,7 @@ fn unreadable(error: DecodeError) -> NotForwarded {
 struct Lane {
     served: Arc<ArcSwapOption<Vec<ApiVersion>>>,
     /// Time limit for a request, including the connection setup.
-    patience: Duration,
+    time_limit: Duration,
     leader: watch::Receiver<Option<Leader>>,
     /// Counts how often a connection was found dead while a new one worked. Older connections of other lanes may be
     /// dead, too, and are replaced.
@@ -253,14 +261,14 @@ impl Lane {
         let answered = {
             let version = |served: &[ApiVersion]| newest_version(request, served);
             let asking = place.peer.exchange(&leader.address, &version, request);
-            let mut answering = pin!(timeout(self.patience, asking));
+            let mut answering = pin!(timeout(self.time_limit, asking));
             tokio::select! {
                 answered = &mut answering => answered,
                 // The old leader may hang or be cut off, so its response is not awaited.
                 () = is_replaced(self.leader.clone(), leader.id) => return Err(io::ErrorKind::ConnectionAborted.into()),
                 // Another lane has found its connection dead, so this response is probably lost, too.
                 _ = deaths.changed() => {
-                    let answered = timeout(LAST_CHANCE, answering).await;
+                    let answered = timeout(GRACE_PERIOD, answering).await;
                     answered.map_err(|_| io::Error::from(io::ErrorKind::ConnectionAborted))?
                 }
             }

@@ -1,16 +1,16 @@
 //! This node's replica of the metadata log: the state machine of the quorum (`raft::replica`) and its surroundings.
 //!
 //! Every node has one. A broker only observes. A controller may also vote and lead, and changes between these while it
-//! runs. Any task can pass an event to the state machine (`Shared::step`). Its actions go to two tasks: `writing.rs` for
-//! the files, and `calling.rs` for the network and the timer.
+//! runs. Any task can pass an event to the state machine (`Shared::step`). Its actions go to two tasks: `raft_writer.rs` for
+//! the files, and `raft_network.rs` for the network and the timer.
 
-use crate::quorum::active_controller::{Seat, Stopped};
-use crate::quorum::calling::{Calling, Outgoing};
+use crate::quorum::active_controller::{ControllerSlot, Stopped};
 use crate::quorum::leader::Leader;
 use crate::quorum::metadata_log::{MetadataLog, MetadataRead};
 use crate::quorum::metadata_store::{MetadataStore, Opened};
+use crate::quorum::raft_network::{Outgoing, RaftNetwork};
+use crate::quorum::raft_writer::{OrderedAction, RaftWriter};
 use crate::quorum::store_error::StoreError;
-use crate::quorum::writing::{Chore, Writing};
 use compact_str::CompactString;
 use ottla_base::clock::{SharedClock, Uptime};
 use ottla_base::config::BrokerConfig;
@@ -20,9 +20,9 @@ use ottla_base::system;
 use ottla_base::system::JoinHandle;
 use ottla_base::types::{Offset, Uuid};
 use ottla_decisions::metadata::{Endpoint, VersionRange};
-use ottla_decisions::raft::questions::Asker;
 use ottla_decisions::raft::replica::{Action, Event, Now, Replica, Request, Response, Settings, Status, Ticket};
-use ottla_schema::voters_record;
+use ottla_decisions::raft::requests::Requester;
+use ottla_messages::voters_record;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
@@ -34,7 +34,7 @@ const HANDOVER_MS: i64 = 2_000;
 /// How long a stopping voter waits for its observers, if no other node could send them its last records.
 const LAST_WORDS: Duration = Duration::from_millis(500);
 /// Maximum number of warnings that are remembered, so that none is repeated.
-const MOST_WARNINGS: usize = 100;
+const MAX_WARNINGS: usize = 100;
 
 /// Identity of this node in its cluster.
 pub struct Identity {
@@ -73,9 +73,9 @@ pub(super) struct Shared {
     pub identity: Identity,
     pub core: Mutex<Core>,
     /// The state machine limits how many actions can wait in these two queues.
-    chores: mpsc::UnboundedSender<Chore>,
+    ordered_actions: mpsc::UnboundedSender<OrderedAction>,
     outgoing: mpsc::UnboundedSender<Outgoing>,
-    pub seat: Seat,
+    pub seat: ControllerSlot,
     /// The end of the records that are committed and applied to the store; -1 until a leader has reported it.
     pub committed: watch::Sender<Offset>,
     /// The first high watermark that a leader has reported.
@@ -114,7 +114,7 @@ fn settings(config: &BrokerConfig, identity: &Identity) -> Settings {
     });
     let listener = config.controller_listener_names().first();
     Settings {
-        asker: Asker {
+        asker: Requester {
             node_id: config.node_id,
             cluster_id: identity.cluster_id.clone(),
             directory: identity.directory,
@@ -157,15 +157,15 @@ impl Quorum {
             is_leaving: false,
             has_ended: false,
         };
-        let ((chores, to_write), (outgoing, to_send)) = (mpsc::unbounded_channel(), mpsc::unbounded_channel());
+        let ((ordered_actions, to_write), (outgoing, to_send)) = (mpsc::unbounded_channel(), mpsc::unbounded_channel());
         let shared = Arc::new(Shared {
             store: opened.store,
             clock,
             config: config.clone(),
-            seat: Seat::new(identity.seed),
+            seat: ControllerSlot::new(identity.seed),
             identity,
             core: Mutex::new(core),
-            chores,
+            ordered_actions,
             outgoing,
             committed: watch::Sender::new(-1),
             first_end: watch::Sender::new(None),
@@ -175,8 +175,8 @@ impl Quorum {
         });
         shared.step(Event::Timer);
         Quorum {
-            writing: Some(shared.spawn(Writing::new(shared.clone()).run(to_write))),
-            calling: shared.spawn(Calling::new(shared.clone()).run(to_send)),
+            writing: Some(shared.spawn(RaftWriter::new(shared.clone()).run(to_write))),
+            calling: shared.spawn(RaftNetwork::new(shared.clone()).run(to_send)),
             handle: QuorumHandle(shared),
         }
     }
@@ -268,20 +268,20 @@ impl Shared {
     /// Distributes the actions of one step. The lock keeps them in their order.
     pub fn hand_on(&self, core: &mut Core, actions: Vec<Action>) {
         // A queue is closed only after its task has ended. Then nothing has to be done any more.
-        let chore = |chore| drop(self.chores.send(chore));
+        let ordered = |ordered| drop(self.ordered_actions.send(ordered));
         for action in actions {
             match action {
-                Action::Write(write) => chore(Chore::Write(write)),
-                Action::Flush => chore(Chore::Flush),
-                Action::Commit(end) => chore(Chore::Commit(end)),
-                Action::Stopped => chore(Chore::Stop),
+                Action::Write(write) => ordered(OrderedAction::Write(write)),
+                Action::Flush => ordered(OrderedAction::Flush),
+                Action::Commit(end) => ordered(OrderedAction::Commit(end)),
+                Action::Stopped => ordered(OrderedAction::Stop),
                 Action::Announce(leadership) => {
                     core.warned.clear();
-                    chore(Chore::Announce(leadership));
+                    ordered(OrderedAction::Announce(leadership));
                 }
                 Action::ReplyWithBytes(ticket, unfilled) => {
                     if let Some(asker) = core.waiting.remove(&ticket) {
-                        chore(Chore::Fill(Box::new(unfilled), asker));
+                        ordered(OrderedAction::Fill(Box::new(unfilled), asker));
                     }
                 }
                 Action::Reply(ticket, response) => {
@@ -292,7 +292,7 @@ impl Shared {
                     drop(self.outgoing.send(Outgoing::Call(call, to, Box::new(request))));
                 }
                 Action::Warn(sentence) => {
-                    if core.warned.len() < MOST_WARNINGS && !core.warned.contains(&sentence) {
+                    if core.warned.len() < MAX_WARNINGS && !core.warned.contains(&sentence) {
                         tracing::warn!("{sentence}");
                         core.warned.insert(sentence);
                     }
@@ -324,7 +324,7 @@ impl Shared {
             tracing::error!("The metadata log ends: {error}");
             self.failure.send_replace(Some(Arc::new(error)));
         }
-        drop(self.chores.send(Chore::Stop));
+        drop(self.ordered_actions.send(OrderedAction::Stop));
     }
 }
 
@@ -412,11 +412,11 @@ impl QuorumHandle {
         }
     }
 
-    /// Waits until the observers that are alive have all committed records, but not longer than `patience`.
-    async fn wait_for_observers(&self, patience: Duration) {
+    /// Waits until the observers that are alive have all committed records, but not longer than `timeout`.
+    async fn wait_for_observers(&self, timeout: Duration) {
         const PAUSE: Duration = Duration::from_millis(5);
         let end = self.status().committed;
-        for _ in 0..patience.div_duration_f32(PAUSE) as u32 {
+        for _ in 0..timeout.div_duration_f32(PAUSE) as u32 {
             if !self.0.core.lock().replica.has_observer_behind(end) {
                 return;
             }

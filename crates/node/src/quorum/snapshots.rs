@@ -25,7 +25,7 @@ pub const BOOTSTRAP: &str = "bootstrap.checkpoint";
 /// Exists if a leader has asked this controller to give up committed records. It has the reason as text.
 pub const CONFLICT: &str = ".ottla_conflict";
 /// Size limit for the files that formatting writes. Later snapshots have none, because the log before them may be gone.
-const LARGEST_FILE: u64 = 1 << 31;
+const MAX_FILE_BYTES: u64 = 1 << 31;
 
 /// Lists the complete snapshots in a folder. Removes incomplete ones and those that are marked as deleted.
 pub fn find(folder: &Path) -> io::Result<BTreeSet<SnapshotId>> {
@@ -67,7 +67,7 @@ fn read_if_present(path: &Path) -> io::Result<Option<Vec<u8>>> {
 }
 
 fn read_file(path: &Path) -> io::Result<Vec<u8>> {
-    if fs::metadata(path)?.len() > LARGEST_FILE {
+    if fs::metadata(path)?.len() > MAX_FILE_BYTES {
         return Err(io::Error::new(io::ErrorKind::InvalidData, "the file is too large"));
     }
     fs::read(path)

@@ -65,7 +65,7 @@ impl Tail {
 mod tests {
     use super::*;
     use ottla_decisions::metadata::{MetadataRecord, Replay};
-    use ottla_schema::no_op_record::NoOpRecord;
+    use ottla_messages::no_op_record::NoOpRecord;
 
     fn image(offset: Offset) -> Arc<Image> {
         let mut replay = Replay::default();

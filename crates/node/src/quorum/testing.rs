@@ -16,11 +16,11 @@ use ottla_decisions::metadata::{Changes, Endpoint, Image, MetadataRecord, Versio
 use ottla_decisions::raft::epoch::VoterSet;
 use ottla_decisions::raft::snapshot::{SnapshotBuilder, SnapshotHead, SnapshotId};
 use ottla_disk::log::LogLocation;
-use ottla_schema::Message;
-use ottla_schema::broker_registration_request::{BrokerRegistrationRequest, Feature};
-use ottla_schema::config_record::ConfigRecord;
-use ottla_schema::feature_level_record::FeatureLevelRecord;
-use ottla_schema::voters_record::{Voter, VotersRecord};
+use ottla_messages::Message;
+use ottla_messages::broker_registration_request::{BrokerRegistrationRequest, Feature};
+use ottla_messages::config_record::ConfigRecord;
+use ottla_messages::feature_level_record::FeatureLevelRecord;
+use ottla_messages::voters_record::{Voter, VotersRecord};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -195,9 +195,9 @@ pub fn registration(incarnation: u8, previous_broker_epoch: i64) -> BrokerRegist
 
 /// A listener that stores everything it receives.
 #[derive(Default)]
-pub struct Heard(pub Mutex<Vec<(Arc<Image>, Changes)>>);
+pub struct RecordingListener(pub Mutex<Vec<(Arc<Image>, Changes)>>);
 
-impl ImageListener for Heard {
+impl ImageListener for RecordingListener {
     fn on_change(&self, image: &Arc<Image>, changes: &Changes) {
         self.0.lock().push((image.clone(), changes.clone()));
     }

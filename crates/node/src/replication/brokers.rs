@@ -136,7 +136,7 @@ impl Brokers {
         *self.active.write() = active.map(|broker| (broker.id, broker.epoch)).collect();
     }
 
-    /// Notes that a partition has an ISR proposal, and wakes the task that sends it (`chores/isr.rs`).
+    /// Notes that a partition has an ISR proposal, and wakes the task that sends it (`background/isr.rs`).
     pub(crate) fn want_isr(&self, topic_id: Uuid, partition: PartitionId) {
         self.to_alter.lock().insert((topic_id, partition));
         self.isr_wanted.notify_one();

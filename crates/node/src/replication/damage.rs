@@ -12,7 +12,7 @@ use ottla_base::record::header::{BatchHeader, MAGIC};
 use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::{ErrorCode, LeaderEpoch, NodeId, Offset};
 use ottla_disk::log::{Log, ReadError};
-use ottla_schema::file_range::FileRange;
+use ottla_messages::file_range::FileRange;
 use std::io;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
@@ -23,7 +23,7 @@ use tracing::warn;
 /// How many bytes are read at a time to check that a range can be read.
 const PIECE: usize = 64 << 10;
 /// How many bytes of a repeated fetch have their checksums verified. Consumers fetch 1 MiB of a partition by default.
-const MOST_CHECKED: u32 = 8 << 20;
+const MAX_CHECKED: u32 = 8 << 20;
 
 /// The offsets of the latest fetches of a few readers of one partition. Without a lock, two fetches may overwrite each other's
 /// note; a reader that is stuck will ask again.
@@ -162,7 +162,7 @@ impl Partition {
     pub(crate) fn verify(&self, offsets: Range<Offset>) -> Result<(), ErrorCode> {
         let log = self.log();
         let find_damage = || {
-            let slice = log.read(offsets.start, MOST_CHECKED, true, Offset::MAX).ok()?;
+            let slice = log.read(offsets.start, MAX_CHECKED, true, Offset::MAX).ok()?;
             let headers = slice.headers_before(offsets.end).ok()?;
             let bytes: usize = headers.iter().filter_map(|(_, header)| header.size()).sum();
             is_damaged(&log, offsets.start, bytes.try_into().ok()?).then_some(ReadError::Corrupt)
@@ -257,7 +257,7 @@ fn is_unreadable(range: &FileRange) -> bool {
 /// Whether a batch in the first `bytes` from `offset` on is damaged. Java's consumer fails in the middle of a response, so that need
 /// not be the first one.
 fn is_damaged(log: &Log, offset: Offset, bytes: u32) -> bool {
-    let Ok(slice) = log.read(offset, bytes.min(MOST_CHECKED), true, log.end_offset()) else {
+    let Ok(slice) = log.read(offset, bytes.min(MAX_CHECKED), true, log.end_offset()) else {
         return false;
     };
     let bytes = slice.bytes().unwrap_or_default();

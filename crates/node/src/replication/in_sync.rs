@@ -3,7 +3,7 @@
 //! `leader.rs` has the rules. This file applies them to a `Partition`: it takes the locks, moves the log's high
 //! watermark, and wakes the requests that wait.
 
-use crate::replication::leader::{FollowerFetch, IsrProposal, Leader, Terms};
+use crate::replication::leader::{FollowerFetch, IsrProposal, IsrSettings, Leader};
 use crate::replication::partition::{Held, Partition};
 use ottla_base::locks::Mutex;
 use ottla_base::record::validate::Rejection;
@@ -28,7 +28,7 @@ impl Held {
 
 /// What must be reported after the locks are released.
 #[derive(Default)]
-struct News {
+struct Notifications {
     /// Whether there is a new ISR proposal for the controller.
     isr_wanted: bool,
     /// Whether the log start offset of a follower has moved forward.
@@ -37,8 +37,8 @@ struct News {
 
 impl Partition {
     /// The current limits for the ISR. They are looked up for each use, so that changed configs take effect at once.
-    fn terms(&self, settings: &LogSettings) -> Terms {
-        Terms {
+    fn terms(&self, settings: &LogSettings) -> IsrSettings {
+        IsrSettings {
             longest_lag_ms: self.brokers.longest_lag_ms(),
             min_isr: settings.min_insync_replicas,
             elr_enabled: self.brokers.elr_enabled(),
@@ -100,7 +100,10 @@ impl Partition {
 
     /// Updates the leader's state, moves the high watermark if possible, and notifies waiting tasks after the locks are
     /// released. Fails if this broker is not the leader or has no followers.
-    fn learn(&self, learn: impl FnOnce(&Held, &mut Leader) -> Result<News, ErrorCode>) -> Result<(), ErrorCode> {
+    fn learn(
+        &self,
+        learn: impl FnOnce(&Held, &mut Leader) -> Result<Notifications, ErrorCode>,
+    ) -> Result<(), ErrorCode> {
         let held = self.held();
         let leader = held.leader.as_ref().ok_or(ErrorCode::NotLeaderOrFollower)?;
         let mut leader = leader.lock();
@@ -183,7 +186,7 @@ impl Partition {
             let may_join = !leader.is_in_sync(fetch.id) && !has_deleted_records() && !is_too_new();
             let isr_wanted = (is_first && leader.expel(fetch, high_watermark))
                 || (may_join && leader.expand(fetch.id, high_watermark, &self.brokers.active()));
-            Ok(News { isr_wanted, cut })
+            Ok(Notifications { isr_wanted, cut })
         })?;
         Ok(is_repeated)
     }
@@ -235,9 +238,9 @@ impl Partition {
         // The call fails if the partition has no followers. Then there is nothing to do.
         let _ = self.learn(|held, leader| {
             let isr_wanted = leader.shrink(self.terms(&held.log.settings()), self.brokers.now());
-            Ok(News {
+            Ok(Notifications {
                 isr_wanted,
-                ..News::default()
+                ..Notifications::default()
             })
         });
     }
@@ -252,7 +255,7 @@ impl Partition {
         // If this broker does not lead the partition any more, the answer does not matter.
         let _ = self.learn(|_, leader| {
             leader.agreed(asked, partition_epoch, isr);
-            Ok(News::default())
+            Ok(Notifications::default())
         });
     }
 

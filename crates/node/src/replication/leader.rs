@@ -156,7 +156,7 @@ pub struct IsrProposal {
 
 /// `replica.lag.time.max.ms`, `min.insync.replicas`, and whether the cluster uses eligible leader replicas.
 #[derive(Clone, Copy, Debug)]
-pub struct Terms {
+pub struct IsrSettings {
     pub longest_lag_ms: i64,
     pub min_isr: usize,
     pub elr_enabled: bool,
@@ -405,7 +405,7 @@ impl Leader {
         !self.has_followers_in_sync() && self.proposed.is_none()
     }
 
-    /// Proposes a follower for the ISR that has more records than this broker (`comparing.rs`).
+    /// Proposes a follower for the ISR that has more records than this broker (`log_comparison.rs`).
     pub(crate) fn invite(&mut self, fetch: &FollowerFetch) {
         if let Some(follower) = self.followers.iter_mut().find(|follower| follower.id == fetch.id) {
             follower.broker_epoch = fetch.broker_epoch;
@@ -447,7 +447,7 @@ impl Leader {
     }
 
     /// Checks `min.insync.replicas` before an append with acks=all.
-    pub(crate) fn check_enough_in_sync(&self, terms: Terms) -> Result<(), NotEnough> {
+    pub(crate) fn check_enough_in_sync(&self, terms: IsrSettings) -> Result<(), NotEnough> {
         let needed = self.needed(terms);
         if self.isr.len() < needed {
             Err(NotEnough {
@@ -460,13 +460,13 @@ impl Leader {
     }
 
     /// The same check after the append, because the ISR may have shrunk meanwhile.
-    pub(crate) fn still_enough_in_sync(&self, terms: Terms) -> bool {
+    pub(crate) fn still_enough_in_sync(&self, terms: IsrSettings) -> bool {
         let joining = self.proposed_ids().filter(|id| !self.isr.contains(id));
         self.isr.len() + joining.count() >= self.needed(terms)
     }
 
     /// Number of in-sync replicas that are required, but never more than the partition has replicas.
-    fn needed(&self, terms: Terms) -> usize {
+    fn needed(&self, terms: IsrSettings) -> usize {
         // Eligible replicas must have all committed records. Kafka's controller leaves them in place when it elects one of them,
         // even if `min.insync.replicas` was lowered to 1 meanwhile. It removes them with the next change of the ISR.
         let least = if self.has_eligible && terms.elr_enabled { 2 } else { 0 };
@@ -529,7 +529,7 @@ impl Leader {
     /// The offset up to which all in-sync replicas have the records; `None` if there are too few in-sync replicas. A
     /// follower that is about to join the ISR is waited for, too. Otherwise the high watermark would run ahead of it,
     /// and it could never join.
-    pub fn committed(&self, terms: Terms, active: &ActiveBrokers, now: Uptime) -> Option<Offset> {
+    pub fn committed(&self, terms: IsrSettings, active: &ActiveBrokers, now: Uptime) -> Option<Offset> {
         if self.isr.len() < self.needed(terms) {
             return None;
         }
@@ -578,7 +578,7 @@ impl Leader {
 
     /// Whether a replica that a reassignment adds must come closer to the end of the log before it joins. With too few in-sync
     /// replicas the high watermark stands still, but acks=1 is accepted. These records would be deleted with the old replicas.
-    pub(crate) fn is_too_new(&self, id: NodeId, terms: Terms, now: Uptime) -> bool {
+    pub(crate) fn is_too_new(&self, id: NodeId, terms: IsrSettings, now: Uptime) -> bool {
         let is_behind = |follower: &Follower| follower.caught_up.is_none_or(|at| now - at > CLOSE_BEHIND_MS);
         let mut added = self.followers.iter().filter(|follower| follower.is_being_added);
         self.isr.len() < self.needed(terms) && added.any(|follower| follower.id == id && is_behind(follower))
@@ -626,7 +626,7 @@ impl Leader {
 
     /// Proposes to remove followers from the ISR that were not caught up for too long. They count as in sync until the
     /// controller agrees.
-    pub(crate) fn shrink(&mut self, terms: Terms, now: Uptime) -> bool {
+    pub(crate) fn shrink(&mut self, terms: IsrSettings, now: Uptime) -> bool {
         if self.proposed.is_some() {
             return false;
         }
@@ -708,7 +708,7 @@ impl Follower {
     }
 
     /// Whether the follower has all records now, or had them within `replica.lag.time.max.ms`.
-    fn is_caught_up(&self, leader_end: Offset, terms: Terms, now: Uptime) -> bool {
+    fn is_caught_up(&self, leader_end: Offset, terms: IsrSettings, now: Uptime) -> bool {
         self.end() == Some(leader_end) || self.caught_up.is_some_and(|at| now.0 - at.0 <= terms.longest_lag_ms)
     }
 

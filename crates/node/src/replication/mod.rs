@@ -1,20 +1,20 @@
 //! The partitions that this broker hosts: their leaders and followers, replication, and requests that wait for records.
 //!
 //! Begin with `partition`, which is one replica with its role and its log. `in_sync` and `leader` are its leader's
-//! side, and `following` is its follower's side. `comparing` and `damage` let a leader whose log is incomplete make way for
+//! side, and `follower` is its follower's side. `log_comparison` and `damage` let a leader whose log is incomplete make way for
 //! a follower, and `verification` looks for damage that no client has read. `replicas` finds a partition for a request,
-//! and `hosting` creates and removes partitions when the metadata changes.
+//! and `replica_manager` creates and removes partitions when the metadata changes.
 
 pub mod brokers;
-mod comparing;
 mod damage;
-pub mod following;
-pub(crate) mod hosting;
+pub mod follower;
 pub(crate) mod in_sync;
 pub mod leader;
+mod log_comparison;
 pub mod partition;
 pub(crate) mod placements;
 pub(crate) mod quota;
+pub(crate) mod replica_manager;
 pub(crate) mod replicas;
 pub mod session;
 pub(crate) mod settings;
@@ -22,4 +22,4 @@ pub(crate) mod throttles;
 pub(crate) mod traffic;
 pub(crate) mod transactions;
 mod verification;
-pub(crate) mod waiting;
+pub(crate) mod waiters;

@@ -2,21 +2,21 @@
 //!
 //! A `Partition` is in one of four states. A leader with other replicas has a `Leader`, and commits records once the
 //! ISR has them (`in_sync.rs`). A leader that is the only replica commits them at once. A new leader that may have lost
-//! records serves nothing until it has compared the logs (`comparing.rs`). A follower gets its records from a fetcher
-//! (`following.rs`).
+//! records serves nothing until it has compared the logs (`log_comparison.rs`). A follower gets its records from a fetcher
+//! (`follower.rs`).
 //!
 //! Appends hold the partition's lock for reading, and a change of the role or of the log takes it for writing. So a
 //! batch is always written in the leader epoch in which it was admitted.
 
 use crate::replication::brokers::Brokers;
-use crate::replication::comparing::Comparison;
 use crate::replication::damage::LastFetched;
-use crate::replication::following::{Fetched, FollowerMemory, start_for_followers};
+use crate::replication::follower::{Fetched, FollowerMemory, start_for_followers};
 use crate::replication::in_sync::Uncommitted;
 use crate::replication::leader::{FollowerFetch, Leader};
+use crate::replication::log_comparison::Comparison;
 use crate::replication::session::FetchPartition;
 use crate::replication::traffic::Traffic;
-use crate::replication::waiting::Waiters;
+use crate::replication::waiters::Waiters;
 use bytes::Bytes;
 use compact_str::CompactString;
 use ottla_base::blocking::{Attempt, may_take_long};
@@ -27,9 +27,9 @@ use ottla_base::types::{ErrorCode, LeaderEpoch, NO_TIMESTAMP, NodeId, Offset, Pa
 use ottla_decisions::metadata;
 use ottla_decisions::metadata::directory;
 pub use ottla_disk::log::Appended;
-use ottla_disk::log::{How, Log, LogSettings, LogSlice, Proof, ReadError, TimedOffset};
-use ottla_schema::fetch_response::{AbortedTransaction, EpochEndOffset, PartitionData};
-use ottla_schema::writer::Records;
+use ottla_disk::log::{AppendOptions, Log, LogSettings, LogSlice, Proof, ReadError, TimedOffset};
+use ottla_messages::fetch_response::{AbortedTransaction, EpochEndOffset, PartitionData};
+use ottla_messages::writer::Records;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -89,7 +89,7 @@ pub struct Role {
 
 /// Up to which offset a reader may see records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Upto {
+pub enum FetchIsolation {
     /// Everything, also records that are not committed. For followers.
     LogEnd,
     /// Committed records. For consumers with `read_uncommitted`.
@@ -99,13 +99,13 @@ pub enum Upto {
 }
 
 /// What a fetch request wants of one partition.
-pub struct Reading {
+pub struct ReadRequest {
     pub wanted: FetchPartition,
     /// Size limit for the records of this partition, after what earlier partitions have used of the response.
     pub max_bytes: u32,
     /// Returns the first batch whole, even if it is larger than `max_bytes`.
     pub at_least_one: bool,
-    pub upto: Upto,
+    pub upto: FetchIsolation,
     /// Whether a follower may serve the request, too. Only newer consumers support that (KIP-392).
     pub any_replica: bool,
     /// `None` if the reader is a consumer.
@@ -188,10 +188,10 @@ impl Partition {
     }
 
     /// Where to wait for more records below the limit `upto`.
-    pub(crate) fn waiters(&self, upto: Upto) -> &Waiters {
+    pub(crate) fn waiters(&self, upto: FetchIsolation) -> &Waiters {
         match upto {
-            Upto::LogEnd => &self.followers_waiting,
-            Upto::HighWatermark | Upto::LastStableOffset => &self.waiters,
+            FetchIsolation::LogEnd => &self.followers_waiting,
+            FetchIsolation::HighWatermark | FetchIsolation::LastStableOffset => &self.waiters,
         }
     }
 
@@ -412,7 +412,7 @@ impl Partition {
     }
 
     /// Checks that a client may append now. Returns the partition's lock, and how to append under it.
-    fn admit(&self, wants_all: bool, proof: Proof) -> Result<(RwLockReadGuard<'_, Held>, How), Rejection> {
+    fn admit(&self, wants_all: bool, proof: Proof) -> Result<(RwLockReadGuard<'_, Held>, AppendOptions), Rejection> {
         // Held until the batch is written, so that the leadership cannot change during an append.
         let held = self.held();
         if !held.accepts_writes(&self.brokers) {
@@ -424,9 +424,9 @@ impl Partition {
         if wants_all {
             self.check_enough_in_sync(&held)?;
         }
-        let how = How {
+        let how = AppendOptions {
             proof,
-            ..How::client(held.role.leader_epoch)
+            ..AppendOptions::client(held.role.leader_epoch)
         };
         Ok((held, how))
     }
@@ -436,7 +436,7 @@ impl Partition {
     pub(crate) fn append_own(
         &self,
         records: &Bytes,
-        how: &How,
+        how: &AppendOptions,
         now: Timestamp,
     ) -> Result<Option<Uncommitted>, Rejection> {
         let held = self.held();
@@ -500,7 +500,7 @@ impl Partition {
     /// Reads one partition for a fetch, without waiting. The records are ranges of files, which are read only when the
     /// response is sent. The fetch of a follower also reports its progress, which may move the high watermark or add it
     /// to the ISR.
-    pub fn read(&self, reading: &Reading) -> Result<PartitionData, ErrorCode> {
+    pub fn read(&self, reading: &ReadRequest) -> Result<PartitionData, ErrorCode> {
         let read = self.read_log(reading);
         if reading.follower.is_none() {
             self.traffic.fetched.add(reading.reports.into());
@@ -511,7 +511,7 @@ impl Partition {
 
     /// Checks the epoch and the role, then divergence, and reads. A diverging reader gets no records and reports no
     /// progress.
-    fn read_log(&self, reading: &Reading) -> Result<PartitionData, ErrorCode> {
+    fn read_log(&self, reading: &ReadRequest) -> Result<PartitionData, ErrorCode> {
         let wanted = &reading.wanted;
         let role = self.check_epoch(wanted.current_leader_epoch)?;
         if !role.leads {
@@ -560,7 +560,7 @@ impl Partition {
             let hole = log.missing_between(wanted.offset, slice.first_offset);
             answer.aborted_transactions = hole.map(Fetched::encode_hole);
         }
-        if reading.upto == Upto::LastStableOffset {
+        if reading.upto == FetchIsolation::LastStableOffset {
             answer.aborted_transactions = Some(self.aborted_in(&log, &slice, wanted.offset)?);
         }
         if slice.range.is_some() {
@@ -587,7 +587,7 @@ impl Partition {
         Ok(answer)
     }
 
-    fn check_may_serve_as_follower(&self, reading: &Reading) -> Result<(), ErrorCode> {
+    fn check_may_serve_as_follower(&self, reading: &ReadRequest) -> Result<(), ErrorCode> {
         // During a comparison or a copy, an offset that is missing here must not make a consumer reset its position.
         // Neither must the high watermark go back because a damaged replica is copied again.
         let lacks_records = self.brokers.placements.lacks(&(self.topic_id, self.index));
@@ -611,7 +611,7 @@ impl Partition {
     }
 
     /// Whether a reader may read beyond the segment that holds this offset.
-    pub fn is_in_older_segment(&self, offset: Offset, upto: Upto) -> bool {
+    pub fn is_in_older_segment(&self, offset: Offset, upto: FetchIsolation) -> bool {
         let log = self.log();
         offset < log.segment_start(upto.offset_in(&log))
     }
@@ -668,7 +668,7 @@ impl Partition {
     }
 
     /// The first offset that a reader with this limit may not see.
-    pub fn upto(&self, upto: Upto) -> Offset {
+    pub fn upto(&self, upto: FetchIsolation) -> Offset {
         upto.offset_in(&self.log())
     }
 
@@ -685,8 +685,8 @@ impl Partition {
 
     /// The latest offset, for ListOffsets. Just after an election it could be lower than one that the previous leader
     /// has returned, so consumers get OFFSET_NOT_AVAILABLE until that is over (KIP-207).
-    pub fn latest(&self, upto: Upto) -> Result<Position, ErrorCode> {
-        if upto != Upto::LogEnd && !self.knows_latest() {
+    pub fn latest(&self, upto: FetchIsolation) -> Result<Position, ErrorCode> {
+        if upto != FetchIsolation::LogEnd && !self.knows_latest() {
             return Err(ErrorCode::OffsetNotAvailable);
         }
         let leader_epoch = Some(self.role().leader_epoch);
@@ -698,19 +698,19 @@ impl Partition {
     }
 
     /// The first record with this or a later timestamp.
-    pub fn at_time(&self, timestamp: Timestamp, upto: Upto) -> Result<Option<Position>, ErrorCode> {
+    pub fn at_time(&self, timestamp: Timestamp, upto: FetchIsolation) -> Result<Option<Position>, ErrorCode> {
         self.seen(self.log().offset_for_timestamp(timestamp)?, upto)
     }
 
     /// The record with the largest timestamp.
-    pub(crate) fn at_max_time(&self, upto: Upto) -> Result<Option<Position>, ErrorCode> {
+    pub(crate) fn at_max_time(&self, upto: FetchIsolation) -> Result<Option<Position>, ErrorCode> {
         self.seen(self.log().max_timestamp_offset()?, upto)
     }
 
     /// Returns a record only if the reader may see it.
-    fn seen(&self, found: Option<TimedOffset>, upto: Upto) -> Result<Option<Position>, ErrorCode> {
+    fn seen(&self, found: Option<TimedOffset>, upto: FetchIsolation) -> Result<Option<Position>, ErrorCode> {
         let Some(found) = found.filter(|found| found.offset < self.upto(upto)) else {
-            return if upto == Upto::LogEnd || self.knows_latest() {
+            return if upto == FetchIsolation::LogEnd || self.knows_latest() {
                 Ok(None)
             } else {
                 Err(ErrorCode::OffsetNotAvailable)
@@ -736,15 +736,15 @@ fn offsets_of(log: &Log) -> PartitionData {
     }
 }
 
-impl Upto {
+impl FetchIsolation {
     /// The first offset that the reader may not see. Ask the same log that is read: after a move to another log dir, the old one
     /// does not learn how its open transactions end.
     pub fn offset_in(self, log: &Log) -> Offset {
         match self {
-            Upto::LogEnd => log.end_offset(),
+            FetchIsolation::LogEnd => log.end_offset(),
             _ if !holds(Rule::HideUncommitted) => log.end_offset(),
-            Upto::HighWatermark => log.high_watermark(),
-            Upto::LastStableOffset => log.last_stable_offset(),
+            FetchIsolation::HighWatermark => log.high_watermark(),
+            FetchIsolation::LastStableOffset => log.last_stable_offset(),
         }
     }
 }

@@ -4,7 +4,7 @@
 //! replica, and this one can copy what it lacks. The real log dir is reported once the replica is in sync again, or if
 //! no other replica could lead.
 //!
-//! This file only keeps the list. `hosting.rs` fills it, and `chores/placing.rs` sends it as AssignReplicasToDirs.
+//! This file only keeps the list. `replica_manager.rs` fills it, and `background/dir_assignments.rs` sends it as AssignReplicasToDirs.
 
 use ottla_base::locks::Mutex;
 use ottla_base::types::{NodeId, Offset, PartitionId, Uuid};
@@ -142,7 +142,7 @@ impl Placements {
         let is_cut = own.is_none_or(|log| !log.is_doubtful && !log.has_spares);
         let may_have_more = |rival: NodeId| is_active(rival).is_some() && (is_cut || !known.is_lost(rival));
         // An empty log is worse than any other, even one that is not in sync. It may be elected only when all of them are
-        // there, so that the best one takes over (`comparing.rs`).
+        // there, so that the best one takes over (`log_comparison.rs`).
         let is_awaited =
             |other: &NodeId| *other != self.node_id && is_active(*other) == Some(false) && !known.is_lost(*other);
         // So is an old log of the last leader, which the controller elects if no replica is known to be complete.

@@ -29,10 +29,10 @@ pub struct Plan {
 }
 
 /// Creates the log of a plan.
-pub type Make = Box<dyn Fn(&Plan) -> Result<Arc<Partition>, NotMade> + Send + Sync>;
+pub type CreateLog = Box<dyn Fn(&Plan) -> Result<Arc<Partition>, CreateLogError> + Send + Sync>;
 
 /// Why the log of a plan was not created.
-pub enum NotMade {
+pub enum CreateLogError {
     /// The broker is short of file descriptors. The plan stays.
     ForNow,
     /// The partition is offline until the broker restarts. The error was logged.
@@ -63,13 +63,13 @@ type Key = (Uuid, PartitionId);
 /// The partitions on this broker, with their logs or plans.
 pub struct Replicas {
     held: RwLock<HashMap<Key, Held>>,
-    make: Make,
+    make: CreateLog,
     /// How many partitions were taken offline so far.
     failures: AtomicUsize,
 }
 
 impl Replicas {
-    pub fn new(make: Make) -> Replicas {
+    pub fn new(make: CreateLog) -> Replicas {
         Replicas {
             held: RwLock::default(),
             make,
@@ -119,8 +119,8 @@ impl Replicas {
                     let made = (self.make)(&planned.plan);
                     match &made {
                         Ok(partition) => self.put(key, Held::Here(partition.clone())),
-                        Err(NotMade::Offline) => self.put(key, Held::Offline),
-                        Err(NotMade::ForNow) => None,
+                        Err(CreateLogError::Offline) => self.put(key, Held::Offline),
+                        Err(CreateLogError::ForNow) => None,
                     };
                     made.map(Some).or(Err(ErrorCode::KafkaStorageError))
                 }
@@ -220,7 +220,7 @@ impl Replicas {
         planned.map(|(key, _)| *key).collect()
     }
 
-    /// Changes the settings of logs that are not created yet. `choose` is that of `Hosting::apply_configs`.
+    /// Changes the settings of logs that are not created yet. `choose` is that of `ReplicaManager::apply_configs`.
     pub fn configure_planned(
         &self,
         settings: impl Fn(Uuid) -> Option<Arc<LogSettings>>,

@@ -12,7 +12,7 @@ use compact_str::CompactString;
 use ottla_base::clock::Uptime;
 use ottla_base::locks::Mutex;
 use ottla_base::types::{ErrorCode, Uuid};
-use ottla_schema::fetch_response::PartitionData;
+use ottla_messages::fetch_response::PartitionData;
 use std::collections::{BTreeMap, HashMap};
 
 /// The session id of a fetch without a session. In a response it means that the broker has created none.
@@ -202,7 +202,7 @@ impl Fetch {
 }
 
 /// The part of a fetch request that concerns its session.
-pub struct Opening {
+pub struct SessionRequest {
     /// The name of the client's principal.
     pub owner: CompactString,
     pub session_id: i32,
@@ -215,10 +215,10 @@ pub struct Opening {
 }
 
 /// Maximum memory for all sessions: enough for a thousand consumers with a thousand partitions each.
-const MOST_BYTES: usize = 256 << 20;
+const MAX_BYTES: usize = 256 << 20;
 
 /// A session ends if more of its partitions fail. Each response repeats them, so tiny requests would cause a lot of work.
-const MOST_FAILED: usize = 5_000;
+const MAX_FAILED: usize = 5_000;
 
 /// All fetch sessions of a broker.
 pub struct Sessions {
@@ -267,7 +267,7 @@ impl Sessions {
 
     /// Begins a fetch: applies the request to its session, and returns all partitions that must be read. The caller has
     /// to end the fetch with `close` or `keep`, or the session cannot be used again.
-    pub fn open(&self, now: Uptime, opening: Opening) -> Result<Fetch, ErrorCode> {
+    pub fn open(&self, now: Uptime, opening: SessionRequest) -> Result<Fetch, ErrorCode> {
         let (id, epoch) = (opening.session_id, opening.session_epoch);
         if epoch == FIRST_EPOCH || epoch == FINAL_EPOCH {
             if id != NO_SESSION {
@@ -301,7 +301,7 @@ impl Sessions {
     }
 
     /// Takes the partitions out of a session, and returns them with the session's next epoch.
-    fn take(&self, now: Uptime, opening: &Opening) -> Result<(Partitions, i32), ErrorCode> {
+    fn take(&self, now: Uptime, opening: &SessionRequest) -> Result<(Partitions, i32), ErrorCode> {
         let mut cache = self.cache.lock();
         let session = cache.held.get_mut(&opening.session_id);
         let session = session.filter(|session| session.owner == opening.owner);
@@ -341,7 +341,7 @@ impl Sessions {
                 if !self.give_back(id, expected_epoch, session) {
                     return Err((ErrorCode::InvalidFetchSessionEpoch, id));
                 }
-                if answers.iter().filter(|(_, answer)| answer.error_code != 0).count() > MOST_FAILED {
+                if answers.iter().filter(|(_, answer)| answer.error_code != 0).count() > MAX_FAILED {
                     self.cache.lock().remove(id);
                 }
                 Ok(id)
@@ -382,7 +382,7 @@ impl Sessions {
         session.partitions = Some(partitions);
         // A session that has become too large is dropped. The client's next fetch fails with an unknown session id, and
         // it starts a new session.
-        if cache.bytes + session.bytes <= MOST_BYTES {
+        if cache.bytes + session.bytes <= MAX_BYTES {
             cache.insert(id, session);
         }
         true
@@ -417,7 +417,7 @@ impl Sessions {
             epoch: next_epoch(FIRST_EPOCH),
         };
         let mut cache = self.cache.lock();
-        let has_room = |cache: &Cache| cache.held.len() < self.most && cache.bytes + session.bytes <= MOST_BYTES;
+        let has_room = |cache: &Cache| cache.held.len() < self.most && cache.bytes + session.bytes <= MAX_BYTES;
         let fits = has_room(&cache) || (self.evict(&mut cache, &session) && has_room(&cache));
         if !fits {
             return NO_SESSION;
@@ -473,7 +473,7 @@ fn next_epoch(epoch: i32) -> i32 {
 mod tests {
     use super::*;
     use bytes::Bytes;
-    use ottla_schema::writer::Records;
+    use ottla_messages::writer::Records;
 
     fn key(partition: i32) -> Key {
         Key {
@@ -493,12 +493,12 @@ mod tests {
         }
     }
 
-    fn opening(session_id: i32, session_epoch: i32, partitions: &[i32]) -> Opening {
+    fn opening(session_id: i32, session_epoch: i32, partitions: &[i32]) -> SessionRequest {
         let partitions = partitions
             .iter()
             .map(|partition| (key(*partition), wanted(0)))
             .collect();
-        Opening {
+        SessionRequest {
             owner: "a".into(),
             session_id,
             session_epoch,
@@ -539,8 +539,8 @@ mod tests {
     #[test]
     fn a_session_with_very_many_failed_partitions_ends() {
         for (count, error) in [
-            (MOST_FAILED, None),
-            (MOST_FAILED + 1, Some(ErrorCode::FetchSessionIdNotFound)),
+            (MAX_FAILED, None),
+            (MAX_FAILED + 1, Some(ErrorCode::FetchSessionIdNotFound)),
         ] {
             let sessions = Sessions::new(10, 1000);
             session_over_two(&sessions);
@@ -590,7 +590,7 @@ mod tests {
                 "{case}"
             );
         }
-        let by_name = Opening {
+        let by_name = SessionRequest {
             uses_topic_ids: false,
             ..opening(7, 1, &[])
         };
@@ -605,7 +605,7 @@ mod tests {
         let sessions = Sessions::new(10, 1000);
         session_over_two(&sessions);
         for (epoch, ends_well) in [(1, false), (FIRST_EPOCH, true), (FINAL_EPOCH, true)] {
-            let stranger = Opening {
+            let stranger = SessionRequest {
                 owner: "b".into(),
                 ..opening(7, epoch, &[])
             };
@@ -633,7 +633,7 @@ mod tests {
     fn a_fetch_session_without_partitions_ends() {
         let sessions = Sessions::new(10, 1000);
         session_over_two(&sessions);
-        let forgetting = Opening {
+        let forgetting = SessionRequest {
             forgotten: vec![key(0), key(1)],
             ..opening(7, 1, &[])
         };
@@ -666,7 +666,7 @@ mod tests {
             topic: "n".repeat(30_000).into(),
             ..key(partition)
         };
-        let many = || (0..MOST_BYTES as i32 / 60_000).map(named);
+        let many = || (0..MAX_BYTES as i32 / 60_000).map(named);
         let mut answers: Vec<_> = many().map(|key| (key, answer(0, 5, b"").1)).collect();
         let wanted = || many().map(|key| (key, wanted(0))).collect();
         let closed = sessions.close(Uptime(0), Fetch::Full(wanted()), &mut answers, new_session());

@@ -136,8 +136,8 @@ mod tests {
     use compact_str::format_compact;
     use ottla_base::config::Properties;
     use ottla_decisions::metadata::{MetadataRecord, Replay};
-    use ottla_schema::config_record::ConfigRecord;
-    use ottla_schema::topic_record::TopicRecord;
+    use ottla_messages::config_record::ConfigRecord;
+    use ottla_messages::topic_record::TopicRecord;
 
     #[test]
     fn throttled_replica_lists_are_reduced_to_the_replicas_of_this_broker() {

@@ -9,12 +9,12 @@ use ottla_base::record::build::BatchSpec;
 use ottla_base::record::control::EndMarker;
 use ottla_base::record::validate::Rejection;
 use ottla_base::types::{ErrorCode, LeaderEpoch, ProducerEpoch, ProducerId, Timestamp};
-use ottla_disk::log::How;
-pub use ottla_disk::log::{Beginner, Proof};
+use ottla_disk::log::AppendOptions;
+pub use ottla_disk::log::{Proof, TxnProducer};
 
 /// A transaction marker, as the transaction coordinator requests it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Ending {
+pub struct MarkerRequest {
     pub producer_id: ProducerId,
     /// From transaction version 2 on, this is the increased epoch that the producer uses next.
     pub producer_epoch: ProducerEpoch,
@@ -30,7 +30,11 @@ pub struct Ending {
 impl Partition {
     /// Starts a verification before the transaction coordinator is asked whether the transaction may begin in this
     /// partition. Returns the proof that the first batch must present; `None` if the transaction is already open.
-    pub(crate) fn begin_verification(&self, beginner: &Beginner, now: Timestamp) -> Result<Option<Proof>, ErrorCode> {
+    pub(crate) fn begin_verification(
+        &self,
+        beginner: &TxnProducer,
+        now: Timestamp,
+    ) -> Result<Option<Proof>, ErrorCode> {
         let held = self.held();
         if !held.role.leads {
             return Err(ErrorCode::NotLeaderOrFollower);
@@ -52,7 +56,7 @@ impl Partition {
     /// Appends the marker, if this broker leads in this epoch. A second marker for the same transaction does no harm.
     pub(crate) fn end_transaction(
         &self,
-        ending: &Ending,
+        ending: &MarkerRequest,
         epoch: LeaderEpoch,
         now: Timestamp,
     ) -> Result<Option<Uncommitted>, Rejection> {
@@ -66,10 +70,10 @@ impl Partition {
             producer_epoch: ending.producer_epoch,
             ..BatchSpec::default()
         });
-        let how = How {
+        let how = AppendOptions {
             transaction_version: ending.transaction_version,
             proof: ending.proof,
-            ..How::coordinator(epoch)
+            ..AppendOptions::coordinator(epoch)
         };
         self.append_own(&marker, &how, now)
     }

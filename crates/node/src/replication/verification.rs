@@ -1,11 +1,11 @@
-//! Verifies a log piece by piece for `chores/verifying.rs`, and begins its repair if it is damaged.
+//! Verifies a log piece by piece for `background/scrubber.rs`, and begins its repair if it is damaged.
 //!
 //! A leader steps aside, which ends its leader epoch. A follower stays in its epoch, so the leader may still get requests that
 //! name the old end of its log, and take it back into the ISR. Therefore its fetcher begins the repair, between two requests,
 //! and the replica counts as LOST from before it cuts its log until it has caught up itself.
 
 use crate::replication::damage::has_damaged_batch;
-use crate::replication::following::{Standing, storage_error};
+use crate::replication::follower::{FollowerProgress, storage_error};
 use crate::replication::partition::Partition;
 use ottla_base::blocking::may_take_long;
 use ottla_base::record::batch::batches;
@@ -99,7 +99,7 @@ impl Partition {
 
     /// Marks the log as doubtful if `verify_beginning` has found damage. The fetcher calls this after a response, because a follower
     /// must not give up its place in the ISR if its leader is gone.
-    pub(crate) fn begin_repair(&self, epoch: LeaderEpoch) -> Result<Standing, Rejection> {
+    pub(crate) fn begin_repair(&self, epoch: LeaderEpoch) -> Result<FollowerProgress, Rejection> {
         self.follow(epoch, |held| {
             let repair = &self.as_follower.repair;
             let offset = repair.damaged_at.swap(NO_OFFSET, Ordering::AcqRel);

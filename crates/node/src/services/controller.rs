@@ -1,12 +1,12 @@
 //! Passes requests to the active controller, in this process or in another one.
 //!
-//! The handlers of administrative requests implement `Controlled` and call `ControllerAccess::control`. If the
+//! The handlers of administrative requests implement `ControllerRequest` and call `ControllerAccess::control`. If the
 //! active controller is in this process, the request is authorized and decided here. Otherwise a broker forwards it, and
 //! the same handler runs again on the controller's node. A controller's listener answers NOT_CONTROLLER instead.
 
 use crate::quorum::active_controller::{Stopped, Undecided};
 use crate::quorum::controller_channel::{ActiveChannel, ControllerChannel, LocalChannel};
-use crate::quorum::remote_controller::{Asker, FORWARDING_PATIENCE, NotForwarded, RemoteController};
+use crate::quorum::remote_controller::{FORWARDING_TIMEOUT, NotForwarded, RemoteController, Requester};
 use crate::quorum::replica::QuorumHandle;
 use crate::services::Metadata;
 use crate::session::context::Context;
@@ -17,13 +17,13 @@ use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::controller::{AllRights, Caller, Controller, Moment, Outcome};
 use ottla_decisions::metadata::Image;
 use ottla_decisions::raft::replica;
-use ottla_schema::controller_registration_request::ControllerRegistrationRequest;
-use ottla_schema::controller_registration_response::ControllerRegistrationResponse;
-use ottla_schema::create_topics_request::{CreatableTopic, CreateTopicsRequest};
-use ottla_schema::create_topics_response::CreatableTopicResult;
-use ottla_schema::delete_topics_request::DeleteTopicsRequest;
-use ottla_schema::delete_topics_response::DeleteTopicsResponse;
-use ottla_schema::{Message, Request};
+use ottla_messages::controller_registration_request::ControllerRegistrationRequest;
+use ottla_messages::controller_registration_response::ControllerRegistrationResponse;
+use ottla_messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
+use ottla_messages::create_topics_response::CreatableTopicResult;
+use ottla_messages::delete_topics_request::DeleteTopicsRequest;
+use ottla_messages::delete_topics_response::DeleteTopicsResponse;
+use ottla_messages::{Message, Request};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -33,9 +33,9 @@ use tracing::info;
 const CREATE_TOPICS_VERSION: i16 = 7;
 /// Time limit for creating a topic automatically. The response does not need the topic, so the client should not wait
 /// long for a missing controller.
-const CREATION_PATIENCE: Duration = Duration::from_secs(1);
+const CREATION_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time limit for this broker to apply a deletion. A client that waits much longer would repeat its request.
-const DELETION_PATIENCE: Duration = Duration::from_secs(5);
+const DELETION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The ways from this node to the active controller.
 pub struct ControllerAccess {
@@ -54,7 +54,7 @@ impl ControllerAccess {
         let remote = Arc::new(RemoteController::new(
             &metadata.config(),
             quorum.leader(),
-            FORWARDING_PATIENCE,
+            FORWARDING_TIMEOUT,
         ));
         let channel = Arc::new(ActiveChannel {
             local: LocalChannel::new(quorum.clone()),
@@ -75,7 +75,7 @@ impl ControllerAccess {
 
     /// Lets the active controller handle a request. If it runs in this process, the response waits until this broker
     /// has applied the change, so that clients read their own writes.
-    pub async fn control<R: Controlled>(&self, cx: &Context, request: R) -> Result<R::Answer, Stopped> {
+    pub async fn control<R: ControllerRequest>(&self, cx: &Context, request: R) -> Result<R::Answer, Stopped> {
         self.control_as(cx, cx.prefix.version, request).await
     }
 
@@ -88,9 +88,9 @@ impl ControllerAccess {
     ) -> Result<DeleteTopicsResponse, Stopped> {
         let published = &self.metadata.published;
         let before = published.newest();
-        let patience = match request.timeout_ms {
-            ..=0 => DELETION_PATIENCE,
-            limit => milliseconds(limit).min(DELETION_PATIENCE),
+        let time_limit = match request.timeout_ms {
+            ..=0 => DELETION_TIMEOUT,
+            limit => milliseconds(limit).min(DELETION_TIMEOUT),
         };
         let response = self.control(cx, request).await?;
         if !cx.peer.forwarded {
@@ -98,7 +98,7 @@ impl ControllerAccess {
             let ids = Vec::from_iter(deleted.filter_map(|topic| before.topic_id(topic.name.as_ref()?)));
             let are_gone =
                 |image: &Image| image.offset >= before.offset && ids.iter().all(|id| image.topic_by_id(*id).is_none());
-            let _ = timeout(patience, published.wait_until(|image| are_gone(image).then_some(()))).await;
+            let _ = timeout(time_limit, published.wait_until(|image| are_gone(image).then_some(()))).await;
         }
         Ok(response)
     }
@@ -145,7 +145,7 @@ impl ControllerAccess {
             timeout_ms: self.metadata.config().request_timeout_ms(),
             ..CreateTopicsRequest::default()
         };
-        match timeout(CREATION_PATIENCE, self.control_as(cx, CREATE_TOPICS_VERSION, request)).await {
+        match timeout(CREATION_TIMEOUT, self.control_as(cx, CREATE_TOPICS_VERSION, request)).await {
             Ok(Ok(response)) => response.topics,
             Ok(Err(Stopped)) | Err(_) => Vec::new(),
         }
@@ -166,11 +166,16 @@ impl ControllerAccess {
                 .wait_until(|image| image.topic_id(&created.name))
                 .await
         };
-        let _ = timeout(CREATION_PATIENCE, creating).await;
+        let _ = timeout(CREATION_TIMEOUT, creating).await;
     }
 
     /// Like `control`, but with the given version, for requests that this broker makes on behalf of a client.
-    async fn control_as<R: Controlled>(&self, cx: &Context, version: i16, request: R) -> Result<R::Answer, Stopped> {
+    async fn control_as<R: ControllerRequest>(
+        &self,
+        cx: &Context,
+        version: i16,
+        request: R,
+    ) -> Result<R::Answer, Stopped> {
         if self.forwards(cx) {
             return pass_on(cx, &self.remote, version, &request, |error| request.refuse(error)).await;
         }
@@ -231,7 +236,7 @@ async fn pass_on<A: Message>(
     request: &dyn AnyRequest,
     refuse: impl FnOnce(ErrorCode) -> A,
 ) -> Result<A, Stopped> {
-    let asker = Asker {
+    let asker = Requester {
         principal: &cx.peer.principal,
         version,
         correlation_id: cx.prefix.correlation_id,
@@ -255,7 +260,7 @@ async fn pass_on<A: Message>(
 }
 
 /// A request that only the active controller can handle.
-pub trait Controlled: Request + Send + Sync + 'static {
+pub trait ControllerRequest: Request + Send + Sync + 'static {
     /// Operation on the cluster that the client must be authorized for; `None` if `decide` checks each resource.
     const NEEDS: Option<Operation>;
     /// First version in which changes beyond the client's controller mutation quota are refused instead of delayed

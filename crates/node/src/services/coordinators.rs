@@ -1,23 +1,23 @@
 //! The coordinators of this broker, as requests use them.
 
 use crate::coordinator::Host;
-use crate::coordinator::enlisting::Enlisting;
 use crate::coordinator::groups::GroupCoordinators;
 use crate::coordinator::marker_writer::MarkerWriter;
 use crate::coordinator::producer_ids::ProducerIds;
 use crate::coordinator::shares::ShareCoordinators;
 use crate::coordinator::transactions::TransactionCoordinators;
+use crate::coordinator::txn_verification::TxnVerifier;
 use crate::quorum::controller_channel::ControllerChannel;
 use crate::replication::replicas::Replicas;
 use crate::services::Metadata;
-use crate::sharing::Sharing;
+use crate::share_fetch::SharePartitionManager;
 use ottla_base::clock::SharedClock;
 use ottla_base::config::BrokerConfig;
 use ottla_base::types::{ErrorCode, ProducerId};
 use ottla_decisions::group::{Command, Filter, Reply};
 use ottla_decisions::metadata::Image;
-use ottla_schema::allocate_producer_ids_request::AllocateProducerIdsRequest;
-use ottla_schema::list_groups_response::ListedGroup;
+use ottla_messages::allocate_producer_ids_request::AllocateProducerIdsRequest;
+use ottla_messages::list_groups_response::ListedGroup;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -26,9 +26,9 @@ pub struct Coordination {
     pub groups: Arc<GroupCoordinators>,
     pub transactions: Arc<TransactionCoordinators>,
     pub shares: Arc<ShareCoordinators>,
-    pub sharing: Arc<Sharing>,
+    pub sharing: Arc<SharePartitionManager>,
     /// Asks transaction coordinators, here or on other brokers, whether a partition belongs to a transaction (KIP-890).
-    pub enlisting: Enlisting,
+    pub txn_verifier: TxnVerifier,
     /// Writes transaction markers to the partitions that this broker leads.
     pub markers: Arc<MarkerWriter>,
     pub clock: SharedClock,
@@ -55,14 +55,14 @@ impl Coordination {
         let groups = Arc::new(GroupCoordinators::new(&host));
         let transactions = Arc::new(TransactionCoordinators::new(&host));
         let shares = Arc::new(ShareCoordinators::new(&host));
-        let sharing = Arc::new(Sharing::new(&host, shares.clone(), channel.clone()));
+        let sharing = Arc::new(SharePartitionManager::new(&host, shares.clone(), channel.clone()));
         let (published, config) = (host.published.clone(), metadata.config_source());
         let markers = MarkerWriter {
             host,
             groups: groups.clone(),
         };
         Coordination {
-            enlisting: Enlisting::new(metadata.node_id, published, config, transactions.clone()),
+            txn_verifier: TxnVerifier::new(metadata.node_id, published, config, transactions.clone()),
             groups,
             transactions,
             shares,

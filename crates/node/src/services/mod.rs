@@ -7,7 +7,7 @@ mod coordinators;
 mod metadata;
 mod partitions;
 
-pub use controller::{Controlled, ControllerAccess};
+pub use controller::{ControllerAccess, ControllerRequest};
 pub use coordinators::Coordination;
 pub(crate) use coordinators::only;
 pub use metadata::Metadata;

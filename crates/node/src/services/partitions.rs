@@ -1,6 +1,6 @@
 //! The partitions of this broker, as requests use them.
 
-use crate::replication::hosting::Hosting;
+use crate::replication::replica_manager::ReplicaManager;
 use crate::replication::replicas::Replicas;
 use crate::replication::session::Sessions;
 use ottla_base::clock::SharedClock;
@@ -13,7 +13,7 @@ pub struct Partitions {
     /// Finds the partition that a request names.
     pub replicas: Arc<Replicas>,
     /// The log dirs, and the moves of logs between them.
-    pub hosting: Arc<Hosting>,
+    pub replica_manager: Arc<ReplicaManager>,
     /// The cache of incremental fetch sessions (KIP-227).
     pub sessions: Sessions,
     /// State of the generator for fetch session ids. It starts with a random number.

@@ -10,7 +10,7 @@ use crate::quorum::observer::Published;
 use crate::session::context::Context;
 use crate::session::peer::Peer;
 use ottla_base::system::standard_error::caused_by;
-use ottla_decisions::auth::authorizer::{Asker, Authorizer};
+use ottla_decisions::auth::authorizer::{Authorizer, Requester};
 use ottla_decisions::auth::resource::{Operation, Resource, ResourceType};
 use ottla_decisions::controller::{Action, Rights};
 use ottla_decisions::metadata::{ConfigResource, Image, ResourceKind};
@@ -22,7 +22,7 @@ use tracing::{debug, info, trace};
 pub struct Access {
     authorizer: Arc<Authorizer>,
     image: Arc<Image>,
-    asker: Asker,
+    asker: Requester,
     /// The API that was called, for the log.
     api: &'static str,
     /// Number of refusals for this request.
@@ -31,15 +31,15 @@ pub struct Access {
 
 /// Maximum number of refusals that are logged for one request; the rest is only counted. A request may name a hundred
 /// thousand topics, and would hide the refusals of other clients.
-const MOST_TOLD: usize = 100;
+const MAX_LOGGED: usize = 100;
 
 /// Longest part of a name in the log, in characters. Topics have shorter names; groups and made-up topics may have 32
 /// KiB.
-const LONGEST_NAME: usize = 256;
+const MAX_NAME_LENGTH: usize = 256;
 
-/// Cuts a name for the log after `LONGEST_NAME` characters, and says how long it was.
+/// Cuts a name for the log after `MAX_NAME_LENGTH` characters, and says how long it was.
 fn shortened(name: &str) -> String {
-    match name.char_indices().nth(LONGEST_NAME) {
+    match name.char_indices().nth(MAX_NAME_LENGTH) {
         None => name.to_owned(),
         Some((end, _)) => format!("{}... ({} bytes)", &name[..end], name.len()),
     }
@@ -47,7 +47,7 @@ fn shortened(name: &str) -> String {
 
 /// Whether the client named a resource, or the broker filters a list.
 #[derive(Clone, Copy, PartialEq)]
-enum Asked {
+enum AccessKind {
     /// The client named the resource, so a refusal is logged at level INFO.
     Use,
     /// The broker only filters, so the result is logged at level TRACE.
@@ -59,7 +59,7 @@ impl Access {
         Access {
             authorizer: authorizer.clone(),
             image,
-            asker: Asker {
+            asker: Requester {
                 principal: peer.principal.to_string(),
                 host: peer.address.ip(),
             },
@@ -70,7 +70,7 @@ impl Access {
 
     /// Applies the ACLs, and logs the result in the format of Kafka's authorizer. `times` is how often the request
     /// refers to the resource; it only appears in the log.
-    fn judge(&self, operation: Operation, resource: Resource<'_>, asked: Asked, times: usize) -> bool {
+    fn judge(&self, operation: Operation, resource: Resource<'_>, asked: AccessKind, times: usize) -> bool {
         let rule = self
             .authorizer
             .judge(self.image.acls(), &self.asker, operation, resource);
@@ -88,19 +88,21 @@ impl Access {
             )
         };
         match (allows, asked) {
-            (false, Asked::Use) if self.denied.fetch_add(1, Ordering::Relaxed) >= MOST_TOLD => debug!("{}", line()),
-            (false, Asked::Use) => caused_by(&self.asker.principal, || info!("{}", line())),
-            (true, Asked::Use) => debug!("{}", line()),
-            (_, Asked::Look) => trace!("{}", line()),
+            (false, AccessKind::Use) if self.denied.fetch_add(1, Ordering::Relaxed) >= MAX_LOGGED => {
+                debug!("{}", line())
+            }
+            (false, AccessKind::Use) => caused_by(&self.asker.principal, || info!("{}", line())),
+            (true, AccessKind::Use) => debug!("{}", line()),
+            (_, AccessKind::Look) => trace!("{}", line()),
         }
         allows
     }
 }
 
-/// Logs the number of refusals beyond `MOST_TOLD` when the request ends.
+/// Logs the number of refusals beyond `MAX_LOGGED` when the request ends.
 impl Drop for Access {
     fn drop(&mut self) {
-        let untold = self.denied.get_mut().saturating_sub(MOST_TOLD);
+        let untold = self.denied.get_mut().saturating_sub(MAX_LOGGED);
         if untold > 0 {
             let (principal, host, api) = (&self.asker.principal, self.asker.host, self.api);
             let shown = shortened(principal);
@@ -139,14 +141,14 @@ impl Context {
     /// Like `allows`, for a request that refers to several partitions of a topic.
     pub fn allows_parts(&self, operation: Operation, resource: Resource<'_>, parts: usize) -> bool {
         let access = self.access.as_ref();
-        access.is_none_or(|access| access.judge(operation, resource, Asked::Use, parts))
+        access.is_none_or(|access| access.judge(operation, resource, AccessKind::Use, parts))
     }
 
     /// Like `allows`, but a refusal is not logged. For resources that the client did not name, or that another
     /// permission may still allow.
     pub fn would_allow(&self, operation: Operation, resource: Resource<'_>) -> bool {
         let access = self.access.as_ref();
-        access.is_none_or(|access| access.judge(operation, resource, Asked::Look, 1))
+        access.is_none_or(|access| access.judge(operation, resource, AccessKind::Look, 1))
     }
 
     /// Whether there can be a resource of this type with which the client may do this.
@@ -179,12 +181,12 @@ impl Access {
 
     /// Checks an operation that the client has asked for. A refusal is logged.
     fn uses(&self, operation: Operation, resource: Resource<'_>) -> bool {
-        self.judge(operation, resource, Asked::Use, 1)
+        self.judge(operation, resource, AccessKind::Use, 1)
     }
 
     /// Checks an operation whose refusal is no error by itself, and so is logged only at level TRACE.
     fn looks(&self, operation: Operation, resource: Resource<'_>) -> bool {
-        self.judge(operation, resource, Asked::Look, 1)
+        self.judge(operation, resource, AccessKind::Look, 1)
     }
 }
 

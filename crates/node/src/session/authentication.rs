@@ -19,15 +19,15 @@ use ottla_base::protocol::principal::Principal;
 use ottla_base::system::Instant;
 use ottla_base::types::{ErrorCode, Uuid};
 use ottla_decisions::auth::sasl::{Denied, Mechanism, Proven, Server, Step};
-use ottla_schema::api_versions_request::ApiVersionsRequest;
-use ottla_schema::api_versions_response::ApiVersionsResponse;
-use ottla_schema::sasl_authenticate_request::SaslAuthenticateRequest;
-use ottla_schema::sasl_authenticate_response::SaslAuthenticateResponse;
-use ottla_schema::sasl_handshake_request::SaslHandshakeRequest;
-use ottla_schema::sasl_handshake_response::SaslHandshakeResponse;
-use ottla_schema::wire::Reader;
-use ottla_schema::writer::Part;
-use ottla_schema::{Failing, Message};
+use ottla_messages::api_versions_request::ApiVersionsRequest;
+use ottla_messages::api_versions_response::ApiVersionsResponse;
+use ottla_messages::sasl_authenticate_request::SaslAuthenticateRequest;
+use ottla_messages::sasl_authenticate_response::SaslAuthenticateResponse;
+use ottla_messages::sasl_handshake_request::SaslHandshakeRequest;
+use ottla_messages::sasl_handshake_response::SaslHandshakeResponse;
+use ottla_messages::wire::Reader;
+use ottla_messages::writer::Part;
+use ottla_messages::{Failing, Message};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -49,7 +49,7 @@ pub struct Session {
 
 /// Minimum time between re-authentications, so that a client cannot keep this broker busy with logins. The first one
 /// may come at any time.
-const SHORTEST: Duration = Duration::from_secs(1);
+const MIN_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Session {
     /// Whether the session has expired. The connection is then closed at the next request that is not a
@@ -61,12 +61,12 @@ impl Session {
     /// Whether a handshake may begin a re-authentication now. If not, it is refused like any handshake at the wrong
     /// time.
     pub fn may_begin_again(&self) -> bool {
-        self.until.is_some() && self.again.is_none_or(|again| again.elapsed() >= SHORTEST)
+        self.until.is_some() && self.again.is_none_or(|again| again.elapsed() >= MIN_INTERVAL)
     }
 }
 
 /// How a login continues after a request of the client.
-pub enum Heard {
+pub enum LoginStep {
     /// The login continues with this response.
     Answer(Vec<Part>),
     /// The client is authenticated.
@@ -122,8 +122,8 @@ impl<'a> Authentication<'a> {
         &mut self,
         frame: Bytes,
         dispatch: impl FnOnce(Bytes) -> F,
-    ) -> Heard {
-        let refuse = |reason: &str| Heard::Refused(Vec::new(), reason.to_owned());
+    ) -> LoginStep {
+        let refuse = |reason: &str| LoginStep::Refused(Vec::new(), reason.to_owned());
         if let Expected::Tokens { wrapped: false, .. } = self.expected {
             return self.bare_token(&frame);
         }
@@ -146,7 +146,7 @@ impl<'a> Authentication<'a> {
     }
 
     /// Passes on the response to ApiVersions. After a successful one, the client has to name its mechanism.
-    fn versions(&mut self, outcome: Outcome) -> Heard {
+    fn versions(&mut self, outcome: Outcome) -> LoginStep {
         match outcome {
             Outcome::Answer(parts) => {
                 // After an error the client may request the versions again. The error code follows the frame's size and
@@ -154,18 +154,18 @@ impl<'a> Authentication<'a> {
                 if matches!(parts.first(), Some(Part::Own(answer)) if answer.get(8..10) == Some(&[0, 0])) {
                     self.expected = Expected::Mechanism;
                 }
-                Heard::Answer(parts)
+                LoginStep::Answer(parts)
             }
-            Outcome::Close(reason) => Heard::Refused(Vec::new(), reason),
-            Outcome::Later(_) | Outcome::Silence => Heard::Refused(Vec::new(), "no answer".to_owned()),
+            Outcome::Close(reason) => LoginStep::Refused(Vec::new(), reason),
+            Outcome::Later(_) | Outcome::Silence => LoginStep::Refused(Vec::new(), "no answer".to_owned()),
         }
     }
 
     /// Handles SaslHandshake. The response lists the listener's mechanisms, also if the client named another one.
-    fn handshake(&mut self, prefix: Prefix, frame: Bytes) -> Heard {
+    fn handshake(&mut self, prefix: Prefix, frame: Bytes) -> LoginStep {
         let request: SaslHandshakeRequest = match read(prefix, frame) {
             Ok(request) => request,
-            Err(reason) => return Heard::Refused(Vec::new(), reason),
+            Err(reason) => return LoginStep::Refused(Vec::new(), reason),
         };
         let offered = mechanisms(&self.users.config(), &self.peer.listener);
         let named = offered
@@ -181,7 +181,7 @@ impl<'a> Authentication<'a> {
         };
         let Some(mechanism) = named else {
             let reason = format!("Unsupported SASL mechanism {}", request.mechanism);
-            return Heard::Refused(answer(ErrorCode::UnsupportedSaslMechanism), reason);
+            return LoginStep::Refused(answer(ErrorCode::UnsupportedSaslMechanism), reason);
         };
         if let Some(before) = self.before.as_ref().filter(|before| before.mechanism != mechanism) {
             let reason = format!(
@@ -189,7 +189,7 @@ impl<'a> Authentication<'a> {
                 mechanism.name(),
                 before.mechanism.name()
             );
-            return Heard::Refused(answer(ErrorCode::None), reason);
+            return LoginStep::Refused(answer(ErrorCode::None), reason);
         }
         let nonce = (self.fresh_id)().to_string() + &(self.fresh_id)().to_string();
         self.expected = Expected::Tokens {
@@ -197,14 +197,14 @@ impl<'a> Authentication<'a> {
             server: Server::new(mechanism, nonce),
             wrapped: prefix.version >= 1,
         };
-        Heard::Answer(answer(ErrorCode::None))
+        LoginStep::Answer(answer(ErrorCode::None))
     }
 
     /// Handles SaslAuthenticate. The last response has the session's lifetime, or 0 if it does not expire (KIP-368).
-    fn token(&mut self, prefix: Prefix, frame: Bytes) -> Heard {
+    fn token(&mut self, prefix: Prefix, frame: Bytes) -> LoginStep {
         let request: SaslAuthenticateRequest = match read(prefix, frame) {
             Ok(request) => request,
-            Err(reason) => return Heard::Refused(Vec::new(), reason),
+            Err(reason) => return LoginStep::Refused(Vec::new(), reason),
         };
         let answer = |auth_bytes: Vec<u8>, lifetime: Option<Duration>| {
             let response = SaslAuthenticateResponse {
@@ -215,23 +215,23 @@ impl<'a> Authentication<'a> {
             encoded(&response, prefix)
         };
         match self.judge(&request.auth_bytes) {
-            Ok(Judged::Ask(token)) => Heard::Answer(answer(token, None)),
-            Ok(Judged::Enters(token, session, lifetime)) => Heard::Enters(answer(token, lifetime), session),
-            Ok(Judged::Leaves(reason)) => Heard::Leaves(reason),
+            Ok(Judged::Ask(token)) => LoginStep::Answer(answer(token, None)),
+            Ok(Judged::Enters(token, session, lifetime)) => LoginStep::Enters(answer(token, lifetime), session),
+            Ok(Judged::Leaves(reason)) => LoginStep::Leaves(reason),
             Err(Failure { told, reason }) => {
                 let response = SaslAuthenticateResponse {
                     error_code: ErrorCode::SaslAuthenticationFailed.code(),
                     error_message: Some(told.into()),
                     ..SaslAuthenticateResponse::default()
                 };
-                Heard::Refused(encoded(&response, prefix), reason)
+                LoginStep::Refused(encoded(&response, prefix), reason)
             }
         }
     }
 
     /// Handles a token after SaslHandshake v0: a length and bytes, without a Kafka header. This format cannot carry an
     /// error, so a failed login just closes the connection.
-    fn bare_token(&mut self, token: &[u8]) -> Heard {
+    fn bare_token(&mut self, token: &[u8]) -> LoginStep {
         let answer = |token: Vec<u8>| {
             let mut frame = BytesMut::with_capacity(4 + token.len());
             frame.extend_from_slice(&(token.len() as u32).to_be_bytes());
@@ -239,10 +239,10 @@ impl<'a> Authentication<'a> {
             vec![Part::Own(frame)]
         };
         match self.judge(token) {
-            Ok(Judged::Ask(token)) => Heard::Answer(answer(token)),
-            Ok(Judged::Enters(token, session, _)) => Heard::Enters(answer(token), session),
-            Ok(Judged::Leaves(reason)) => Heard::Leaves(reason),
-            Err(failure) => Heard::Refused(Vec::new(), failure.reason),
+            Ok(Judged::Ask(token)) => LoginStep::Answer(answer(token)),
+            Ok(Judged::Enters(token, session, _)) => LoginStep::Enters(answer(token), session),
+            Ok(Judged::Leaves(reason)) => LoginStep::Leaves(reason),
+            Err(failure) => LoginStep::Refused(Vec::new(), failure.reason),
         }
     }
 
@@ -315,7 +315,7 @@ impl<'a> Authentication<'a> {
 
 /// The response to a request that is not allowed during a login. Kafka parses the whole request first. Here only its
 /// header is read, because the client has not authenticated.
-fn out_of_place(prefix: Prefix) -> Heard {
+fn out_of_place(prefix: Prefix) -> LoginStep {
     let error = ErrorCode::IllegalSaslState.code();
     let answer = match prefix.key {
         SaslHandshakeRequest::KEY => encoded(&SaslHandshakeResponse::failed(error), prefix),
@@ -324,13 +324,13 @@ fn out_of_place(prefix: Prefix) -> Heard {
     let version = prefix.version;
     let reason = format!("API key {}, version {version}, in the middle of a login", prefix.key);
     if (0..=ApiVersionsRequest::LAST_VERSION).contains(&version) {
-        Heard::Refused(answer, reason)
+        LoginStep::Refused(answer, reason)
     } else {
-        Heard::Refused(Vec::new(), reason)
+        LoginStep::Refused(Vec::new(), reason)
     }
 }
 
-/// How the login continues after a token. The variants correspond to those of `Heard`.
+/// How the login continues after a token. The variants correspond to those of `LoginStep`.
 enum Judged {
     Ask(Vec<u8>),
     Enters(Vec<u8>, Session, Option<Duration>),

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Longest delay of a login. It is short because other clients may share the address of a guesser.
-const LONGEST_MS: i64 = 1_000;
+const MAX_DELAY_MS: i64 = 1_000;
 
 /// When this many delays are remembered, those that are over are removed.
 const MANY: usize = 1_000;
@@ -23,7 +23,7 @@ const MANY: usize = 1_000;
 const MANY_USERS: usize = 32;
 
 /// Maximum number of remembered pairs of an address and a user.
-const MOST_PROVEN: usize = 100_000;
+const MAX_PROVEN: usize = 100_000;
 
 /// Numbers of logins on one listener since this node started.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -100,7 +100,7 @@ impl Logins {
         if delay.users.len() < MANY_USERS {
             delay.users.insert(self.hashes.hash_one((address, user)));
         }
-        delay.until = (delay.until.max(now) + penalty_ms).min(now + LONGEST_MS);
+        delay.until = (delay.until.max(now) + penalty_ms).min(now + MAX_DELAY_MS);
         now.until(delay.until).max(milliseconds(penalty_ms))
     }
 
@@ -117,7 +117,7 @@ impl Logins {
             .map_or(now, |delay| delay.until);
         let mut proven = self.proven.lock();
         // Forgetting is safe: it only means that the next login of each user may be delayed once more.
-        if proven.len() >= MOST_PROVEN {
+        if proven.len() >= MAX_PROVEN {
             proven.clear();
         }
         // A second login must wait as long as the first one. Otherwise it would tell a guesser the result early.
@@ -158,7 +158,7 @@ mod tests {
         }
         assert_eq!(logins.correct(other, "50", now), Duration::ZERO);
         assert_eq!(logins.correct(guesser, "another user", now), Duration::ZERO);
-        assert_eq!(logins.correct(guesser, "50", now + LONGEST_MS), Duration::ZERO);
+        assert_eq!(logins.correct(guesser, "50", now + MAX_DELAY_MS), Duration::ZERO);
     }
 
     #[test]
@@ -183,7 +183,7 @@ mod tests {
         for user in 0..MANY_USERS {
             logins.wrong(address, &user.to_string(), PENALTY_MS, now);
         }
-        assert_eq!(logins.correct(address, "next", now), milliseconds(LONGEST_MS));
+        assert_eq!(logins.correct(address, "next", now), milliseconds(MAX_DELAY_MS));
     }
 
     #[test]

@@ -6,34 +6,34 @@
 
 use crate::session::peer::Peer;
 use ottla_base::protocol::header::Prefix;
-use ottla_schema::Message;
-use ottla_schema::add_partitions_to_txn_request::AddPartitionsToTxnRequest;
-use ottla_schema::alter_client_quotas_request::AlterClientQuotasRequest;
-use ottla_schema::alter_configs_request::AlterConfigsRequest;
-use ottla_schema::alter_partition_reassignments_request::AlterPartitionReassignmentsRequest;
-use ottla_schema::alter_user_scram_credentials_request::AlterUserScramCredentialsRequest;
-use ottla_schema::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
-use ottla_schema::create_acls_request::CreateAclsRequest;
-use ottla_schema::create_partitions_request::CreatePartitionsRequest;
-use ottla_schema::create_topics_request::CreateTopicsRequest;
-use ottla_schema::delete_acls_request::DeleteAclsRequest;
-use ottla_schema::delete_records_request::DeleteRecordsRequest;
-use ottla_schema::delete_topics_request::DeleteTopicsRequest;
-use ottla_schema::describe_configs_request::DescribeConfigsRequest;
-use ottla_schema::elect_leaders_request::ElectLeadersRequest;
-use ottla_schema::fetch_request::FetchRequest;
-use ottla_schema::incremental_alter_configs_request::IncrementalAlterConfigsRequest;
-use ottla_schema::join_group_request::JoinGroupRequest;
-use ottla_schema::list_partition_reassignments_request::ListPartitionReassignmentsRequest;
-use ottla_schema::offset_commit_request::OffsetCommitRequest;
-use ottla_schema::produce_request::ProduceRequest;
-use ottla_schema::share_acknowledge_request::ShareAcknowledgeRequest;
-use ottla_schema::share_fetch_request::ShareFetchRequest;
-use ottla_schema::sync_group_request::SyncGroupRequest;
-use ottla_schema::txn_offset_commit_request::TxnOffsetCommitRequest;
-use ottla_schema::update_features_request::UpdateFeaturesRequest;
-use ottla_schema::write_share_group_state_request::WriteShareGroupStateRequest;
-use ottla_schema::write_txn_markers_request::WriteTxnMarkersRequest;
+use ottla_messages::Message;
+use ottla_messages::add_partitions_to_txn_request::AddPartitionsToTxnRequest;
+use ottla_messages::alter_client_quotas_request::AlterClientQuotasRequest;
+use ottla_messages::alter_configs_request::AlterConfigsRequest;
+use ottla_messages::alter_partition_reassignments_request::AlterPartitionReassignmentsRequest;
+use ottla_messages::alter_user_scram_credentials_request::AlterUserScramCredentialsRequest;
+use ottla_messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
+use ottla_messages::create_acls_request::CreateAclsRequest;
+use ottla_messages::create_partitions_request::CreatePartitionsRequest;
+use ottla_messages::create_topics_request::CreateTopicsRequest;
+use ottla_messages::delete_acls_request::DeleteAclsRequest;
+use ottla_messages::delete_records_request::DeleteRecordsRequest;
+use ottla_messages::delete_topics_request::DeleteTopicsRequest;
+use ottla_messages::describe_configs_request::DescribeConfigsRequest;
+use ottla_messages::elect_leaders_request::ElectLeadersRequest;
+use ottla_messages::fetch_request::FetchRequest;
+use ottla_messages::incremental_alter_configs_request::IncrementalAlterConfigsRequest;
+use ottla_messages::join_group_request::JoinGroupRequest;
+use ottla_messages::list_partition_reassignments_request::ListPartitionReassignmentsRequest;
+use ottla_messages::offset_commit_request::OffsetCommitRequest;
+use ottla_messages::produce_request::ProduceRequest;
+use ottla_messages::share_acknowledge_request::ShareAcknowledgeRequest;
+use ottla_messages::share_fetch_request::ShareFetchRequest;
+use ottla_messages::sync_group_request::SyncGroupRequest;
+use ottla_messages::txn_offset_commit_request::TxnOffsetCommitRequest;
+use ottla_messages::update_features_request::UpdateFeaturesRequest;
+use ottla_messages::write_share_group_state_request::WriteShareGroupStateRequest;
+use ottla_messages::write_txn_markers_request::WriteTxnMarkersRequest;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 /// Largest frame that is handled on the shared threads. Larger ones take longer and would delay other clients.
@@ -44,7 +44,7 @@ const ALL: usize = 256 << 10;
 /// The largest reservation that counts as small, in KiB.
 const LITTLE: usize = 4 << 10;
 /// Memory that is reserved for each byte of a request. Decoding may take eight times the length of a request
-/// (`schema/src/wire.rs`). The rest is for the response.
+/// (`crates/messages/src/wire.rs`). The rest is for the response.
 const PER_BYTE: usize = 24;
 /// The same for DescribeConfigs. A group with a name of a few letters has a dozen configs with their documentation,
 /// even if the group does not exist.

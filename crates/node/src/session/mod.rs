@@ -6,13 +6,13 @@
 pub(crate) mod access;
 pub(crate) mod authentication;
 pub(crate) mod context;
-pub(crate) mod harm;
 pub(crate) mod logins;
 pub(crate) mod memory;
 pub(crate) mod outcome;
 pub(crate) mod peer;
 pub(crate) mod refused_batches;
 pub(crate) mod request_times;
+pub(crate) mod stale_requests;
 pub(crate) mod telemetry;
 pub(crate) mod throttle;
 pub(crate) mod users;

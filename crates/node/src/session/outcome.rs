@@ -2,8 +2,8 @@
 
 use ottla_base::protocol::header;
 use ottla_base::protocol::header::Prefix;
-use ottla_schema::Message;
-use ottla_schema::writer::Part;
+use ottla_messages::Message;
+use ottla_messages::writer::Part;
 use std::pin::Pin;
 
 /// Result of a request.

@@ -11,9 +11,9 @@ use ottla_base::locks::Mutex;
 use ottla_base::record::header::BatchHeader;
 use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::{ErrorCode, PartitionId, ProducerEpoch, ProducerId, Uuid};
-use ottla_schema::produce_request::{PartitionProduceData, TopicProduceData};
-use ottla_schema::wire::LONGEST_TOPIC;
-use ottla_schema::writer::Records;
+use ottla_messages::produce_request::{PartitionProduceData, TopicProduceData};
+use ottla_messages::wire::MAX_TOPIC_LENGTH;
+use ottla_messages::writer::Records;
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -56,7 +56,7 @@ impl Numbered {
         }
         let (producer_id, epoch) = (header.producer_id, header.producer_epoch);
         // A longer name belongs to no topic, and would be hashed again for each partition of the request.
-        let name = Some(name).filter(|name| topic_id == Uuid::ZERO && name.len() <= LONGEST_TOPIC);
+        let name = Some(name).filter(|name| topic_id == Uuid::ZERO && name.len() <= MAX_TOPIC_LENGTH);
         let identity = (name, topic_id, index, producer_id, epoch);
         Some(Numbered {
             key: BuildHasherDefault::<DefaultHasher>::default().hash_one(identity),

@@ -1,6 +1,6 @@
 //! Client metrics subscriptions (KIP-714): which metrics each client should push, and how often.
 //!
-//! The room `telemetry` exports what they push.
+//! The module `telemetry` exports what they push.
 
 use crate::session::context::Context;
 use compact_str::CompactString;
@@ -9,7 +9,7 @@ use ottla_base::config::alter::client_match;
 use ottla_base::locks::Mutex;
 use ottla_base::types::{ErrorCode, Uuid};
 use ottla_decisions::metadata::{Image, ResourceKind};
-use ottla_schema::push_telemetry_request::PushTelemetryRequest;
+use ottla_messages::push_telemetry_request::PushTelemetryRequest;
 use regex::RegexBuilder;
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock, Weak};
@@ -20,9 +20,9 @@ const ALL: &str = "*";
 const INTERVAL_MS: i64 = 300_000;
 /// Size limit for a compiled pattern. Patterns from real subscriptions are smaller, and larger ones would take long to
 /// compile.
-const MOST_BYTES: usize = 1 << 20;
+const MAX_BYTES: usize = 1 << 20;
 /// Maximum length of a client's software name and version.
-const LONGEST_NAME: usize = 256;
+const MAX_NAME_LENGTH: usize = 256;
 /// Kafka's compression types, from none to zstd.
 const COMPRESSIONS: std::ops::RangeInclusive<i8> = 0..=4;
 
@@ -90,7 +90,7 @@ fn is_meant(cx: &Context, instance: Uuid, pattern: &str) -> bool {
         _ => Some(cx.peer.address.port().to_string()),
     };
     let whole = RegexBuilder::new(&format!("\\A(?:{expression})\\z"))
-        .size_limit(MOST_BYTES)
+        .size_limit(MAX_BYTES)
         .build();
     is.is_some_and(|is| whole.is_ok_and(|whole| whole.is_match(&is)))
 }
@@ -140,7 +140,7 @@ impl Instance {
 impl Reporter {
     /// Stores the name and version of the client software, which the client sends with ApiVersions.
     pub fn name_software(&self, name: &str, version: &str) {
-        if name.len().max(version.len()) <= LONGEST_NAME {
+        if name.len().max(version.len()) <= MAX_NAME_LENGTH {
             let _ = self.software.set([name.into(), version.into()]);
         }
     }
@@ -162,7 +162,7 @@ impl Reporter {
 
     /// The client id and the software of the client, by the names that subscriptions use for them.
     pub fn details(&self, client_id: Option<&str>) -> Vec<(&'static str, CompactString)> {
-        let client_id = client_id.unwrap_or_default().chars().take(LONGEST_NAME).collect();
+        let client_id = client_id.unwrap_or_default().chars().take(MAX_NAME_LENGTH).collect();
         let software = self.software.get().into_iter().flatten().cloned();
         let software = ["client_software_name", "client_software_version"]
             .into_iter()

@@ -19,10 +19,10 @@ use ottla_decisions::quota::Windows;
 use ottla_decisions::quota::bucket::Bucket;
 use ottla_decisions::quota::clients::{Meter, Quota, Use, Used, of_address, quota};
 use ottla_decisions::quota::samples::Samples;
-use ottla_schema::Message;
-use ottla_schema::fetch_request::FetchRequest;
-use ottla_schema::produce_request::ProduceRequest;
-use ottla_schema::share_fetch_request::ShareFetchRequest;
+use ottla_messages::Message;
+use ottla_messages::fetch_request::FetchRequest;
+use ottla_messages::produce_request::ProduceRequest;
+use ottla_messages::share_fetch_request::ShareFetchRequest;
 use std::net::IpAddr;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -256,8 +256,8 @@ impl Context {
 
     /// The client's quota for changes through this controller (KIP-599). From version `strict_since` of a request on,
     /// changes beyond the quota are refused. With older versions they are made, and the client is delayed afterwards.
-    pub fn permits(&self, strict_since: i16) -> Spending {
-        Spending {
+    pub fn permits(&self, strict_since: i16) -> MutationQuota {
+        MutationQuota {
             usage: self.usage.clone(),
             quota: self.quota(Use::Mutation),
             strict: self.prefix.version >= strict_since,
@@ -266,7 +266,7 @@ impl Context {
     }
 
     /// Delays the client for the changes that it made, and returns for how long.
-    pub fn spent(&self, spending: &Spending) -> i32 {
+    pub fn spent(&self, spending: &MutationQuota) -> i32 {
         self.mute(spending.pause_ms.load(Ordering::Relaxed))
     }
 }
@@ -290,7 +290,7 @@ async fn measured<T>(working: impl Future<Output = T>) -> (T, Duration) {
 }
 
 /// The controller mutation quota for one request (KIP-599).
-pub struct Spending {
+pub struct MutationQuota {
     usage: Arc<Usage>,
     quota: Option<Quota>,
     /// Whether changes beyond the quota are refused. Otherwise they are made, and the client is throttled afterwards.
@@ -299,7 +299,7 @@ pub struct Spending {
     pause_ms: AtomicI64,
 }
 
-impl Permits for Spending {
+impl Permits for MutationQuota {
     fn take(&self, partitions: usize) -> Result<(), Refusal> {
         let Some(quota) = &self.quota else { return Ok(()) };
         let (usage, now) = (&self.usage.changed, self.usage.clock.uptime());

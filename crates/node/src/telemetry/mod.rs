@@ -1,15 +1,15 @@
 //! Exports the metrics that clients push (KIP-714). Kafka leaves that to a plugin.
 //!
 //! Begin with `ClientMetrics::export`. `otlp.rs` reads the format of the metrics, `table.rs` keeps their latest values for
-//! `/metrics`, and `forwarding.rs` sends them on to a collector. Subscriptions are in `session/telemetry.rs`.
+//! `/metrics`, and `exporter.rs` sends them on to a collector. Subscriptions are in `session/telemetry.rs`.
 
-mod forwarding;
+mod exporter;
 mod otlp;
 mod table;
 #[cfg(test)]
 mod tests;
 
-use crate::telemetry::forwarding::Outbox;
+use crate::telemetry::exporter::Outbox;
 use crate::telemetry::table::{Family, Table};
 use compact_str::CompactString;
 use ottla_base::clock::Uptime;

@@ -14,10 +14,10 @@
 use compact_str::{CompactString, ToCompactString};
 
 /// Maximum number of data points and of their attributes that are read from one push. Java clients have a few hundred points.
-const MOST_POINTS: usize = 5_000;
-const MOST_ATTRIBUTES: usize = 16;
+const MAX_POINTS: usize = 5_000;
+const MAX_ATTRIBUTES: usize = 16;
 /// Points with a longer name, or a longer attribute, are dropped.
-const LONGEST_TEXT: usize = 300;
+const MAX_TEXT_LENGTH: usize = 300;
 /// The temporality of a sum that reports its change since the last push.
 const DELTA: u8 = 1;
 const CUMULATIVE: u8 = 2;
@@ -121,7 +121,7 @@ pub(super) fn points(data: &[u8], is_wanted: impl Fn(&str) -> bool) -> Option<Ve
         each(resource, 2, |scope| {
             each(scope, 2, |metric| {
                 let name = name_of(metric)?;
-                if name.len() <= LONGEST_TEXT && is_wanted(name) {
+                if name.len() <= MAX_TEXT_LENGTH && is_wanted(name) {
                     each(metric, 5, |gauge| add_points(name, gauge, false, &mut points))?;
                     each(metric, 7, |sum| add_points(name, sum, true, &mut points))?;
                 }
@@ -143,12 +143,12 @@ fn add_points<'a>(name: &'a str, sum: &'a [u8], is_sum: bool, points: &mut Vec<P
                 3 => times[1] = field.bits,
                 4 => value = f64::from_bits(field.bits),
                 6 => value = field.bits.cast_signed() as f64,
-                7 if attributes.len() < MOST_ATTRIBUTES => attributes.push(attribute(field.content)?),
+                7 if attributes.len() < MAX_ATTRIBUTES => attributes.push(attribute(field.content)?),
                 _ => {}
             }
             Some(())
         })?;
-        if points.len() < MOST_POINTS && attributes.iter().all(is_short) {
+        if points.len() < MAX_POINTS && attributes.iter().all(is_short) {
             points.push(Point {
                 name,
                 attributes,
@@ -164,7 +164,7 @@ fn add_points<'a>(name: &'a str, sum: &'a [u8], is_sum: bool, points: &mut Vec<P
 }
 
 fn is_short((key, text): &Attribute<'_>) -> bool {
-    key.len().max(text.len()) <= LONGEST_TEXT
+    key.len().max(text.len()) <= MAX_TEXT_LENGTH
 }
 
 fn attribute(pair: &[u8]) -> Option<Attribute<'_>> {
@@ -186,7 +186,7 @@ fn attribute(pair: &[u8]) -> Option<Attribute<'_>> {
 pub(super) fn resource(data: &[u8]) -> Option<Vec<Attribute<'_>>> {
     let mut attributes = Vec::new();
     each(last(last(data, 1)?.1, 1)?.1, 1, |pair| {
-        if attributes.len() < MOST_ATTRIBUTES {
+        if attributes.len() < MAX_ATTRIBUTES {
             attributes.extend(Some(attribute(pair)?).filter(is_short));
         }
         Some(())

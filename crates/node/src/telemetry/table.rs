@@ -10,13 +10,13 @@ use std::sync::{Arc, Weak};
 
 /// Limit for the text of all samples in `/metrics`, which also limits their memory. It is enough for several hundred
 /// Java clients with all their metrics.
-const MOST_BYTES: usize = 32 << 20;
+const MAX_BYTES: usize = 32 << 20;
 /// The same for one client.
-const MOST_BYTES_OF_CLIENT: usize = 2 << 20;
+const MAX_BYTES_OF_CLIENT: usize = 2 << 20;
 /// The memory of a sample or a label besides its text.
 const OVERHEAD: usize = 48;
 /// A client is forgotten after three intervals without a push, but not before this time.
-const SHORTEST_STAY_MS: i64 = 60_000;
+const MIN_STAY_MS: i64 = 60_000;
 /// The metrics of Kafka's clients begin with this.
 const STANDARD_PREFIX: &str = "org.apache.kafka.";
 
@@ -130,9 +130,9 @@ impl Table {
             values: BTreeMap::new(),
             bytes: 0,
             connection: sender.connection.clone(),
-            stays_until: now + SHORTEST_STAY_MS.max(3 * sender.interval_ms),
+            stays_until: now + MIN_STAY_MS.max(3 * sender.interval_ms),
         };
-        let (room, common) = (MOST_BYTES_OF_CLIENT.min(MOST_BYTES - self.bytes), size(&client.labels));
+        let (room, common) = (MAX_BYTES_OF_CLIENT.min(MAX_BYTES - self.bytes), size(&client.labels));
         for (series, mut value) in updates {
             let bytes = series.0.len() + common + size(&series.1) + OVERHEAD * (1 + series.1.len());
             if client.bytes + bytes > room {
@@ -169,7 +169,7 @@ impl Table {
     }
 
     fn is_full(&self) -> bool {
-        self.bytes > MOST_BYTES - MOST_BYTES_OF_CLIENT
+        self.bytes > MAX_BYTES - MAX_BYTES_OF_CLIENT
     }
 
     /// Drops a client of the user that takes the most room, unless that is the one who asks.

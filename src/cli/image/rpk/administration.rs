@@ -5,7 +5,7 @@
 use crate::cli::image::rpk::ready;
 use crate::containers::redpanda;
 use crate::containers::redpanda::Keys;
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::BytesMut;
@@ -19,11 +19,11 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 /// Time limit for each host.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// Size of one read.
 const PIECE: usize = 4 << 10;
 /// Longer responses are refused.
-const LONGEST_ANSWER: usize = 1 << 20;
+const MAX_RESPONSE_BYTES: usize = 1 << 20;
 
 /// The admin API of a cluster, and how to reach it.
 pub struct Administration {
@@ -37,7 +37,7 @@ pub struct Administration {
 impl Administration {
     /// Takes addresses, TLS settings and login from the keys of `rpk`. `file` is the text of this node's configuration
     /// file, which has the certificate of the admin API on this machine.
-    pub fn new(keys: &Keys, file: &str) -> Result<Administration, Ended> {
+    pub fn new(keys: &Keys, file: &str) -> Result<Administration, ToolExit> {
         let way = ready(redpanda::to_administration(keys, file))?;
         let login = keys.get("user").filter(|user| !user.is_empty()).map(|user| {
             let password = keys.get("pass").map_or("", String::as_str);
@@ -45,7 +45,7 @@ impl Administration {
             format!("Authorization: Basic {login}\r\n")
         });
         Ok(Administration {
-            security: client_security(&way.properties).map_err(Ended::failed)?,
+            security: client_security(&way.properties).map_err(ToolExit::failed)?,
             hosts: way.servers,
             login: login.unwrap_or_default(),
         })
@@ -56,7 +56,7 @@ impl Administration {
     pub async fn ask(&self, method: &str, path: &str, body: &str) -> Result<Json, String> {
         let mut last = "no address is known".to_owned();
         for host in self.hosts.split(',').map(str::trim) {
-            match timeout(PATIENCE, self.ask_one(host, method, path, body)).await {
+            match timeout(TIMEOUT, self.ask_one(host, method, path, body)).await {
                 Ok(Ok(answer)) => return answer.told(),
                 Ok(Err(error)) => last = format!("{host}: {error}"),
                 Err(_) => last = format!("{host} does not answer"),
@@ -90,7 +90,7 @@ impl Administration {
             if let Some(answer) = HttpResponse::read(&answer, read == 0)? {
                 return Ok(answer);
             }
-            if read == 0 || answer.len() > LONGEST_ANSWER {
+            if read == 0 || answer.len() > MAX_RESPONSE_BYTES {
                 return Err(io::Error::other("the answer is not whole"));
             }
         }

@@ -4,7 +4,7 @@ use crate::cli::image::rpk::administration::Administration;
 use crate::cli::image::rpk::flags::Flags;
 use crate::cli::image::rpk::{FILE, cannot, client, table, topics};
 use crate::containers::redpanda::Keys;
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
 use crate::tools::say;
 use ottla_base::json::Json;
 use ottla_base::system;
@@ -28,7 +28,7 @@ const PAUSE: Duration = Duration::from_secs(2);
 
 /// Checks the health once and exits with 1 if the cluster is unhealthy. `--watch` repeats the check forever,
 /// `--exit-when-healthy` until it succeeds.
-pub async fn health(flags: &Flags, keys: &Keys) -> Result<(), Ended> {
+pub async fn health(flags: &Flags, keys: &Keys) -> Result<(), ToolExit> {
     let file = fs::read_to_string(FILE).unwrap_or_default();
     let administration = Administration::new(keys, &file)?;
     loop {
@@ -47,12 +47,12 @@ pub async fn health(flags: &Flags, keys: &Keys) -> Result<(), Ended> {
                 system::complain(reason);
                 false
             }
-            Err(reason) => return Err(Ended::failed(reason)),
+            Err(reason) => return Err(ToolExit::failed(reason)),
         };
         match (flags.has("watch"), flags.has("exit-when-healthy")) {
             (_, true) if is_healthy => return Ok(()),
             (false, false) if is_healthy => return Ok(()),
-            (false, false) => return Err(Ended::with(1)),
+            (false, false) => return Err(ToolExit::with(1)),
             _ => sleep(PAUSE).await,
         }
     }
@@ -87,7 +87,7 @@ fn overview(is_healthy: bool, nodes: &[String], down: &[String]) -> String {
 
 /// Like `look`, but with a Metadata request. The cluster counts as healthy if it lists any broker.
 async fn health_of_brokers(keys: &Keys) -> Result<(String, bool), String> {
-    let mut client = client(keys).map_err(Ended::into_text)?;
+    let mut client = client(keys).map_err(ToolExit::into_text)?;
     let brokers = client.brokers("metadata").await;
     let brokers = brokers.map_err(|failure| format!("unable to request cluster health: {failure}"))?;
     let nodes: Vec<String> = brokers.iter().map(|(id, _)| id.to_string()).collect();
@@ -96,7 +96,7 @@ async fn health_of_brokers(keys: &Keys) -> Result<(String, bool), String> {
 
 /// Prints the cluster id, the brokers and the topics. A `*` marks the broker that the Metadata response names as the
 /// controller.
-pub async fn info(flags: &Flags, keys: &Keys) -> Result<(), Ended> {
+pub async fn info(flags: &Flags, keys: &Keys) -> Result<(), ToolExit> {
     let known = client(keys)?.topics("metadata", None).await;
     let known = known.map_err(cannot("request metadata"))?;
     let is_whole = !["print-brokers", "print-cluster", "print-topics"]

@@ -9,16 +9,16 @@ use crate::cli::image::rpk::layout::{Piece, PrintableRecord};
 use crate::cli::image::rpk::places::{Bounds, OffsetBound, Span};
 use crate::cli::image::rpk::{cannot, client, layout, places, to_brokers};
 use crate::containers::redpanda::Keys;
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
 use ottla_base::json::Json;
 use ottla_base::system;
 use ottla_base::system::Instant;
-use ottla_remote::client::Client;
-use ottla_remote::client::consumer::chunk::Arrived;
-use ottla_remote::client::consumer::settings::ConsumerSettings;
-use ottla_remote::client::consumer::{Consumer, Start};
-use ottla_remote::client::failure::Failure;
-use ottla_remote::client::partitions::{EARLIEST, LATEST, TopicPartition};
+use ottla_client::client::Client;
+use ottla_client::client::consumer::chunk::FetchedRecord;
+use ottla_client::client::consumer::settings::ConsumerSettings;
+use ottla_client::client::consumer::{Consumer, Start};
+use ottla_client::client::failure::Failure;
+use ottla_client::client::partitions::{EARLIEST, LATEST, TopicPartition};
 use regex::Regex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -51,12 +51,12 @@ const FOREVER: Duration = Duration::from_secs(100 * 365 * 86_400);
 
 /// Prints records until `--num` or the end of the range is reached, or until a signal arrives. In each case the
 /// consumer is closed properly, so that it leaves its group.
-pub async fn run(flags: &Flags, keys: &Keys) -> Result<(), Ended> {
-    let form = OutputFormat::new(flags).map_err(Ended::failed)?;
-    let most: u64 = flags.number("num", 0).map_err(Ended::failed)?;
-    let span = places::parse(flags.last("offset").unwrap_or("start"), system::date()).map_err(Ended::failed)?;
+pub async fn run(flags: &Flags, keys: &Keys) -> Result<(), ToolExit> {
+    let form = OutputFormat::new(flags).map_err(ToolExit::failed)?;
+    let most: u64 = flags.number("num", 0).map_err(ToolExit::failed)?;
+    let span = places::parse(flags.last("offset").unwrap_or("start"), system::date()).map_err(ToolExit::failed)?;
     if flags.arguments.is_empty() {
-        return Err(Ended::failed("requires at least 1 arg(s), only received 0"));
+        return Err(ToolExit::failed("requires at least 1 arg(s), only received 0"));
     }
     let mut consumer = Consumer::new(settings(flags, keys, span)?);
     let ends = match flags.last("group") {
@@ -66,7 +66,7 @@ pub async fn run(flags: &Flags, keys: &Keys) -> Result<(), Ended> {
         }
         None => assign(&mut consumer, client(keys)?, flags, span).await?,
     };
-    let mut printing = Printing {
+    let mut printing = Printer {
         form,
         most: Some(most).filter(|most| *most > 0),
         ends,
@@ -75,7 +75,7 @@ pub async fn run(flags: &Flags, keys: &Keys) -> Result<(), Ended> {
         is_over: false,
         is_output_closed: false,
     };
-    let signal = system::stop_signal().map_err(Ended::failed)?;
+    let signal = system::stop_signal().map_err(ToolExit::failed)?;
     let ended = tokio::select! {
         ended = printing.run(&mut consumer) => ended,
         _ = signal => Ok(()),
@@ -85,7 +85,7 @@ pub async fn run(flags: &Flags, keys: &Keys) -> Result<(), Ended> {
 }
 
 /// Translates the flags into properties of Kafka's consumer. Reading never creates a topic.
-fn settings(flags: &Flags, keys: &Keys, span: Span) -> Result<ConsumerSettings, Ended> {
+fn settings(flags: &Flags, keys: &Keys, span: Span) -> Result<ConsumerSettings, ToolExit> {
     let mut way = to_brokers(keys)?;
     let from = if span.from == OffsetBound::End {
         "latest"
@@ -110,7 +110,7 @@ fn settings(flags: &Flags, keys: &Keys, span: Span) -> Result<ConsumerSettings, 
             set(key, value);
         }
     }
-    ConsumerSettings::new(&way.servers, &way.properties).map_err(Ended::failed)
+    ConsumerSettings::new(&way.servers, &way.properties).map_err(ToolExit::failed)
 }
 
 /// Subscribes to the topics in the arguments. With `--regex`, each of them must match a whole topic name.
@@ -127,7 +127,12 @@ fn join(consumer: &mut Consumer, flags: &Flags) -> Result<(), Failure> {
 type Ends = BTreeMap<TopicPartition, i64>;
 
 /// Assigns partitions to the consumer. Returns the offsets at which to stop, or `None` if the consumer runs forever.
-async fn assign(consumer: &mut Consumer, mut client: Client, flags: &Flags, span: Span) -> Result<Option<Ends>, Ended> {
+async fn assign(
+    consumer: &mut Consumer,
+    mut client: Client,
+    flags: &Flags,
+    span: Span,
+) -> Result<Option<Ends>, ToolExit> {
     let partitions = partitions(&mut client, flags).await?;
     let mut ask = async |time: i64| {
         let wanted = partitions.iter().map(|partition| (partition.clone(), time)).collect();
@@ -171,7 +176,7 @@ async fn assign(consumer: &mut Consumer, mut client: Client, flags: &Flags, span
 
 /// Returns the partitions that the arguments and `--partitions` select. A topic that is named but missing is an error;
 /// a regex may match nothing.
-async fn partitions(client: &mut Client, flags: &Flags) -> Result<Vec<TopicPartition>, Ended> {
+async fn partitions(client: &mut Client, flags: &Flags) -> Result<Vec<TopicPartition>, ToolExit> {
     let names: BTreeSet<&str> = flags.arguments.iter().map(String::as_str).collect();
     let known = client
         .topics("metadata", None)
@@ -182,16 +187,16 @@ async fn partitions(client: &mut Client, flags: &Flags) -> Result<Vec<TopicParti
         !flags.has("regex") && !topics.any(|topic| topic.name.as_deref() == Some(name))
     });
     if let Some(missing) = missing {
-        return Err(Ended::failed(format!(
+        return Err(ToolExit::failed(format!(
             "unable to consume: topic \"{missing}\" does not exist"
         )));
     }
     let wanted = flags.all("partitions").flat_map(|list| list.split(','));
     let wanted = wanted.map(|index| {
-        let wrong = |_| Ended::failed(format!("invalid argument \"{index}\" for \"--partitions\" flag"));
+        let wrong = |_| ToolExit::failed(format!("invalid argument \"{index}\" for \"--partitions\" flag"));
         index.trim().parse::<i32>().map_err(wrong)
     });
-    let wanted = wanted.collect::<Result<Vec<i32>, Ended>>()?;
+    let wanted = wanted.collect::<Result<Vec<i32>, ToolExit>>()?;
     let topics = crate::cli::image::rpk::topics::chosen(known.topics, flags)?;
     let partitions = topics.iter().flat_map(|topic| {
         let name = topic.name.as_deref().unwrap_or_default();
@@ -203,7 +208,7 @@ async fn partitions(client: &mut Client, flags: &Flags) -> Result<Vec<TopicParti
 }
 
 /// The state of the command while it prints records.
-struct Printing {
+struct Printer {
     form: OutputFormat,
     /// Number of records after which to stop (`--num`). `None` means no limit.
     most: Option<u64>,
@@ -217,15 +222,15 @@ struct Printing {
     is_output_closed: bool,
 }
 
-impl Printing {
+impl Printer {
     /// Polls until the command is over. The output is flushed after each poll, so that a reader of the pipe sees
     /// records at once.
     async fn run(&mut self, consumer: &mut Consumer) -> Result<(), Failure> {
         consumer.time_to_prepare = FOREVER;
         while !self.is_over && !self.has_all(consumer) {
-            let patience = if self.ends.is_some() { LOOK } else { FOREVER };
+            let timeout = if self.ends.is_some() { LOOK } else { FOREVER };
             consumer
-                .poll(Instant::now() + patience, &mut |arrived| self.print(arrived))
+                .poll(Instant::now() + timeout, &mut |arrived| self.print(arrived))
                 .await?;
             if self.is_output_closed || self.output.flush().is_err() {
                 consumer.undo_poll();
@@ -247,7 +252,7 @@ impl Printing {
     }
 
     /// Prints a record. Returns whether to continue.
-    fn print(&mut self, arrived: &Arrived<'_>) -> bool {
+    fn print(&mut self, arrived: &FetchedRecord<'_>) -> bool {
         let place = TopicPartition::new(arrived.topic, arrived.partition);
         let end = self.ends.as_ref().and_then(|ends| ends.get(&place));
         // Skip records beyond this partition's end, but continue: other partitions may not have reached theirs.
@@ -282,7 +287,7 @@ impl OutputFormat {
     }
 
     /// Returns the bytes to print for a record. `count` is its running number, for `%i`.
-    fn text(&self, arrived: &Arrived<'_>, count: u64) -> Vec<u8> {
+    fn text(&self, arrived: &FetchedRecord<'_>, count: u64) -> Vec<u8> {
         let record = &arrived.record;
         let headers: Vec<_> = record.headers().collect();
         let shown = PrintableRecord {

@@ -3,14 +3,14 @@
 use crate::cli::image::rpk::flags::Flags;
 use crate::cli::image::rpk::{cannot, client, table, topics};
 use crate::containers::redpanda::Keys;
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
 use crate::tools::{say, topic_configs};
 use ottla_base::types::ErrorCode;
-use ottla_remote::client::Client;
-use ottla_remote::client::failure::Failure;
-use ottla_remote::client::partitions::{EARLIEST, LATEST, TopicPartition};
-use ottla_schema::describe_configs_response::DescribeConfigsResult;
-use ottla_schema::metadata_response::MetadataResponseTopic;
+use ottla_client::client::Client;
+use ottla_client::client::failure::Failure;
+use ottla_client::client::partitions::{EARLIEST, LATEST, TopicPartition};
+use ottla_messages::describe_configs_response::DescribeConfigsResult;
+use ottla_messages::metadata_response::MetadataResponseTopic;
 use std::collections::BTreeMap;
 
 /// Flags of `rpk topic describe`, in the notation of `flags.rs`.
@@ -23,7 +23,7 @@ pub const FLAGS: &[&str] = &[
 ];
 
 /// Prints the sections for each selected topic. If a named topic does not exist, fails before anything is printed.
-pub async fn run(flags: &Flags, keys: &Keys) -> Result<(), Ended> {
+pub async fn run(flags: &Flags, keys: &Keys) -> Result<(), ToolExit> {
     let names = topics::named(flags)?;
     let mut client = client(keys)?;
     let known = client.topics("metadata", None).await;
@@ -32,7 +32,7 @@ pub async fn run(flags: &Flags, keys: &Keys) -> Result<(), Ended> {
     let is_there = |name: &String| topics.iter().any(|topic| topic.name.as_deref() == Some(name));
     if let Some(missing) = names.iter().find(|name| !flags.has("regex") && !is_there(name)) {
         let unknown = ErrorCode::UnknownTopicOrPartition;
-        return Err(Ended::failed(format!(
+        return Err(ToolExit::failed(format!(
             "unable to describe topic \"{missing}\": {}: {}",
             unknown.name(),
             unknown.text()

@@ -12,7 +12,7 @@ use base64::prelude::{BASE64_STANDARD, BASE64_STANDARD_NO_PAD};
 use std::io::{BufRead, Read};
 
 /// Number of digits in the largest 64-bit number.
-const MOST_DIGITS: usize = 20;
+const MAX_DIGITS: usize = 20;
 
 /// A record from the input. A field is `None` if the format does not contain it.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -159,7 +159,7 @@ impl<R: BufRead> Input<R> {
                 while let Some(digit) = self.fill()?.first().copied().filter(u8::is_ascii_digit) {
                     self.input.consume(1);
                     text.push(digit.into());
-                    if text.len() > MOST_DIGITS {
+                    if text.len() > MAX_DIGITS {
                         break;
                     }
                 }

@@ -23,17 +23,17 @@ use crate::cli::image::{environment, port};
 use crate::containers::redpanda::{ConnectionSettings, Keys};
 use crate::containers::{Environment, redpanda};
 use crate::tools;
-use crate::tools::ended::Ended;
-use ottla_remote::client::Client;
-use ottla_remote::client::failure::Failure;
-use ottla_remote::client::settings::ClientSettings;
+use crate::tools::exit::ToolExit;
+use ottla_client::client::Client;
+use ottla_client::client::failure::Failure;
+use ottla_client::client::settings::ClientSettings;
 use std::fs;
 
 /// Configuration file of the node.
 const FILE: &str = "/etc/redpanda/redpanda.yaml";
 
 /// Time limit for requests.
-const PATIENCE_MS: &str = "10000";
+const TIMEOUT_MS: &str = "10000";
 
 /// The keys of `-X`, and older flags with the same meaning. Only keys for connections are supported.
 const KEYS: [(&str, &str); 15] = [
@@ -87,7 +87,7 @@ pub fn run(words: &[String]) -> Result<Action, String> {
         users::read_password(&mut flags);
     }
     let ended = tools::run_to_end(async {
-        let keys = keys(&flags, &environment()).map_err(Ended::failed)?;
+        let keys = keys(&flags, &environment()).map_err(ToolExit::failed)?;
         match command {
             ["cluster", "health"] => cluster::health(&flags, &keys).await,
             ["cluster", _] => cluster::info(&flags, &keys).await,
@@ -128,27 +128,27 @@ fn keys(flags: &Flags, environment: &Environment) -> Result<Keys, String> {
 }
 
 /// Replaces the paths of certificates by the contents of the files, and adds the settings that all connections share.
-fn ready(way: Result<ConnectionSettings, String>) -> Result<ConnectionSettings, Ended> {
-    let mut way = way.map_err(Ended::failed)?;
-    redpanda::read_files(&mut way.properties, port::read).map_err(Ended::failed)?;
-    let patience = ("default.api.timeout.ms", PATIENCE_MS);
+fn ready(way: Result<ConnectionSettings, String>) -> Result<ConnectionSettings, ToolExit> {
+    let mut way = way.map_err(ToolExit::failed)?;
+    redpanda::read_files(&mut way.properties, port::read).map_err(ToolExit::failed)?;
+    let timeout = ("default.api.timeout.ms", TIMEOUT_MS);
     let id = ("client.id", "rpk");
     way.properties
-        .extend([patience, id].map(|(key, value)| (key.to_owned(), value.to_owned())));
+        .extend([timeout, id].map(|(key, value)| (key.to_owned(), value.to_owned())));
     Ok(way)
 }
 
 /// Returns the addresses of the brokers and the client properties for them, with the certificates loaded.
-fn to_brokers(keys: &Keys) -> Result<ConnectionSettings, Ended> {
+fn to_brokers(keys: &Keys) -> Result<ConnectionSettings, ToolExit> {
     ready(redpanda::to_brokers(
         keys,
         &fs::read_to_string(FILE).unwrap_or_default(),
     ))
 }
 
-fn client(keys: &Keys) -> Result<Client, Ended> {
+fn client(keys: &Keys) -> Result<Client, ToolExit> {
     let way = to_brokers(keys)?;
-    let settings = ClientSettings::new(&way.servers, &way.properties, "rpk").map_err(Ended::failed)?;
+    let settings = ClientSettings::new(&way.servers, &way.properties, "rpk").map_err(ToolExit::failed)?;
     Ok(Client::new(settings))
 }
 
@@ -162,8 +162,8 @@ fn told(failure: &Failure) -> String {
 }
 
 /// Returns a function that turns a failure into the error `unable to WHAT: REASON`.
-fn cannot<'f>(what: &'f str) -> impl Fn(Failure) -> Ended + 'f {
-    move |failure| Ended::failed(format!("unable to {what}: {}", told(&failure)))
+fn cannot<'f>(what: &'f str) -> impl Fn(Failure) -> ToolExit + 'f {
+    move |failure| ToolExit::failed(format!("unable to {what}: {}", told(&failure)))
 }
 
 /// Formats a table. Columns are as wide as their longest cell, and two spaces apart.

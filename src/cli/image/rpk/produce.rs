@@ -5,12 +5,12 @@ use crate::cli::image::rpk::input::{Input, Parsed};
 use crate::cli::image::rpk::layout::{Piece, PrintableRecord};
 use crate::cli::image::rpk::{cannot, client, layout, to_brokers};
 use crate::containers::redpanda::Keys;
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
 use ottla_base::locks::Mutex;
 use ottla_base::system;
-use ottla_remote::client::failure::Failure;
-use ottla_remote::client::producer::settings::ProducerSettings;
-use ottla_remote::client::producer::{Delivery, Outgoing, Producer};
+use ottla_client::client::failure::Failure;
+use ottla_client::client::producer::settings::ProducerSettings;
+use ottla_client::client::producer::{Delivery, Outgoing, Producer};
 use std::collections::{BTreeSet, HashMap};
 use std::io;
 use std::io::Write;
@@ -35,7 +35,7 @@ pub const FLAGS: &[&str] = &[
 /// Default of `--output-format`.
 const OUTPUT: &str = "Produced to partition %p at offset %o with timestamp %d.\\n";
 /// Maximum size of a record. It is far above Kafka's default, because topics can allow larger records.
-const LARGEST: usize = 32 << 20;
+const MAX_BYTES: usize = 32 << 20;
 
 /// A record that is not acknowledged yet. It is kept because `--output-format` may print its fields.
 #[derive(Clone)]
@@ -56,10 +56,10 @@ struct Shared {
 
 /// Sends records until the input ends, cannot be read, or a delivery fails. Waits for all records that are on their way
 /// before it returns. A failed delivery is reported in preference to a mistake in the input.
-pub async fn run(flags: &Flags, keys: &Keys) -> Result<(), Ended> {
-    let format = layout::parse(flags.last("format").unwrap_or("%v\\n")).map_err(Ended::failed)?;
-    let output = layout::parse(flags.last("output-format").unwrap_or(OUTPUT)).map_err(Ended::failed)?;
-    let mut input = Input::new(io::stdin().lock(), format, LARGEST).map_err(Ended::failed)?;
+pub async fn run(flags: &Flags, keys: &Keys) -> Result<(), ToolExit> {
+    let format = layout::parse(flags.last("format").unwrap_or("%v\\n")).map_err(ToolExit::failed)?;
+    let output = layout::parse(flags.last("output-format").unwrap_or(OUTPUT)).map_err(ToolExit::failed)?;
+    let mut input = Input::new(io::stdin().lock(), format, MAX_BYTES).map_err(ToolExit::failed)?;
     let template = Template::new(flags)?;
     let settings = settings(flags, keys)?;
     // Look the topic up first, so that a missing topic is an error instead of being created by the producer.
@@ -83,7 +83,7 @@ pub async fn run(flags: &Flags, keys: &Keys) -> Result<(), Ended> {
                     break Err(ended);
                 }
             }
-            Err(reason) => break Err(Ended::failed(format!("unable to read record: {reason}"))),
+            Err(reason) => break Err(ToolExit::failed(format!("unable to read record: {reason}"))),
         }
         if shared.lock().failure.is_some() {
             break Ok(());
@@ -96,12 +96,12 @@ pub async fn run(flags: &Flags, keys: &Keys) -> Result<(), Ended> {
     }
 }
 
-/// Translates the flags into properties of Kafka's producer. The size limits are raised to `LARGEST`, so that it is the
+/// Translates the flags into properties of Kafka's producer. The size limits are raised to `MAX_BYTES`, so that it is the
 /// broker that decides which records are too large.
-fn settings(flags: &Flags, keys: &Keys) -> Result<ProducerSettings, Ended> {
+fn settings(flags: &Flags, keys: &Keys) -> Result<ProducerSettings, ToolExit> {
     let mut way = to_brokers(keys)?;
-    let largest = LARGEST.to_string();
-    let memory = (4 * LARGEST).to_string();
+    let largest = MAX_BYTES.to_string();
+    let memory = (4 * MAX_BYTES).to_string();
     for (key, value) in [
         ("compression.type", flags.last("compression").unwrap_or("snappy")),
         ("acks", flags.last("acks").unwrap_or("-1")),
@@ -111,7 +111,7 @@ fn settings(flags: &Flags, keys: &Keys) -> Result<ProducerSettings, Ended> {
     ] {
         way.properties.insert(key.to_owned(), value.to_owned());
     }
-    ProducerSettings::without_transactions(&way.servers, &way.properties).map_err(Ended::failed)
+    ProducerSettings::without_transactions(&way.servers, &way.properties).map_err(ToolExit::failed)
 }
 
 /// Prints the output format for each record of an acknowledged batch, or remembers why the batch failed.
@@ -155,18 +155,18 @@ struct Template<'f> {
 }
 
 impl<'f> Template<'f> {
-    fn new(flags: &'f Flags) -> Result<Template<'f>, Ended> {
+    fn new(flags: &'f Flags) -> Result<Template<'f>, ToolExit> {
         let headers = flags.all("header").map(|header| {
             let parts = header.split_once(':');
             let (key, value) =
-                parts.ok_or_else(|| Ended::failed(format!("invalid header \"{header}\": it is no key:value")))?;
+                parts.ok_or_else(|| ToolExit::failed(format!("invalid header \"{header}\": it is no key:value")))?;
             Ok((key.as_bytes(), Some(value.as_bytes())))
         });
-        let partition: i32 = flags.number("partition", -1).map_err(Ended::failed)?;
+        let partition: i32 = flags.number("partition", -1).map_err(ToolExit::failed)?;
         Ok(Template {
             topic: flags.arguments.first().map(String::as_str),
             key: flags.last("key"),
-            headers: headers.collect::<Result<_, Ended>>()?,
+            headers: headers.collect::<Result<_, ToolExit>>()?,
             partition: Some(partition).filter(|partition| *partition >= 0),
             has_tombstones: flags.has("tombstone"),
         })
@@ -174,10 +174,16 @@ impl<'f> Template<'f> {
 
     /// Completes a record from the input with these defaults, and hands it to the producer. `mark` is its running
     /// number, by which `tell` finds it again.
-    async fn send(&self, parsed: Parsed, mark: u64, producer: &Producer, shared: &Mutex<Shared>) -> Result<(), Ended> {
+    async fn send(
+        &self,
+        parsed: Parsed,
+        mark: u64,
+        producer: &Producer,
+        shared: &Mutex<Shared>,
+    ) -> Result<(), ToolExit> {
         let topic = parsed.topic.map(|topic| String::from_utf8_lossy(&topic).into_owned());
         let Some(topic) = topic.as_deref().or(self.topic) else {
-            return Err(Ended::failed(
+            return Err(ToolExit::failed(
                 "no topic to produce to: it is neither an argument nor in the input",
             ));
         };

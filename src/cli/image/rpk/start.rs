@@ -24,7 +24,7 @@ const EARLIER: &str = "/etc/redpanda/.bootstrap.yaml";
 /// Environment variable with a user that a new cluster has from the beginning.
 const FIRST_USER: &str = "RP_BOOTSTRAP_USER";
 /// How long to wait for the node's configuration file.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 /// Ports of the admin API, the schema registry and the HTTP proxy. Some scripts wait until these are open.
 const PORTS: [&str; 3] = ["9644", "8081", "8082"];
 
@@ -68,14 +68,14 @@ fn make_first_user(given: &Properties, user: &str) -> Result<(), String> {
 /// Creates a random password. Only this process and the one for the admin API know it, for as long as they run.
 fn password() -> Result<String, String> {
     let mut bytes = [0; 32];
-    system::fill_by_chance(&mut bytes).map_err(|error| format!("no password for this node: {error}"))?;
+    system::fill_random(&mut bytes).map_err(|error| format!("no password for this node: {error}"))?;
     Ok(bytes.iter().map(|byte| format!("{byte:02x}")).collect())
 }
 
 /// Reads the node's configuration file. If a test module has yet to copy it, waits for it first. `is_complete` means
 /// that the options name the listeners, so there is no need to wait.
 fn file(is_complete: bool) -> Result<String, String> {
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     let is_expected = !is_complete && Path::new(EARLIER).exists();
     loop {
         // A file that is just being copied may not have its permissions yet.

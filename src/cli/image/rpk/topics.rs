@@ -3,17 +3,17 @@
 use crate::cli::image::rpk::flags::Flags;
 use crate::cli::image::rpk::{cannot, client, table};
 use crate::containers::redpanda::Keys;
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
 use crate::tools::say;
 use compact_str::CompactString;
 use ottla_base::error_code::ErrorCode;
-use ottla_remote::client::To;
-use ottla_schema::create_topics_request as wanted;
-use ottla_schema::create_topics_request::CreateTopicsRequest;
-use ottla_schema::create_topics_response::CreateTopicsResponse;
-use ottla_schema::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
-use ottla_schema::delete_topics_response::DeleteTopicsResponse;
-use ottla_schema::metadata_response::MetadataResponseTopic;
+use ottla_client::client::To;
+use ottla_messages::create_topics_request as wanted;
+use ottla_messages::create_topics_request::CreateTopicsRequest;
+use ottla_messages::create_topics_response::CreateTopicsResponse;
+use ottla_messages::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
+use ottla_messages::delete_topics_response::DeleteTopicsResponse;
+use ottla_messages::metadata_response::MetadataResponseTopic;
 use regex::Regex;
 
 /// Flags of `rpk topic create`, in the notation of `flags.rs`. The next two constants are those of `delete` and `list`.
@@ -28,23 +28,23 @@ pub const DELETE: &[&str] = &["r:regex"];
 pub const LIST: &[&str] = &["i:internal", "r:regex"];
 
 /// Time limit within which the broker must complete a change.
-const PATIENCE_MS: i32 = 5_000;
+const TIMEOUT_MS: i32 = 5_000;
 
 /// Creates all named topics with one request. Without `--partitions` or `--replicas` it sends -1, which means the
 /// broker's default.
-pub async fn create(flags: &Flags, keys: &Keys) -> Result<(), Ended> {
-    let partitions = flags.number("partitions", -1).map_err(Ended::failed)?;
-    let replicas = flags.number("replicas", -1).map_err(Ended::failed)?;
+pub async fn create(flags: &Flags, keys: &Keys) -> Result<(), ToolExit> {
+    let partitions = flags.number("partitions", -1).map_err(ToolExit::failed)?;
+    let replicas = flags.number("replicas", -1).map_err(ToolExit::failed)?;
     let configs = flags.all("topic-config").map(|config| {
         let (name, value) = config
             .split_once('=')
-            .ok_or_else(|| Ended::failed(format!("invalid topic config \"{config}\": it is no key=value")))?;
+            .ok_or_else(|| ToolExit::failed(format!("invalid topic config \"{config}\": it is no key=value")))?;
         Ok(wanted::CreatableTopicConfig {
             name: name.into(),
             value: Some(value.into()),
         })
     });
-    let configs = configs.collect::<Result<Vec<_>, Ended>>()?;
+    let configs = configs.collect::<Result<Vec<_>, ToolExit>>()?;
     let topics = named(flags)?.iter().map(|name| wanted::CreatableTopic {
         name: name.as_str().into(),
         num_partitions: partitions,
@@ -54,7 +54,7 @@ pub async fn create(flags: &Flags, keys: &Keys) -> Result<(), Ended> {
     });
     let request = CreateTopicsRequest {
         topics: topics.collect(),
-        timeout_ms: PATIENCE_MS,
+        timeout_ms: TIMEOUT_MS,
         validate_only: flags.has("dry"),
     };
     let answer = client(keys)?.ask("createTopics", To::Anyone, &request).await;
@@ -72,7 +72,7 @@ pub async fn create(flags: &Flags, keys: &Keys) -> Result<(), Ended> {
 }
 
 /// Deletes the named topics. With `--regex`, deletes all topics that match, except internal ones.
-pub async fn delete(flags: &Flags, keys: &Keys) -> Result<(), Ended> {
+pub async fn delete(flags: &Flags, keys: &Keys) -> Result<(), ToolExit> {
     let mut client = client(keys)?;
     // Without a pattern, `chosen` would return all topics.
     let given = named(flags)?;
@@ -94,7 +94,7 @@ pub async fn delete(flags: &Flags, keys: &Keys) -> Result<(), Ended> {
         // The request has the names twice: `topics` is sent from version 6 on, `topic_names` before that.
         topics: names.iter().map(state).collect(),
         topic_names: names,
-        timeout_ms: PATIENCE_MS,
+        timeout_ms: TIMEOUT_MS,
     };
     let answer = client.ask("deleteTopics", To::Anyone, &request).await;
     let answer: DeleteTopicsResponse = answer.map_err(cannot("delete topics"))?;
@@ -106,7 +106,7 @@ pub async fn delete(flags: &Flags, keys: &Keys) -> Result<(), Ended> {
     show(outcomes)
 }
 
-pub async fn list(flags: &Flags, keys: &Keys) -> Result<(), Ended> {
+pub async fn list(flags: &Flags, keys: &Keys) -> Result<(), ToolExit> {
     let known = client(keys)?.topics("metadata", None).await;
     let known = known.map_err(cannot("request metadata"))?;
     say(listed(&chosen(known.topics, flags)?));
@@ -125,9 +125,9 @@ pub fn listed(topics: &[MetadataResponseTopic]) -> String {
 }
 
 /// Returns the arguments of the command, and fails if there are none.
-pub fn named(flags: &Flags) -> Result<&[String], Ended> {
+pub fn named(flags: &Flags) -> Result<&[String], ToolExit> {
     if flags.arguments.is_empty() {
-        Err(Ended::failed("requires at least 1 arg(s), only received 0"))
+        Err(ToolExit::failed("requires at least 1 arg(s), only received 0"))
     } else {
         Ok(&flags.arguments)
     }
@@ -135,15 +135,15 @@ pub fn named(flags: &Flags) -> Result<&[String], Ended> {
 
 /// Selects the topics that the arguments name or match, or all if there are no arguments, and sorts them by name.
 /// Internal topics are included only if they are named literally or a flag asks for them.
-pub fn chosen(mut topics: Vec<MetadataResponseTopic>, flags: &Flags) -> Result<Vec<MetadataResponseTopic>, Ended> {
+pub fn chosen(mut topics: Vec<MetadataResponseTopic>, flags: &Flags) -> Result<Vec<MetadataResponseTopic>, ToolExit> {
     let names = &flags.arguments;
     let is_pattern = flags.has("regex");
     let has_internal = flags.has("internal") || flags.has("print-internal-topics");
     let patterns = names.iter().filter(|_| is_pattern).map(|name| {
         let pattern = Regex::new(&format!("^(?:{name})$"));
-        pattern.map_err(|_| Ended::failed(format!("unable to compile regex \"{name}\"")))
+        pattern.map_err(|_| ToolExit::failed(format!("unable to compile regex \"{name}\"")))
     });
-    let patterns = patterns.collect::<Result<Vec<Regex>, Ended>>()?;
+    let patterns = patterns.collect::<Result<Vec<Regex>, ToolExit>>()?;
     topics.retain(|topic| {
         let name = topic.name.as_deref().unwrap_or_default();
         let is_named = if is_pattern {
@@ -163,7 +163,7 @@ pub fn chosen(mut topics: Vec<MetadataResponseTopic>, flags: &Flags) -> Result<V
 }
 
 /// Prints the result for each topic. If any of them failed, ends with the exit code 1 and no further message.
-fn show<'a>(outcomes: impl Iterator<Item = (String, ErrorCode, Option<&'a str>)>) -> Result<(), Ended> {
+fn show<'a>(outcomes: impl Iterator<Item = (String, ErrorCode, Option<&'a str>)>) -> Result<(), ToolExit> {
     let mut rows = vec![["TOPIC", "STATUS"].map(str::to_owned).to_vec()];
     let mut has_failed = false;
     for (name, error, message) in outcomes {
@@ -176,5 +176,5 @@ fn show<'a>(outcomes: impl Iterator<Item = (String, ErrorCode, Option<&'a str>)>
         rows.push(vec![name, status]);
     }
     say(table(&rows));
-    if has_failed { Err(Ended::with(1)) } else { Ok(()) }
+    if has_failed { Err(ToolExit::with(1)) } else { Ok(()) }
 }

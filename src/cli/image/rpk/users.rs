@@ -4,7 +4,7 @@ use crate::cli::image::rpk::administration::Administration;
 use crate::cli::image::rpk::flags::Flags;
 use crate::cli::image::rpk::{FILE, table};
 use crate::containers::redpanda::Keys;
-use crate::tools::ended::Ended;
+use crate::tools::exit::ToolExit;
 use crate::tools::say;
 use ottla_base::json::Json;
 use ottla_base::percent;
@@ -14,7 +14,7 @@ use std::fs;
 pub const FLAGS: &[&str] = &["p:new-password=", "mechanism="];
 
 const PATH: &str = "/v1/security/users";
-const USUAL_MECHANISM: &str = "SCRAM-SHA-256";
+const DEFAULT_MECHANISM: &str = "SCRAM-SHA-256";
 
 /// Settles what `--password` means. Alone, it is the password of the new user. Together with `--new-password`, it is
 /// that of the caller. Call this before the connection settings are collected.
@@ -25,7 +25,7 @@ pub fn read_password(flags: &mut Flags) {
 }
 
 /// Runs `list`, `create`, `update` or `delete`, which is the first of the remaining arguments.
-pub async fn run(flags: &Flags, keys: &Keys) -> Result<(), Ended> {
+pub async fn run(flags: &Flags, keys: &Keys) -> Result<(), ToolExit> {
     let administration = Administration::new(keys, &fs::read_to_string(FILE).unwrap_or_default())?;
     let arguments: Vec<&str> = flags.arguments.iter().map(String::as_str).collect();
     let (method, path, body, done) = match arguments[..] {
@@ -43,14 +43,14 @@ pub async fn run(flags: &Flags, keys: &Keys) -> Result<(), Ended> {
             ("DELETE", path_of(name), String::new(), done)
         }
         _ => {
-            return Err(Ended::failed(
+            return Err(ToolExit::failed(
                 "rpk security user: only list, and create, update or delete with the name of one user, are known here",
             ));
         }
     };
     let asked = administration.ask(method, &path, &body).await;
     asked.map_err(|reason| {
-        Ended::failed(format!(
+        ToolExit::failed(format!(
             "unable to {} user \"{}\": {reason}",
             arguments[0], arguments[1]
         ))
@@ -59,9 +59,9 @@ pub async fn run(flags: &Flags, keys: &Keys) -> Result<(), Ended> {
     Ok(())
 }
 
-async fn list(administration: &Administration) -> Result<(), Ended> {
+async fn list(administration: &Administration) -> Result<(), ToolExit> {
     let told = administration.ask("GET", PATH, "").await;
-    let failed = |reason: String| Ended::failed(format!("unable to list users: {reason}"));
+    let failed = |reason: String| ToolExit::failed(format!("unable to list users: {reason}"));
     let told = told.map_err(failed)?;
     let mut rows = vec![vec!["USERNAME".to_owned()]];
     for name in told.list().map_err(failed)? {
@@ -76,10 +76,10 @@ fn path_of(name: &str) -> String {
     format!("{PATH}/{}", percent::encode(name))
 }
 
-fn body(name: &str, flags: &Flags) -> Result<String, Ended> {
+fn body(name: &str, flags: &Flags) -> Result<String, ToolExit> {
     let password = flags.last("new-password");
-    let password = password.ok_or_else(|| Ended::failed("missing required flag --new-password"))?;
-    let algorithm = flags.last("mechanism").unwrap_or(USUAL_MECHANISM).to_uppercase();
+    let password = password.ok_or_else(|| ToolExit::failed("missing required flag --new-password"))?;
+    let algorithm = flags.last("mechanism").unwrap_or(DEFAULT_MECHANISM).to_uppercase();
     let body = Json::of([
         ("username", Json::text(name)),
         ("password", Json::text(password)),

@@ -9,8 +9,8 @@
 
 use crate::locks::Mutex;
 use crate::system::simulated::hosts::HostId;
-use crate::system::simulated::pages::Fate;
-use crate::system::simulated::{chance, hosts};
+use crate::system::simulated::pages::Survival;
+use crate::system::simulated::{hosts, random};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
@@ -83,7 +83,7 @@ pub fn reached_before_writing(write_half: impl FnOnce() -> io::Result<()>) -> io
     }
     // A panicking process is already dying. Its cleanup must not be interrupted again.
     if (fatal == 1 || life.is_dead()) && !panicking() {
-        if chance::once_in(2) {
+        if random::once_in(2) {
             let _ = write_half();
         }
         life.die_now();
@@ -98,7 +98,7 @@ pub fn reached_before_writing(write_half: impl FnOnce() -> io::Result<()>) -> io
 /// Called before a file is opened. Fails now and then on a host that is short of file descriptors.
 pub fn before_opening() -> io::Result<()> {
     let is_short = hosts::current().is_some_and(|life| DISKS.lock().short_of_files.contains(&life.host));
-    if is_short && chance::once_in(8) {
+    if is_short && random::once_in(8) {
         Err(rustix::io::Errno::MFILE.into())
     } else {
         Ok(())
@@ -184,16 +184,16 @@ pub fn note_loss(host: HostId) {
 
 /// Marks everything in a directory as written to disk, as the system does after some time.
 pub fn flush_all(folder: &Path) -> io::Result<()> {
-    write(folder, Fate::All)
+    write(folder, Survival::All)
 }
 
 /// Marks some changes as written to disk, as if the system had written them without a flush. If the file changes
 /// again before the next flush, such a change may come back after a power failure.
 pub fn write_back(folder: &Path) -> io::Result<()> {
-    write(folder, Fate::Any)
+    write(folder, Survival::Any)
 }
 
-fn write(folder: &Path, changes: Fate) -> io::Result<()> {
+fn write(folder: &Path, changes: Survival) -> io::Result<()> {
     let written = Loss {
         names: changes,
         pages: changes,
@@ -256,8 +256,8 @@ pub fn remounts(folder: &Path) -> u64 {
 
 fn lose_unflushed(folder: &Path) -> io::Result<()> {
     let survivor = Loss {
-        names: Fate::any(),
-        pages: Fate::any(),
+        names: Survival::any(),
+        pages: Survival::any(),
     };
     let survivor = survivor.folder(Some(folder), std::fs::metadata(folder)?.ino())?;
     restore(folder, &Survivor::Folder(survivor))?;
@@ -267,9 +267,9 @@ fn lose_unflushed(folder: &Path) -> io::Result<()> {
 /// Fate of unflushed changes.
 struct Loss {
     /// For files and directories that were created, renamed or removed.
-    names: Fate,
+    names: Survival,
     /// For the content and the length of files.
-    pages: Fate,
+    pages: Survival,
 }
 
 impl Loss {

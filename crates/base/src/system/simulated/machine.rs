@@ -2,7 +2,7 @@
 
 use crate::system::Lane;
 use crate::system::simulated::hosts::{HostId, Life};
-use crate::system::simulated::{chance, disk, hosts};
+use crate::system::simulated::{disk, hosts, random};
 use crate::system::{Container, Next, SocketOptions};
 use std::io;
 use std::io::IoSlice;
@@ -33,11 +33,11 @@ pub fn spawn<T: Send + 'static>(task: impl Future<Output = T> + Send + 'static) 
 }
 
 /// The process that a task belongs to.
-pub struct Home(Arc<Life>);
+pub struct RuntimeHandle(Arc<Life>);
 
-impl Home {
-    pub fn current() -> Home {
-        Home(own())
+impl RuntimeHandle {
+    pub fn current() -> RuntimeHandle {
+        RuntimeHandle(own())
     }
 
     pub fn id(&self) -> HostId {
@@ -64,7 +64,7 @@ async fn slowly<T>(act: impl FnOnce() -> T) -> T {
 async fn wait_if_slow() {
     let longest = own().slowness_ms.load(Ordering::Relaxed);
     if longest > 0 {
-        tokio::time::sleep(Duration::from_millis(longest - chance::below(longest / 2 + 1))).await;
+        tokio::time::sleep(Duration::from_millis(longest - random::below(longest / 2 + 1))).await;
     }
 }
 
@@ -134,8 +134,8 @@ pub fn worked() -> (Duration, usize) {
     (Duration::ZERO, 1)
 }
 
-pub fn fill_by_chance(bytes: &mut [u8]) -> io::Result<()> {
-    chance::fill(bytes);
+pub fn fill_random(bytes: &mut [u8]) -> io::Result<()> {
+    random::fill(bytes);
     Ok(())
 }
 

@@ -5,9 +5,9 @@
 //! and can end, suspend or resume them. `net.rs` carries bytes between hosts, possibly late or never. Each host has a
 //! real directory for its files, and `disk.rs` stores what was flushed.
 
-pub mod chance;
 pub mod disk;
 pub mod hosts;
 pub mod machine;
 pub mod net;
 mod pages;
+pub mod random;

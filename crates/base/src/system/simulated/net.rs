@@ -4,8 +4,8 @@
 //! retransmission after the link works again. So it may arrive later than what a new connection sends.
 
 use crate::locks::Mutex;
-use crate::system::simulated::chance;
 use crate::system::simulated::hosts::{HostId, current_host};
+use crate::system::simulated::random;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::future::poll_fn;
@@ -23,10 +23,10 @@ use tokio::time::{Instant, sleep, sleep_until};
 const WINDOW: usize = 1 << 20;
 
 /// Bytes that take longer were lost and sent again, so they do not arrive after a reset.
-const LONGEST_DELAY_MS: u64 = 200;
+const MAX_DELAY_MS: u64 = 200;
 
 /// Longer than the request timeouts of simulated clients.
-pub const LONGEST_STALL_MS: u64 = 10_000;
+pub const MAX_STALL_MS: u64 = 10_000;
 
 static NET: Mutex<Net> = Mutex::new(Net {
     listeners: BTreeMap::new(),
@@ -43,7 +43,7 @@ static TAP: OnceLock<Tap> = OnceLock::new();
 type Tap = Box<dyn Fn(SocketAddr, SocketAddr, &[u8]) -> Duration + Send + Sync>;
 
 struct Net {
-    listeners: BTreeMap<SocketAddr, Arc<Door>>,
+    listeners: BTreeMap<SocketAddr, Arc<AcceptQueue>>,
     /// Cut links, as pairs of sender and receiver.
     cut: BTreeSet<(HostId, HostId)>,
     /// Hosts that have lost packets, and whether they still do.
@@ -75,7 +75,7 @@ pub fn cut(from: HostId, to: HostId) {
 }
 
 /// Restores all cut links. Data that was held up is then delivered.
-pub fn mend_all() {
+pub fn heal_all() {
     NET.lock().cut.clear();
     MENDED.notify_waiters();
 }
@@ -93,7 +93,7 @@ pub fn has_lost_packets() -> bool {
 /// The time until a retransmission gets through, if the next bytes between these hosts are lost.
 fn stall(from: HostId, to: HostId) -> Option<Duration> {
     let is_lossy = [from, to].iter().any(|host| NET.lock().lossy.get(host) == Some(&true));
-    (is_lossy && chance::once_in(12)).then(|| Duration::from_millis(chance::below(LONGEST_STALL_MS)))
+    (is_lossy && random::once_in(12)).then(|| Duration::from_millis(random::below(MAX_STALL_MS)))
 }
 
 /// Waits until the link works.
@@ -123,9 +123,9 @@ fn is_cut(from: HostId, to: HostId) -> bool {
 /// Delay of the next bytes. It is mostly zero.
 fn delay() -> Duration {
     // In 1 of 64 cases up to 200 ms, and in 7 of 64 up to 5 ms.
-    Duration::from_millis(match chance::below(64) {
-        0 => chance::below(LONGEST_DELAY_MS),
-        1..8 => chance::below(5),
+    Duration::from_millis(match random::below(64) {
+        0 => random::below(MAX_DELAY_MS),
+        1..8 => random::below(5),
         _ => 0,
     })
 }
@@ -172,7 +172,7 @@ async fn carry(pipe: Arc<Pipe>, from: HostId, to: HostId) {
             pipe.sent.notified().await;
             continue;
         };
-        let is_held_up = due > Instant::now() + Duration::from_millis(LONGEST_DELAY_MS);
+        let is_held_up = due > Instant::now() + Duration::from_millis(MAX_DELAY_MS);
         if due > Instant::now() {
             sleep_until(due).await;
         }
@@ -347,7 +347,7 @@ impl AsyncWrite for TcpStream {
 
 /// Connections that wait to be accepted by a listener.
 #[derive(Default)]
-struct Door {
+struct AcceptQueue {
     waiting: Mutex<VecDeque<(TcpStream, SocketAddr)>>,
     knocked: Notify,
 }
@@ -355,7 +355,7 @@ struct Door {
 /// A simulated listening socket. Dropping it frees its address.
 pub struct TcpListener {
     address: SocketAddr,
-    door: Arc<Door>,
+    backlog: Arc<AcceptQueue>,
 }
 
 impl TcpListener {
@@ -364,9 +364,9 @@ impl TcpListener {
         if net.listeners.contains_key(&address) {
             return Err(io::ErrorKind::AddrInUse.into());
         }
-        let door = Arc::new(Door::default());
-        net.listeners.insert(address, door.clone());
-        Ok(TcpListener { address, door })
+        let backlog = Arc::new(AcceptQueue::default());
+        net.listeners.insert(address, backlog.clone());
+        Ok(TcpListener { address, backlog })
     }
 
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
@@ -375,10 +375,10 @@ impl TcpListener {
 
     pub async fn accept(&self) -> io::Result<(TcpStream, SocketAddr)> {
         loop {
-            if let Some(accepted) = self.door.waiting.lock().pop_front() {
+            if let Some(accepted) = self.backlog.waiting.lock().pop_front() {
                 return Ok(accepted);
             }
-            self.door.knocked.notified().await;
+            self.backlog.knocked.notified().await;
         }
     }
 }
@@ -397,13 +397,13 @@ pub async fn connect(host: &str, port: u16) -> io::Result<TcpStream> {
     sleep(delay()).await;
     passage(from, to).await;
     passage(to, from).await;
-    let (door, own) = {
+    let (backlog, own) = {
         let mut net = NET.lock();
         net.next_port = net.next_port.checked_add(1).unwrap_or(40_000);
-        let door = net.listeners.get(&SocketAddr::new(ip, port)).cloned();
-        (door, SocketAddr::new(address_of(from), net.next_port))
+        let backlog = net.listeners.get(&SocketAddr::new(ip, port)).cloned();
+        (backlog, SocketAddr::new(address_of(from), net.next_port))
     };
-    let door = door.ok_or(io::ErrorKind::ConnectionRefused)?;
+    let backlog = backlog.ok_or(io::ErrorKind::ConnectionRefused)?;
     // These tasks belong to the network and not to a host, so data in flight still arrives after its sender has died.
     let (there, back) = (Arc::new(Pipe::default()), Arc::new(Pipe::default()));
     tokio::spawn(carry(there.clone(), from, to));
@@ -413,8 +413,8 @@ pub async fn connect(host: &str, port: u16) -> io::Result<TcpStream> {
         incoming: there.clone(),
         outgoing: back.clone(),
     };
-    door.waiting.lock().push_back((theirs, own));
-    door.knocked.notify_one();
+    backlog.waiting.lock().push_back((theirs, own));
+    backlog.knocked.notify_one();
     Ok(TcpStream {
         addresses: Box::new([own, SocketAddr::new(ip, port)]),
         incoming: back,

@@ -1,13 +1,13 @@
 //! Decides which unflushed changes survive a power failure.
 
-use crate::system::simulated::chance;
+use crate::system::simulated::random;
 
 const PAGE: usize = 4096;
 const SECTOR: usize = 512;
 
 /// Which changes of one kind survive a power failure.
 #[derive(Clone, Copy)]
-pub enum Fate {
+pub enum Survival {
     /// All changes survive, because the system has already written them.
     All,
     None,
@@ -15,21 +15,21 @@ pub enum Fate {
     Any,
 }
 
-impl Fate {
+impl Survival {
     /// Picks a fate at random. The mixed case is the most frequent one.
-    pub fn any() -> Fate {
-        match chance::below(6) {
-            0 => Fate::All,
-            1 => Fate::None,
-            _ => Fate::Any,
+    pub fn any() -> Survival {
+        match random::below(6) {
+            0 => Survival::All,
+            1 => Survival::None,
+            _ => Survival::Any,
         }
     }
 
     pub fn survives(self) -> bool {
         match self {
-            Fate::All => true,
-            Fate::None => false,
-            Fate::Any => chance::once_in(2),
+            Survival::All => true,
+            Survival::None => false,
+            Survival::Any => random::once_in(2),
         }
     }
 
@@ -42,13 +42,13 @@ impl Fate {
         let length = match self.survives() {
             true => now.len(),
             // The file has grown. Its end may be anywhere between the old and the new length.
-            false if now.len() > flushed.len() && matches!(self, Fate::Any) => {
-                flushed.len() + chance::below((now.len() - flushed.len()) as u64) as usize
+            false if now.len() > flushed.len() && matches!(self, Survival::Any) => {
+                flushed.len() + random::below((now.len() - flushed.len()) as u64) as usize
             }
             false => flushed.len(),
         };
         let mut left = vec![0; length];
-        let unit = if chance::once_in(4) { SECTOR } else { PAGE };
+        let unit = if random::once_in(4) { SECTOR } else { PAGE };
         for (index, page) in left.chunks_mut(unit).enumerate() {
             let at = index * unit;
             let part = |bytes: &[u8]| bytes.get(at..).map(|rest| rest[..rest.len().min(unit)].to_vec());

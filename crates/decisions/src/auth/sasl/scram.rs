@@ -7,7 +7,7 @@
 //! - The server checks the proof, and sends its own signature for the client to check.
 
 use crate::auth::sasl::{Denied, Proven, Step, Users, same};
-use crate::auth::scram::{FEWEST_ITERATIONS, Mechanism};
+use crate::auth::scram::{MIN_ITERATIONS, Mechanism};
 use crate::metadata::ScramCredential;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -15,7 +15,7 @@ use ottla_base::types::Timestamp;
 
 /// Maximum number of iterations that a client accepts. A server that asks for more would only waste the client's CPU
 /// time.
-const MOST_ITERATIONS: i32 = 1 << 20;
+const MAX_ITERATIONS: i32 = 1 << 20;
 
 /// The server's side of a SCRAM login.
 pub struct Server {
@@ -77,7 +77,7 @@ impl Server {
                     .to_owned(),
             ));
         }
-        if credential.iterations < FEWEST_ITERATIONS {
+        if credential.iterations < MIN_ITERATIONS {
             return Err(Denied::Hidden("the credential has too few iterations"));
         }
         // Each side contributes to the nonce, so that neither can be tricked with a recorded exchange.
@@ -253,7 +253,7 @@ impl Client {
         }
         let salt = BASE64_STANDARD.decode(salt).map_err(|_| malformed())?;
         let iterations = iterations.parse().map_err(|_| malformed())?;
-        if !(FEWEST_ITERATIONS..=MOST_ITERATIONS).contains(&iterations) {
+        if !(MIN_ITERATIONS..=MAX_ITERATIONS).contains(&iterations) {
             return Err(format!("the server wants {iterations} iterations"));
         }
         let salted = self.hash.salted_password(&self.password, &salt, iterations);

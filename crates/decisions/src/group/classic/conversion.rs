@@ -3,7 +3,7 @@
 use crate::group::classic::member::{Member, Protocol};
 use crate::group::classic::{ClassicGroup, ClassicGroupState, answer_join, answer_sync, session};
 use crate::group::consumer;
-use crate::group::turn::Turn;
+use crate::group::context::CommandContext;
 use bytes::Bytes;
 use compact_str::CompactString;
 use ottla_base::types::{ErrorCode, Timestamp};
@@ -64,24 +64,24 @@ impl ClassicGroup {
     }
 
     /// Starts the sessions of a group that was just converted to a classic one, and a rebalance if it needs one.
-    pub fn go_on(&mut self, turn: &mut Turn<'_>, rebalance: bool) {
+    pub fn go_on(&mut self, context: &mut CommandContext<'_>, rebalance: bool) {
         for member in self.members.values() {
-            turn.set_timer(session(&self.id, &member.id), member.session_timeout_ms);
+            context.set_timer(session(&self.id, &member.id), member.session_timeout_ms);
         }
         if rebalance {
-            self.prepare_rebalance(turn);
+            self.prepare_rebalance(context);
         }
     }
 
     /// Members that wait in JoinGroup or SyncGroup are told to join again, because the group changes its protocol.
-    pub fn interrupt(&mut self, turn: &mut Turn<'_>) {
+    pub fn interrupt(&mut self, context: &mut CommandContext<'_>) {
         for member in self.members.values_mut() {
             if member.joining.is_some() || member.syncing.is_some() {
-                turn.set_timer(session(&self.id, &member.id), member.session_timeout_ms);
+                context.set_timer(session(&self.id, &member.id), member.session_timeout_ms);
             }
             let id = member.id.clone();
-            answer_join(turn, member, &id, ErrorCode::RebalanceInProgress);
-            answer_sync(turn, member, ErrorCode::RebalanceInProgress);
+            answer_join(context, member, &id, ErrorCode::RebalanceInProgress);
+            answer_sync(context, member, ErrorCode::RebalanceInProgress);
         }
     }
 }

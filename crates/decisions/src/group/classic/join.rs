@@ -2,15 +2,15 @@
 
 use crate::group::classic::member::{Member, PendingJoin, Protocol, protocols_of};
 use crate::group::classic::{
-    ClassicGroup, ClassicGroupState, MOST_MEMBERS, answer_join, answer_sync, most_members, session,
+    ClassicGroup, ClassicGroupState, MAX_MEMBERS, answer_join, answer_sync, most_members, session,
 };
-use crate::group::turn::Turn;
+use crate::group::context::CommandContext;
 use crate::group::{Client, Reply};
 use compact_str::{CompactString, format_compact};
 use ottla_base::machine::Ticket;
 use ottla_base::types::{ErrorCode, Uuid};
-use ottla_schema::join_group_request::JoinGroupRequest;
-use ottla_schema::join_group_response::{JoinGroupResponse, JoinGroupResponseMember};
+use ottla_messages::join_group_request::JoinGroupRequest;
+use ottla_messages::join_group_response::{JoinGroupResponse, JoinGroupResponseMember};
 
 /// Session timeout of a new member until its first JoinGroup response, as in Kafka. It cannot send heartbeats before
 /// that.
@@ -32,24 +32,30 @@ struct Joining {
 impl ClassicGroup {
     /// Handles JoinGroup. An error is answered at once; otherwise the response usually waits until the join phase ends.
     /// `fresh` is the random part of a new member id.
-    pub fn join(&mut self, turn: &mut Turn<'_>, asker: (Ticket, &Client), request: JoinGroupRequest, fresh: Uuid) {
+    pub fn join(
+        &mut self,
+        context: &mut CommandContext<'_>,
+        asker: (Ticket, &Client),
+        request: JoinGroupRequest,
+        fresh: Uuid,
+    ) {
         let (ticket, client) = asker;
-        if let Err((id, error)) = self.try_join(turn, asker, &request, fresh) {
-            turn.reply(ticket, Reply::Join(refusal(client.version, &id, error)));
+        if let Err((id, error)) = self.try_join(context, asker, &request, fresh) {
+            context.reply(ticket, Reply::Join(refusal(client.version, &id, error)));
         }
     }
 
     /// An error is returned with the member id that the response must contain.
     fn try_join(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut CommandContext<'_>,
         (ticket, client): (Ticket, &Client),
         request: &JoinGroupRequest,
         fresh: Uuid,
     ) -> Result<(), (CompactString, ErrorCode)> {
         let id = &request.member_id;
-        if !self.has_room_for(turn, id) {
-            self.remove(turn, id);
+        if !self.has_room_for(context, id) {
+            self.remove(context, id);
             return Err((CompactString::default(), ErrorCode::GroupMaxSizeReached));
         }
         if !self.can_work_with(request) {
@@ -69,7 +75,7 @@ impl ClassicGroup {
             session_timeout_ms: request.session_timeout_ms,
         };
         if id.is_empty() {
-            return self.join_anew(turn, client, request, joining, fresh);
+            return self.join_anew(context, client, request, joining, fresh);
         }
         // The client returns with the member id that it was given.
         if self.pending.contains(id) {
@@ -77,20 +83,20 @@ impl ClassicGroup {
             if request.group_instance_id.is_some() {
                 return Err((CompactString::default(), ErrorCode::UnknownServerError));
             }
-            self.add_member(turn, client, request, joining, id.clone());
+            self.add_member(context, client, request, joining, id.clone());
             return Ok(());
         }
         let checked = self.check_member(id, request.group_instance_id.as_deref());
         checked.map_err(|error| (id.clone(), error))?;
-        self.join_again(turn, id, joining)
+        self.join_again(context, id, joining)
     }
 
     /// During a rebalance only the members that have rejoined count, so that a group that exceeds `group.max.size` can
     /// shrink.
-    fn has_room_for(&self, turn: &Turn<'_>, id: &str) -> bool {
+    fn has_room_for(&self, context: &CommandContext<'_>, id: &str) -> bool {
         let member = self.members.get(id);
-        let most = most_members(turn);
-        if member.is_none() && self.members.len() + self.pending.len() >= MOST_MEMBERS && !self.pending.contains(id) {
+        let most = most_members(context);
+        if member.is_none() && self.members.len() + self.pending.len() >= MAX_MEMBERS && !self.pending.contains(id) {
             return false;
         }
         match self.state {
@@ -120,7 +126,7 @@ impl ClassicGroup {
     /// Handles a join without a member id: a new member, or a static member that has restarted (KIP-345).
     fn join_anew(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut CommandContext<'_>,
         client: &Client,
         request: &JoinGroupRequest,
         joining: Joining,
@@ -129,8 +135,8 @@ impl ClassicGroup {
         let id = new_id(request.group_instance_id.as_ref().unwrap_or(&client.id), fresh);
         if let Some(instance) = &request.group_instance_id {
             match self.instances.get(instance).cloned() {
-                Some(before) => self.replace(turn, instance, &before, &id, joining),
-                None => self.add_member(turn, client, request, joining, id),
+                Some(before) => self.replace(context, instance, &before, &id, joining),
+                None => self.add_member(context, client, request, joining, id),
             }
             return Ok(());
         }
@@ -138,17 +144,17 @@ impl ClassicGroup {
         // not add another member each time.
         if client.version >= FIRST_WITH_REQUIRED_ID {
             self.pending.insert(id.clone());
-            turn.set_timer(session(&self.id, &id), request.session_timeout_ms);
+            context.set_timer(session(&self.id, &id), request.session_timeout_ms);
             return Err((id, ErrorCode::MemberIdRequired));
         }
-        self.add_member(turn, client, request, joining, id);
+        self.add_member(context, client, request, joining, id);
         Ok(())
     }
 
     /// Adds a new member, which always needs a rebalance.
     fn add_member(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut CommandContext<'_>,
         client: &Client,
         request: &JoinGroupRequest,
         joining: Joining,
@@ -160,7 +166,7 @@ impl ClassicGroup {
         if self.members.is_empty() {
             self.protocol_type = Some(request.protocol_type.clone());
         }
-        turn.set_timer(session(&self.id, &id), NEW_MEMBER_TIMEOUT_MS);
+        context.set_timer(session(&self.id, &id), NEW_MEMBER_TIMEOUT_MS);
         self.add(Member {
             id,
             instance: request.group_instance_id.clone(),
@@ -174,14 +180,14 @@ impl ClassicGroup {
             syncing: None,
             is_new: true,
         });
-        self.rebalance_or_complete(turn);
+        self.rebalance_or_complete(context);
     }
 
     /// Handles the join of a known member. If nothing has changed, it gets the current generation again without a
     /// rebalance.
     fn join_again(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut CommandContext<'_>,
         id: &CompactString,
         joining: Joining,
     ) -> Result<(), (CompactString, ErrorCode)> {
@@ -200,22 +206,22 @@ impl ClassicGroup {
         if informed {
             let leads = self.state == ClassicGroupState::CompletingRebalance && self.is_leader(id);
             let response = self.joined(joining.waiting.version, id, leads);
-            turn.reply(joining.waiting.ticket, Reply::Join(response));
+            context.reply(joining.waiting.ticket, Reply::Join(response));
         } else {
-            self.update(turn, id, joining);
-            self.rebalance_or_complete(turn);
+            self.update(context, id, joining);
+            self.rebalance_or_complete(context);
         }
         Ok(())
     }
 
     /// A known member joins again with new metadata. If an older join of the same member is still waiting, it gets an
     /// error.
-    fn update(&mut self, turn: &mut Turn<'_>, id: &CompactString, joining: Joining) {
+    fn update(&mut self, context: &mut CommandContext<'_>, id: &CompactString, joining: Joining) {
         let Some(mut member) = self.members.remove(id) else {
             return;
         };
         self.count_support(&member, false);
-        answer_join(turn, &mut member, id, ErrorCode::RebalanceInProgress);
+        answer_join(context, &mut member, id, ErrorCode::RebalanceInProgress);
         member.protocols = joining.protocols;
         member.rebalance_timeout_ms = joining.rebalance_timeout_ms;
         member.session_timeout_ms = joining.session_timeout_ms;
@@ -228,7 +234,7 @@ impl ClassicGroup {
     /// fenced.
     fn replace(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut CommandContext<'_>,
         instance: &CompactString,
         before: &CompactString,
         id: &CompactString,
@@ -237,10 +243,10 @@ impl ClassicGroup {
         let Some(mut member) = self.members.remove(before) else {
             return;
         };
-        answer_join(turn, &mut member, before, ErrorCode::FencedInstanceId);
-        answer_sync(turn, &mut member, ErrorCode::FencedInstanceId);
-        turn.stop_timer(session(&self.id, before));
-        turn.set_timer(session(&self.id, id), member.session_timeout_ms);
+        answer_join(context, &mut member, before, ErrorCode::FencedInstanceId);
+        answer_sync(context, &mut member, ErrorCode::FencedInstanceId);
+        context.stop_timer(session(&self.id, before));
+        context.set_timer(session(&self.id, id), member.session_timeout_ms);
         // The new member id inherits the old one's assignment, and its role if it was the leader.
         let leader_before = self.leader.clone();
         if self.is_leader(before) {
@@ -254,27 +260,27 @@ impl ClassicGroup {
             self.unsynced.insert(id.clone());
         }
         let waiting = joining.waiting;
-        self.update(turn, id, joining);
+        self.update(context, id, joining);
         match self.state {
             // If the protocol that the group selected is still the best one, no rebalance is needed.
             ClassicGroupState::Stable => {
                 let holds = self.select_protocol() == self.protocol;
-                if holds && turn.record_all([self.record()]).is_ok() {
-                    self.replaced(turn, id, waiting, leader_before)
+                if holds && context.record_all([self.record()]).is_ok() {
+                    self.replaced(context, id, waiting, leader_before)
                 } else {
-                    self.rebalance_or_complete(turn)
+                    self.rebalance_or_complete(context)
                 }
             }
             // The leader may be assigning partitions to the old id.
-            ClassicGroupState::CompletingRebalance => self.prepare_rebalance(turn),
-            ClassicGroupState::PreparingRebalance | ClassicGroupState::Empty => self.complete_if_all_joined(turn),
+            ClassicGroupState::CompletingRebalance => self.prepare_rebalance(context),
+            ClassicGroupState::PreparingRebalance | ClassicGroupState::Empty => self.complete_if_all_joined(context),
         }
     }
 
     /// Answers a static member that has taken over its predecessor's assignment without a rebalance.
     fn replaced(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut CommandContext<'_>,
         id: &CompactString,
         waiting: PendingJoin,
         leader_before: Option<CompactString>,
@@ -291,7 +297,7 @@ impl ClassicGroup {
         if let Some(member) = self.members.get_mut(id) {
             member.joining = None;
         }
-        turn.reply(waiting.ticket, Reply::Join(response));
+        context.reply(waiting.ticket, Reply::Join(response));
     }
 
     /// The JoinGroup response for a member of the current generation. The leader's response also lists all members.

@@ -1,11 +1,11 @@
 //! LeaveGroup: members leave by themselves, or an administrator removes them by their instance ids.
 
 use crate::group::classic::ClassicGroup;
-use crate::group::turn::Turn;
+use crate::group::context::CommandContext;
 use crate::group::{Client, Groups};
 use ottla_base::types::ErrorCode;
-use ottla_schema::leave_group_request::{LeaveGroupRequest, MemberIdentity};
-use ottla_schema::leave_group_response::{LeaveGroupResponse, MemberResponse};
+use ottla_messages::leave_group_request::{LeaveGroupRequest, MemberIdentity};
+use ottla_messages::leave_group_response::{LeaveGroupResponse, MemberResponse};
 
 /// Before this version, a request could name only one member.
 const FIRST_WITH_MEMBERS: i16 = 3;
@@ -14,7 +14,7 @@ const FIRST_WITH_MEMBERS: i16 = 3;
 /// the request.
 pub fn leave(
     groups: &mut Groups,
-    turn: &mut Turn<'_>,
+    context: &mut CommandContext<'_>,
     client: &Client,
     request: LeaveGroupRequest,
 ) -> LeaveGroupResponse {
@@ -33,7 +33,7 @@ pub fn leave(
     } else {
         request.members
     };
-    let results = match groups.remove_members(turn, &request.group_id, &members) {
+    let results = match groups.remove_members(context, &request.group_id, &members) {
         Ok(results) => results,
         Err(error) => {
             return LeaveGroupResponse {
@@ -62,27 +62,32 @@ pub fn leave(
 
 impl ClassicGroup {
     /// Removes these members and starts one rebalance for all of them. Returns a result for each, in the same order.
-    pub fn leave(&mut self, turn: &mut Turn<'_>, members: &[MemberIdentity]) -> Vec<Result<(), ErrorCode>> {
-        let results: Vec<Result<(), ErrorCode>> = members.iter().map(|member| self.leave_one(turn, member)).collect();
+    pub fn leave(
+        &mut self,
+        context: &mut CommandContext<'_>,
+        members: &[MemberIdentity],
+    ) -> Vec<Result<(), ErrorCode>> {
+        let results: Vec<Result<(), ErrorCode>> =
+            members.iter().map(|member| self.leave_one(context, member)).collect();
         if results.iter().any(Result::is_ok) && !self.is_empty() {
-            self.rebalance_or_complete(turn);
+            self.rebalance_or_complete(context);
         }
         results
     }
 
     /// Removes one member, or a client that has only been given a member id. This starts no rebalance.
-    fn leave_one(&mut self, turn: &mut Turn<'_>, member: &MemberIdentity) -> Result<(), ErrorCode> {
+    fn leave_one(&mut self, context: &mut CommandContext<'_>, member: &MemberIdentity) -> Result<(), ErrorCode> {
         let (id, instance) = (&member.member_id, member.group_instance_id.as_deref());
         if id.is_empty() {
             // An administrator who removes a static member names only its instance id.
             let known = instance.and_then(|instance| self.instances.get(instance)).cloned();
-            self.remove(turn, &known.ok_or(ErrorCode::UnknownMemberId)?);
+            self.remove(context, &known.ok_or(ErrorCode::UnknownMemberId)?);
             return Ok(());
         }
         if !self.pending.contains(id) {
             self.check_member(id, instance)?;
         }
-        self.remove(turn, id);
+        self.remove(context, id);
         Ok(())
     }
 }

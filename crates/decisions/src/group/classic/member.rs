@@ -3,9 +3,9 @@
 use bytes::Bytes;
 use compact_str::CompactString;
 use ottla_base::machine::Ticket;
-use ottla_schema::describe_groups_response::DescribedGroupMember;
-use ottla_schema::group_metadata_value::MemberMetadata;
-use ottla_schema::join_group_request::JoinGroupRequestProtocol;
+use ottla_messages::describe_groups_response::DescribedGroupMember;
+use ottla_messages::group_metadata_value::MemberMetadata;
+use ottla_messages::join_group_request::JoinGroupRequestProtocol;
 use std::collections::HashSet;
 
 /// A protocol that a member supports. For a consumer it is an assignor.

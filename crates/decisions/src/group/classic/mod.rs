@@ -22,12 +22,12 @@ pub use join::{FIRST_WITH_REQUIRED_ID, refused as refused_join};
 pub use leave::leave;
 
 use crate::group::classic::member::Member;
+use crate::group::context::CommandContext;
 use crate::group::sorted::{SortedMap, SortedSet};
-use crate::group::turn::Turn;
 use crate::group::{Reply, Timer};
 use compact_str::CompactString;
 use ottla_base::types::{ErrorCode, Timestamp};
-use ottla_schema::sync_group_response::SyncGroupResponse;
+use ottla_messages::sync_group_response::SyncGroupResponse;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
@@ -147,27 +147,27 @@ impl ClassicGroup {
 
     /// Starts the sessions anew after the group was loaded from the log. The log has no heartbeat times, so every
     /// member gets a full session. A group that is larger than `group.max.size` allows by now starts a rebalance.
-    pub fn resume(&mut self, turn: &mut Turn<'_>) {
+    pub fn resume(&mut self, context: &mut CommandContext<'_>) {
         for member in self.members.values() {
-            turn.set_timer(session(&self.id, &member.id), member.session_timeout_ms);
+            context.set_timer(session(&self.id, &member.id), member.session_timeout_ms);
         }
-        if self.members.len() > most_members(turn) {
-            self.prepare_rebalance(turn);
+        if self.members.len() > most_members(context) {
+            self.prepare_rebalance(context);
         }
     }
 
     /// Stops all timers of a group that is deleted or converted.
-    pub fn stop_timers(&self, turn: &mut Turn<'_>) {
+    pub fn stop_timers(&self, context: &mut CommandContext<'_>) {
         for member in self.members.keys().chain(self.pending.iter()) {
-            turn.stop_timer(session(&self.id, member));
+            context.stop_timer(session(&self.id, member));
         }
-        turn.stop_timer(Timer::Join(self.id.clone()));
-        turn.stop_timer(Timer::Sync(self.id.clone()));
+        context.stop_timer(Timer::Join(self.id.clone()));
+        context.stop_timer(Timer::Sync(self.id.clone()));
     }
 
-    fn enter(&mut self, turn: &Turn<'_>, state: ClassicGroupState) {
+    fn enter(&mut self, context: &CommandContext<'_>, state: ClassicGroupState) {
         self.state = state;
-        self.state_since = Some(turn.now());
+        self.state_since = Some(context.now());
     }
 
     /// Checks that the member exists and that its instance id belongs to it.
@@ -201,7 +201,7 @@ impl ClassicGroup {
     }
 
     /// Removes a member. If a request of this member is waiting, it gets UNKNOWN_MEMBER_ID.
-    fn remove(&mut self, turn: &mut Turn<'_>, id: &str) {
+    fn remove(&mut self, context: &mut CommandContext<'_>, id: &str) {
         if let Some(mut member) = self.members.remove(id) {
             self.count_support(&member, false);
             if let Some(instance) = &member.instance
@@ -209,8 +209,8 @@ impl ClassicGroup {
             {
                 self.instances.remove(instance);
             }
-            answer_join(turn, &mut member, "", ErrorCode::UnknownMemberId);
-            answer_sync(turn, &mut member, ErrorCode::UnknownMemberId);
+            answer_join(context, &mut member, "", ErrorCode::UnknownMemberId);
+            answer_sync(context, &mut member, ErrorCode::UnknownMemberId);
         }
         // Any member can lead, so the first one takes over.
         if self.leader.as_deref() == Some(id) {
@@ -218,7 +218,7 @@ impl ClassicGroup {
         }
         self.pending.remove(id);
         self.unsynced.remove(id);
-        turn.stop_timer(session(&self.id, id));
+        context.stop_timer(session(&self.id, id));
     }
 
     /// Adds the member's protocols to `supporters` if `more` is set, and otherwise takes them out.
@@ -287,28 +287,28 @@ fn bucket(text: &str) -> u32 {
 }
 
 /// Upper limit for the size of a group, even if `group.max.size` is larger, because members are kept in memory.
-const MOST_MEMBERS: usize = 100_000;
+const MAX_MEMBERS: usize = 100_000;
 
-/// Maximum number of members: `group.max.size`, but never more than `MOST_MEMBERS`.
-fn most_members(turn: &Turn<'_>) -> usize {
-    let allowed = usize::try_from(turn.int("group.max.size")).unwrap_or(MOST_MEMBERS);
-    allowed.min(MOST_MEMBERS)
+/// Maximum number of members: `group.max.size`, but never more than `MAX_MEMBERS`.
+fn most_members(context: &CommandContext<'_>) -> usize {
+    let allowed = usize::try_from(context.int("group.max.size")).unwrap_or(MAX_MEMBERS);
+    allowed.min(MAX_MEMBERS)
 }
 
 /// If the member waits for a JoinGroup response, answers with this error.
-fn answer_join(turn: &mut Turn<'_>, member: &mut Member, id: &str, error: ErrorCode) {
+fn answer_join(context: &mut CommandContext<'_>, member: &mut Member, id: &str, error: ErrorCode) {
     if let Some(waiting) = member.joining.take() {
-        turn.reply(waiting.ticket, Reply::Join(join::refusal(waiting.version, id, error)));
+        context.reply(waiting.ticket, Reply::Join(join::refusal(waiting.version, id, error)));
     }
 }
 
 /// If the member waits for a SyncGroup response, answers with this error.
-fn answer_sync(turn: &mut Turn<'_>, member: &mut Member, error: ErrorCode) {
+fn answer_sync(context: &mut CommandContext<'_>, member: &mut Member, error: ErrorCode) {
     if let Some(ticket) = member.syncing.take() {
         let response = SyncGroupResponse {
             error_code: error.code(),
             ..Default::default()
         };
-        turn.reply(ticket, Reply::Sync(response));
+        context.reply(ticket, Reply::Sync(response));
     }
 }

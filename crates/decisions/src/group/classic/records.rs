@@ -5,8 +5,8 @@ use crate::group::classic::{ClassicGroup, ClassicGroupState};
 use crate::group::records::Record;
 use compact_str::CompactString;
 use ottla_base::types::NO_TIMESTAMP;
-use ottla_schema::group_metadata_key::GroupMetadataKey;
-use ottla_schema::group_metadata_value::GroupMetadataValue;
+use ottla_messages::group_metadata_key::GroupMetadataKey;
+use ottla_messages::group_metadata_value::GroupMetadataValue;
 
 impl ClassicGroup {
     /// The record with the group's generation and members. It has no field for the state, so it is written only for a

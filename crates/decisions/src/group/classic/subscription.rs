@@ -4,9 +4,9 @@ use crate::group::classic::{CONSUMER, ClassicGroup};
 use crate::group::sorted::SortedSet;
 use bytes::Bytes;
 use compact_str::CompactString;
-use ottla_schema::Message;
-use ottla_schema::consumer_protocol_subscription::ConsumerProtocolSubscription;
-use ottla_schema::wire::Reader;
+use ottla_messages::Message;
+use ottla_messages::consumer_protocol_subscription::ConsumerProtocolSubscription;
+use ottla_messages::wire::Reader;
 
 impl ClassicGroup {
     /// Whether the members are consumers, so that their metadata can be read as subscriptions. This is about the

@@ -1,21 +1,26 @@
 //! SyncGroup distributes the leader's assignment, and Heartbeat keeps members in the group.
 
 use crate::group::classic::{ClassicGroup, ClassicGroupState, answer_sync, session};
-use crate::group::turn::Turn;
+use crate::group::context::CommandContext;
 use crate::group::{Reply, Timer};
 use bytes::Bytes;
 use compact_str::CompactString;
 use ottla_base::machine::Ticket;
 use ottla_base::types::ErrorCode;
-use ottla_schema::heartbeat_request::HeartbeatRequest;
-use ottla_schema::sync_group_request::SyncGroupRequest;
-use ottla_schema::sync_group_response::SyncGroupResponse;
+use ottla_messages::heartbeat_request::HeartbeatRequest;
+use ottla_messages::sync_group_request::SyncGroupRequest;
+use ottla_messages::sync_group_response::SyncGroupResponse;
 use std::collections::HashMap;
 
 impl ClassicGroup {
     /// Handles SyncGroup. The member gets its assignment at once if the group is stable, and otherwise when the leader
     /// has sent it. If this returns an error, the caller must reply with it.
-    pub fn sync(&mut self, turn: &mut Turn<'_>, ticket: Ticket, request: &SyncGroupRequest) -> Result<(), ErrorCode> {
+    pub fn sync(
+        &mut self,
+        context: &mut CommandContext<'_>,
+        ticket: Ticket,
+        request: &SyncGroupRequest,
+    ) -> Result<(), ErrorCode> {
         let id = &request.member_id;
         self.check_member(id, request.group_instance_id.as_deref())?;
         if request.generation_id != self.generation {
@@ -32,24 +37,24 @@ impl ClassicGroup {
         }
         self.unsynced.remove(id);
         if self.unsynced.is_empty() {
-            turn.stop_timer(Timer::Sync(self.id.clone()));
+            context.stop_timer(Timer::Sync(self.id.clone()));
         }
         let Some(member) = self.members.get_mut(id) else {
             return Err(ErrorCode::UnknownMemberId);
         };
         // The member has sent the request again, so the first one is ended with an error.
-        answer_sync(turn, member, ErrorCode::RebalanceInProgress);
+        answer_sync(context, member, ErrorCode::RebalanceInProgress);
         member.syncing = Some(ticket);
         if self.state == ClassicGroupState::Stable {
-            self.answer_sync_of(turn, id);
+            self.answer_sync_of(context, id);
         } else if self.is_leader(id) {
-            self.assign(turn, request);
+            self.assign(context, request);
         }
         Ok(())
     }
 
     /// Takes the leader's assignment. The group is stable as soon as its record is written.
-    fn assign(&mut self, turn: &mut Turn<'_>, request: &SyncGroupRequest) {
+    fn assign(&mut self, context: &mut CommandContext<'_>, request: &SyncGroupRequest) {
         let given = request.assignments.iter();
         let given: HashMap<&CompactString, &Bytes> = given.map(|given| (&given.member_id, &given.assignment)).collect();
         // A member that the leader has left out gets an empty assignment.
@@ -59,32 +64,32 @@ impl ClassicGroup {
                 .map(|bytes| Bytes::copy_from_slice(bytes))
                 .unwrap_or_default();
         }
-        if turn.record_all([self.record()]).is_err() {
-            return self.refuse_assignment(turn);
+        if context.record_all([self.record()]).is_err() {
+            return self.refuse_assignment(context);
         }
-        self.enter(turn, ClassicGroupState::Stable);
+        self.enter(context, ClassicGroupState::Stable);
         let waiting = self.members.values().filter(|member| member.syncing.is_some());
         let waiting: Vec<CompactString> = waiting.map(|member| member.id.clone()).collect();
         for id in waiting {
-            self.answer_sync_of(turn, &id);
+            self.answer_sync_of(context, &id);
             // The session timer may have expired without effect while the member waited.
             if let Some(member) = self.members.get(&id) {
-                turn.set_timer(session(&self.id, &id), member.session_timeout_ms);
+                context.set_timer(session(&self.id, &id), member.session_timeout_ms);
             }
         }
     }
 
     /// The assignment is too large for a record. Members get an error and rebalance, as after any failed write.
-    fn refuse_assignment(&mut self, turn: &mut Turn<'_>) {
+    fn refuse_assignment(&mut self, context: &mut CommandContext<'_>) {
         for member in self.members.values_mut() {
-            answer_sync(turn, member, ErrorCode::UnknownServerError);
-            turn.set_timer(session(&self.id, &member.id), member.session_timeout_ms);
+            answer_sync(context, member, ErrorCode::UnknownServerError);
+            context.set_timer(session(&self.id, &member.id), member.session_timeout_ms);
         }
-        self.prepare_rebalance(turn);
+        self.prepare_rebalance(context);
     }
 
     /// Sends the member its assignment, if it waits for it.
-    fn answer_sync_of(&mut self, turn: &mut Turn<'_>, id: &str) {
+    fn answer_sync_of(&mut self, context: &mut CommandContext<'_>, id: &str) {
         let Some(member) = self.members.get_mut(id) else {
             return;
         };
@@ -95,17 +100,17 @@ impl ClassicGroup {
                 assignment: member.assignment.clone(),
                 ..Default::default()
             };
-            turn.reply(ticket, Reply::Sync(response));
+            context.reply(ticket, Reply::Sync(response));
         }
     }
 
     /// Renews the member's session. REBALANCE_IN_PROGRESS is how the member learns that it must join again.
-    pub fn heartbeat(&mut self, turn: &mut Turn<'_>, request: &HeartbeatRequest) -> Result<(), ErrorCode> {
+    pub fn heartbeat(&mut self, context: &mut CommandContext<'_>, request: &HeartbeatRequest) -> Result<(), ErrorCode> {
         self.check_member(&request.member_id, request.group_instance_id.as_deref())?;
         if request.generation_id != self.generation {
             return Err(ErrorCode::IllegalGeneration);
         }
-        self.keep_alive(turn, &request.member_id);
+        self.keep_alive(context, &request.member_id);
         match self.state {
             ClassicGroupState::Empty => Err(ErrorCode::UnknownMemberId),
             ClassicGroupState::PreparingRebalance => Err(ErrorCode::RebalanceInProgress),
@@ -113,16 +118,16 @@ impl ClassicGroup {
         }
     }
 
-    fn keep_alive(&self, turn: &mut Turn<'_>, id: &str) {
+    fn keep_alive(&self, context: &mut CommandContext<'_>, id: &str) {
         if let Some(member) = self.members.get(id) {
-            turn.set_timer(session(&self.id, id), member.session_timeout_ms);
+            context.set_timer(session(&self.id, id), member.session_timeout_ms);
         }
     }
 
     /// Checks whether this member may commit offsets. A commit also renews the member's session.
     pub fn check_commit(
         &self,
-        turn: &mut Turn<'_>,
+        context: &mut CommandContext<'_>,
         member: &str,
         instance: Option<&str>,
         generation: i32,
@@ -143,7 +148,7 @@ impl ClassicGroup {
         match self.state {
             ClassicGroupState::CompletingRebalance => Err(ErrorCode::RebalanceInProgress),
             ClassicGroupState::Stable | ClassicGroupState::PreparingRebalance | ClassicGroupState::Empty => {
-                self.keep_alive(turn, member);
+                self.keep_alive(context, member);
                 Ok(())
             }
         }

@@ -9,8 +9,8 @@ use crate::group::consumer::member::{CurrentAssignment, Member, MemberInfo, Part
 use crate::group::consumer::{ConsumerGroup, Resolved};
 use crate::group::records::Record;
 use compact_str::CompactString;
-use ottla_schema::consumer_group_regular_expression_value::ConsumerGroupRegularExpressionValue;
-use ottla_schema::consumer_group_target_assignment_member_value::ConsumerGroupTargetAssignmentMemberValue;
+use ottla_messages::consumer_group_regular_expression_value::ConsumerGroupRegularExpressionValue;
+use ottla_messages::consumer_group_target_assignment_member_value::ConsumerGroupTargetAssignmentMemberValue;
 use std::sync::Arc;
 
 /// Returns the group that a record belongs to, and whether the record is a tombstone. `None` for other types of

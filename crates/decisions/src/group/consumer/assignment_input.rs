@@ -11,10 +11,10 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 /// Matching topics of each pattern in a group.
-pub type Meanings = BTreeMap<CompactString, Arc<BTreeSet<CompactString>>>;
+pub type ResolvedRegexes = BTreeMap<CompactString, Arc<BTreeSet<CompactString>>>;
 
 /// A member for which a target is computed.
-pub struct Enrolled {
+pub struct AssignableMember {
     pub id: CompactString,
     pub about: Arc<MemberInfo>,
     /// The member's current target assignment.
@@ -27,8 +27,8 @@ pub struct AssignmentInput {
     pub epoch: i32,
     pub assignor: Assignor,
     pub image: Arc<Image>,
-    pub meanings: Meanings,
-    pub members: Vec<Enrolled>,
+    pub meanings: ResolvedRegexes,
+    pub members: Vec<AssignableMember>,
 }
 
 /// Subscription of a member: topic names and a pattern.

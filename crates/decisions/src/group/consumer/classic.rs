@@ -7,22 +7,22 @@
 use crate::group::classic::{CONSUMER, FIRST_WITH_REQUIRED_ID};
 use crate::group::consumer::member::{Member, rebalance_timeout_ms};
 use crate::group::consumer::settings::Migration;
-use crate::group::consumer::target::Speaker;
+use crate::group::consumer::target::HeartbeatSender;
 use crate::group::consumer::{Changes, ConsumerGroup, Downgrade, Note, Timer};
 use crate::group::membership::MemberState;
 use crate::group::{Client, embedded};
 use crate::metadata::{CoordinatorInputs, Image};
 use compact_str::CompactString;
 use ottla_base::types::{ErrorCode, Uuid};
-use ottla_schema::consumer_group_heartbeat_request::TopicPartitions;
-use ottla_schema::consumer_group_member_metadata_value::ClassicMemberMetadata;
-use ottla_schema::consumer_protocol_subscription::ConsumerProtocolSubscription;
-use ottla_schema::heartbeat_request::HeartbeatRequest;
-use ottla_schema::join_group_request::JoinGroupRequest;
-use ottla_schema::join_group_response::JoinGroupResponse;
-use ottla_schema::leave_group_request::MemberIdentity;
-use ottla_schema::sync_group_request::SyncGroupRequest;
-use ottla_schema::sync_group_response::SyncGroupResponse;
+use ottla_messages::consumer_group_heartbeat_request::TopicPartitions;
+use ottla_messages::consumer_group_member_metadata_value::ClassicMemberMetadata;
+use ottla_messages::consumer_protocol_subscription::ConsumerProtocolSubscription;
+use ottla_messages::heartbeat_request::HeartbeatRequest;
+use ottla_messages::join_group_request::JoinGroupRequest;
+use ottla_messages::join_group_response::JoinGroupResponse;
+use ottla_messages::leave_group_request::MemberIdentity;
+use ottla_messages::sync_group_request::SyncGroupRequest;
+use ottla_messages::sync_group_response::SyncGroupResponse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -103,7 +103,7 @@ impl ConsumerGroup {
     ) -> Result<(JoinGroupResponse, Changes), ErrorCode> {
         let first = request.protocols.first().ok_or(ErrorCode::InconsistentGroupProtocol)?;
         let subscription = embedded::subscription(&first.metadata).map_err(|_| ErrorCode::UnknownServerError)?;
-        let speaker = Speaker {
+        let speaker = HeartbeatSender {
             member,
             about: &Arc::new(member.about.joined(client, request, &subscription)),
             replaces,
@@ -173,8 +173,8 @@ impl ConsumerGroup {
         changes.notes.push(Note::ToJoin(id.clone(), false));
         changes.timers.push((Timer::Join(id.clone()), None));
         changes.set_timer(world, Timer::Session(id.clone()), request.session_timeout_ms);
-        let patience_ms = rebalance_timeout_ms(client, request);
-        changes.set_timer(world, Timer::Sync(id.clone()), patience_ms);
+        let timeout_ms = rebalance_timeout_ms(client, request);
+        changes.set_timer(world, Timer::Sync(id.clone()), timeout_ms);
     }
 
     /// Handles SyncGroup: returns the member's current partitions, encoded as the leader of a classic group would.
@@ -200,8 +200,8 @@ impl ConsumerGroup {
         }
         // A member that has to revoke partitions joins again anyway once it has done so.
         if self.membership.target_epoch > member.epoch() && member.standing.state != MemberState::Unrevoked {
-            let (id, patience) = (member.id.clone(), member.about.rebalance_timeout_ms);
-            self.await_join(world, id, patience, &mut changes);
+            let (id, timeout) = (member.id.clone(), member.about.rebalance_timeout_ms);
+            self.await_join(world, id, timeout, &mut changes);
             return (Err(ErrorCode::RebalanceInProgress), changes);
         }
         changes.timers.push((Timer::Sync(member.id.clone()), None));
@@ -248,8 +248,8 @@ impl ConsumerGroup {
         if !joins {
             return (Ok(()), changes);
         }
-        let (id, patience) = (member.id.clone(), member.about.rebalance_timeout_ms);
-        self.await_join(world, id, patience, &mut changes);
+        let (id, timeout) = (member.id.clone(), member.about.rebalance_timeout_ms);
+        self.await_join(world, id, timeout, &mut changes);
         (Err(ErrorCode::RebalanceInProgress), changes)
     }
 
@@ -300,10 +300,10 @@ impl ConsumerGroup {
     }
 
     /// Starts the timer by which the member must have joined again. Repeated calls do not extend it.
-    fn await_join(&self, world: &CoordinatorInputs, id: CompactString, patience_ms: i32, changes: &mut Changes) {
+    fn await_join(&self, world: &CoordinatorInputs, id: CompactString, timeout_ms: i32, changes: &mut Changes) {
         if !self.soft.to_join.contains(&id) {
             changes.notes.push(Note::ToJoin(id.clone(), true));
-            changes.set_timer(world, Timer::Join(id), patience_ms);
+            changes.set_timer(world, Timer::Join(id), timeout_ms);
         }
     }
 

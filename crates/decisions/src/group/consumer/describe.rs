@@ -6,10 +6,10 @@ use crate::group::hash;
 use crate::group::membership::GroupState;
 use crate::metadata::{CoordinatorInputs, Image};
 use ottla_base::types::{PartitionId, Uuid};
-use ottla_schema::consumer_group_describe_response::{
+use ottla_messages::consumer_group_describe_response::{
     Assignment, DescribedGroup, Member as Described, TopicPartitions,
 };
-use ottla_schema::list_groups_response::ListedGroup;
+use ottla_messages::list_groups_response::ListedGroup;
 use std::collections::BTreeMap;
 
 impl ConsumerGroup {

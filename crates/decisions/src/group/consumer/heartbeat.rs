@@ -7,22 +7,22 @@
 //! - `reconcile` moves the member towards its part of it.
 //!
 //! The steps only collect records, which are applied afterwards. So each step gets the member's new data as a
-//! `Speaker`, because the group does not have it yet.
+//! `HeartbeatSender`, because the group does not have it yet.
 
 use crate::group::Client;
 use crate::group::consumer::assignor::Assignor;
 use crate::group::consumer::member::{CurrentAssignment, Member, MemberInfo, PartitionEpochs};
 use crate::group::consumer::reconcile::ReconcileInput;
 use crate::group::consumer::resolve::RegexChange;
-use crate::group::consumer::target::{Goal, Speaker};
+use crate::group::consumer::target::{Goal, HeartbeatSender};
 use crate::group::consumer::{Changes, ConsumerGroup, Note, Outcome, Timer};
 use crate::group::membership::{JOIN, LEAVE, LEAVE_FOR_NOW, MemberState, Refusal, is_blank};
 use crate::group::records::Record;
 use crate::metadata::CoordinatorInputs;
 use compact_str::CompactString;
 use ottla_base::types::ErrorCode;
-use ottla_schema::consumer_group_heartbeat_request::{ConsumerGroupHeartbeatRequest, TopicPartitions};
-use ottla_schema::consumer_group_heartbeat_response::{
+use ottla_messages::consumer_group_heartbeat_request::{ConsumerGroupHeartbeatRequest, TopicPartitions};
+use ottla_messages::consumer_group_heartbeat_response::{
     Assignment, ConsumerGroupHeartbeatResponse, TopicPartitions as Given,
 };
 use std::sync::Arc;
@@ -80,7 +80,7 @@ impl ConsumerGroup {
     ) -> Result<Outcome, Refusal> {
         self.refuse_if_full(world, &request.member_id)?;
         let (member, replaces) = self.speaker(request)?;
-        let speaker = Speaker {
+        let speaker = HeartbeatSender {
             member: &member,
             about: &member.about.updated(client, request),
             replaces: replaces.as_ref(),
@@ -112,10 +112,10 @@ impl ConsumerGroup {
     pub(super) fn hear(
         &mut self,
         world: &CoordinatorInputs,
-        speaker: &Speaker<'_>,
+        speaker: &HeartbeatSender<'_>,
         changes: &mut Changes,
     ) -> Result<SubscriptionChange, Refusal> {
-        let Speaker { member, about, .. } = speaker;
+        let HeartbeatSender { member, about, .. } = speaker;
         if let Some(old) = speaker.replaces {
             self.replace(old, member, &mut changes.records);
         }
@@ -132,12 +132,12 @@ impl ConsumerGroup {
     pub(super) fn reconcile(
         &self,
         world: &CoordinatorInputs,
-        speaker: &Speaker<'_>,
+        speaker: &HeartbeatSender<'_>,
         goal: &Goal,
         subscription_changed: bool,
         owned: Option<&[TopicPartitions]>,
     ) -> Result<Arc<CurrentAssignment>, Refusal> {
-        let Speaker { member, replaces, .. } = speaker;
+        let HeartbeatSender { member, replaces, .. } = speaker;
         if !subscription_changed && member.reached(goal.epoch) {
             return Ok(member.standing.clone());
         }
@@ -250,7 +250,7 @@ impl ConsumerGroup {
     pub(super) fn update_epoch(
         &mut self,
         world: &CoordinatorInputs,
-        speaker: &Speaker<'_>,
+        speaker: &HeartbeatSender<'_>,
         bump: bool,
         records: &mut Vec<Record>,
     ) -> i32 {

@@ -7,8 +7,8 @@ use crate::metadata::CoordinatorInputs;
 use compact_str::CompactString;
 use ottla_base::clock::Uptime;
 use ottla_base::types::ErrorCode;
-use ottla_schema::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
-use ottla_schema::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
+use ottla_messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
+use ottla_messages::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
 use std::collections::{BTreeMap, BTreeSet};
 
 impl ConsumerGroup {

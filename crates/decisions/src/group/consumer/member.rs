@@ -1,20 +1,20 @@
 //! A member of a consumer group: what it has reported, and how far it is on the way to its target.
 
-use crate::group::membership::{JOIN, LEAVE, LEAVE_FOR_NOW, MemberState, Standing};
+use crate::group::membership::{JOIN, LEAVE, LEAVE_FOR_NOW, MemberAssignment, MemberState};
 use crate::group::sorted::{SortedMap, SortedSet};
 use crate::group::{Client, membership};
 use crate::metadata::Image;
 use bytes::Bytes;
 use compact_str::CompactString;
 use ottla_base::types::{PartitionId, Uuid};
-use ottla_schema::consumer_group_current_member_assignment_value as current;
-use ottla_schema::consumer_group_current_member_assignment_value::ConsumerGroupCurrentMemberAssignmentValue;
-use ottla_schema::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
-use ottla_schema::consumer_group_member_metadata_value::{
+use ottla_messages::consumer_group_current_member_assignment_value as current;
+use ottla_messages::consumer_group_current_member_assignment_value::ConsumerGroupCurrentMemberAssignmentValue;
+use ottla_messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
+use ottla_messages::consumer_group_member_metadata_value::{
     ClassicMemberMetadata, ClassicProtocol, ConsumerGroupMemberMetadataValue,
 };
-use ottla_schema::consumer_protocol_subscription::ConsumerProtocolSubscription;
-use ottla_schema::join_group_request::JoinGroupRequest;
+use ottla_messages::consumer_protocol_subscription::ConsumerProtocolSubscription;
+use ottla_messages::join_group_request::JoinGroupRequest;
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
@@ -26,7 +26,7 @@ pub type PartitionEpochs = SortedMap<Uuid, SortedMap<PartitionId, i32>>;
 /// A member of a consumer group.
 pub type Member = membership::Member<MemberInfo, PartitionEpochs>;
 /// The member's epochs and partitions: the value of its current assignment record.
-pub type CurrentAssignment = Standing<PartitionEpochs>;
+pub type CurrentAssignment = MemberAssignment<PartitionEpochs>;
 
 /// Data that a member has reported: the value of its metadata record.
 #[derive(Clone, Debug, PartialEq)]

@@ -7,7 +7,7 @@ use crate::group::consumer::member::{CurrentAssignment, PartitionEpochs, Partiti
 use crate::group::membership::{MemberState, Refusal};
 use crate::group::sorted::SortedSet;
 use ottla_base::types::{ErrorCode, PartitionId, Uuid};
-use ottla_schema::consumer_group_heartbeat_request::TopicPartitions;
+use ottla_messages::consumer_group_heartbeat_request::TopicPartitions;
 use std::collections::BTreeSet;
 
 /// Everything that the next step of a member depends on.

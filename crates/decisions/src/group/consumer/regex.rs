@@ -3,23 +3,23 @@
 //! A pattern is first translated to the syntax of the `regex` crate, and that crate's errors are translated back to
 //! RE2's wording.
 
-use ottla_schema::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
+use ottla_messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
 use regex::bytes::{Regex, RegexBuilder};
 
 const BAD_ESCAPE: &str = "invalid escape sequence";
 const BAD_PERL: &str = "invalid or unsupported Perl syntax";
 const BAD_COUNT: &str = "invalid repeat count";
 /// Maximum repeat count in RE2.
-const MOST_OFTEN: u32 = 1000;
+const MAX_REPEAT: u32 = 1000;
 /// Maximum size of a compiled pattern. It bounds the time and memory that a client's pattern can cost.
-const MOST_BYTES: usize = 1 << 20;
-/// To ignore case in a Unicode class, the engine looks at each of its characters, which may take 50 ms. `MOST_BYTES` applies
+const MAX_BYTES: usize = 1 << 20;
+/// To ignore case in a Unicode class, the engine looks at each of its characters, which may take 50 ms. `MAX_BYTES` applies
 /// only afterwards.
-const MOST_FOLDED: usize = 8;
-/// Without that, each such class still takes 16 KB before `MOST_BYTES` applies.
-const MOST_CLASSES: usize = 500;
-/// Matching takes memory for each capturing group in each state, which `MOST_BYTES` does not count. Only named groups capture here.
-const MOST_NAMED: usize = 32;
+const MAX_FOLDED: usize = 8;
+/// Without that, each such class still takes 16 KB before `MAX_BYTES` applies.
+const MAX_CLASSES: usize = 500;
+/// Matching takes memory for each capturing group in each state, which `MAX_BYTES` does not count. Only named groups capture here.
+const MAX_NAMED: usize = 32;
 const NESTED: &str = "invalid nested repetition operator";
 
 /// A pattern that must match the whole name of a topic.
@@ -34,8 +34,8 @@ impl Pattern {
         build(&pattern)
             .and_then(|_| build(&format!("\\A(?:{pattern})\\z")))
             .and_then(|regex| {
-                if regex.captures_len() - 1 > MOST_NAMED {
-                    Err(regex::Error::CompiledTooBig(MOST_BYTES))
+                if regex.captures_len() - 1 > MAX_NAMED {
+                    Err(regex::Error::CompiledTooBig(MAX_BYTES))
                 } else {
                     Ok(Pattern(regex))
                 }
@@ -62,17 +62,13 @@ fn build(pattern: &str) -> Result<Regex, regex::Error> {
         RegexBuilder::new(pattern)
             .unicode(unicode)
             .octal(true)
-            .size_limit(MOST_BYTES)
+            .size_limit(MAX_BYTES)
             .build()
     };
     build(false).or_else(|_| {
-        let most = if ignores_case(pattern) {
-            MOST_FOLDED
-        } else {
-            MOST_CLASSES
-        };
+        let most = if ignores_case(pattern) { MAX_FOLDED } else { MAX_CLASSES };
         if large_classes(pattern) > most {
-            return Err(regex::Error::CompiledTooBig(MOST_BYTES));
+            return Err(regex::Error::CompiledTooBig(MAX_BYTES));
         }
         build(true)
     })
@@ -182,7 +178,7 @@ fn counter(rest: &str) -> Result<Option<usize>, &'static str> {
         if least.is_empty() || !is_number(least) || !is_number(most) {
             return Ok(None);
         }
-        let is_too_much = |text: &str| !text.is_empty() && text.parse().map_or(true, |count: u32| count > MOST_OFTEN);
+        let is_too_much = |text: &str| !text.is_empty() && text.parse().map_or(true, |count: u32| count > MAX_REPEAT);
         if is_too_much(least) || is_too_much(most) {
             return Err(BAD_COUNT);
         }
@@ -231,7 +227,7 @@ fn class<'a>(rest: &'a str, plain: &mut String) -> Result<&'a str, &'static str>
 fn describe(error: &str) -> String {
     let last = error.lines().rfind(|line| line.starts_with("error: "));
     // Only syntax errors have such a line. The other kind of error is a pattern that compiles to more than
-    // `MOST_BYTES`.
+    // `MAX_BYTES`.
     let Some(said) = last.and_then(|line| line.strip_prefix("error: ")) else {
         return BAD_COUNT.to_owned();
     };

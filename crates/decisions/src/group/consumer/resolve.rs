@@ -5,8 +5,8 @@
 
 use crate::group::VisibleTopics;
 use crate::group::consumer::index::{decrease, increase};
-use crate::group::consumer::matching::Meaning;
-use crate::group::consumer::target::Speaker;
+use crate::group::consumer::regex_resolution::ResolvedRegex;
+use crate::group::consumer::target::HeartbeatSender;
 use crate::group::consumer::{Changes, ConsumerGroup, Note, Resolved, Timer};
 use crate::group::membership::Refusal;
 use crate::group::sorted::SortedMap;
@@ -17,7 +17,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
 /// Minimum time between two rounds of matching for one group.
-const SHORTEST_INTERVAL_MS: i64 = 10_000;
+const MIN_INTERVAL_MS: i64 = 10_000;
 
 /// Replaces the group's metadata hash when matches have changed, so that the next comparison increases the group epoch. It is in the
 /// log because the group may be loaded again before all matches are written.
@@ -38,7 +38,7 @@ impl ConsumerGroup {
     pub(super) fn change_regex(
         &mut self,
         world: &CoordinatorInputs,
-        speaker: &Speaker<'_>,
+        speaker: &HeartbeatSender<'_>,
         changes: &mut Changes,
     ) -> Result<RegexChange, Refusal> {
         let (old, new) = (speaker.member.about.regex(), speaker.about.regex());
@@ -69,13 +69,13 @@ impl ConsumerGroup {
     }
 
     /// Whether to match the patterns again: because one is new (`needed`) or has no result, the results are old, or
-    /// topics were created or deleted. Never while a round is running or within `SHORTEST_INTERVAL_MS` of the last.
-    fn is_time_to_resolve(&mut self, world: &CoordinatorInputs, speaker: &Speaker<'_>, needed: bool) -> bool {
+    /// topics were created or deleted. Never while a round is running or within `MIN_INTERVAL_MS` of the last.
+    fn is_time_to_resolve(&mut self, world: &CoordinatorInputs, speaker: &HeartbeatSender<'_>, needed: bool) -> bool {
         let last = self.resolved.values().map(|resolved| resolved.timestamp).max();
         let last = last.max(self.soft.in_vain_at);
         // A time in the future means that the clock was set back. It counts as long ago.
         let within = |interval| last.is_some_and(|last| (0..=interval).contains(&(world.now - last)));
-        if self.soft.is_resolving || within(SHORTEST_INTERVAL_MS) {
+        if self.soft.is_resolving || within(MIN_INTERVAL_MS) {
             return false;
         }
         let mut regexes = self.index.regexes.clone();
@@ -135,7 +135,7 @@ impl ConsumerGroup {
     }
 
     /// Stores the matches of some patterns. `version` is the offset of the image that they were matched against.
-    pub fn learn(&self, world: &CoordinatorInputs, piece: Vec<Meaning>, version: Offset) -> Changes {
+    pub fn learn(&self, world: &CoordinatorInputs, piece: Vec<ResolvedRegex>, version: Offset) -> Changes {
         let (mut changes, mut changed) = (Changes::default(), false);
         for (regex, topics) in piece {
             // The last member with this pattern may have left in the meantime.
@@ -179,7 +179,7 @@ impl ConsumerGroup {
     }
 
     /// The group's topics after the change of this member's subscription.
-    pub(super) fn topics_with(&self, speaker: &Speaker<'_>) -> SortedMap<CompactString, usize> {
+    pub(super) fn topics_with(&self, speaker: &HeartbeatSender<'_>) -> SortedMap<CompactString, usize> {
         let (before, now) = (&speaker.member.about, speaker.about);
         let mut topics = self.index.topics.clone();
         before.topics.iter().for_each(|topic| decrease(&mut topics, topic));

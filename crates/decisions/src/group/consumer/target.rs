@@ -6,7 +6,7 @@
 //! written the new ones.
 
 use crate::group::VisibleTopics;
-use crate::group::consumer::assignment_input::{AssignmentInput, Enrolled};
+use crate::group::consumer::assignment_input::{AssignableMember, AssignmentInput};
 use crate::group::consumer::assignor::Assignor;
 use crate::group::consumer::index::{decrease, increase};
 use crate::group::consumer::member::{Member, MemberInfo, Partitions, topic_ids};
@@ -21,7 +21,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The member that sends a heartbeat: its state before, and its new data.
-pub struct Speaker<'a> {
+pub struct HeartbeatSender<'a> {
     /// The member as the group knows it, or a new one if it joins.
     pub member: &'a Member,
     /// The member's metadata including this request. The group does not have it until the records are applied.
@@ -43,13 +43,13 @@ pub struct Goal {
 pub type Targets = Vec<(CompactString, Arc<Partitions>)>;
 
 /// Above this number of members, the targets may need more than one batch.
-const MOST_IN_A_BATCH: usize = 2_000;
+const MAX_IN_A_BATCH: usize = 2_000;
 /// Maximum number of subscriptions that a heartbeat handles itself. A larger group is left to a background task.
-const MOST_AT_ONCE: usize = 20_000;
+const MAX_AT_ONCE: usize = 20_000;
 
 impl ConsumerGroup {
     /// The member's part of the current target assignment.
-    pub(super) fn last_goal(&self, speaker: &Speaker<'_>) -> Goal {
+    pub(super) fn last_goal(&self, speaker: &HeartbeatSender<'_>) -> Goal {
         Goal {
             epoch: self.membership.target_epoch,
             target: self.target(speaker.replaces.unwrap_or(&speaker.member.id)),
@@ -62,7 +62,7 @@ impl ConsumerGroup {
         &mut self,
         world: &CoordinatorInputs,
         epoch: i32,
-        speaker: &Speaker<'_>,
+        speaker: &HeartbeatSender<'_>,
         changes: &mut Changes,
     ) -> Goal {
         let interval = self.settings(world).assignment_interval_ms;
@@ -79,7 +79,7 @@ impl ConsumerGroup {
         // The group does not have this heartbeat's changes yet, so the member is added to the input separately.
         let others = |id: &CompactString| *id != speaker.member.id && Some(id) != speaker.replaces;
         let mut input = self.assignment_input(world, epoch, assignor, others);
-        let own = Enrolled {
+        let own = AssignableMember {
             id: speaker.member.id.clone(),
             about: speaker.about.clone(),
             target: self.target(speaker.replaces.unwrap_or(&speaker.member.id)),
@@ -102,8 +102,8 @@ impl ConsumerGroup {
     /// learn of it with a later heartbeat.
     fn takes_long_to_assign(&self, assignor: Assignor) -> bool {
         let (members, topics) = (self.membership.members.len(), &self.index.topics);
-        if members > MOST_IN_A_BATCH || members * topics.len() <= MOST_AT_ONCE {
-            return members > MOST_IN_A_BATCH;
+        if members > MAX_IN_A_BATCH || members * topics.len() <= MAX_AT_ONCE {
+            return members > MAX_IN_A_BATCH;
         }
         // If all members have the same subscription, the cost does not depend on the topics of each member.
         let same = |wanted: usize| topics.values().all(|count| *count == wanted);
@@ -123,7 +123,7 @@ impl ConsumerGroup {
         among: impl Fn(&CompactString) -> bool,
     ) -> AssignmentInput {
         let members = self.membership.members.values().filter(|member| among(&member.id));
-        let members = members.map(|member| Enrolled {
+        let members = members.map(|member| AssignableMember {
             id: member.id.clone(),
             about: member.about.clone(),
             target: self.target(&member.id),
@@ -192,7 +192,7 @@ impl ConsumerGroup {
     }
 
     /// The assignor that most members ask for; in a tie, the one that comes first in the configuration.
-    fn preferred_assignor(&mut self, world: &CoordinatorInputs, speaker: &Speaker<'_>) -> Assignor {
+    fn preferred_assignor(&mut self, world: &CoordinatorInputs, speaker: &HeartbeatSender<'_>) -> Assignor {
         let mut asked = self.index.assignors.clone();
         let before = speaker.member.about.server_assignor.iter();
         before.for_each(|name| decrease(&mut asked, name));

@@ -1,6 +1,6 @@
 //! A clock and members for tests of consumer groups.
 
-use crate::group::consumer::matching::Matching;
+use crate::group::consumer::regex_resolution::RegexResolution;
 use crate::group::consumer::{Changes, ConsumerGroup, Timer};
 use crate::group::membership::Refusal;
 use crate::group::records::Record;
@@ -11,13 +11,13 @@ use ottla_base::clock::Uptime;
 use ottla_base::config::{BrokerConfig, Properties};
 use ottla_base::machine::Written;
 use ottla_base::types::{Timestamp, Uuid};
-use ottla_schema::consumer_group_heartbeat_request::{ConsumerGroupHeartbeatRequest, TopicPartitions};
-use ottla_schema::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
+use ottla_messages::consumer_group_heartbeat_request::{ConsumerGroupHeartbeatRequest, TopicPartitions};
+use ottla_messages::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Runs a group with a log and timers, as the coordinator runtime does.
-pub struct House {
+pub struct GroupHarness {
     pub cluster: Cluster,
     pub group: ConsumerGroup,
     pub log: Vec<Record>,
@@ -32,8 +32,8 @@ pub struct House {
 
 pub const START: Timestamp = 1_000_000;
 
-impl House {
-    pub fn new(settings: &[(&str, &str)]) -> House {
+impl GroupHarness {
+    pub fn new(settings: &[(&str, &str)]) -> GroupHarness {
         let mut properties: Properties = [
             ("process.roles", "broker,controller"),
             ("node.id", "1"),
@@ -51,7 +51,7 @@ impl House {
                 .iter()
                 .map(|(name, value)| ((*name).to_owned(), (*value).to_owned())),
         );
-        House {
+        GroupHarness {
             cluster: Cluster::default(),
             group: ConsumerGroup::new("g".into()),
             log: Vec::new(),
@@ -113,7 +113,7 @@ impl House {
         if self.timers.remove(&Timer::Resolve).is_some() {
             let world = self.world();
             let changes = self.group.expire(&world, &Timer::Resolve);
-            let mut matching = Matching::new(world.image.clone(), changes.patterns, VisibleTopics::default());
+            let mut matching = RegexResolution::new(world.image.clone(), changes.patterns, VisibleTopics::default());
             while !matching.has_matched_all() {
                 matching = matching.go_on();
             }
@@ -126,7 +126,7 @@ impl House {
                 self.carry_out(changes);
             }
             if self.is_killed_while_resolving {
-                self.group = House::loaded(&self.log);
+                self.group = GroupHarness::loaded(&self.log);
                 return Ok(outcome.response);
             }
             let changes = self.group.finish_resolving(&world, &world.image);

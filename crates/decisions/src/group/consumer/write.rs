@@ -7,19 +7,19 @@ use crate::group::consumer::{ConsumerGroup, Resolved};
 use crate::group::records::Record;
 use compact_str::CompactString;
 use ottla_base::types::Timestamp;
-use ottla_schema::consumer_group_current_member_assignment_key::ConsumerGroupCurrentMemberAssignmentKey;
-use ottla_schema::consumer_group_member_metadata_key::ConsumerGroupMemberMetadataKey;
-use ottla_schema::consumer_group_metadata_key::ConsumerGroupMetadataKey;
-use ottla_schema::consumer_group_metadata_value::ConsumerGroupMetadataValue;
-use ottla_schema::consumer_group_partition_metadata_key::ConsumerGroupPartitionMetadataKey;
-use ottla_schema::consumer_group_regular_expression_key::ConsumerGroupRegularExpressionKey;
-use ottla_schema::consumer_group_regular_expression_value::ConsumerGroupRegularExpressionValue;
-use ottla_schema::consumer_group_target_assignment_member_key::ConsumerGroupTargetAssignmentMemberKey;
-use ottla_schema::consumer_group_target_assignment_member_value::{
+use ottla_messages::consumer_group_current_member_assignment_key::ConsumerGroupCurrentMemberAssignmentKey;
+use ottla_messages::consumer_group_member_metadata_key::ConsumerGroupMemberMetadataKey;
+use ottla_messages::consumer_group_metadata_key::ConsumerGroupMetadataKey;
+use ottla_messages::consumer_group_metadata_value::ConsumerGroupMetadataValue;
+use ottla_messages::consumer_group_partition_metadata_key::ConsumerGroupPartitionMetadataKey;
+use ottla_messages::consumer_group_regular_expression_key::ConsumerGroupRegularExpressionKey;
+use ottla_messages::consumer_group_regular_expression_value::ConsumerGroupRegularExpressionValue;
+use ottla_messages::consumer_group_target_assignment_member_key::ConsumerGroupTargetAssignmentMemberKey;
+use ottla_messages::consumer_group_target_assignment_member_value::{
     ConsumerGroupTargetAssignmentMemberValue, TopicPartition,
 };
-use ottla_schema::consumer_group_target_assignment_metadata_key::ConsumerGroupTargetAssignmentMetadataKey;
-use ottla_schema::consumer_group_target_assignment_metadata_value::ConsumerGroupTargetAssignmentMetadataValue;
+use ottla_messages::consumer_group_target_assignment_metadata_key::ConsumerGroupTargetAssignmentMetadataKey;
+use ottla_messages::consumer_group_target_assignment_metadata_value::ConsumerGroupTargetAssignmentMetadataValue;
 
 impl ConsumerGroup {
     /// The record with the group epoch, and the hash of the topics' metadata at that epoch.

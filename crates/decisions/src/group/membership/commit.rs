@@ -1,8 +1,8 @@
 //! The client that commits offsets for a group whose members have epochs.
 
 use crate::group::Client;
-use ottla_schema::offset_commit_request::OffsetCommitRequest;
-use ottla_schema::txn_offset_commit_request::TxnOffsetCommitRequest;
+use ottla_messages::offset_commit_request::OffsetCommitRequest;
+use ottla_messages::txn_offset_commit_request::TxnOffsetCommitRequest;
 
 /// From this version of OffsetCommit on, clients know member epochs.
 pub const KNOWS_MEMBER_EPOCHS: i16 = 9;

@@ -12,12 +12,12 @@ use std::sync::Arc;
 pub struct Member<Info, Held> {
     pub id: CompactString,
     pub about: Arc<Info>,
-    pub standing: Arc<Standing<Held>>,
+    pub standing: Arc<MemberAssignment<Held>>,
 }
 
 /// A member's epochs, and its partitions or tasks: the value of its current assignment record.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Standing<Held> {
+pub struct MemberAssignment<Held> {
     /// The member epoch: that of the last target assignment for which the member has revoked everything it had to.
     pub epoch: i32,
     /// The epoch before the last step. A member that has missed a response may still send it.
@@ -69,7 +69,7 @@ impl GroupState {
 
 impl<Info: Default, Held> Member<Info, Held>
 where
-    Standing<Held>: Default,
+    MemberAssignment<Held>: Default,
 {
     pub fn new(id: CompactString) -> Member<Info, Held> {
         Member {
@@ -91,7 +91,7 @@ impl<Info, Held> Member<Info, Held> {
     }
 }
 
-impl<Held> Standing<Held> {
+impl<Held> MemberAssignment<Held> {
     /// Checks the epoch in a heartbeat. A member that missed the response with its new epoch may still send the
     /// previous one, if it owns nothing outside of its assignment. `kind` is the group type for the error message.
     pub fn check_epoch(&self, kind: &str, said: i32, owns_only: impl FnOnce(&Held) -> bool) -> Result<(), Refusal> {

@@ -13,14 +13,14 @@ mod settings;
 
 pub use commit::{Committer, KNOWS_MEMBER_EPOCHS};
 pub use hash::TopicHashes;
-pub use member::{GroupState, Member, MemberState, Standing};
+pub use member::{GroupState, Member, MemberAssignment, MemberState};
 pub use refusal::Refusal;
 pub use settings::SettingsSource;
 
+use crate::group::context::CommandContext;
 use crate::group::records::Record;
 use crate::group::size;
 use crate::group::sorted::SortedMap;
-use crate::group::turn::Turn;
 use compact_str::CompactString;
 use ottla_base::types::{ErrorCode, Timestamp};
 
@@ -108,10 +108,10 @@ pub fn first_batch(records: impl Iterator<Item = Record>, mut room: usize) -> (V
 }
 
 /// Adds all records to the decision, or none.
-pub fn write(turn: &mut Turn<'_>, records: Vec<Record>) -> Result<(), ErrorCode> {
+pub fn write(context: &mut CommandContext<'_>, records: Vec<Record>) -> Result<(), ErrorCode> {
     // A failed append would make the coordinator load again.
-    if !records.is_empty() && !turn.world.is_writable {
+    if !records.is_empty() && !context.world.is_writable {
         return Err(ErrorCode::CoordinatorNotAvailable);
     }
-    turn.record_all(records)
+    context.record_all(records)
 }

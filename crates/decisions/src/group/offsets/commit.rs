@@ -1,23 +1,23 @@
 //! OffsetCommit and OffsetDelete.
 
+use crate::group::context::CommandContext;
 use crate::group::groups::Group;
 use crate::group::membership::Committer;
 use crate::group::offsets::deleted_topics::check_topics;
 use crate::group::offsets::{key, tombstone};
 use crate::group::records::Record;
-use crate::group::size::LONGEST_TEXT;
-use crate::group::turn::Turn;
+use crate::group::size::MAX_TEXT_LENGTH;
 use crate::group::{Client, Groups, consumer_dispatch};
 use ottla_base::config::BrokerConfig;
 use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::{ErrorCode, Uuid};
-use ottla_schema::offset_commit_request::{OffsetCommitRequest, OffsetCommitRequestPartition};
-use ottla_schema::offset_commit_response::{
+use ottla_messages::offset_commit_request::{OffsetCommitRequest, OffsetCommitRequestPartition};
+use ottla_messages::offset_commit_response::{
     OffsetCommitResponse, OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
-use ottla_schema::offset_commit_value::OffsetCommitValue;
-use ottla_schema::offset_delete_request::{OffsetDeleteRequest, OffsetDeleteRequestTopic};
-use ottla_schema::offset_delete_response::{
+use ottla_messages::offset_commit_value::OffsetCommitValue;
+use ottla_messages::offset_delete_request::{OffsetDeleteRequest, OffsetDeleteRequestTopic};
+use ottla_messages::offset_delete_response::{
     OffsetDeleteResponse, OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
 };
 use std::collections::BTreeSet;
@@ -30,31 +30,31 @@ impl Groups {
     /// metadata are skipped.
     pub(in crate::group) fn commit(
         &self,
-        turn: &mut Turn<'_>,
+        context: &mut CommandContext<'_>,
         client: &Client,
         request: &OffsetCommitRequest,
     ) -> Result<(), ErrorCode> {
         if holds(Rule::FenceMembers) {
-            self.check_commit(turn, client, request)?;
+            self.check_commit(context, client, request)?;
         }
-        check_topics(&turn.world.image, request.topics.iter().map(|topic| topic.topic_id))?;
-        write(turn, request)
+        check_topics(&context.world.image, request.topics.iter().map(|topic| topic.topic_id))?;
+        write(context, request)
     }
 
     /// Checks that the client may commit for this group, by the rules of the group's protocol.
     fn check_commit(
         &self,
-        turn: &mut Turn<'_>,
+        context: &mut CommandContext<'_>,
         client: &Client,
         request: &OffsetCommitRequest,
     ) -> Result<(), ErrorCode> {
-        if request.group_id.len() > LONGEST_TEXT {
+        if request.group_id.len() > MAX_TEXT_LENGTH {
             return Err(ErrorCode::InvalidGroupId);
         }
         let generation = request.generation_id_or_member_epoch;
         let instance = request.group_instance_id.as_deref();
         match self.groups.get(&request.group_id) {
-            Some(Group::Classic(group)) => group.check_commit(turn, &request.member_id, instance, generation),
+            Some(Group::Classic(group)) => group.check_commit(context, &request.member_id, instance, generation),
             Some(Group::Consumer(group)) => consumer_dispatch::check_commit(group, client, request),
             Some(Group::Streams(group)) => {
                 let partitions = request.topics.iter().flat_map(|topic| {
@@ -74,7 +74,7 @@ impl Groups {
     /// Handles OffsetDelete (KIP-496). Offsets of topics that the group still subscribes to are kept.
     pub(in crate::group) fn delete_offsets(
         &self,
-        turn: &mut Turn<'_>,
+        context: &mut CommandContext<'_>,
         request: OffsetDeleteRequest,
     ) -> OffsetDeleteResponse {
         let refuse = |error: ErrorCode| OffsetDeleteResponse {
@@ -118,7 +118,7 @@ impl Groups {
         let records = deleted
             .iter()
             .map(|(topic, index)| tombstone(&request.group_id, topic, *index));
-        if let Err(error) = turn.record_all(records) {
+        if let Err(error) = context.record_all(records) {
             return refuse(error);
         }
         OffsetDeleteResponse {
@@ -170,12 +170,12 @@ pub(in crate::group::offsets) fn is_too_long(config: &BrokerConfig, metadata: Op
         return false;
     }
     let most = usize::try_from(config.values().int("offset.metadata.max.bytes")).unwrap_or(0);
-    text.len() > LONGEST_TEXT || text.len() > most && text.encode_utf16().count() > most
+    text.len() > MAX_TEXT_LENGTH || text.len() > most && text.encode_utf16().count() > most
 }
 
 /// Adds a record for each offset of the request. `outcome` reports the error for those that are skipped here.
-fn write(turn: &mut Turn<'_>, request: &OffsetCommitRequest) -> Result<(), ErrorCode> {
-    let (world, now) = (turn.world, turn.now());
+fn write(context: &mut CommandContext<'_>, request: &OffsetCommitRequest) -> Result<(), ErrorCode> {
+    let (world, now) = (context.world, context.now());
     // Only versions 2 to 4 of the request can choose a retention time.
     let expire_timestamp = match request.retention_time_ms {
         -1 => -1,
@@ -203,5 +203,5 @@ fn write(turn: &mut Turn<'_>, request: &OffsetCommitRequest) -> Result<(), Error
             Record::Offset(key, Some(value))
         })
     });
-    turn.record_all(records)
+    context.record_all(records)
 }

@@ -3,9 +3,9 @@
 //! The topic id that is stored with an offset tells them apart. Offsets without an id come from older releases, or
 //! were committed for topics that this broker did not know.
 
-use crate::group::offsets::expiry::MOST_AT_ONCE;
+use crate::group::context::CommandContext;
+use crate::group::offsets::expiry::MAX_AT_ONCE;
 use crate::group::offsets::{Committed, tombstone};
-use crate::group::turn::Turn;
 use crate::group::{DeletedTopics, Groups, Timer};
 use crate::metadata::Image;
 use compact_str::CompactString;
@@ -29,21 +29,21 @@ pub enum Deletion {
 impl Groups {
     /// Removes the offsets of deleted topics in several steps, beginning with the group `from`. If the batch is full or
     /// the step has looked at enough, a timer continues.
-    pub(in crate::group) fn topics_deleted(&self, turn: &mut Turn<'_>, deletion: &Deletion, from: &str) {
+    pub(in crate::group) fn topics_deleted(&self, context: &mut CommandContext<'_>, deletion: &Deletion, from: &str) {
         let later = |group: &str| Timer::TopicsDeleted(deletion.clone(), group.into());
-        if !turn.world.is_writable {
+        if !context.world.is_writable {
             // Timers wait until records can be written again.
-            return turn.set_timer(later(from), 1);
+            return context.set_timer(later(from), 1);
         }
-        let image = turn.world.image.clone();
+        let image = context.world.image.clone();
         let search = Search::new(deletion, &image);
-        if from.is_empty() && !self.forget_pending(turn, &search) {
-            return self.go_on_later(turn, later(""));
+        if from.is_empty() && !self.forget_pending(context, &search) {
+            return self.go_on_later(context, later(""));
         }
         let (mut seen, mut waits) = (0, false);
         for (group, known) in (self.offsets.by_group).range::<str, _>((Bound::Included(from), Bound::Unbounded)) {
-            if seen > MOST_AT_ONCE {
-                return turn.set_timer(later(group), 1);
+            if seen > MAX_AT_ONCE {
+                return context.set_timer(later(group), 1);
             }
             seen += 1 + known.len();
             for (topic, partitions) in known {
@@ -55,10 +55,10 @@ impl Groups {
                     let mut pending = self.offsets.pending.wanted(group, topic, *partition);
                     if pending.any(|committed| !remains.include(committed)) {
                         if !std::mem::replace(&mut waits, true) {
-                            turn.set_timer(later(""), TRANSACTION_MS);
+                            context.set_timer(later(""), TRANSACTION_MS);
                         }
-                    } else if !turn.record_if_it_fits(tombstone(group, topic, *partition)) {
-                        return self.go_on_later(turn, later(group));
+                    } else if !context.record_if_it_fits(tombstone(group, topic, *partition)) {
+                        return self.go_on_later(context, later(group));
                     }
                 }
             }
@@ -67,7 +67,7 @@ impl Groups {
 
     /// Removes the pending offsets of open transactions for deleted topics. Returns `false` if the batch has no room
     /// for all tombstones.
-    fn forget_pending(&self, turn: &mut Turn<'_>, search: &Search<'_>) -> bool {
+    fn forget_pending(&self, context: &mut CommandContext<'_>, search: &Search<'_>) -> bool {
         self.offsets.pending.iter().all(|(group, (topic, partition))| {
             let is_gone = search.remains_of(topic).is_some_and(|remains| {
                 // The tombstone also deletes the committed offset, which may belong to a new topic.
@@ -75,7 +75,7 @@ impl Groups {
                 let mut deleted = wanted.chain(self.offsets.get(group, topic, *partition));
                 deleted.all(|committed| remains.include(committed))
             });
-            !is_gone || turn.record_if_it_fits(tombstone(group, topic, *partition))
+            !is_gone || context.record_if_it_fits(tombstone(group, topic, *partition))
         })
     }
 }

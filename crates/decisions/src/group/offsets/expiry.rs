@@ -5,10 +5,10 @@
 
 use crate::group::classic::{ClassicGroup, ClassicGroupState};
 use crate::group::consumer_dispatch::set_timers;
+use crate::group::context::CommandContext;
 use crate::group::groups::Group;
 use crate::group::offsets::{ByTopic, Committed, tombstone};
 use crate::group::records::Record;
-use crate::group::turn::Turn;
 use crate::group::{Groups, Timer};
 use compact_str::CompactString;
 use ottla_base::types::{PartitionId, Timestamp};
@@ -16,31 +16,35 @@ use std::ops::Bound;
 
 /// Maximum number of groups and offsets that one step looks at, so that other requests to this coordinator can run in
 /// between.
-pub(in crate::group::offsets) const MOST_AT_ONCE: usize = 5_000;
+pub(in crate::group::offsets) const MAX_AT_ONCE: usize = 5_000;
 
 impl Groups {
     /// Sets the timer for the next regular check, which starts with the first group.
-    pub(in crate::group) fn watch_offsets(&self, turn: &mut Turn<'_>) {
-        let interval = turn.world.config.values().long("offsets.retention.check.interval.ms");
-        let at = turn.world.uptime + interval.max(1);
+    pub(in crate::group) fn watch_offsets(&self, context: &mut CommandContext<'_>) {
+        let interval = context
+            .world
+            .config
+            .values()
+            .long("offsets.retention.check.interval.ms");
+        let at = context.world.uptime + interval.max(1);
         let all = Timer::Expiry(CompactString::default());
-        turn.decision.timers.push((all, Some(at)));
+        context.decision.timers.push((all, Some(at)));
     }
 
     /// Removes expired offsets in several steps, so that other requests to this coordinator do not have to wait until
     /// all groups are checked.
-    pub(in crate::group) fn expire_offsets(&self, turn: &mut Turn<'_>, from: &str) {
-        let retention_ms = i64::from(turn.int("offsets.retention.minutes")) * 60_000;
+    pub(in crate::group) fn expire_offsets(&self, context: &mut CommandContext<'_>, from: &str) {
+        let retention_ms = i64::from(context.int("offsets.retention.minutes")) * 60_000;
         let mut seen = 0;
         for (id, group) in self.groups.range::<str, _>((Bound::Included(from), Bound::Unbounded)) {
-            if seen > MOST_AT_ONCE {
-                return turn.set_timer(Timer::Expiry(id.clone()), 1);
+            if seen > MAX_AT_ONCE {
+                return context.set_timer(Timer::Expiry(id.clone()), 1);
             }
             seen += 1 + self.offsets.count(id);
             let keys = match group {
-                Group::Classic(group) => expired(group, self.offsets.of(id), (turn.now(), retention_ms)),
+                Group::Classic(group) => expired(group, self.offsets.of(id), (context.now(), retention_ms)),
                 Group::Consumer(_) | Group::Streams(_) => {
-                    Some(unread(group, self.offsets.of(id), (turn.now(), retention_ms)))
+                    Some(unread(group, self.offsets.of(id), (context.now(), retention_ms)))
                 }
                 // Share groups never expire.
                 Group::Share(_) => None,
@@ -60,23 +64,23 @@ impl Groups {
             let mut offsets = keys
                 .into_iter()
                 .map(|(topic, partition)| tombstone(id, topic, partition));
-            if !offsets.all(|record| turn.record_if_it_fits(record)) || turn.record_all(group_itself).is_err() {
-                return self.go_on_later(turn, Timer::Expiry(id.clone()));
+            if !offsets.all(|record| context.record_if_it_fits(record)) || context.record_all(group_itself).is_err() {
+                return self.go_on_later(context, Timer::Expiry(id.clone()));
             }
             if are_all {
-                group.stop_timers(turn);
+                group.stop_timers(context);
             }
         }
-        self.watch_offsets(turn);
+        self.watch_offsets(context);
     }
 
     /// Continues a step whose batch is full. If the step could not write even one record, repeating it would not help,
     /// so only the next regular check is scheduled.
-    pub(in crate::group::offsets) fn go_on_later(&self, turn: &mut Turn<'_>, timer: Timer) {
-        if turn.decision.records.is_empty() {
-            self.watch_offsets(turn)
+    pub(in crate::group::offsets) fn go_on_later(&self, context: &mut CommandContext<'_>, timer: Timer) {
+        if context.decision.records.is_empty() {
+            self.watch_offsets(context)
         } else {
-            turn.set_timer(timer, 1)
+            context.set_timer(timer, 1)
         }
     }
 }
@@ -103,11 +107,11 @@ impl Group {
     }
 
     /// Stops all timers of a group that is removed.
-    pub(in crate::group) fn stop_timers(&self, turn: &mut Turn<'_>) {
+    pub(in crate::group) fn stop_timers(&self, context: &mut CommandContext<'_>) {
         match self {
-            Group::Classic(group) => group.stop_timers(turn),
-            Group::Consumer(group) => set_timers(turn, &group.id, group.stopped_timers()),
-            Group::Streams(group) => group.stop_timers(turn),
+            Group::Classic(group) => group.stop_timers(context),
+            Group::Consumer(group) => set_timers(context, &group.id, group.stopped_timers()),
+            Group::Streams(group) => group.stop_timers(context),
             // It is removed only without members, so it has no timers.
             Group::Share(_) => {}
         }

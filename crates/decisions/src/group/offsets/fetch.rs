@@ -5,8 +5,8 @@ use crate::group::offsets::{ByTopic, Committed, Offsets};
 use crate::group::{Groups, Stability};
 use crate::metadata::Image;
 use ottla_base::types::{ErrorCode, PartitionId, Uuid};
-use ottla_schema::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
-use ottla_schema::offset_fetch_response::{
+use ottla_messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
+use ottla_messages::offset_fetch_response::{
     OffsetFetchResponseGroup, OffsetFetchResponsePartitions, OffsetFetchResponseTopics,
 };
 

@@ -20,8 +20,8 @@ pub use crate::group::offsets::transactional::answer_to_transactional_commit;
 use crate::group::records::Record;
 use compact_str::CompactString;
 use ottla_base::types::{PartitionId, ProducerId, Uuid};
-use ottla_schema::offset_commit_key::OffsetCommitKey;
-use ottla_schema::offset_commit_value::OffsetCommitValue;
+use ottla_messages::offset_commit_key::OffsetCommitKey;
+use ottla_messages::offset_commit_value::OffsetCommitValue;
 use std::collections::BTreeMap;
 
 /// Offsets are boxed, because most groups have only one or two, and a B-tree node reserves room for eleven.

@@ -7,7 +7,7 @@
 use crate::group::offsets::Committed;
 use compact_str::CompactString;
 use ottla_base::types::{PartitionId, ProducerId};
-use ottla_schema::offset_commit_key::OffsetCommitKey;
+use ottla_messages::offset_commit_key::OffsetCommitKey;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 type TopicPartition = (CompactString, PartitionId);

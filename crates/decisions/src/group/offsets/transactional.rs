@@ -3,19 +3,19 @@
 
 use crate::group::Groups;
 use crate::group::consumer::commit::Permit;
+use crate::group::context::CommandContext;
 use crate::group::groups::Group;
 use crate::group::membership::Committer;
 use crate::group::offsets::commit::{is_too_long, outcome};
 use crate::group::offsets::deleted_topics::check_topics;
 use crate::group::offsets::key;
 use crate::group::records::Record;
-use crate::group::size::LONGEST_TEXT;
-use crate::group::turn::Turn;
+use crate::group::size::MAX_TEXT_LENGTH;
 use ottla_base::config::BrokerConfig;
 use ottla_base::types::ErrorCode;
-use ottla_schema::offset_commit_value::OffsetCommitValue;
-use ottla_schema::txn_offset_commit_request::{TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition};
-use ottla_schema::txn_offset_commit_response::{
+use ottla_messages::offset_commit_value::OffsetCommitValue;
+use ottla_messages::txn_offset_commit_request::{TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition};
+use ottla_messages::txn_offset_commit_response::{
     TxnOffsetCommitResponse, TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
 };
 
@@ -24,10 +24,10 @@ impl Groups {
     /// transaction. Each topic of the request must have both its name and its id.
     pub(in crate::group) fn commit_in_transaction(
         &self,
-        turn: &mut Turn<'_>,
+        context: &mut CommandContext<'_>,
         request: &TxnOffsetCommitRequest,
     ) -> Result<(), ErrorCode> {
-        if request.group_id.len() > LONGEST_TEXT {
+        if request.group_id.len() > MAX_TEXT_LENGTH {
             return Err(ErrorCode::InvalidGroupId);
         }
         let (member, generation) = (&*request.member_id, request.generation_id_or_member_epoch);
@@ -49,7 +49,7 @@ impl Groups {
             None if generation < 0 => {}
             Some(Group::Share(_)) | None => return Err(ErrorCode::GroupIdNotFound),
         }
-        write(turn, request)
+        write(context, request)
     }
 }
 
@@ -65,8 +65,8 @@ fn check_partitions(permit: &Permit<'_>, request: &TxnOffsetCommitRequest) -> Re
 }
 
 /// Adds a record for each offset of the request, except those with too much metadata.
-fn write(turn: &mut Turn<'_>, request: &TxnOffsetCommitRequest) -> Result<(), ErrorCode> {
-    let (world, now) = (turn.world, turn.now());
+fn write(context: &mut CommandContext<'_>, request: &TxnOffsetCommitRequest) -> Result<(), ErrorCode> {
+    let (world, now) = (context.world, context.now());
     check_topics(&world.image, request.topics.iter().map(|topic| topic.topic_id))?;
     let records = request.topics.iter().flat_map(|topic| {
         let partitions = topic.partitions.iter();
@@ -84,7 +84,7 @@ fn write(turn: &mut Turn<'_>, request: &TxnOffsetCommitRequest) -> Result<(), Er
             Record::Offset(key, Some(value))
         })
     });
-    turn.record_all(records)
+    context.record_all(records)
 }
 
 /// Builds the response after the group has accepted or refused the commit.

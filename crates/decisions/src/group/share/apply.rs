@@ -6,17 +6,17 @@ use crate::group::records::Record;
 use crate::group::share::partitions::StatePartitions;
 use crate::group::share::{Member, PartitionSet, ShareGroup};
 use compact_str::CompactString;
-use ottla_schema::share_group_current_member_assignment_key::ShareGroupCurrentMemberAssignmentKey as CurrentKey;
-use ottla_schema::share_group_current_member_assignment_value as current;
-use ottla_schema::share_group_member_metadata_key::ShareGroupMemberMetadataKey as MemberKey;
-use ottla_schema::share_group_metadata_key::ShareGroupMetadataKey as GroupKey;
-use ottla_schema::share_group_metadata_value::ShareGroupMetadataValue;
-use ottla_schema::share_group_state_partition_metadata_key::ShareGroupStatePartitionMetadataKey as PartitionsKey;
-use ottla_schema::share_group_state_partition_metadata_value::ShareGroupStatePartitionMetadataValue;
-use ottla_schema::share_group_target_assignment_member_key::ShareGroupTargetAssignmentMemberKey as TargetMemberKey;
-use ottla_schema::share_group_target_assignment_member_value as target;
-use ottla_schema::share_group_target_assignment_metadata_key::ShareGroupTargetAssignmentMetadataKey as TargetKey;
-use ottla_schema::share_group_target_assignment_metadata_value::ShareGroupTargetAssignmentMetadataValue;
+use ottla_messages::share_group_current_member_assignment_key::ShareGroupCurrentMemberAssignmentKey as CurrentKey;
+use ottla_messages::share_group_current_member_assignment_value as current;
+use ottla_messages::share_group_member_metadata_key::ShareGroupMemberMetadataKey as MemberKey;
+use ottla_messages::share_group_metadata_key::ShareGroupMetadataKey as GroupKey;
+use ottla_messages::share_group_metadata_value::ShareGroupMetadataValue;
+use ottla_messages::share_group_state_partition_metadata_key::ShareGroupStatePartitionMetadataKey as PartitionsKey;
+use ottla_messages::share_group_state_partition_metadata_value::ShareGroupStatePartitionMetadataValue;
+use ottla_messages::share_group_target_assignment_member_key::ShareGroupTargetAssignmentMemberKey as TargetMemberKey;
+use ottla_messages::share_group_target_assignment_member_value as target;
+use ottla_messages::share_group_target_assignment_metadata_key::ShareGroupTargetAssignmentMetadataKey as TargetKey;
+use ottla_messages::share_group_target_assignment_metadata_value::ShareGroupTargetAssignmentMetadataValue;
 
 /// Kafka's code for the state of a member. Members of share groups have no other.
 const STABLE: i8 = 0;

@@ -1,28 +1,28 @@
 //! ShareGroupHeartbeat: members join, stay and leave, and learn their assignments.
 
+use crate::group::context::CommandContext;
 use crate::group::groups::Group;
 use crate::group::membership::{JOIN, LEAVE, RETRY_MS, Refusal, write};
 use crate::group::records::Record;
 use crate::group::share::assignor::{Subscriptions, assign};
 use crate::group::share::partitions::initialization_deadline;
 use crate::group::share::{Member, PartitionSet, ShareGroup, SharePartitions, not_found};
-use crate::group::size::LONGEST_TEXT;
+use crate::group::size::MAX_TEXT_LENGTH;
 use crate::group::sorted::SortedMap;
-use crate::group::turn::Turn;
 use crate::group::{Client, Groups, Timer};
 use crate::metadata::Image;
 use crate::share::{ShareError, ShareSettings};
 use compact_str::{CompactString, format_compact};
 use ottla_base::types::ErrorCode;
-use ottla_schema::share_group_heartbeat_request::ShareGroupHeartbeatRequest as Request;
-use ottla_schema::share_group_heartbeat_response::{Assignment, ShareGroupHeartbeatResponse, TopicPartitions};
-use ottla_schema::share_group_member_metadata_value::ShareGroupMemberMetadataValue;
-use ottla_schema::share_group_metadata_value::ShareGroupMetadataValue;
-use ottla_schema::share_group_target_assignment_metadata_value::ShareGroupTargetAssignmentMetadataValue;
+use ottla_messages::share_group_heartbeat_request::ShareGroupHeartbeatRequest as Request;
+use ottla_messages::share_group_heartbeat_response::{Assignment, ShareGroupHeartbeatResponse, TopicPartitions};
+use ottla_messages::share_group_member_metadata_value::ShareGroupMemberMetadataValue;
+use ottla_messages::share_group_metadata_value::ShareGroupMetadataValue;
+use ottla_messages::share_group_target_assignment_metadata_value::ShareGroupTargetAssignmentMetadataValue;
 use std::collections::BTreeSet;
 
 /// Maximum number of topics in the subscriptions of all members together. Each change of the group walks through them.
-const MOST_SUBSCRIBED: usize = 200_000;
+const MAX_SUBSCRIBED: usize = 200_000;
 /// How often the states of a group with members are checked.
 const CHECK_INTERVAL_MS: i64 = 300_000;
 
@@ -45,18 +45,18 @@ struct Revision {
 impl Groups {
     pub(in crate::group) fn share_heartbeat(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut CommandContext<'_>,
         client: &Client,
         request: &Request,
     ) -> Result<ShareHeartbeat, ShareError> {
         check(request)?;
         let id = &request.group_id;
         match (self.share(id)?, request.member_epoch) {
-            (Some(group), LEAVE) => group.leave(turn, &request.member_id),
-            (Some(group), _) => group.heartbeat(turn, client, request),
+            (Some(group), LEAVE) => group.leave(context, &request.member_id),
+            (Some(group), _) => group.heartbeat(context, client, request),
             (None, JOIN) => {
                 let mut group = ShareGroup::new(id.clone());
-                let outcome = group.heartbeat(turn, client, request)?;
+                let outcome = group.heartbeat(context, client, request)?;
                 self.groups.insert(id.clone(), Group::Share(Box::new(group)));
                 Ok(outcome)
             }
@@ -71,15 +71,15 @@ impl Groups {
     /// Removes a member whose session has ended.
     pub(in crate::group) fn share_session_ended(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut CommandContext<'_>,
         id: &CompactString,
         member: &CompactString,
     ) {
         if let Ok(Some(group)) = self.share(id)
             && group.membership.members.contains_key(member)
-            && group.leave(turn, member).is_err()
+            && group.leave(context, member).is_err()
         {
-            turn.set_timer(Timer::ShareSession(id.clone(), member.clone()), RETRY_MS);
+            context.set_timer(Timer::ShareSession(id.clone(), member.clone()), RETRY_MS);
         }
     }
 }
@@ -99,21 +99,21 @@ fn check(request: &Request) -> Result<(), ShareError> {
             "SubscribedTopicNames must be set in first request.",
         ),
         (request.member_epoch < LEAVE, "MemberEpoch is invalid."),
-        (topics > MOST_SUBSCRIBED, "SubscribedTopicNames is too long."),
+        (topics > MAX_SUBSCRIBED, "SubscribedTopicNames is too long."),
     ];
     match fault.into_iter().find(|(applies, _)| *applies) {
         Some((_, message)) => Err(ShareError::new(ErrorCode::InvalidRequest, message)),
-        None if request.group_id.len() > LONGEST_TEXT => Err(ErrorCode::InvalidGroupId.into()),
+        None if request.group_id.len() > MAX_TEXT_LENGTH => Err(ErrorCode::InvalidGroupId.into()),
         None => Ok(()),
     }
 }
 
 impl ShareGroup {
     /// Starts the sessions of all members, after the group was loaded.
-    pub(in crate::group) fn resume(&self, turn: &mut Turn<'_>) {
-        let settings = ShareSettings::of(&self.id, &turn.world.image, &turn.world.config);
+    pub(in crate::group) fn resume(&self, context: &mut CommandContext<'_>) {
+        let settings = ShareSettings::of(&self.id, &context.world.image, &context.world.config);
         for member in self.membership.members.keys() {
-            turn.set_timer(self.session(member), settings.session_timeout_ms);
+            context.set_timer(self.session(member), settings.session_timeout_ms);
         }
     }
 
@@ -123,25 +123,25 @@ impl ShareGroup {
 
     fn heartbeat(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut CommandContext<'_>,
         client: &Client,
         request: &Request,
     ) -> Result<ShareHeartbeat, ShareError> {
         let (id, settings) = (
             &request.member_id,
-            ShareSettings::of(&self.id, &turn.world.image, &turn.world.config),
+            ShareSettings::of(&self.id, &context.world.image, &context.world.config),
         );
-        let before = self.admit(turn, request)?;
+        let before = self.admit(context, request)?;
         // The member is alive, even if nothing can be written now.
         if self.membership.members.contains_key(id) {
-            turn.set_timer(self.session(id), settings.session_timeout_ms);
+            context.set_timer(self.session(id), settings.session_timeout_ms);
         }
         let mut member = updated(&before, client, request);
         self.check_subscription(&before, &member)?;
         let mut records = Vec::from_iter((member != before).then(|| self.member_record(id, Some(&member))));
         let mut revision = Revision::default();
-        if member != before || self.settled_at != Some(turn.world.image.offset) {
-            revision = self.revise(turn, id, &member, &settings);
+        if member != before || self.settled_at != Some(context.world.image.offset) {
+            revision = self.revise(context, id, &member, &settings);
         }
         records.append(&mut revision.records);
         let (epoch, target) = match &revision.target {
@@ -154,7 +154,7 @@ impl ShareGroup {
         }
         // The target assignment may be older than the subscription.
         let topics = &member.metadata.subscribed_topic_names;
-        let name = |topic_id| turn.world.image.topic_by_id(topic_id).map(|topic| &topic.name);
+        let name = |topic_id| context.world.image.topic_by_id(topic_id).map(|topic| &topic.name);
         member
             .assigned
             .retain(|topic_id, _| name(*topic_id).is_some_and(|name| topics.binary_search(name).is_ok()));
@@ -162,19 +162,19 @@ impl ShareGroup {
         if has_news || member.epoch != before.epoch {
             records.push(self.current_record(id, Some(&member)));
         }
-        write(turn, records)?;
+        write(context, records)?;
         if !revision.to_initialize.partitions.is_empty() {
-            self.initializing_until = initialization_deadline(turn);
+            self.initializing_until = initialization_deadline(context);
             self.next_check = self.initializing_until;
-        } else if turn.world.uptime >= self.next_check {
+        } else if context.world.uptime >= self.next_check {
             // A former coordinator may have deleted a state too late, or a power failure may have lost it.
-            self.next_check = turn.world.uptime + CHECK_INTERVAL_MS;
+            self.next_check = context.world.uptime + CHECK_INTERVAL_MS;
             revision.to_initialize = SharePartitions {
                 epoch: self.membership.epoch,
                 partitions: self.partitions.initialized.clone(),
             };
         }
-        turn.set_timer(self.session(id), settings.session_timeout_ms);
+        context.set_timer(self.session(id), settings.session_timeout_ms);
         let wants_assignment = request.member_epoch == JOIN || request.subscribed_topic_names.is_some();
         Ok(ShareHeartbeat {
             response: ShareGroupHeartbeatResponse {
@@ -189,9 +189,9 @@ impl ShareGroup {
     }
 
     /// The member that sends this heartbeat, or a new one.
-    fn admit(&self, turn: &Turn<'_>, request: &Request) -> Result<Member, ShareError> {
+    fn admit(&self, context: &CommandContext<'_>, request: &Request) -> Result<Member, ShareError> {
         let epoch = request.member_epoch;
-        let most = usize::try_from(turn.int("group.share.max.size")).unwrap_or(0);
+        let most = usize::try_from(context.int("group.share.max.size")).unwrap_or(0);
         self.membership.check_size("share", &request.member_id, most)?;
         let fenced = |text: CompactString| {
             let message = format_compact!(
@@ -226,8 +226,8 @@ impl ShareGroup {
     fn check_subscription(&self, before: &Member, after: &Member) -> Result<(), ShareError> {
         let count = |member: &Member| member.metadata.subscribed_topic_names.len();
         let added = count(after).saturating_sub(count(before));
-        if added > 0 && self.membership.members.values().map(count).sum::<usize>() + added > MOST_SUBSCRIBED {
-            let message = format_compact!("The members of a share group may name at most {MOST_SUBSCRIBED} topics.");
+        if added > 0 && self.membership.members.values().map(count).sum::<usize>() + added > MAX_SUBSCRIBED {
+            let message = format_compact!("The members of a share group may name at most {MAX_SUBSCRIBED} topics.");
             return Err(ShareError::new(ErrorCode::InvalidRequest, message));
         }
         Ok(())
@@ -239,8 +239,14 @@ impl ShareGroup {
 
     /// Looks at all subscriptions and their topics: raises the group epoch if they have changed, computes the target
     /// assignment if it is due, and finds the partitions that need a state.
-    fn revise(&mut self, turn: &Turn<'_>, id: &CompactString, member: &Member, settings: &ShareSettings) -> Revision {
-        let image = &turn.world.image;
+    fn revise(
+        &mut self,
+        context: &CommandContext<'_>,
+        id: &CompactString,
+        member: &Member,
+        settings: &ShareSettings,
+    ) -> Revision {
+        let image = &context.world.image;
         let mut members = subscriptions(&self.membership.members);
         let subscribed = &member.metadata.subscribed_topic_names[..];
         let is_new_subscription = members.insert(id, subscribed) != Some(subscribed);
@@ -257,7 +263,7 @@ impl ShareGroup {
         }
         if self
             .membership
-            .is_assignment_due(epoch, turn.now(), settings.assignment_interval_ms)
+            .is_assignment_due(epoch, context.now(), settings.assignment_interval_ms)
         {
             let mut targets = assign(&members, &self.partitions.initialized, image);
             let changed = targets
@@ -270,11 +276,11 @@ impl ShareGroup {
                 .records
                 .push(self.target_epoch_record(Some(ShareGroupTargetAssignmentMetadataValue {
                     assignment_epoch: epoch,
-                    assignment_timestamp: turn.now(),
+                    assignment_timestamp: context.now(),
                 })));
             revision.target = Some((epoch, targets.remove(id).unwrap_or_default()));
         }
-        let partitions = self.without_state(turn, &topics);
+        let partitions = self.without_state(context, &topics);
         if !partitions.is_empty() {
             let mut changed = self.partitions.clone();
             changed.begin_initializing(&partitions);
@@ -301,10 +307,10 @@ impl ShareGroup {
     }
 
     /// The subscribed partitions that have no state, and for which none is being created at the moment.
-    fn without_state(&self, turn: &Turn<'_>, topics: &BTreeSet<&CompactString>) -> PartitionSet {
-        let is_waiting = turn.world.uptime < self.initializing_until;
+    fn without_state(&self, context: &CommandContext<'_>, topics: &BTreeSet<&CompactString>) -> PartitionSet {
+        let is_waiting = context.world.uptime < self.initializing_until;
         let mut missing = PartitionSet::new();
-        for topic in topics.iter().filter_map(|name| turn.world.image.topic(name)) {
+        for topic in topics.iter().filter_map(|name| context.world.image.topic(name)) {
             let initializing = self.partitions.initializing.get(&topic.id).filter(|_| is_waiting);
             let known = [self.partitions.initialized.get(&topic.id), initializing];
             for index in topic.partitions().iter().map(|partition| partition.index) {
@@ -316,13 +322,13 @@ impl ShareGroup {
         missing
     }
 
-    fn leave(&mut self, turn: &mut Turn<'_>, id: &CompactString) -> Result<ShareHeartbeat, ShareError> {
+    fn leave(&mut self, context: &mut CommandContext<'_>, id: &CompactString) -> Result<ShareHeartbeat, ShareError> {
         let mut members = subscriptions(&self.membership.members);
         members.remove(id).ok_or_else(|| self.unknown(id))?;
         let topics: BTreeSet<&CompactString> = members.values().copied().flatten().collect();
         let value = ShareGroupMetadataValue {
             epoch: self.membership.epoch.saturating_add(1),
-            metadata_hash: self.hashes.group_hash(&turn.world.image, topics.into_iter()),
+            metadata_hash: self.hashes.group_hash(&context.world.image, topics.into_iter()),
         };
         let records = vec![
             self.current_record(id, None),
@@ -330,8 +336,8 @@ impl ShareGroup {
             self.member_record(id, None),
             self.epoch_record(Some(value)),
         ];
-        write(turn, records)?;
-        turn.stop_timer(self.session(id));
+        write(context, records)?;
+        context.stop_timer(self.session(id));
         Ok(ShareHeartbeat {
             response: ShareGroupHeartbeatResponse {
                 member_id: Some(id.clone()),

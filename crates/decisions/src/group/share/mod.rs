@@ -17,18 +17,18 @@ pub use heartbeat::ShareHeartbeat;
 pub use partitions::{PartitionsChange, SharePartitions};
 
 use crate::group::Groups;
+use crate::group::context::CommandContext;
 use crate::group::groups::Group;
 use crate::group::membership::{Membership, TopicHashes};
 use crate::group::share::partitions::StatePartitions;
-use crate::group::turn::Turn;
 use crate::metadata::Image;
 use crate::share::ShareError;
 use compact_str::{CompactString, format_compact};
 use ottla_base::clock::Uptime;
 use ottla_base::types::{ErrorCode, Offset, PartitionId, Uuid};
-use ottla_schema::list_groups_response::ListedGroup;
-use ottla_schema::share_group_describe_response::{self as described, DescribedGroup};
-use ottla_schema::share_group_member_metadata_value::ShareGroupMemberMetadataValue;
+use ottla_messages::list_groups_response::ListedGroup;
+use ottla_messages::share_group_describe_response::{self as described, DescribedGroup};
+use ottla_messages::share_group_member_metadata_value::ShareGroupMemberMetadataValue;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The group type and the protocol type of share groups.
@@ -129,9 +129,13 @@ impl ShareGroup {
 
 impl Groups {
     /// ShareGroupDescribe for one group.
-    pub(in crate::group) fn describe_share(&mut self, turn: &Turn<'_>, id: &str) -> Result<DescribedGroup, ShareError> {
+    pub(in crate::group) fn describe_share(
+        &mut self,
+        context: &CommandContext<'_>,
+        id: &str,
+    ) -> Result<DescribedGroup, ShareError> {
         let group = self.share(id)?.ok_or_else(|| not_found(id))?;
-        Ok(group.describe(&turn.world.image))
+        Ok(group.describe(&context.world.image))
     }
 
     /// The share group with this id, if there is one. Fails if the id belongs to another type of group.

@@ -4,17 +4,17 @@
 //! forgotten, even if the broker fails in between.
 
 use crate::group::Groups;
+use crate::group::context::CommandContext;
 use crate::group::membership::write;
 use crate::group::share::{PartitionSet, ShareGroup, not_found};
-use crate::group::size::LONGEST_TEXT;
-use crate::group::turn::Turn;
+use crate::group::size::MAX_TEXT_LENGTH;
 use crate::metadata::Image;
 use crate::share::ShareError;
 use compact_str::CompactString;
 use ottla_base::clock::Uptime;
 use ottla_base::types::{ErrorCode, Uuid};
-use ottla_schema::share_group_metadata_value::ShareGroupMetadataValue;
-use ottla_schema::share_group_state_partition_metadata_value::{
+use ottla_messages::share_group_metadata_value::ShareGroupMetadataValue;
+use ottla_messages::share_group_state_partition_metadata_value::{
     ShareGroupStatePartitionMetadataValue, TopicInfo, TopicPartitionsInfo,
 };
 use std::collections::BTreeSet;
@@ -136,10 +136,10 @@ impl ShareGroup {
 
     fn change_partitions(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut CommandContext<'_>,
         change: PartitionsChange,
     ) -> Result<SharePartitions, ShareError> {
-        let image = &turn.world.image;
+        let image = &context.world.image;
         let needs_empty_group = matches!(
             change,
             PartitionsChange::BeginReset(_) | PartitionsChange::BeginDelete(_)
@@ -160,7 +160,7 @@ impl ShareGroup {
                 };
                 records.extend(self.has_states().then(|| self.epoch_record(Some(value))));
                 // Otherwise a member that joins now would have the partitions initialized without their offsets.
-                self.initializing_until = initialization_deadline(turn);
+                self.initializing_until = initialization_deadline(context);
             }
             PartitionsChange::Initialized(done) => changed.finish_initializing(&done),
             PartitionsChange::NotInitialized => (self.initializing_until, self.settled_at) = (Uptime::default(), None),
@@ -169,7 +169,7 @@ impl ShareGroup {
         }
         let epoch = self.membership.epoch.saturating_add(i32::from(!records.is_empty()));
         records.extend((changed != self.partitions).then(|| self.partitions_record(Some(changed.value(image)))));
-        write(turn, records)?;
+        write(context, records)?;
         Ok(SharePartitions { epoch, partitions })
     }
 }
@@ -177,19 +177,21 @@ impl ShareGroup {
 impl Groups {
     pub(in crate::group) fn change_share_partitions(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut CommandContext<'_>,
         id: &CompactString,
         change: PartitionsChange,
     ) -> Result<SharePartitions, ShareError> {
-        if id.is_empty() || id.len() > LONGEST_TEXT {
+        if id.is_empty() || id.len() > MAX_TEXT_LENGTH {
             return Err(ErrorCode::InvalidGroupId.into());
         }
         match (self.share(id), &change) {
-            (Ok(Some(group)), _) => group.change_partitions(turn, change),
+            (Ok(Some(group)), _) => group.change_partitions(context, change),
             (_, PartitionsChange::List) => Ok(SharePartitions::default()),
             // A reset without any valid partition creates no group.
             (Ok(None), PartitionsChange::Initialized(done)) if done.is_empty() => Ok(SharePartitions::default()),
-            (Ok(None), PartitionsChange::BeginReset(_)) => ShareGroup::new(id.clone()).change_partitions(turn, change),
+            (Ok(None), PartitionsChange::BeginReset(_)) => {
+                ShareGroup::new(id.clone()).change_partitions(context, change)
+            }
             (Ok(None), _) => Err(not_found(id)),
             (Err(error), _) => Err(error),
         }
@@ -197,6 +199,6 @@ impl Groups {
 }
 
 /// The time at which an initialization that begins now counts as failed.
-pub(super) fn initialization_deadline(turn: &Turn<'_>) -> Uptime {
-    turn.world.uptime + turn.int("group.share.initialize.retry.interval.ms").into()
+pub(super) fn initialization_deadline(context: &CommandContext<'_>) -> Uptime {
+    context.world.uptime + context.int("group.share.initialize.retry.interval.ms").into()
 }

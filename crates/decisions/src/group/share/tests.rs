@@ -2,7 +2,7 @@ use super::*;
 use crate::group::consumer::testing::Cluster;
 use crate::group::testing::{Driver, client, join};
 use crate::group::{Command, Reply};
-use ottla_schema::share_group_heartbeat_request::ShareGroupHeartbeatRequest;
+use ottla_messages::share_group_heartbeat_request::ShareGroupHeartbeatRequest;
 use std::sync::Arc;
 
 /// A coordinator in a cluster whose topic `t` has this many partitions.

@@ -11,8 +11,10 @@ use crate::group::streams::tasks::{ROLES, Role, TaskEpochs, Tasks, listed};
 use crate::group::streams::topology::Topology;
 use crate::group::streams::{CurrentTasks, Member, StreamsGroup};
 use compact_str::CompactString;
-use ottla_schema::streams_group_current_member_assignment_value::{StreamsGroupCurrentMemberAssignmentValue, TaskIds};
-use ottla_schema::streams_group_target_assignment_member_value::StreamsGroupTargetAssignmentMemberValue;
+use ottla_messages::streams_group_current_member_assignment_value::{
+    StreamsGroupCurrentMemberAssignmentValue, TaskIds,
+};
+use ottla_messages::streams_group_target_assignment_member_value::StreamsGroupTargetAssignmentMemberValue;
 use std::sync::Arc;
 
 impl Groups {

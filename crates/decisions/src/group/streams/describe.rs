@@ -6,9 +6,11 @@ use crate::group::streams::tasks::{ROLES, Task, list};
 use crate::group::streams::topology::Topology;
 use crate::group::streams::{Member, STREAMS, StreamsGroup};
 use compact_str::CompactString;
-use ottla_schema::list_groups_response::ListedGroup;
-use ottla_schema::streams_group_describe_response::{self as described, Assignment, DescribedGroup, KeyValue, TaskIds};
-use ottla_schema::streams_group_topology_value::TopicInfo;
+use ottla_messages::list_groups_response::ListedGroup;
+use ottla_messages::streams_group_describe_response::{
+    self as described, Assignment, DescribedGroup, KeyValue, TaskIds,
+};
+use ottla_messages::streams_group_topology_value::TopicInfo;
 
 /// The state of a group whose topics are missing or have the wrong partition counts.
 pub const NOT_READY: &str = "NotReady";

@@ -1,24 +1,24 @@
 //! Passes requests and timers to streams groups, and creates these groups.
 
+use crate::group::context::CommandContext;
 use crate::group::groups::Group;
 use crate::group::membership::{JOIN, LEAVE, Refusal};
 use crate::group::streams::{StreamsGroup, StreamsHeartbeat, StreamsRequest, StreamsTargets, StreamsTimer};
-use crate::group::turn::Turn;
 use crate::group::{Client, Groups};
 use ottla_base::types::ErrorCode;
-use ottla_schema::streams_group_describe_response::DescribedGroup;
+use ottla_messages::streams_group_describe_response::DescribedGroup;
 
 impl Groups {
     pub(in crate::group) fn streams_heartbeat(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut CommandContext<'_>,
         client: &Client,
         request: &StreamsRequest,
     ) -> Result<StreamsHeartbeat, Refusal> {
         let id = &request.fields.group_id;
         let records = match (self.groups.get_mut(id), request.fields.member_epoch) {
-            (Some(Group::Streams(group)), LEAVE) => return group.leave(turn, request),
-            (Some(Group::Streams(group)), _) => return group.stay(turn, client, request, Vec::new()),
+            (Some(Group::Streams(group)), LEAVE) => return group.leave(context, request),
+            (Some(Group::Streams(group)), _) => return group.stay(context, client, request, Vec::new()),
             (None, JOIN) => Vec::new(),
             // This is how an application moves from the classic protocol, after all its instances have stopped.
             (Some(Group::Classic(group)), JOIN) if group.is_empty() => vec![group.tombstone()],
@@ -28,11 +28,11 @@ impl Groups {
         };
         // The new group is kept only if its records were accepted.
         let mut group = StreamsGroup::new(id.clone());
-        let mut outcome = group.stay(turn, client, request, records)?;
+        let mut outcome = group.stay(context, client, request, records)?;
         // Kafka begins to count only once the group is stored.
         (group.soft.endpoint_epoch, outcome.response.endpoint_information_epoch) = (0, 0);
         let before = self.groups.insert(id.clone(), Group::Streams(Box::new(group)));
-        before.iter().for_each(|group| group.stop_timers(turn));
+        before.iter().for_each(|group| group.stop_timers(context));
         Ok(outcome)
     }
 
@@ -45,16 +45,21 @@ impl Groups {
         }
     }
 
-    pub(in crate::group) fn streams_timer(&mut self, turn: &mut Turn<'_>, id: &str, timer: &StreamsTimer) {
+    pub(in crate::group) fn streams_timer(&mut self, context: &mut CommandContext<'_>, id: &str, timer: &StreamsTimer) {
         if let Some(Group::Streams(group)) = self.groups.get_mut(id) {
-            group.expire(turn, timer);
+            group.expire(context, timer);
         }
     }
 
     /// A background task has computed the target assignment of a large group.
-    pub(in crate::group) fn streams_assigned(&mut self, turn: &mut Turn<'_>, id: &str, targets: StreamsTargets) {
+    pub(in crate::group) fn streams_assigned(
+        &mut self,
+        context: &mut CommandContext<'_>,
+        id: &str,
+        targets: StreamsTargets,
+    ) {
         if let Some(Group::Streams(group)) = self.groups.get_mut(id) {
-            group.store_targets(turn, targets);
+            group.store_targets(context, targets);
         }
     }
 }

@@ -6,7 +6,7 @@ use crate::group::streams::topology::{Topology, inputs};
 use crate::group::streams::{Member, StreamsGroup};
 use crate::metadata::Image;
 use compact_str::CompactString;
-use ottla_schema::streams_group_heartbeat_response::{Endpoint, EndpointToPartitions, TopicPartition};
+use ottla_messages::streams_group_heartbeat_response::{Endpoint, EndpointToPartitions, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 
 impl StreamsGroup {

@@ -9,6 +9,7 @@
 //! Timers and soft state change only after the records were accepted, so a refused heartbeat leaves no trace.
 
 use crate::group::Client;
+use crate::group::context::CommandContext;
 use crate::group::membership::{JOIN, MemberState, Refusal, write};
 use crate::group::records::Record;
 use crate::group::streams::layout::Layout;
@@ -19,14 +20,13 @@ use crate::group::streams::topology::Topology;
 use crate::group::streams::{
     CachedLayout, Member, STREAMS, Settings, StreamsGroup, StreamsRequest, StreamsStatus, StreamsTimer,
 };
-use crate::group::turn::Turn;
 use crate::metadata::Image;
 use compact_str::ToCompactString;
 use ottla_base::types::ErrorCode;
-use ottla_schema::create_topics_request::CreatableTopic;
-use ottla_schema::streams_group_heartbeat_response::{Status, StreamsGroupHeartbeatResponse, TaskIds};
-use ottla_schema::streams_group_member_metadata_value::StreamsGroupMemberMetadataValue;
-use ottla_schema::streams_group_metadata_value::{LastAssignmentConfig, StreamsGroupMetadataValue};
+use ottla_messages::create_topics_request::CreatableTopic;
+use ottla_messages::streams_group_heartbeat_response::{Status, StreamsGroupHeartbeatResponse, TaskIds};
+use ottla_messages::streams_group_member_metadata_value::StreamsGroupMemberMetadataValue;
+use ottla_messages::streams_group_metadata_value::{LastAssignmentConfig, StreamsGroupMetadataValue};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -56,36 +56,36 @@ impl StreamsGroup {
     /// `records` go into the batch first.
     pub(super) fn stay(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut CommandContext<'_>,
         client: &Client,
         request: &StreamsRequest,
         mut records: Vec<Record>,
     ) -> Result<StreamsHeartbeat, Refusal> {
-        let settings = self.settings(turn.world);
+        let settings = self.settings(context.world);
         let before = self.admit(request, &settings)?;
         let session = self.timer(StreamsTimer::Session(before.id.clone()));
-        let mut plan = self.plan(turn, client, request, &before)?;
+        let mut plan = self.plan(context, client, request, &before)?;
         records.append(&mut plan.records);
-        let written = write(turn, records);
+        let written = write(context, records);
         // A known member is alive, even if nothing can be written now.
         if written.is_ok() || self.membership.members.contains_key(&before.id) {
-            turn.set_timer(session, settings.session_timeout_ms);
+            context.set_timer(session, settings.session_timeout_ms);
         }
         written?;
         if self.begins_delay(&settings) {
             self.soft.is_delayed = true;
-            turn.set_timer(self.timer(StreamsTimer::InitialDelay), settings.initial_delay_ms);
+            context.set_timer(self.timer(StreamsTimer::InitialDelay), settings.initial_delay_ms);
         }
         if let Some(input) = plan.to_assign.take() {
-            self.assign_in_background(turn, input);
+            self.assign_in_background(context, input);
         }
         if plan.member.standing != before.standing {
-            self.watch_revocation(turn, &plan.member);
+            self.watch_revocation(context, &plan.member);
         }
         if request.fields.shutdown_application {
             self.soft.shutdown_by.get_or_insert_with(|| before.id.clone());
         }
-        Ok(self.answer(turn, request, &before, plan))
+        Ok(self.answer(context, request, &before, plan))
     }
 
     /// The member that sends this heartbeat, or a new one.
@@ -116,12 +116,12 @@ impl StreamsGroup {
 
     fn plan(
         &mut self,
-        turn: &Turn<'_>,
+        context: &CommandContext<'_>,
         client: &Client,
         request: &StreamsRequest,
         before: &Member,
     ) -> Result<Plan, Refusal> {
-        let settings = self.settings(turn.world);
+        let settings = self.settings(context.world);
         let member = Member {
             about: Arc::new(request.updated(client, &before.about)),
             ..before.clone()
@@ -129,7 +129,7 @@ impl StreamsGroup {
         let has_changed = member.about != before.about;
         let mut records = Vec::from_iter(has_changed.then(|| self.member_record(&member.id, Some(&member.about))));
         let topology = self.agree_on_topology(request, &mut records)?;
-        let (metadata_hash, layout) = self.layout(&topology, &turn.world.image)?;
+        let (metadata_hash, layout) = self.layout(&topology, &context.world.image)?;
         check_owned(request, &layout)?;
         let mut metadata = StreamsGroupMetadataValue {
             metadata_hash,
@@ -154,7 +154,7 @@ impl StreamsGroup {
             layout,
             to_assign: None,
         };
-        let goal = self.update_target(turn, epoch, &settings, &mut plan);
+        let goal = self.update_target(context, epoch, &settings, &mut plan);
         plan.member.standing = self.reconcile(&plan.member, &goal, request)?;
         if plan.member.standing != before.standing {
             plan.records
@@ -216,7 +216,7 @@ impl StreamsGroup {
     }
 
     /// Returns the member's target. If a new assignment is due, it is computed for all members.
-    fn update_target(&self, turn: &Turn<'_>, epoch: i32, settings: &Settings, plan: &mut Plan) -> Goal {
+    fn update_target(&self, context: &CommandContext<'_>, epoch: i32, settings: &Settings, plan: &mut Plan) -> Goal {
         let last = Goal {
             epoch: self.membership.target_epoch,
             target: self.target(&plan.member.id),
@@ -227,13 +227,13 @@ impl StreamsGroup {
             plan.statuses.push(delayed("initial rebalance delay"));
         } else if last.epoch >= epoch || self.soft.is_assigning {
             return last;
-        } else if !(self.membership).is_assignment_due(epoch, turn.now(), settings.assignment_interval_ms) {
+        } else if !(self.membership).is_assignment_due(epoch, context.now(), settings.assignment_interval_ms) {
             plan.statuses.push(delayed("assignment interval"));
         } else {
             let input = self.assignment_input(epoch, &plan.layout, settings, Some(&plan.member));
             if !input.takes_long() {
                 let targets = input.assign();
-                plan.records.extend(self.target_records(&targets, turn.now()));
+                plan.records.extend(self.target_records(&targets, context.now()));
                 let target = targets.of(&plan.member.id);
                 return Goal { epoch, target };
             }
@@ -243,19 +243,25 @@ impl StreamsGroup {
     }
 
     /// Starts the rebalance timeout when a member is asked to revoke tasks, and stops it when it has done so.
-    pub(super) fn watch_revocation(&self, turn: &mut Turn<'_>, member: &Member) {
+    pub(super) fn watch_revocation(&self, context: &mut CommandContext<'_>, member: &Member) {
         let timer = self.timer(StreamsTimer::Rebalance(member.id.clone()));
         if member.standing.state == MemberState::Unrevoked {
-            turn.set_timer(timer, member.about.rebalance_timeout_ms);
+            context.set_timer(timer, member.about.rebalance_timeout_ms);
         } else {
-            turn.stop_timer(timer);
+            context.stop_timer(timer);
         }
     }
 
     /// Whether the response must have the member's tasks. A member that has missed a response reports its old tasks once,
     /// and would keep them forever, as it does with Kafka. So they are repeated if it does not report the new ones soon.
-    fn needs_tasks(&mut self, turn: &Turn<'_>, request: &StreamsRequest, member: &Member, has_news: bool) -> bool {
-        let (out_of_step, now) = (&mut self.soft.out_of_step, turn.world.uptime);
+    fn needs_tasks(
+        &mut self,
+        context: &CommandContext<'_>,
+        request: &StreamsRequest,
+        member: &Member,
+        has_news: bool,
+    ) -> bool {
+        let (out_of_step, now) = (&mut self.soft.out_of_step, context.world.uptime);
         let assigned = member.standing.assigned.keys();
         let is_in_step = request
             .owned()
@@ -279,7 +285,7 @@ impl StreamsGroup {
     /// The response has the member's tasks if it needs them. It always has all statuses.
     fn answer(
         &mut self,
-        turn: &Turn<'_>,
+        context: &CommandContext<'_>,
         request: &StreamsRequest,
         before: &Member,
         mut plan: Plan,
@@ -287,7 +293,7 @@ impl StreamsGroup {
         let member = &plan.member;
         let assigned = &member.standing.assigned;
         let has_news = request.fields.member_epoch == JOIN || *assigned != before.standing.assigned;
-        let is_told = self.needs_tasks(turn, request, member, has_news);
+        let is_told = self.needs_tasks(context, request, member, has_news);
         let [active_tasks, standby_tasks, warmup_tasks] = ROLES.map(|role| {
             let entry = |subtopology_id, partitions| TaskIds {
                 subtopology_id,
@@ -309,14 +315,14 @@ impl StreamsGroup {
         let response = StreamsGroupHeartbeatResponse {
             member_id: member.id.clone(),
             member_epoch: member.epoch(),
-            heartbeat_interval_ms: self.settings(turn.world).heartbeat_interval_ms,
+            heartbeat_interval_ms: self.settings(context.world).heartbeat_interval_ms,
             status: Some(plan.statuses),
             active_tasks,
             standby_tasks,
             warmup_tasks,
             endpoint_information_epoch: self.soft.endpoint_epoch,
             partitions_by_user_endpoint: (!knows_endpoints)
-                .then(|| self.endpoints(&plan.topology, &turn.world.image, member)),
+                .then(|| self.endpoints(&plan.topology, &context.world.image, member)),
             ..Default::default()
         };
         let to_create = plan.layout.missing.clone();

@@ -15,23 +15,23 @@ use crate::group::streams::StreamsStatus;
 use crate::group::streams::topology::{Topology, copartitioned, inputs, internal_topics, invalid};
 use crate::metadata::Image;
 use compact_str::CompactString;
-use ottla_schema::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use ottla_schema::streams_group_heartbeat_response::Status;
-use ottla_schema::streams_group_topology_value::{Subtopology, TopicInfo};
+use ottla_messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use ottla_messages::streams_group_heartbeat_response::Status;
+use ottla_messages::streams_group_topology_value::{Subtopology, TopicInfo};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Maximum number of tasks. It limits the work of one heartbeat, and a member's record with all of them fits into a
 /// batch.
-const MOST_TASKS: i64 = 50_000;
+const MAX_TASKS: i64 = 50_000;
 /// Maximum number of tasks if each counts once per topic that it reads. It limits the list of endpoints in a response.
-const MOST_INPUTS: i64 = 250_000;
+const MAX_INPUTS: i64 = 250_000;
 /// A topic counts as one input for every so many bytes of its name.
 const BYTES_OF_INPUT: usize = 32;
 /// A subtopology counts as one more task for every so many bytes of its id, because a member's record has that id, too.
 pub const BYTES_OF_TASK: usize = 4;
 /// How many missing topics a status names.
-const MOST_NAMED: usize = 3;
+const MAX_NAMED: usize = 3;
 
 /// A topology as it fits the cluster at the moment.
 #[derive(Debug, Default)]
@@ -284,11 +284,11 @@ impl<'a> Counting<'a> {
             let weights = inputs(subtopology).map(|name| name.len().div_ceil(BYTES_OF_INPUT));
             read += count * weights.sum::<usize>() as i64;
         }
-        if all + for_ids <= MOST_TASKS && read <= MOST_INPUTS {
+        if all + for_ids <= MAX_TASKS && read <= MAX_INPUTS {
             return Ok(());
         }
         Err(Failure::Invalid(invalid(format!(
-            "The topology has {all} tasks with {read} inputs, but at most {MOST_TASKS} tasks with {MOST_INPUTS} inputs are \
+            "The topology has {all} tasks with {read} inputs, but at most {MAX_TASKS} tasks with {MAX_INPUTS} inputs are \
              supported. Its long subtopology ids count as {for_ids} more tasks."
         ))))
     }
@@ -326,8 +326,8 @@ fn incorrect(detail: String) -> Failure {
 
 /// Names the first few topics, and counts the rest.
 fn some_of<'a>(topics: impl ExactSizeIterator<Item = &'a str>) -> String {
-    let more = topics.len().saturating_sub(MOST_NAMED);
-    let named = topics.take(MOST_NAMED).collect::<Vec<_>>().join(", ");
+    let more = topics.len().saturating_sub(MAX_NAMED);
+    let named = topics.take(MAX_NAMED).collect::<Vec<_>>().join(", ");
     if more == 0 {
         named
     } else {

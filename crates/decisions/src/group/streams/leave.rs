@@ -1,16 +1,20 @@
 //! Members leave the group, by themselves or after a timeout.
 
+use crate::group::context::CommandContext;
 use crate::group::membership::{MemberState, RETRY_MS, Refusal, write};
 use crate::group::streams::{StreamsGroup, StreamsHeartbeat, StreamsRequest, StreamsTimer};
-use crate::group::turn::Turn;
 use compact_str::CompactString;
 use ottla_base::types::ErrorCode;
-use ottla_schema::streams_group_heartbeat_response::StreamsGroupHeartbeatResponse;
-use ottla_schema::streams_group_metadata_value::StreamsGroupMetadataValue;
+use ottla_messages::streams_group_heartbeat_response::StreamsGroupHeartbeatResponse;
+use ottla_messages::streams_group_metadata_value::StreamsGroupMetadataValue;
 use std::sync::Arc;
 
 impl StreamsGroup {
-    pub(super) fn leave(&mut self, turn: &mut Turn<'_>, request: &StreamsRequest) -> Result<StreamsHeartbeat, Refusal> {
+    pub(super) fn leave(
+        &mut self,
+        context: &mut CommandContext<'_>,
+        request: &StreamsRequest,
+    ) -> Result<StreamsHeartbeat, Refusal> {
         let id = &request.fields.member_id;
         // The request counts even if the member was removed already, as in Kafka. A fatal error may well have made it
         // miss its heartbeats.
@@ -20,7 +24,7 @@ impl StreamsGroup {
         if !self.membership.members.contains_key(id) {
             return Err(Refusal::unknown_member(&self.id, id));
         }
-        self.fence(turn, id)?;
+        self.fence(context, id)?;
         Ok(StreamsHeartbeat {
             response: StreamsGroupHeartbeatResponse {
                 member_id: id.clone(),
@@ -32,22 +36,22 @@ impl StreamsGroup {
     }
 
     /// Handles a timer. It may be out of date, and then has no effect.
-    pub(super) fn expire(&mut self, turn: &mut Turn<'_>, timer: &StreamsTimer) {
+    pub(super) fn expire(&mut self, context: &mut CommandContext<'_>, timer: &StreamsTimer) {
         let members = &self.membership.members;
         let overdue = match timer {
-            StreamsTimer::InitialDelay => return self.end_initial_delay(turn),
+            StreamsTimer::InitialDelay => return self.end_initial_delay(context),
             StreamsTimer::Session(id) => members.get(id),
             StreamsTimer::Rebalance(id) => members
                 .get(id)
                 .filter(|member| member.standing.state == MemberState::Unrevoked),
         };
-        if overdue.is_some_and(|member| self.fence(turn, &member.id).is_err()) {
-            turn.set_timer(self.timer(timer.clone()), RETRY_MS);
+        if overdue.is_some_and(|member| self.fence(context, &member.id).is_err()) {
+            context.set_timer(self.timer(timer.clone()), RETRY_MS);
         }
     }
 
     /// Removes a member and increases the group epoch. The others get its tasks with the next target assignment.
-    fn fence(&self, turn: &mut Turn<'_>, id: &CompactString) -> Result<(), ErrorCode> {
+    fn fence(&self, context: &mut CommandContext<'_>, id: &CompactString) -> Result<(), ErrorCode> {
         let metadata = StreamsGroupMetadataValue {
             epoch: self.membership.epoch.saturating_add(1),
             ..self.metadata.clone()
@@ -58,28 +62,28 @@ impl StreamsGroup {
             self.member_record(id, None),
             self.epoch_record(Some(metadata)),
         ];
-        write(turn, records)?;
+        write(context, records)?;
         for timer in [StreamsTimer::Session, StreamsTimer::Rebalance] {
-            turn.stop_timer(self.timer(timer(id.clone())));
+            context.stop_timer(self.timer(timer(id.clone())));
         }
         Ok(())
     }
 
     /// Starts the timers of a group that was just loaded. The log does not say since when a member is revoking tasks,
     /// so it gets a full rebalance timeout again.
-    pub(in crate::group) fn resume(&mut self, turn: &mut Turn<'_>) {
+    pub(in crate::group) fn resume(&mut self, context: &mut CommandContext<'_>) {
         if self.is_empty() {
             return;
         }
-        let session_timeout_ms = self.settings(turn.world).session_timeout_ms;
+        let session_timeout_ms = self.settings(context.world).session_timeout_ms;
         for member in self.membership.members.values() {
-            turn.set_timer(self.timer(StreamsTimer::Session(member.id.clone())), session_timeout_ms);
-            self.watch_revocation(turn, member);
+            context.set_timer(self.timer(StreamsTimer::Session(member.id.clone())), session_timeout_ms);
+            self.watch_revocation(context, member);
         }
     }
 
     /// Stops the timers of a group that is removed. It has no members.
-    pub(in crate::group) fn stop_timers(&self, turn: &mut Turn<'_>) {
-        turn.stop_timer(self.timer(StreamsTimer::InitialDelay));
+    pub(in crate::group) fn stop_timers(&self, context: &mut CommandContext<'_>) {
+        context.stop_timer(self.timer(StreamsTimer::InitialDelay));
     }
 }

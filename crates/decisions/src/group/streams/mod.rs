@@ -34,7 +34,7 @@ pub use status::StreamsStatus;
 pub use target::StreamsTargets;
 
 use crate::group::Timer;
-use crate::group::membership::{self, Membership, Refusal, SettingsSource, Standing, TopicHashes};
+use crate::group::membership::{self, MemberAssignment, Membership, Refusal, SettingsSource, TopicHashes};
 use crate::group::streams::layout::Layout;
 use crate::group::streams::reconcile::Holders;
 use crate::group::streams::tasks::{TaskEpochs, Tasks};
@@ -43,8 +43,8 @@ use crate::metadata::CoordinatorInputs;
 use compact_str::CompactString;
 use ottla_base::clock::Uptime;
 use ottla_base::types::Offset;
-use ottla_schema::streams_group_member_metadata_value::StreamsGroupMemberMetadataValue;
-use ottla_schema::streams_group_metadata_value::StreamsGroupMetadataValue;
+use ottla_messages::streams_group_member_metadata_value::StreamsGroupMemberMetadataValue;
+use ottla_messages::streams_group_metadata_value::StreamsGroupMetadataValue;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -54,7 +54,7 @@ const STREAMS: &str = "streams";
 /// A member of a streams group: one thread of the application. The members of one process share its state stores.
 type Member = membership::Member<StreamsGroupMemberMetadataValue, TaskEpochs>;
 /// A member's epochs and tasks.
-type CurrentTasks = Standing<TaskEpochs>;
+type CurrentTasks = MemberAssignment<TaskEpochs>;
 
 /// Timers of a streams group. The text is a member id.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

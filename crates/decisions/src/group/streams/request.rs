@@ -3,20 +3,20 @@
 
 use crate::group::Client;
 use crate::group::membership::{JOIN, LEAVE_FOR_NOW, Refusal, is_blank};
-use crate::group::size::LONGEST_TEXT;
+use crate::group::size::MAX_TEXT_LENGTH;
 use crate::group::streams::tasks::{ROLES, Role, Task, listed};
 use crate::group::streams::topology::{Topology, copartitioned, internal_topics, invalid, record_value};
 use compact_str::CompactString;
 use ottla_base::types::ErrorCode;
-use ottla_schema::streams_group_heartbeat_request::{StreamsGroupHeartbeatRequest as Request, TaskIds};
-use ottla_schema::streams_group_member_metadata_value::{Endpoint, KeyValue, StreamsGroupMemberMetadataValue};
-use ottla_schema::streams_group_topology_value::{StreamsGroupTopologyValue, Subtopology, TopicInfo};
+use ottla_messages::streams_group_heartbeat_request::{StreamsGroupHeartbeatRequest as Request, TaskIds};
+use ottla_messages::streams_group_member_metadata_value::{Endpoint, KeyValue, StreamsGroupMemberMetadataValue};
+use ottla_messages::streams_group_topology_value::{StreamsGroupTopologyValue, Subtopology, TopicInfo};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Maximum length of the id of a member, a process or a subtopology, and of an endpoint's host. The coordinator
 /// compares ids for each task, and sends each host to every member.
-const LONGEST_ID: usize = 255;
+const MAX_ID_LENGTH: usize = 255;
 
 /// A heartbeat that has passed validation.
 pub struct StreamsRequest {
@@ -29,7 +29,7 @@ pub struct StreamsRequest {
 impl StreamsRequest {
     /// Maximum size of a request in bytes. It limits the coordinator's work for one heartbeat. A larger topology would
     /// not fit into a batch of `__consumer_offsets` with the default configuration.
-    pub const LARGEST: usize = 1 << 20;
+    pub const MAX_BYTES: usize = 1 << 20;
 
     pub fn new(mut request: Request) -> Result<StreamsRequest, Refusal> {
         check_supported(&request)?;
@@ -163,7 +163,7 @@ fn check_fields(request: &Request) -> Result<(), Refusal> {
 }
 
 fn check_lengths(request: &Request) -> Result<(), Refusal> {
-    if request.group_id.len() > LONGEST_TEXT {
+    if request.group_id.len() > MAX_TEXT_LENGTH {
         return Err(ErrorCode::InvalidGroupId.into());
     }
     let subtopologies = request.topology.iter().flat_map(|topology| &topology.subtopologies);
@@ -171,8 +171,9 @@ fn check_lengths(request: &Request) -> Result<(), Refusal> {
         .chain([&request.member_id])
         .chain(&request.process_id)
         .chain(request.user_endpoint.iter().map(|endpoint| &endpoint.host));
-    if ids.any(|id| id.len() > LONGEST_ID) {
-        let message = format!("MemberId, ProcessId, SubtopologyId and Host can't be longer than {LONGEST_ID} bytes.");
+    if ids.any(|id| id.len() > MAX_ID_LENGTH) {
+        let message =
+            format!("MemberId, ProcessId, SubtopologyId and Host can't be longer than {MAX_ID_LENGTH} bytes.");
         return Err(Refusal::new(ErrorCode::InvalidRequest, message));
     }
     Ok(())

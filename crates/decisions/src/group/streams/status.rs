@@ -1,7 +1,7 @@
 //! The statuses in a heartbeat response. Unlike errors, they leave the member in the group.
 
 use compact_str::CompactString;
-use ottla_schema::streams_group_heartbeat_response::Status;
+use ottla_messages::streams_group_heartbeat_response::Status;
 
 /// Why a member gets no tasks yet, or what else its application has to know. The numbers are Kafka's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

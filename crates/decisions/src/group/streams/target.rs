@@ -5,13 +5,13 @@
 //! background task, and members learn of the result with later heartbeats.
 
 use crate::group::Command;
+use crate::group::context::CommandContext;
 use crate::group::membership::{first_batch, write};
 use crate::group::records::Record;
 use crate::group::streams::assignor::{Candidate, assign};
 use crate::group::streams::layout::{BYTES_OF_TASK, Layout};
 use crate::group::streams::tasks::Tasks;
 use crate::group::streams::{Member, Settings, StreamsGroup};
-use crate::group::turn::Turn;
 use compact_str::CompactString;
 use ottla_base::types::Timestamp;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use tracing::warn;
 
 /// Maximum number of members and copies of tasks that a heartbeat assigns itself. A member counts as `MEMBER_WEIGHT`
 /// tasks, because each one needs a record in the heartbeat's batch.
-const MOST_AT_ONCE: usize = 5_000;
+const MAX_AT_ONCE: usize = 5_000;
 const MEMBER_WEIGHT: usize = 10;
 
 /// A target assignment that was computed for a group epoch.
@@ -53,7 +53,7 @@ impl AssignmentInput {
         let tasks = self.layout.tasks.iter();
         let tasks = tasks.map(|(id, range)| usize::try_from(range.count).unwrap_or(0) * (1 + id.len() / BYTES_OF_TASK));
         let tasks: usize = tasks.sum();
-        tasks.saturating_mul(self.standby_replicas + 1) + self.members.len() * MEMBER_WEIGHT > MOST_AT_ONCE
+        tasks.saturating_mul(self.standby_replicas + 1) + self.members.len() * MEMBER_WEIGHT > MAX_AT_ONCE
     }
 
     /// If the topology is not ready, it has no tasks, and all targets are empty.
@@ -108,15 +108,15 @@ impl StreamsGroup {
     }
 
     /// Starts a background task. Its result comes back to `store_targets`.
-    pub(super) fn assign_in_background(&mut self, turn: &mut Turn<'_>, input: AssignmentInput) {
+    pub(super) fn assign_in_background(&mut self, context: &mut CommandContext<'_>, input: AssignmentInput) {
         self.soft.is_assigning = true;
         let id = self.id.clone();
-        let errand = move || Command::StreamsAssigned(id, input.assign());
-        turn.decision.errands.push(Box::new(errand));
+        let job = move || Command::StreamsAssigned(id, input.assign());
+        context.decision.jobs.push(Box::new(job));
     }
 
     /// Writes one batch of the targets from a background task. If there are more, they come back with another command.
-    pub(super) fn store_targets(&mut self, turn: &mut Turn<'_>, mut targets: StreamsTargets) {
+    pub(super) fn store_targets(&mut self, context: &mut CommandContext<'_>, mut targets: StreamsTargets) {
         // The targets may belong to an earlier group with this id, which was deleted meanwhile.
         let is_awaited =
             Arc::ptr_eq(&targets.group, &self.soft.identity) && std::mem::take(&mut self.soft.is_assigning);
@@ -126,23 +126,23 @@ impl StreamsGroup {
         targets
             .members
             .retain(|(id, _)| self.membership.members.contains_key(id));
-        let (records, is_all) = first_batch(self.target_records(&targets, turn.now()), turn.room());
-        if let Err(error) = write(turn, records) {
+        let (records, is_all) = first_batch(self.target_records(&targets, context.now()), context.room());
+        if let Err(error) = write(context, records) {
             // The next heartbeat starts again.
             warn!("Group {} gets no new target: {}", self.id, error.text());
         } else if !is_all {
             self.soft.is_assigning = true;
             let id = self.id.clone();
-            let errand = move || Command::StreamsAssigned(id, targets);
-            turn.decision.errands.push(Box::new(errand));
+            let job = move || Command::StreamsAssigned(id, targets);
+            context.decision.jobs.push(Box::new(job));
         }
     }
 
     /// Computes the first target assignment, so that the next heartbeat of each member gets its tasks.
-    pub(super) fn end_initial_delay(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn end_initial_delay(&mut self, context: &mut CommandContext<'_>) {
         self.soft.is_delayed = false;
-        let (settings, epoch) = (self.settings(turn.world), self.membership.epoch);
-        let is_due = (self.membership).is_assignment_due(epoch, turn.now(), settings.assignment_interval_ms);
+        let (settings, epoch) = (self.settings(context.world), self.membership.epoch);
+        let is_due = (self.membership).is_assignment_due(epoch, context.now(), settings.assignment_interval_ms);
         // If the topics have changed, the next heartbeat increases the epoch and computes the assignment for that.
         let Some(layout) = self
             .known_layout()
@@ -152,9 +152,9 @@ impl StreamsGroup {
         };
         let input = self.assignment_input(epoch, layout, &settings, None);
         if input.takes_long() {
-            return self.assign_in_background(turn, input);
+            return self.assign_in_background(context, input);
         }
         self.soft.is_assigning = true;
-        self.store_targets(turn, input.assign());
+        self.store_targets(context, input.assign());
     }
 }

@@ -3,8 +3,8 @@
 use crate::group::membership::Refusal;
 use compact_str::CompactString;
 use ottla_base::types::ErrorCode;
-use ottla_schema::streams_group_heartbeat_request as request;
-use ottla_schema::streams_group_topology_value::{
+use ottla_messages::streams_group_heartbeat_request as request;
+use ottla_messages::streams_group_topology_value::{
     CopartitionGroup, StreamsGroupTopologyValue, Subtopology, TopicConfig, TopicInfo,
 };
 use std::collections::{BTreeMap, BTreeSet};

@@ -6,18 +6,18 @@ use crate::group::streams::tasks::{ROLES, Role, TaskEpochs, Tasks, list};
 use crate::group::streams::{CurrentTasks, StreamsGroup};
 use compact_str::CompactString;
 use ottla_base::types::Timestamp;
-use ottla_schema::streams_group_current_member_assignment_key::StreamsGroupCurrentMemberAssignmentKey as CurrentKey;
-use ottla_schema::streams_group_current_member_assignment_value as current;
-use ottla_schema::streams_group_member_metadata_key::StreamsGroupMemberMetadataKey as MemberKey;
-use ottla_schema::streams_group_member_metadata_value::StreamsGroupMemberMetadataValue;
-use ottla_schema::streams_group_metadata_key::StreamsGroupMetadataKey as GroupKey;
-use ottla_schema::streams_group_metadata_value::StreamsGroupMetadataValue;
-use ottla_schema::streams_group_target_assignment_member_key::StreamsGroupTargetAssignmentMemberKey as TargetMemberKey;
-use ottla_schema::streams_group_target_assignment_member_value as target;
-use ottla_schema::streams_group_target_assignment_metadata_key::StreamsGroupTargetAssignmentMetadataKey as TargetKey;
-use ottla_schema::streams_group_target_assignment_metadata_value::StreamsGroupTargetAssignmentMetadataValue;
-use ottla_schema::streams_group_topology_key::StreamsGroupTopologyKey as TopologyKey;
-use ottla_schema::streams_group_topology_value::StreamsGroupTopologyValue;
+use ottla_messages::streams_group_current_member_assignment_key::StreamsGroupCurrentMemberAssignmentKey as CurrentKey;
+use ottla_messages::streams_group_current_member_assignment_value as current;
+use ottla_messages::streams_group_member_metadata_key::StreamsGroupMemberMetadataKey as MemberKey;
+use ottla_messages::streams_group_member_metadata_value::StreamsGroupMemberMetadataValue;
+use ottla_messages::streams_group_metadata_key::StreamsGroupMetadataKey as GroupKey;
+use ottla_messages::streams_group_metadata_value::StreamsGroupMetadataValue;
+use ottla_messages::streams_group_target_assignment_member_key::StreamsGroupTargetAssignmentMemberKey as TargetMemberKey;
+use ottla_messages::streams_group_target_assignment_member_value as target;
+use ottla_messages::streams_group_target_assignment_metadata_key::StreamsGroupTargetAssignmentMetadataKey as TargetKey;
+use ottla_messages::streams_group_target_assignment_metadata_value::StreamsGroupTargetAssignmentMetadataValue;
+use ottla_messages::streams_group_topology_key::StreamsGroupTopologyKey as TopologyKey;
+use ottla_messages::streams_group_topology_value::StreamsGroupTopologyValue;
 
 impl StreamsGroup {
     pub(super) fn epoch_record(&self, value: Option<StreamsGroupMetadataValue>) -> Record {

@@ -8,11 +8,11 @@ use crate::group::{Command, Reply};
 use compact_str::CompactString;
 use ottla_base::machine::Written;
 use ottla_base::types::ErrorCode;
-use ottla_schema::consumer_group_describe_response::DescribedGroup;
-use ottla_schema::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
-use ottla_schema::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
-use ottla_schema::join_group_request::JoinGroupRequest;
-use ottla_schema::join_group_response::JoinGroupResponse;
+use ottla_messages::consumer_group_describe_response::DescribedGroup;
+use ottla_messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
+use ottla_messages::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
+use ottla_messages::join_group_request::JoinGroupRequest;
+use ottla_messages::join_group_response::JoinGroupResponse;
 use std::sync::Arc;
 
 const CONSUMER_SESSION_MS: i64 = 45_000;
@@ -358,7 +358,7 @@ fn static_members_can_switch_between_the_group_protocols() {
 #[test]
 fn classic_members_need_readable_metadata_to_join_a_consumer_group() {
     let strange = |metadata: &'static [u8]| JoinGroupRequest {
-        protocols: vec![ottla_schema::join_group_request::JoinGroupRequestProtocol {
+        protocols: vec![ottla_messages::join_group_request::JoinGroupRequestProtocol {
             name: "range".into(),
             metadata: metadata.into(),
         }],

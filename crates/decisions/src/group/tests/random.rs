@@ -8,13 +8,13 @@ use crate::group::{Command, Reply};
 use bytes::Bytes;
 use compact_str::{CompactString, format_compact};
 use ottla_base::machine::Ticket;
-use ottla_base::system::seeded::Chance;
+use ottla_base::system::seeded::SeededRandom;
 use ottla_base::types::ErrorCode;
-use ottla_schema::describe_groups_response::DescribedGroup;
-use ottla_schema::join_group_request::JoinGroupRequest;
-use ottla_schema::join_group_response::JoinGroupResponse;
-use ottla_schema::sync_group_request::{SyncGroupRequest, SyncGroupRequestAssignment};
-use ottla_schema::sync_group_response::SyncGroupResponse;
+use ottla_messages::describe_groups_response::DescribedGroup;
+use ottla_messages::join_group_request::JoinGroupRequest;
+use ottla_messages::join_group_response::JoinGroupResponse;
+use ottla_messages::sync_group_request::{SyncGroupRequest, SyncGroupRequestAssignment};
+use ottla_messages::sync_group_response::SyncGroupResponse;
 use std::collections::HashMap;
 
 #[derive(Clone, Copy, PartialEq)]
@@ -35,9 +35,9 @@ struct Peer {
     subscription: u64,
 }
 
-struct Story {
+struct Scenario {
     driver: Driver,
-    chance: Chance,
+    random: SeededRandom,
     peers: Vec<Peer>,
     /// The client that each member id belongs to. A static member gets several ids, one after the other.
     owners: HashMap<CompactString, CompactString>,
@@ -51,18 +51,18 @@ struct Story {
 fn random_clients_always_get_answers_and_keep_their_assignments() {
     let mut agreements = 0;
     for seed in 1..=150 {
-        let mut story = Story::new(seed);
+        let mut scenario = Scenario::new(seed);
         for _ in 0..1_000 {
-            story.step();
+            scenario.step();
         }
-        agreements += story.agreements;
-        story.end();
+        agreements += scenario.agreements;
+        scenario.end();
     }
-    assert!(agreements > 5_000, "the stories went nowhere: {agreements}");
+    assert!(agreements > 5_000, "the scenarios went nowhere: {agreements}");
 }
 
-impl Story {
-    fn new(seed: u64) -> Story {
+impl Scenario {
+    fn new(seed: u64) -> Scenario {
         let peer = |index: usize| Peer {
             instance: (index < 2).then(|| format_compact!("i{index}")),
             id: CompactString::default(),
@@ -72,9 +72,9 @@ impl Story {
             members: Vec::new(),
             subscription: 0,
         };
-        Story {
+        Scenario {
             driver: Driver::new(),
-            chance: Chance(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15)),
+            random: SeededRandom(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15)),
             peers: (0..5).map(peer).collect(),
             owners: HashMap::new(),
             leaders: HashMap::new(),
@@ -85,8 +85,8 @@ impl Story {
     }
 
     fn step(&mut self) {
-        let index = self.chance.below(self.peers.len() as u64) as usize;
-        match self.chance.below(400) {
+        let index = self.random.below(self.peers.len() as u64) as usize;
+        match self.random.below(400) {
             0 => self.reload(),
             1..=2 => {
                 // The client dies, but its requests are still waiting at the coordinator.
@@ -94,7 +94,7 @@ impl Story {
                 (peer.id, peer.waiting, peer.phase) = (CompactString::default(), None, Phase::Out);
             }
             3..=30 => {
-                let pause = self.chance.below(6_000) as i64;
+                let pause = self.random.below(6_000) as i64;
                 self.driver.sleep(pause);
             }
             31 => self.driver.sleep(40_000),
@@ -119,7 +119,7 @@ impl Story {
 
     fn reload(&mut self) {
         let before = self.describe();
-        if self.chance.below(2) == 0 {
+        if self.random.below(2) == 0 {
             self.driver.compact();
         }
         self.driver.reload();
@@ -144,7 +144,7 @@ impl Story {
             self.peers[index].waiting = None;
             return;
         }
-        match (self.peers[index].phase, self.chance.below(20)) {
+        match (self.peers[index].phase, self.random.below(20)) {
             (Phase::In, 0) => self.leave(index),
             (Phase::In, 1) | (Phase::Out, _) => self.join(index),
             (Phase::In, 2..=6) => self.commit(index),
@@ -155,11 +155,11 @@ impl Story {
 
     fn join(&mut self, index: usize) {
         let peer = &mut self.peers[index];
-        if self.chance.below(10) == 0 {
+        if self.random.below(10) == 0 {
             peer.subscription += 1;
         }
         let topic = format!("t{}", peer.subscription);
-        let names: &[&str] = match self.chance.below(8) {
+        let names: &[&str] = match self.random.below(8) {
             0 => &["sticky", "range"],
             _ => &["range", "sticky"],
         };
@@ -272,7 +272,7 @@ impl Story {
     }
 
     fn commit(&mut self, index: usize) {
-        let offset = self.chance.below(1_000_000) as i64;
+        let offset = self.random.below(1_000_000) as i64;
         let (id, generation) = (self.peers[index].id.clone(), self.peers[index].generation);
         match self.driver.commit(&id, generation, offset) {
             ErrorCode::None => self.committed = Some(offset),

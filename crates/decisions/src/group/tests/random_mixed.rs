@@ -12,15 +12,15 @@ use crate::group::{Command, Reply, embedded};
 use bytes::Bytes;
 use compact_str::{CompactString, format_compact};
 use ottla_base::machine::Ticket;
-use ottla_base::system::seeded::Chance;
+use ottla_base::system::seeded::SeededRandom;
 use ottla_base::types::{ErrorCode, Uuid};
-use ottla_schema::Message;
-use ottla_schema::consumer_group_heartbeat_request::{ConsumerGroupHeartbeatRequest, TopicPartitions};
-use ottla_schema::consumer_protocol_subscription::{ConsumerProtocolSubscription, TopicPartition};
-use ottla_schema::join_group_request::JoinGroupRequestProtocol;
-use ottla_schema::join_group_response::JoinGroupResponseMember;
-use ottla_schema::sync_group_request::{SyncGroupRequest, SyncGroupRequestAssignment};
-use ottla_schema::writer::Writer;
+use ottla_messages::Message;
+use ottla_messages::consumer_group_heartbeat_request::{ConsumerGroupHeartbeatRequest, TopicPartitions};
+use ottla_messages::consumer_protocol_subscription::{ConsumerProtocolSubscription, TopicPartition};
+use ottla_messages::join_group_request::JoinGroupRequestProtocol;
+use ottla_messages::join_group_response::JoinGroupResponseMember;
+use ottla_messages::sync_group_request::{SyncGroupRequest, SyncGroupRequestAssignment};
+use ottla_messages::writer::Writer;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -52,9 +52,9 @@ struct Peer {
     says_all: bool,
 }
 
-struct Story {
+struct Scenario {
     driver: Driver,
-    chance: Chance,
+    random: SeededRandom,
     peers: Vec<Peer>,
     topics: BTreeMap<&'static str, (Uuid, i32)>,
     /// Whether classic clients keep their partitions during a rebalance (cooperative protocol).
@@ -67,14 +67,14 @@ struct Story {
     was_classic: Option<bool>,
 }
 
-impl Story {
-    fn new(seed: u64) -> Story {
-        let mut chance = Chance(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15));
-        let interval = ["0", "1000"][chance.index(2)];
+impl Scenario {
+    fn new(seed: u64) -> Scenario {
+        let mut random = SeededRandom(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15));
+        let interval = ["0", "1000"][random.index(2)];
         let mut cluster = Cluster::default();
         let mut topics = BTreeMap::new();
         for name in ["ta", "tb"] {
-            let count = chance.index(5) + 1;
+            let count = random.index(5) + 1;
             topics.insert(name, (cluster.topic(name, count), count as i32));
         }
         let mut driver = Driver::with(&[
@@ -84,11 +84,11 @@ impl Story {
             ("group.consumer.session.timeout.ms", "8000"),
         ]);
         driver.world.image = Arc::new(cluster.image());
-        Story {
+        Scenario {
             driver,
-            cooperative: chance.index(2) == 0,
-            fashion: chance.index(2) == 0,
-            chance,
+            cooperative: random.index(2) == 0,
+            fashion: random.index(2) == 0,
+            random,
             peers: Vec::new(),
             topics,
             born: 0,
@@ -98,7 +98,7 @@ impl Story {
     }
 
     fn step(&mut self) {
-        match self.chance.index(100) {
+        match self.random.index(100) {
             0..=4 => self.arrive(),
             5..=10 => self.depart(true),
             11 => self.depart(false),
@@ -106,7 +106,7 @@ impl Story {
             13 => self.sleep(12_000),
             14..=15 => self.fashion = !self.fashion,
             _ => {
-                let place = self.chance.index(self.peers.len().max(1));
+                let place = self.random.index(self.peers.len().max(1));
                 self.go_on(place);
                 self.sleep(300);
             }
@@ -114,7 +114,7 @@ impl Story {
     }
 
     fn sleep(&mut self, most: usize) {
-        let pause = self.chance.index(most) as i64;
+        let pause = self.random.index(most) as i64;
         self.driver.sleep(pause);
         self.notice();
     }
@@ -169,7 +169,7 @@ impl Story {
             return;
         }
         self.born += 1;
-        let wants = [&["ta"][..], &["tb"], &["ta", "tb"], &["ta", "tb"]][self.chance.index(4)];
+        let wants = [&["ta"][..], &["tb"], &["ta", "tb"], &["ta", "tb"]][self.random.index(4)];
         self.peers.push(Peer {
             id: if is_classic {
                 CompactString::default()
@@ -189,7 +189,7 @@ impl Story {
     }
 
     fn depart(&mut self, says_goodbye: bool) {
-        let place = self.chance.index(self.peers.len().max(1));
+        let place = self.random.index(self.peers.len().max(1));
         // Now and then all members leave. Mostly, members with the protocol that is current in this run stay.
         let stays = |peer: &Peer| peer.is_classic == self.fashion && self.driver.world.now % 8 != 0;
         if self.peers.get(place).is_none_or(stays) {
@@ -211,7 +211,7 @@ impl Story {
         if self.is_rebalancing() {
             return;
         }
-        if self.chance.index(2) == 0 {
+        if self.random.index(2) == 0 {
             self.driver.compact();
         }
         self.driver.reload();
@@ -392,8 +392,8 @@ impl Story {
         if self.peers[place].epoch == 0 && self.is_rebalancing() {
             return;
         }
-        let lost = self.chance.index(8) == 0;
-        let lets_go = self.chance.index(3) > 0;
+        let lost = self.random.index(8) == 0;
+        let lets_go = self.random.index(3) > 0;
         let peer = &mut self.peers[place];
         if lets_go || peer.epoch == 0 {
             let reads: Read = peer.reads.intersection(&peer.told).copied().collect();
@@ -471,12 +471,12 @@ impl Story {
 fn mixed_groups_stabilize_and_never_assign_a_partition_twice() {
     let mut migrations = 0;
     for seed in 1..=30 {
-        let mut story = Story::new(seed);
+        let mut scenario = Scenario::new(seed);
         for _ in 0..2_000 {
-            story.step();
+            scenario.step();
         }
-        story.settle(seed);
-        migrations += story.migrations;
+        scenario.settle(seed);
+        migrations += scenario.migrations;
     }
-    assert!(migrations > 150, "the stories went nowhere: {migrations}");
+    assert!(migrations > 150, "the scenarios went nowhere: {migrations}");
 }

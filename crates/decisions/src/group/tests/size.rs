@@ -4,8 +4,8 @@ use crate::group::consumer::testing::{Cluster, beat, join};
 use crate::group::testing::{Driver, client};
 use crate::group::{Command, Reply};
 use ottla_base::types::ErrorCode;
-use ottla_schema::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
-use ottla_schema::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
+use ottla_messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
+use ottla_messages::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
 use std::sync::Arc;
 
 fn send(driver: &mut Driver, request: ConsumerGroupHeartbeatRequest) -> ConsumerGroupHeartbeatResponse {

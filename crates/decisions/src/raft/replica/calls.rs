@@ -1,13 +1,13 @@
 //! The requests that this node has sent and that are not answered yet, and the delays before their retries.
 
-use crate::raft::replica::terms::CallId;
+use crate::raft::replica::interface::CallId;
 use ottla_base::clock::Uptime;
 use ottla_base::config::voters::Address;
 use ottla_base::types::NodeId;
 use std::collections::BTreeMap;
 
 /// The delay before a retry doubles this many times. It stays short, because a retry may find a new leader.
-const MOST_DOUBLINGS: u32 = 3;
+const MAX_DOUBLINGS: u32 = 3;
 
 /// The purpose of a request. Each lane has at most one request in flight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -73,7 +73,7 @@ impl Calls {
         let position = self.in_flight.iter().position(|call| call.id == id)?;
         let call = self.in_flight.remove(position);
         let before = self.backoffs.get(&call.lane);
-        let failures = before.map_or(0, |before| (before.failures + 1).min(MOST_DOUBLINGS));
+        let failures = before.map_or(0, |before| (before.failures + 1).min(MAX_DOUBLINGS));
         // A fetch fails once after the process was suspended. The uptime then stands still for some seconds, so any delay would
         // leave this node with old metadata for that long.
         let is_urgent = call.lane == Lane::Fetch && before.is_none();

@@ -13,14 +13,14 @@ use crate::raft::replica::roles::{Election, Role};
 use crate::raft::replica::rules::{Rule, holds};
 use crate::raft::replica::voters::{address_on, stands_for};
 use ottla_base::types::{ErrorCode, LeaderEpoch, NodeId};
-use ottla_schema::vote_request::{PartitionData, VoteRequest};
-use ottla_schema::vote_response::VoteResponse;
-use ottla_schema::voters_record::Voter;
+use ottla_messages::vote_request::{PartitionData, VoteRequest};
+use ottla_messages::vote_response::VoteResponse;
+use ottla_messages::voters_record::Voter;
 use std::collections::BTreeMap;
 
 /// How far the epoch of a request may be ahead. One faulty request with the last epoch would otherwise prevent all
 /// further elections. A node that really is so far behind learns the epoch from a response.
-const LARGEST_EPOCH_STEP: LeaderEpoch = 1_000_000;
+const MAX_EPOCH_STEP: LeaderEpoch = 1_000_000;
 
 /// The answers of the voters in one election: `true` if the vote was granted.
 pub struct Ballot(BTreeMap<NodeId, bool>);
@@ -208,7 +208,7 @@ impl Replica {
     pub(super) fn check_sender(&self, sender: NodeId, epoch: LeaderEpoch) -> Result<(), ErrorCode> {
         if epoch < self.election.epoch {
             Err(ErrorCode::FencedLeaderEpoch)
-        } else if sender < 0 || epoch.saturating_sub(self.election.epoch) > LARGEST_EPOCH_STEP {
+        } else if sender < 0 || epoch.saturating_sub(self.election.epoch) > MAX_EPOCH_STEP {
             Err(ErrorCode::InvalidRequest)
         } else {
             Ok(())

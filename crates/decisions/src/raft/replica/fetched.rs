@@ -11,13 +11,13 @@ use ottla_base::config::voters::Address;
 use ottla_base::record::batch::batches;
 use ottla_base::record::header::MAGIC;
 use ottla_base::types::{LeaderEpoch, Offset, Uuid};
-use ottla_schema::fetch_response::{FetchResponse, PartitionData};
-use ottla_schema::fetch_snapshot_response::PartitionSnapshot;
-use ottla_schema::writer::Records;
+use ottla_messages::fetch_response::{FetchResponse, PartitionData};
+use ottla_messages::fetch_snapshot_response::PartitionSnapshot;
+use ottla_messages::writer::Records;
 use std::fmt;
 
 /// Maximum size of a snapshot. The metadata of a larger one would not fit into memory.
-pub const LARGEST_SNAPSHOT: i64 = 1 << 31;
+pub const MAX_SNAPSHOT_BYTES: i64 = 1 << 31;
 
 /// The content of a Fetch response without an error.
 pub enum Fetched {
@@ -146,7 +146,7 @@ pub fn next_part(part: &PartitionSnapshot, id: SnapshotId, position: i64) -> Opt
         && part.position == position
         && !bytes.is_empty()
         && end <= part.size
-        && part.size <= LARGEST_SNAPSHOT;
+        && part.size <= MAX_SNAPSHOT_BYTES;
     fits.then(|| bytes.clone())
 }
 

@@ -7,25 +7,25 @@ use crate::raft::epoch::{self, VoterSet};
 use crate::raft::observers::ReplicaKey;
 use crate::raft::replica::Replica;
 use crate::raft::replica::calls::Lane;
+use crate::raft::replica::interface::{Action, ChangeRefused, Ticket};
 use crate::raft::replica::messages::{Request, Response, convert_endpoints};
 use crate::raft::replica::roles::Role;
 use crate::raft::replica::rules::{Rule, holds};
-use crate::raft::replica::terms::{Action, ChangeRefused, Ticket};
 use crate::raft::replica::voters::{Voters, address_on, key_of, key_text};
 use compact_str::CompactString;
 use ottla_base::clock::Uptime;
 use ottla_base::types::{ErrorCode, Offset, Uuid};
-use ottla_schema::add_raft_voter_request::AddRaftVoterRequest;
-use ottla_schema::add_raft_voter_response::AddRaftVoterResponse;
-use ottla_schema::api_versions_request::ApiVersionsRequest;
-use ottla_schema::api_versions_response::ApiVersionsResponse;
-use ottla_schema::remove_raft_voter_request::RemoveRaftVoterRequest;
-use ottla_schema::remove_raft_voter_response::RemoveRaftVoterResponse;
-use ottla_schema::voters_record::{Endpoint, KRaftVersionFeature, Voter};
+use ottla_messages::add_raft_voter_request::AddRaftVoterRequest;
+use ottla_messages::add_raft_voter_response::AddRaftVoterResponse;
+use ottla_messages::api_versions_request::ApiVersionsRequest;
+use ottla_messages::api_versions_response::ApiVersionsResponse;
+use ottla_messages::remove_raft_voter_request::RemoveRaftVoterRequest;
+use ottla_messages::remove_raft_voter_response::RemoveRaftVoterResponse;
+use ottla_messages::voters_record::{Endpoint, KRaftVersionFeature, Voter};
 
 pub const FEATURE: &str = "kraft.version";
 /// Maximum number of voters, and of endpoints of one voter. Both are far above any real quorum.
-const MOST_ENTRIES: usize = 64;
+const MAX_ENTRIES: usize = 64;
 
 /// An AddRaftVoter or RemoveRaftVoter request that is not answered yet.
 pub struct VoterChange {
@@ -118,8 +118,8 @@ impl Replica {
             );
             return Err(ChangeRefused::new(ErrorCode::DuplicateVoter, message));
         }
-        if voters.iter().len() >= MOST_ENTRIES {
-            let message = format!("A quorum cannot have more than {MOST_ENTRIES} voters");
+        if voters.iter().len() >= MAX_ENTRIES {
+            let message = format!("A quorum cannot have more than {MAX_ENTRIES} voters");
             return Err(ChangeRefused::new(ErrorCode::InvalidRequest, message));
         }
         Ok(epoch::voter(request.voter_id, request.voter_directory_id, endpoints))
@@ -159,7 +159,7 @@ impl Replica {
     pub(super) fn check_endpoints(&self, endpoints: &[Endpoint]) -> Result<(), ChangeRefused> {
         // The limits keep the record of all voters far below the maximum size of a batch.
         let is_short = |endpoint: &Endpoint| endpoint.name.len() + endpoint.host.len() <= 512;
-        if endpoints.len() > MOST_ENTRIES || !endpoints.iter().all(is_short) {
+        if endpoints.len() > MAX_ENTRIES || !endpoints.iter().all(is_short) {
             return Err(ChangeRefused::new(
                 ErrorCode::InvalidRequest,
                 "The voter's endpoints are too many or too long",

@@ -1,31 +1,31 @@
 //! The requests and responses of the quorum, and the parts that several of them have in common.
 
-use crate::raft::questions::{FIRST_FETCH, LAST_FETCH, LAST_SNAPSHOT};
+use crate::raft::requests::{FIRST_FETCH, LAST_FETCH, LAST_SNAPSHOT};
 use crate::raft::snapshot::SnapshotId;
 use ottla_base::types::{ErrorCode, LeaderEpoch, NodeId, Offset};
-use ottla_schema::add_raft_voter_request::AddRaftVoterRequest;
-use ottla_schema::add_raft_voter_response::AddRaftVoterResponse;
-use ottla_schema::api_versions_request::ApiVersionsRequest;
-use ottla_schema::api_versions_response::ApiVersionsResponse;
-use ottla_schema::begin_quorum_epoch_request::BeginQuorumEpochRequest;
-use ottla_schema::begin_quorum_epoch_response::BeginQuorumEpochResponse;
-use ottla_schema::describe_quorum_request::DescribeQuorumRequest;
-use ottla_schema::describe_quorum_response::DescribeQuorumResponse;
-use ottla_schema::end_quorum_epoch_request::EndQuorumEpochRequest;
-use ottla_schema::end_quorum_epoch_response::EndQuorumEpochResponse;
-use ottla_schema::fetch_request::FetchRequest;
-use ottla_schema::fetch_response::FetchResponse;
-use ottla_schema::fetch_snapshot_request::FetchSnapshotRequest;
-use ottla_schema::fetch_snapshot_response::FetchSnapshotResponse;
-use ottla_schema::remove_raft_voter_request::RemoveRaftVoterRequest;
-use ottla_schema::remove_raft_voter_response::RemoveRaftVoterResponse;
-use ottla_schema::update_raft_voter_request::UpdateRaftVoterRequest;
-use ottla_schema::update_raft_voter_response::UpdateRaftVoterResponse;
-use ottla_schema::vote_request::VoteRequest;
-use ottla_schema::vote_response::VoteResponse;
-use ottla_schema::voters_record::Endpoint;
-use ottla_schema::writer::Records;
-use ottla_schema::{Failing, Message};
+use ottla_messages::add_raft_voter_request::AddRaftVoterRequest;
+use ottla_messages::add_raft_voter_response::AddRaftVoterResponse;
+use ottla_messages::api_versions_request::ApiVersionsRequest;
+use ottla_messages::api_versions_response::ApiVersionsResponse;
+use ottla_messages::begin_quorum_epoch_request::BeginQuorumEpochRequest;
+use ottla_messages::begin_quorum_epoch_response::BeginQuorumEpochResponse;
+use ottla_messages::describe_quorum_request::DescribeQuorumRequest;
+use ottla_messages::describe_quorum_response::DescribeQuorumResponse;
+use ottla_messages::end_quorum_epoch_request::EndQuorumEpochRequest;
+use ottla_messages::end_quorum_epoch_response::EndQuorumEpochResponse;
+use ottla_messages::fetch_request::FetchRequest;
+use ottla_messages::fetch_response::FetchResponse;
+use ottla_messages::fetch_snapshot_request::FetchSnapshotRequest;
+use ottla_messages::fetch_snapshot_response::FetchSnapshotResponse;
+use ottla_messages::remove_raft_voter_request::RemoveRaftVoterRequest;
+use ottla_messages::remove_raft_voter_response::RemoveRaftVoterResponse;
+use ottla_messages::update_raft_voter_request::UpdateRaftVoterRequest;
+use ottla_messages::update_raft_voter_response::UpdateRaftVoterResponse;
+use ottla_messages::vote_request::VoteRequest;
+use ottla_messages::vote_response::VoteResponse;
+use ottla_messages::voters_record::Endpoint;
+use ottla_messages::writer::Records;
+use ottla_messages::{Failing, Message};
 
 /// Declares `Request` and `Response` with one variant for each API.
 macro_rules! apis {
@@ -186,7 +186,7 @@ pub(super) struct LeaderHint {
 macro_rules! only_partition {
     ($message:expr) => {
         match &$message.topics[..] {
-            [topic] if topic.topic_name == $crate::raft::questions::TOPIC => match &topic.partitions[..] {
+            [topic] if topic.topic_name == $crate::raft::requests::TOPIC => match &topic.partitions[..] {
                 [partition] if partition.partition_index == 0 => Some(partition),
                 _ => None,
             },
@@ -198,8 +198,8 @@ macro_rules! only_partition {
 /// The list of topics for a message of the module `$schema` that has only this partition of the metadata log.
 macro_rules! metadata_topic {
     ($schema:ident, $partition:expr) => {
-        vec![ottla_schema::$schema::TopicData {
-            topic_name: $crate::raft::questions::TOPIC.into(),
+        vec![ottla_messages::$schema::TopicData {
+            topic_name: $crate::raft::requests::TOPIC.into(),
             partitions: vec![$partition],
         }]
     };
@@ -222,7 +222,7 @@ macro_rules! convert_endpoints {
 /// A response to Vote, BeginQuorumEpoch or EndQuorumEpoch. They have the same shape, but different types.
 macro_rules! name_leader {
     ($schema:ident::$response:ident, $hint:expr, $error:expr $(, $field:ident: $value:expr)?) => {{
-        use ottla_schema::$schema::{NodeEndpoint, PartitionData, $response};
+        use ottla_messages::$schema::{NodeEndpoint, PartitionData, $response};
         let hint = $hint;
         let partition = PartitionData {
             partition_index: 0,

@@ -35,9 +35,9 @@
 //! A message with a higher epoch makes every role a follower or unattached. An observer is a follower or unattached,
 //! and starts no election.
 //!
-//! `roles.rs` has these transitions, `election.rs` the votes, and `announcing.rs` BeginQuorumEpoch and EndQuorumEpoch.
-//! `leading.rs` commits, `serving.rs` answers fetches, and `following.rs` sends them. `membership.rs` and
-//! `updating.rs` change the voter set on the leader, and `joining.rs` asks for such changes.
+//! `roles.rs` has these transitions, `election.rs` the votes, and `quorum_epoch.rs` BeginQuorumEpoch and EndQuorumEpoch.
+//! `leader.rs` commits, `fetch_handler.rs` answers fetches, and `follower.rs` sends them. `membership.rs` and
+//! `update_voter.rs` change the voter set on the leader, and `auto_join.rs` asks for such changes.
 //!
 //! # Differences from Kafka
 //!
@@ -53,32 +53,32 @@
 //! - The only voter ignores higher epochs while it leads.
 //! - A candidate that restarts does not continue its election.
 
-mod announcing;
+mod auto_join;
 mod calls;
-mod describing;
+mod describe_quorum;
 mod election;
+mod fetch_handler;
 mod fetched;
-mod following;
-mod joining;
-mod leading;
+mod follower;
+mod interface;
+mod leader;
 mod membership;
 mod messages;
 mod outbox;
 mod outline;
+mod quorum_epoch;
 mod roles;
 mod rules;
-mod serving;
-mod terms;
-mod updating;
+mod update_voter;
 mod voters;
 
 pub use fetched::Fault;
-pub use messages::{Request, Response, Source, Unfilled};
-pub use outline::{LogOutline, StoredSnapshot};
-pub use terms::{
+pub use interface::{
     Action, CallId, ChangeRefused, Event, Failure, Fatal, KnownLeader, Leadership, LogEnd, NotLeader, Now, RoleName,
     Settings, Status, Ticket, Write,
 };
+pub use messages::{Request, Response, Source, Unfilled};
+pub use outline::{LogOutline, StoredSnapshot};
 pub use voters::Voters;
 
 use crate::raft::quorum_state::QuorumState;
@@ -87,7 +87,7 @@ use ottla_base::clock::Uptime;
 use ottla_base::config::voters::Address;
 use ottla_base::system::seeded::SplitMix;
 use ottla_base::types::{ErrorCode, NodeId, Offset};
-use ottla_schema::voters_record::Endpoint;
+use ottla_messages::voters_record::Endpoint;
 use outbox::Outbox;
 use roles::{Election, Role};
 

@@ -2,13 +2,13 @@
 //!
 //! Only one flush runs at a time. Writes that are made meanwhile share the next one.
 
-use crate::raft::replica::terms::{Action, Write};
+use crate::raft::replica::interface::{Action, Write};
 use ottla_base::clock::Uptime;
 use ottla_base::types::Offset;
 use std::collections::VecDeque;
 
 /// Maximum number of actions that wait for a flush. With more, the disk is stuck, and new requests are refused.
-const MOST_HELD: usize = 4_096;
+const MAX_HELD: usize = 4_096;
 
 /// When a write must be durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -103,7 +103,7 @@ impl Outbox {
     }
 
     pub fn is_full(&self) -> bool {
-        self.held.len() >= MOST_HELD
+        self.held.len() >= MAX_HELD
     }
 
     /// All records below this offset are on disk.

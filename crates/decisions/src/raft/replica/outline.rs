@@ -16,7 +16,7 @@ use ottla_base::record::control::ControlType;
 use ottla_base::types::{LeaderEpoch, Offset};
 
 /// Maximum number of snapshots that are served. Followers only start to fetch the latest one.
-const MOST_SNAPSHOTS: usize = 16;
+const MAX_SNAPSHOTS: usize = 16;
 
 /// A complete snapshot on this node's disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -104,7 +104,7 @@ impl LogOutline {
         if is_newer && end_offset >= self.start.offset {
             self.snapshots.push(snapshot);
             self.snapshots
-                .drain(..self.snapshots.len().saturating_sub(MOST_SNAPSHOTS));
+                .drain(..self.snapshots.len().saturating_sub(MAX_SNAPSHOTS));
         }
     }
 

@@ -3,20 +3,20 @@
 use crate::raft::observers::ReplicaKey;
 use crate::raft::quorum_state::QuorumState;
 use crate::raft::replica::KnownLeader;
-use crate::raft::replica::announcing::Resigning;
 use crate::raft::replica::election::Ballot;
-use crate::raft::replica::following::Following;
-use crate::raft::replica::leading::Leading;
+use crate::raft::replica::follower::Following;
+use crate::raft::replica::interface::{Action, Leadership, RoleName, Write};
+use crate::raft::replica::leader::Leading;
 use crate::raft::replica::messages::LeaderHint;
 use crate::raft::replica::outbox::Durability;
+use crate::raft::replica::quorum_epoch::Resigning;
 use crate::raft::replica::rules::{Rule, holds};
-use crate::raft::replica::terms::{Action, Leadership, RoleName, Write};
 use crate::raft::replica::voters::{address_on, on_listener};
 use crate::raft::replica::{Replica, Shutdown};
 use ottla_base::clock::Uptime;
 use ottla_base::config::voters::Address;
 use ottla_base::types::{LeaderEpoch, NodeId, Uuid};
-use ottla_schema::voters_record::Endpoint;
+use ottla_messages::voters_record::Endpoint;
 
 /// A role, with the state that ends when the role ends.
 pub enum Role {

@@ -6,9 +6,9 @@ use crate::raft::replica::fetched;
 use crate::raft::replica::rules::{Rule, holds};
 use ottla_base::config::voters::Address;
 use ottla_base::types::{NodeId, Uuid};
-use ottla_schema::Message;
-use ottla_schema::voters_record::{Endpoint, Voter, VotersRecord};
-use ottla_schema::wire::Reader;
+use ottla_messages::Message;
+use ottla_messages::voters_record::{Endpoint, Voter, VotersRecord};
+use ottla_messages::wire::Reader;
 use std::fmt;
 use std::sync::Arc;
 

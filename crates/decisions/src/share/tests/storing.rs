@@ -6,9 +6,9 @@ use crate::metadata::driver::Driver;
 use crate::metadata::testing::Cluster;
 use crate::share::AcknowledgeType::{Accept, Release};
 use crate::share::{AVAILABLE, Command, Reply, ShareKey, ShareState, ShareStates, StateBatch, StateOperation};
-use ottla_base::system::seeded::Chance;
+use ottla_base::system::seeded::SeededRandom;
 use ottla_base::topics::SHARE_GROUP_STATE;
-use ottla_schema::config_record::ConfigRecord;
+use ottla_messages::config_record::ConfigRecord;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -143,7 +143,7 @@ fn through_all_failures_no_accepted_record_returns_and_no_other_is_forgotten() {
     const END: Offset = 300;
     let (log, settings) = (log(END), settings());
     for seed in 1..=100 {
-        let (mut random, mut store, mut epoch) = (Chance(seed), Store::new(), 0);
+        let (mut random, mut store, mut epoch) = (SeededRandom(seed), Store::new(), 0);
         let mut partition = store.load(epoch);
         // Records whose acceptance is stored, those for which it is not yet, and those that have had their last chance.
         let (mut accepted, mut unstored, mut exhausted) = (BTreeSet::new(), Vec::new(), BTreeSet::new());

@@ -2,13 +2,13 @@
 //! of them as if its marker had been lost. It may not know the answer, but it must never give a wrong one.
 
 use crate::transaction::testing::{Driver, TIMEOUT_MS, with_transaction_version};
-use crate::transaction::{Command, Fate, OWN_EPOCHS, Producer, Reply, SHARED_EPOCH, Unended};
-use ottla_base::system::seeded::{Chance, SplitMix};
+use crate::transaction::{Command, ExpectedOutcome, OWN_EPOCHS, OpenTransaction, Producer, Reply, SHARED_EPOCH};
+use ottla_base::system::seeded::{SeededRandom, SplitMix};
 use ottla_base::types::{NO_TIMESTAMP, ProducerEpoch, Timestamp};
 
 /// One producer, its coordinator, and what partition 0 has seen.
 struct Model {
-    chance: Chance,
+    random: SeededRandom,
     driver: Driver,
     version: i16,
     producer: Producer,
@@ -17,43 +17,43 @@ struct Model {
     last_marker: Timestamp,
     last_epoch: Option<ProducerEpoch>,
     /// Each transaction with records in the partition, and whether it was committed.
-    ended: Vec<(Unended, bool)>,
+    ended: Vec<(OpenTransaction, bool)>,
 }
 
 impl Model {
     fn new(seed: u64) -> Model {
-        let (mut chance, mut driver) = (Chance(SplitMix(seed).draw()), Driver::new());
-        let of_cluster = [SHARED_EPOCH, OWN_EPOCHS][chance.index(2)];
+        let (mut random, mut driver) = (SeededRandom(SplitMix(seed).draw()), Driver::new());
+        let of_cluster = [SHARED_EPOCH, OWN_EPOCHS][random.index(2)];
         driver.world.image = with_transaction_version(of_cluster);
         Model {
-            version: [SHARED_EPOCH, of_cluster][chance.index(2)],
+            version: [SHARED_EPOCH, of_cluster][random.index(2)],
             producer: driver.begin("x", None).unwrap(),
-            compacts: chance.below(2) == 0,
+            compacts: random.below(2) == 0,
             last_marker: NO_TIMESTAMP,
             last_epoch: None,
             ended: Vec::new(),
-            chance,
+            random,
             driver,
         }
     }
 
     /// Many steps fall into the same millisecond.
     fn pause(&mut self) {
-        self.driver.sleep([0, 0, 0, 1, 1, 3_000][self.chance.index(6)]);
-        if self.compacts && self.chance.below(10) == 0 {
+        self.driver.sleep([0, 0, 0, 1, 1, 3_000][self.random.index(6)]);
+        if self.compacts && self.random.below(10) == 0 {
             self.driver.compact();
         }
     }
 
     /// Writes a batch to the partition. Returns what the partition knows about the transaction then.
-    fn write(&mut self) -> Unended {
-        let has_broker_time = self.chance.below(3) == 0;
-        let skew = [0, 0, -3_600_000, 500, 3_600_000][self.chance.index(5)];
-        Unended {
+    fn write(&mut self) -> OpenTransaction {
+        let has_broker_time = self.random.below(3) == 0;
+        let skew = [0, 0, -3_600_000, 500, 3_600_000][self.random.index(5)];
+        OpenTransaction {
             producer: self.producer,
             topic: "t".into(),
             partition: 0,
-            last_marker: Some(self.last_marker).filter(|_| self.chance.below(5) > 0),
+            last_marker: Some(self.last_marker).filter(|_| self.random.below(5) > 0),
             last_batch: self.driver.world.now + if has_broker_time { 0 } else { skew },
             has_broker_time,
             is_first_of_epoch: self.last_epoch.replace(self.producer.epoch) != Some(self.producer.epoch),
@@ -61,13 +61,13 @@ impl Model {
     }
 
     fn transact(&mut self) {
-        let partition = i32::from(self.chance.below(4) == 0);
+        let partition = i32::from(self.random.below(4) == 0);
         self.pause();
         self.driver.add("x", self.producer, &[partition], self.version);
         self.pause();
         let mut written = (partition == 0).then(|| self.write());
         self.pause();
-        let (commit, times_out) = (self.chance.below(2) == 0, self.chance.below(8) == 0);
+        let (commit, times_out) = (self.random.below(2) == 0, self.random.below(8) == 0);
         if times_out {
             self.driver.sleep(2 * i64::from(TIMEOUT_MS));
         } else {
@@ -75,7 +75,7 @@ impl Model {
         }
         self.pause();
         // A batch may arrive between the decision and the marker.
-        if let Some(written) = written.as_mut().filter(|_| self.chance.below(4) == 0) {
+        if let Some(written) = written.as_mut().filter(|_| self.random.below(4) == 0) {
             written.last_batch = self.driver.world.now;
         }
         self.ended
@@ -86,12 +86,12 @@ impl Model {
         }
         self.pause();
         markers.iter().for_each(|marker| self.driver.told(marker));
-        if times_out || self.chance.below(8) == 0 {
+        if times_out || self.random.below(8) == 0 {
             self.producer = self.driver.begin("x", None).unwrap();
         }
     }
 
-    fn fate(&mut self, unended: &Unended) -> Fate {
+    fn fate(&mut self, unended: &OpenTransaction) -> ExpectedOutcome {
         match self.driver.run(Command::Fate(unended.clone())) {
             Reply::Fate(fate) => fate,
             _ => panic!("no fate"),
@@ -104,26 +104,26 @@ fn no_transaction_gets_a_wrong_outcome() {
     let (mut asked, mut told) = (0, 0);
     for seed in 1..=2_000 {
         let mut model = Model::new(seed);
-        (0..=model.chance.below(6)).for_each(|_| model.transact());
+        (0..=model.random.below(6)).for_each(|_| model.transact());
         // A power failure may take the last transaction from the coordinator's log, and leave its records.
-        let lost = (model.chance.below(2) == 0).then(|| model.write());
+        let lost = (model.random.below(2) == 0).then(|| model.write());
         model.driver.reload();
         if let Some(lost) = lost {
             // It may have been committed, even if a new producer has ended its epoch.
-            if model.chance.below(2) == 0 {
+            if model.random.below(2) == 0 {
                 model.driver.begin("x", None).unwrap();
                 model.driver.reload();
             }
-            assert_eq!(model.fate(&lost), Fate::Unclear, "seed {seed}: {lost:?}");
+            assert_eq!(model.fate(&lost), ExpectedOutcome::Unclear, "seed {seed}: {lost:?}");
         } else {
             // The producer may go on before the coordinator is asked.
-            (0..model.chance.below(3)).for_each(|_| model.transact());
+            (0..model.random.below(3)).for_each(|_| model.transact());
         }
         for (unended, committed) in std::mem::take(&mut model.ended) {
             let fate = model.fate(&unended);
-            let is_right = matches!(fate, Fate::Ended { commit, .. } if commit == committed);
+            let is_right = matches!(fate, ExpectedOutcome::Ended { commit, .. } if commit == committed);
             assert!(
-                is_right || fate == Fate::Unclear,
+                is_right || fate == ExpectedOutcome::Unclear,
                 "seed {seed}: {fate:?} for {unended:?}"
             );
             (asked, told) = (asked + 1, told + u32::from(is_right));

@@ -7,7 +7,7 @@ use crate::transaction::{Command, Reply, SHARED_EPOCH};
 use ottla_base::machine::Machine;
 use ottla_base::types::NO_TIMESTAMP;
 
-const ABORTED: Fate = Fate::Ended {
+const ABORTED: ExpectedOutcome = ExpectedOutcome::Ended {
     commit: false,
     epoch: 1,
 };
@@ -41,7 +41,10 @@ fn a_transaction_whose_records_were_compacted_away_is_not_taken_for_an_aborted_o
         (begun.with_next_epoch(None, 1_000, 5).unwrap(), 2),
     ] {
         last.producer.epoch = epoch;
-        assert_eq!(loaded_with_gap([begun.clone(), last]).fate(&unended), Fate::Unclear);
+        assert_eq!(
+            loaded_with_gap([begun.clone(), last]).fate(&unended),
+            ExpectedOutcome::Unclear
+        );
     }
 }
 
@@ -56,16 +59,19 @@ fn a_transaction_in_a_gap_does_not_get_the_outcome_of_those_around_it() {
     });
     let unended = without_marker(Producer { id: 7, epoch: 1 }, NO_TIMESTAMP);
     let last = second.completed(5);
-    assert_eq!(loaded_with_gap([first, second, last]).fate(&unended), Fate::Unclear);
+    assert_eq!(
+        loaded_with_gap([first, second, last]).fate(&unended),
+        ExpectedOutcome::Unclear
+    );
 }
 
 /// The coordinator's answers for two partitions.
-fn fates(driver: &mut Driver, producer: Producer) -> [Fate; 2] {
+fn fates(driver: &mut Driver, producer: Producer) -> [ExpectedOutcome; 2] {
     let unended = without_marker(producer, driver.world.now);
     [0, 1].map(|partition| {
         ask(
             driver,
-            Unended {
+            OpenTransaction {
                 partition,
                 ..unended.clone()
             },
@@ -73,8 +79,13 @@ fn fates(driver: &mut Driver, producer: Producer) -> [Fate; 2] {
     })
 }
 
-fn fate(driver: &mut Driver, producer: Producer, partition: PartitionId, last_marker: Option<Timestamp>) -> Fate {
-    let unended = Unended {
+fn fate(
+    driver: &mut Driver,
+    producer: Producer,
+    partition: PartitionId,
+    last_marker: Option<Timestamp>,
+) -> ExpectedOutcome {
+    let unended = OpenTransaction {
         partition,
         last_marker,
         ..without_marker(producer, NO_TIMESTAMP)
@@ -82,7 +93,7 @@ fn fate(driver: &mut Driver, producer: Producer, partition: PartitionId, last_ma
     ask(driver, unended)
 }
 
-fn ask(driver: &mut Driver, unended: Unended) -> Fate {
+fn ask(driver: &mut Driver, unended: OpenTransaction) -> ExpectedOutcome {
     match driver.run(Command::Fate(unended)) {
         Reply::Fate(fate) => fate,
         _ => panic!("no fate"),
@@ -95,26 +106,40 @@ fn the_coordinator_reports_whether_an_open_transaction_is_hanging() {
         let mut driver = Driver::new();
         let producer = driver.begin("x", None).unwrap();
         driver.add("x", producer, &[0], OWN_EPOCHS);
-        assert_eq!(fates(&mut driver, producer), [Fate::Pending, Fate::Unclear]);
+        assert_eq!(
+            fates(&mut driver, producer),
+            [ExpectedOutcome::Pending, ExpectedOutcome::Unclear]
+        );
         let next = driver.end("x", producer, commit, OWN_EPOCHS).unwrap();
-        let ended = Fate::Ended { commit, epoch: 1 };
+        let ended = ExpectedOutcome::Ended { commit, epoch: 1 };
         driver.reload();
-        assert_eq!(fates(&mut driver, producer), [Fate::Pending, Fate::Unclear]);
+        assert_eq!(
+            fates(&mut driver, producer),
+            [ExpectedOutcome::Pending, ExpectedOutcome::Unclear]
+        );
         driver.settle();
-        assert_eq!(fates(&mut driver, producer), [ended, Fate::Unclear]);
+        assert_eq!(fates(&mut driver, producer), [ended, ExpectedOutcome::Unclear]);
         driver.add("x", next, &[0], OWN_EPOCHS);
         assert_eq!(
             fates(&mut driver, producer),
-            [ended, Fate::Unclear],
+            [ended, ExpectedOutcome::Unclear],
             "before the next marker"
         );
         driver.end("x", next, true, OWN_EPOCHS).unwrap();
         driver.settle();
         driver.reload();
-        assert_eq!(fates(&mut driver, producer), [ended, Fate::Unclear], "the log tells");
+        assert_eq!(
+            fates(&mut driver, producer),
+            [ended, ExpectedOutcome::Unclear],
+            "the log tells"
+        );
         driver.compact();
         driver.reload();
-        assert_eq!(fates(&mut driver, producer), [Fate::Unclear; 2], "it does not any more");
+        assert_eq!(
+            fates(&mut driver, producer),
+            [ExpectedOutcome::Unclear; 2],
+            "it does not any more"
+        );
     }
 }
 
@@ -127,7 +152,7 @@ fn the_last_abort_in_a_compacted_log_does_not_hide_an_earlier_commit_of_its_epoc
     driver.settle();
     driver.compact();
     driver.reload();
-    assert_eq!(fate(&mut driver, producer, 0, None), Fate::Unclear);
+    assert_eq!(fate(&mut driver, producer, 0, None), ExpectedOutcome::Unclear);
 }
 
 #[test]
@@ -150,10 +175,14 @@ fn the_hanging_transaction_is_the_first_one_without_a_marker() {
         let now = driver.world.now;
         for (producer, commit, at) in decided {
             let found = fate(&mut driver, producer, 0, Some(at - 10));
-            let is_right = matches!(found, Fate::Ended { commit: found, .. } if found == commit);
+            let is_right = matches!(found, ExpectedOutcome::Ended { commit: found, .. } if found == commit);
             assert!(is_right, "version {version}, {producer:?}: {found:?}");
         }
-        assert_eq!(fate(&mut driver, producer, 0, Some(now)), Fate::Pending, "{version}");
+        assert_eq!(
+            fate(&mut driver, producer, 0, Some(now)),
+            ExpectedOutcome::Pending,
+            "{version}"
+        );
     }
 }
 
@@ -167,7 +196,7 @@ fn open_transactions_are_not_confused_with_transactions_that_ended_earlier() {
     driver.settle();
     driver.world.now += 2 * 60_000;
     driver.reload();
-    let committed = Fate::Ended { commit: true, epoch: 0 };
+    let committed = ExpectedOutcome::Ended { commit: true, epoch: 0 };
     let mut found = Vec::new();
     for is_current in [false, true] {
         if is_current {
@@ -179,8 +208,8 @@ fn open_transactions_are_not_confused_with_transactions_that_ended_earlier() {
             [decided, decided + 1_000, decided + 1_001].map(|began| ask(&mut driver, without_marker(producer, began))),
         );
     }
-    assert_eq!(found[..3], [committed, committed, Fate::Unclear]);
-    assert_eq!(found[3..], [committed, committed, Fate::Pending]);
+    assert_eq!(found[..3], [committed, committed, ExpectedOutcome::Unclear]);
+    assert_eq!(found[3..], [committed, committed, ExpectedOutcome::Pending]);
 }
 
 #[test]
@@ -194,11 +223,11 @@ fn old_record_timestamps_do_not_make_the_current_transaction_look_like_an_earlie
     driver.reload();
     let now = driver.world.now;
     for (began, is_first_of_epoch) in [(now, false), (now - 3_600_000, true)] {
-        let unended = Unended {
+        let unended = OpenTransaction {
             is_first_of_epoch,
             ..without_marker(producer, began)
         };
-        assert_eq!(ask(&mut driver, unended), Fate::Pending, "{began}");
+        assert_eq!(ask(&mut driver, unended), ExpectedOutcome::Pending, "{began}");
     }
 }
 
@@ -212,17 +241,17 @@ fn a_commit_is_not_given_up_because_of_timestamps_that_prove_nothing() {
     let now = driver.world.now;
     assert_eq!(
         fate(&mut driver, producer, 0, Some(now)),
-        Fate::Unclear,
+        ExpectedOutcome::Unclear,
         "all in one millisecond"
     );
     assert_eq!(
         fate(&mut driver, producer, 0, Some(now + 1)),
-        Fate::Unclear,
+        ExpectedOutcome::Unclear,
         "a later marker"
     );
     assert_eq!(
         ask(&mut driver, without_marker(producer, now + 600_000)),
-        Fate::Unclear,
+        ExpectedOutcome::Unclear,
         "the producer's clock is ahead"
     );
 }
@@ -241,9 +270,9 @@ fn reloaded_after_a_commit() -> (Driver, Producer) {
 #[test]
 fn a_committed_transaction_is_not_aborted_because_its_producer_goes_on_elsewhere() {
     let (mut driver, producer) = reloaded_after_a_commit();
-    assert_eq!(fate(&mut driver, producer, 0, None), Fate::Unclear);
+    assert_eq!(fate(&mut driver, producer, 0, None), ExpectedOutcome::Unclear);
     driver.add("x", producer, &[1], SHARED_EPOCH);
-    assert_eq!(fate(&mut driver, producer, 0, None), Fate::Unclear);
+    assert_eq!(fate(&mut driver, producer, 0, None), ExpectedOutcome::Unclear);
 }
 
 #[test]
@@ -261,7 +290,7 @@ fn the_ending_of_a_transaction_with_its_own_epoch_is_still_known_after_its_produ
         driver.settle();
     }
     assert_eq!(fate(&mut driver, first, 0, None), ABORTED);
-    assert_eq!(fate(&mut driver, second, 1, None), Fate::Unclear);
+    assert_eq!(fate(&mut driver, second, 1, None), ExpectedOutcome::Unclear);
 }
 
 #[test]
@@ -275,7 +304,10 @@ fn an_abort_in_the_millisecond_of_the_previous_marker_does_not_get_the_next_outc
         driver.world.now += 10;
     }
     driver.reload();
-    assert_eq!(fate(&mut driver, producer, 0, Some(last_marker)), Fate::Unclear);
+    assert_eq!(
+        fate(&mut driver, producer, 0, Some(last_marker)),
+        ExpectedOutcome::Unclear
+    );
 }
 
 /// Ends one transaction for each outcome in partition 0, ten milliseconds apart. Returns their times.
@@ -295,7 +327,7 @@ fn end_in_turn<const N: usize>(driver: &mut Driver, producer: Producer, commits:
 fn a_quick_transaction_after_a_pause_has_written_the_marker_of_its_millisecond() {
     let (mut driver, producer) = reloaded_after_a_commit();
     let [aborted, _] = end_in_turn(&mut driver, producer, [false, true]);
-    let committed = Fate::Ended { commit: true, epoch: 0 };
+    let committed = ExpectedOutcome::Ended { commit: true, epoch: 0 };
     assert_eq!(fate(&mut driver, producer, 0, Some(aborted)), committed);
 }
 
@@ -303,12 +335,12 @@ fn a_quick_transaction_after_a_pause_has_written_the_marker_of_its_millisecond()
 fn offsets_do_not_get_the_outcome_of_an_older_transaction_that_their_partition_has_lost() {
     let (mut driver, producer) = reloaded_after_a_commit();
     let [aborted, committed] = end_in_turn(&mut driver, producer, [false, true]);
-    let unended = Unended {
+    let unended = OpenTransaction {
         last_marker: Some(aborted - 1),
         has_broker_time: true,
         ..without_marker(producer, committed)
     };
-    assert_eq!(ask(&mut driver, unended), Fate::Unclear);
+    assert_eq!(ask(&mut driver, unended), ExpectedOutcome::Unclear);
 }
 
 #[test]
@@ -320,17 +352,17 @@ fn a_commit_is_not_taken_for_a_later_abort_by_the_coordinator() {
     driver.settle();
     driver.reload();
     driver.begin("x", None).unwrap();
-    assert_eq!(fate(&mut driver, producer, 0, None), Fate::Unclear);
+    assert_eq!(fate(&mut driver, producer, 0, None), ExpectedOutcome::Unclear);
 }
 
 #[test]
 fn offsets_that_are_newer_than_the_last_known_commit_are_not_committed_by_it() {
     let (mut driver, producer) = reloaded_after_a_commit();
     let decided = driver.world.now;
-    let committed = Fate::Ended { commit: true, epoch: 0 };
+    let committed = ExpectedOutcome::Ended { commit: true, epoch: 0 };
     for last_marker in [NO_TIMESTAMP, decided - 1] {
-        for (began, expected) in [(decided, committed), (decided + 1, Fate::Unclear)] {
-            let unended = Unended {
+        for (began, expected) in [(decided, committed), (decided + 1, ExpectedOutcome::Unclear)] {
+            let unended = OpenTransaction {
                 last_marker: Some(last_marker),
                 has_broker_time: true,
                 ..without_marker(producer, began)
@@ -340,8 +372,8 @@ fn offsets_that_are_newer_than_the_last_known_commit_are_not_committed_by_it() {
     }
 }
 
-fn without_marker(producer: Producer, last_batch: Timestamp) -> Unended {
-    Unended {
+fn without_marker(producer: Producer, last_batch: Timestamp) -> OpenTransaction {
+    OpenTransaction {
         producer,
         topic: "t".into(),
         partition: 0,
@@ -364,18 +396,18 @@ fn the_outcome_is_unclear_if_it_depends_on_the_producers_clock() {
     }
     driver.reload();
     let unended = without_marker(producer, driver.world.now);
-    assert_eq!(ask(&mut driver, unended), Fate::Unclear);
+    assert_eq!(ask(&mut driver, unended), ExpectedOutcome::Unclear);
 }
 
 #[test]
 fn records_that_are_newer_than_the_last_known_commit_are_not_committed_by_it() {
     let (mut driver, producer) = reloaded_after_a_commit();
     // The topic was created again, and the coordinator has lost the next transaction.
-    let unended = Unended {
+    let unended = OpenTransaction {
         is_first_of_epoch: false,
         ..without_marker(producer, driver.world.now + 1_000)
     };
-    assert_eq!(ask(&mut driver, unended), Fate::Unclear);
+    assert_eq!(ask(&mut driver, unended), ExpectedOutcome::Unclear);
 }
 
 #[test]
@@ -391,12 +423,18 @@ fn a_prepared_commit_is_finished_after_the_clock_was_set_back() {
         driver.add("x", producer, &[0], SHARED_EPOCH);
         driver.end("x", producer, true, SHARED_EPOCH).unwrap();
         driver.reload();
-        assert_eq!(fate(&mut driver, producer, 0, Some(last_marker)), Fate::Pending);
+        assert_eq!(
+            fate(&mut driver, producer, 0, Some(last_marker)),
+            ExpectedOutcome::Pending
+        );
         driver.settle();
-        assert_eq!(fate(&mut driver, producer, 0, Some(last_marker)), Fate::Unclear);
+        assert_eq!(
+            fate(&mut driver, producer, 0, Some(last_marker)),
+            ExpectedOutcome::Unclear
+        );
     }
     let much_later = Some(last_marker + 2_000);
-    assert_eq!(fate(&mut driver, producer, 0, much_later), Fate::Unclear);
+    assert_eq!(fate(&mut driver, producer, 0, much_later), ExpectedOutcome::Unclear);
 }
 
 #[test]
@@ -414,9 +452,13 @@ fn a_transaction_that_times_out_after_a_start_does_not_hide_how_the_previous_one
         driver.reload();
         driver.sleep(5_000);
         assert_eq!(driver.state("x"), "PrepareAbort");
-        let committed = Fate::Ended { commit: true, epoch };
+        let committed = ExpectedOutcome::Ended { commit: true, epoch };
         assert_eq!(fate(&mut driver, first, 0, Some(decided - 1)), committed, "{version}");
-        assert_eq!(fate(&mut driver, second, 0, Some(decided)), Fate::Pending, "{version}");
+        assert_eq!(
+            fate(&mut driver, second, 0, Some(decided)),
+            ExpectedOutcome::Pending,
+            "{version}"
+        );
     }
 }
 
@@ -441,7 +483,7 @@ fn a_lost_transaction_is_not_taken_for_an_aborted_one_when_its_epoch_ends() {
         driver.begin("x", None).unwrap();
         driver.reload();
         let later = Some(driver.world.now + 1);
-        assert_eq!(fate(&mut driver, lost, 0, later), Fate::Unclear, "{version}");
+        assert_eq!(fate(&mut driver, lost, 0, later), ExpectedOutcome::Unclear, "{version}");
     }
 }
 
@@ -456,12 +498,12 @@ fn a_timeout_in_a_shared_epoch_aborts_only_the_partitions_of_its_transaction() {
         driver.sleep(3_600_000);
         driver.settle();
         driver.reload();
-        let elsewhere = Unended {
+        let elsewhere = OpenTransaction {
             partition: 1,
             ..written.clone()
         };
         assert_eq!(ask(&mut driver, written), ABORTED, "{version}");
-        assert_eq!(ask(&mut driver, elsewhere), Fate::Unclear, "{version}");
+        assert_eq!(ask(&mut driver, elsewhere), ExpectedOutcome::Unclear, "{version}");
     }
 }
 
@@ -475,7 +517,7 @@ fn a_producer_keeps_its_id_if_its_next_marker_may_have_to_end_a_lost_transaction
         if let Some(epoch) = lost_epoch {
             assert_eq!(
                 fate(&mut driver, Producer { epoch, ..producer }, 0, None),
-                Fate::Unclear
+                ExpectedOutcome::Unclear
             );
         }
         let next = driver.begin("x", None).unwrap();
@@ -497,7 +539,7 @@ fn setting_the_clock_back_does_not_confuse_transactions_with_earlier_ones() {
     }
     driver.add("x", producer, &[0], SHARED_EPOCH);
     driver.reload();
-    assert_eq!(fate(&mut driver, producer, 0, Some(last)), Fate::Pending);
+    assert_eq!(fate(&mut driver, producer, 0, Some(last)), ExpectedOutcome::Pending);
 }
 
 #[test]
@@ -506,11 +548,15 @@ fn the_outcome_of_transactions_with_later_epochs_is_unknown() {
     let producer = driver.begin("x", None).unwrap();
     driver.add("x", producer, &[0], OWN_EPOCHS);
     let later = Producer { epoch: 1, ..producer };
-    assert_eq!(fates(&mut driver, later), [Fate::Unclear; 2]);
+    assert_eq!(fates(&mut driver, later), [ExpectedOutcome::Unclear; 2]);
     driver.end("x", producer, false, OWN_EPOCHS).unwrap();
-    assert_eq!(fates(&mut driver, later), [Fate::Unclear; 2], "its marker is refused");
+    assert_eq!(
+        fates(&mut driver, later),
+        [ExpectedOutcome::Unclear; 2],
+        "its marker is refused"
+    );
     let stranger = Producer { id: 7, epoch: 0 };
-    assert_eq!(fates(&mut driver, stranger), [Fate::Unknown; 2]);
+    assert_eq!(fates(&mut driver, stranger), [ExpectedOutcome::Unknown; 2]);
 }
 
 #[test]
@@ -519,28 +565,35 @@ fn the_epoch_does_not_identify_transactions_before_transaction_version_2() {
     let producer = driver.begin("x", None).unwrap();
     driver.add("x", producer, &[0], SHARED_EPOCH);
     driver.end("x", producer, true, SHARED_EPOCH).unwrap();
-    assert_eq!(fates(&mut driver, producer), [Fate::Pending, Fate::Unclear]);
-    driver.settle();
-    assert_eq!(fates(&mut driver, producer), [Fate::Unclear; 2]);
-    driver.reload();
-    let committed = Fate::Ended { commit: true, epoch: 0 };
     assert_eq!(
         fates(&mut driver, producer),
-        [committed, Fate::Unclear],
+        [ExpectedOutcome::Pending, ExpectedOutcome::Unclear]
+    );
+    driver.settle();
+    assert_eq!(fates(&mut driver, producer), [ExpectedOutcome::Unclear; 2]);
+    driver.reload();
+    let committed = ExpectedOutcome::Ended { commit: true, epoch: 0 };
+    assert_eq!(
+        fates(&mut driver, producer),
+        [committed, ExpectedOutcome::Unclear],
         "the log tells"
     );
     let now = driver.world.now;
     for (last_marker, expected) in [
         (Some(now - 1), committed),
-        (Some(now + 1), Fate::Unclear),
-        (None, Fate::Unclear),
+        (Some(now + 1), ExpectedOutcome::Unclear),
+        (None, ExpectedOutcome::Unclear),
     ] {
         let found = fate(&mut driver, producer, 0, last_marker);
         assert_eq!(found, expected, "last marker: {last_marker:?}, now: {now}");
     }
     driver.compact();
     driver.reload();
-    assert_eq!(fates(&mut driver, producer), [Fate::Unclear; 2], "it does not any more");
+    assert_eq!(
+        fates(&mut driver, producer),
+        [ExpectedOutcome::Unclear; 2],
+        "it does not any more"
+    );
     driver.begin("x", None).unwrap();
-    assert_eq!(fates(&mut driver, producer), [Fate::Unclear; 2]);
+    assert_eq!(fates(&mut driver, producer), [ExpectedOutcome::Unclear; 2]);
 }

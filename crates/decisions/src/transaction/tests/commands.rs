@@ -1,6 +1,6 @@
 use crate::transaction::records::Record;
 use crate::transaction::testing::{Driver, TIMEOUT_MS, with_transaction_version};
-use crate::transaction::{Command, Fate, Filter, Producer, Reply, SHARED_EPOCH, Unended};
+use crate::transaction::{Command, ExpectedOutcome, Filter, OpenTransaction, Producer, Reply, SHARED_EPOCH};
 use compact_str::CompactString;
 use ottla_base::machine::Written;
 use ottla_base::types::ErrorCode;
@@ -212,7 +212,7 @@ fn producers_get_a_new_id_when_their_epochs_are_exhausted() {
     );
     driver.reload();
     driver.settle();
-    let unended = Unended {
+    let unended = OpenTransaction {
         last_batch: 0,
         has_broker_time: false,
         is_first_of_epoch: true,
@@ -223,7 +223,7 @@ fn producers_get_a_new_id_when_their_epochs_are_exhausted() {
     };
     let fate = driver.run(Command::Fate(unended));
     assert!(
-        matches!(fate, Reply::Fate(Fate::Ended { commit: true, .. })),
+        matches!(fate, Reply::Fate(ExpectedOutcome::Ended { commit: true, .. })),
         "its marker was lost"
     );
     assert_eq!(driver.end("x", last, COMMIT, 2), Ok(next), "the answer was lost");

@@ -1,12 +1,12 @@
 use crate::metadata::{Image, MetadataRecord, Replay};
-use crate::transaction::delivery::{Delivery, Parcel, Source, request};
+use crate::transaction::delivery::{Delivery, MarkerDelivery, Source, request};
 use crate::transaction::testing::Driver;
 use crate::transaction::{Command, Marker, Producer, SHARED_EPOCH};
 use ottla_base::types::{ErrorCode, NodeId, PartitionId, ProducerId, Uuid};
-use ottla_schema::partition_record::PartitionRecord;
-use ottla_schema::remove_topic_record::RemoveTopicRecord;
-use ottla_schema::topic_record::TopicRecord;
-use ottla_schema::write_txn_markers_response::{
+use ottla_messages::partition_record::PartitionRecord;
+use ottla_messages::remove_topic_record::RemoveTopicRecord;
+use ottla_messages::topic_record::TopicRecord;
+use ottla_messages::write_txn_markers_response::{
     WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult, WriteTxnMarkersResponse,
 };
 
@@ -56,7 +56,7 @@ fn marker(producer: ProducerId, partitions: &[PartitionId]) -> Marker {
 }
 
 /// A response with the error that `error` returns for each partition.
-fn answer(parcels: &[Parcel], error: impl Fn(PartitionId) -> ErrorCode) -> Option<WriteTxnMarkersResponse> {
+fn answer(parcels: &[MarkerDelivery], error: impl Fn(PartitionId) -> ErrorCode) -> Option<WriteTxnMarkersResponse> {
     let markers = request(parcels)
         .markers
         .into_iter()

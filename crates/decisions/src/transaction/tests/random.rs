@@ -13,9 +13,9 @@ const IDS: [&str; 3] = ["a", "b", "c"];
 const PARTITIONS: u64 = 4;
 
 /// A small random generator. Equal seeds give equal test runs.
-struct Chance(u64);
+struct SeededRandom(u64);
 
-impl Chance {
+impl SeededRandom {
     fn below(&mut self, most: u64) -> u64 {
         self.0 = self
             .0
@@ -42,9 +42,9 @@ struct Writer {
     has_written: bool,
 }
 
-struct Story {
+struct Scenario {
     driver: Driver,
-    chance: Chance,
+    random: SeededRandom,
     writers: Vec<Writer>,
     partitions: Vec<HashMap<ProducerId, KnownTransactions>>,
     /// The outcome of each transaction, according to the markers.
@@ -60,21 +60,21 @@ struct Story {
 fn every_transaction_has_one_outcome_and_only_one_producer_stays_active() {
     let mut ended = 0;
     for seed in 1..=200 {
-        let mut story = Story::new(seed);
+        let mut scenario = Scenario::new(seed);
         for _ in 0..600 {
-            story.step();
+            scenario.step();
         }
-        story.finish(seed);
-        ended += story.ends.len();
+        scenario.finish(seed);
+        ended += scenario.ends.len();
     }
-    assert!(ended > 2_000, "the stories went nowhere: {ended}");
+    assert!(ended > 2_000, "the scenarios went nowhere: {ended}");
 }
 
-impl Story {
-    fn new(seed: u64) -> Story {
-        Story {
+impl Scenario {
+    fn new(seed: u64) -> Scenario {
+        Scenario {
             driver: Driver::new(),
-            chance: Chance(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15)),
+            random: SeededRandom(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15)),
             writers: Vec::new(),
             partitions: (0..PARTITIONS).map(|_| HashMap::new()).collect(),
             ends: BTreeMap::new(),
@@ -86,15 +86,15 @@ impl Story {
     }
 
     fn step(&mut self) {
-        match self.chance.below(100) {
+        match self.random.below(100) {
             0 => self.driver.reload(),
             1 => {
-                let pause = self.chance.below(40_000) as i64;
+                let pause = self.random.below(40_000) as i64;
                 self.driver.sleep(pause);
             }
             2..=8 => self.begin(),
             9..=30 => {
-                let anew = self.chance.below(10) == 0;
+                let anew = self.random.below(10) == 0;
                 let due = self.driver.due(anew);
                 self.under_way.extend(due);
             }
@@ -106,7 +106,7 @@ impl Story {
 
     fn any_writer(&mut self) -> Option<usize> {
         let count = self.writers.len() as u64;
-        (count > 0).then(|| self.chance.below(count) as usize)
+        (count > 0).then(|| self.random.below(count) as usize)
     }
 
     fn number(&mut self) -> u64 {
@@ -115,7 +115,7 @@ impl Story {
     }
 
     fn begin(&mut self) {
-        let id = IDS[self.chance.below(IDS.len() as u64) as usize];
+        let id = IDS[self.random.below(IDS.len() as u64) as usize];
         let Ok(producer) = self.driver.begin(id, None) else {
             return;
         };
@@ -133,7 +133,7 @@ impl Story {
     /// coordinator knows the transaction.
     fn write(&mut self) {
         let Some(writer) = self.any_writer() else { return };
-        let index = self.chance.below(PARTITIONS);
+        let index = self.random.below(PARTITIONS);
         let writer = &mut self.writers[writer];
         let known = self.partitions[index as usize].entry(writer.producer.id).or_default();
         if writer.producer.epoch < known.epoch {
@@ -153,7 +153,7 @@ impl Story {
 
     fn end(&mut self) {
         let Some(writer) = self.any_writer() else { return };
-        let (commit, answer_is_lost) = (self.chance.below(2) == 0, self.chance.below(4) == 0);
+        let (commit, answer_is_lost) = (self.random.below(2) == 0, self.random.below(4) == 0);
         let next = self.number();
         let writer = &mut self.writers[writer];
         let Ok(producer) = self.driver.end(writer.id, writer.producer, commit, 2) else {
@@ -173,12 +173,12 @@ impl Story {
         if self.under_way.is_empty() {
             return;
         }
-        let index = self.chance.below(self.under_way.len() as u64) as usize;
-        let mut marker = match self.chance.below(3) {
+        let index = self.random.below(self.under_way.len() as u64) as usize;
+        let mut marker = match self.random.below(3) {
             0 => self.under_way[index].clone(),
             _ => self.under_way.swap_remove(index),
         };
-        let lost = self.chance.below(2) == 0 && marker.partitions.len() > 1;
+        let lost = self.random.below(2) == 0 && marker.partitions.len() > 1;
         if lost {
             let rest = marker.partitions.split_off(1);
             self.under_way.push(Marker {

@@ -28,13 +28,13 @@ pub struct LogFacts {
     pub cleaned_to: Option<Offset>,
     pub min_lag_ms: i64,
     pub max_lag_ms: i64,
-    /// Value of `Cleaning::cuts` when these facts were collected.
+    /// Value of `CleanerState::cuts` when these facts were collected.
     pub cuts: u64,
 }
 
 /// The part of a log that the next round of compaction works on.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct Dirt {
+pub struct DirtyRange {
     /// Where the last round ended. Only keys from here on go into the offset map.
     pub first_dirty: Offset,
     /// Base offset of the first segment that the round must not touch.
@@ -45,14 +45,14 @@ pub struct Dirt {
     pub cleanable_bytes: u64,
     /// Whether records have waited for longer than `max.compaction.lag.ms`.
     pub overdue: bool,
-    /// Value of `Cleaning::cuts` when the log was examined.
+    /// Value of `CleanerState::cuts` when the log was examined.
     pub cuts: u64,
 }
 
-impl Dirt {
+impl DirtyRange {
     /// Finds the dirty part. It ends at the active segment, at the last stable offset, or at the first segment that is
     /// younger than `min.compaction.lag.ms`, whichever comes first. `None` if the log has no segments.
-    pub fn of(log: &LogFacts, now: Timestamp) -> Option<Dirt> {
+    pub fn of(log: &LogFacts, now: Timestamp) -> Option<DirtyRange> {
         let (active, sealed) = log.segments.split_last()?;
         // DeleteRecords or a truncation may have removed the offset at which the last round ended.
         let valid = log.cleaned_to.filter(|offset| (log.start..=log.end).contains(offset));
@@ -74,7 +74,7 @@ impl Dirt {
         let clean = sealed.partition_point(|segment| segment.base_offset < first_dirty);
         let first = from_dirty.iter().filter_map(|segment| segment.first_timestamp);
         let earliest = first.filter(|timestamp| *timestamp > 0).min();
-        Some(Dirt {
+        Some(DirtyRange {
             first_dirty,
             first_uncleanable,
             clean_bytes: bytes(&sealed[..clean]),
@@ -223,7 +223,7 @@ mod tests {
         ] {
             let mut facts = log();
             change(&mut facts);
-            let dirt = Dirt::of(&facts, NOW).unwrap();
+            let dirt = DirtyRange::of(&facts, NOW).unwrap();
             let found = (
                 dirt.first_dirty,
                 dirt.first_uncleanable,
@@ -236,7 +236,7 @@ mod tests {
             segments: Vec::new(),
             ..log()
         };
-        assert_eq!(Dirt::of(&nothing, NOW), None);
+        assert_eq!(DirtyRange::of(&nothing, NOW), None);
     }
 
     #[test]
@@ -254,7 +254,11 @@ mod tests {
                 max_lag_ms,
                 ..log()
             };
-            assert_eq!(Dirt::of(&facts, NOW).unwrap().is_enough(min_ratio), expected, "{case}");
+            assert_eq!(
+                DirtyRange::of(&facts, NOW).unwrap().is_enough(min_ratio),
+                expected,
+                "{case}"
+            );
         }
     }
 

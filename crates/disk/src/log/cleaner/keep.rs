@@ -10,7 +10,7 @@ use std::collections::HashMap;
 
 /// The last batch that a producer has written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LastOf {
+pub struct LastBatch {
     /// Last offset of its last committed data batch. `None` if it has none since its last transaction marker.
     pub data_offset: Option<Offset>,
     pub epoch: ProducerEpoch,
@@ -19,7 +19,7 @@ pub struct LastOf {
 /// What one round of compaction knows, to decide about each record.
 pub struct Round<'a> {
     pub map: &'a OffsetMap,
-    pub producers: &'a HashMap<ProducerId, LastOf>,
+    pub producers: &'a HashMap<ProducerId, LastBatch>,
     /// The first offset in the map. The records before it were mapped by earlier rounds.
     pub first_dirty: Offset,
     /// The first offset that the round does not touch.
@@ -29,7 +29,7 @@ pub struct Round<'a> {
 
 /// How compaction treats a whole batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Fate {
+pub struct BatchRetention {
     /// All records are dropped.
     pub records_go: bool,
     /// The batch header is kept even if no record is left, because it holds a producer's state or the last offset of
@@ -42,9 +42,9 @@ pub struct Fate {
 impl Round<'_> {
     /// Decides about a whole batch. `discarded` is set for data of an aborted transaction, and for markers whose
     /// transaction has no records left.
-    pub fn batch(&self, header: &BatchHeader, discarded: bool) -> Fate {
+    pub fn batch(&self, header: &BatchHeader, discarded: bool) -> BatchRetention {
         let is_control = header.is_control();
-        Fate {
+        BatchRetention {
             records_go: discarded && (!is_control || self.is_over(header)),
             stays: self.is_last_of_producer(header) || header.next_offset() == self.upper_bound,
             idle_marker: discarded && is_control,
@@ -76,7 +76,7 @@ impl Round<'_> {
 
     /// How to set the delete horizon of a batch. The time of a tombstone begins only in the round that maps it, and so removes the
     /// old values.
-    pub fn filter(&self, header: &BatchHeader, fate: Fate, horizon: Timestamp) -> Filter {
+    pub fn filter(&self, header: &BatchHeader, fate: BatchRetention, horizon: Timestamp) -> Filter {
         let is_due = header.last_offset() <= self.map.latest() && (self.is_dirty(header) || fate.idle_marker);
         Filter {
             horizon: is_due.then_some(horizon),
@@ -174,7 +174,7 @@ mod tests {
 
     #[test]
     fn compaction_keeps_an_empty_batch_for_its_producer_state_or_its_last_offset() {
-        let last = |data_offset, epoch| HashMap::from([(7, LastOf { data_offset, epoch })]);
+        let last = |data_offset, epoch| HashMap::from([(7, LastBatch { data_offset, epoch })]);
         for (case, producers, control, upper_bound, stays) in [
             ("a producer nobody knows", HashMap::new(), false, 500, false),
             ("its last batch", last(Some(12), 3), false, 500, true),
@@ -219,7 +219,7 @@ mod tests {
                 upper_bound: 500,
                 now: NOW,
             };
-            let fate = Fate {
+            let fate = BatchRetention {
                 records_go,
                 stays: false,
                 idle_marker,

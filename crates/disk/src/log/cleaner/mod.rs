@@ -4,23 +4,23 @@
 //! the records to keep into new segments, and replaces the old ones. Reads and writes go on meanwhile: readers keep the
 //! files that they have open.
 //!
-//! `picking` selects the log, and `choice` the part of it. This file runs the round, with `offset_map`, `transactions`
+//! `selection` selects the log, and `choice` the part of it. This file runs the round, with `offset_map`, `transactions`
 //! and `keep` deciding about each record. `swap` puts the result in place.
 
 mod choice;
 mod keep;
 mod offset_map;
-mod picking;
+mod selection;
 mod state;
 mod swap;
 mod transactions;
 
-pub(crate) use choice::Dirt;
-pub use picking::{Cleanable, Dirty};
-pub use state::Cleaning;
+pub(crate) use choice::DirtyRange;
+pub use selection::{Cleanable, Dirty};
+pub use state::CleanerState;
 
 use crate::log::cleaner::choice::{Sizes, groups};
-use crate::log::cleaner::keep::{LastOf, Round};
+use crate::log::cleaner::keep::{LastBatch, Round};
 use crate::log::cleaner::offset_map::OffsetMap;
 use crate::log::cleaner::transactions::Transactions;
 use crate::log::replica::{Log, segment_of};
@@ -53,7 +53,7 @@ pub struct CleanerLimits {
 }
 
 /// Limits the rate of a cleaner, and can stop it.
-pub trait Brake {
+pub trait CleanerThrottle {
     /// Called after `bytes` were read or written. It may wait to limit the rate; `false` tells the cleaner to stop.
     fn moved(&self, bytes: u64) -> bool;
 }
@@ -114,9 +114,9 @@ impl Log {
     /// Runs one round of compaction. The caller must ensure that no other cleaner works on this log.
     pub(crate) fn clean(
         &self,
-        dirt: &Dirt,
+        dirt: &DirtyRange,
         limits: &CleanerLimits,
-        brake: &dyn Brake,
+        brake: &dyn CleanerThrottle,
         now: Timestamp,
     ) -> Result<CleanReport, CleanError> {
         let mut work = Work {
@@ -147,8 +147,8 @@ struct Work<'a> {
     log: &'a Log,
     settings: Arc<LogSettings>,
     limits: &'a CleanerLimits,
-    brake: &'a dyn Brake,
-    /// Value of `Cleaning::cuts` before this round read anything. If it has changed, the log was truncated meanwhile.
+    brake: &'a dyn CleanerThrottle,
+    /// Value of `CleanerState::cuts` before this round read anything. If it has changed, the log was truncated meanwhile.
     cuts: u64,
     /// Bytes that were not reported to the brake yet.
     unbraked: u64,
@@ -157,7 +157,7 @@ struct Work<'a> {
 }
 
 impl Work<'_> {
-    fn clean(&mut self, dirt: &Dirt) -> Result<(), CleanError> {
+    fn clean(&mut self, dirt: &DirtyRange) -> Result<(), CleanError> {
         let segments = self.log.segments();
         let below = |offset: Offset| segments.partition_point(|segment| segment.base_offset < offset);
         let cleanable = &segments[..below(dirt.first_uncleanable).min(segments.len().saturating_sub(1))];
@@ -213,7 +213,7 @@ impl Work<'_> {
     fn map_keys(
         &mut self,
         cleanable: &[Arc<Segment>],
-        dirt: &Dirt,
+        dirt: &DirtyRange,
         aborted: Vec<AbortedTxn>,
     ) -> Result<(OffsetMap, Vec<AbortedTxn>), CleanError> {
         let records = (dirt.first_uncleanable - dirt.first_dirty).max(0) as u64;
@@ -460,14 +460,14 @@ fn write_batch(
 impl Log {
     /// The last committed batch of each remembered producer. Compaction keeps it, so that the producer state can be rebuilt from
     /// the log, also after a truncation.
-    fn last_of_producers(&self) -> HashMap<ProducerId, LastOf> {
+    fn last_of_producers(&self) -> HashMap<ProducerId, LastBatch> {
         let writer = self.writer();
         let last = |(id, producer): (ProducerId, &crate::log::producers::Producer)| {
             let committed = producer
                 .batches
                 .iter()
                 .rfind(|batch| batch.last_offset < self.high_watermark());
-            let last = LastOf {
+            let last = LastBatch {
                 data_offset: committed.map(|batch| batch.last_offset),
                 epoch: producer.epoch,
             };

@@ -9,7 +9,7 @@ use ottla_base::types::{Offset, Timestamp};
 const NEVER: Offset = -1;
 
 /// Compaction state of one log.
-pub struct Cleaning {
+pub struct CleanerState {
     /// End offset of the last round, or -1.
     cleaned_to: AtomicI64,
     /// No cleaner selects this log before this time.
@@ -26,9 +26,9 @@ pub struct Cleaning {
     copies: AtomicUsize,
 }
 
-impl Default for Cleaning {
-    fn default() -> Cleaning {
-        Cleaning {
+impl Default for CleanerState {
+    fn default() -> CleanerState {
+        CleanerState {
             cleaned_to: AtomicI64::new(NEVER),
             rests_until: AtomicI64::new(Timestamp::MIN),
             busy: AtomicBool::new(false),
@@ -39,7 +39,7 @@ impl Default for Cleaning {
     }
 }
 
-impl Cleaning {
+impl CleanerState {
     pub(crate) fn cuts(&self) -> u64 {
         self.cuts.load(Ordering::Acquire)
     }

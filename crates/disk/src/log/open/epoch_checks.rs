@@ -2,7 +2,7 @@
 //! wrong one, an uncommitted batch could pass for the one that the next leader has written in its place.
 
 use crate::log::epochs::Epochs;
-use crate::log::open::{Opening, first_offset};
+use crate::log::open::{LogOpener, first_offset};
 use crate::log::recover;
 use crate::log::replica::header_at;
 use crate::storage::epoch_checkpoint::EpochEntry;
@@ -15,7 +15,7 @@ use std::sync::Arc;
 /// How many leader epochs a start compares with the batches. Each costs a read, and followers diverge in the latest ones.
 const CHECKED_EPOCHS: usize = 3;
 
-impl Opening<'_> {
+impl LogOpener<'_> {
     /// Whether the log has records before its first leader epoch that were not deleted, or one of its latest epochs begins after
     /// its first batch. With the latter, a leader would not see that a follower has other records there.
     pub(super) fn begin_too_late(&self, epochs: &Epochs, segments: &[Arc<Segment>]) -> io::Result<bool> {

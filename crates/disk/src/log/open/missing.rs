@@ -3,7 +3,7 @@
 use crate::log::doubt::{note_doubt, store_missing_until};
 use crate::log::epochs::Epochs;
 use crate::log::inventory::Inventory;
-use crate::log::open::{Opening, index_fits};
+use crate::log::open::{LogOpener, index_fits};
 use crate::log::replica::segment_of;
 use crate::log::segment_list;
 use crate::log::segment_list::SegmentList;
@@ -18,9 +18,9 @@ use std::sync::Arc;
 /// After a crash, flushed segments are verified if they were written this shortly before the log's last write.
 const RECENT_MS: i64 = 600_000;
 /// The limit for these segments of one log, so that the start stays fast.
-const MOST_RECENT_BYTES: u64 = 16 << 20;
+const MAX_RECENT_BYTES: u64 = 16 << 20;
 
-impl Opening<'_> {
+impl LogOpener<'_> {
     /// Whether the log has fewer bytes than when the last process ended.
     pub(super) fn has_shrunk(&self, bytes: u64) -> bool {
         self.how.extent_at_stop.is_some_and(|had| bytes < had.bytes)
@@ -215,7 +215,7 @@ impl Opening<'_> {
         let (deleted, mut bytes, mut damaged) = (segment_of(segments, self.how.log_start), 0, None);
         for (index, segment) in segments.iter().enumerate().take(flushed).skip(deleted).rev() {
             bytes += segment.size();
-            if bytes > MOST_RECENT_BYTES || segment.modified()? < since {
+            if bytes > MAX_RECENT_BYTES || segment.modified()? < since {
                 break;
             }
             match segment.is_intact() {

@@ -2,7 +2,7 @@
 //! to a new disk in two passes. Reads would fail where the segments overlap, and coordinators would load older values last.
 
 use crate::log::inventory::{Inventory, remove_indexes};
-use crate::log::open::Opening;
+use crate::log::open::LogOpener;
 use crate::log::segment_list::SegmentList;
 use crate::storage::folder;
 use crate::storage::replace::{rename_if_there, sync_folder};
@@ -11,7 +11,7 @@ use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::Offset;
 use std::io;
 
-impl Opening<'_> {
+impl LogOpener<'_> {
     /// Renames the `.log` files of the merged segments, so that no start finds them, and removes their indexes.
     pub(super) fn set_merged_aside(&mut self, inventory: &mut Inventory) -> io::Result<()> {
         let merged = match &self.listed {

@@ -3,7 +3,7 @@
 use crate::log::epochs::Epochs;
 use crate::log::extents::Extent;
 use crate::log::inventory::Inventory;
-use crate::log::open::Opening;
+use crate::log::open::LogOpener;
 use crate::log::producers::Producers;
 use crate::log::recover::Replay;
 use crate::log::txn_checksums;
@@ -17,7 +17,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-impl Opening<'_> {
+impl LogOpener<'_> {
     /// The offset below which the transaction indexes are known to list all aborted transactions.
     pub(super) fn listed_below(&self, inventory: &Inventory) -> Offset {
         let are_whole = |had: &Extent| inventory.listed_aborted() >= had.aborted;
@@ -85,7 +85,7 @@ impl Opening<'_> {
 
     /// Rebuilds the transaction indexes that cannot be trusted. Without them, read_committed consumers would see
     /// aborted records.
-    pub(super) fn mend_txn_indexes(
+    pub(super) fn repair_txn_indexes(
         &mut self,
         segments: &[Arc<Segment>],
         snapshots: &BTreeMap<Offset, PathBuf>,

@@ -1,6 +1,6 @@
 //! Appending, reading, closing segments, and finding records by timestamp.
 
-use crate::log::How;
+use crate::log::AppendOptions;
 use crate::log::read::ReadError;
 use crate::log::tests::world::{NOW, World, batch, batch_of, produced};
 use bytes::Bytes;
@@ -15,7 +15,7 @@ fn appended_batches_get_their_offsets_and_leader_epoch() {
     assert_eq!((first.first_offset, first.last_offset), (0, 1));
     let second = world
         .log
-        .append(&batch(&[NOW, NOW, NOW], 10), &How::client(3), NOW)
+        .append(&batch(&[NOW, NOW, NOW], 10), &AppendOptions::client(3), NOW)
         .unwrap();
     assert_eq!((second.first_offset, second.last_offset), (2, 4));
     let stored = world.log.read(0, 10_000, true, 5).unwrap().bytes().unwrap();
@@ -35,7 +35,10 @@ fn the_append_time_goes_back_only_if_the_clock_is_set_back() {
     let world = World::with(|settings| settings.batches.log_append_time = true);
     let hour_ago = NOW - 3_600_000;
     for (read_at, expected) in [(NOW, NOW), (NOW - 5, NOW), (NOW + 1, NOW + 1), (hour_ago, hour_ago)] {
-        let appended = world.log.append(&batch(&[0], 10), &How::client(0), read_at).unwrap();
+        let appended = world
+            .log
+            .append(&batch(&[0], 10), &AppendOptions::client(0), read_at)
+            .unwrap();
         assert_eq!(appended.append_time, Some(expected));
         let stored = world.all_batches().pop().unwrap();
         let stored = batches(&stored).next().unwrap();
@@ -202,7 +205,7 @@ fn a_follower_keeps_the_leaders_offsets_and_epochs_and_rejects_old_batches() {
     for epoch in [1, 1, 4] {
         leader
             .log
-            .append(&batch(&[NOW, NOW], 10), &How::client(epoch), NOW)
+            .append(&batch(&[NOW, NOW], 10), &AppendOptions::client(epoch), NOW)
             .unwrap();
     }
     let bytes = leader.log.read(0, 10_000, true, 6).unwrap().bytes().unwrap();
@@ -238,7 +241,7 @@ fn truncation_removes_whole_batches_and_their_leader_epochs() {
     for epoch in 0..20 {
         world
             .log
-            .append(&batch(&[NOW, NOW], 50), &How::client(epoch), NOW)
+            .append(&batch(&[NOW, NOW], 50), &AppendOptions::client(epoch), NOW)
             .unwrap();
     }
     world.log.advance_high_watermark(40);
@@ -246,7 +249,10 @@ fn truncation_removes_whole_batches_and_their_leader_epochs() {
     assert_eq!((world.log.end_offset(), world.log.high_watermark()), (20, 20));
     assert_eq!(world.log.latest_epoch(), Some(9));
     assert_eq!(world.read_from(0).unwrap(), (0..20).step_by(2).collect::<Vec<_>>());
-    let appended = world.log.append(&batch(&[NOW], 50), &How::client(30), NOW).unwrap();
+    let appended = world
+        .log
+        .append(&batch(&[NOW], 50), &AppendOptions::client(30), NOW)
+        .unwrap();
     assert_eq!(appended.first_offset, 20);
     world.restart();
     assert_eq!(world.read_from(18).unwrap(), [18, 20]);
@@ -262,7 +268,10 @@ fn truncation_removes_whole_batches_and_their_leader_epochs() {
 #[test]
 fn truncation_to_the_log_end_removes_a_leader_epoch_without_records() {
     let world = World::new();
-    world.log.append(&batch(&[NOW, NOW], 50), &How::client(3), NOW).unwrap();
+    world
+        .log
+        .append(&batch(&[NOW, NOW], 50), &AppendOptions::client(3), NOW)
+        .unwrap();
     world.log.assign_epoch_start(5);
     for (at, latest) in [(3, 5), (2, 3)] {
         world.log.truncate_to(at, NOW).unwrap();

@@ -1,8 +1,8 @@
 //! Compaction of real files: which records are kept, and what must not be disturbed by it.
 
-use crate::log::cleaner::Dirt;
+use crate::log::cleaner::DirtyRange;
 use crate::log::tests::world::{Known, NOW, World, marker, produced};
-use crate::log::{Brake, CleanError, CleanReport, CleanerLimits, How, LogSettings, Missed};
+use crate::log::{AppendOptions, CleanError, CleanReport, CleanerLimits, CleanerThrottle, LogSettings, Missed};
 use bytes::Bytes;
 use ottla_base::record::batch::batches;
 use ottla_base::record::build::{BatchBuilder, BatchSpec};
@@ -20,7 +20,7 @@ pub const LIMITS: CleanerLimits = CleanerLimits {
 /// A brake that never slows the cleaner down.
 pub struct Free;
 
-impl Brake for Free {
+impl CleanerThrottle for Free {
     fn moved(&self, _: u64) -> bool {
         true
     }
@@ -38,8 +38,8 @@ pub fn compacted() -> World {
 }
 
 impl World {
-    pub fn dirt(&self) -> Dirt {
-        Dirt::of(&self.log.facts(&self.log.settings()).unwrap(), self.now).unwrap()
+    pub fn dirt(&self) -> DirtyRange {
+        DirtyRange::of(&self.log.facts(&self.log.settings()).unwrap(), self.now).unwrap()
     }
 
     pub fn clean_with(&self, limits: &CleanerLimits) -> Result<CleanReport, CleanError> {
@@ -282,7 +282,10 @@ fn an_aborted_record_does_not_replace_a_committed_one_even_if_the_index_has_lost
     world.put("a", Some("good"));
     world.append(&record(spec(5, 0, true), "a", Some("aborted"))).unwrap();
     let abort = marker(5, 0, false);
-    world.log.append(&abort, &How::coordinator(0), world.now).unwrap();
+    world
+        .log
+        .append(&abort, &AppendOptions::coordinator(0), world.now)
+        .unwrap();
     world.put("z", Some("1"));
     for segment in world.log.segments().iter() {
         segment.txn_index.rewrite(&[]).unwrap();
@@ -297,7 +300,7 @@ fn compaction_removes_aborted_records_at_once_and_their_marker_later() {
     let end = |commit| {
         world
             .log
-            .append(&marker(5, 0, commit), &How::coordinator(0), world.now)
+            .append(&marker(5, 0, commit), &AppendOptions::coordinator(0), world.now)
             .unwrap();
         world.log.advance_high_watermark(world.log.end_offset());
     };
@@ -361,7 +364,9 @@ fn a_commit_marker_is_flushed_before_its_records_replace_older_ones() {
     world.put("key", Some("old"));
     world.append(&record(spec(7, 0, true), "key", Some("new"))).unwrap();
     world.log.roll(world.now).unwrap();
-    let commit = world.log.append(&marker(7, 0, true), &How::coordinator(0), world.now);
+    let commit = world
+        .log
+        .append(&marker(7, 0, true), &AppendOptions::coordinator(0), world.now);
     commit.unwrap();
     world.log.advance_high_watermark(world.log.end_offset());
     world.clean();
@@ -424,7 +429,7 @@ fn a_small_offset_map_splits_compaction_into_several_rounds() {
 #[test]
 fn compaction_is_abandoned_if_the_log_is_truncated_or_deleted_meanwhile() {
     struct Meanwhile<'a>(&'a dyn Fn(), Cell<bool>);
-    impl Brake for Meanwhile<'_> {
+    impl CleanerThrottle for Meanwhile<'_> {
         fn moved(&self, _: u64) -> bool {
             if !self.1.replace(true) {
                 (self.0)();
@@ -584,7 +589,7 @@ fn with_outdated_snapshots() -> World {
     fill(&world, "second");
     world
         .log
-        .append(&marker(7, 0, true), &How::coordinator(0), world.now)
+        .append(&marker(7, 0, true), &AppendOptions::coordinator(0), world.now)
         .unwrap();
     world.put("k", Some("new"));
     world.log.expire_producers(Timestamp::MAX);
@@ -729,7 +734,7 @@ fn a_retry_is_recognized_after_its_batch_was_compacted_and_the_next_one_truncate
     world.put("key", Some("new"));
     world.log.roll(NOW).unwrap();
     let uncommitted = record(spec(7, 1, false), "other", Some("value"));
-    world.log.append(&uncommitted, &How::client(0), NOW).unwrap();
+    world.log.append(&uncommitted, &AppendOptions::client(0), NOW).unwrap();
     world.roll_and_clean();
     world.log.truncate_to(2, NOW).unwrap();
     assert!(world.append(&first).unwrap().duplicate);

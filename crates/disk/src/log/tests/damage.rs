@@ -2,7 +2,7 @@
 
 use crate::log::read::ReadError;
 use crate::log::tests::world::{Known, NOW, World, batch, marker, produced, transactional, unverified};
-use crate::log::{How, Log};
+use crate::log::{AppendOptions, Log};
 use bytes::Bytes;
 use ottla_base::record::batch::batches;
 use ottla_base::record::build::{BatchBuilder, BatchSpec};
@@ -445,7 +445,7 @@ fn a_damaged_abort_marker_at_the_end_of_a_flushed_log_still_counts() {
     world.log.append(&transactional(5, 0, 0), &unverified(), NOW).unwrap();
     world
         .log
-        .append(&marker(5, 0, false), &How::coordinator(0), NOW)
+        .append(&marker(5, 0, false), &AppendOptions::coordinator(0), NOW)
         .unwrap();
     flip(&world.path(&format!("{FIRST}.log")), world.log.size() - 2, 1);
     world.reopen(false, Known::flushed_to(2, 2));
@@ -461,7 +461,7 @@ fn a_transaction_index_that_is_damaged_while_the_log_is_open_is_not_believed() {
         world.log.append(&transactional(5, 0, 0), &unverified(), NOW).unwrap();
         world
             .log
-            .append(&marker(5, 0, false), &How::coordinator(0), NOW)
+            .append(&marker(5, 0, false), &AppendOptions::coordinator(0), NOW)
             .unwrap();
         let zeros = vec![0; if is_emptied { 0 } else { 34 }];
         std::fs::write(world.path(&format!("{FIRST}.txnindex")), zeros).unwrap();
@@ -482,9 +482,9 @@ fn a_damaged_transaction_index_does_not_hide_aborted_transactions() {
             let mut world = World::new();
             for epoch in 0..4 {
                 world.append(&transactional(5, epoch, 0)).unwrap();
-                let as_marker = How {
+                let as_marker = AppendOptions {
                     transaction_version: 2,
-                    ..How::coordinator(0)
+                    ..AppendOptions::coordinator(0)
                 };
                 world
                     .log
@@ -510,7 +510,7 @@ fn a_changed_transaction_index_of_a_flushed_segment_is_rebuilt_after_a_power_fai
             world.append(&transactional(producer, 0, 0)).unwrap();
             world
                 .log
-                .append(&marker(producer, 0, false), &How::coordinator(0), NOW)
+                .append(&marker(producer, 0, false), &AppendOptions::coordinator(0), NOW)
                 .unwrap();
             world.log.advance_high_watermark(world.log.end_offset());
         }
@@ -529,7 +529,7 @@ fn a_truncation_does_not_make_a_changed_transaction_index_pass_for_intact() {
     for producer in [5, 6] {
         world.append(&transactional(producer, 0, 0)).unwrap();
         let abort = marker(producer, 0, false);
-        world.log.append(&abort, &How::coordinator(0), NOW).unwrap();
+        world.log.append(&abort, &AppendOptions::coordinator(0), NOW).unwrap();
     }
     let path = world.path(&format!("{FIRST}.txnindex"));
     let mut entries = std::fs::read(&path).unwrap();
@@ -548,7 +548,7 @@ fn the_transaction_index_is_rebuilt_if_all_indexes_of_a_closed_segment_are_lost(
     world.append(&transactional(5, 0, 0)).unwrap();
     world
         .log
-        .append(&marker(5, 0, false), &How::coordinator(0), NOW)
+        .append(&marker(5, 0, false), &AppendOptions::coordinator(0), NOW)
         .unwrap();
     world.fill(20);
     world.log.advance_high_watermark(world.log.end_offset());
@@ -571,7 +571,7 @@ fn a_lost_transaction_index_of_a_closed_segment_is_rebuilt() {
             world.append(&transactional(5, 0, 0)).unwrap();
             world
                 .log
-                .append(&marker(5, 0, false), &How::coordinator(0), NOW)
+                .append(&marker(5, 0, false), &AppendOptions::coordinator(0), NOW)
                 .unwrap();
             world.fill(20);
             world.log.advance_high_watermark(world.log.end_offset());
@@ -596,7 +596,7 @@ fn leader_epochs_of_truncated_records_do_not_return_after_a_power_failure() {
     let mut world = World::new();
     let append = |world: &World, epochs: &[i32]| {
         for epoch in epochs {
-            let how = How::client(*epoch);
+            let how = AppendOptions::client(*epoch);
             world.log.append(&batch(&[world.now], 10), &how, world.now).unwrap();
         }
     };
@@ -620,7 +620,7 @@ fn a_wrong_entry_of_the_offset_index_hides_no_aborted_transaction() {
     world.append(&transactional(7, 0, 0)).unwrap();
     world
         .log
-        .append(&marker(7, 0, false), &How::coordinator(0), NOW)
+        .append(&marker(7, 0, false), &AppendOptions::coordinator(0), NOW)
         .unwrap();
     world.fill(3);
     let path = world.path("00000000000000000000.index");
@@ -650,7 +650,7 @@ fn an_only_replica_keeps_intact_batches_around_a_wrong_leader_epoch() {
         let mut world = World::new();
         let batch = batch(&[NOW], 100);
         for _ in 0..4 {
-            world.log.append(&batch, &How::client(3), NOW).unwrap();
+            world.log.append(&batch, &AppendOptions::client(3), NOW).unwrap();
         }
         let path = world.path("00000000000000000000.log");
         let mut bytes = std::fs::read(&path).unwrap();
@@ -671,7 +671,7 @@ fn a_truncation_notices_a_flipped_bit_that_leaves_a_transaction_open() {
         world.append(&transactional(7, 0, 0)).unwrap();
         world
             .log
-            .append(&marker(7, 0, true), &How::coordinator(0), NOW)
+            .append(&marker(7, 0, true), &AppendOptions::coordinator(0), NOW)
             .unwrap();
         world.fill(3);
         flip(&world.path(&format!("{FIRST}.log")), position, bit);
@@ -687,7 +687,7 @@ fn a_deleted_transaction_index_is_damage_but_a_deleted_offset_index_is_not() {
         world.append(&transactional(7, 0, 0)).unwrap();
         world
             .log
-            .append(&marker(7, 0, false), &How::coordinator(0), NOW)
+            .append(&marker(7, 0, false), &AppendOptions::coordinator(0), NOW)
             .unwrap();
         world.fill(3);
         world.log.close_idle_files();
@@ -741,7 +741,10 @@ fn three_segments_in_one_epoch() -> (World, Known, u64) {
         if offset % 2 == 0 {
             world.log.roll(NOW).unwrap();
         }
-        world.log.append(&batch(&[NOW], 10), &How::client(3), NOW).unwrap();
+        world
+            .log
+            .append(&batch(&[NOW], 10), &AppendOptions::client(3), NOW)
+            .unwrap();
     }
     let (known, size) = (
         Known {
@@ -828,7 +831,10 @@ fn a_leader_epoch_that_is_listed_too_high_is_corrected() {
 fn the_first_batch_of_a_leader_epoch_is_doubtful_if_it_shows_the_previous_one() {
     let (mut world, mut known, size) = three_segments_in_one_epoch();
     for _ in 0..2 {
-        world.log.append(&batch(&[NOW], 10), &How::client(7), NOW).unwrap();
+        world
+            .log
+            .append(&batch(&[NOW], 10), &AppendOptions::client(7), NOW)
+            .unwrap();
     }
     known.extent_at_stop = Some(world.log.current_extent());
     flip(&world.path("00000000000000000004.log"), 2 * size + 15, 4);

@@ -2,7 +2,7 @@
 
 use crate::log::tests::compacting::{compacted, record, spec};
 use crate::log::tests::world::{Known, NOW, TOPIC_ID, World, batch_of, marker, transactional, unverified};
-use crate::log::{How, Log, LogLocation};
+use crate::log::{AppendOptions, Log, LogLocation};
 use bytes::Bytes;
 use ottla_base::record::batch::batches;
 use ottla_base::record::build::BatchSpec;
@@ -266,7 +266,7 @@ fn a_consumer_is_not_told_of_an_aborted_transaction_whose_marker_lies_in_the_gap
     world.append(&transactional(7, 0, 0)).unwrap();
     world
         .log
-        .append(&marker(7, 0, false), &How::coordinator(0), NOW)
+        .append(&marker(7, 0, false), &AppendOptions::coordinator(0), NOW)
         .unwrap();
     let end = world.log.end_offset();
     let file = File::options().write(true).open(world.path("00000000000000000000.log"));
@@ -275,7 +275,7 @@ fn a_consumer_is_not_told_of_an_aborted_transaction_whose_marker_lies_in_the_gap
     world.append(&transactional(8, 0, 0)).unwrap();
     world
         .log
-        .append(&marker(8, 0, false), &How::coordinator(0), NOW)
+        .append(&marker(8, 0, false), &AppendOptions::coordinator(0), NOW)
         .unwrap();
     let slice = world.log.read(1, 1_000, true, world.log.end_offset()).unwrap();
     let aborted = world.log.aborted_in(&slice, 1).unwrap();
@@ -594,7 +594,7 @@ fn a_truncation_that_replays_a_damaged_marker_makes_the_log_doubtful() {
     let marker_at = world.log.size();
     world
         .log
-        .append(&marker(5, 0, true), &How::coordinator(0), NOW)
+        .append(&marker(5, 0, true), &AppendOptions::coordinator(0), NOW)
         .unwrap();
     world.fill(2);
     let file = File::options().write(true).open(world.path("00000000000000000000.log"));
@@ -679,7 +679,7 @@ fn lost_transaction_indexes_are_rebuilt_even_without_producer_snapshots() {
         for is_compacted in [true, false] {
             let mut world = World::with(|settings| settings.batches.compacted = is_compacted);
             world.append(&record(spec(5, 0, true), "a", Some("aborted"))).unwrap();
-            let how = How::coordinator(0);
+            let how = AppendOptions::coordinator(0);
             world.log.append(&marker(5, 0, false), &how, NOW).unwrap();
             world.log.roll(NOW).unwrap();
             world.put("b", Some("behind it"));
@@ -849,7 +849,11 @@ fn a_leader_epoch_that_seems_to_begin_after_the_log_end_is_found_again() {
         world.fill(3);
         world
             .log
-            .append(&batch_of(BatchSpec::default(), &[NOW], 10), &How::client(2), NOW)
+            .append(
+                &batch_of(BatchSpec::default(), &[NOW], 10),
+                &AppendOptions::client(2),
+                NOW,
+            )
             .unwrap();
         let known = world.stop();
         std::fs::write(world.path("leader-epoch-checkpoint"), "0\n2\n0 0\n2 9\n").unwrap();
@@ -1006,7 +1010,7 @@ fn losing_the_segment_with_a_deleted_marker_does_not_reopen_its_transaction() {
         world.log.roll(NOW).unwrap();
         world
             .log
-            .append(&marker(5, 0, true), &How::coordinator(0), NOW)
+            .append(&marker(5, 0, true), &AppendOptions::coordinator(0), NOW)
             .unwrap();
         world.fill(2);
         let log_start = world.log.delete_records(3).unwrap();

@@ -3,7 +3,7 @@
 use crate::log::dirs::Choice;
 use crate::log::replica::half_done;
 use crate::log::tests::world::{NOW, TOPIC_ID, batch, marker, produced, transactional, unverified};
-use crate::log::{Catalogue, Copied, How, LoadReport, Log, LogDirs, LogSettings, Move};
+use crate::log::{AppendOptions, Catalogue, Copied, LoadReport, Log, LogDirs, LogSettings, Move};
 use crate::storage::file_pool::FilePool;
 use crate::storage::meta_properties::MetaProperties;
 use crate::storage::segment::Segment;
@@ -91,7 +91,7 @@ impl Broker {
     fn fill(&self, partition: PartitionId, count: i64) {
         let log = self.dirs.get("t", partition).unwrap();
         for _ in 0..count {
-            log.append(&batch(&[NOW], 100), &How::client(0), NOW).unwrap();
+            log.append(&batch(&[NOW], 100), &AppendOptions::client(0), NOW).unwrap();
         }
         log.advance_high_watermark(log.end_offset());
     }
@@ -285,7 +285,9 @@ fn a_deleted_log_is_gone_at_once_and_its_folder_later() {
     broker.dirs.delete("t", 0, NOW).unwrap();
     assert!(broker.dirs.get("t", 0).is_none());
     assert_eq!(
-        log.append(&batch(&[NOW], 1), &How::client(0), NOW).unwrap_err().code,
+        log.append(&batch(&[NOW], 1), &AppendOptions::client(0), NOW)
+            .unwrap_err()
+            .code,
         ErrorCode::KafkaStorageError
     );
     assert!(!slice.bytes().unwrap().is_empty(), "who reads may finish");
@@ -559,7 +561,7 @@ fn of_two_logs_the_one_on_record_stays_if_they_diverge_and_otherwise_the_one_wit
         broker.move_without_flush();
         let log = broker.dirs.get("t", 0).unwrap();
         log.truncate_to(common, NOW).unwrap();
-        log.append(&batch(&[NOW], 100), &How::client(1), NOW).unwrap();
+        log.append(&batch(&[NOW], 100), &AppendOptions::client(1), NOW).unwrap();
         drop(log);
         let catalogue = OneTopic {
             dir_on_record,
@@ -657,7 +659,8 @@ fn a_copy_replaces_its_log_only_if_few_records_are_left_to_copy() {
     log.set_settings(Arc::default());
     broker.dirs.begin_move(("t", 0), &broker.path("one"), NOW).unwrap();
     for _ in 0..12 {
-        log.append(&batch(&[NOW], 100_000), &How::client(0), NOW).unwrap();
+        log.append(&batch(&[NOW], 100_000), &AppendOptions::client(0), NOW)
+            .unwrap();
     }
     log.advance_high_watermark(22);
     let moving = broker.moving();
@@ -692,7 +695,7 @@ fn moving_a_followers_log_copies_uncommitted_records_and_truncations() {
     let log = broker.dirs.get("t", 0).unwrap();
     log.truncate_to(5, NOW).unwrap();
     for _ in 0..10 {
-        log.append(&batch(&[NOW], 100), &How::client(1), NOW).unwrap();
+        log.append(&batch(&[NOW], 100), &AppendOptions::client(1), NOW).unwrap();
     }
     log.advance_high_watermark(12);
     let bytes = log.read(0, 1 << 20, true, 15).unwrap().bytes().unwrap();
@@ -821,7 +824,8 @@ fn moving_a_log_keeps_a_log_start_offset_inside_a_batch() {
         broker.create(0);
         let log = broker.dirs.get("t", 0).unwrap();
         for _ in 0..4 {
-            log.append(&batch(&[NOW; 3], 100), &How::client(0), NOW).unwrap();
+            log.append(&batch(&[NOW; 3], 100), &AppendOptions::client(0), NOW)
+                .unwrap();
         }
         log.advance_high_watermark(12);
         let delete = || assert_eq!(log.delete_records(4).unwrap(), 4);
@@ -887,7 +891,7 @@ fn a_failing_dir_takes_only_its_own_logs_offline() {
     assert_eq!(lost.len(), 2);
     assert!(
         lost.iter()
-            .all(|log| log.append(&batch(&[NOW], 1), &How::client(0), NOW).is_err())
+            .all(|log| log.append(&batch(&[NOW], 1), &AppendOptions::client(0), NOW).is_err())
     );
     assert_eq!(broker.dirs.all().len(), 2);
     let partition = lost[0].partition();
@@ -1115,7 +1119,9 @@ fn the_folder_of_an_older_topic_with_the_same_name_does_not_count_as_lost() {
     let log = broker
         .dirs
         .get_or_create(("t", 0), older, Choice::FewestLogs, settings(), NOW);
-    log.unwrap().append(&batch(&[NOW], 100), &How::client(0), NOW).unwrap();
+    log.unwrap()
+        .append(&batch(&[NOW], 100), &AppendOptions::client(0), NOW)
+        .unwrap();
     let (_, report) = broker.restart(true);
     assert_eq!((report.strays.len(), report.doubtful), (1, vec![]));
 }
@@ -1188,7 +1194,7 @@ fn a_partition_that_was_never_created_here_does_not_count_as_lost() {
             .dirs
             .get_or_create(("t", 0), older, Choice::FewestLogs, settings(), NOW)
             .unwrap();
-        log.append(&batch(&[NOW], 100), &How::client(0), NOW).unwrap();
+        log.append(&batch(&[NOW], 100), &AppendOptions::client(0), NOW).unwrap();
         log.flush(1, NOW).unwrap();
         broker.without_failure(|dirs| dirs.checkpoint_recovery_points());
         broker.dirs.delete("t", 0, NOW).unwrap();
@@ -1225,7 +1231,7 @@ fn a_copy_drops_records_that_its_log_has_truncated_just_before_a_restart() {
     let log = broker.dirs.get("t", 0).unwrap();
     log.truncate_to(10, NOW).unwrap();
     for _ in 0..15 {
-        log.append(&batch(&[NOW], 50), &How::client(1), NOW).unwrap();
+        log.append(&batch(&[NOW], 50), &AppendOptions::client(1), NOW).unwrap();
     }
     log.advance_high_watermark(log.end_offset());
     let size = log.size();
@@ -1529,7 +1535,7 @@ fn a_held_transaction_takes_no_records_or_markers_but_later_transactions_do() {
             .is_ok()
     };
     let end = |producer| {
-        log.append(&marker(producer, 2, false), &How::coordinator(0), NOW)
+        log.append(&marker(producer, 2, false), &AppendOptions::coordinator(0), NOW)
             .is_ok()
     };
     assert!(write(7, 0, 0));
@@ -1540,9 +1546,9 @@ fn a_held_transaction_takes_no_records_or_markers_but_later_transactions_do() {
     assert!(end(7));
     assert!(write(9, 0, 0));
     log.hold_transactions(true);
-    let from_outside = How {
+    let from_outside = AppendOptions {
         proof: crate::log::Proof::SentFromOutside,
-        ..How::coordinator(0)
+        ..AppendOptions::coordinator(0)
     };
     assert!(!end(9) && log.append(&marker(9, 2, false), &from_outside, NOW).is_ok());
 }
@@ -1552,7 +1558,11 @@ fn a_moved_log_recognizes_the_retry_of_a_deleted_batch() {
     let broker = Broker::start();
     broker.create(0);
     let log = |broker: &Broker| broker.dirs.get("t", 0).unwrap();
-    let send = |broker: &Broker| log(broker).append(&produced(7, 0, 0), &How::client(0), NOW).unwrap();
+    let send = |broker: &Broker| {
+        log(broker)
+            .append(&produced(7, 0, 0), &AppendOptions::client(0), NOW)
+            .unwrap()
+    };
     send(&broker);
     broker.fill(0, 1);
     log(&broker).delete_records(2).unwrap();

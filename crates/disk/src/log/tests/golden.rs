@@ -1,6 +1,6 @@
 //! Files that Apache Kafka 4.3.1 has written, compared with those that this log writes for the same records.
 
-use crate::log::How;
+use crate::log::AppendOptions;
 use crate::log::tests::world::{World, unverified};
 use bytes::Bytes;
 use ottla_base::record::batch::{Batch, batches};
@@ -158,9 +158,9 @@ fn transactions_produce_the_same_files_as_in_kafka() {
     let stored = [bytes(TXN_FIRST_LOG), bytes(TXN_LOG)].concat();
     for batch in batches(&stored) {
         let how = if batch.header.is_control() {
-            How {
+            AppendOptions {
                 transaction_version: 2,
-                ..How::coordinator(0)
+                ..AppendOptions::coordinator(0)
             }
         } else {
             unverified()

@@ -1,7 +1,7 @@
 //! Random changes of bytes, reproducible by a seed: the log must not panic or loop forever, and must accept new
 //! records.
 
-use crate::log::How;
+use crate::log::AppendOptions;
 use crate::log::tests::world::{Known, NOW, World, batch, produced};
 use crate::storage::{epoch_checkpoint, producer_snapshot};
 use bytes::Bytes;
@@ -11,13 +11,13 @@ use ottla_base::record::compress::{Codec, Compression};
 use ottla_base::record::header::{BatchHeader, HEADER_SIZE};
 use ottla_base::record::validate;
 use ottla_base::record::validate::Origin;
-use ottla_base::system::seeded::Chance;
+use ottla_base::system::seeded::SeededRandom;
 
 /// Flips, overwrites, cuts or repeats a few bytes.
-fn spoil(chance: &mut Chance, bytes: &mut Vec<u8>) {
-    for _ in 0..=chance.index(4) {
-        let at = chance.index(bytes.len());
-        match chance.index(6) {
+fn spoil(random: &mut SeededRandom, bytes: &mut Vec<u8>) {
+    for _ in 0..=random.index(4) {
+        let at = random.index(bytes.len());
+        match random.index(6) {
             0 => bytes.truncate(at),
             1 => bytes.extend_from_within(at..),
             2 => bytes
@@ -36,7 +36,7 @@ fn spoil(chance: &mut Chance, bytes: &mut Vec<u8>) {
                 .iter_mut()
                 .skip(at)
                 .take(1)
-                .for_each(|byte| *byte ^= 1 << (chance.0 % 8)),
+                .for_each(|byte| *byte ^= 1 << (random.0 % 8)),
         }
     }
 }
@@ -67,14 +67,14 @@ fn reseal(bytes: Vec<u8>) -> Bytes {
 
 #[test]
 fn corrupt_batches_do_not_cause_a_panic() {
-    let mut chance = Chance(0x5eed);
+    let mut random = SeededRandom(0x5eed);
     let world = World::new();
     let rules = &world.settings.batches;
     for codec in [Codec::None, Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
         let good = sample(codec);
         for round in 0..2_000 {
             let mut bytes = good.to_vec();
-            spoil(&mut chance, &mut bytes);
+            spoil(&mut random, &mut bytes);
             let bytes = if round % 2 == 0 { reseal(bytes) } else { bytes.into() };
             let _ = validate::check_produce(9, &bytes);
             if let Ok(accepted) = validate::validate(&bytes, rules, Origin::Client, "t-0", NOW) {
@@ -99,7 +99,7 @@ fn corrupt_batches_do_not_cause_a_panic() {
 
 #[test]
 fn corrupt_snapshots_and_epoch_checkpoints_do_not_cause_a_panic() {
-    let mut chance = Chance(0xf11e);
+    let mut random = SeededRandom(0xf11e);
     let world = World::new();
     world.append(&produced(5, 0, 0)).unwrap();
     world.log.close(NOW).unwrap();
@@ -107,7 +107,7 @@ fn corrupt_snapshots_and_epoch_checkpoints_do_not_cause_a_panic() {
     for _ in 0..5_000 {
         for good in [&snapshot[..], b"0\n2\n0 0\n3 17\n"] {
             let mut bytes = good.to_vec();
-            spoil(&mut chance, &mut bytes);
+            spoil(&mut random, &mut bytes);
             let _ = producer_snapshot::decode(&bytes);
             let _ = epoch_checkpoint::decode(&bytes);
         }
@@ -117,15 +117,15 @@ fn corrupt_snapshots_and_epoch_checkpoints_do_not_cause_a_panic() {
 #[test]
 fn a_log_with_corrupt_files_still_opens_and_accepts_records() {
     for seed in 1..150 {
-        let mut chance = Chance(seed * 0x9e37_79b9);
+        let mut random = SeededRandom(seed * 0x9e37_79b9);
         let mut world = World::small_segments();
         world.fill(12);
         (0..6).for_each(|sequence| assert!(!world.append(&produced(5, 0, sequence)).unwrap().duplicate));
         let known = world.stop();
         for name in world.names() {
-            if chance.index(3) == 0 {
+            if random.index(3) == 0 {
                 let mut bytes = std::fs::read(world.path(&name)).unwrap();
-                spoil(&mut chance, &mut bytes);
+                spoil(&mut random, &mut bytes);
                 std::fs::write(world.path(&name), bytes).unwrap();
             }
         }
@@ -150,7 +150,10 @@ fn a_log_with_corrupt_files_still_opens_and_accepts_records() {
         let _ = world.log.offset_for_timestamp(NOW);
         let _ = world.log.max_timestamp_offset();
         let end = world.log.end_offset();
-        let appended = world.log.append(&batch(&[NOW], 10), &How::client(7), NOW).unwrap();
+        let appended = world
+            .log
+            .append(&batch(&[NOW], 10), &AppendOptions::client(7), NOW)
+            .unwrap();
         assert_eq!(appended.first_offset, end, "seed {seed}");
         assert_eq!(world.read_from(end).unwrap(), [end], "seed {seed}");
     }

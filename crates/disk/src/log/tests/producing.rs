@@ -1,8 +1,8 @@
 //! Idempotent and transactional producers.
 
-use crate::log::producers::{Judge, Producers, Verdict};
+use crate::log::producers::{Producers, ValidationRules, Verdict};
 use crate::log::tests::world::{NOW, World, batch, marker, produced, transactional};
-use crate::log::{Beginner, How, Proof};
+use crate::log::{AppendOptions, Proof, TxnProducer};
 use crate::storage::producer_snapshot::ProducerEntry;
 use ottla_base::record::batch::Batch;
 use ottla_base::record::retain;
@@ -47,7 +47,9 @@ fn a_batch_is_not_a_duplicate_of_a_batch_in_an_earlier_transaction() {
         world.append(&transactional(5, 0, sequence)).unwrap();
     }
     assert!(world.append(&transactional(5, 0, 1)).unwrap().duplicate);
-    let ended = world.log.append(&marker(5, 0, false), &How::coordinator(0), NOW);
+    let ended = world
+        .log
+        .append(&marker(5, 0, false), &AppendOptions::coordinator(0), NOW);
     ended.unwrap();
     for crashed in [false, true] {
         let again = world.append(&transactional(5, 0, 1));
@@ -117,9 +119,9 @@ fn the_last_stable_offset_waits_until_the_transaction_marker_is_replicated() {
     assert!(world.log.has_ongoing_transaction(5, 0));
     let refused = world.append(&produced(5, 0, 1)).unwrap_err();
     assert_eq!(refused.code, ErrorCode::InvalidTxnState);
-    let how = How {
+    let how = AppendOptions {
         transaction_version: 2,
-        ..How::coordinator(0)
+        ..AppendOptions::coordinator(0)
     };
     world.log.append(&marker(5, 1, false), &how, NOW).unwrap();
     assert_eq!(world.log.last_stable_offset(), 1, "the marker is not replicated yet");
@@ -160,14 +162,14 @@ fn the_transaction_version_decides_which_producer_epochs_a_marker_may_have() {
         world.append(&transactional(5, 2, 0)).unwrap();
         world
             .log
-            .append(&marker(5, 3, true), &How::coordinator(0), NOW)
+            .append(&marker(5, 3, true), &AppendOptions::coordinator(0), NOW)
             .unwrap();
         if open {
             world.append(&transactional(5, 3, 0)).unwrap();
         }
-        let how = How {
+        let how = AppendOptions {
             transaction_version: version,
-            ..How::coordinator(0)
+            ..AppendOptions::coordinator(0)
         };
         let answer = world.log.append(&marker(5, epoch, true), &how, NOW);
         assert_eq!(
@@ -182,9 +184,9 @@ fn the_transaction_version_decides_which_producer_epochs_a_marker_may_have() {
 fn a_hanging_transaction_is_aborted_only_if_its_producer_has_not_continued() {
     let world = World::new();
     let end = |last_offset| {
-        let how = How {
+        let how = AppendOptions {
             proof: Proof::Unchanged(last_offset),
-            ..How::coordinator(0)
+            ..AppendOptions::coordinator(0)
         };
         let ended = world.log.append(&marker(5, 3, false), &how, NOW);
         ended.map(drop).map_err(|refusal| refusal.code)
@@ -206,7 +208,7 @@ fn a_hanging_transaction_is_aborted_only_if_its_producer_has_not_continued() {
 #[test]
 fn offsets_whose_verification_is_late_do_not_join_the_next_transaction() {
     let world = World::new();
-    let beginner = Beginner {
+    let beginner = TxnProducer {
         id: 5,
         epoch: 0,
         first_sequence: -1,
@@ -220,9 +222,9 @@ fn offsets_whose_verification_is_late_do_not_join_the_next_transaction() {
             .unwrap_or_default()
     };
     let write = |batch, proof| {
-        let how = How {
+        let how = AppendOptions {
             proof,
-            ..How::coordinator(0)
+            ..AppendOptions::coordinator(0)
         };
         world.log.append(&batch, &how, NOW).err().map(|refusal| refusal.code)
     };
@@ -238,7 +240,7 @@ fn offsets_whose_verification_is_late_do_not_join_the_next_transaction() {
 fn a_verification_from_before_a_truncation_does_not_count_for_the_next_transaction() {
     let world = World::new();
     world.fill(2);
-    let beginner = Beginner {
+    let beginner = TxnProducer {
         id: 5,
         epoch: 0,
         first_sequence: 0,
@@ -248,9 +250,9 @@ fn a_verification_from_before_a_truncation_does_not_count_for_the_next_transacti
     let late = begin();
     world.log.truncate_to(1, NOW).unwrap();
     for (proof, is_accepted) in [(late, false), (begin(), true)] {
-        let how = How {
+        let how = AppendOptions {
             proof,
-            ..How::client(0)
+            ..AppendOptions::client(0)
         };
         assert_eq!(
             world.log.append(&transactional(5, 0, 0), &how, NOW).is_ok(),
@@ -263,7 +265,7 @@ fn a_verification_from_before_a_truncation_does_not_count_for_the_next_transacti
 fn a_transaction_can_only_begin_with_a_valid_verification() {
     let world = World::new();
     let begin = |epoch, first_sequence, own_epochs| {
-        let beginner = Beginner {
+        let beginner = TxnProducer {
             id: 5,
             epoch,
             first_sequence,
@@ -273,9 +275,9 @@ fn a_transaction_can_only_begin_with_a_valid_verification() {
         proof.map_err(|refusal| refusal.code)
     };
     let write = |epoch, sequence, proof| {
-        let how = How {
+        let how = AppendOptions {
             proof,
-            ..How::client(0)
+            ..AppendOptions::client(0)
         };
         let appended = world.log.append(&transactional(5, epoch, sequence), &how, NOW);
         appended
@@ -283,9 +285,9 @@ fn a_transaction_can_only_begin_with_a_valid_verification() {
             .map_err(|refusal| refusal.code)
     };
     let end = |epoch, transaction_version| {
-        let how = How {
+        let how = AppendOptions {
             transaction_version,
-            ..How::coordinator(0)
+            ..AppendOptions::coordinator(0)
         };
         world.log.append(&marker(5, epoch, true), &how, NOW).unwrap();
     };
@@ -328,7 +330,9 @@ fn a_read_returns_only_aborted_transactions_near_its_range() {
     let world = World::small_segments();
     for round in 0..40 {
         world.append(&transactional(5, 0, round)).unwrap();
-        let ended = world.log.append(&marker(5, 0, false), &How::coordinator(0), NOW);
+        let ended = world
+            .log
+            .append(&marker(5, 0, false), &AppendOptions::coordinator(0), NOW);
         ended.unwrap();
     }
     let end = world.log.end_offset();
@@ -363,7 +367,7 @@ fn a_marker_that_compaction_has_emptied_still_ends_its_transaction() {
         header: retain::emptied(&Batch::parse(&marker).unwrap().header),
         body: &[],
     };
-    let judge = Judge {
+    let judge = ValidationRules {
         origin: None,
         transaction_version: 0,
         proof: Proof::Missing,

@@ -1,6 +1,6 @@
 //! Retention, DeleteRecords, and the deletion of files.
 
-use crate::log::How;
+use crate::log::AppendOptions;
 use crate::log::read::ReadError;
 use crate::log::tests::world::{Known, NOW, World, batch, transactional};
 
@@ -75,7 +75,7 @@ fn retention_by_size_keeps_at_least_retention_bytes() {
 fn retention_removes_nothing_above_the_high_watermark() {
     let mut world = World::small_segments();
     world.fill(3);
-    let how = crate::log::How::client(0);
+    let how = crate::log::AppendOptions::client(0);
     for _ in 0..10 {
         let records = crate::log::tests::world::batch(&[world.now], 100);
         world.log.append(&records, &how, world.now).unwrap();
@@ -208,7 +208,10 @@ fn uncommitted_records_do_not_count_towards_the_size_limit() {
     world.set(|settings| settings.retention_bytes = 2_000);
     world.fill(11);
     for _ in 0..20 {
-        world.log.append(&batch(&[NOW], 100), &How::client(0), NOW).unwrap();
+        world
+            .log
+            .append(&batch(&[NOW], 100), &AppendOptions::client(0), NOW)
+            .unwrap();
     }
     assert_eq!(world.log.apply_retention(NOW).unwrap(), 0);
     world.log.advance_high_watermark(18);

@@ -1,9 +1,9 @@
 //! A log that is copied again falls back on its old segments where the leader's log is damaged.
 
-use crate::log::spares::Room;
+use crate::log::spares::FreeSpace;
 use crate::log::tests::compacting::{compacted, record, spec};
 use crate::log::tests::world::{Known, NOW, World, batch_of, marker, transactional};
-use crate::log::{How, Missed, Undelivered};
+use crate::log::{AppendOptions, Missed, Undelivered};
 use bytes::Bytes;
 use ottla_base::record::batch::Batch;
 use ottla_base::record::build::BatchSpec;
@@ -25,7 +25,7 @@ fn cut_log_with_flipped_byte(at: usize) -> (World, Vec<Bytes>) {
     let batch = batch_of(BatchSpec::default(), &[NOW], 700);
     let mut world = World::with(|settings| settings.segment_bytes = batch.len() as u32 * PER_SEGMENT as u32);
     for _ in 0..COUNT {
-        world.log.append(&batch, &How::client(0), NOW).unwrap();
+        world.log.append(&batch, &AppendOptions::client(0), NOW).unwrap();
     }
     let whole = world.all_batches();
     let segment = world.path("00000000000000000005.log");
@@ -67,7 +67,7 @@ fn spares_that_cannot_add_a_batch_are_not_claimed() {
     assert_eq!(world.log.end_with_spares(0), 15);
 }
 
-fn make_room(world: &World, room: Room) -> Result<(), Rejection> {
+fn make_room(world: &World, room: FreeSpace) -> Result<(), Rejection> {
     world.log.make_room(|| room, &mut world.log.writer())
 }
 
@@ -76,7 +76,7 @@ fn on_a_nearly_full_disk_each_spare_is_deleted_when_the_copy_reaches_it() {
     let (world, whole) = cut_log();
     let mut left = Vec::new();
     for batch in &whole[1..] {
-        make_room(&world, Room::Scarce).unwrap();
+        make_room(&world, FreeSpace::Scarce).unwrap();
         left.push(world.names().iter().filter(|name| name.ends_with(".spare")).count());
         world.log.append_as_follower(batch, 0, NOW).unwrap();
     }
@@ -90,8 +90,8 @@ fn on_a_full_disk_no_spare_is_given_up_for_records_that_are_missing_before_it() 
     let first = world.names().into_iter().filter(|name| name.ends_with(".spare")).min();
     std::fs::remove_file(world.path(&first.unwrap())).unwrap();
     world.restart();
-    assert!(make_room(&world, Room::Scarce).is_ok());
-    assert!(make_room(&world, Room::None).is_err());
+    assert!(make_room(&world, FreeSpace::Scarce).is_ok());
+    assert!(make_room(&world, FreeSpace::None).is_err());
     assert_eq!(world.names().iter().filter(|name| name.ends_with(".spare")).count(), 3);
 }
 
@@ -287,7 +287,7 @@ fn take_transactions_from_spares(meanwhile: impl Fn(&mut World)) {
     for (producer, commit) in [(7, true), (8, false)] {
         world
             .log
-            .append(&marker(producer, 0, commit), &How::coordinator(0), NOW)
+            .append(&marker(producer, 0, commit), &AppendOptions::coordinator(0), NOW)
             .unwrap();
     }
     world.put("later", Some("value"));
@@ -335,13 +335,13 @@ fn a_compacted_log_gets_past_a_damaged_batch_that_claims_too_many_offsets() {
 fn spares_are_kept_while_there_is_room_for_a_few_segments() {
     const MIB: u64 = 1 << 20;
     for (total, free, segment, expected) in [
-        (10_000_000, 10_000, 1_024, Room::Enough),
-        (10_000_000, 5_000, 1_024, Room::Scarce),
-        (10_000, 160, 1, Room::Enough),
-        (10_000, 60, 1, Room::None),
-        (100, 5, 1_024, Room::Enough),
+        (10_000_000, 10_000, 1_024, FreeSpace::Enough),
+        (10_000_000, 5_000, 1_024, FreeSpace::Scarce),
+        (10_000, 160, 1, FreeSpace::Enough),
+        (10_000, 60, 1, FreeSpace::None),
+        (100, 5, 1_024, FreeSpace::Enough),
     ] {
-        let room = Room::of(total * MIB, free * MIB, segment << 20);
+        let room = FreeSpace::of(total * MIB, free * MIB, segment << 20);
         assert_eq!(room, expected, "{free} of {total} MiB");
     }
 }

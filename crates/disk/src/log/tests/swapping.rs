@@ -3,9 +3,9 @@
 use crate::log::tests::compacting::{Free, LIMITS, compacted, record, spec};
 use crate::log::tests::folders::Broker;
 use crate::log::tests::world::{NOW, TOPIC_ID, World, batch, marker};
-use crate::log::{Choice, CleanError, How, LogSettings};
+use crate::log::{AppendOptions, Choice, CleanError, LogSettings};
 use crate::storage::checkpoint;
-use ottla_base::system::seeded::Chance;
+use ottla_base::system::seeded::SeededRandom;
 use ottla_base::types::{Offset, PartitionId};
 use std::sync::Arc;
 
@@ -44,7 +44,7 @@ fn a_crash_between_the_file_renames_of_a_compaction_loses_no_records() {
 fn with_history() -> World {
     let mut world = compacted();
     world.append(&record(spec(5, 0, true), "a", Some("aborted"))).unwrap();
-    let how = How::coordinator(0);
+    let how = AppendOptions::coordinator(0);
     world.log.append(&marker(5, 0, false), &how, NOW).unwrap();
     for offset in 0..30 {
         world.put(&format!("k{}", offset % 3), Some(&"v".repeat(60)));
@@ -66,9 +66,9 @@ fn a_power_failure_between_the_file_renames_of_a_compaction_loses_no_records() {
         // Each step is flushed before the next one begins.
         let flushed = steps.by_ref().take(seed as usize % 3).flatten();
         flushed.for_each(|(from, to)| std::fs::rename(world.path(&from), world.path(&to)).unwrap());
-        let mut chance = Chance(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1);
+        let mut random = SeededRandom(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1);
         let mut survivors = steps.next().unwrap_or_default();
-        survivors.retain(|_| chance.below(2) == 0);
+        survivors.retain(|_| random.below(2) == 0);
         for (from, to) in &survivors {
             std::fs::rename(world.path(from), world.path(to)).unwrap();
         }
@@ -142,7 +142,7 @@ fn fill(broker: &Broker, name: (&str, PartitionId), settings: Arc<LogSettings>) 
         .get_or_create(name, TOPIC_ID, Choice::FewestLogs, settings, NOW);
     let log = made.unwrap();
     for _ in 0..20 {
-        log.append(&batch(&[NOW], 100), &How::client(0), NOW).unwrap();
+        log.append(&batch(&[NOW], 100), &AppendOptions::client(0), NOW).unwrap();
     }
     log.roll(NOW).unwrap();
     log.advance_high_watermark(20);
@@ -296,7 +296,7 @@ fn a_log_is_not_compacted_while_it_moves_to_another_log_dir() {
 fn a_move_to_another_log_dir_fails_at_a_wrong_base_offset() {
     let broker = tables();
     let log = broker.dirs.get("t", 0).unwrap();
-    log.append(&batch(&[NOW], 100), &How::client(0), NOW).unwrap();
+    log.append(&batch(&[NOW], 100), &AppendOptions::client(0), NOW).unwrap();
     log.advance_high_watermark(21);
     super::damage::flip(&log.path().join("00000000000000000020.log"), 7, 1);
     broker.dirs.begin_move(("t", 0), &broker.path("two"), NOW).unwrap();

@@ -1,6 +1,6 @@
 //! Concurrent writers, readers and housekeeping.
 
-use crate::log::How;
+use crate::log::AppendOptions;
 use crate::log::read::ReadError;
 use crate::log::tests::world::{NOW, World, batch, produced};
 use ottla_base::record::batch::batches;
@@ -47,7 +47,10 @@ fn concurrent_readers_see_whole_batches_in_order() {
             .map(|_| {
                 scope.spawn(move || {
                     for _ in 0..400 {
-                        world.log.append(&batch(&[NOW, NOW], 60), &How::client(0), NOW).unwrap();
+                        world
+                            .log
+                            .append(&batch(&[NOW, NOW], 60), &AppendOptions::client(0), NOW)
+                            .unwrap();
                         world.log.advance_high_watermark(world.log.end_offset());
                     }
                 })

@@ -3,7 +3,7 @@
 use crate::log::append::Appended;
 use crate::log::extents::Extent;
 use crate::log::read::ReadError;
-use crate::log::{How, Log, LogLocation, LogSettings, OpenHow, OpenReport, Proof};
+use crate::log::{AppendOptions, Log, LogLocation, LogOpenOptions, LogSettings, OpenReport, Proof};
 use crate::storage::file_pool::FilePool;
 use bytes::Bytes;
 use ottla_base::record::batch::batches;
@@ -28,10 +28,10 @@ pub struct World {
 }
 
 /// A client's batch. Its transaction needs no verification with the coordinator.
-pub fn unverified() -> How {
-    How {
+pub fn unverified() -> AppendOptions {
+    AppendOptions {
         proof: Proof::Waived,
-        ..How::client(0)
+        ..AppendOptions::client(0)
     }
 }
 
@@ -165,7 +165,7 @@ impl World {
     }
 
     pub fn reopen(&mut self, clean: bool, known: Known) -> OpenReport {
-        let how = OpenHow {
+        let how = LogOpenOptions {
             clean,
             recovery_point: known.recovery_point,
             log_start: known.log_start,

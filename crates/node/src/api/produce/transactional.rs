@@ -1,10 +1,10 @@
 //! Checks transactional batches in a Produce request. Requests without such batches skip all of this.
 //!
-//! The transaction coordinator is asked before anything is appended (`handling/enlisting.rs`). The result is a `Proof`
+//! The transaction coordinator is asked before anything is appended (`api_common/txn_verification.rs`). The result is a `Proof`
 //! for each batch, which the log checks when it appends the batch.
 
 use crate::api::produce::{PositionInRequest, Refusal, is_kept_from, meant};
-use crate::handling::enlisting::{Ability, Writer, Written, enlist};
+use crate::api_common::txn_verification::{ProducerSupport, Writer, Written, verify_transaction};
 use crate::replication::transactions::Proof;
 use crate::services::{Coordination, Partitions};
 use crate::session::context::Context;
@@ -15,8 +15,8 @@ use ottla_base::record::validate::Rejection;
 use ottla_base::types::{ErrorCode, ProducerEpoch, ProducerId, Uuid};
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::metadata::{Image, Topic};
-use ottla_schema::produce_request::{PartitionProduceData, ProduceRequest};
-use ottla_schema::writer::Records;
+use ottla_messages::produce_request::{PartitionProduceData, ProduceRequest};
+use ottla_messages::writer::Records;
 use std::sync::Arc;
 
 /// Whether a Produce request contains transactional batches, and of which producer.
@@ -97,9 +97,9 @@ impl Proofs {
             producer_id,
             producer_epoch,
             ability: match cx.prefix.version {
-                ..=10 => Ability::Verify,
-                11 => Ability::VerifyOrAbort,
-                12.. => Ability::Add,
+                ..=10 => ProducerSupport::Verify,
+                11 => ProducerSupport::VerifyOrAbort,
+                12.. => ProducerSupport::Add,
             },
         };
         let (mut places, mut written) = (Vec::new(), Vec::new());
@@ -119,7 +119,7 @@ impl Proofs {
                 }
             }
         }
-        let proven = enlist(coordinators, image, &writer, &written).await;
+        let proven = verify_transaction(coordinators, image, &writer, &written).await;
         Proofs(places.into_iter().zip(proven).collect())
     }
 

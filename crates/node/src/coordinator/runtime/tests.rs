@@ -1,7 +1,7 @@
 use super::*;
 use crate::quorum::testing::{DIRECTORY, Folder};
 use crate::replication::brokers::Brokers;
-use crate::replication::partition::{Follower, Reading, Upto};
+use crate::replication::partition::{FetchIsolation, Follower, ReadRequest};
 use crate::replication::session::FetchPartition;
 use bytes::Bytes;
 use ottla_base::clock::{ManualClock, Uptime};
@@ -12,8 +12,8 @@ use ottla_base::system;
 use ottla_base::types::{NodeId, Uuid};
 use ottla_decisions::metadata;
 use ottla_disk::log::{Log, LogLocation, LogSettings};
-use ottla_schema::wire::DecodeError;
-use ottla_schema::writer::Writer;
+use ottla_messages::wire::DecodeError;
+use ottla_messages::writer::Writer;
 use std::future::Future;
 use std::task::Poll;
 use tokio::task::JoinHandle;
@@ -80,7 +80,7 @@ impl Machine for Sum {
                 .reply(ticket, self.total),
             Ask::AddLater(number) => {
                 let mut decision = Decision::none().reply(ticket, self.total);
-                decision.errands.push(Box::new(move || Ask::Add(number, 0)));
+                decision.jobs.push(Box::new(move || Ask::Add(number, 0)));
                 decision
             }
             Ask::Spin => Decision::none()
@@ -148,13 +148,13 @@ impl Scene {
     async fn with(linger: Linger) -> Scene {
         let folder = Folder::empty();
         let partition = partition(&folder, Uuid::ONE);
-        let maker = Maker {
+        let maker = CoordinatorFactory {
             machine: Box::new(Sum::default),
             world: Box::new(|_| ()),
             compression: Compression::NONE,
             linger,
-            patience: Duration::from_secs(1 << 20),
-            errands: 1,
+            time_limit: Duration::from_secs(1 << 20),
+            jobs: 1,
         };
         let scene = Scene {
             coordinators: Coordinators::new(maker, Arc::new(ManualClock::at(NOW))),
@@ -416,7 +416,10 @@ async fn invalid_records_are_skipped_when_a_coordinator_loads() {
         batch.push(NOW, Some(b""), Some(value), &[]);
     }
     let bytes = batch.finish(Compression::NONE);
-    scene.partition.append_own(&bytes, &How::coordinator(1), NOW).unwrap();
+    scene
+        .partition
+        .append_own(&bytes, &AppendOptions::coordinator(1), NOW)
+        .unwrap();
     scene.lead(2);
     scene.coordinators.elected(scene.partition.clone(), 2);
     assert_eq!(scene.total().await, 3);
@@ -491,7 +494,7 @@ async fn answers_wait_until_all_in_sync_replicas_have_the_records() {
     assert!(!added.is_finished() && !total.is_finished());
     for offset in [0, 1] {
         assert!(!added.is_finished() && !total.is_finished());
-        let reading = Reading {
+        let reading = ReadRequest {
             wanted: FetchPartition {
                 offset,
                 log_start_offset: 0,
@@ -501,7 +504,7 @@ async fn answers_wait_until_all_in_sync_replicas_have_the_records() {
             },
             max_bytes: 1 << 20,
             at_least_one: true,
-            upto: Upto::LogEnd,
+            upto: FetchIsolation::LogEnd,
             any_replica: false,
             follower: Some(Follower {
                 id: 2,

@@ -4,7 +4,7 @@
 //! neither the certificate nor the login of the node, nor ACLs for the node's address. By default it does not use an
 //! open listener either if another one makes clients authenticate: the open one is usually meant only for the brokers.
 
-use crate::monitoring::Watched;
+use crate::monitoring::MonitoredNode;
 use crate::monitoring::http::{Request, Response};
 use crate::monitoring::page::cluster::Cluster;
 use crate::monitoring::page::sessions::Credentials;
@@ -15,11 +15,11 @@ use ottla_base::config::listener::Endpoint;
 use ottla_base::error_code::ErrorCode;
 use ottla_base::json::Json;
 use ottla_base::protocol::principal::Principal;
-use ottla_decisions::auth::authorizer::Asker;
+use ottla_client::client::Client;
+use ottla_client::client::settings::{ClientSettings, Login};
+use ottla_decisions::auth::authorizer::Requester;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::auth::sasl::Mechanism;
-use ottla_remote::client::Client;
-use ottla_remote::client::settings::{ClientSettings, Login};
 use std::net::{Ipv4Addr, ToSocketAddrs};
 use std::sync::Arc;
 use std::time::Duration;
@@ -79,7 +79,7 @@ pub struct Viewer {
     /// `None` if the listener needs no login.
     credentials: Option<Arc<Credentials>>,
     /// The viewer's principal, with the address of the browser.
-    asker: Asker,
+    asker: Requester,
 }
 
 impl Viewer {
@@ -97,7 +97,7 @@ impl Viewer {
         let principal = principal.to_string();
         Viewer {
             credentials,
-            asker: Asker { principal, host },
+            asker: Requester { principal, host },
         }
     }
 
@@ -108,7 +108,7 @@ impl Viewer {
 
 /// The listener through which the page reaches the brokers.
 pub struct Entry<'a> {
-    watched: &'a Watched,
+    watched: &'a MonitoredNode,
     config: Arc<BrokerConfig>,
     listener: &'a str,
     /// That listener on this broker.
@@ -118,7 +118,7 @@ pub struct Entry<'a> {
 
 impl<'a> Entry<'a> {
     /// Chooses by the current configuration. The error tells the viewer why this node has no page.
-    pub fn choose(watched: &'a Watched) -> Result<Entry<'a>, Response> {
+    pub fn choose(watched: &'a MonitoredNode) -> Result<Entry<'a>, Response> {
         let config = watched.services.metadata.config();
         let refuse = |reason| Response::text(403, reason);
         if !config.roles.broker {
@@ -246,7 +246,7 @@ impl<'a> Entry<'a> {
     }
 
     /// Creates a client with the viewer's credentials. It connects with its first request.
-    pub fn connect(&self, viewer: &Viewer, patience: Duration) -> Cluster {
+    pub fn connect(&self, viewer: &Viewer, timeout: Duration) -> Cluster {
         let services = &self.watched.services;
         let mut client = Client::new(ClientSettings {
             bootstrap: vec![self.own.address.clone()],
@@ -255,9 +255,9 @@ impl<'a> Entry<'a> {
             security: self.config.way(self.listener).security().nameless(),
             login: viewer.credentials.as_deref().map(|credentials| self.login(credentials)),
             client_id: "ottla-page".to_owned(),
-            patience,
-            request_patience: patience,
-            connect_patience: CONNECTING,
+            timeout,
+            request_timeout: timeout,
+            connect_timeout: CONNECTING,
         });
         client.know(services.metadata.node_id, self.own.address.clone());
         Cluster::new(client, self.allows(viewer, Operation::Describe, Resource::Cluster))

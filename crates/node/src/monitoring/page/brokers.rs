@@ -1,16 +1,16 @@
 //! The brokers with their disks, the controllers, and the leader of each partition.
 
-use crate::monitoring::Watched;
+use crate::monitoring::MonitoredNode;
 use crate::monitoring::page::cluster::{Cluster, name_of};
 use crate::monitoring::page::{Answer, optional};
 use ottla_base::json::Json;
 use ottla_base::types::NodeId;
-use ottla_schema::describe_log_dirs_response::DescribeLogDirsResult;
-use ottla_schema::metadata_response::MetadataResponseTopic;
+use ottla_messages::describe_log_dirs_response::DescribeLogDirsResult;
+use ottla_messages::metadata_response::MetadataResponseTopic;
 use std::collections::BTreeSet;
 
 /// All brokers, also fenced ones. The page counts their leaders and replicas in `topics`.
-pub async fn list(watched: &Watched, cluster: &mut Cluster) -> Answer {
+pub async fn list(watched: &MonitoredNode, cluster: &mut Cluster) -> Answer {
     let brokers = cluster.client.cluster(true).await?.brokers;
     let serving = brokers.iter().filter(|broker| !broker.is_fenced);
     let dirs = cluster.log_dirs(serving.map(|broker| broker.broker_id).collect()).await;
@@ -52,7 +52,7 @@ fn disk(dir: &DescribeLogDirsResult) -> Json {
 
 /// The controllers, as this node knows them. DescribeQuorum needs the same permission, but would wait in vain just
 /// when there is no active controller.
-fn quorum(watched: &Watched) -> Json {
+fn quorum(watched: &MonitoredNode) -> Json {
     let leader = watched.services.controller.quorum.status().leader;
     let image = watched.services.metadata.image();
     let registered = image.controllers().map(|controller| controller.id);

@@ -9,16 +9,16 @@ use ottla_base::record::build::BatchSpec;
 use ottla_base::record::compress::Compression;
 use ottla_base::record::{BatchBuilder, Codec};
 use ottla_base::types::{NodeId, Timestamp};
-use ottla_remote::client::To;
-use ottla_remote::client::failure::Failure;
-use ottla_remote::client::offsets::{commit, committed};
-use ottla_remote::client::partitions::{EARLIEST, LATEST};
-use ottla_remote::client::producer::partitioner;
-use ottla_schema::create_topics_request::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
-use ottla_schema::create_topics_response::CreateTopicsResponse;
-use ottla_schema::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
-use ottla_schema::produce_response::ProduceResponse;
-use ottla_schema::writer::Records;
+use ottla_client::client::To;
+use ottla_client::client::failure::Failure;
+use ottla_client::client::offsets::{commit, committed};
+use ottla_client::client::partitions::{EARLIEST, LATEST};
+use ottla_client::client::producer::partitioner;
+use ottla_messages::create_topics_request::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
+use ottla_messages::create_topics_response::CreateTopicsResponse;
+use ottla_messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
+use ottla_messages::produce_response::ProduceResponse;
+use ottla_messages::writer::Records;
 use std::collections::BTreeSet;
 
 /// How long a broker may wait for the controller or for followers. It is less than the client waits for the broker.

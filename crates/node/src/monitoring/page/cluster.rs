@@ -5,15 +5,15 @@
 
 use ottla_base::json::Json;
 use ottla_base::types::{NodeId, Offset};
-use ottla_remote::client::Client;
-use ottla_remote::client::failure::Failure;
-use ottla_remote::client::partitions::{TopicPartition, list_offsets};
-use ottla_schema::Message;
-use ottla_schema::describe_log_dirs_request::DescribeLogDirsRequest;
-use ottla_schema::describe_log_dirs_response::{DescribeLogDirsResponse, DescribeLogDirsResult};
-use ottla_schema::list_offsets_request::ListOffsetsRequest;
-use ottla_schema::list_offsets_response::ListOffsetsResponse;
-use ottla_schema::metadata_response::MetadataResponseTopic;
+use ottla_client::client::Client;
+use ottla_client::client::failure::Failure;
+use ottla_client::client::partitions::{TopicPartition, list_offsets};
+use ottla_messages::Message;
+use ottla_messages::describe_log_dirs_request::DescribeLogDirsRequest;
+use ottla_messages::describe_log_dirs_response::{DescribeLogDirsResponse, DescribeLogDirsResult};
+use ottla_messages::list_offsets_request::ListOffsetsRequest;
+use ottla_messages::list_offsets_response::ListOffsetsResponse;
+use ottla_messages::metadata_response::MetadataResponseTopic;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 

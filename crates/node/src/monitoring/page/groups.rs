@@ -10,29 +10,29 @@ use crate::monitoring::page::{Answer, optional};
 use compact_str::CompactString;
 use ottla_base::json::Json;
 use ottla_base::types::NodeId;
-use ottla_remote::client::failure::Failure;
-use ottla_remote::client::partitions::{LATEST, TopicPartition};
-use ottla_schema::Message;
-use ottla_schema::consumer_group_describe_request::ConsumerGroupDescribeRequest;
-use ottla_schema::consumer_group_describe_response::ConsumerGroupDescribeResponse;
-use ottla_schema::consumer_protocol_assignment::ConsumerProtocolAssignment;
-use ottla_schema::describe_groups_request::DescribeGroupsRequest;
-use ottla_schema::describe_groups_response::{DescribeGroupsResponse, DescribedGroupMember};
-use ottla_schema::list_groups_request::ListGroupsRequest;
-use ottla_schema::list_groups_response::{ListGroupsResponse, ListedGroup};
-use ottla_schema::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestGroup};
-use ottla_schema::offset_fetch_response::OffsetFetchResponse;
-use ottla_schema::share_group_describe_request::ShareGroupDescribeRequest;
-use ottla_schema::share_group_describe_response::ShareGroupDescribeResponse;
-use ottla_schema::streams_group_describe_request::StreamsGroupDescribeRequest;
-use ottla_schema::streams_group_describe_response::StreamsGroupDescribeResponse;
-use ottla_schema::wire::Reader;
+use ottla_client::client::failure::Failure;
+use ottla_client::client::partitions::{LATEST, TopicPartition};
+use ottla_messages::Message;
+use ottla_messages::consumer_group_describe_request::ConsumerGroupDescribeRequest;
+use ottla_messages::consumer_group_describe_response::ConsumerGroupDescribeResponse;
+use ottla_messages::consumer_protocol_assignment::ConsumerProtocolAssignment;
+use ottla_messages::describe_groups_request::DescribeGroupsRequest;
+use ottla_messages::describe_groups_response::{DescribeGroupsResponse, DescribedGroupMember};
+use ottla_messages::list_groups_request::ListGroupsRequest;
+use ottla_messages::list_groups_response::{ListGroupsResponse, ListedGroup};
+use ottla_messages::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestGroup};
+use ottla_messages::offset_fetch_response::OffsetFetchResponse;
+use ottla_messages::share_group_describe_request::ShareGroupDescribeRequest;
+use ottla_messages::share_group_describe_response::ShareGroupDescribeResponse;
+use ottla_messages::streams_group_describe_request::StreamsGroupDescribeRequest;
+use ottla_messages::streams_group_describe_response::StreamsGroupDescribeResponse;
+use ottla_messages::wire::Reader;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Last version of OffsetFetch that uses topic names instead of ids.
 const WITH_NAMES: i16 = 9;
 /// Limit for the partitions that are read from the assignments of all classic groups of one coordinator.
-const MOST_ASSIGNED: usize = 100_000;
+const MAX_ASSIGNED: usize = 100_000;
 
 /// Groups by id.
 type Groups = BTreeMap<CompactString, Group>;
@@ -348,7 +348,7 @@ async fn add_classic_members(cluster: &mut Cluster, broker: NodeId, groups: &mut
     }
     let last = DescribeGroupsRequest::LAST_VERSION;
     let answer: Option<DescribeGroupsResponse> = cluster.ask(broker, last, &request).await;
-    let mut room = MOST_ASSIGNED;
+    let mut room = MAX_ASSIGNED;
     for described in answer.into_iter().flat_map(|answer| answer.groups) {
         let Some(group) = groups.get_mut(&described.group_id) else {
             continue;

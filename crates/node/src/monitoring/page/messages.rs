@@ -14,30 +14,30 @@ use ottla_base::error_code::ErrorCode;
 use ottla_base::json::Json;
 use ottla_base::record::{Record, batches};
 use ottla_base::types::{NodeId, Offset, PartitionId, Timestamp};
-use ottla_remote::client::failure::Failure;
-use ottla_remote::client::partitions::{EARLIEST, LATEST, TopicPartition};
-use ottla_schema::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
-use ottla_schema::fetch_response::FetchResponse;
-use ottla_schema::metadata_response::MetadataResponseTopic;
-use ottla_schema::writer::Records;
+use ottla_client::client::failure::Failure;
+use ottla_client::client::partitions::{EARLIEST, LATEST, TopicPartition};
+use ottla_messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
+use ottla_messages::fetch_response::FetchResponse;
+use ottla_messages::metadata_response::MetadataResponseTopic;
+use ottla_messages::writer::Records;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 /// Last version of Fetch that uses topic names instead of ids.
 const WITH_NAMES: i16 = 12;
 /// Maximum number of messages on the page. More would be too many to read.
-const MOST: usize = 500;
+const MAX_MESSAGES: usize = 500;
 /// A page ends once its keys, values and headers have this many bytes. A few compressed batches could otherwise become
 /// hundreds of megabytes.
-const MOST_BYTES: usize = 1 << 20;
+const MAX_BYTES: usize = 1 << 20;
 /// Maximum length of a key or value on the page, in bytes.
-const LONGEST: usize = 16 << 10;
+const MAX_LENGTH: usize = 16 << 10;
 /// Maximum length of the name or value of a header, in bytes.
-const LONGEST_IN_HEADER: usize = 1 << 10;
+const MAX_IN_HEADER: usize = 1 << 10;
 /// Maximum number of headers on the page. A record may have millions.
-const MOST_HEADERS: usize = 32;
+const MAX_HEADERS: usize = 32;
 /// Maximum decompressed size of a batch.
-const LARGEST_BATCH: usize = 16 << 20;
+const MAX_BATCH_BYTES: usize = 16 << 20;
 /// Maximum number of bytes that one request reads from a partition.
 const PIECE: i32 = 256 << 10;
 /// Maximum number of requests for one range of offsets.
@@ -72,7 +72,7 @@ impl Query<'_> {
         Query {
             topic: request.value("topic").unwrap_or_default(),
             partition: number("partition").and_then(|partition| partition.try_into().ok()),
-            count: number("count").map_or(50, |count| count.clamp(1, MOST as i64) as usize),
+            count: number("count").map_or(50, |count| count.clamp(1, MAX_MESSAGES as i64) as usize),
             newest_first: request.value("order") != Some("oldest"),
             offset: number("offset"),
             time: number("time").map(|time| time.max(0)),
@@ -103,15 +103,14 @@ impl Shown {
 
     fn of(partition: PartitionId, record: &Record<'_>) -> Shown {
         let length = |bytes: Option<&[u8]>, longest: usize| bytes.map_or(0, |bytes| bytes.len().min(longest));
-        let headers = record.headers().take(MOST_HEADERS);
-        let headers =
-            headers.map(|(name, value)| length(Some(name), LONGEST_IN_HEADER) + length(value, LONGEST_IN_HEADER));
+        let headers = record.headers().take(MAX_HEADERS);
+        let headers = headers.map(|(name, value)| length(Some(name), MAX_IN_HEADER) + length(value, MAX_IN_HEADER));
         Shown {
             timestamp: record.timestamp,
             partition,
             offset: record.offset,
             json: shown(partition, record),
-            bytes: length(record.key, LONGEST) + length(record.value, LONGEST) + headers.sum::<usize>(),
+            bytes: length(record.key, MAX_LENGTH) + length(record.value, MAX_LENGTH) + headers.sum::<usize>(),
         }
     }
 }
@@ -121,7 +120,7 @@ fn full_page(messages: &[Shown], count: usize) -> Option<usize> {
     let mut bytes = 0;
     (1..).zip(messages).find_map(|(length, message)| {
         bytes += message.bytes;
-        (length >= count || bytes >= MOST_BYTES).then_some(length)
+        (length >= count || bytes >= MAX_BYTES).then_some(length)
     })
 }
 
@@ -293,7 +292,7 @@ impl Source<'_> {
             let before = next;
             for batch in batches(&self.fetch(next).await?) {
                 // Skip unreadable records, so that the page shows the others.
-                let walked = batch.for_each_record(LARGEST_BATCH, |record| {
+                let walked = batch.for_each_record(MAX_BATCH_BYTES, |record| {
                     if !batch.header.is_control() && (next..range.end).contains(&record.offset) {
                         messages.push(Shown::of(self.partition.index, &record));
                     }
@@ -364,19 +363,19 @@ fn fetch(topic: &str, partition: i32, from: Offset) -> FetchRequest {
 /// One record as JSON. Long keys and values are cut off, and `size` has the full length of the value.
 fn shown(partition: i32, record: &Record<'_>) -> Json {
     let header = |(name, value)| {
-        let part = |bytes| text(bytes, LONGEST_IN_HEADER);
+        let part = |bytes| text(bytes, MAX_IN_HEADER);
         Json::List(vec![part(Some(name)), part(value)])
     };
-    let mut headers: Vec<Json> = record.headers().take(MOST_HEADERS + 1).map(header).collect();
-    if let Some(rest) = headers.get_mut(MOST_HEADERS) {
+    let mut headers: Vec<Json> = record.headers().take(MAX_HEADERS + 1).map(header).collect();
+    if let Some(rest) = headers.get_mut(MAX_HEADERS) {
         *rest = Json::List(vec![Json::text("\u{2026}"), Json::text("and more")]);
     }
     Json::of([
         ("partition", Json::number(partition)),
         ("offset", Json::number(record.offset)),
         ("time", Json::number(record.timestamp)),
-        ("key", text(record.key, LONGEST)),
-        ("value", text(record.value, LONGEST)),
+        ("key", text(record.key, MAX_LENGTH)),
+        ("value", text(record.value, MAX_LENGTH)),
         ("size", Json::number(record.value.map_or(0, <[u8]>::len))),
         ("cut", Json::Bool(record.value.is_some_and(is_cut))),
         ("headers", Json::List(headers)),
@@ -385,7 +384,7 @@ fn shown(partition: i32, record: &Record<'_>) -> Json {
 
 /// Whether `text` shows only the beginning of this value.
 fn is_cut(value: &[u8]) -> bool {
-    value.len() > LONGEST || (value.len() > LONGEST / 8 && std::str::from_utf8(value).is_err())
+    value.len() > MAX_LENGTH || (value.len() > MAX_LENGTH / 8 && std::str::from_utf8(value).is_err())
 }
 
 /// Shows a key or value as text, or in hexadecimal if it is not UTF-8.

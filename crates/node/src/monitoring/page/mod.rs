@@ -1,4 +1,4 @@
-//! The web page. `web/` has its HTML, style and scripts, and the modules here serve its data as JSON under `/api/`.
+//! The web page. `http_client/` has its HTML, style and scripts, and the modules here serve its data as JSON under `/api/`.
 //!
 //! Begin with `answer`. For each request, `access` decides who the viewer is and opens an ordinary Kafka client with
 //! that user's password, or without credentials. All data comes through this client (`cluster`), so the brokers apply
@@ -17,7 +17,7 @@ mod sessions;
 mod share_groups;
 mod topics;
 
-use crate::monitoring::Watched;
+use crate::monitoring::MonitoredNode;
 use crate::monitoring::http::{LOGIN, Method, Request, Response};
 use crate::monitoring::page::access::Entry;
 use crate::monitoring::page::sessions::Sessions;
@@ -26,8 +26,8 @@ use ottla_base::error_code::ErrorCode;
 use ottla_base::json::Json;
 use ottla_base::system;
 use ottla_base::system::Lane;
+use ottla_client::client::failure::Failure;
 use ottla_decisions::auth::resource::{Operation, Resource};
-use ottla_remote::client::failure::Failure;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -35,7 +35,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 /// Time limit for a change. The HTTP server closes a connection a second later.
-const LONGEST_WRITE: Duration = Duration::from_secs(9);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(9);
 
 /// Data for the page, or the response that says why there is none.
 type Answer = Result<Json, Response>;
@@ -84,7 +84,7 @@ impl Page {
 }
 
 /// Serves all paths except `/metrics` and `/health`.
-pub async fn answer(watched: Arc<Watched>, request: Request) -> Response {
+pub async fn answer(watched: Arc<MonitoredNode>, request: Request) -> Response {
     if !request.path.starts_with("/api/") {
         return files::find(&request.path).unwrap_or_else(not_found);
     }
@@ -109,7 +109,7 @@ fn not_found() -> Response {
     Response::text(404, "there are /, /metrics and /health\n")
 }
 
-async fn data(watched: &Watched, request: &Request) -> Answer {
+async fn data(watched: &MonitoredNode, request: &Request) -> Answer {
     if !watched.is_open.load(Ordering::Relaxed) {
         return Err(Response::text(503, "This node is starting or stopping."));
     }
@@ -121,7 +121,7 @@ async fn data(watched: &Watched, request: &Request) -> Answer {
             Ok(Json::Null)
         }
         (Method::Post, _) => {
-            let written = timeout(LONGEST_WRITE, write(watched, &entry, request)).await;
+            let written = timeout(WRITE_TIMEOUT, write(watched, &entry, request)).await;
             let written = written.unwrap_or_else(|_| Err(Response::text(503, "The cluster is too slow.")));
             written.map_err(with_unknown_outcome)
         }
@@ -138,7 +138,7 @@ fn with_unknown_outcome(mut failure: Response) -> Response {
     failure
 }
 
-async fn read(watched: &Watched, entry: &Entry<'_>, request: &Request) -> Answer {
+async fn read(watched: &MonitoredNode, entry: &Entry<'_>, request: &Request) -> Answer {
     let viewer = entry.viewer(request)?;
     let mut cluster = entry.connect(&viewer, cluster::READING);
     let name = |name| request.value(name).unwrap_or_default();
@@ -172,7 +172,7 @@ async fn read(watched: &Watched, entry: &Entry<'_>, request: &Request) -> Answer
     found.map(|found| cluster.with_silent_brokers(found))
 }
 
-async fn write(watched: &Watched, entry: &Entry<'_>, request: &Request) -> Answer {
+async fn write(watched: &MonitoredNode, entry: &Entry<'_>, request: &Request) -> Answer {
     let viewer = entry.viewer(request)?;
     if !watched.page.may_write(request) {
         let reason = "This page only reads. With ottla.http.writes=true it may make changes.";

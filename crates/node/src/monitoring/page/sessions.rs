@@ -17,11 +17,11 @@ use tokio::sync::Semaphore;
 /// A session lasts for a working day.
 const LIFETIME_MS: i64 = 8 * 3_600_000;
 /// Maximum number of sessions of one user. Another login ends the oldest one.
-const MOST_PER_USER: usize = 32;
+const MAX_PER_USER: usize = 32;
 /// Maximum number of logins that are checked at once. The listener delays each failure, so this limits how fast
 /// passwords can be guessed, and guessers cannot occupy the whole HTTP server.
-const MOST_LOGINS: usize = 4;
-/// Failed logins from one address are logged once in this time. `MOST_LOGINS` limits how many addresses that can be.
+const MAX_LOGINS: usize = 4;
+/// Failed logins from one address are logged once in this time. `MAX_LOGINS` limits how many addresses that can be.
 const QUIET_MS: i64 = 60_000;
 
 /// The user and the password from the login form.
@@ -43,7 +43,7 @@ impl Default for Sessions {
     fn default() -> Sessions {
         Sessions {
             open: Mutex::default(),
-            logins: Semaphore::new(MOST_LOGINS),
+            logins: Semaphore::new(MAX_LOGINS),
             logged: Mutex::default(),
         }
     }
@@ -53,13 +53,13 @@ impl Sessions {
     /// Begins a session for credentials that a broker has accepted. Returns its token.
     pub fn begin(&self, credentials: Arc<Credentials>, now: Uptime) -> io::Result<String> {
         let mut random = [0; 32];
-        system::fill_by_chance(&mut random)?;
+        system::fill_random(&mut random)?;
         let token: String = random.iter().map(|byte| format!("{byte:02x}")).collect();
         let mut open = self.open.lock();
         open.retain(|_, (_, until)| *until > now);
         let own = open.iter().filter(|(_, (other, _))| other.user == credentials.user);
         let own: Vec<_> = own.map(|(token, (_, until))| (*until, token.clone())).collect();
-        if let Some((_, oldest)) = own.iter().min().filter(|_| own.len() >= MOST_PER_USER) {
+        if let Some((_, oldest)) = own.iter().min().filter(|_| own.len() >= MAX_PER_USER) {
             open.remove(oldest);
         }
         open.insert(token.clone(), (credentials, now + LIFETIME_MS));
@@ -111,7 +111,7 @@ mod tests {
     fn many_logins_end_only_sessions_of_the_same_user() {
         let sessions = Sessions::default();
         let (of_bob, of_alice) = (log_in(&sessions, "bob", 0), log_in(&sessions, "alice", 1));
-        for _ in 0..MOST_PER_USER {
+        for _ in 0..MAX_PER_USER {
             log_in(&sessions, "alice", 2);
         }
         assert!(sessions.find(&of_alice, Uptime(3)).is_none());

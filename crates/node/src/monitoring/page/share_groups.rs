@@ -3,17 +3,17 @@
 use crate::monitoring::page::cluster::Cluster;
 use compact_str::CompactString;
 use ottla_base::types::{NodeId, Offset, Uuid};
+use ottla_client::client::partitions::TopicPartition;
 use ottla_decisions::share::{AVAILABLE, ShareKey};
-use ottla_remote::client::partitions::TopicPartition;
-use ottla_schema::Message;
-use ottla_schema::describe_share_group_offsets_request::{
+use ottla_messages::Message;
+use ottla_messages::describe_share_group_offsets_request::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
 };
-use ottla_schema::describe_share_group_offsets_response::DescribeShareGroupOffsetsResponse;
-use ottla_schema::find_coordinator_request::FindCoordinatorRequest;
-use ottla_schema::find_coordinator_response::FindCoordinatorResponse;
-use ottla_schema::read_share_group_state_request::{PartitionData, ReadShareGroupStateRequest, ReadStateData};
-use ottla_schema::read_share_group_state_response::{ReadShareGroupStateResponse, StateBatch};
+use ottla_messages::describe_share_group_offsets_response::DescribeShareGroupOffsetsResponse;
+use ottla_messages::find_coordinator_request::FindCoordinatorRequest;
+use ottla_messages::find_coordinator_response::FindCoordinatorResponse;
+use ottla_messages::read_share_group_state_request::{PartitionData, ReadShareGroupStateRequest, ReadStateData};
+use ottla_messages::read_share_group_state_response::{ReadShareGroupStateResponse, StateBatch};
 use std::collections::BTreeMap;
 
 /// The key type of FindCoordinator for share partitions.

@@ -1,16 +1,16 @@
 //! The list of topics, and the partitions and the configuration of one topic.
 
-use crate::monitoring::Watched;
+use crate::monitoring::MonitoredNode;
 use crate::monitoring::page::cluster::{Cluster, Offsets, leaders_of, name_of};
 use crate::monitoring::page::{Answer, optional};
 use ottla_base::json::Json;
 use ottla_base::types::NodeId;
-use ottla_remote::client::To;
-use ottla_remote::client::failure::Failure;
-use ottla_remote::client::partitions::{EARLIEST, LATEST, TopicPartition};
-use ottla_schema::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
-use ottla_schema::describe_configs_response::DescribeConfigsResponse;
-use ottla_schema::metadata_response::MetadataResponseTopic;
+use ottla_client::client::To;
+use ottla_client::client::failure::Failure;
+use ottla_client::client::partitions::{EARLIEST, LATEST, TopicPartition};
+use ottla_messages::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
+use ottla_messages::describe_configs_response::DescribeConfigsResponse;
+use ottla_messages::metadata_response::MetadataResponseTopic;
 use std::collections::{BTreeMap, HashSet};
 use std::slice;
 
@@ -148,10 +148,17 @@ async fn configs(cluster: &mut Cluster, name: &str) -> Result<Json, Failure> {
 
 /// Bytes in, bytes out and messages of each topic since this broker started, with the current time. Only includes
 /// topics that the viewer may describe.
-pub async fn traffic(watched: &Watched, cluster: &mut Cluster) -> Answer {
+pub async fn traffic(watched: &MonitoredNode, cluster: &mut Cluster) -> Answer {
     let known = cluster.topics().await?;
     let visible: HashSet<&str> = known.iter().map(name_of).collect();
-    let topics = watched.services.partitions.hosting.brokers.topics.all().into_iter();
+    let topics = watched
+        .services
+        .partitions
+        .replica_manager
+        .brokers
+        .topics
+        .all()
+        .into_iter();
     let topics = topics.filter(|(topic, _)| visible.contains(&**topic));
     let topics = topics.map(|(topic, traffic)| {
         let counts = [&traffic.bytes_in, &traffic.bytes_out, &traffic.messages_in];

@@ -8,13 +8,13 @@ use ottla_decisions::controller::{Caller, MAX_RECORDS_PER_COMMAND};
 use ottla_decisions::metadata::feature;
 use ottla_decisions::raft::entries::{Entry, each_batch};
 use ottla_decisions::raft::snapshot::read_snapshot;
-use ottla_schema::Message;
-use ottla_schema::create_topics_request::{CreatableTopic, CreateTopicsRequest};
-use ottla_schema::no_op_record::NoOpRecord;
-use ottla_schema::remove_topic_record::RemoveTopicRecord;
-use ottla_schema::update_features_request::{FeatureUpdateKey, UpdateFeaturesRequest};
-use ottla_schema::voters_record::VotersRecord;
-use ottla_schema::wire::Reader;
+use ottla_messages::Message;
+use ottla_messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
+use ottla_messages::no_op_record::NoOpRecord;
+use ottla_messages::remove_topic_record::RemoveTopicRecord;
+use ottla_messages::update_features_request::{FeatureUpdateKey, UpdateFeaturesRequest};
+use ottla_messages::voters_record::VotersRecord;
+use ottla_messages::wire::Reader;
 
 fn sign_of_life(_: &Controller, _: &mut Moment<'_>) -> Outcome<()> {
     Outcome::of(vec![NoOpRecord::default().into()], ())

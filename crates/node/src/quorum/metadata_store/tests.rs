@@ -8,11 +8,11 @@ use ottla_decisions::metadata::{MetadataVersion, feature};
 use ottla_decisions::raft::entries::data_batch;
 use ottla_decisions::raft::replica::LogEnd;
 use ottla_decisions::raft::snapshot::SnapshotBuilder;
-use ottla_schema::abort_transaction_record::AbortTransactionRecord;
-use ottla_schema::begin_transaction_record::BeginTransactionRecord;
-use ottla_schema::end_transaction_record::EndTransactionRecord;
-use ottla_schema::feature_level_record::FeatureLevelRecord;
-use ottla_schema::topic_record::TopicRecord;
+use ottla_messages::abort_transaction_record::AbortTransactionRecord;
+use ottla_messages::begin_transaction_record::BeginTransactionRecord;
+use ottla_messages::end_transaction_record::EndTransactionRecord;
+use ottla_messages::feature_level_record::FeatureLevelRecord;
+use ottla_messages::topic_record::TopicRecord;
 use std::path::PathBuf;
 
 const NOW: Timestamp = 1_000;

@@ -2,7 +2,7 @@ use super::*;
 use ottla_base::types::Uuid;
 
 const LAG: i64 = 30_000;
-const TERMS: Terms = Terms {
+const TERMS: IsrSettings = IsrSettings {
     longest_lag_ms: LAG,
     min_isr: 1,
     elr_enabled: true,
@@ -80,7 +80,7 @@ fn a_leader_does_not_commit_alone_while_another_replica_is_eligible() {
     assert_eq!(world.committed(), None);
     assert!(world.leader.check_enough_in_sync(TERMS).is_err());
     // Kafka's controller keeps the list when the feature is turned off.
-    let turned_off = Terms {
+    let turned_off = IsrSettings {
         elr_enabled: false,
         ..TERMS
     };
@@ -91,7 +91,7 @@ fn a_leader_does_not_commit_alone_while_another_replica_is_eligible() {
 
 #[test]
 fn no_record_is_committed_with_fewer_than_min_insync_replicas() {
-    let terms = |min_isr| Terms { min_isr, ..TERMS };
+    let terms = |min_isr| IsrSettings { min_isr, ..TERMS };
     let mut world = World::new(&[1]);
     world.now = world.now + 2 * LAG;
     let committed = |world: &World, min_isr| world.leader.committed(terms(min_isr), &world.active, world.now);
@@ -284,7 +284,7 @@ fn a_replica_that_is_being_added_must_be_close_to_the_end_if_the_high_watermark_
         ..known(&[1], 1)
     };
     world.leader.update(&adding, world.now);
-    let terms = Terms { min_isr: 2, ..TERMS };
+    let terms = IsrSettings { min_isr: 2, ..TERMS };
     for (pause_ms, end, offset, joins) in [(0, 200, 100, false), (2_000, 300, 200, false), (10, 310, 300, true)] {
         world.now = world.now + pause_ms;
         world.leader.appended(end);

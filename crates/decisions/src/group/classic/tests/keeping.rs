@@ -5,7 +5,7 @@ use crate::group::testing::{Driver, INITIAL_DELAY_MS, SESSION_MS, join, protocol
 use bytes::Bytes;
 use ottla_base::machine::Written;
 use ottla_base::types::ErrorCode;
-use ottla_schema::join_group_request::JoinGroupRequest;
+use ottla_messages::join_group_request::JoinGroupRequest;
 
 #[test]
 fn values_that_are_too_large_for_a_record_do_not_break_a_group() {

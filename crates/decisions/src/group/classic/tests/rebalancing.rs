@@ -3,8 +3,8 @@
 use crate::group::Command;
 use crate::group::testing::{Driver, INITIAL_DELAY_MS, REBALANCE_MS, SESSION_MS, client, join, protocols};
 use ottla_base::types::ErrorCode;
-use ottla_schema::join_group_request::JoinGroupRequest;
-use ottla_schema::sync_group_request::SyncGroupRequest;
+use ottla_messages::join_group_request::JoinGroupRequest;
+use ottla_messages::sync_group_request::SyncGroupRequest;
 
 #[test]
 fn members_can_join_a_group_sync_and_leave() {
@@ -400,14 +400,14 @@ fn leave_group_responses_depend_on_the_request_version() {
 #[test]
 fn the_join_timer_does_not_loop_with_a_rebalance_timeout_of_zero() {
     let mut driver = Driver::new();
-    let impatient = |id: &str, instance| JoinGroupRequest {
+    let short_timeouts = |id: &str, instance| JoinGroupRequest {
         rebalance_timeout_ms: 0,
         ..join(id, instance)
     };
-    let stays = driver.join_with(5, impatient("", Some("i")));
-    let id = driver.join_with(5, impatient("", None));
+    let stays = driver.join_with(5, short_timeouts("", Some("i")));
+    let id = driver.join_with(5, short_timeouts("", None));
     let id = driver.joined(id).member_id;
-    let leaves = driver.join_with(5, impatient(&id, None));
+    let leaves = driver.join_with(5, short_timeouts(&id, None));
     driver.sleep(INITIAL_DELAY_MS);
     let (stays, leaves) = (driver.joined(stays), driver.joined(leaves));
     for member in [&leaves, &stays] {

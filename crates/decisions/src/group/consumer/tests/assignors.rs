@@ -152,16 +152,16 @@ fn the_uniform_assignor_balances_members_with_different_subscriptions() {
 #[test]
 fn assignments_are_valid_and_stable_whatever_the_previous_assignment() {
     for seed in 0..300 {
-        let mut chance = SplitMix(seed);
-        let topics: Vec<(u8, i32)> = (1..=chance.below(5) as u8 + 1)
-            .map(|number| (number, chance.below(12) as i32))
+        let mut random = SplitMix(seed);
+        let topics: Vec<(u8, i32)> = (1..=random.below(5) as u8 + 1)
+            .map(|number| (number, random.below(12) as i32))
             .collect();
-        let ids: Vec<String> = (0..chance.below(9) + 1).map(|number| format!("m{number}")).collect();
+        let ids: Vec<String> = (0..random.below(9) + 1).map(|number| format!("m{number}")).collect();
         let all: Vec<u8> = topics.iter().map(|(number, _)| *number).collect();
-        let alike = chance.below(2) == 0;
+        let alike = random.below(2) == 0;
         let wanted: Vec<Vec<u8>> = ids
             .iter()
-            .map(|_| all.iter().copied().filter(|_| alike || chance.below(2) == 0).collect())
+            .map(|_| all.iter().copied().filter(|_| alike || random.below(2) == 0).collect())
             .collect();
         let members: Vec<(&str, &[u8])> = ids
             .iter()
@@ -171,7 +171,7 @@ fn assignments_are_valid_and_stable_whatever_the_previous_assignment() {
         let mut spec = group(&members, &topics);
         // The old target can be anything: partitions with two owners, deleted topics, partitions that never existed.
         for member in &mut spec.members {
-            let any = (0..chance.below(6)).map(|_| (topic(chance.below(7) as u8), chance.below(14) as i32));
+            let any = (0..random.below(6)).map(|_| (topic(random.below(7) as u8), random.below(14) as i32));
             let mut target = Partitions::new();
             any.for_each(|(id, index)| target.change(id, |partitions| partitions.extend([index])));
             member.target = Arc::new(target);

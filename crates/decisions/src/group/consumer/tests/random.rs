@@ -3,11 +3,11 @@
 //! The model knows nothing of epochs or targets. It knows only which client reads which partition, and that no two
 //! clients may read the same one.
 
-use crate::group::consumer::testing::{House, beat};
+use crate::group::consumer::testing::{GroupHarness, beat};
 use crate::group::membership::GroupState;
 use ottla_base::system::seeded::SplitMix;
 use ottla_base::types::Uuid;
-use ottla_schema::consumer_group_heartbeat_request::{ConsumerGroupHeartbeatRequest, TopicPartitions};
+use ottla_messages::consumer_group_heartbeat_request::{ConsumerGroupHeartbeatRequest, TopicPartitions};
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Clone, Default)]
@@ -24,28 +24,28 @@ struct Reader {
     says_all: bool,
 }
 
-struct Story {
-    house: House,
-    chance: SplitMix,
+struct Scenario {
+    harness: GroupHarness,
+    random: SplitMix,
     readers: BTreeMap<String, Reader>,
     away: Vec<Reader>,
     topics: Vec<(String, Uuid, i32)>,
     born: usize,
 }
 
-impl Story {
-    fn new(seed: u64) -> Story {
-        let mut chance = SplitMix(seed);
-        let interval = ["0", "1000", "5000"][chance.below(3)];
-        let mut house = House::new(&[("group.consumer.assignment.interval.ms", interval)]);
+impl Scenario {
+    fn new(seed: u64) -> Scenario {
+        let mut random = SplitMix(seed);
+        let interval = ["0", "1000", "5000"][random.below(3)];
+        let mut harness = GroupHarness::new(&[("group.consumer.assignment.interval.ms", interval)]);
         let mut topics = Vec::new();
         for name in ["ta", "tb", "tc"] {
-            let count = chance.below(6) + 1;
-            topics.push((name.to_owned(), house.cluster.topic(name, count), count as i32));
+            let count = random.below(6) + 1;
+            topics.push((name.to_owned(), harness.cluster.topic(name, count), count as i32));
         }
-        Story {
-            house,
-            chance,
+        Scenario {
+            harness,
+            random,
             readers: BTreeMap::new(),
             away: Vec::new(),
             topics,
@@ -54,7 +54,7 @@ impl Story {
     }
 
     fn step(&mut self) {
-        match self.chance.below(40) {
+        match self.random.below(40) {
             0..=3 => self.arrive(),
             4 => self.depart(),
             5 => self.change_mind(),
@@ -69,13 +69,13 @@ impl Story {
     }
 
     fn wish(&mut self) -> (Vec<String>, Option<String>) {
-        let regex = ["t.*", "t[ab]", "none"][self.chance.below(3)].to_owned();
+        let regex = ["t.*", "t[ab]", "none"][self.random.below(3)].to_owned();
         let names = ["ta", "tb", "tc", "td"]
             .into_iter()
-            .filter(|_| self.chance.below(2) == 0)
+            .filter(|_| self.random.below(2) == 0)
             .map(str::to_owned);
         let names: Vec<String> = names.collect();
-        match self.chance.below(4) {
+        match self.random.below(4) {
             0 => (Vec::new(), Some(regex)),
             1 => (names, Some(regex)),
             _ => (names, None),
@@ -88,14 +88,14 @@ impl Story {
         }
         self.born += 1;
         let id = format!("m{}", self.born);
-        let mut reader = match self.chance.below(2) {
+        let mut reader = match self.random.below(2) {
             0 => self.away.pop().unwrap_or_default(),
             _ => Reader::default(),
         };
         if reader.instance.is_none() {
             (reader.topics, reader.regex) = self.wish();
-            reader.assignor = [None, Some("uniform"), Some("range")][self.chance.below(3)];
-            reader.instance = (self.chance.below(3) == 0).then(|| format!("i{}", self.born));
+            reader.assignor = [None, Some("uniform"), Some("range")][self.random.below(3)];
+            reader.instance = (self.random.below(3) == 0).then(|| format!("i{}", self.born));
         }
         reader.epoch = 0;
         reader.reads.clear();
@@ -110,13 +110,13 @@ impl Story {
         let Some(mut reader) = self.readers.remove(&id) else {
             return;
         };
-        let stays_known = reader.instance.is_some() && self.chance.below(2) == 0;
+        let stays_known = reader.instance.is_some() && self.random.below(2) == 0;
         let epoch = if stays_known { -2 } else { -1 };
         let request = ConsumerGroupHeartbeatRequest {
             instance_id: reader.instance.as_deref().map(Into::into),
             ..beat(&id, epoch)
         };
-        let _ = self.house.send(&request);
+        let _ = self.harness.send(&request);
         reader.reads.clear();
         self.away.extend(stays_known.then_some(reader));
     }
@@ -133,20 +133,20 @@ impl Story {
     }
 
     fn change_topics(&mut self) {
-        let place = self.chance.below(self.topics.len());
+        let place = self.random.below(self.topics.len());
         let (name, id, count) = self.topics[place].clone();
-        match self.chance.below(4) {
+        match self.random.below(4) {
             0 => {
-                self.house.cluster.delete(id);
-                let id = self.house.cluster.topic(&name, 2);
+                self.harness.cluster.delete(id);
+                let id = self.harness.cluster.topic(&name, 2);
                 self.topics[place] = (name, id, 2);
             }
             1 if self.topics.len() < 4 => {
-                let id = self.house.cluster.topic("td", 3);
+                let id = self.harness.cluster.topic("td", 3);
                 self.topics.push(("td".to_owned(), id, 3));
             }
             _ => {
-                self.house.cluster.partition(id, count, &[1]);
+                self.harness.cluster.partition(id, count, &[1]);
                 self.topics[place].2 += 1;
             }
         }
@@ -155,42 +155,42 @@ impl Story {
     /// Loading the log must give the same group, no matter how much was compacted and in which order the records
     /// remain.
     fn reload(&mut self) {
-        let end = self.house.log.len();
-        let place = self.chance.below(end + 1);
-        let mut shuffled = self.house.compacted(end);
+        let end = self.harness.log.len();
+        let place = self.random.below(end + 1);
+        let mut shuffled = self.harness.compacted(end);
         for place in (1..shuffled.len()).rev() {
-            shuffled.swap(place, self.chance.below(place + 1));
+            shuffled.swap(place, self.random.below(place + 1));
         }
-        for records in [&shuffled, &self.house.compacted(place), &self.house.log] {
-            let group = House::loaded(records);
-            assert_eq!(group.hard_state(), self.house.group.hard_state());
-            assert!(group.same_index(&self.house.group));
+        for records in [&shuffled, &self.harness.compacted(place), &self.harness.log] {
+            let group = GroupHarness::loaded(records);
+            assert_eq!(group.hard_state(), self.harness.group.hard_state());
+            assert!(group.same_index(&self.harness.group));
         }
-        let mut loaded = House::loaded(&self.house.compacted(end));
-        assert_eq!(loaded.hard_state(), self.house.group.hard_state());
-        let world = self.house.world();
-        self.house.timers = loaded
+        let mut loaded = GroupHarness::loaded(&self.harness.compacted(end));
+        assert_eq!(loaded.hard_state(), self.harness.group.hard_state());
+        let world = self.harness.world();
+        self.harness.timers = loaded
             .loaded(&world)
             .into_iter()
             .filter_map(|(timer, due)| Some((timer, due?)))
             .collect();
-        self.house.group = loaded;
+        self.harness.group = loaded;
     }
 
     fn sleep(&mut self, ms: usize) {
-        let ms = self.chance.below(ms);
-        self.house.sleep(ms as i64);
+        let ms = self.random.below(ms);
+        self.harness.sleep(ms as i64);
     }
 
     fn talk(&mut self) {
         let Some(id) = self.any() else { return };
-        let lost = self.chance.below(8) == 0;
+        let lost = self.random.below(8) == 0;
         self.send(&id, lost);
         self.sleep(700);
     }
 
     fn any(&mut self) -> Option<String> {
-        let place = self.chance.below(self.readers.len().max(1));
+        let place = self.random.below(self.readers.len().max(1));
         self.readers.keys().nth(place).cloned()
     }
 
@@ -200,7 +200,7 @@ impl Story {
         };
         // The client may need several heartbeats to stop reading revoked partitions. It starts with new ones only after
         // that.
-        if self.chance.below(3) > 0 || reader.epoch == 0 {
+        if self.random.below(3) > 0 || reader.epoch == 0 {
             let reads: BTreeSet<_> = reader.reads.intersection(&reader.told).copied().collect();
             reader.says_all |= reads != reader.reads;
             reader.reads = reads;
@@ -224,7 +224,7 @@ impl Story {
             request.server_assignor = reader.assignor.map(Into::into);
             request.topic_partitions = Some(owned.collect());
         }
-        match self.house.send(&request) {
+        match self.harness.send(&request) {
             Ok(_) if lost => reader.says_all = true,
             Ok(answer) => {
                 reader.epoch = answer.member_epoch;
@@ -254,7 +254,7 @@ impl Story {
     /// Removed members stop reading. Sessions are long enough for them to notice in time.
     fn notice_fenced(&mut self) {
         for (id, reader) in &mut self.readers {
-            if self.house.group.member(id).is_none() {
+            if self.harness.group.member(id).is_none() {
                 reader.reads.clear();
                 reader.told.clear();
             }
@@ -264,7 +264,7 @@ impl Story {
     fn check(&self) {
         let mut seen = BTreeMap::new();
         for (id, reader) in &self.readers {
-            if self.house.group.member(id).is_none() {
+            if self.harness.group.member(id).is_none() {
                 continue;
             }
             for partition in &reader.reads {
@@ -273,7 +273,7 @@ impl Story {
             }
         }
         let mut held = BTreeSet::new();
-        for member in self.house.group.members() {
+        for member in self.harness.group.members() {
             for partition in member.standing.all_held() {
                 assert!(held.insert(partition), "{partition:?} is held twice");
             }
@@ -282,21 +282,21 @@ impl Story {
 
     /// Without further changes, all members reach their target assignment.
     fn settle(&mut self, seed: u64) {
-        self.house.sleep(60_000);
+        self.harness.sleep(60_000);
         self.notice_fenced();
         for round in 0..60 {
             let ids: Vec<String> = self.readers.keys().cloned().collect();
             ids.iter().for_each(|id| self.send(id, false));
             self.notice_fenced();
-            self.house.sleep(2_000);
-            if round > 15 && self.house.group.state() == GroupState::Stable {
+            self.harness.sleep(2_000);
+            if round > 15 && self.harness.group.state() == GroupState::Stable {
                 break;
             }
         }
         if self.readers.is_empty() {
             return;
         }
-        assert_eq!(self.house.group.state(), GroupState::Stable, "seed {seed}");
+        assert_eq!(self.harness.group.state(), GroupState::Stable, "seed {seed}");
         let mut read: BTreeMap<(Uuid, i32), String> = BTreeMap::new();
         for (id, reader) in &self.readers {
             assert_eq!(reader.reads, reader.told, "seed {seed}");
@@ -321,10 +321,10 @@ impl Story {
                 );
             }
         }
-        let log = self.house.log.len();
+        let log = self.harness.log.len();
         let ids: Vec<String> = self.readers.keys().cloned().collect();
         ids.iter().for_each(|id| self.send(id, false));
-        assert_eq!(self.house.log.len(), log, "seed {seed}: at rest nothing is written");
+        assert_eq!(self.harness.log.len(), log, "seed {seed}: at rest nothing is written");
     }
 }
 
@@ -340,11 +340,11 @@ fn wants(reader: &Reader, name: &str) -> bool {
 #[test]
 fn consumer_groups_stabilize_and_never_assign_a_partition_twice() {
     for seed in 0..60 {
-        let mut story = Story::new(seed);
+        let mut scenario = Scenario::new(seed);
         for _ in 0..300 {
-            story.step();
+            scenario.step();
         }
-        story.reload();
-        story.settle(seed);
+        scenario.reload();
+        scenario.settle(seed);
     }
 }

@@ -1,14 +1,14 @@
 //! Measures a group of 10,000 members: `cargo test --release -- --ignored --nocapture a_group_with_10000_members`.
 
-use crate::group::consumer::testing::{House, beat, join, owning};
+use crate::group::consumer::testing::{GroupHarness, beat, join, owning};
 use crate::group::membership::GroupState;
 use ottla_base::system::Instant;
 
 /// Measures joins, heartbeats without news, and a member that leaves.
 fn measure(members: usize, partitions: usize, mixed: bool) {
-    let mut house = House::new(&[("group.consumer.assignment.interval.ms", "1000")]);
+    let mut harness = GroupHarness::new(&[("group.consumer.assignment.interval.ms", "1000")]);
     for topic in 0..10 {
-        house.cluster.topic(&format!("t{topic}"), partitions / 10);
+        harness.cluster.topic(&format!("t{topic}"), partitions / 10);
     }
     let ids: Vec<String> = (0..members)
         .map(|number| format!("consumer-member-with-a-long-id-{number:06}"))
@@ -23,36 +23,36 @@ fn measure(members: usize, partitions: usize, mixed: bool) {
     };
     let started = Instant::now();
     for (place, id) in ids.iter().enumerate() {
-        house.send(&join(id, &wanted(place))).unwrap();
+        harness.send(&join(id, &wanted(place))).unwrap();
     }
     let joined = started.elapsed();
-    house.now += 1000;
+    harness.now += 1000;
     let started = Instant::now();
-    let epoch = house.group.member(&ids[0]).unwrap().epoch();
-    house.send(&owning(&ids[0], epoch, &[])).unwrap();
+    let epoch = harness.group.member(&ids[0]).unwrap().epoch();
+    harness.send(&owning(&ids[0], epoch, &[])).unwrap();
     let assigned = started.elapsed();
     let started = Instant::now();
     for _ in 0..3 {
         for id in &ids {
-            let epoch = house.group.member(id).unwrap().epoch();
-            house.send(&owning(id, epoch, &[])).unwrap();
+            let epoch = harness.group.member(id).unwrap().epoch();
+            harness.send(&owning(id, epoch, &[])).unwrap();
         }
     }
     let settled = started.elapsed();
-    assert_eq!(house.group.state(), GroupState::Stable);
+    assert_eq!(harness.group.state(), GroupState::Stable);
     let started = Instant::now();
     for id in &ids {
-        let epoch = house.group.member(id).unwrap().epoch();
-        house.send(&beat(id, epoch)).unwrap();
+        let epoch = harness.group.member(id).unwrap().epoch();
+        harness.send(&beat(id, epoch)).unwrap();
     }
     let quiet = started.elapsed();
     let started = Instant::now();
-    let loaded = House::loaded(&house.compacted(house.log.len()));
+    let loaded = GroupHarness::loaded(&harness.compacted(harness.log.len()));
     let loading = started.elapsed();
     assert_eq!(loaded.members().count(), members);
     let started = Instant::now();
     for id in &ids {
-        house.send(&beat(id, -1)).unwrap();
+        harness.send(&beat(id, -1)).unwrap();
     }
     let left = started.elapsed();
     println!(

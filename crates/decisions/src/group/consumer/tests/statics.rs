@@ -2,13 +2,13 @@
 //! protocol.
 
 use crate::group::consumer::member::MemberInfo;
-use crate::group::consumer::testing::{House, beat, given, join};
+use crate::group::consumer::testing::{GroupHarness, beat, given, join};
 use crate::group::membership::Committer;
 use crate::group::records::Record;
 use bytes::Bytes;
 use ottla_base::types::ErrorCode;
-use ottla_schema::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
-use ottla_schema::consumer_group_member_metadata_value::{ClassicMemberMetadata, ClassicProtocol};
+use ottla_messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
+use ottla_messages::consumer_group_member_metadata_value::{ClassicMemberMetadata, ClassicProtocol};
 use std::collections::BTreeMap;
 
 fn fixed(request: ConsumerGroupHeartbeatRequest) -> ConsumerGroupHeartbeatRequest {
@@ -20,59 +20,62 @@ fn fixed(request: ConsumerGroupHeartbeatRequest) -> ConsumerGroupHeartbeatReques
 
 #[test]
 fn a_member_that_returns_with_its_instance_id_gets_its_assignment_back() {
-    let mut house = House::new(&[]);
-    let topic = house.cluster.topic("t", 2);
-    house.send(&fixed(join("a", &["t"]))).unwrap();
-    house.send(&join("z", &["t"])).unwrap();
-    let refused = house.send(&fixed(join("b", &["t"]))).unwrap_err();
+    let mut harness = GroupHarness::new(&[]);
+    let topic = harness.cluster.topic("t", 2);
+    harness.send(&fixed(join("a", &["t"]))).unwrap();
+    harness.send(&join("z", &["t"])).unwrap();
+    let refused = harness.send(&fixed(join("b", &["t"]))).unwrap_err();
     assert_eq!(refused.error, ErrorCode::UnreleasedInstanceId);
     assert_eq!(
         refused.message,
         "Static member b with instance id i cannot join the group because the instance id is owned by a member."
     );
-    let refused = house.send(&fixed(beat("b", 2))).unwrap_err();
+    let refused = harness.send(&fixed(beat("b", 2))).unwrap_err();
     assert_eq!(refused.error, ErrorCode::FencedInstanceId);
     assert_eq!(
         refused.message,
         "Static member b with instance id i was fenced by member a."
     );
-    let answer = house.send(&fixed(beat("a", -2))).unwrap();
+    let answer = harness.send(&fixed(beat("a", -2))).unwrap();
     assert_eq!((answer.member_epoch, answer.heartbeat_interval_ms), (-2, 0));
     // No other member gets the partitions of the static member.
-    assert_eq!(given(&house.send(&beat("z", 3)).unwrap()), None);
-    let answer = house.send(&fixed(join("b", &["t"]))).unwrap();
+    assert_eq!(given(&harness.send(&beat("z", 3)).unwrap()), None);
+    let answer = harness.send(&fixed(join("b", &["t"]))).unwrap();
     assert_eq!((answer.member_epoch, given(&answer)), (3, Some(vec![(topic, vec![0])])));
-    assert!(house.group.member("a").is_none());
-    assert_eq!(given(&house.send(&beat("z", 3)).unwrap()), Some(vec![(topic, vec![1])]));
+    assert!(harness.group.member("a").is_none());
+    assert_eq!(
+        given(&harness.send(&beat("z", 3)).unwrap()),
+        Some(vec![(topic, vec![1])])
+    );
     // The session timeout of the old member id does not affect the new one.
-    house.sleep(40_000);
-    house.send(&fixed(beat("b", 3))).unwrap();
-    house.send(&beat("z", 3)).unwrap();
-    house.sleep(10_000);
-    assert_eq!(house.group.members().count(), 2);
+    harness.sleep(40_000);
+    harness.send(&fixed(beat("b", 3))).unwrap();
+    harness.send(&beat("z", 3)).unwrap();
+    harness.sleep(10_000);
+    assert_eq!(harness.group.members().count(), 2);
 }
 
 #[test]
 fn absent_static_members_are_removed_after_the_session_timeout() {
-    let mut house = House::new(&[]);
-    house.cluster.topic("t", 1);
-    house.send(&fixed(join("a", &["t"]))).unwrap();
-    house.send(&fixed(beat("a", -2))).unwrap();
-    house.sleep(45_000);
-    assert!(house.group.is_empty());
-    let gone = house.send(&fixed(beat("a", -2))).unwrap_err();
+    let mut harness = GroupHarness::new(&[]);
+    harness.cluster.topic("t", 1);
+    harness.send(&fixed(join("a", &["t"]))).unwrap();
+    harness.send(&fixed(beat("a", -2))).unwrap();
+    harness.sleep(45_000);
+    assert!(harness.group.is_empty());
+    let gone = harness.send(&fixed(beat("a", -2))).unwrap_err();
     assert_eq!(
         (gone.error, gone.message.as_str()),
         (ErrorCode::UnknownMemberId, "Instance id i is unknown.")
     );
-    house.send(&fixed(join("b", &["t"]))).unwrap();
-    house.send(&fixed(beat("b", -1))).unwrap();
-    assert!(house.group.is_empty());
+    harness.send(&fixed(join("b", &["t"]))).unwrap();
+    harness.send(&fixed(beat("b", -1))).unwrap();
+    assert!(harness.group.is_empty());
 }
 
 /// Rewrites the member's record as Kafka writes it for a member that uses the classic protocol.
-fn make_classic(house: &mut House, id: &str) {
-    let records: Vec<Record> = house
+fn make_classic(harness: &mut GroupHarness, id: &str) {
+    let records: Vec<Record> = harness
         .log
         .iter()
         .filter(|record| matches!(record, Record::ConsumerMember(..)))
@@ -90,25 +93,25 @@ fn make_classic(house: &mut House, id: &str) {
                 }],
             });
             let record = Record::ConsumerMember(key, Some(value));
-            house.group.apply(&record);
-            house.log.push(record);
+            harness.group.apply(&record);
+            harness.log.push(record);
         }
     }
 }
 
 #[test]
 fn classic_members_keep_their_metadata_until_they_use_the_consumer_protocol() {
-    let mut house = House::new(&[]);
-    let topic = house.cluster.topic("t", 2);
-    house.send(&fixed(join("a", &["t"]))).unwrap();
-    house.send(&join("z", &["t"])).unwrap();
-    make_classic(&mut house, "a");
-    let loaded = House::loaded(&house.log);
-    assert_eq!(loaded.hard_state(), house.group.hard_state());
+    let mut harness = GroupHarness::new(&[]);
+    let topic = harness.cluster.topic("t", 2);
+    harness.send(&fixed(join("a", &["t"]))).unwrap();
+    harness.send(&join("z", &["t"])).unwrap();
+    make_classic(&mut harness, "a");
+    let loaded = GroupHarness::loaded(&harness.log);
+    assert_eq!(loaded.hard_state(), harness.group.hard_state());
     let member = loaded.member("a").unwrap();
     assert_eq!(MemberInfo::from_record(&member.about.to_record()), *member.about);
-    let world = house.world();
-    let described = house.group.describe(&world);
+    let world = harness.world();
+    let described = harness.group.describe(&world);
     let kinds: BTreeMap<_, _> = described
         .members
         .iter()
@@ -116,7 +119,7 @@ fn classic_members_keep_their_metadata_until_they_use_the_consumer_protocol() {
         .collect();
     assert_eq!(kinds, BTreeMap::from([("a", 0), ("z", 1)]));
     assert_eq!(
-        house.group.may_fetch(Some("a"), 9).unwrap_err().error,
+        harness.group.may_fetch(Some("a"), 9).unwrap_err().error,
         ErrorCode::IllegalGeneration
     );
     let committer = Committer {
@@ -126,14 +129,14 @@ fn classic_members_keep_their_metadata_until_they_use_the_consumer_protocol() {
         is_transactional: false,
         api_version: 8,
     };
-    let ahead = house.group.may_commit(&committer).unwrap_err();
+    let ahead = harness.group.may_commit(&committer).unwrap_err();
     assert_eq!(ahead.error, ErrorCode::IllegalGeneration);
     assert_eq!(
         ahead.message,
         "Received generation id 9 is newer than current member epoch 2."
     );
     // A member with the same instance id and the new protocol can take over before the classic member has left.
-    let answer = house.send(&fixed(join("b", &["t"]))).unwrap();
+    let answer = harness.send(&fixed(join("b", &["t"]))).unwrap();
     assert_eq!((answer.member_epoch, given(&answer)), (3, Some(vec![(topic, vec![0])])));
-    assert!(!house.group.member("b").unwrap().is_classic());
+    assert!(!harness.group.member("b").unwrap().is_classic());
 }

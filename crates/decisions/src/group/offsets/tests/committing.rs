@@ -6,16 +6,16 @@ use crate::group::testing::{Driver, client, commit, join, protocols};
 use crate::group::{Command, Reply, Stability};
 use ottla_base::machine::{Machine, Written};
 use ottla_base::types::{ErrorCode, Uuid};
-use ottla_schema::consumer_group_metadata_key::ConsumerGroupMetadataKey;
-use ottla_schema::consumer_group_metadata_value::ConsumerGroupMetadataValue;
-use ottla_schema::group_metadata_key::GroupMetadataKey;
-use ottla_schema::join_group_request::JoinGroupRequest;
-use ottla_schema::offset_commit_request::{OffsetCommitRequest, OffsetCommitRequestPartition};
-use ottla_schema::offset_delete_request::{
+use ottla_messages::consumer_group_metadata_key::ConsumerGroupMetadataKey;
+use ottla_messages::consumer_group_metadata_value::ConsumerGroupMetadataValue;
+use ottla_messages::group_metadata_key::GroupMetadataKey;
+use ottla_messages::join_group_request::JoinGroupRequest;
+use ottla_messages::offset_commit_request::{OffsetCommitRequest, OffsetCommitRequestPartition};
+use ottla_messages::offset_delete_request::{
     OffsetDeleteRequest, OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
 };
-use ottla_schema::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
-use ottla_schema::offset_fetch_response::OffsetFetchResponsePartitions;
+use ottla_messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
+use ottla_messages::offset_fetch_response::OffsetFetchResponsePartitions;
 use std::sync::Arc;
 
 const DAY_MS: i64 = 24 * 60 * 60 * 1000;
@@ -385,7 +385,7 @@ fn too_large_offset_commits_are_refused_and_large_cleanups_are_split() {
     let mut cluster = crate::metadata::testing::Cluster::default();
     cluster.topic_with_id("t", Uuid::ONE, &[&[1][..]; 1_000]);
     cluster.topic_with_id("__consumer_offsets", Uuid([9; 16]), &[&[1]]);
-    cluster.write(ottla_schema::config_record::ConfigRecord {
+    cluster.write(ottla_messages::config_record::ConfigRecord {
         resource_type: 2,
         resource_name: "__consumer_offsets".into(),
         name: "compression.type".into(),

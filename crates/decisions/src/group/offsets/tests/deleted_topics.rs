@@ -8,9 +8,9 @@ use crate::group::testing::{Driver, commit};
 use crate::group::{Command, Stability};
 use ottla_base::machine::{Machine, Written};
 use ottla_base::types::{ErrorCode, Uuid};
-use ottla_schema::offset_commit_key::OffsetCommitKey;
-use ottla_schema::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
-use ottla_schema::offset_commit_value::OffsetCommitValue;
+use ottla_messages::offset_commit_key::OffsetCommitKey;
+use ottla_messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use ottla_messages::offset_commit_value::OffsetCommitValue;
 use std::sync::Arc;
 
 /// Longer than the time after which offsets of deleted topics are checked again.

@@ -4,11 +4,11 @@ use crate::group::testing::{Driver, INITIAL_DELAY_MS};
 use crate::group::{Command, Reply, Stability};
 use ottla_base::machine::{Machine, Ticket};
 use ottla_base::types::{ErrorCode, ProducerId};
-use ottla_schema::offset_delete_request::{
+use ottla_messages::offset_delete_request::{
     OffsetDeleteRequest, OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
 };
-use ottla_schema::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
-use ottla_schema::txn_offset_commit_request::{
+use ottla_messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
+use ottla_messages::txn_offset_commit_request::{
     TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
 use std::sync::Arc;

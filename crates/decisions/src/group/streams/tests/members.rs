@@ -1,6 +1,6 @@
 use super::*;
 use crate::group::testing::join as classic_join;
-use ottla_schema::streams_group_heartbeat_request::Endpoint;
+use ottla_messages::streams_group_heartbeat_request::Endpoint;
 
 /// Member `a` has all four tasks at epoch 2, and `b` has just joined.
 fn two_members() -> World {

@@ -1,11 +1,11 @@
 use super::*;
 use crate::group::Stability;
 use crate::group::testing::commit;
-use ottla_schema::offset_delete_request::{
+use ottla_messages::offset_delete_request::{
     OffsetDeleteRequest, OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
 };
-use ottla_schema::offset_fetch_request::OffsetFetchRequestGroup;
-use ottla_schema::txn_offset_commit_request::{
+use ottla_messages::offset_fetch_request::OffsetFetchRequestGroup;
+use ottla_messages::txn_offset_commit_request::{
     TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
 

@@ -22,7 +22,7 @@ struct Thread {
     told: [Held; 2],
 }
 
-struct Story {
+struct Scenario {
     world: World,
     random: SplitMix,
     threads: Vec<Thread>,
@@ -90,7 +90,7 @@ impl Thread {
     }
 }
 
-impl Story {
+impl Scenario {
     fn step(&mut self, number: usize) {
         let place = self.random.below(self.threads.len().max(1));
         match self.random.below(40) {
@@ -206,19 +206,19 @@ fn no_task_is_ever_active_twice_and_in_the_end_all_are_assigned() {
             ("group.streams.initial.rebalance.delay.ms", "3000"),
             ("group.streams.assignment.interval.ms", "1000"),
         ];
-        let mut story = Story {
+        let mut scenario = Scenario {
             world: World::with(&[("t", PARTITIONS)], &delays[..seed % 3]),
             random: SplitMix(seed as u64),
             threads: Vec::new(),
             replicas: 0,
         };
         println!("seed {seed}");
-        (0..400).for_each(|number| story.step(number));
-        story.threads.push(Thread {
+        (0..400).for_each(|number| scenario.step(number));
+        scenario.threads.push(Thread {
             id: "last".into(),
             ..Thread::default()
         });
-        story.settle();
-        story.reload();
+        scenario.settle();
+        scenario.reload();
     }
 }

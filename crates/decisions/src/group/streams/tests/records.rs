@@ -1,7 +1,7 @@
 use super::*;
 use crate::group::records::Record;
 use ottla_base::machine::Written;
-use ottla_schema::streams_group_heartbeat_request::{Endpoint, KeyValue};
+use ottla_messages::streams_group_heartbeat_request::{Endpoint, KeyValue};
 
 fn with_configs(name: &str, replication_factor: i16, configs: &[(&str, &str)]) -> TopicInfo {
     let configs = configs.iter().map(|(key, value)| KeyValue {

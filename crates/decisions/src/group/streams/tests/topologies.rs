@@ -1,5 +1,5 @@
 use super::*;
-use ottla_schema::streams_group_heartbeat_request::{CopartitionGroup, KeyValue};
+use ottla_messages::streams_group_heartbeat_request::{CopartitionGroup, KeyValue};
 
 /// A subtopology with these source topics, repartition topics that it reads, and repartition topics that it writes.
 fn linked(id: &str, sources: &[&str], reads: &[(&str, i32)], writes: &[&str]) -> Subtopology {

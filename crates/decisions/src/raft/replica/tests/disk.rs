@@ -10,7 +10,7 @@ use ottla_base::record::batch::batches;
 use ottla_base::record::control::ControlType;
 use ottla_base::system::seeded::SplitMix;
 use ottla_base::types::{LeaderEpoch, Offset};
-use ottla_schema::writer::Records;
+use ottla_messages::writer::Records;
 
 /// The state of a log at the end of a batch or of a snapshot.
 #[derive(Clone, Debug, PartialEq)]

@@ -8,8 +8,8 @@ use crate::raft::epoch::{VoterSet, change_voters};
 use crate::raft::replica::{Event, Failure, Fatal, LogEnd, Response, RoleName};
 use bytes::Bytes;
 use ottla_base::types::ErrorCode;
-use ottla_schema::fetch_snapshot_response::{FetchSnapshotResponse, PartitionSnapshot, TopicSnapshot};
-use ottla_schema::writer::Records;
+use ottla_messages::fetch_snapshot_response::{FetchSnapshotResponse, PartitionSnapshot, TopicSnapshot};
+use ottla_messages::writer::Records;
 
 fn broker() -> Node {
     let mut settings = settings(0, &[]);
@@ -53,7 +53,7 @@ pub fn part(bytes: Bytes, position: i64, change: impl FnOnce(&mut PartitionSnaps
     change(&mut part);
     Response::FetchSnapshot(FetchSnapshotResponse {
         topics: vec![TopicSnapshot {
-            name: crate::raft::questions::TOPIC.into(),
+            name: crate::raft::requests::TOPIC.into(),
             partitions: vec![part],
         }],
         ..FetchSnapshotResponse::default()

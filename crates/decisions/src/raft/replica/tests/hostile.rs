@@ -9,8 +9,8 @@ use crate::raft::replica::{Action, Event, Response, Ticket};
 use crate::raft::snapshot::SnapshotId;
 use ottla_base::clock::Uptime;
 use ottla_base::system::seeded::SplitMix;
-use ottla_schema::Message;
-use ottla_schema::wire::Reader;
+use ottla_messages::Message;
+use ottla_messages::wire::Reader;
 
 /// Overwrites some bytes of the message with extreme values. Keeps the original if that cannot be read.
 fn garbled<M: Message>(message: M, random: &mut SplitMix) -> M {

@@ -6,7 +6,7 @@ use super::node::{Node, disk_with};
 use super::*;
 use crate::raft::replica::{Event, Failure, Response, RoleName};
 use ottla_base::types::ErrorCode;
-use ottla_schema::update_raft_voter_request::{self, KRaftVersionFeature, UpdateRaftVoterRequest};
+use ottla_messages::update_raft_voter_request::{self, KRaftVersionFeature, UpdateRaftVoterRequest};
 
 fn leader() -> Node {
     Node::dynamic(&[0, 1, 2]).leading()

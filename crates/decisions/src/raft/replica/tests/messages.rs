@@ -2,15 +2,15 @@
 
 use super::{CLUSTER, endpoints, key, settings};
 use crate::raft::observers::ReplicaKey;
-use crate::raft::questions::{self, Asker};
 use crate::raft::replica::messages::{LeaderHint, convert_endpoints, metadata_topic, name_leader};
 use crate::raft::replica::{Request, Response};
+use crate::raft::requests::{self, Requester};
 use crate::raft::snapshot::SnapshotId;
 use bytes::Bytes;
 use ottla_base::types::{ErrorCode, LeaderEpoch, NodeId, Offset, Uuid};
-use ottla_schema::fetch_response::{FetchResponse, FetchableTopicResponse, NodeEndpoint, PartitionData};
-use ottla_schema::writer::Records;
-use ottla_schema::{begin_quorum_epoch_request as begin, end_quorum_epoch_request as end, vote_request};
+use ottla_messages::fetch_response::{FetchResponse, FetchableTopicResponse, NodeEndpoint, PartitionData};
+use ottla_messages::writer::Records;
+use ottla_messages::{begin_quorum_epoch_request as begin, end_quorum_epoch_request as end, vote_request};
 
 /// The epoch of a log's last record, and its end offset.
 pub type Position = (LeaderEpoch, Offset);
@@ -112,8 +112,8 @@ pub fn ended(epoch: LeaderEpoch, leader: NodeId) -> Response {
     ))
 }
 
-fn asker((node_id, directory): ReplicaKey, max_wait_ms: i32) -> Asker {
-    Asker {
+fn asker((node_id, directory): ReplicaKey, max_wait_ms: i32) -> Requester {
+    Requester {
         node_id,
         directory,
         max_wait_ms,
@@ -134,7 +134,7 @@ pub fn waiting_fetch(
     high_watermark: Offset,
     max_wait_ms: i32,
 ) -> Request {
-    Request::Fetch(asker(replica, max_wait_ms).fetch(questions::Position {
+    Request::Fetch(asker(replica, max_wait_ms).fetch(requests::Position {
         leader_epoch,
         offset,
         last_epoch,

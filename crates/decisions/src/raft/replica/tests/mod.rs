@@ -14,15 +14,15 @@ mod voting;
 
 use crate::raft::epoch::voter;
 use crate::raft::observers::ReplicaKey;
-use crate::raft::questions::Asker;
 use crate::raft::replica::messages::convert_endpoints;
 use crate::raft::replica::{Request, Settings, Voters};
+use crate::raft::requests::Requester;
 use ottla_base::config::voters::Address;
 use ottla_base::types::{NodeId, Uuid};
-use ottla_schema::add_raft_voter_request::{AddRaftVoterRequest, Listener};
-use ottla_schema::api_versions_response::{ApiVersionsResponse, SupportedFeatureKey};
-use ottla_schema::remove_raft_voter_request::RemoveRaftVoterRequest;
-use ottla_schema::voters_record::Endpoint;
+use ottla_messages::add_raft_voter_request::{AddRaftVoterRequest, Listener};
+use ottla_messages::api_versions_response::{ApiVersionsResponse, SupportedFeatureKey};
+use ottla_messages::remove_raft_voter_request::RemoveRaftVoterRequest;
+use ottla_messages::voters_record::Endpoint;
 
 const CLUSTER: &str = "cluster";
 const LISTENER: &str = "CONTROLLER";
@@ -63,7 +63,7 @@ fn voters(ids: &[NodeId]) -> Voters {
 /// The settings of a controller, with Kafka's default times.
 fn settings(id: NodeId, static_voters: &[NodeId]) -> Settings {
     Settings {
-        asker: Asker {
+        asker: Requester {
             node_id: id,
             cluster_id: CLUSTER.into(),
             directory: key(id).1,

@@ -85,7 +85,7 @@ fn a_candidate_needs_a_log_that_is_at_least_as_up_to_date() {
 #[test]
 fn invalid_vote_requests_are_refused() {
     use ErrorCode::*;
-    let changed = |change: fn(&mut ottla_schema::vote_request::VoteRequest)| vote_with(1, 5, (3, 9), change);
+    let changed = |change: fn(&mut ottla_messages::vote_request::VoteRequest)| vote_with(1, 5, (3, 9), change);
     for (case, request, expected) in [
         ("no cluster id", changed(|vote| vote.cluster_id = Option::None), None),
         (
@@ -132,7 +132,7 @@ fn a_vote_is_answered_only_after_it_is_flushed_and_survives_a_restart() {
     node.complete_flush();
     assert!(is_granted(node.reply(node.ticket)));
     let mut node = node.restart();
-    let with_new_disk = |request: &mut ottla_schema::vote_request::VoteRequest| {
+    let with_new_disk = |request: &mut ottla_messages::vote_request::VoteRequest| {
         request.topics[0].partitions[0].replica_directory_id = key_with_new_disk(1).1;
     };
     assert!(!is_granted(node.ask(vote(2, 1, (0, 0)))));

@@ -8,8 +8,8 @@ import { Table } from './table.js'
 const COLOURS = 6
 // A partition is marked for so long after its leader has changed.
 const MARKED_MS = 10_000
-const MOST_CHIPS = 100
-const MOST_MOVES = 1000
+const MAX_CHIPS = 100
+const MAX_MOVES = 1000
 
 // These outlive the view: the last known leader of each partition, and the changes so far, newest first.
 let leaders = new Map()
@@ -66,17 +66,17 @@ function noteMoves(topics) {
       partition.isMarked = hasMoved || now - last.since < MARKED_MS
     }
   }
-  moves = [...fresh, ...moves].slice(0, MOST_MOVES)
+  moves = [...fresh, ...moves].slice(0, MAX_MOVES)
 }
 
 const isBehind = partition => partition.isr.length < partition.replicas.length
 
 function chips({ partitions }) {
-  const shown = partitions.toSorted((a, b) => a.index - b.index).slice(0, MOST_CHIPS).map(partition => {
+  const shown = partitions.toSorted((a, b) => a.index - b.index).slice(0, MAX_CHIPS).map(partition => {
     const title = `Partition ${partition.index}: replicas ${partition.replicas.join(', ')}; in sync ${partition.isr.join(', ')}`
     return leaderChip(partition.leader, `${partition.isMarked ? 'moved' : ''} ${isBehind(partition) ? 'behind' : ''}`, title)
   })
-  return make('div', { class: 'chips' }, shown, partitions.length > MOST_CHIPS && `+${partitions.length - MOST_CHIPS}`)
+  return make('div', { class: 'chips' }, shown, partitions.length > MAX_CHIPS && `+${partitions.length - MAX_CHIPS}`)
 }
 
 function totalCards({ brokers, quorum }, partitions) {

@@ -9,7 +9,7 @@ const PAGE = 50
 const TAIL_PAGE = 200
 const TAIL_LINES = 1000
 // A line shows only the beginning of a key or value.
-const LONGEST_PREVIEW = 300
+const MAX_PREVIEW = 300
 
 export function messagesTab(topic) {
   return new MessagesTab(topic)
@@ -130,7 +130,7 @@ class MessagesTab {
 }
 
 function line(message) {
-  const preview = text => text === null ? styled('soft', 'null') : styled('', text.slice(0, LONGEST_PREVIEW))
+  const preview = text => text === null ? styled('soft', 'null') : styled('', text.slice(0, MAX_PREVIEW))
   const summary = make('summary', {},
     styled('soft', time(message.time)), styled('soft', `${message.partition}:${message.offset}`),
     preview(message.key), preview(message.value))

@@ -1,6 +1,6 @@
 //! The random parts of a run: the shape of the quorum, the faults, and the work of controllers and admin clients.
 
-use super::world::{Checked, Happening, Host, World};
+use super::world::{Checked, Host, SimulationEvent, World};
 use crate::raft::replica::tests::disk::Disk;
 use crate::raft::replica::tests::{add_voter, address, key_with_new_disk, remove_voter, settings, voters};
 use crate::raft::replica::voters::key_of;
@@ -146,21 +146,21 @@ impl World {
     pub fn play_round(&mut self) -> Checked {
         let any = self.random.below(self.hosts.len());
         for leader in self.leaders() {
-            if self.chance(50) {
+            if self.rng(50) {
                 self.append(leader)?;
             }
-            if self.chance(15) {
+            if self.rng(15) {
                 self.change_voters(leader)?;
             }
         }
-        if self.plan.takes_snapshots && self.chance(40) {
+        if self.plan.takes_snapshots && self.rng(40) {
             self.tidy_log(any)?;
         }
-        if self.chance(10) {
-            let leader = self.leaders().pop().filter(|_| self.chance(60));
+        if self.rng(10) {
+            let leader = self.leaders().pop().filter(|_| self.rng(60));
             self.strike(leader.unwrap_or(any))?;
         }
-        if self.chance(5) {
+        if self.rng(5) {
             self.cut.clear();
         }
         let time = self.up_to(500);
@@ -171,12 +171,12 @@ impl World {
     pub fn plan_ambush(&mut self, node: usize, before: Status, after: Status) -> Checked {
         let is_elected = after.role == RoleName::Leader && before.role != RoleName::Leader;
         let has_voted = after.voted.is_some() && (after.voted, after.epoch) != (before.voted, before.epoch);
-        let has_written = after.log_end != before.log_end && self.chance(3);
-        if (is_elected || has_voted || has_written) && self.chance(self.plan.ambush_percent) {
+        let has_written = after.log_end != before.log_end && self.rng(3);
+        if (is_elected || has_voted || has_written) && self.rng(self.plan.ambush_percent) {
             let delay = self.up_to(3 * (self.plan.flush_ms + self.plan.network_ms));
-            self.schedule(delay, node, Happening::Ambush);
+            self.schedule(delay, node, SimulationEvent::Ambush);
         }
-        if is_elected && self.chance(50) {
+        if is_elected && self.rng(50) {
             self.change_voters(node)?;
         }
         Ok(())
@@ -200,7 +200,7 @@ impl World {
             Fault::PowerFailure => self.lose_power(node),
             Fault::PowerFailureOfAll => (0..nodes).for_each(|node| self.lose_power(node)),
             Fault::Shutdown => {
-                self.schedule(3_001 + duration, node, Happening::Start);
+                self.schedule(3_001 + duration, node, SimulationEvent::Start);
                 return self.step(node, Event::Shutdown { timeout_ms: 3_000 });
             }
             Fault::Resign => return self.step(node, Event::Resign(self.status(node).map_or(0, |status| status.epoch))),
@@ -208,13 +208,13 @@ impl World {
             Fault::HangingDisk => self.hosts[node].disk_hangs_until = self.now + duration,
             Fault::Isolation => self.isolate(&[node]),
             Fault::Partition => {
-                let part: Vec<usize> = (0..nodes).filter(|other| *other == node || self.chance(35)).collect();
+                let part: Vec<usize> = (0..nodes).filter(|other| *other == node || self.rng(35)).collect();
                 self.cut.clear();
                 self.isolate(&part);
             }
             Fault::BrokenLinks => {
                 let links = (0..nodes).flat_map(|from| (0..nodes).map(move |to| (from, to)));
-                self.cut = links.filter(|_| self.chance(25)).collect();
+                self.cut = links.filter(|_| self.rng(25)).collect();
             }
             Fault::LostDisk => self.lose_disk(node),
         }
@@ -222,7 +222,7 @@ impl World {
             if self.hosts[stopped].process.is_none() && (stopped == node || fault == Fault::PowerFailureOfAll) {
                 self.move_port(stopped);
                 let delay = self.up_to(longest);
-                self.schedule(delay, stopped, Happening::Start);
+                self.schedule(delay, stopped, SimulationEvent::Start);
             }
         }
         Ok(())
@@ -253,7 +253,7 @@ impl World {
 
     /// The network ignores ports, but the voter set must follow them.
     fn move_port(&mut self, node: usize) {
-        if self.chance(20) {
+        if self.rng(20) {
             self.hosts[node]
                 .settings
                 .endpoints
@@ -263,7 +263,7 @@ impl World {
     }
 
     fn tidy_log(&mut self, node: usize) -> Checked {
-        let (deletes, host) = (self.chance(50), &mut self.hosts[node]);
+        let (deletes, host) = (self.rng(50), &mut self.hosts[node]);
         let Some(process) = host.process.as_ref().filter(|_| host.paused_until <= self.now) else {
             return Ok(());
         };
@@ -297,10 +297,10 @@ impl World {
             Some(voter) if voter == key && may_lose_disk && voters.iter().len() < 5 => return Ok(()),
             Some(voter) => remove_voter(voter),
         };
-        self.schedule(0, leader, Happening::Request(None, request));
+        self.schedule(0, leader, SimulationEvent::Request(None, request));
         // This leaves voter sets behind that are not committed.
-        if self.chance(self.plan.ambush_percent) {
-            self.schedule(1, leader, Happening::Ambush);
+        if self.rng(self.plan.ambush_percent) {
+            self.schedule(1, leader, SimulationEvent::Ambush);
         }
         Ok(())
     }
@@ -316,7 +316,7 @@ impl World {
         self.cut.clear();
         let known = self.history.committed.last_key_value().map_or(0, |(offset, _)| *offset);
         for _ in 0..60 {
-            (0..self.hosts.len()).for_each(|node| self.schedule(0, node, Happening::Start));
+            (0..self.hosts.len()).for_each(|node| self.schedule(0, node, SimulationEvent::Start));
             self.leaders().into_iter().try_for_each(|leader| self.append(leader))?;
             self.run_for(1_000)?;
             if self.has_settled(known) {

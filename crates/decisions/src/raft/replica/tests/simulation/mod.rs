@@ -5,7 +5,7 @@
 
 mod checks;
 mod faults;
-mod stories;
+mod scenarios;
 mod wire;
 mod world;
 
@@ -73,7 +73,7 @@ fn the_same_seed_gives_the_same_run() {
     );
 }
 
-/// `stories.rs` has the rules that random faults break too rarely.
+/// `scenarios.rs` has the rules that random faults break too rarely.
 #[test]
 fn the_invariants_notice_when_a_safety_rule_is_switched_off() {
     for rule in [

@@ -2,8 +2,8 @@
 //! one line for traces.
 
 use crate::raft::replica::{Action, Event, Request, Response, Write};
-use ottla_schema::Message;
-use ottla_schema::wire::Reader;
+use ottla_messages::Message;
+use ottla_messages::wire::Reader;
 
 /// The highest version that the receiver supports, too.
 pub fn common_version(request: &Request, is_old: bool) -> Option<i16> {

@@ -52,7 +52,7 @@ pub struct Caller {
 }
 
 #[derive(Clone, Debug)]
-pub enum Happening {
+pub enum SimulationEvent {
     /// A request without a caller comes from an admin client, which ignores the response.
     Request(Option<Caller>, Request),
     Response(Caller, Result<Response, Failure>),
@@ -76,7 +76,7 @@ pub struct World {
     pub cut: BTreeSet<(usize, usize)>,
     pub history: History,
     pub steps: u64,
-    agenda: BTreeMap<(i64, u64), (usize, Happening)>,
+    agenda: BTreeMap<(i64, u64), (usize, SimulationEvent)>,
     last_number: u64,
     is_traced: bool,
 }
@@ -96,7 +96,7 @@ impl World {
             last_number: 0,
             is_traced: std::env::var_os("OTTLA_RAFT_TRACE").is_some(),
         };
-        (0..world.hosts.len()).for_each(|node| world.schedule(0, node, Happening::Start));
+        (0..world.hosts.len()).for_each(|node| world.schedule(0, node, SimulationEvent::Start));
         world
     }
 
@@ -106,7 +106,7 @@ impl World {
         }
     }
 
-    pub fn chance(&mut self, percent: usize) -> bool {
+    pub fn rng(&mut self, percent: usize) -> bool {
         self.random.below(100) < percent
     }
 
@@ -129,7 +129,7 @@ impl World {
         leaders
     }
 
-    pub fn schedule(&mut self, delay: i64, node: usize, happening: Happening) {
+    pub fn schedule(&mut self, delay: i64, node: usize, happening: SimulationEvent) {
         self.last_number += 1;
         self.agenda
             .insert((self.now + delay, self.last_number), (node, happening));
@@ -149,22 +149,22 @@ impl World {
         Ok(())
     }
 
-    fn happen(&mut self, node: usize, happening: Happening) -> Checked {
+    fn happen(&mut self, node: usize, happening: SimulationEvent) -> Checked {
         let (now, host) = (self.now, &mut self.hosts[node]);
         match (happening, &mut host.process) {
-            (Happening::Start, None) => self.start(node),
-            (Happening::Ambush, Some(_)) => self.strike(node),
-            (Happening::Request(caller, request), _) => self.receive(node, caller, request),
-            (Happening::Response(caller, result), Some(_)) if caller.start == host.starts => {
+            (SimulationEvent::Start, None) => self.start(node),
+            (SimulationEvent::Ambush, Some(_)) => self.strike(node),
+            (SimulationEvent::Request(caller, request), _) => self.receive(node, caller, request),
+            (SimulationEvent::Response(caller, result), Some(_)) if caller.start == host.starts => {
                 self.step(node, Event::Response(caller.call, result))
             }
-            (Happening::Timer { start }, Some(process)) if start == host.starts => {
+            (SimulationEvent::Timer { start }, Some(process)) if start == host.starts => {
                 match process.timer_at.take_if(|at| *at <= now) {
                     Some(_) => self.step(node, Event::Timer),
                     None => Ok(()),
                 }
             }
-            (Happening::Flushed { start }, Some(process)) if start == host.starts => {
+            (SimulationEvent::Flushed { start }, Some(process)) if start == host.starts => {
                 process.is_flushing = false;
                 host.disk.complete_flush();
                 self.check_logs_match(node)?;
@@ -264,7 +264,7 @@ impl World {
             assert!(at > self.now, "a step leaves nothing due");
             process.timer_at = Some(at);
             let start = host.starts;
-            self.schedule(at - self.now, node, Happening::Timer { start });
+            self.schedule(at - self.now, node, SimulationEvent::Timer { start });
         }
         if before != after {
             self.trace(node, || format!("is now {after:?}"));
@@ -292,7 +292,7 @@ impl World {
                 );
                 host.disk.begin_flush();
                 let delay = (host.disk_hangs_until - self.now).max(0) + 1 + self.up_to(self.plan.flush_ms);
-                self.schedule(delay, node, Happening::Flushed { start });
+                self.schedule(delay, node, SimulationEvent::Flushed { start });
             }
             Action::Send { call, to, request } => {
                 let to: usize = to.host.parse().unwrap();
@@ -307,7 +307,7 @@ impl World {
                     Some(version) => self.transmit(
                         node,
                         to,
-                        Happening::Request(Some(caller), wire::request(request, version)),
+                        SimulationEvent::Request(Some(caller), wire::request(request, version)),
                     ),
                     None => self.respond(to, Some(caller), Err(Failure::UnsupportedVersion)),
                 }
@@ -332,20 +332,20 @@ impl World {
     fn respond(&mut self, from: usize, caller: Option<Caller>, result: Result<Response, Failure>) {
         if let Some(caller) = caller {
             let result = result.map(|response| wire::response(response, caller.version));
-            self.transmit(from, caller.node, Happening::Response(caller, result));
+            self.transmit(from, caller.node, SimulationEvent::Response(caller, result));
         }
     }
 
     /// Each message has its own delay, so messages overtake each other.
-    fn transmit(&mut self, from: usize, to: usize, message: Happening) {
-        if self.cut.contains(&(from, to)) || self.chance(self.plan.lost_percent) {
+    fn transmit(&mut self, from: usize, to: usize, message: SimulationEvent) {
+        if self.cut.contains(&(from, to)) || self.rng(self.plan.lost_percent) {
             return;
         }
-        if self.chance(self.plan.doubled_percent) {
+        if self.rng(self.plan.doubled_percent) {
             let delay = self.up_to(3_000);
             self.schedule(delay, to, message.clone());
         }
-        let is_late = self.chance(self.plan.late_percent);
+        let is_late = self.rng(self.plan.late_percent);
         let delay = 1 + self.up_to(if is_late { 3_000 } else { self.plan.network_ms });
         self.schedule(delay, to, message);
     }

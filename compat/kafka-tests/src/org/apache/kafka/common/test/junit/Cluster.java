@@ -41,7 +41,7 @@ import org.mockito.Mockito;
 public class Cluster implements ClusterInstance {
     /** With ALONE, tests that request several controllers get one controller and one broker. */
     private static final boolean ALONE = System.getenv("ALONE") != null;
-    private static final long PATIENCE_MS = 30_000;
+    private static final long TIMEOUT_MS = 30_000;
     private static final int FIRST_CONTROLLER = 3000;
 
     private final ClusterConfig config;
@@ -190,7 +190,7 @@ public class Cluster implements ClusterInstance {
     }
 
     private void await(String what, Callable<Boolean> done) throws InterruptedException {
-        long end = System.currentTimeMillis() + PATIENCE_MS;
+        long end = System.currentTimeMillis() + TIMEOUT_MS;
         while (true) {
             try {
                 if (done.call()) {

@@ -63,9 +63,9 @@ class Compaction {
     }
 
     /** Waits until the cleaner's checkpoint has reached the offset. */
-    private static boolean await(Child node, TopicPartition partition, long offset, long patienceMs) throws Exception {
+    private static boolean await(Child node, TopicPartition partition, long offset, long timeoutMs) throws Exception {
         File file = new File(node.config.logDirs().get(0), "cleaner-offset-checkpoint");
-        long end = System.currentTimeMillis() + patienceMs;
+        long end = System.currentTimeMillis() + timeoutMs;
         while (System.currentTimeMillis() < end) {
             if (file.exists() && new OffsetCheckpointFile(file, null).read().getOrDefault(partition, -1L) >= offset) {
                 return true;

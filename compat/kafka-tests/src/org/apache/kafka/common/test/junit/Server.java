@@ -28,7 +28,7 @@ import org.apache.kafka.server.ProcessRole;
 
 /** Runs a server in a separate process that a test has constructed from a configuration. */
 class Server extends Child {
-    private static final long PATIENCE_MS = 30_000;
+    private static final long TIMEOUT_MS = 30_000;
 
     private final MetaPropertiesEnsemble folders;
     private final CompletableFuture<Map<Integer, InetSocketAddress>> voters;
@@ -140,7 +140,7 @@ class Server extends Child {
 
     Void startBroker() throws Exception {
         start();
-        long end = System.currentTimeMillis() + PATIENCE_MS;
+        long end = System.currentTimeMillis() + TIMEOUT_MS;
         while (!isKnown()) {
             if (!isRunning() || System.currentTimeMillis() > end) {
                 throw new IllegalStateException("no broker: " + log());

@@ -1,0 +1,121 @@
+//! Finds the coordinators of groups and transactional ids, and lists all groups.
+
+use crate::client::failure::Failure;
+use crate::client::{BACKOFF, Client, To};
+use ottla_base::error_code::ErrorCode;
+use ottla_base::system::Instant;
+use ottla_base::types::NodeId;
+use ottla_messages::Message;
+use ottla_messages::find_coordinator_request::FindCoordinatorRequest;
+use ottla_messages::find_coordinator_response::FindCoordinatorResponse;
+use ottla_messages::list_groups_request::ListGroupsRequest;
+use ottla_messages::list_groups_response::{ListGroupsResponse, ListedGroup};
+use std::collections::BTreeMap;
+use tokio::time::sleep;
+
+/// The group or transactional id that a coordinator is needed for.
+#[derive(Clone, Copy)]
+pub enum CoordinatorKey<'a> {
+    Group(&'a str),
+    Transactions(&'a str),
+}
+
+impl Client {
+    /// Sends a request to the coordinator, and retries while the coordinator moves or loads. `error` finds the error
+    /// code in an answer. `last` is the highest version to use.
+    pub async fn ask_coordinator<Q: Message, A: Message>(
+        &mut self,
+        last: i16,
+        call: &str,
+        of: CoordinatorKey<'_>,
+        request: &Q,
+        error: fn(&A) -> i16,
+    ) -> Result<A, Failure> {
+        let until = Instant::now() + self.settings.timeout;
+        loop {
+            let coordinator = self.coordinator(call, of).await?;
+            match self.ask_leader(last, call, coordinator, request).await {
+                Ok(answer) if !is_retriable(ErrorCode::from_code(error(&answer))) => return Ok(answer),
+                Err(failure) if !is_retriable(failure.code) => return Err(failure),
+                _ => {}
+            }
+            if Instant::now() + BACKOFF >= until {
+                return Err(Failure::timeout(call));
+            }
+            sleep(BACKOFF).await;
+        }
+    }
+
+    /// Finds the coordinator, and retries while it is moving. `call` names the call that needs it, for error messages.
+    pub async fn coordinator(&mut self, call: &str, of: CoordinatorKey<'_>) -> Result<NodeId, Failure> {
+        let call = &format!("{call}(api=FIND_COORDINATOR)");
+        let until = Instant::now() + self.settings.timeout;
+        loop {
+            match self.find_coordinator(call, of).await {
+                Err(failure) if is_retriable(failure.code) => {}
+                found => return found,
+            }
+            if Instant::now() + BACKOFF >= until {
+                return Err(Failure::timeout(call));
+            }
+            sleep(BACKOFF).await;
+        }
+    }
+
+    /// Like `coordinator`, but makes only one attempt.
+    pub async fn find_coordinator(&mut self, call: &str, of: CoordinatorKey<'_>) -> Result<NodeId, Failure> {
+        let (key, key_type) = match of {
+            CoordinatorKey::Group(id) => (id, 0),
+            CoordinatorKey::Transactions(id) => (id, 1),
+        };
+        // From version 4 on, the key is in a list (KIP-699). Both forms are filled in, so that any version works.
+        let request = FindCoordinatorRequest {
+            key: key.into(),
+            key_type,
+            coordinator_keys: vec![key.into()],
+        };
+        let found: FindCoordinatorResponse = self.ask(call, To::Anyone, &request).await?;
+        // Older brokers return the result for a single key outside of the list.
+        let (code, message, node) = match found.coordinators.first() {
+            Some(one) => (one.error_code, &one.error_message, one.node_id),
+            None => (found.error_code, &found.error_message, found.node_id),
+        };
+        Failure::check(code, message.as_deref())?;
+        Ok(node)
+    }
+
+    /// Returns the groups with these states and types, by id. Empty filters match all groups.
+    pub async fn groups(&mut self, states: &[&str], types: &[&str]) -> Result<BTreeMap<String, ListedGroup>, Failure> {
+        let texts = |names: &[&str]| names.iter().map(|name| (*name).into()).collect();
+        let request = ListGroupsRequest {
+            states_filter: texts(states),
+            types_filter: texts(types),
+        };
+        let mut groups = BTreeMap::new();
+        let brokers = self.brokers("findAllBrokers").await;
+        // Each broker only lists the groups that it coordinates.
+        for (broker, _) in brokers.map_err(|_| Failure::general("Failed to find brokers to send ListGroups"))? {
+            let listed: ListGroupsResponse = self.ask("listGroups", To::Node(broker), &request).await?;
+            Failure::check(listed.error_code, None)?;
+            let listed = listed.groups.into_iter();
+            groups.extend(listed.map(|group| (group.group_id.to_string(), group)));
+        }
+        Ok(groups)
+    }
+}
+
+/// Whether a request to a coordinator may succeed later, possibly on another broker: the coordinator has moved, is
+/// loading or unreachable, or is still ending an earlier transaction.
+pub(crate) fn is_retriable(error: ErrorCode) -> bool {
+    use ErrorCode::{
+        ConcurrentTransactions, CoordinatorLoadInProgress, CoordinatorNotAvailable, NetworkException, NotCoordinator,
+    };
+    matches!(
+        error,
+        ConcurrentTransactions
+            | CoordinatorLoadInProgress
+            | CoordinatorNotAvailable
+            | NetworkException
+            | NotCoordinator
+    )
+}

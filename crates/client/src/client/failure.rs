@@ -1,0 +1,71 @@
+//! Errors of a client, with the same messages as Kafka's clients.
+
+use ottla_base::error_code::{ErrorCode, constant};
+use ottla_messages::Message;
+use std::fmt;
+
+/// An error code with its message.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Failure {
+    /// `ErrorCode::None` for a failure that the protocol has no code for.
+    pub code: ErrorCode,
+    message: String,
+}
+
+impl Failure {
+    pub fn new(code: ErrorCode, message: impl Into<String>) -> Failure {
+        Failure {
+            code,
+            message: message.into(),
+        }
+    }
+
+    /// No broker answered in time.
+    pub fn timeout(call: &str) -> Failure {
+        Failure {
+            code: ErrorCode::RequestTimedOut,
+            message: format!("Timed out waiting for a node assignment. Call: {call}"),
+        }
+    }
+
+    /// The connection was lost.
+    pub fn lost() -> Failure {
+        Failure::new(ErrorCode::NetworkException, ErrorCode::NetworkException.text())
+    }
+
+    /// An error for which the protocol has no error code.
+    pub fn general(message: &str) -> Failure {
+        Failure {
+            code: ErrorCode::None,
+            message: message.to_owned(),
+        }
+    }
+
+    /// The other side does not support the request, or has no version in common with this client.
+    pub fn unsupported<Q: Message>() -> Failure {
+        let name = std::any::type_name::<Q>().rsplit("::").next().unwrap_or_default();
+        let name = name.strip_suffix("Request").unwrap_or(name);
+        Failure {
+            code: ErrorCode::UnsupportedVersion,
+            message: format!("The node does not support {}", constant(name)),
+        }
+    }
+
+    /// Turns an error code into a failure, with Kafka's usual message if the answer has none.
+    pub fn check(code: i16, message: Option<&str>) -> Result<(), Failure> {
+        let code = ErrorCode::from_code(code);
+        match code {
+            ErrorCode::None => Ok(()),
+            _ => Err(Failure {
+                code,
+                message: message.unwrap_or(code.text()).to_owned(),
+            }),
+        }
+    }
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.message)
+    }
+}

@@ -1,0 +1,407 @@
+//! Sends batches to one broker. Several requests can be in flight at the same time.
+//!
+//! Responses arrive in the order of the requests. Each batch then has one of three fates, which `Sender::judge`
+//! decides: it is delivered, it goes back to its queue for another attempt, or it has failed for good.
+
+use crate::client::failure::Failure;
+use crate::client::link::Link;
+use crate::client::producer::queue::Batch;
+use crate::client::producer::{Delivery, Shared};
+use compact_str::CompactString;
+use ottla_base::clock::milliseconds;
+use ottla_base::error_code::ErrorCode;
+use ottla_base::protocol::header::Prefix;
+use ottla_base::system::Instant;
+use ottla_base::system::rules::{Rule, holds};
+use ottla_base::types::{NodeId, Offset};
+use ottla_messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
+use ottla_messages::produce_response::{PartitionProduceResponse, ProduceResponse};
+use ottla_messages::writer::Records;
+use std::collections::VecDeque;
+use std::future::pending;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::Notify;
+use tokio::time::{sleep, sleep_until};
+
+/// Last version of Produce that contains topic names. Later versions contain topic ids.
+const NEWEST: i16 = 12;
+/// Last version of Produce for transactions. A later one would tell the broker to add the partition to the transaction
+/// itself (KIP-890), which this producer does with AddPartitionsToTxn.
+const NEWEST_OF_TRANSACTIONS: i16 = 11;
+
+/// A request without a response yet, with its batches. Each batch has the index of its queue.
+struct Flying {
+    sent: Prefix,
+    /// When the request times out.
+    until: Instant,
+    batches: Vec<(usize, Batch)>,
+}
+
+/// A batch with its final result.
+struct SettledBatch {
+    topic: CompactString,
+    partition: i32,
+    batch: Batch,
+    outcome: Result<Offset, Failure>,
+}
+
+/// A broker's answer for a batch.
+struct Said {
+    code: ErrorCode,
+    message: Option<String>,
+    base_offset: Offset,
+}
+
+impl Said {
+    fn error(code: ErrorCode) -> Said {
+        Said {
+            code,
+            message: None,
+            base_offset: -1,
+        }
+    }
+}
+
+/// Sends the batches for one broker.
+pub(super) struct Sender {
+    pub shared: Arc<Shared>,
+    pub broker: NodeId,
+    /// Notified when a batch for this broker may have become due.
+    pub wake: Arc<Notify>,
+    /// The broker reads no request before this time, because the producer has exceeded a quota (KIP-219).
+    pub throttled_until: Instant,
+}
+
+impl Sender {
+    /// Runs until the task is cancelled.
+    pub async fn run(mut self) {
+        let mut flying = VecDeque::new();
+        let mut link = None;
+        loop {
+            if let Err(_lost) = self.step(&mut link, &mut flying).await {
+                // It is unknown which of these batches have arrived. All are sent again; the broker detects duplicates
+                // by their sequence numbers.
+                link = None;
+                for lost in flying.drain(..) {
+                    let lost: Flying = lost;
+                    let batches = lost.batches.into_iter();
+                    self.settle(batches.map(|batch| (batch, Said::error(ErrorCode::NetworkException))));
+                }
+            }
+        }
+    }
+
+    /// Sends the batches that are due. If there are none, waits for a response or until a batch is due.
+    /// An error means that the connection is lost.
+    async fn step(&mut self, link: &mut Option<Link>, flying: &mut VecDeque<Flying>) -> io::Result<()> {
+        let settings = &self.shared.settings;
+        // A request into such a connection would be lost for good with `acks=0` or `retries=0`.
+        link.take_if(|link| flying.is_empty() && (link.connection.is_stale() || link.connection.is_closed()));
+        let is_expiring = !flying.is_empty() && link.as_ref().is_some_and(|link| link.connection.is_stale());
+        let may_send = flying.len() < settings.in_flight && !is_expiring;
+        let mut due = None;
+        if may_send {
+            due = self
+                .shared
+                .state
+                .lock()
+                .due(self.broker, settings)
+                .map(|due| due.max(self.throttled_until));
+        }
+        if due.is_some_and(|due| due <= Instant::now()) {
+            let Some(link) = self.connected(link).await else {
+                return Ok(());
+            };
+            let batches = self.shared.state.lock().take(self.broker, settings);
+            if !batches.is_empty() {
+                return self.send(link, flying, batches).await;
+            }
+        }
+        // If a batch is due but could not be sent, it waits for another event.
+        let due = due.filter(|due| *due > Instant::now());
+        let answer = async {
+            match (link.as_mut(), flying.front()) {
+                (Some(link), Some(first)) => {
+                    let timeout = first.until.saturating_duration_since(Instant::now());
+                    link.connection.receive::<ProduceResponse>(first.sent, timeout).await
+                }
+                _ => pending().await,
+            }
+        };
+        tokio::select! {
+            answer = answer => self.hear_first(flying, &answer?),
+            () = self.wake.notified(), if may_send => {}
+            () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {}
+        }
+        Ok(())
+    }
+
+    /// Sends one Produce request. If that fails, its batches are already settled when the error is returned.
+    async fn send(
+        &mut self,
+        link: &mut Link,
+        flying: &mut VecDeque<Flying>,
+        mut batches: Vec<(usize, Batch)>,
+    ) -> io::Result<()> {
+        let settings = &self.shared.settings;
+        let request = self.request(&mut batches);
+        let newest = match settings.transactional_id {
+            Some(_) => NEWEST_OF_TRANSACTIONS,
+            None => NEWEST,
+        };
+        let version = link.version::<ProduceRequest>().unwrap_or(NEWEST).min(newest);
+        let sent = self.write(link, flying, &request, version).await;
+        let settings = &self.shared.settings;
+        match sent {
+            Ok(sent) if settings.acks != 0 => {
+                let until = Instant::now() + settings.client.request_timeout;
+                flying.push_back(Flying { sent, until, batches });
+                Ok(())
+            }
+            Ok(_) => {
+                // With `acks=0`, there is no response.
+                self.settle(batches.into_iter().map(|batch| (batch, Said::error(ErrorCode::None))));
+                Ok(())
+            }
+            Err(error) => {
+                let lost = batches.into_iter();
+                self.settle(lost.map(|batch| (batch, Said::error(ErrorCode::NetworkException))));
+                Err(error)
+            }
+        }
+    }
+
+    /// Writes a request. A broker that throttles this producer does not read it, and says so in the response to an earlier request.
+    /// So the write times out only if no response has arrived either.
+    async fn write(
+        &mut self,
+        link: &mut Link,
+        flying: &mut VecDeque<Flying>,
+        request: &ProduceRequest,
+        version: i16,
+    ) -> io::Result<Prefix> {
+        let mut request = link.connection.prepare(request, version)?;
+        loop {
+            let muted = self.throttled_until.saturating_duration_since(Instant::now());
+            let timeout = muted + self.shared.settings.client.request_timeout;
+            match (link.connection.write(&mut request, timeout).await, flying.front()) {
+                (Err(error), Some(first))
+                    if error.kind() == io::ErrorKind::TimedOut && holds(Rule::ReadWhileWriting) =>
+                {
+                    let answer = link.connection.receive(first.sent, Duration::ZERO).await?;
+                    self.hear_first(flying, &answer);
+                }
+                (sent, _) => return sent,
+            }
+        }
+    }
+
+    /// Handles the response to the oldest request. The others get more time if the broker throttles.
+    fn hear_first(&mut self, flying: &mut VecDeque<Flying>, answer: &ProduceResponse) {
+        let throttle = milliseconds(answer.throttle_time_ms);
+        self.throttled_until = Instant::now() + throttle;
+        flying.iter_mut().for_each(|request| request.until += throttle);
+        if let Some(first) = flying.pop_front() {
+            self.hear(first.batches, answer);
+        }
+    }
+
+    /// Returns the connection, and opens it if necessary. If that fails, the batches stay in their queues, and it
+    /// does not count as one of their attempts.
+    async fn connected<'l>(&self, link: &'l mut Option<Link>) -> Option<&'l mut Link> {
+        if link.is_none() {
+            let address = self.shared.state.lock().addresses.get(&self.broker).cloned();
+            if let Some(address) = address {
+                *link = Link::open(&address, &self.shared.settings.client).await.ok();
+            }
+        }
+        if link.is_none() {
+            self.shared.state.lock().stale = true;
+            self.shared.asked.notify_one();
+            sleep(self.shared.settings.retry_backoff).await;
+        }
+        link.as_mut()
+    }
+
+    /// Builds the request. Batches are compressed here, outside the lock, so that the application can go on adding
+    /// records.
+    fn request(&self, batches: &mut [(usize, Batch)]) -> ProduceRequest {
+        let settings = &self.shared.settings;
+        let places: Vec<_> = {
+            let state = self.shared.state.lock();
+            let place = |(index, _): &(usize, Batch)| {
+                let queue = state.queues.get(*index)?;
+                Some((queue.topic.clone(), queue.partition, queue.identity))
+            };
+            batches.iter().map(place).collect()
+        };
+        let is_transactional = settings.transactional_id.is_some();
+        let mut topics: Vec<TopicProduceData> = Vec::new();
+        for ((_, batch), place) in batches.iter_mut().zip(places) {
+            let Some((topic, partition, identity)) = place else {
+                continue;
+            };
+            let data = PartitionProduceData {
+                index: partition,
+                records: Some(Records::Bytes(batch.bytes(
+                    identity,
+                    settings.compression,
+                    is_transactional,
+                ))),
+            };
+            match topics.iter_mut().find(|known| known.name == topic) {
+                Some(known) => known.partition_data.push(data),
+                None => topics.push(TopicProduceData {
+                    name: topic,
+                    partition_data: vec![data],
+                    ..TopicProduceData::default()
+                }),
+            }
+        }
+        ProduceRequest {
+            transactional_id: settings.transactional_id.clone(),
+            acks: settings.acks,
+            timeout_ms: settings.client.request_timeout.as_millis() as i32,
+            topic_data: topics,
+        }
+    }
+
+    /// Matches a response with the batches of its request. A partition that is missing in it counts as failed.
+    fn hear(&self, batches: Vec<(usize, Batch)>, answer: &ProduceResponse) {
+        let said = |index: usize| {
+            let (topic, partition) = {
+                let state = self.shared.state.lock();
+                let queue = state.queues.get(index)?;
+                (queue.topic.clone(), queue.partition)
+            };
+            let topic = answer.responses.iter().find(|told| told.name == topic)?;
+            let told = &topic.partition_responses;
+            told.iter().find(|told| told.index == partition).map(Said::by)
+        };
+        let batches: Vec<_> = batches
+            .into_iter()
+            .map(|(index, batch)| {
+                let said = said(index).unwrap_or_else(|| Said::error(ErrorCode::UnknownServerError));
+                ((index, batch), said)
+            })
+            .collect();
+        self.settle(batches.into_iter());
+    }
+
+    /// Reports the batches with a final result to the application, and puts the others back for another attempt.
+    fn settle(&self, batches: impl Iterator<Item = ((usize, Batch), Said)>) {
+        for ((index, batch), said) in batches {
+            let Some(settled) = self.judge(index, batch, said) else {
+                continue;
+            };
+            (self.shared.on_delivery)(&Delivery {
+                topic: &settled.topic,
+                partition: settled.partition,
+                marks: &settled.batch.marks,
+                outcome: settled.outcome,
+            });
+            // Release the batch only after the application was told, because a flush waits until all batches are
+            // released.
+            self.shared.state.lock().forget(&settled.batch);
+        }
+        self.shared.changed.notify_waiters();
+        self.wake.notify_one();
+    }
+
+    /// Decides what a broker's answer means for a batch. Returns `None` if the batch was put back to be sent again.
+    fn judge(&self, index: usize, mut batch: Batch, said: Said) -> Option<SettledBatch> {
+        let settings = &self.shared.settings;
+        let mut state = self.shared.state.lock();
+        let state = &mut *state;
+        let queue = state.queues.get_mut(index)?;
+        let (topic, partition) = (queue.topic.clone(), queue.partition);
+        let outcome = match said.code {
+            // A duplicate means that an earlier attempt has arrived.
+            ErrorCode::None | ErrorCode::DuplicateSequenceNumber => Ok(said.base_offset),
+            // An earlier batch is missing, so the broker has not stored this one either.
+            ErrorCode::OutOfOrderSequenceNumber | ErrorCode::UnknownProducerId | ErrorCode::InvalidProducerEpoch
+                if settings.idempotent && settings.transactional_id.is_none() =>
+            {
+                // If no earlier batch is waiting to fill the gap, only a new epoch helps.
+                if queue.is_first(&batch) {
+                    batch.forget_number();
+                    queue.has_gap = true;
+                }
+                queue.again(batch, Instant::now());
+                self.shared.asked.notify_one();
+                return None;
+            }
+            // A transaction keeps its epoch, but an earlier batch that is sent again fills the gap.
+            ErrorCode::OutOfOrderSequenceNumber if !queue.is_first(&batch) => {
+                queue.again(batch, Instant::now());
+                return None;
+            }
+            // Its halves may fit. This does not count as a failed attempt.
+            ErrorCode::MessageTooLarge if batch.marks.len() > 1 => {
+                state.split(index, batch);
+                self.shared.asked.notify_one();
+                return None;
+            }
+            code if may_pass(code) && batch.failures < settings.retries => {
+                batch.failures += 1;
+                // Otherwise each timeout would use up a retry of all batches behind this one.
+                queue.may_pipeline = false;
+                queue.again(batch, Instant::now() + settings.retry_backoff);
+                // Further attempts would be wasted while the request for metadata takes long.
+                if code == ErrorCode::NotLeaderOrFollower && queue.leader == Some(self.broker) {
+                    queue.leader = None;
+                }
+                state.stale = true;
+                self.shared.asked.notify_one();
+                return None;
+            }
+            code => {
+                let message = said.message.unwrap_or_else(|| code.text().to_owned());
+                let failure = Failure::new(code, message);
+                state.lose(index, &batch, &failure, settings.transactional_id.is_some());
+                self.shared.asked.notify_one();
+                Err(failure)
+            }
+        };
+        if let Some(queue) = state.queues.get_mut(index) {
+            queue.in_flight -= 1;
+            queue.may_pipeline |= outcome.is_ok();
+        }
+        Some(SettledBatch {
+            topic,
+            partition,
+            batch,
+            outcome,
+        })
+    }
+}
+
+impl Said {
+    fn by(told: &PartitionProduceResponse) -> Said {
+        Said {
+            code: ErrorCode::from_code(told.error_code),
+            message: told.error_message.as_ref().map(ToString::to_string),
+            base_offset: told.base_offset,
+        }
+    }
+}
+
+/// Whether another attempt may succeed.
+fn may_pass(code: ErrorCode) -> bool {
+    matches!(
+        code,
+        ErrorCode::NetworkException
+            | ErrorCode::RequestTimedOut
+            | ErrorCode::NotLeaderOrFollower
+            | ErrorCode::LeaderNotAvailable
+            | ErrorCode::UnknownTopicOrPartition
+            | ErrorCode::NotEnoughReplicas
+            | ErrorCode::NotEnoughReplicasAfterAppend
+            | ErrorCode::CorruptMessage
+            | ErrorCode::KafkaStorageError
+            | ErrorCode::UnknownTopicId
+            | ErrorCode::ThrottlingQuotaExceeded
+    )
+}

@@ -1,0 +1,54 @@
+//! Input and output of one command or timer of a coordinator. Each kind of coordinator adds how it writes its records.
+
+use crate::metadata::CoordinatorInputs;
+use ottla_base::machine::{Decision, Machine, Ticket};
+use ottla_base::types::Timestamp;
+
+/// One step of a coordinator: it reads the `CoordinatorInputs` and collects records, replies and timers in a
+/// `Decision`.
+///
+/// The functions that handle a command pass the turn along and add to it. Nothing is written or sent until the state
+/// machine returns the decision to the runtime.
+pub struct CommandContext<'a, M: Machine> {
+    pub world: &'a CoordinatorInputs,
+    pub decision: Decision<M>,
+    /// Bytes that this command may still write. All its records must fit into one batch.
+    pub room: usize,
+}
+
+impl<'a, M: Machine> CommandContext<'a, M> {
+    /// Begins a decision that may write `room` bytes.
+    pub fn with_room(world: &'a CoordinatorInputs, room: usize) -> Self {
+        CommandContext {
+            world,
+            decision: Decision::none(),
+            room,
+        }
+    }
+
+    /// The date, for timestamps.
+    pub fn now(&self) -> Timestamp {
+        self.world.now
+    }
+
+    /// Value of an integer key in the broker's configuration.
+    pub fn int(&self, key: &str) -> i32 {
+        self.world.config.values().int(key)
+    }
+
+    /// Adds the reply to the command with this ticket.
+    pub fn reply(&mut self, ticket: Ticket, reply: M::Reply) {
+        self.decision.replies.push((ticket, reply));
+    }
+
+    /// Sets a timer to expire `after_ms` from now. If the timer is already set, the new time replaces the old one.
+    pub fn set_timer(&mut self, timer: M::Timer, after_ms: impl Into<i64>) {
+        let at = self.world.uptime + after_ms.into().max(0);
+        self.decision.timers.push((timer, Some(at)));
+    }
+
+    /// Stops a timer if it is set.
+    pub fn stop_timer(&mut self, timer: M::Timer) {
+        self.decision.timers.push((timer, None));
+    }
+}

@@ -1,0 +1,166 @@
+//! Selects the dirtiest log of the broker for the next round of compaction.
+
+use crate::log::cleaner::choice::{DirtyRange, LogFacts, SegmentFacts};
+use crate::log::cleaner::{CleanError, CleanReport, CleanerLimits, CleanerThrottle};
+use crate::log::dirs::LogDirs;
+use crate::log::replica::Log;
+use crate::log::retention::latest_time;
+use crate::log::settings::LogSettings;
+use ottla_base::topics::TRANSACTION_STATE;
+use ottla_base::types::{Offset, Timestamp};
+use std::io;
+use std::sync::{Arc, Weak};
+
+/// The log to compact next. No other cleaner can select it until this value is dropped.
+pub struct Dirty {
+    log: Arc<Log>,
+    dirt: DirtyRange,
+}
+
+impl Drop for Dirty {
+    fn drop(&mut self) {
+        self.log.cleaning.let_go();
+    }
+}
+
+/// Delay before a log is compacted again after an I/O error, for example a full disk or too many open files.
+const RETRY_MS: i64 = 60_000;
+
+impl Dirty {
+    pub fn name(&self) -> &Arc<str> {
+        &self.log.name
+    }
+
+    /// Runs one round. After an I/O error or damage, the log is not selected again for a while, or until it is
+    /// truncated or opened again.
+    pub fn clean(
+        &self,
+        limits: &CleanerLimits,
+        brake: &dyn CleanerThrottle,
+        now: Timestamp,
+    ) -> Result<CleanReport, CleanError> {
+        let done = self.log.clean(&self.dirt, limits, brake, now);
+        match &done {
+            Ok(_) | Err(CleanError::Stopped | CleanError::Failed(_)) => {}
+            Err(CleanError::Io(_)) => self.log.cleaning.rest_until(now.saturating_add(RETRY_MS)),
+            // The next attempt would fail in the same way.
+            Err(CleanError::Damaged { .. }) => self.log.cleaning.rest_until(Timestamp::MAX),
+        }
+        if self.log.cleaning.take_deferred_retention() && self.log.usable().is_ok() {
+            self.log.apply_retention(now)?;
+        }
+        done
+    }
+}
+
+/// The compacted logs with their last stable offsets at one moment. Later records may have been written under configs that this
+/// broker does not know yet.
+#[derive(Default)]
+pub struct Cleanable(Vec<(Weak<Log>, Offset)>);
+
+impl LogDirs {
+    pub fn cleanable(&self) -> Cleanable {
+        let logs = self.all().into_iter().map(|hosted| hosted.log);
+        let compacted = logs.filter(|log| log.settings().batches.compacted);
+        Cleanable(
+            compacted
+                .map(|log| (Arc::downgrade(&log), log.last_stable_offset()))
+                .collect(),
+        )
+    }
+
+    /// Selects the log with the highest dirty ratio, if any of these is dirty enough.
+    pub fn grab_dirtiest(&self, among: &Cleanable, now: Timestamp) -> Option<Dirty> {
+        let logs = self.all();
+        // Lost markers are written again from the outcomes in `__transaction_state`. Compaction would remove those, and
+        // another power failure would then leave the transactions open for good.
+        let are_outcomes_needed = logs.iter().any(|hosted| hosted.log.holds_transactions());
+        let must_wait =
+            |log: &Log| log.holds_transactions() || (are_outcomes_needed && &**log.topic() == TRANSACTION_STATE);
+        let mut dirtiest: Option<(f64, Dirty)> = None;
+        for (log, end) in &among.0 {
+            let log = log.upgrade().filter(|log| !must_wait(log));
+            let Some((ratio, dirty)) = log.and_then(|log| grab(&log, *end, now)) else {
+                continue;
+            };
+            if dirtiest.as_ref().is_none_or(|(most, _)| ratio > *most) {
+                dirtiest = Some((ratio, dirty));
+            }
+        }
+        dirtiest.map(|(_, dirty)| dirty)
+    }
+}
+
+/// Reserves the log and returns it with its dirty ratio, if it is compacted and dirty enough below `end`.
+fn grab(log: &Arc<Log>, end: Offset, now: Timestamp) -> Option<(f64, Dirty)> {
+    let settings = log.settings();
+    if !settings.batches.compacted || log.usable().is_err() || !log.cleaning.grab(now) {
+        return None;
+    }
+    let mut dirty = Dirty {
+        log: log.clone(),
+        dirt: DirtyRange::default(),
+    };
+    // A log whose files cannot be read is skipped. Other code reports the error.
+    let mut facts = log.facts(&settings).ok()?;
+    facts.stable = facts.stable.min(end);
+    dirty.dirt = DirtyRange::of(&facts, now)?;
+    let ratio = dirty.dirt.ratio();
+    dirty
+        .dirt
+        .is_enough(settings.min_cleanable_dirty_ratio)
+        .then_some((ratio, dirty))
+}
+
+impl Log {
+    /// Where the dirty part begins, if the log is dirty enough for a round of compaction. That includes a log whose rounds fail,
+    /// because its followers would delete whatever it deletes.
+    pub(crate) fn awaits_compaction_from(&self, now: Timestamp) -> Option<Offset> {
+        let settings = self.settings();
+        if !settings.batches.compacted {
+            return None;
+        }
+        let Ok(facts) = self.facts(&settings) else {
+            return Some(self.log_start());
+        };
+        let dirt = DirtyRange::of(&facts, now)?;
+        dirt.is_enough(settings.min_cleanable_dirty_ratio)
+            .then_some(dirt.first_dirty)
+    }
+
+    pub(crate) fn facts(&self, settings: &LogSettings) -> io::Result<LogFacts> {
+        // The order matters: the segments are read last, so that they include the last stable offset, unless the log is
+        // truncated meanwhile.
+        let cuts = self.cleaning.cuts();
+        let stable = self.last_stable_offset();
+        let segments = self.segments();
+        let (start, end) = (self.log_start(), self.end_offset());
+        let cleaned_to = self.cleaned_to().filter(|cleaned_to| *cleaned_to <= end);
+        let sealed = segments.len().saturating_sub(1);
+        let dirty_from = cleaned_to.unwrap_or(start).max(start);
+        let mut facts = Vec::with_capacity(segments.len());
+        for (index, segment) in segments.iter().enumerate() {
+            let ends = segments.get(index + 1).map_or(i64::MAX, |next| next.base_offset);
+            // Timestamps are only looked up if a setting depends on them, because that needs file access.
+            let dirty = index < sealed && ends > dirty_from;
+            let largest = dirty && settings.min_compaction_lag_ms > 0;
+            let first = dirty && settings.max_compaction_lag_ms < i64::MAX;
+            facts.push(SegmentFacts {
+                base_offset: segment.base_offset,
+                bytes: segment.size(),
+                first_timestamp: first.then(|| segment.first_timestamp()).flatten(),
+                largest_timestamp: if largest { Some(latest_time(segment)?) } else { None },
+            });
+        }
+        Ok(LogFacts {
+            segments: facts,
+            start,
+            end,
+            stable,
+            cleaned_to,
+            min_lag_ms: settings.min_compaction_lag_ms,
+            max_lag_ms: settings.max_compaction_lag_ms,
+            cuts,
+        })
+    }
+}

@@ -1,0 +1,728 @@
+//! Opens all logs at start, on several threads. If a log cannot be opened, only that one is offline.
+
+use crate::log::dir::{DELETE, Dir, FolderName, STRAY};
+use crate::log::dir_move::mark_as_replaced;
+use crate::log::dirs::{HostedLog, LogDirs};
+use crate::log::extents::Extent;
+use crate::log::inventory::Inventory;
+use crate::log::losses;
+use crate::log::maintenance::{NOT_OPENED, short_id, stop_key};
+use crate::log::open::{LogOpenOptions, OpenReport};
+use crate::log::read::ReadError;
+use crate::log::replica::Log;
+use crate::log::settings::LogSettings;
+use crate::log::table::Broken;
+use crate::storage::checkpoint::{Offsets, TopicPartition};
+use crate::storage::folder::Folder;
+use crate::storage::replace::remove_if_there;
+use crate::storage::segment::Segment;
+use crate::storage::{checkpoint, folder, limits, partition_metadata};
+use ottla_base::locks::Mutex;
+use ottla_base::record::validate::Rejection;
+use ottla_base::system;
+use ottla_base::system::crash_point;
+use ottla_base::system::rules::{Rule, holds};
+use ottla_base::types::{Offset, PartitionId, Timestamp, Uuid};
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::fs::DirEntry;
+use std::io;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+/// What the cluster metadata says about the folders that were found.
+pub trait Catalogue: Sync {
+    /// The topic id, if the metadata assigns this partition to this broker. `found` is the id in the folder's
+    /// `partition.metadata`, if that file is readable.
+    fn topic_id(&self, topic: &str, partition: PartitionId, found: Option<Uuid>) -> Option<Uuid>;
+    fn settings(&self, topic: &str) -> Arc<LogSettings>;
+    /// Whether other brokers have replicas of this partition.
+    fn is_replicated(&self, topic: &str, partition: PartitionId) -> bool;
+    /// The id of the log dir that the controller has on record for this broker's replica; `None` if it names no real one.
+    fn dir_on_record(&self, topic: &str, partition: PartitionId) -> Option<Uuid>;
+}
+
+/// A log that could not be loaded.
+#[derive(Debug)]
+pub struct OfflineLog {
+    pub topic: String,
+    pub partition: PartitionId,
+    pub reason: String,
+}
+
+/// Result of opening all logs.
+#[derive(Debug, Default)]
+pub struct LoadReport {
+    pub loaded: usize,
+    /// New paths of the folders that belong to no topic of this cluster.
+    pub strays: Vec<PathBuf>,
+    /// Logs that are offline, each with the reason.
+    pub broken: Vec<OfflineLog>,
+    /// Log dirs that failed while they were read.
+    pub failed_dirs: Vec<(PathBuf, String)>,
+    /// Logs in which records are missing or damaged.
+    pub doubtful: Vec<(Uuid, PartitionId)>,
+    /// Logs that had a second folder, which was set aside.
+    pub found_twice: Vec<(Uuid, PartitionId)>,
+    /// For each opened folder: from the first offset that was not deleted on purpose to the first missing or damaged record.
+    complete: HashMap<PathBuf, Range<Offset>>,
+    /// The folders that have fewer bytes than when the last process ended.
+    shrunk: HashSet<PathBuf>,
+    /// Bytes whose checksums were verified, in all logs together.
+    pub recovered_bytes: u64,
+    /// Bytes of incomplete writes that were cut off, in all logs together.
+    pub cut_bytes: u64,
+    pub warnings: Vec<String>,
+}
+
+/// A folder to open.
+struct FoundFolder {
+    dir: Arc<Dir>,
+    name: String,
+    topic: String,
+    partition: PartitionId,
+    is_future: bool,
+    /// Whether it is the old folder of a log that has moved to another log dir.
+    was_replaced: bool,
+    checkpoints: Arc<Checkpoints>,
+}
+
+impl FoundFolder {
+    /// If the folder was moved here by hand after a clean shutdown, the checkpoints of its former log dir tell what it should contain.
+    fn follow_manual_move(&mut self, of_dirs: &[(&Path, Arc<Checkpoints>)]) {
+        let (key, own) = ((self.topic.clone(), self.partition), &self.dir.last_stop);
+        let mut closed_in = of_dirs
+            .iter()
+            .filter(|(_, checkpoints)| checkpoints.closed_sizes.contains_key(&key));
+        if let (Some((dir, checkpoints)), None) = (closed_in.next(), closed_in.next())
+            && *dir != self.dir.path()
+            && !(self.is_future || self.was_replaced || dir.join(&self.name).exists())
+            // That log dir may have been out of use since an earlier shutdown.
+            && (!own.known_here || checkpoints.closed_sizes.get(&stop_key()) == own.broker_epoch.as_ref())
+        {
+            self.checkpoints = checkpoints.clone();
+        }
+    }
+
+    fn how_to_open(&self, topic_id: Uuid, replicated: bool, now: Timestamp) -> LogOpenOptions {
+        let (key, checkpoints) = ((self.topic.clone(), self.partition), &self.checkpoints);
+        let offset = |offsets: &Offsets| offsets.get(&key).copied().filter(|_| !self.is_future);
+        let closed_size = checkpoints.closed_sizes.get(&key);
+        // The clean shutdown proves nothing about a folder that was put here afterwards.
+        let is_foreign = replicated && closed_size.is_none() && !checkpoints.closed_sizes.is_empty();
+        LogOpenOptions {
+            clean: self.dir.last_stop.clean && closed_size != Some(&NOT_OPENED) && !is_foreign,
+            recovery_point: offset(&checkpoints.recovery_points).unwrap_or(0),
+            log_start: offset(&checkpoints.log_starts).unwrap_or(0),
+            high_watermark: offset(&checkpoints.high_watermarks).unwrap_or(0),
+            replicated,
+            extent_at_stop: self.extent_at_stop(&key, topic_id),
+            is_own: self.dir.last_stop.known_here,
+            is_foreign,
+            is_backup: self.dir.is_backup(),
+            // With intact extents, the power has not failed since a start has opened all logs. If the extent of a log is unknown
+            // then, another program has created it.
+            may_follow_kafka: checkpoints.may_be_from_kafka || self.dir.extents.is_intact(),
+            cleaned_to: offset(&checkpoints.cleaned),
+            now,
+        }
+    }
+
+    /// The least that the log contained when the last process ended; `None` if unknown.
+    fn extent_at_stop(&self, key: &TopicPartition, topic_id: Uuid) -> Option<Extent> {
+        if !self.dir.last_stop.clean {
+            return self.dir.extents.of(topic_id, self.partition);
+        }
+        let aborted = self.checkpoints.closed_lists.get(key).copied().unwrap_or(0);
+        Some(Extent {
+            bytes: u64::try_from(*self.checkpoints.closed_sizes.get(key)?).ok()?,
+            end: self.checkpoints.recovery_points.get(key).copied()?,
+            aborted: u64::try_from(aborted).ok()?,
+        })
+    }
+
+    /// Whether the last process was killed while it created this log. The folder would otherwise seem to have lost its segments.
+    fn is_unfinished(&self, path: &Path, topic_id: Uuid) -> io::Result<bool> {
+        if self.is_future || self.dir.last_stop.clean || !self.dir.extents.excludes(topic_id, self.partition) {
+            return Ok(false);
+        }
+        // The file may still have its temporary name.
+        let is_identity = |file: io::Result<DirEntry>| {
+            file.is_ok_and(|file| file.file_name().to_string_lossy().starts_with(folder::METADATA))
+        };
+        Ok(std::fs::read_dir(path)?.all(is_identity))
+    }
+
+    /// For a folder without a topic id: whether the notes of the last process show that it held another topic.
+    fn had_other_topic(&self, key: &TopicPartition, topic_id: Uuid) -> bool {
+        let was_killed = !self.dir.last_stop.clean;
+        if was_killed && self.dir.extents.of(topic_id, self.partition).is_some() {
+            return false;
+        }
+        match self.checkpoints.topic_ids.get(key) {
+            Some(id) => ![NOT_OPENED, short_id(topic_id)].contains(id),
+            None => was_killed && self.dir.extents.excludes(topic_id, self.partition),
+        }
+    }
+
+    /// For a folder without a topic id: whether its size differs from that of this topic's log when the last process ended, or
+    /// nothing at all shows that its records belong to this topic.
+    fn lacks_proof(&self, key: &TopicPartition, topic_id: Uuid) -> io::Result<bool> {
+        let bytes = Inventory::take(&Folder::new(self.dir.path().join(&self.name)))?.bytes();
+        let Some(had) = self.extent_at_stop(key, topic_id) else {
+            let is_unknown = self.dir.extents.lacks_trace_of(topic_id, self.partition);
+            return Ok(bytes > 0 && is_unknown && !self.checkpoints.topic_ids.contains_key(key));
+        };
+        // After a kill, the stored size may lack the last write. A log that was empty before it has nothing to lose.
+        let has_last_write = bytes > had.bytes && !self.dir.last_stop.clean && had.end > 0;
+        Ok(bytes != had.bytes && !has_last_write)
+    }
+}
+
+enum Opened {
+    Log(Box<Log>, OpenReport),
+    /// The folder belongs to no topic of this cluster and was renamed to this path.
+    Stray(PathBuf),
+    /// The folder never had a log, and was removed.
+    Unfinished,
+}
+
+/// Content of the checkpoint files of one log dir.
+struct Checkpoints {
+    recovery_points: Offsets,
+    high_watermarks: Offsets,
+    log_starts: Offsets,
+    cleaned: Offsets,
+    closed_sizes: Offsets,
+    closed_lists: Offsets,
+    topic_ids: Offsets,
+    may_be_from_kafka: bool,
+}
+
+impl LogDirs {
+    /// Opens all logs that are in the log dirs. Called once, when the topics are known.
+    pub fn load(&self, catalogue: &dyn Catalogue, threads_per_dir: usize, now: Timestamp) -> LoadReport {
+        let mut report = LoadReport::default();
+        let (mut found, mut of_dirs) = (Vec::new(), Vec::new());
+        for dir in self.dirs.iter().filter(|dir| dir.is_online()) {
+            match self.list(dir, &mut report.warnings) {
+                Ok((folders, checkpoints)) => {
+                    found.extend(folders);
+                    of_dirs.push((dir.path(), checkpoints));
+                }
+                Err(error) => {
+                    dir.set_offline();
+                    report.failed_dirs.push((dir.path().to_path_buf(), error.to_string()));
+                }
+            }
+        }
+        for folder in &mut found {
+            folder.follow_manual_move(&of_dirs);
+            self.restore_mark(folder, catalogue);
+        }
+        let logs = found.iter().filter(|folder| !folder.is_future);
+        let folders: HashSet<TopicPartition> = logs.map(|folder| (folder.topic.clone(), folder.partition)).collect();
+        let shared = Mutex::new(report);
+        self.found.store(found.len(), Ordering::Relaxed);
+        let open = |folders: &[FoundFolder]| {
+            self.on_threads(threads_per_dir, folders, |folder| {
+                self.load_one(folder, catalogue, &shared, now);
+                self.opened.fetch_add(1, Ordering::Relaxed);
+            });
+        };
+        // Old folders and copies of moves come last, because they are treated differently if the log itself cannot be opened.
+        let (copies, logs): (Vec<_>, Vec<_>) = found.into_iter().partition(|folder| folder.is_future);
+        let (mut replaced, mut current): (Vec<_>, Vec<_>) = logs.into_iter().partition(|folder| folder.was_replaced);
+        // A folder that has appeared since a clean stop may be half a copy of another one, and must not win a tie.
+        let is_new = |folder: &FoundFolder| {
+            !folder
+                .checkpoints
+                .closed_sizes
+                .contains_key(&(folder.topic.clone(), folder.partition))
+        };
+        current.sort_by_cached_key(is_new);
+        let (closed, new) = current.split_at(current.partition_point(|folder| !is_new(folder)));
+        open(closed);
+        open(new);
+        replaced.retain(|old| self.check_replaced(old, &current, catalogue, &mut shared.lock()));
+        open(&replaced);
+        open(&copies);
+        let mut report = shared.into_inner();
+        for dir in self.dirs.iter().filter(|dir| !dir.is_online()) {
+            // Some logs of this dir may have been opened before it failed.
+            self.fail(dir);
+        }
+        for dir in self.dirs.iter().filter(|dir| dir.is_online()) {
+            match self.lost_folders(dir, &folders, catalogue) {
+                Ok(lost) => report.doubtful.extend(lost),
+                Err(error) => {
+                    self.fail(dir);
+                    report.failed_dirs.push((dir.path().to_path_buf(), error.to_string()));
+                }
+            }
+        }
+        self.moves().iter().for_each(|moving| moving.log.log.copy_begins());
+        report
+    }
+
+    /// Marks the old folder of an only replica whose new log dir is offline. Its disk may have refused the mark at the end of the move.
+    /// A folder that an administrator has rescued from the offline dir is not affected, because its new dir does not know it yet.
+    fn restore_mark(&self, folder: &mut FoundFolder, catalogue: &dyn Catalogue) {
+        let (topic, partition) = (&folder.topic, folder.partition);
+        let is_unusable = |id: Uuid| !self.dirs.iter().any(|dir| dir.is_online() && dir.id() == Some(id));
+        if self.has_offline_dir()
+            && !(folder.is_future || folder.was_replaced || catalogue.is_replicated(topic, partition))
+            && folder
+                .checkpoints
+                .recovery_points
+                .contains_key(&(topic.clone(), partition))
+            && catalogue.dir_on_record(topic, partition).is_some_and(is_unusable)
+        {
+            mark_as_replaced(&folder.dir.path().join(&folder.name));
+            folder.was_replaced = true;
+        }
+    }
+
+    /// Returns whether to open the old folder of a log that has moved. Without the new folder, the latest records are missing, and
+    /// the replica counts as lost. The only replica of a partition stays offline instead while the new folder may return.
+    fn check_replaced(
+        &self,
+        old: &FoundFolder,
+        current: &[FoundFolder],
+        catalogue: &dyn Catalogue,
+        report: &mut LoadReport,
+    ) -> bool {
+        let is_broken = self.is_broken(&old.topic, old.partition);
+        let is_new =
+            |new: &FoundFolder| new.topic == old.topic && new.partition == old.partition && new.dir.is_online();
+        let is_outdated = is_broken || !current.iter().any(is_new);
+        let may_return = is_broken || self.has_offline_dir();
+        if is_outdated && may_return && !catalogue.is_replicated(&old.topic, old.partition) {
+            return false;
+        }
+        let id = catalogue.topic_id(&old.topic, old.partition, None);
+        let lost = id.filter(|_| is_outdated).map(|id| (id, old.partition));
+        // `lost_folders` reads the list of losses, so the folder's own mark is not needed after that.
+        let mark = old.dir.path().join(&old.name).join(folder::REPLACED);
+        if let Err(error) = losses::add(old.dir.path(), lost).and_then(|_| remove_if_there(&mark)) {
+            report.warnings.push(format!("{}: {error}", mark.display()));
+            report.doubtful.extend(lost);
+        }
+        true
+    }
+
+    /// Partitions that had records in this dir when the last process ended, but whose folder is missing. They are
+    /// remembered until `settle_losses`. `folders` lists all folders that were found, even those of an older topic of
+    /// the same name.
+    fn lost_folders(
+        &self,
+        dir: &Dir,
+        folders: &HashSet<TopicPartition>,
+        catalogue: &dyn Catalogue,
+    ) -> io::Result<BTreeSet<(Uuid, PartitionId)>> {
+        let mut lost = dir.extents.unclaimed();
+        // After a kill, the checkpoints may still name a deleted topic. If a new topic of that name has no folder yet,
+        // it would wrongly count as lost.
+        let checkpoints_tell = dir.last_stop.clean || !dir.extents.is_intact();
+        let known = if checkpoints_tell {
+            dir.known_logs()
+        } else {
+            HashSet::new()
+        };
+        let closed_ids = at_clean_stop(dir, checkpoint::TOPIC_IDS)?;
+        for key @ (topic, partition) in &known {
+            let Some(id) = catalogue.topic_id(topic, *partition, None) else {
+                continue;
+            };
+            let table = self.table();
+            // The log may have moved to another log dir.
+            let is_here = table.logs.get(topic, *partition).is_some() || table.broken.contains_key(key);
+            // A folder with another topic id was set aside. That is a loss if the last shutdown saw the current topic here.
+            let is_gone = !folders.contains(key) || closed_ids.get(key) == Some(&short_id(id));
+            if is_gone && !is_here {
+                lost.push((id, *partition));
+            }
+        }
+        let lost = losses::add(dir.path(), lost)?;
+        dir.extents.finish_loading();
+        dir.forget_closed_logs()?;
+        Ok(lost)
+    }
+
+    /// Adds partitions to the list of lost replicas. They stay on it, even after a restart, until `settle_losses`.
+    pub fn remember_losses(&self, lost: &[(Uuid, PartitionId)]) -> io::Result<()> {
+        let _listing = self.listing_losses.lock();
+        // Written to every dir, because any of them may be missing at the next start.
+        let mut online = self.dirs.iter().filter(|dir| dir.is_online());
+        online.try_for_each(|dir| losses::add(dir.path(), lost.iter().copied()).map(drop))
+    }
+
+    /// Removes partitions from the list of lost replicas.
+    pub fn settle_losses(&self, settled: &[(Uuid, PartitionId)]) -> io::Result<()> {
+        if settled.is_empty() {
+            return Ok(());
+        }
+        let _listing = self.listing_losses.lock();
+        let mut online = self.dirs.iter().filter(|dir| dir.is_online());
+        online.try_for_each(|dir| losses::settle(dir.path(), settled))
+    }
+
+    /// Calls `act` for each item, on several threads. Returns when all items are done.
+    pub(super) fn on_threads<T: Sync>(&self, per_dir: usize, items: &[T], act: impl Fn(&T) + Sync) {
+        let next = AtomicUsize::new(0);
+        let threads = per_dir.saturating_mul(self.dirs.len()).clamp(1, items.len().max(1));
+        system::side_by_side(threads, || {
+            while let Some(item) = items.get(next.fetch_add(1, Ordering::Relaxed)) {
+                act(item);
+            }
+        });
+    }
+
+    /// The folder of any partition, no matter which cluster it belongs to; `None` if there is none.
+    pub fn any_partition(&self) -> Option<PathBuf> {
+        let entries = self.dirs().iter().filter_map(|dir| std::fs::read_dir(dir.path()).ok());
+        let mut folders = entries.flatten().flatten();
+        let found = folders.find(|entry| {
+            let name = entry.file_name();
+            matches!(FolderName::parse(&name.to_string_lossy()), FolderName::Partition(..)) && entry.path().is_dir()
+        });
+        found.map(|entry| entry.path())
+    }
+
+    /// Reads the checkpoints of a dir, removes its marker of a clean shutdown, and returns the folders to open.
+    fn list(&self, dir: &Arc<Dir>, warnings: &mut Vec<String>) -> io::Result<(Vec<FoundFolder>, Arc<Checkpoints>)> {
+        let checkpoints = Arc::new(Checkpoints {
+            recovery_points: recovery_points(dir, warnings)?,
+            high_watermarks: dir.checkpoint(checkpoint::HIGH_WATERMARKS, warnings)?,
+            log_starts: dir.checkpoint(checkpoint::LOG_STARTS, warnings)?,
+            cleaned: dir.checkpoint(checkpoint::CLEANER_OFFSETS, warnings)?,
+            closed_sizes: at_clean_stop(dir, checkpoint::CLOSED_SIZES)?,
+            closed_lists: at_clean_stop(dir, checkpoint::CLOSED_LISTS)?,
+            topic_ids: dir.checkpoint(checkpoint::TOPIC_IDS, &mut Vec::new())?,
+            // Our own start removes the sizes of a clean shutdown soon after its marker. Kafka's removes only the marker.
+            may_be_from_kafka: checkpoint::are_from_kafka(dir.path())
+                || (!dir.last_stop.clean && dir.path().join(checkpoint::CLOSED_SIZES).exists()),
+        });
+        let stop_of_sizes = checkpoints.closed_sizes.get(&stop_key());
+        if stop_of_sizes.is_some() && checkpoints.topic_ids.get(&stop_key()) != stop_of_sizes {
+            // The files of a running broker were copied over those of a clean shutdown.
+            dir.note_backup();
+        }
+        dir.forget_clean_stop()?;
+        let mut found = Vec::new();
+        let mut strange = Vec::new();
+        for entry in std::fs::read_dir(dir.path())? {
+            let entry = entry?;
+            let name = entry.file_name().to_string_lossy().into_owned();
+            if !is_folder(&entry.path())? {
+                continue;
+            }
+            let (topic, partition, is_future) = match FolderName::parse(&name) {
+                FolderName::Partition(topic, partition) => (topic, partition, false),
+                FolderName::Future(topic, partition) => (topic, partition, true),
+                FolderName::Delete => {
+                    // No reader can have survived the last process, so the folder can be removed immediately.
+                    self.remove_later(dir, entry.path(), Timestamp::MIN);
+                    continue;
+                }
+                FolderName::Stray | FolderName::ClusterMetadata => continue,
+                FolderName::Strange => {
+                    strange.push(name);
+                    continue;
+                }
+            };
+            found.push(FoundFolder {
+                dir: dir.clone(),
+                name,
+                topic,
+                partition,
+                is_future,
+                was_replaced: entry.path().join(folder::REPLACED).exists(),
+                checkpoints: checkpoints.clone(),
+            });
+        }
+        if !strange.is_empty() {
+            warnings.push(format!(
+                "{}: ignored folders of unknown names: {}",
+                dir.path().display(),
+                strange.join(", ")
+            ));
+        }
+        Ok((found, checkpoints))
+    }
+
+    /// Opens one folder, and enters the log or the failure in the table and in the report.
+    fn load_one(&self, found: &FoundFolder, catalogue: &dyn Catalogue, report: &Mutex<LoadReport>, now: Timestamp) {
+        let path = found.dir.path().join(&found.name);
+        let opened = self.open_one(found, &path, catalogue, now);
+        let mut report = report.lock();
+        match opened {
+            Ok(Opened::Log(log, opened)) => {
+                report.loaded += 1;
+                report.recovered_bytes += opened.scanned_bytes;
+                report.cut_bytes += opened.cut_bytes;
+                if log.doubtful_from().is_some() && !found.is_future {
+                    report.doubtful.push((log.topic_id(), log.partition()));
+                }
+                let complete = opened.deleted_below..opened.lost_from.unwrap_or(log.end_offset());
+                report.complete.insert(path.clone(), complete);
+                report.shrunk.extend(opened.has_shrunk.then(|| path.clone()));
+                let name = path.display();
+                report
+                    .warnings
+                    .extend(opened.warnings.iter().map(|warning| format!("{name}: {warning}")));
+                let hosted = HostedLog {
+                    log: Arc::from(log),
+                    dir: found.dir.clone(),
+                };
+                if found.is_future {
+                    let other = self.table_mut().copies.insert(hosted);
+                    // A crash can leave two copies; one is enough.
+                    let given_up = other.map_or(Ok(()), |other| self.doom(&other, now));
+                    report
+                        .warnings
+                        .extend(given_up.err().map(|rejection| rejection.message));
+                } else if let Some((winner, loser)) = self.adopt(hosted, catalogue, &mut report) {
+                    self.give_up(&loser, &winner, &mut report, now);
+                }
+            }
+            Ok(Opened::Stray(renamed)) => report.strays.push(renamed),
+            Ok(Opened::Unfinished) => {}
+            Err(error) => {
+                let reason = format!("{} cannot be opened: {error}", path.display());
+                if limits::is_of_disk(&error) && found.dir.set_offline() {
+                    report
+                        .failed_dirs
+                        .push((found.dir.path().to_path_buf(), reason.clone()));
+                }
+                if !found.is_future {
+                    let topic_id = catalogue.topic_id(&found.topic, found.partition, None);
+                    let mut table = self.table_mut();
+                    let broken = Broken {
+                        dir: found.dir.clone(),
+                        reason: reason.clone(),
+                        topic_id,
+                    };
+                    table.broken.insert((found.topic.clone(), found.partition), broken);
+                }
+                report.broken.push(OfflineLog {
+                    topic: found.topic.clone(),
+                    partition: found.partition,
+                    reason,
+                });
+            }
+        }
+    }
+
+    /// Adds a log to the table. A crash during a move, or a disk that is put back, can leave two logs of the same
+    /// partition. If they have diverged, the one in the log dir on record stays. Otherwise the one whose complete part ends in the
+    /// later leader epoch stays, or else the longer one. Then it returns the winner and the loser.
+    fn adopt(
+        &self,
+        hosted: HostedLog,
+        catalogue: &dyn Catalogue,
+        report: &mut LoadReport,
+    ) -> Option<(HostedLog, HostedLog)> {
+        let other = self.table_mut().logs.insert(hosted.clone())?;
+        let on_record = catalogue.dir_on_record(hosted.log.topic(), hosted.log.partition());
+        let complete = |log: &Log| report.complete.get(&*log.path()).cloned().unwrap_or_default();
+        let rank = |HostedLog { log, dir }: &HostedLog, rival: &Log| {
+            let Range { start, mut end } = complete(log);
+            // Until a copy is flushed, the gaps that compaction has left in it look like losses.
+            if end < log.end_offset() && shares_all_gaps(log, rival) {
+                end = log.end_offset();
+            }
+            // A power failure may have taken the first segments of a copy that was never flushed.
+            let begins_in_time = log.log_start() <= start.max(rival.log_start());
+            let has_beginning = log.recovery_point() > 0 || begins_in_time;
+            // An interrupted `mv` leaves a complete copy and a part of the original. An only replica is not checked for such gaps.
+            let has_no_gaps = log.was_compacted() || shares_all_gaps(log, rival);
+            let is_whole = begins_in_time && has_no_gaps && !report.shrunk.contains(&*log.path());
+            // A log that was created while the other one was away has a later epoch, even if it never had a record.
+            let was_used = log.end_offset() > 0;
+            // If all records were deleted, the only epoch begins at the end.
+            let epoch = log.epoch_at(end - 1).or(log.epoch_at(end));
+            // A follower that has begun at the end of its leader's log has no epochs. Then only the offsets can be compared.
+            let epoch = epoch.filter(|_| rival.latest_epoch().is_some());
+            // The rival's later epoch may never have been committed.
+            let overrules = on_record.is_some_and(|id| dir.id() == Some(id)) && have_diverged(log, rival);
+            (was_used, has_beginning, overrules, epoch, end, is_whole)
+        };
+        // The old folder of a move is opened last, and must not win a tie.
+        let (winner, loser) = if rank(&other, &hosted.log) >= rank(&hosted, &other.log) {
+            (other, hosted)
+        } else {
+            (hosted, other)
+        };
+        // Only the loser may know of a DeleteRecords. With another epoch there, these are not the same records.
+        let deleted_below = complete(&loser.log).start;
+        let has_same_records = winner.log.epoch_at(deleted_below) == loser.log.epoch_at(deleted_below);
+        if has_same_records {
+            let advanced = winner.log.advance_log_start(deleted_below);
+            report
+                .warnings
+                .extend(advanced.err().map(|rejection| rejection.message));
+        }
+        self.table_mut().logs.insert(winner.clone());
+        Some((winner, loser))
+    }
+
+    /// Sets the second folder of a partition aside, once the winner is flushed. Until then, only the loser may have its records on a disk.
+    fn give_up(&self, loser: &HostedLog, winner: &HostedLog, report: &mut LoadReport, now: Timestamp) {
+        let name = loser.log.path().display().to_string();
+        report.found_twice.push((loser.log.topic_id(), loser.log.partition()));
+        if let Err(Rejection { message, .. }) = winner.flush_as_replacement(now) {
+            report.warnings.push(format!(
+                "{name} is there twice, and is kept because the other log cannot be flushed: {message}"
+            ));
+            loser.log.retire();
+            mark_as_replaced(&loser.log.path());
+            return;
+        }
+        report.warnings.push(format!(
+            "{name} is there twice; the more recent log stays, and this one is set aside"
+        ));
+        report.strays.extend(self.set_aside(loser));
+    }
+
+    /// Closes a log and renames its folder to `-stray`, which keeps the records for an administrator. `None` if the
+    /// rename fails.
+    pub(super) fn set_aside(&self, hosted: &HostedLog) -> Option<PathBuf> {
+        self.retire_as(hosted, STRAY).ok()
+    }
+
+    /// Opens a folder, or renames it to `-stray` if the metadata does not assign it to this broker with this topic id.
+    fn open_one(
+        &self,
+        found: &FoundFolder,
+        path: &Path,
+        catalogue: &dyn Catalogue,
+        now: Timestamp,
+    ) -> io::Result<Opened> {
+        let read = partition_metadata::read(&path.join(folder::METADATA))?;
+        let told = match read {
+            partition_metadata::MetadataContent::TopicId(id) => Some(id),
+            partition_metadata::MetadataContent::Missing | partition_metadata::MetadataContent::Noise => None,
+        };
+        let known = catalogue.topic_id(&found.topic, found.partition, told);
+        let mut known = known.filter(|id| told.is_none_or(|told| told == *id));
+        let key = (found.topic.clone(), found.partition);
+        // With other replicas, a log that has no topic id and a wrong size is copied again.
+        let is_alone = || !catalogue.is_replicated(&found.topic, found.partition);
+        if let Some(id) = known
+            && told.is_none()
+            && (found.had_other_topic(&key, id) || (is_alone() && found.lacks_proof(&key, id)?))
+        {
+            known = None;
+        }
+        let Some(topic_id) = known else {
+            return self.rename_folder(found, STRAY).map(Opened::Stray);
+        };
+        if found.is_unfinished(path, topic_id)? && holds(Rule::RemoveUnfinishedLogs) {
+            crash_point::reached();
+            std::fs::remove_dir_all(path)?;
+            return Ok(Opened::Unfinished);
+        }
+        let place = self.place(
+            &found.dir,
+            found.name.clone(),
+            (&found.topic, found.partition),
+            topic_id,
+        );
+        let settings = catalogue.settings(&found.topic);
+        // An old copy is not continued, because nothing proves that it still matches its log. The log may have been
+        // truncated or compacted, or the copy may have a gap. Without its log, it may hold the only remaining records.
+        let original = self.hosted(&found.topic, found.partition);
+        if found.is_future && original.is_some_and(|original| original.dir.is_online()) {
+            // It is renamed first, because Kafka would continue a copy that has lost only some of its segments.
+            let doomed = self.rename_folder(found, DELETE)?;
+            crash_point::reached();
+            std::fs::remove_dir_all(doomed)?;
+            let log = Log::create(place, settings, now)?;
+            return Ok(Opened::Log(Box::new(log), OpenReport::default()));
+        }
+        // A copy that may take the place of its log needs the same checks, because it may never have been flushed.
+        let replicated =
+            (!found.is_future || holds(Rule::DoubtOrphans)) && catalogue.is_replicated(&found.topic, found.partition);
+        let how = found.how_to_open(topic_id, replicated, now);
+        let (log, report) = Log::open(place, settings, &how)?;
+        Ok(Opened::Log(Box::new(log), report))
+    }
+
+    /// Gives a folder a unique name with this suffix, and returns its new path.
+    fn rename_folder(&self, found: &FoundFolder, suffix: &str) -> io::Result<PathBuf> {
+        let name = self.unique_name(&found.topic, found.partition, suffix);
+        let target = found.dir.path().join(name);
+        crash_point::reached();
+        std::fs::rename(found.dir.path().join(&found.name), &target)?;
+        Ok(target)
+    }
+}
+
+/// Whether different leaders have written the last offset that both logs reach. The batches are compared,
+/// because the lists of leader epochs may differ after compaction.
+fn have_diverged(one: &Log, other: &Log) -> bool {
+    let last = one.end_offset().min(other.end_offset()) - 1;
+    let epoch = |log: &Log| {
+        let header = log
+            .header_at(last)
+            .filter(|header| (header.base_offset..header.next_offset()).contains(&last));
+        header.map(|header| header.leader_epoch)
+    };
+    epoch(one).zip(epoch(other)).is_some_and(|(one, other)| one != other)
+}
+
+/// Whether `log` has no damage, and `rival` has no intact record in the gaps between its segments.
+fn shares_all_gaps(log: &Log, rival: &Log) -> bool {
+    let segments = log.segments();
+    let is_shared = |(closed, next): (&Arc<Segment>, &Arc<Segment>)| {
+        let Ok(last) = closed.last_batch() else { return false };
+        let end = last.map_or(closed.base_offset, |last| last.next_offset());
+        let found = rival.read(end.max(rival.log_start()), 1, true, next.base_offset);
+        match found {
+            Ok(found) => found.is_empty(),
+            Err(ReadError::OutOfRange { .. } | ReadError::Corrupt) => true,
+            Err(ReadError::Io(_)) => false,
+        }
+    };
+    segments.iter().all(|segment| segment.damage().is_empty())
+        && segments.iter().zip(segments.iter().skip(1)).all(is_shared)
+}
+
+/// Reads the recovery points. Their file may be lost, or come from the same backup as the logs, so the end offsets of a clean shutdown
+/// replace it. They would not count any more if this start is interrupted.
+fn recovery_points(dir: &Dir, warnings: &mut Vec<String>) -> io::Result<Offsets> {
+    let mut points = dir.checkpoint(checkpoint::RECOVERY_POINTS, warnings)?;
+    let mut ends = at_clean_stop(dir, checkpoint::CLOSED_ENDS)?;
+    ends.remove(&stop_key());
+    ends.retain(|log, end| *end != NOT_OPENED && points.get(log) != Some(end));
+    if !ends.is_empty() {
+        points.extend(ends);
+        if let Err(error) = dir.write_checkpoint(checkpoint::RECOVERY_POINTS, points.clone()) {
+            warnings.push(format!(
+                "{}: the recovery points cannot be repaired: {error}",
+                dir.path().display()
+            ));
+        }
+    }
+    Ok(points)
+}
+
+/// Reads a checkpoint that is written at a clean shutdown. Empty if the last stop was not clean, or if it was a
+/// shutdown of Kafka.
+fn at_clean_stop(dir: &Dir, name: &'static str) -> io::Result<Offsets> {
+    // An unreadable file counts as a missing one, without a warning, because the file only saves work.
+    let sizes = dir.checkpoint(name, &mut Vec::new())?;
+    let epoch = dir.last_stop.broker_epoch.filter(|_| dir.last_stop.clean);
+    let is_of_last_stop = epoch.is_some() && sizes.get(&stop_key()).copied() == epoch;
+    Ok(if is_of_last_stop { sizes } else { Offsets::new() })
+}
+
+/// Whether the path is a folder or a symbolic link to one. A link whose target is gone is neither.
+fn is_folder(path: &Path) -> io::Result<bool> {
+    match std::fs::metadata(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+        found => Ok(found?.is_dir()),
+    }
+}

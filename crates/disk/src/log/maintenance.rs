@@ -1,0 +1,353 @@
+//! Periodic work on all logs: retention, flushes and checkpoints. These are plain functions; `background/log_maintenance.rs`
+//! decides when they run, and on which thread.
+
+use crate::log::dir::{Dir, METADATA_TOPIC};
+use crate::log::dirs::{HostedLog, LogDirs};
+use crate::storage::checkpoint::{Offsets, TopicPartition};
+use crate::storage::replace::replace;
+use crate::storage::{checkpoint, limits, meta_properties};
+use ottla_base::clock::ClockStep;
+use ottla_base::record::validate::Rejection;
+use ottla_base::system::crash_point;
+use ottla_base::types::{Offset, Timestamp, Uuid};
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+/// The file that `LogDirs::probe` writes. Nothing reads it.
+const PROBE: &str = ".ottla_probe";
+
+/// A log dir that went offline, with the reason and the logs in it.
+pub struct FailedDir {
+    pub dir: Arc<Dir>,
+    pub reason: String,
+    pub lost: Vec<Arc<crate::log::Log>>,
+}
+
+/// Reads the number of a log that goes into a checkpoint file. `None` if the log needs no entry.
+type OffsetOf = fn(&HostedLog) -> Option<Offset>;
+
+/// Checkpoint files that are also written while the broker runs.
+const KEPT: [(&str, OffsetOf); 3] = [
+    (checkpoint::RECOVERY_POINTS, |hosted| Some(hosted.log.recovery_point())),
+    (checkpoint::HIGH_WATERMARKS, |hosted| Some(hosted.log.high_watermark())),
+    (checkpoint::LOG_STARTS, |hosted| hosted.log.start_within_segment()),
+];
+
+/// Key of the extra entry in the files of `CLOSED` that holds the broker epoch of the shutdown. If Kafka
+/// has used the dir since, the epoch does not match, and the numbers are ignored.
+pub(super) fn stop_key() -> TopicPartition {
+    (METADATA_TOPIC.to_string(), 0)
+}
+
+/// The entry in the files of `CLOSED` for a log that could not be opened. It was not checked, so the clean shutdown proves
+/// nothing about it.
+pub(super) const NOT_OPENED: Offset = -1;
+
+/// The first 63 bits of a topic id, which fit into a checkpoint file.
+pub(super) fn short_id(Uuid(id): Uuid) -> i64 {
+    (u128::from_be_bytes(id) >> 65) as i64
+}
+
+const TOPIC_IDS: (&str, OffsetOf) = (checkpoint::TOPIC_IDS, |hosted| Some(short_id(hosted.log.topic_id())));
+
+/// Numbers that are saved for each log at a clean shutdown, so that the next start can detect missing data.
+const CLOSED: [(&str, OffsetOf); 4] = [
+    TOPIC_IDS,
+    (checkpoint::CLOSED_ENDS, |hosted| Some(hosted.log.end_offset())),
+    (checkpoint::CLOSED_SIZES, |hosted| {
+        Offset::try_from(hosted.log.size()).ok()
+    }),
+    (checkpoint::CLOSED_LISTS, |hosted| {
+        Offset::try_from(hosted.log.listed_aborted())
+            .ok()
+            .filter(|count| *count > 0)
+    }),
+];
+
+const CLEANED: (&str, OffsetOf) = (checkpoint::CLEANER_OFFSETS, |hosted| hosted.log.cleaned_to());
+
+impl LogDirs {
+    /// Deletes old segments of all logs.
+    pub fn apply_retention(&self, now: Timestamp) {
+        self.each(|hosted| {
+            if hosted.log.cleaning.defer_retention() {
+                return Ok(());
+            }
+            hosted.log.apply_retention(now).map(|_| ())
+        })
+    }
+
+    /// Flushes closed segments, and the active ones if `flush.ms` has passed.
+    pub fn flush(&self, now: Timestamp) {
+        self.each(|hosted| hosted.log.flush_if_due(now))
+    }
+
+    /// Flushes the logs in this dir whose `flush.ms` has passed. It does not wait for the full segments of other logs.
+    pub fn flush_by_time(&self, dir: &Arc<Dir>, now: Timestamp) {
+        self.each(|HostedLog { log, dir: own, .. }| {
+            let is_due = Arc::ptr_eq(own, dir) && log.has_waited_for_flush(now);
+            if is_due { log.flush_if_due(now) } else { Ok(()) }
+        })
+    }
+
+    pub fn expire_producers(&self, now: Timestamp) {
+        self.all().iter().for_each(|hosted| hosted.log.expire_producers(now));
+    }
+
+    /// Flushes all logs in which transactions have ended, so that their markers survive a power failure.
+    pub fn flush_markers(&self, now: Timestamp) {
+        let mut logs = self.all();
+        logs.retain(|hosted| hosted.log.saw_transactions());
+        // The order is the same in every run, so that simulations are reproducible.
+        logs.sort_by(|one, other| one.log.name.cmp(&other.log.name));
+        for hosted in logs {
+            // If the flush fails, the log goes offline, and `collect_failed` reports the reason.
+            let _ = hosted.log.flush(hosted.log.end_offset(), now);
+        }
+    }
+
+    /// Called every 60 s and at shutdown.
+    pub fn checkpoint_recovery_points(&self) {
+        self.checkpoint(&KEPT[0])
+    }
+
+    /// Called every 5 s and at shutdown. This also stores the topic ids of new logs.
+    pub fn checkpoint_high_watermarks(&self) {
+        self.checkpoint(&KEPT[1]);
+        self.checkpoint(&TOPIC_IDS);
+    }
+
+    /// Writes and flushes a small file, and takes the log dir offline if that fails. A disk that hangs blocks only the probes of this dir.
+    pub fn probe(&self, dir: &Arc<Dir>) {
+        let probing = dir.probing.lock();
+        let written = replace(&dir.path().join(PROBE), b"\n", true);
+        drop(probing);
+        if let Err(error) = written
+            && !limits::is_out_of_files(&error)
+            && dir.is_online()
+        {
+            self.take_offline(dir, error.to_string());
+        }
+    }
+
+    /// Takes a log dir offline if its path now leads to another one, for example because a disk was mounted there too late. Files
+    /// are found by their path, so those of the other log dir would be overwritten or deleted.
+    pub fn check_identity(&self, dir: &Arc<Dir>) {
+        let found = meta_properties::read(dir.path())
+            .ok()
+            .flatten()
+            .and_then(|found| found.directory_id);
+        if found.is_some() && dir.id().is_some() && found != dir.id() && dir.is_online() {
+            self.take_offline(dir, "another log dir has taken its place".into());
+        }
+    }
+
+    /// Called every 60 s and at shutdown.
+    pub fn checkpoint_log_starts(&self) {
+        self.checkpoint(&KEPT[2])
+    }
+
+    /// Writes the checkpoint of log start offsets immediately, so that deleted records do not reappear after a crash.
+    /// If a dir cannot be written to, the next round of housekeeping takes it offline.
+    pub fn keep_log_starts(&self) -> io::Result<()> {
+        self.write_offsets(KEPT[2].1, |dir, offsets| self.write_checkpoint(dir, KEPT[2].0, offsets))
+            .into_iter()
+            .try_for_each(|(_, written)| written)
+    }
+
+    /// Removes files and folders whose deletion delay has passed.
+    pub fn delete_expired(&self, now: Timestamp) {
+        self.dirs.iter().for_each(|dir| self.forget_cleaned_of_removed(dir));
+        let due: Vec<_> = {
+            let mut table = self.table_mut();
+            let doomed = std::mem::take(&mut table.doomed).into_iter();
+            let (due, later) = doomed.partition(|(at, _)| *at <= now);
+            table.doomed = later;
+            due
+        };
+        for (_, path) in due {
+            // If a folder cannot be removed now, the next start tries again.
+            crash_point::reached();
+            let _ = std::fs::remove_dir_all(path);
+        }
+        self.each(|hosted| hosted.log.guarded(hosted.log.delete_expired_files(now).map(|_| ())))
+    }
+
+    /// Removes deleted and moved logs from the cleaner's checkpoint of this dir, because Kafka's cleaner stops for good if two log dirs
+    /// name the same partition.
+    pub(super) fn forget_cleaned_of_removed(&self, dir: &Arc<Dir>) {
+        if !dir.is_online() || !dir.has_removed_log.swap(false, Ordering::Relaxed) {
+            return;
+        }
+        let write = |dir: &Dir, offsets| self.write_checkpoint(dir, CLEANED.0, offsets);
+        // The disk may be full until the deleted folders are removed, so an error only means that this is tried again.
+        if self.write_offsets_of(dir, CLEANED.1, write).is_err() {
+            dir.has_removed_log.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// Call this when the wall clock was set. Times in memory are moved by the same step. Otherwise deletions would be
+    /// delayed, or all producers would expire at once.
+    pub fn clock_was_set(&self, step: ClockStep) {
+        let later = |(due, _): &mut (Timestamp, _)| *due = step.due(*due);
+        // The lock on the table is released at the end of this statement, because `all` needs it.
+        self.table_mut().doomed.iter_mut().for_each(later);
+        self.all().iter().for_each(|hosted| hosted.log.clock_was_set(step));
+    }
+
+    /// Whether files or folders are waiting for their deletion delay.
+    pub fn awaits_deletion(&self) -> bool {
+        !self.table().doomed.is_empty() || self.all().iter().any(|hosted| hosted.log.awaits_deletion())
+    }
+
+    /// Takes the log dirs offline in which a write has failed, or the creation of a log. Returns all that have gone offline since
+    /// the last call. Call this whenever `failure` is notified.
+    pub fn collect_failed(&self) -> Vec<FailedDir> {
+        self.each(|hosted| hosted.log.usable());
+        for dir in self.dirs().iter().filter(|dir| dir.is_online()) {
+            if let Some(reason) = dir.failure.get() {
+                self.take_offline(dir, reason.clone());
+            }
+        }
+        std::mem::take(&mut self.table_mut().failed)
+    }
+
+    /// Clean shutdown: closes all logs, writes the checkpoints, then the marker of the clean shutdown, and removes the
+    /// lock files.
+    pub fn close_clean(&self, broker_epoch: i64, threads_per_dir: usize, now: Timestamp) -> Vec<FailedDir> {
+        let mut all = self.all();
+        all.extend(self.table().copies.iter().cloned());
+        self.on_threads(threads_per_dir, &all, |hosted| {
+            // If a log fails here, `usable` below reports it.
+            let _ = hosted.log.close(now);
+        });
+        self.each(|hosted| {
+            if hosted.log.is_failed() {
+                hosted.log.usable()
+            } else {
+                Ok(())
+            }
+        });
+        KEPT.iter().chain([&CLEANED]).for_each(|kept| self.checkpoint(kept));
+        for (name, number) in CLOSED {
+            let written = self.write_offsets(number, |dir, mut numbers| {
+                numbers.insert(stop_key(), broker_epoch);
+                numbers.extend(self.broken_in(dir).into_iter().map(|log| (log, NOT_OPENED)));
+                dir.write_checkpoint(name, numbers)
+            });
+            // Even a lack of file descriptors counts. With a clean mark, the next start would take an old file for a restored one.
+            for (dir, written) in written {
+                if let Err(error) = written {
+                    self.take_offline(&dir, error.to_string());
+                }
+            }
+        }
+        for dir in self.dirs.iter().filter(|dir| dir.is_online()) {
+            if let Err(error) = dir.write_clean_stop(broker_epoch) {
+                self.take_offline(dir, error.to_string());
+            }
+        }
+        self.dirs.iter().for_each(|dir| dir.unlock());
+        std::mem::take(&mut self.table_mut().failed)
+    }
+
+    /// Writes up to which offset each log was compacted. If nothing has changed, the file is not written.
+    pub fn checkpoint_cleaned(&self) {
+        self.checkpoint(&CLEANED)
+    }
+
+    /// Writes one number per log to each log dir. A dir that cannot be written to goes offline.
+    fn checkpoint(&self, (name, offset): &(&'static str, OffsetOf)) {
+        for (dir, written) in self.write_offsets(*offset, |dir, offsets| self.write_checkpoint(dir, name, offsets)) {
+            if let Some(error) = written.err().filter(|error| !limits::is_out_of_files(error)) {
+                self.take_offline(&dir, error.to_string());
+            }
+        }
+    }
+
+    /// Logs that could not be opened keep their entries, because the next start may be able to open them.
+    fn write_checkpoint(&self, dir: &Dir, name: &'static str, mut offsets: Offsets) -> io::Result<()> {
+        for log in self.broken_in(dir) {
+            offsets.extend(dir.in_checkpoint(name, &log).map(|offset| (log, offset)));
+        }
+        dir.write_checkpoint(name, offsets)
+    }
+
+    fn broken_in(&self, dir: &Dir) -> Vec<TopicPartition> {
+        let table = self.table();
+        let here = table
+            .broken
+            .iter()
+            .filter(|(_, broken)| std::ptr::eq(&*broken.dir, dir));
+        here.map(|(log, _)| log.clone()).collect()
+    }
+
+    /// Removes a log from the checkpoints before another log gets its name.
+    pub(super) fn forget_namesake(&self, dir: &Dir, log: &TopicPartition) -> io::Result<()> {
+        // Another thread may be collecting offsets for a checkpoint, and would write the old ones afterwards.
+        let _writing = dir.keeping.lock();
+        // The other partitions of a deleted topic go at once, too. Otherwise each new one would flush all checkpoints again.
+        let is_gone = |(topic, index): &TopicPartition| {
+            *topic == log.0 && self.get(topic, *index).is_none() && !self.is_broken(topic, *index)
+        };
+        dir.forget_namesake(log, is_gone)
+    }
+
+    /// Collects one number of each log and calls `write` for each log dir. Only one thread at a time does this for a dir, so that
+    /// old numbers never overwrite newer ones.
+    fn write_offsets(
+        &self,
+        offset: OffsetOf,
+        write: impl Fn(&Dir, Offsets) -> io::Result<()>,
+    ) -> Vec<(Arc<Dir>, io::Result<()>)> {
+        let write_dir = |dir: &Arc<Dir>| (dir.clone(), self.write_offsets_of(dir, offset, &write));
+        self.dirs.iter().filter(|dir| dir.is_online()).map(write_dir).collect()
+    }
+
+    fn write_offsets_of(
+        &self,
+        dir: &Arc<Dir>,
+        offset: OffsetOf,
+        write: impl Fn(&Dir, Offsets) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let _writing = dir.keeping.lock();
+        let here = self.all().into_iter().filter(|hosted| Arc::ptr_eq(&hosted.dir, dir));
+        let entry = |hosted: HostedLog| {
+            let key = (hosted.log.topic().to_string(), hosted.log.partition());
+            Some((key, offset(&hosted)?))
+        };
+        write(dir, here.filter_map(entry).collect())
+    }
+
+    /// Calls `act` for each log. If a log fails, its log dir goes offline.
+    pub(super) fn each(&self, act: impl Fn(&HostedLog) -> Result<(), Rejection>) {
+        for hosted in self.all() {
+            if !hosted.dir.is_online() {
+                continue;
+            }
+            if let Err(rejection) = act(&hosted)
+                && hosted.log.is_failed()
+                // A log that was deleted or moved meanwhile fails because its files are gone. Its log dir is fine.
+                && self.is_hosted(&hosted)
+            {
+                self.take_offline(&hosted.dir, rejection.message);
+            }
+        }
+    }
+
+    fn is_hosted(&self, hosted: &HostedLog) -> bool {
+        self.table().logs.holds(&hosted.log)
+    }
+
+    /// The caller may go on to a disk that hangs, so another task reports the failure.
+    fn take_offline(&self, dir: &Arc<Dir>, reason: String) {
+        let failed = FailedDir {
+            dir: dir.clone(),
+            reason,
+            lost: self.fail(dir),
+        };
+        self.table_mut().failed.push(failed);
+        self.failure().notify_one();
+    }
+}

@@ -1,0 +1,194 @@
+//! Creates the logs of new partitions in the background, and reports their log dirs to the controller if it has not
+//! chosen them.
+//!
+//! The controller needs the log dir of each replica to know which ones are offline when a dir fails (KIP-858).
+//! `replication/placements.rs` keeps the reports that are due.
+
+use crate::quorum::controller_channel::ControllerChannel;
+use crate::quorum::observer::Published;
+use crate::replication::placements::Placed;
+use crate::replication::replica_manager::ReplicaManager;
+use ottla_base::blocking::may_take_long;
+use ottla_base::system::spawn_blocking;
+use ottla_base::types::{ErrorCode, Uuid};
+use ottla_decisions::metadata::{Image, NO_LEADER, directory};
+use ottla_messages::assign_replicas_to_dirs_request::{
+    AssignReplicasToDirsRequest, DirectoryData, PartitionData, TopicData,
+};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+use tracing::warn;
+
+/// Maximum number of replicas in one AssignReplicasToDirs request, as in Kafka.
+const PLACED_AT_ONCE: usize = 2250;
+
+/// Pause after the first failed request. It doubles with each further failure.
+const FIRST_PAUSE: Duration = Duration::from_millis(100);
+const MAX_PAUSE: Duration = Duration::from_secs(10);
+/// Maximum time for which a start waits until the controller knows the log dirs.
+const MAX_DELAY: Duration = Duration::from_secs(5);
+/// How long a stopping broker continues to report log dirs.
+const LAST_WORD: Duration = Duration::from_secs(1);
+/// Pause before logs are tried again that could not be created for lack of file descriptors.
+const CREATION_PAUSE: Duration = Duration::from_secs(1);
+
+/// Runs until `stop` changes.
+pub async fn run(
+    replica_manager: Arc<ReplicaManager>,
+    published: Arc<Published>,
+    broker_epoch: Arc<AtomicI64>,
+    channel: Arc<dyn ControllerChannel>,
+    mut stop: watch::Receiver<bool>,
+) {
+    let mut postponed = 0;
+    loop {
+        tokio::select! {
+            () = replica_manager.planned.notified() => {}
+            () = sleep(CREATION_PAUSE), if postponed > 0 => {}
+            () = replica_manager.brokers.damage_found.notified() => may_take_long(|| replica_manager.note_damage()),
+            _ = stop.wait_for(|stopping| *stopping) => break,
+        }
+        let (replicas, stopping) = (replica_manager.replicas.clone(), stop.clone());
+        let make = spawn_blocking(move || replicas.make_planned(|| !*stopping.borrow()));
+        let failed = make.await.unwrap_or_else(|_| {
+            warn!("logs could not be made in the background; they are made when they are used");
+            0
+        });
+        if failed > 0 && postponed == 0 {
+            warn!("{failed} new logs cannot be created yet, because too many files are open");
+        }
+        postponed = failed;
+        // The partitions may have their roles from an image that is not published yet.
+        tokio::select! {
+            biased;
+            _ = published.wait_for(published.newest().offset) => {}
+            _ = stop.wait_for(|stopping| *stopping) => break,
+        }
+        replica_manager.follow_losses(&published.image());
+        tell_all(&replica_manager, &published, &broker_epoch, &*channel, &mut stop).await;
+    }
+    // Reported even at the end. If the controller does not know a replica's log dir and that dir fails, the replica
+    // would be created again in another one.
+    tell_all(&replica_manager, &published, &broker_epoch, &*channel, &mut stop).await;
+}
+
+/// Reports the log dirs that the start has found, before the controller lets this broker lead. Apache Kafka's
+/// controller elects leaders when it unfences a broker, by the log dirs that it knows at that moment.
+pub async fn tell_before_leading(
+    replica_manager: &ReplicaManager,
+    broker_epoch: &AtomicI64,
+    channel: &dyn ControllerChannel,
+) {
+    let placed = replica_manager.brokers.placements.untold();
+    if placed.is_empty() || !replica_manager.brokers.can_report_log_dirs() {
+        return;
+    }
+    let tell_each = async |placed: &[Placed]| {
+        for some in placed.chunks(PLACED_AT_ONCE) {
+            tell(replica_manager, broker_epoch, channel, some).await;
+            replica_manager.brokers.placements.told(some);
+        }
+    };
+    // Replicas that lack records come first, without a time limit, because they could be elected otherwise.
+    let (lost, found): (Vec<Placed>, Vec<Placed>) = placed
+        .into_iter()
+        .partition(|placed| placed.directory == directory::LOST);
+    tell_each(&lost).await;
+    // The others can also be reported while the broker runs.
+    let _ = timeout(MAX_DELAY, tell_each(&found)).await;
+}
+
+/// Reports all log dirs that the controller does not know yet. If the broker is stopping, the time is limited.
+async fn tell_all(
+    replica_manager: &ReplicaManager,
+    published: &Published,
+    broker_epoch: &AtomicI64,
+    channel: &dyn ControllerChannel,
+    stop: &mut watch::Receiver<bool>,
+) {
+    if !replica_manager.brokers.can_report_log_dirs() {
+        return;
+    }
+    let placed = replica_manager.brokers.placements.untold();
+    for some in placed.chunks(PLACED_AT_ONCE) {
+        let stopped = async {
+            // An error means that the sender was dropped, so the broker is ending.
+            let _ = stop.wait_for(|stopping| *stopping).await;
+            sleep(LAST_WORD).await;
+        };
+        let telling = async {
+            tell(replica_manager, broker_epoch, channel, some).await;
+            // Kafka's controller holds the election by the log dirs that it knew before the report, so that takes a second one.
+            let may_lead = without_leader(&published.image(), some);
+            if !may_lead.is_empty() {
+                tell(replica_manager, broker_epoch, channel, &may_lead).await;
+            }
+        };
+        tokio::select! {
+            () = telling => replica_manager.brokers.placements.told(some),
+            () = stopped => return,
+        }
+    }
+}
+
+/// The replicas in real log dirs whose partitions have no leader.
+fn without_leader(image: &Image, placed: &[Placed]) -> Vec<Placed> {
+    let may_lead = |replica: &&Placed| {
+        let known = image.partition(replica.topic_id, replica.partition);
+        replica.directory != directory::LOST && known.is_some_and(|known| known.leader == NO_LEADER)
+    };
+    placed.iter().filter(may_lead).copied().collect()
+}
+
+/// Retries until a controller has accepted the report. Otherwise the replicas would have no log dir in the metadata.
+async fn tell(
+    replica_manager: &ReplicaManager,
+    broker_epoch: &AtomicI64,
+    channel: &dyn ControllerChannel,
+    placed: &[Placed],
+) {
+    let mut pause = FIRST_PAUSE;
+    loop {
+        let request = request(replica_manager, broker_epoch.load(Ordering::Relaxed), placed);
+        match channel.assign_replicas(request).await {
+            Ok(response) if response.error_code == 0 => return,
+            Ok(response) => {
+                let error = ErrorCode::from_code(response.error_code).name();
+                warn!("could not report the log dirs of replicas to the controller: {error}");
+            }
+            Err(_) => warn!("could not report the log dirs of replicas to the controller: it cannot be reached"),
+        }
+        sleep(pause).await;
+        pause = (pause * 2).min(MAX_PAUSE);
+    }
+}
+
+/// The request, grouped by log dir and topic.
+fn request(replica_manager: &ReplicaManager, broker_epoch: i64, placed: &[Placed]) -> AssignReplicasToDirsRequest {
+    let mut directories: BTreeMap<Uuid, BTreeMap<Uuid, Vec<PartitionData>>> = BTreeMap::new();
+    for replica in placed {
+        let topics = directories.entry(replica.directory).or_default();
+        let partition = PartitionData {
+            partition_index: replica.partition,
+        };
+        topics.entry(replica.topic_id).or_default().push(partition);
+    }
+    let topics = |topics: BTreeMap<Uuid, Vec<PartitionData>>| {
+        let told = topics
+            .into_iter()
+            .map(|(topic_id, partitions)| TopicData { topic_id, partitions });
+        told.collect()
+    };
+    let directories = directories
+        .into_iter()
+        .map(|(id, of)| DirectoryData { id, topics: topics(of) });
+    AssignReplicasToDirsRequest {
+        broker_id: replica_manager.node_id,
+        broker_epoch,
+        directories: directories.collect(),
+    }
+}

@@ -1,0 +1,54 @@
+//! Notices a disk that was mounted over a log dir, and one that has died or is full while nothing is written to it.
+//!
+//! The replicas on a dead disk would stay in sync, and could be elected or be the only ones that a reassignment keeps. Kafka notices such a disk
+//! because it always writes the high watermarks. Here, unchanged checkpoints are not written, so that an idle disk may sleep.
+
+use crate::replication::replica_manager::ReplicaManager;
+use ottla_base::clock::milliseconds;
+use ottla_base::config::BrokerConfig;
+use ottla_base::system::rules::{Rule, holds};
+use ottla_base::system::spawn_blocking;
+use ottla_disk::log::Dir;
+use std::sync::Arc;
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+/// Probes one log dir until `stop` changes. Each log dir has its own task, because a disk that hangs must not
+/// delay the others.
+pub async fn run(
+    replica_manager: Arc<ReplicaManager>,
+    dir: Arc<Dir>,
+    config: impl Fn() -> Arc<BrokerConfig>,
+    mut stop: watch::Receiver<bool>,
+) {
+    loop {
+        let pause = milliseconds(config().replica_high_watermark_checkpoint_interval_ms().max(1));
+        tokio::select! {
+            () = sleep(pause) => {}
+            _ = stop.wait_for(|stopping| *stopping) => return,
+        }
+        if dir.is_online() {
+            let writes = holds(Rule::ProbeIdleDisks) && has_replicated_partition(&replica_manager, &dir);
+            let (dirs, dir) = (replica_manager.dirs.clone(), dir.clone());
+            let probe = move || {
+                dirs.check_identity(&dir);
+                if writes && dir.is_online() {
+                    dirs.probe(&dir);
+                }
+            };
+            // The broker closes its logs only after this task has ended, so that must not wait for a disk that hangs.
+            tokio::select! {
+                _ = spawn_blocking(probe) => {}
+                _ = stop.wait_for(|stopping| *stopping) => return,
+            }
+        }
+    }
+}
+
+/// Whether other brokers rely on a log in this dir.
+fn has_replicated_partition(replica_manager: &ReplicaManager, dir: &Arc<Dir>) -> bool {
+    replica_manager.replicas.all().iter().any(|partition| {
+        let hosted = || replica_manager.dirs.hosted(&partition.topic, partition.index);
+        partition.has_other_replicas() && hosted().is_some_and(|hosted| Arc::ptr_eq(&hosted.dir, dir))
+    })
+}

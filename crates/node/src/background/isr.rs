@@ -1,0 +1,150 @@
+//! Sends the ISR changes of partition leaders on this broker to the controller, and regularly checks for followers that
+//! lag.
+//!
+//! This is Kafka's AlterPartitionManager (KIP-497). Only one AlterPartition request is under way at a time.
+
+use crate::quorum::controller_channel::ControllerChannel;
+use crate::replication::leader::IsrProposal;
+use crate::replication::partition::Partition;
+use crate::replication::replica_manager::ReplicaManager;
+use ottla_base::clock::milliseconds;
+use ottla_base::system::Instant;
+use ottla_base::types::{ErrorCode, PartitionId, Uuid};
+use ottla_messages::alter_partition_request::{AlterPartitionRequest, BrokerState, PartitionData, TopicData};
+use ottla_messages::alter_partition_response::AlterPartitionResponse;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::{sleep, sleep_until};
+use tracing::{debug, info};
+
+/// Pause before a failed request is repeated.
+const PAUSE: Duration = Duration::from_millis(50);
+/// Limits for the interval between two checks, which is half of `replica.lag.time.max.ms`.
+const MIN_CHECK_INTERVAL_MS: i64 = 10;
+const MAX_CHECK_INTERVAL_MS: i64 = 60_000;
+
+/// Runs until `stop` changes.
+pub async fn run(
+    replica_manager: Arc<ReplicaManager>,
+    broker_epoch: Arc<AtomicI64>,
+    channel: Arc<dyn ControllerChannel>,
+    mut stop: watch::Receiver<bool>,
+) {
+    let work = async {
+        let mut next_look = Instant::now();
+        loop {
+            tokio::select! {
+                () = replica_manager.brokers.isr_wanted.notified() => {}
+                () = sleep_until(next_look) => {
+                    replica_manager.replicas.all().iter().for_each(|partition| partition.look_after_followers());
+                    let pause = (replica_manager.brokers.longest_lag_ms() / 2).clamp(MIN_CHECK_INTERVAL_MS, MAX_CHECK_INTERVAL_MS);
+                    next_look = Instant::now() + milliseconds(pause);
+                }
+            }
+            ask(&replica_manager, broker_epoch.load(Ordering::Relaxed), &*channel).await;
+        }
+    };
+    tokio::select! {
+        () = work => {}
+        _ = stop.wait_for(|stopping| *stopping) => {}
+    }
+}
+
+/// The proposals in one request. They are kept, so that each partition can tell whether the response is still current.
+type SentProposals = BTreeMap<(Uuid, PartitionId), (Arc<Partition>, IsrProposal)>;
+
+/// Sends all pending ISR changes in one request. Changes that arrive meanwhile are part of the next one.
+async fn ask(replica_manager: &ReplicaManager, broker_epoch: i64, channel: &dyn ControllerChannel) {
+    let wanted = replica_manager
+        .brokers
+        .take_to_alter()
+        .into_iter()
+        .filter_map(|(topic_id, index)| {
+            let partition = replica_manager.replicas.get(topic_id, index)?;
+            let proposal = partition.isr_proposal(broker_epoch)?;
+            Some(((topic_id, index), (partition, proposal)))
+        });
+    let asked: SentProposals = wanted.collect();
+    if asked.is_empty() {
+        return;
+    }
+    let request = AlterPartitionRequest {
+        broker_id: replica_manager.node_id,
+        broker_epoch,
+        topics: topics(&asked),
+    };
+    let answer = channel.alter_partition(request).await;
+    let again = match answer {
+        Ok(response) if response.error_code == 0 => take_in(&asked, response),
+        Ok(response) => {
+            debug!(
+                "no ISR was altered: {}",
+                ErrorCode::from_code(response.error_code).name()
+            );
+            asked.into_keys().collect()
+        }
+        Err(_) => asked.into_keys().collect(),
+    };
+    if !again.is_empty() {
+        sleep(PAUSE).await;
+        for (topic_id, index) in again {
+            replica_manager.brokers.want_isr(topic_id, index);
+        }
+    }
+}
+
+/// Groups the proposals by topic. They are sorted by topic id, so those of one topic are neighbours.
+fn topics(asked: &SentProposals) -> Vec<TopicData> {
+    let mut topics: Vec<TopicData> = Vec::new();
+    for ((topic_id, partition_index), (_, proposal)) in asked {
+        let state = |(broker_id, broker_epoch): &(i32, i64)| BrokerState {
+            broker_id: *broker_id,
+            broker_epoch: *broker_epoch,
+        };
+        let partition = PartitionData {
+            partition_index: *partition_index,
+            leader_epoch: proposal.leader_epoch,
+            partition_epoch: proposal.partition_epoch,
+            new_isr_with_epochs: proposal.isr.iter().map(state).collect(),
+            ..PartitionData::default()
+        };
+        match topics.last_mut().filter(|topic| topic.topic_id == *topic_id) {
+            Some(topic) => topic.partitions.push(partition),
+            None => topics.push(TopicData {
+                topic_id: *topic_id,
+                partitions: vec![partition],
+            }),
+        }
+    }
+    topics
+}
+
+/// Processes the response. Returns the partitions whose request should be repeated.
+fn take_in(asked: &SentProposals, response: AlterPartitionResponse) -> Vec<(Uuid, PartitionId)> {
+    let mut again = Vec::new();
+    for topic in response.topics {
+        for answer in topic.partitions {
+            let key = (topic.topic_id, answer.partition_index);
+            let Some((partition, proposal)) = asked.get(&key) else {
+                continue;
+            };
+            let name = format!("{}-{}", partition.topic, partition.index);
+            match ErrorCode::from_code(answer.error_code) {
+                ErrorCode::None => {
+                    info!("ISR of {name} updated to {:?}", answer.isr);
+                    partition.isr_agreed(proposal, answer.partition_epoch, answer.isr);
+                }
+                error => {
+                    debug!("ISR of {name} not updated: {}", error.name());
+                    if partition.isr_refused(proposal, error) {
+                        again.push(key);
+                    }
+                }
+            }
+        }
+    }
+    again
+}

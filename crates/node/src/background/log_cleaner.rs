@@ -1,0 +1,180 @@
+//! Compaction in the background: `log.cleaner.threads` cleaners work on one log each, and the dirtiest log comes first.
+//!
+//! A changed configuration is applied when a cleaner starts its next log.
+//!
+//! This file only schedules the work and limits its rate. Compaction itself is in `ottla_disk::log::cleaner`.
+
+use crate::background::throttle::Throttle;
+use crate::quorum::observer::Published;
+use crate::quorum::replica::QuorumHandle;
+use crate::replication::replica_manager::ReplicaManager;
+use ottla_base::clock::{SharedClock, Uptime, milliseconds};
+use ottla_base::config::BrokerConfig;
+use ottla_base::locks::Mutex;
+use ottla_base::system;
+use ottla_base::system::rules::{Rule, holds};
+use ottla_base::system::{Instant, Tasks, spawn_blocking};
+use ottla_disk::log::{CleanError, Cleanable, CleanerLimits, CleanerThrottle, Dirty};
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::sleep;
+use tracing::{info, warn};
+
+/// Upper limit for `log.cleaner.backoff.ms`. With a longer pause, changed settings would take effect too late.
+const MAX_PAUSE_MS: i64 = 60_000;
+/// How often a throttled cleaner checks whether it must stop.
+const STOP_CHECK: Duration = Duration::from_millis(50);
+/// Name prefix of the logs that store the outcome of transactions.
+const TRANSACTIONS: &str = "__transaction_state-";
+/// Minimum read buffer. A smaller one would only make compaction slower.
+const MIN_BUFFER: usize = 4096;
+/// How often the cleaners check whether the active controller has answered.
+const METADATA_CHECK: Duration = Duration::from_millis(200);
+
+/// Tells whether this broker's metadata is current.
+pub struct CurrentMetadata {
+    pub quorum: QuorumHandle,
+    pub published: Arc<Published>,
+}
+
+impl CurrentMetadata {
+    /// Waits until this broker has applied all metadata that was committed at this time.
+    async fn catch_up_with(&self, time: Uptime) {
+        while self.quorum.status().current_as_of <= Some(time) {
+            sleep(METADATA_CHECK).await;
+        }
+        self.published.wait_for(self.quorum.status().committed - 1).await;
+    }
+}
+
+/// State that all cleaner threads share.
+struct Cleaners<C> {
+    replica_manager: Arc<ReplicaManager>,
+    config: C,
+    clock: SharedClock,
+    /// One throttle for all cleaners, because `log.cleaner.io.max.bytes.per.second` limits their sum.
+    throttle: Mutex<Throttle>,
+    /// The starting point of the times that the throttle gets.
+    began: Instant,
+    stop: watch::Receiver<bool>,
+}
+
+/// Runs until `stop` changes.
+pub async fn run<C: Fn() -> Arc<BrokerConfig> + Send + Sync + 'static>(
+    replica_manager: Arc<ReplicaManager>,
+    metadata: CurrentMetadata,
+    config: C,
+    clock: SharedClock,
+    mut stop: watch::Receiver<bool>,
+) {
+    let cleaners = Arc::new(Cleaners {
+        replica_manager,
+        config,
+        clock,
+        throttle: Mutex::default(),
+        began: Instant::now(),
+        stop: stop.clone(),
+    });
+    let (mut busy, mut cleanable) = (Tasks::new(), Arc::default());
+    let mut next_round = pin!(cleaners.confirm(&metadata, Duration::ZERO));
+    loop {
+        let config = (cleaners.config)();
+        let most = usize::try_from(config.log_cleaner_threads()).unwrap_or(0);
+        let most = if config.log_cleaner_enable() { most } else { 0 };
+        while busy.len() < most {
+            let Some(dirty) = cleaners.clone().next(Arc::clone(&cleanable)).await else {
+                break;
+            };
+            let cleaners = cleaners.clone();
+            busy.spawn_blocking(move || cleaners.clean(&dirty));
+        }
+        tokio::select! {
+            _ = stop.wait_for(|stopping| *stopping) => break,
+            confirmed = &mut next_round => {
+                cleanable = Arc::new(confirmed);
+                let pause_ms = (cleaners.config)().log_cleaner_backoff_ms().clamp(1, MAX_PAUSE_MS);
+                next_round.set(cleaners.confirm(&metadata, milliseconds(pause_ms)));
+            }
+            Some(_) = busy.join_next() => {}
+        }
+        let dirs = cleaners.replica_manager.dirs.clone();
+        // If this panics, the next round writes the checkpoint.
+        let _ = spawn_blocking(move || dirs.checkpoint_cleaned()).await;
+    }
+    // The cleaners have received the stop signal, too.
+    while busy.join_next().await.is_some() {}
+}
+
+impl<C: Fn() -> Arc<BrokerConfig> + Send + Sync + 'static> Cleaners<C> {
+    /// Waits for `pause`, and returns the records that may be compacted. A broker that is cut off from the controllers goes on fetching,
+    /// but would not learn that compaction was turned off. So it has to know all configs that are older than these records.
+    async fn confirm(&self, metadata: &CurrentMetadata, pause: Duration) -> Cleanable {
+        sleep(pause).await;
+        let cleanable = self.replica_manager.dirs.cleanable();
+        if holds(Rule::PauseCompaction) {
+            metadata.catch_up_with(self.clock.uptime()).await;
+        }
+        cleanable
+    }
+
+    /// Reserves the dirtiest log for a cleaner; `None` if no log needs compaction.
+    async fn next(self: Arc<Self>, among: Arc<Cleanable>) -> Option<Dirty> {
+        let found = spawn_blocking(move || self.replica_manager.dirs.grab_dirtiest(&among, self.clock.now())).await;
+        found.unwrap_or_default()
+    }
+
+    /// Compacts one log. This blocks the thread until it is done or the broker stops.
+    fn clean(&self, dirty: &Dirty) {
+        let (name, began) = (dirty.name(), self.clock.now());
+        if name.starts_with(TRANSACTIONS) {
+            // Compaction removes the outcome of earlier transactions. If a power failure destroyed one of their markers
+            // after that, it could not be written again. So all markers are flushed first.
+            self.replica_manager.dirs.flush_markers(began);
+        }
+        match dirty.clean(&limits(&(self.config)()), self, began) {
+            Ok(done) => info!(
+                "compacted {name} from {} to {}: {} keys, {} bytes read, {} written, in {} ms",
+                done.first_dirty,
+                done.end,
+                done.keys,
+                done.bytes_read,
+                done.bytes_written,
+                self.clock.now() - began
+            ),
+            Err(CleanError::Stopped) => {}
+            Err(error) => warn!("{name} cannot be compacted: {error}"),
+        }
+    }
+}
+
+impl<C: Fn() -> Arc<BrokerConfig> + Send + Sync + 'static> CleanerThrottle for Cleaners<C> {
+    /// Pauses the cleaner's thread as long as the rate limit demands, or until that is changed. Returns `false` if the broker is stopping.
+    fn moved(&self, bytes: u64) -> bool {
+        let current_rate = || (self.config)().log_cleaner_io_max_bytes_per_second();
+        let rate = current_rate();
+        let mut rest = {
+            let mut throttle = self.throttle.lock();
+            throttle.moved(bytes, rate, self.began.elapsed())
+        };
+        while !rest.is_zero() && !*self.stop.borrow() && current_rate().to_bits() == rate.to_bits() {
+            let step = rest.min(STOP_CHECK);
+            system::pause(step);
+            rest -= step;
+        }
+        !*self.stop.borrow()
+    }
+}
+
+/// Limits for one cleaner. The configured memory is divided among all cleaners.
+fn limits(config: &BrokerConfig) -> CleanerLimits {
+    let threads = i64::from(config.log_cleaner_threads().max(1));
+    // Halved, because as in Kafka a cleaner's share is for reading and writing together.
+    let buffer = i64::from(config.log_cleaner_io_buffer_size()) / threads / 2;
+    CleanerLimits {
+        map_bytes: u64::try_from(config.log_cleaner_dedupe_buffer_size() / threads).unwrap_or(0),
+        load_factor: config.log_cleaner_io_buffer_load_factor(),
+        buffer_bytes: usize::try_from(buffer).unwrap_or(0).max(MIN_BUFFER),
+    }
+}

@@ -1,0 +1,180 @@
+//! Starts the background tasks of a broker.
+
+use crate::background::lifecycle::Lifecycle;
+use crate::background::{
+    dir_assignments, disk_probe, failures, isr, log_cleaner, log_flusher, log_maintenance, memory, scrubber,
+};
+use crate::broker::absolute;
+use crate::coordinator::hanging::{Hanging, OpenTransactions};
+use crate::coordinator::markers::Markers;
+use crate::replication::replica_manager::ReplicaManager;
+use crate::services::Services;
+use ottla_base::clock::milliseconds;
+use ottla_base::critical_task;
+use ottla_base::system::Tasks;
+use std::sync::Arc;
+use tokio::sync::{Notify, watch};
+
+/// The background tasks of a broker.
+pub struct BackgroundTasks {
+    /// These use the `Lifecycle`, so they must have ended before the broker hands over its partitions.
+    pub reporting: Tasks<()>,
+    /// These may wait for a disk. They must have ended before the logs are closed.
+    pub working: Tasks<()>,
+    /// These run until they are dropped, which must not happen while clients can still write.
+    pub flush_timers: Tasks<()>,
+}
+
+/// Starts all background tasks. `cut_off` is notified if a failed log dir could not be reported to any controller in
+/// time. The caller ends the tasks through `stop` and then joins them. If a task that is wrapped in
+/// `critical_task::watch` panics, the node ends.
+pub fn start(
+    replica_manager: &Arc<ReplicaManager>,
+    services: &Arc<Services>,
+    lifecycle: &Arc<Lifecycle>,
+    mut stop: watch::Receiver<bool>,
+    cut_off: Arc<Notify>,
+    hanging: OpenTransactions,
+) -> BackgroundTasks {
+    let mut background = Tasks::new();
+    let flush_timers = flush_timers(replica_manager, services);
+    maintain_logs(&mut background, replica_manager, services, &stop);
+    let (published, channel) = (services.metadata.published.clone(), services.controller.channel.clone());
+    let epoch = lifecycle.shared_epoch();
+    let placing = dir_assignments::run(
+        replica_manager.clone(),
+        published,
+        epoch.clone(),
+        channel.clone(),
+        stop.clone(),
+    );
+    background.spawn(critical_task::watch("the making of logs", placing));
+    let isr = isr::run(replica_manager.clone(), epoch, channel, stop.clone());
+    background.spawn(critical_task::watch(
+        "what the controller is told of replicas in sync",
+        isr,
+    ));
+    let markers = markers(services).run(stop.clone());
+    background.spawn(critical_task::watch(
+        "what partitions are told of transactions",
+        markers,
+    ));
+    let hanging = hanging.end(stop.clone());
+    background.spawn(critical_task::watch("the ending of transactions that hang", hanging));
+    let pruning = services.coordinators.shares.clone().prune_regularly(stop.clone());
+    background.spawn(critical_task::watch("pruning the states of share groups", pruning));
+    if let Some(forwarding) = services.process.client_metrics.forwarding(stop.clone()) {
+        background.spawn(forwarding);
+    }
+    background.spawn(memory::run(stop.clone()));
+    let mut reporting = Tasks::new();
+    let cordoned = tell_cordoned(services.clone(), lifecycle.clone(), stop.clone());
+    reporting.spawn(critical_task::watch(
+        "what the controller is told of log dirs",
+        cordoned,
+    ));
+    let current = services.metadata.config();
+    let metadata = absolute(current.metadata_log_dir());
+    let timeout = milliseconds(current.log_dir_failure_timeout_ms());
+    let failures = failures::run(replica_manager.clone(), metadata, lifecycle.clone(), timeout, cut_off);
+    let failures = async move {
+        tokio::select! {
+            biased;
+            () = failures => {}
+            _ = stop.wait_for(|stopping| *stopping) => {}
+        }
+    };
+    reporting.spawn(critical_task::watch(
+        "what the controller is told of failed log dirs",
+        failures,
+    ));
+    BackgroundTasks {
+        reporting,
+        working: background,
+        flush_timers,
+    }
+}
+
+fn flush_timers(replica_manager: &Arc<ReplicaManager>, services: &Services) -> Tasks<()> {
+    let mut timers = Tasks::new();
+    for dir in replica_manager.dirs.dirs() {
+        let (config, clock) = (services.metadata.config(), services.process.clock.clone());
+        let timer = log_flusher::by_time(replica_manager.clone(), dir.clone(), config, clock);
+        timers.spawn(critical_task::watch("the flushing of logs by time", timer));
+    }
+    timers
+}
+
+/// Starts the tasks that work on logs.
+fn maintain_logs(
+    background: &mut Tasks<()>,
+    replica_manager: &Arc<ReplicaManager>,
+    services: &Arc<Services>,
+    stop: &watch::Receiver<bool>,
+) {
+    let config = {
+        let services = services.clone();
+        move || services.metadata.config()
+    };
+    let housekeeping = log_maintenance::run(
+        replica_manager.clone(),
+        config.clone(),
+        services.process.clock.clone(),
+        stop.clone(),
+    );
+    background.spawn(critical_task::watch("what logs need now and then", housekeeping));
+    let flushing = log_flusher::full_segments(replica_manager.clone(), services.process.clock.clone(), stop.clone());
+    background.spawn(critical_task::watch("the flushing of full segments", flushing));
+    for dir in replica_manager.dirs.dirs() {
+        let probing = disk_probe::run(replica_manager.clone(), dir.clone(), config.clone(), stop.clone());
+        background.spawn(critical_task::watch("the probing of a log dir", probing));
+    }
+    let published = services.metadata.published.clone();
+    let verifying = scrubber::run(replica_manager.clone(), published.clone(), config(), stop.clone());
+    background.spawn(verifying);
+    let cleaning = log_cleaner::run(
+        replica_manager.clone(),
+        log_cleaner::CurrentMetadata {
+            quorum: services.controller.quorum.clone(),
+            published,
+        },
+        config,
+        services.process.clock.clone(),
+        stop.clone(),
+    );
+    background.spawn(critical_task::watch("compaction", cleaning));
+}
+
+/// The task that sends transaction markers to partitions on this and other brokers.
+fn markers(services: &Arc<Services>) -> Markers {
+    Markers {
+        node_id: services.metadata.node_id,
+        transactions: services.coordinators.transactions.clone(),
+        published: services.metadata.published.clone(),
+        config: Box::new(services.metadata.config_source()),
+        here: services.coordinators.markers.clone(),
+    }
+}
+
+/// The task that ends hanging transactions, before it is started.
+pub fn hanging(services: &Services) -> Hanging {
+    Hanging {
+        replicas: services.partitions.replicas.clone(),
+        published: services.metadata.published.clone(),
+        groups: services.coordinators.groups.clone(),
+        transactions: services.coordinators.transactions.clone(),
+        clock: services.process.clock.clone(),
+    }
+}
+
+/// Reports the cordoned log dirs to the controller, now and after each change of the configuration.
+async fn tell_cordoned(services: Arc<Services>, lifecycle: Arc<Lifecycle>, mut stop: watch::Receiver<bool>) {
+    let mut live = services.metadata.live.subscribe();
+    loop {
+        lifecycle.directories_cordoned(services.partitions.replica_manager.dirs.cordoned_ids());
+        tokio::select! {
+            changed = live.changed() => if changed.is_err() { return },
+            _ = stop.wait_for(|stopping| *stopping) => return,
+        }
+    }
+}

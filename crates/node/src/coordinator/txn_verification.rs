@@ -1,0 +1,171 @@
+//! Asks the transaction coordinator whether partitions belong to a transaction, or has them added (KIP-890).
+//!
+//! Each coordinator broker gets one request at a time. It contains everything that has arrived since the last response.
+
+use crate::coordinator::transactions::TransactionCoordinators;
+use crate::quorum::observer::Published;
+use compact_str::CompactString;
+use ottla_base::config::BrokerConfig;
+use ottla_base::locks::Mutex;
+use ottla_base::system::RuntimeHandle;
+use ottla_base::types::{ErrorCode, NodeId};
+use ottla_client::peers::broker::RemoteBroker;
+use ottla_decisions::metadata::Image;
+use ottla_messages::add_partitions_to_txn_request::{AddPartitionsToTxnRequest, AddPartitionsToTxnTransaction};
+use ottla_messages::add_partitions_to_txn_response::{AddPartitionsToTxnResponse, AddPartitionsToTxnResult};
+use ottla_messages::writer::MAX_STRING_LENGTH;
+use std::collections::HashMap;
+use std::io;
+use std::sync::Arc;
+use tokio::sync::{mpsc, oneshot};
+use tracing::info;
+
+/// Version of AddPartitionsToTxn. Every broker since Apache Kafka 3.8 supports it.
+const VERSION: i16 = 5;
+/// Maximum number of transactions that wait for one broker. Further requests wait until there is room.
+const QUEUE: usize = 256;
+
+type VerificationResult = Result<AddPartitionsToTxnResult, ErrorCode>;
+
+/// One transaction to verify, and where to send the result.
+struct Question {
+    transaction: AddPartitionsToTxnTransaction,
+    asker: oneshot::Sender<VerificationResult>,
+}
+
+/// What the background tasks need to send requests to other brokers.
+struct Way {
+    node_id: NodeId,
+    published: Arc<Published>,
+    config: Box<dyn Fn() -> Arc<BrokerConfig> + Send + Sync>,
+}
+
+/// Verifies transactions with their coordinators on this and other brokers.
+pub struct TxnVerifier {
+    way: Arc<Way>,
+    transactions: Arc<TransactionCoordinators>,
+    runtime: RuntimeHandle,
+    /// The queue of the task for each broker. The task starts with the first question for that broker.
+    brokers: Mutex<HashMap<NodeId, mpsc::Sender<Question>>>,
+}
+
+impl TxnVerifier {
+    /// Must be called within a tokio runtime.
+    pub fn new(
+        node_id: NodeId,
+        published: Arc<Published>,
+        config: impl Fn() -> Arc<BrokerConfig> + Send + Sync + 'static,
+        transactions: Arc<TransactionCoordinators>,
+    ) -> TxnVerifier {
+        let way = Way {
+            node_id,
+            published,
+            config: Box::new(config),
+        };
+        TxnVerifier {
+            way: Arc::new(way),
+            transactions,
+            runtime: RuntimeHandle::current(),
+            brokers: Mutex::default(),
+        }
+    }
+
+    /// Sends one transaction to its coordinator, or calls the coordinator directly if it is on this broker. Fails with
+    /// COORDINATOR_NOT_AVAILABLE if there is none, and with NETWORK_EXCEPTION if it cannot be reached.
+    pub async fn ask(&self, image: &Image, transaction: AddPartitionsToTxnTransaction) -> VerificationResult {
+        let coordinator = self.coordinator(image, &transaction.transactional_id);
+        let coordinator = coordinator.ok_or(ErrorCode::CoordinatorNotAvailable)?;
+        if coordinator == self.way.node_id {
+            return Ok(self.transactions.add_partitions(image, transaction).await);
+        }
+        // Replaced invalid UTF-8 can make an id too long to be sent, and the request is shared with other producers.
+        if transaction.transactional_id.len() > MAX_STRING_LENGTH {
+            return Err(ErrorCode::InvalidProducerIdMapping);
+        }
+        let (asker, answer) = oneshot::channel();
+        let question = Question { transaction, asker };
+        let sent = self.questions_to(coordinator).send(question).await;
+        sent.map_err(|_| ErrorCode::NetworkException)?;
+        answer.await.unwrap_or(Err(ErrorCode::NetworkException))
+    }
+
+    /// The leader of the partition of `__transaction_state` that holds this id; `None` if there is no topic or no
+    /// leader.
+    fn coordinator(&self, image: &Image, transactional_id: &str) -> Option<NodeId> {
+        let partition = self.transactions.partition_of(image, transactional_id)?;
+        let known = image.topic(self.transactions.topic())?.partition(partition)?;
+        (known.leader >= 0).then_some(known.leader)
+    }
+
+    /// The queue for a broker. Its task is started at the first call, and keeps one connection to that broker.
+    fn questions_to(&self, broker: NodeId) -> mpsc::Sender<Question> {
+        let mut brokers = self.brokers.lock();
+        let begin = || {
+            let (questions, asked) = mpsc::channel(QUEUE);
+            self.runtime.spawn(self.way.clone().carry(broker, asked));
+            questions
+        };
+        brokers.entry(broker).or_insert_with(begin).clone()
+    }
+}
+
+impl Way {
+    /// Sends the requests for one broker. Runs until the last sender is dropped.
+    async fn carry(self: Arc<Self>, broker: NodeId, mut questions: mpsc::Receiver<Question>) {
+        let client_id = format!("broker-{}-txn-enlisting", self.node_id);
+        let mut connection = RemoteBroker::new(broker, client_id);
+        let mut left = None;
+        while let Some(first) = match left.take() {
+            Some(question) => Some(question),
+            None => questions.recv().await,
+        } {
+            let mut asked = HashMap::from([(first.transaction.transactional_id.clone(), first)]);
+            while asked.len() < QUEUE
+                && let Ok(question) = questions.try_recv()
+            {
+                // Results are matched by transactional id, so a request must not contain the same id twice.
+                let id = question.transaction.transactional_id.clone();
+                if asked.contains_key(&id) {
+                    left = Some(question);
+                    break;
+                }
+                asked.insert(id, question);
+            }
+            let transactions = asked.values().map(|question| question.transaction.clone());
+            let request = AddPartitionsToTxnRequest {
+                transactions: transactions.collect(),
+                ..AddPartitionsToTxnRequest::default()
+            };
+            let (image, config) = (self.published.image(), (self.config)());
+            let asking = connection.ask(&image, &config, |_| VERSION, &request);
+            let answer = self.published.unless_fenced(broker, asking).await;
+            if let Err(error) = &answer {
+                info!("broker {broker} could not verify transactions: {error}");
+            }
+            tell(asked, answer);
+        }
+    }
+}
+
+/// Hands each waiting request its part of the response. Those without a part get an error.
+fn tell(mut asked: HashMap<CompactString, Question>, answer: io::Result<AddPartitionsToTxnResponse>) {
+    let error = match &answer {
+        Err(_) => ErrorCode::NetworkException,
+        Ok(answer) => match ErrorCode::from_code(answer.error_code) {
+            // It is the broker that lacks permission, not the client, so the client gets another error.
+            ErrorCode::ClusterAuthorizationFailed => ErrorCode::InvalidTxnState,
+            // For transactions that are missing in the response.
+            ErrorCode::None => ErrorCode::UnknownServerError,
+            error => error,
+        },
+    };
+    for result in answer.into_iter().flat_map(|answer| answer.results_by_transaction) {
+        if let Some(question) = asked.remove(&result.transactional_id) {
+            // The client's request may have ended meanwhile.
+            let _ = question.asker.send(Ok(result));
+        }
+    }
+    for question in asked.into_values() {
+        let _ = question.asker.send(Err(error));
+    }
+}

@@ -1,0 +1,193 @@
+//! The task that sends the state machine's requests to other controllers, and runs its timer.
+//!
+//! Each request has a task and a connection for itself, so that a vote never waits behind a fetch. Idle connections are
+//! used again.
+
+use crate::quorum::controller_peer::ControllerPeer;
+use crate::quorum::replica::Shared;
+use crate::quorum::store_error::StoreError;
+use ottla_base::clock::{Uptime, milliseconds};
+use ottla_base::config::voters::Address;
+use ottla_base::locks::Mutex;
+use ottla_base::system;
+use ottla_client::peers::security::ConnectionSecurity;
+use ottla_decisions::raft::replica::{CallId, Event, Failure, Request, Response};
+use ottla_decisions::raft::requests::highest_common;
+use ottla_messages::api_versions_response::ApiVersion;
+use std::io;
+use std::sync::Arc;
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+
+/// Maximum number of idle connections, and of controllers that are remembered as unreachable.
+const MAX_PEERS: usize = 32;
+/// After this many fetch timeouts without a leader, the node says what that means.
+const TIMEOUTS_WITHOUT_LEADER: i64 = 3;
+/// A request ends after this many request timeouts. That is more than one, so that a slow login can succeed, and the
+/// next request finds an open connection.
+const TIMEOUTS_OF_A_CALL: u32 = 3;
+
+/// Work for the task.
+pub(super) enum Outgoing {
+    Call(CallId, Address, Box<Request>),
+    /// `Core::timer` has become earlier.
+    TimerChanged,
+}
+
+/// State of the task.
+pub(super) struct RaftNetwork {
+    network: Arc<Network>,
+    /// When this node last had a leader that answers; `None` once it has warned that there is none.
+    last_led: Option<Uptime>,
+}
+
+/// The connections and settings that the tasks of all requests share.
+struct Network {
+    shared: Arc<Shared>,
+    security: ConnectionSecurity,
+    peers: Mutex<Peers>,
+}
+
+#[derive(Default)]
+struct Peers {
+    idle: Vec<(Address, ControllerPeer)>,
+    /// Controllers whose failure was logged. It recurs with each retry, and is logged again only after a success.
+    unreachable: Vec<(Address, io::ErrorKind)>,
+}
+
+impl RaftNetwork {
+    pub fn new(shared: Arc<Shared>) -> RaftNetwork {
+        RaftNetwork {
+            last_led: Some(shared.clock.uptime()),
+            network: Arc::new(Network {
+                security: ConnectionSecurity::to_controllers(&shared.config),
+                shared,
+                peers: Mutex::default(),
+            }),
+        }
+    }
+
+    /// Runs until it is aborted.
+    pub async fn run(mut self, mut outgoing: mpsc::UnboundedReceiver<Outgoing>) -> Result<(), StoreError> {
+        let shared = self.network.shared.clone();
+        loop {
+            let timer = shared.core.lock().timer;
+            let next = match timer {
+                Some(at) => timeout(shared.clock.uptime().until(at), outgoing.recv()).await,
+                None => Ok(outgoing.recv().await),
+            };
+            match next {
+                Ok(Some(Outgoing::Call(call, to, request))) => {
+                    let network = self.network.clone();
+                    drop(system::spawn(async move { network.call(call, to, *request).await }));
+                }
+                Ok(Some(Outgoing::TimerChanged)) => {}
+                Ok(None) => return Ok(()),
+                Err(_) => {
+                    shared.core.lock().timer = None;
+                    shared.step(Event::Timer);
+                }
+            }
+            self.watch_leader();
+        }
+    }
+
+    /// Tells the operator once if the quorum has been without a leader for a while.
+    fn watch_leader(&mut self) {
+        let shared = &self.network.shared;
+        let now = shared.clock.uptime();
+        let time_limit = TIMEOUTS_WITHOUT_LEADER * i64::from(shared.config.controller_quorum_fetch_timeout_ms());
+        if shared.core.lock().replica.status().has_live_leader {
+            if self.last_led.replace(now).is_none() {
+                tracing::warn!("The metadata quorum has a leader again.");
+            }
+        } else if self.last_led.take_if(|last| now - *last > time_limit).is_some() {
+            tracing::warn!(
+                "This node reaches no leader of the metadata quorum. Brokers go on with the partitions that they lead, \
+                 but nothing changes in the cluster until a majority of the controllers is back."
+            );
+        }
+    }
+}
+
+impl Network {
+    /// Sends a request, and passes the result to the state machine.
+    async fn call(&self, call: CallId, to: Address, request: Request) {
+        let mut peer = self.peer_for(&to);
+        // The state machine repeats a request after one timeout. Over a slow link, downloads would pile up.
+        let longest = TIMEOUTS_OF_A_CALL * milliseconds(self.shared.config.controller_quorum_request_timeout_ms());
+        let answered = timeout(longest, exchange(&mut peer, &to, &request)).await;
+        let answered = answered.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
+        let result = self.note(to, peer, answered);
+        self.shared.step_in_turn(Event::Response(call, result)).await;
+    }
+
+    fn peer_for(&self, to: &Address) -> ControllerPeer {
+        let mut peers = self.peers.lock();
+        if let Some(index) = peers.idle.iter().rposition(|(address, _)| address == to) {
+            return peers.idle.remove(index).1;
+        }
+        let config = &self.shared.config;
+        let time_limit = milliseconds(config.controller_quorum_request_timeout_ms());
+        ControllerPeer::new(
+            self.security.clone(),
+            format!("raft-client-{}", config.node_id),
+            time_limit,
+        )
+    }
+
+    /// Keeps the connection of a request that was answered, and logs why one was not.
+    fn note(&self, to: Address, peer: ControllerPeer, answered: io::Result<Response>) -> Result<Response, Failure> {
+        let mut peers = self.peers.lock();
+        let error = match answered {
+            Ok(response) => {
+                peers.unreachable.retain(|(address, _)| *address != to);
+                if peers.idle.len() >= MAX_PEERS {
+                    peers.idle.remove(0);
+                }
+                peers.idle.push((to, peer));
+                return Ok(response);
+            }
+            Err(error) if error.kind() == io::ErrorKind::Unsupported => return Err(Failure::UnsupportedVersion),
+            Err(error) => error,
+        };
+        // The other idle connections to that controller are probably dead, too.
+        peers.idle.retain(|(address, _)| *address != to);
+        let failure = (to, error.kind());
+        if peers.unreachable.len() < MAX_PEERS && !peers.unreachable.contains(&failure) {
+            let Address { host, port } = &failure.0;
+            tracing::warn!("The controller at {host}:{port} cannot be asked: {error}.");
+            peers.unreachable.push(failure);
+        }
+        Err(match error.kind() {
+            io::ErrorKind::ConnectionRefused => Failure::Refused,
+            _ => Failure::NoResponse,
+        })
+    }
+}
+
+/// Sends a request in the highest version that both sides support.
+async fn exchange(peer: &mut ControllerPeer, to: &Address, request: &Request) -> io::Result<Response> {
+    let version = |served: &[ApiVersion]| {
+        highest_common(served, request.api_key(), request.versions()).ok_or(io::ErrorKind::Unsupported.into())
+    };
+    macro_rules! ask {
+        ($($api:ident),*) => {
+            match request {
+                $(Request::$api(request) => peer.ask(to, &version, request).await.map(Response::$api),)*
+            }
+        };
+    }
+    ask!(
+        Vote,
+        BeginQuorumEpoch,
+        EndQuorumEpoch,
+        Fetch,
+        FetchSnapshot,
+        DescribeQuorum,
+        AddRaftVoter,
+        RemoveRaftVoter,
+        UpdateRaftVoter,
+        ApiVersions
+    )
+}

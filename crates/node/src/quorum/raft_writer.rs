@@ -1,0 +1,243 @@
+//! The task that carries out the state machine's actions on the files, in their order.
+//!
+//! Small appends and commits are done on the task itself. They only reach the page cache, which costs less than waking
+//! a blocking thread. Flushes, snapshots and retention run in the background.
+
+use crate::quorum::active_controller::Term;
+use crate::quorum::leader::Leader;
+use crate::quorum::metadata_store::MetadataStore;
+use crate::quorum::replica::Shared;
+use crate::quorum::store_error::StoreError;
+use ottla_base::config::voters::Address;
+use ottla_base::system;
+use ottla_base::system::{Instant, JoinHandle};
+use ottla_base::types::{Offset, Timestamp};
+use ottla_decisions::raft::replica::{Event, Leadership, Response, Source, Unfilled, Write};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::timeout_at;
+
+/// How often old snapshots are searched and deleted.
+const CLEAN_INTERVAL: Duration = Duration::from_secs(60);
+/// How often a cleaning that is due looks whether the previous job has ended.
+const UPKEEP_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Up to this number of bytes is written or applied without a blocking thread.
+const SMALL: usize = 4096;
+
+/// An action of the state machine that must keep its place among the writes.
+pub(super) enum OrderedAction {
+    Write(Write),
+    Flush,
+    /// Read the bytes of a response, and send it.
+    Fill(Box<Unfilled>, oneshot::Sender<Response>),
+    Commit(Offset),
+    Announce(Leadership),
+    Stop,
+}
+
+/// State of the task.
+pub(super) struct RaftWriter {
+    shared: Arc<Shared>,
+    /// Set while the controller of this node is the active one.
+    term: Option<Term>,
+    /// At least the number of bytes that are appended but not applied.
+    unapplied: usize,
+    /// The first offset and the size of the latest append. Followers usually fetch just that.
+    last_append: (Offset, usize),
+    flushing: Option<JoinHandle<()>>,
+    /// The job that writes a snapshot or removes old ones.
+    upkeep: Option<JoinHandle<()>>,
+    next_clean: Instant,
+}
+
+impl RaftWriter {
+    pub fn new(shared: Arc<Shared>) -> RaftWriter {
+        RaftWriter {
+            shared,
+            term: None,
+            unapplied: usize::MAX,
+            last_append: (Offset::MAX, 0),
+            flushing: None,
+            upkeep: None,
+            next_clean: Instant::now() + CLEAN_INTERVAL,
+        }
+    }
+
+    /// Runs until the state machine has stopped, or the files fail.
+    pub async fn run(mut self, mut ordered_actions: mpsc::UnboundedReceiver<OrderedAction>) -> Result<(), StoreError> {
+        if self.shared.core.lock().replica.voters().iter().len() > 1 {
+            self.access(true, |store, _| store.flush_folder()).await?;
+        }
+        loop {
+            // A cleaning that is due stays so while a snapshot is being written. Appends must not wait for that job.
+            let wake_at = match self.upkeep {
+                Some(_) => self.next_clean.max(Instant::now() + UPKEEP_CHECK_INTERVAL),
+                None => self.next_clean,
+            };
+            match timeout_at(wake_at, ordered_actions.recv()).await {
+                Ok(None | Some(OrderedAction::Stop)) => break,
+                Ok(Some(ordered)) => self.carry_out(ordered).await?,
+                Err(_) => {}
+            }
+            self.keep_up();
+        }
+        self.term = None;
+        finish(&mut self.flushing).await;
+        finish(&mut self.upkeep).await;
+        Ok(())
+    }
+
+    async fn carry_out(&mut self, ordered: OrderedAction) -> Result<(), StoreError> {
+        match ordered {
+            OrderedAction::Write(write) => self.write(write).await?,
+            OrderedAction::Flush => self.flush(),
+            OrderedAction::Fill(unfilled, asker) => {
+                let (source, (first, size)) = (unfilled.source, self.last_append);
+                let is_small = matches!(source, Source::Log { from, .. } if from >= first && size <= SMALL);
+                match self.access(!is_small, move |store, _| store.bytes(source)).await {
+                    // The connection may be closed by now.
+                    Ok(bytes) => drop(asker.send(unfilled.fill(bytes))),
+                    // The follower's connection is closed, and it asks again.
+                    Err(error) => tracing::error!("A follower cannot be served: {error}"),
+                }
+            }
+            OrderedAction::Commit(end) => self.commit(end).await?,
+            OrderedAction::Announce(leadership) => self.announce(leadership).await?,
+            OrderedAction::Stop => {}
+        }
+        Ok(())
+    }
+
+    async fn write(&mut self, write: Write) -> Result<(), StoreError> {
+        let size = match &write {
+            Write::Append(batches) => {
+                self.unapplied = self.unapplied.saturating_add(batches.len());
+                self.last_append = (self.shared.store.end_offset(), batches.len());
+                batches.len()
+            }
+            // A running job could otherwise write or delete snapshots while this one replaces them all.
+            Write::InstallSnapshot(..) => {
+                finish(&mut self.upkeep).await;
+                usize::MAX
+            }
+            Write::QuorumState(_) | Write::Truncate(_) => usize::MAX,
+        };
+        let takes_long = size > SMALL || self.upkeep.is_some();
+        self.access(takes_long, move |store, now| store.write(&write, now))
+            .await
+    }
+
+    /// Starts a flush of everything that was written. Later actions do not wait for it.
+    fn flush(&mut self) {
+        let (shared, end) = (self.shared.clone(), self.shared.store.end_offset());
+        if shared.store.flushed_end() >= end {
+            return shared.step(Event::Flushed);
+        }
+        self.flushing = Some(system::spawn_blocking(move || {
+            let began = shared.now();
+            match shared.store.flush(end, began.date) {
+                Ok(()) => {
+                    let took = shared.clock.uptime() - began.uptime;
+                    shared.flush_ms.store(took, Ordering::Relaxed);
+                    shared.step(Event::Flushed);
+                }
+                Err(error) => shared.fail(error),
+            }
+        }));
+    }
+
+    async fn commit(&mut self, end: Offset) -> Result<(), StoreError> {
+        let takes_long = self.unapplied > SMALL;
+        self.access(takes_long, move |store, _| store.commit(end)).await?;
+        let shared = &self.shared;
+        if end >= shared.store.end_offset() {
+            self.unapplied = 0;
+        }
+        shared.committed.send_replace(end);
+        self.term.iter().for_each(|term| term.committed(end));
+        Ok(())
+    }
+
+    /// Ends this node's controller or starts it, and tells the rest of the node who leads.
+    async fn announce(&mut self, leadership: Leadership) -> Result<(), StoreError> {
+        let shared = self.shared.clone();
+        if self.term.take().is_some() {
+            shared.leader.send_replace(None);
+            shared.seat.vacate().await;
+        }
+        let leader = match leadership {
+            Leadership::Unknown(_) => None,
+            Leadership::Remote(epoch, known) => {
+                let id = known.id;
+                known.address.map(|address| Leader { id, epoch, address })
+            }
+            Leadership::Local(epoch) => {
+                self.term = Some(Term::begin(&shared, epoch).await?);
+                shared.identity.endpoints.first().map(|endpoint| Leader {
+                    id: shared.config.node_id,
+                    epoch,
+                    address: Address {
+                        host: endpoint.host.to_string(),
+                        port: endpoint.port.into(),
+                    },
+                })
+            }
+        };
+        if let Some(Leader { id, epoch, address }) = &leader {
+            let Address { host, port } = address;
+            tracing::info!("Controller {id} at {host}:{port} leads epoch {epoch}.");
+        }
+        shared.leader.send_replace(leader);
+        Ok(())
+    }
+
+    /// Runs `act` and waits for it, on a blocking thread if it takes long.
+    async fn access<T: Send + 'static>(
+        &self,
+        takes_long: bool,
+        act: impl FnOnce(&MetadataStore, Timestamp) -> Result<T, StoreError> + Send + 'static,
+    ) -> Result<T, StoreError> {
+        let shared = self.shared.clone();
+        let act = move || act(&shared.store, shared.clock.now());
+        if !takes_long {
+            return act();
+        }
+        let done = system::spawn_blocking(act).await;
+        done.unwrap_or_else(|error| Err(StoreError::new("work on the metadata log broke off", error)))
+    }
+
+    /// Writes snapshots and removes old ones in the background, one job at a time.
+    fn keep_up(&mut self) {
+        self.upkeep.take_if(|upkeep| upkeep.is_finished());
+        let shared = self.shared.clone();
+        let cleans = Instant::now() >= self.next_clean;
+        if self.upkeep.is_some() || !(cleans || shared.store.snapshot_is_due(shared.clock.now())) {
+            return;
+        }
+        if cleans {
+            self.next_clean = Instant::now() + CLEAN_INTERVAL;
+        }
+        self.upkeep = Some(system::spawn_blocking(move || {
+            // Without the snapshot, the next start takes longer and the log uses more space. Nothing else depends on it.
+            match shared.store.snapshot_if_due(shared.clock.now()) {
+                Ok(Some(snapshot)) => shared.step(Event::SnapshotWritten(snapshot)),
+                Ok(None) => {}
+                Err(error) => tracing::warn!("No snapshot of the metadata could be taken: {error}"),
+            }
+            match cleans.then(|| shared.store.clean(shared.clock.now())) {
+                Some(Ok(Some(start))) => shared.step(Event::LogStartMoved(start)),
+                Some(Err(error)) => tracing::warn!("Old metadata could not be removed: {error}"),
+                Some(Ok(None)) | None => {}
+            }
+        }));
+    }
+}
+
+/// Waits until a job has ended, if one is running. It has logged its errors itself.
+async fn finish(job: &mut Option<JoinHandle<()>>) {
+    if let Some(job) = job.take() {
+        let _ = job.await;
+    }
+}

@@ -1,0 +1,654 @@
+//! Changes a follower's log as the leader's fetch response demands: appends, truncates, or begins anew.
+//!
+//! Each step names the leader epoch in which it was decided, and holds the lock on the partition's role. So a delayed
+//! response cannot change the log in a newer epoch.
+//!
+//! The fetcher calls these methods (`fetcher/task.rs`). Each returns the new `FollowerProgress` of the log, from which the next
+//! fetch request is built.
+
+use crate::replication::partition::{Held, Partition};
+use crate::replication::verification::Repair;
+use bytes::Bytes;
+use ottla_base::blocking::may_take_long;
+use ottla_base::record::batch::batches;
+use ottla_base::record::validate::Rejection;
+use ottla_base::system::rules::{Rule, holds};
+use ottla_base::topics::SHARE_GROUP_STATE;
+use ottla_base::types::{ErrorCode, LeaderEpoch, NodeId, Offset, Timestamp};
+use ottla_decisions::metadata::directory;
+use ottla_disk::log::{Log, Missed, Undelivered};
+use ottla_messages::fetch_response::AbortedTransaction;
+use std::io;
+use std::ops::Range;
+use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU32, Ordering};
+use tracing::warn;
+
+/// How often a follower begins to copy a log without catching up. The limit prevents an endless loop if the leader's
+/// own log has records of a transaction whose marker is empty.
+const MAX_COPIES: u32 = 3;
+
+/// How often an eligible replica refuses a gap before it accepts it. The pauses in between add up to some seconds, which is
+/// enough for its metadata to catch up.
+const MAX_REFUSALS: u32 = 10;
+
+/// A shorter pause does not make a copy begin anew, even if `delete.retention.ms` is lower.
+const MIN_STALL_MS: i64 = 1_000;
+
+/// State of a follower between the responses of its leader. The epochs are -1 at first.
+pub(super) struct FollowerMemory {
+    /// How often it has begun with an empty log since it was last in sync, and with the present leader.
+    pub copies_begun: AtomicU32,
+    /// When the log has last grown. After a stall, this stays the time before it.
+    last_copied: AtomicI64,
+    /// The broker that has led last.
+    pub leader: AtomicI32,
+    /// How often it has refused a gap or an old leader epoch since it was last in sync.
+    pub refusals: AtomicU32,
+    /// The leader epoch in which it has last compared the start of its empty log with the leader's.
+    start_checked_in: AtomicI32,
+    /// The leader epoch in which it has last checked that the fetched records continue its log without a gap.
+    end_checked_in: AtomicI32,
+    /// The leader epoch in which it has removed its uncommitted records. All later ones come from that leader.
+    uncommitted_cut_in: AtomicI32,
+    /// The leader epoch in which it has flushed its copy before joining the ISR.
+    flushed_in: AtomicI32,
+    /// Its leader, if that has fewer records (`log_comparison.rs`). The leader epoch may change meanwhile, as at the end of a reassignment.
+    pub ahead_of: AtomicI32,
+    /// See `verification.rs`.
+    pub repair: Repair,
+    /// Whether a `FetcherClaim` exists.
+    is_claimed: AtomicBool,
+}
+
+/// While this lives, no other fetcher works on the partition. It is not a lock, because a fetcher must not wait for one whose disk hangs.
+pub(crate) struct FetcherClaim<'a>(&'a AtomicBool);
+
+impl Drop for FetcherClaim<'_> {
+    fn drop(&mut self) {
+        self.0.store(false, Ordering::Release);
+    }
+}
+
+impl FollowerMemory {
+    pub fn new() -> FollowerMemory {
+        FollowerMemory {
+            copies_begun: AtomicU32::new(0),
+            last_copied: AtomicI64::new(0),
+            leader: AtomicI32::new(-1),
+            refusals: AtomicU32::new(0),
+            start_checked_in: AtomicI32::new(-1),
+            end_checked_in: AtomicI32::new(-1),
+            uncommitted_cut_in: AtomicI32::new(-1),
+            flushed_in: AtomicI32::new(-1),
+            ahead_of: AtomicI32::new(-1),
+            repair: Repair::new(),
+            is_claimed: AtomicBool::new(false),
+        }
+    }
+
+    fn may_refuse(&self) -> bool {
+        self.refusals.fetch_add(1, Ordering::Relaxed) < MAX_REFUSALS
+    }
+
+    /// Whether a copy is under way, and has stood still for longer than tombstones and markers are kept.
+    fn has_stalled(&self, log: &Log, now: Timestamp) -> bool {
+        let pause = now.saturating_sub(self.last_copied.load(Ordering::Relaxed));
+        self.copies_begun.load(Ordering::Relaxed) > 0 && pause > log.settings().delete_retention_ms.max(MIN_STALL_MS)
+    }
+
+    /// Call this when the log has grown.
+    fn note_progress(&self, log: &Log, now: Timestamp) {
+        if !self.has_stalled(log, now) {
+            self.last_copied.store(now, Ordering::Relaxed);
+        }
+    }
+
+    /// Each broker compacts on its own. So a new leader may have removed tombstones and markers for records that the
+    /// previous one has sent only a moment ago, and a copy that is under way does not count as recent any more.
+    pub fn note_leader(&self, leader: NodeId) {
+        if self.ahead_of.load(Ordering::Relaxed) != leader {
+            self.ahead_of.store(-1, Ordering::Relaxed);
+        }
+        if leader >= 0 && self.leader.swap(leader, Ordering::Relaxed) != leader {
+            self.copies_begun.store(0, Ordering::Relaxed);
+        }
+    }
+}
+
+/// Progress of a follower's log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FollowerProgress {
+    /// The log end offset, or the first doubtful offset if there is one.
+    pub end: Offset,
+    /// Whether records after `end` are missing or damaged. They are truncated once the leader has answered. Until then
+    /// this replica must not count as in sync.
+    pub is_to_be_cut: bool,
+    /// Whether the log is empty, and its start must be compared with the leader's before this replica counts as in sync.
+    pub is_start_unchecked: bool,
+    /// Latest leader epoch in the log; -1 if there is none.
+    pub last_epoch: LeaderEpoch,
+    pub log_start: Offset,
+    pub high_watermark: Offset,
+}
+
+/// What the leader's fetch response contains for one partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Fetched {
+    pub records: Bytes,
+    pub high_watermark: Offset,
+    pub log_start: Offset,
+    /// The offsets of segments that a compacted leader has lost before these records.
+    pub hole: Option<Range<Offset>>,
+}
+
+impl Fetched {
+    /// Puts `hole` into the list of aborted transactions, which followers do not get otherwise. Kafka's ignore it.
+    pub(super) fn encode_hole(hole: Range<Offset>) -> Vec<AbortedTransaction> {
+        vec![AbortedTransaction {
+            first_offset: hole.start,
+            producer_id: as_negative(hole.end),
+        }]
+    }
+
+    /// The reverse of `encode_hole`.
+    pub(crate) fn decode_hole(sent: &[AbortedTransaction]) -> Option<Range<Offset>> {
+        let sent = sent.first()?;
+        Some(sent.first_offset..from_negative(sent.producer_id)?)
+    }
+
+    /// The records that the leader may have lost between `end` and the first batch.
+    fn hole_after(&self, end: Offset) -> Option<Undelivered> {
+        let next = self.gap_after(end).filter(|_| self.may_have_holes())?;
+        Some(match &self.hole {
+            Some(hole) => Undelivered::Segments(hole.start, hole.end.min(next)),
+            None => Undelivered::Below(next),
+        })
+    }
+
+    /// See `start_for_followers`.
+    fn may_have_holes(&self) -> bool {
+        self.log_start < 0
+    }
+
+    /// The offset of the first batch, if offsets are missing between `end` and it.
+    fn gap_after(&self, end: Offset) -> Option<Offset> {
+        let first = batches(&self.records).next()?.header.base_offset;
+        (first > end).then_some(first)
+    }
+}
+
+/// The leader's end offset of an epoch, sent because the follower's log diverges.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Diverging {
+    pub epoch: LeaderEpoch,
+    pub end: Offset,
+    /// The leader's log start offset. It has forgotten the epochs before it.
+    pub log_start: Offset,
+}
+
+impl Partition {
+    /// Returns `None` if another fetcher is working on this partition.
+    pub(crate) fn claim_for_fetcher(&self) -> Option<FetcherClaim<'_>> {
+        let is_claimed = &self.as_follower.is_claimed;
+        (!is_claimed.swap(true, Ordering::Acquire)).then(|| FetcherClaim(is_claimed))
+    }
+
+    /// The state of the log, without changing it. Fails if this broker does not follow in this leader epoch, if the log has failed,
+    /// or if a flush that is due fails.
+    pub fn standing(&self, epoch: LeaderEpoch) -> Result<FollowerProgress, Rejection> {
+        self.follow(epoch, |held| {
+            let (log, now) = (&held.log, self.brokers.date());
+            if !holds(Rule::FlushBeforeConfirming) {
+                return Ok(());
+            }
+            // The next fetch confirms all records, even those whose append was followed by an error or a crash.
+            if is_unflushed_copy(held) && log.end_offset() > log.recovery_point() {
+                may_take_long(|| log.flush(log.end_offset(), now))?;
+            }
+            obey_flush_messages(log, now)?;
+            log.usable()
+        })
+    }
+
+    /// Appends new records, then takes over the high watermark and the log start offset.
+    pub fn append_fetched(
+        &self,
+        epoch: LeaderEpoch,
+        fetched: &Fetched,
+        now: Timestamp,
+    ) -> Result<FollowerProgress, Rejection> {
+        let (mut seen, mut must_flush) = (false, false);
+        let standing = self.change(epoch, now, |held| {
+            let log = &held.log;
+            if self.drop_outdated(held, fetched, now)? {
+                return Ok(());
+            }
+            self.check_epochs(held, &fetched.records)?;
+            if let Some(hole) = fetched.hole_after(log.end_offset())
+                && append_spare(log, hole, epoch, now)?
+            {
+                return Ok(());
+            }
+            if !fetched.records.is_empty() && log.append_as_follower(&fetched.records, epoch, now)?.is_some() {
+                self.as_follower.note_progress(log, now);
+                obey_flush_messages(log, now)?;
+            }
+            must_flush = is_unflushed_copy(held);
+            let before = log.high_watermark();
+            let committed = log.advance_high_watermark(fetched.high_watermark);
+            seen = committed > before;
+            if self.as_follower.repair.is_copying() && committed >= fetched.high_watermark {
+                self.as_follower.repair.end();
+            }
+            // Reaching the high watermark is not enough, because that of a leader that has just started may be far behind.
+            if held.is_in_isr && committed >= fetched.high_watermark {
+                self.as_follower.copies_begun.store(0, Ordering::Relaxed);
+            }
+            let start = leaders_start(fetched.log_start);
+            // The later records must reach the disk before the new start does.
+            if start > log.log_start() && replaces_deleted_records(log) {
+                may_take_long(|| log.flush(log.end_offset(), now))?;
+            }
+            log.advance_log_start(start)
+        })?;
+        if seen {
+            self.waiters.wake();
+        }
+        if must_flush {
+            self.flush_once_caught_up(epoch, fetched.high_watermark, now)?;
+        }
+        Ok(standing)
+    }
+
+    /// No checksum covers the leader epoch of a batch, and one that goes back would wipe the list of epochs. The repeated fetch makes
+    /// the leader step aside. If it cannot, a replica that is not electable accepts the batch in the end.
+    fn check_epochs(&self, held: &Held, records: &[u8]) -> Result<(), Rejection> {
+        let go_back = |own: Option<LeaderEpoch>| {
+            let fetched = batches(records).map(|batch| batch.header.leader_epoch);
+            !own.into_iter().chain(fetched).is_sorted()
+        };
+        let (log, last) = (&held.log, held.log.end_offset() - 1);
+        if !records.is_empty()
+            && go_back(log.epoch_at(last))
+            // This replica's own list may be damaged instead.
+            && go_back(log.header_at(last).map(|header| header.leader_epoch))
+            && (held.may_be_elected || self.as_follower.may_refuse())
+        {
+            let message = "the leader epochs of the fetched batches go back";
+            return Err(Rejection::new(ErrorCode::ReplicaNotAvailable, message));
+        }
+        Ok(())
+    }
+
+    /// The next fetch may take this replica into the ISR. Its spares are then deleted, or the old replicas of a reassignment. Without this
+    /// flush, a power failure could take records that were flushed there long ago.
+    fn flush_once_caught_up(&self, epoch: LeaderEpoch, committed: Offset, now: Timestamp) -> Result<(), Rejection> {
+        let log = self.log();
+        let (end, flushed_in) = (log.end_offset(), &self.as_follower.flushed_in);
+        let is_due =
+            flushed_in.load(Ordering::Relaxed) != epoch || (end > log.recovery_point() && log.has_unflushed_copy());
+        if end >= committed && end > log.log_start() && is_due {
+            may_take_long(|| log.flush(end, now))?;
+            flushed_in.store(epoch, Ordering::Relaxed);
+        }
+        Ok(())
+    }
+
+    /// Removes records that may differ from the leader's, although the leader epochs agree. Returns `true` if the fetched
+    /// records no longer continue the log.
+    fn drop_outdated(&self, held: &Held, fetched: &Fetched, now: Timestamp) -> Result<bool, Rejection> {
+        let (log, epoch) = (&held.log, held.role.leader_epoch);
+        let is_unconfirmed = !held.is_in_isr && log.latest_epoch() < Some(epoch);
+        let start = leaders_start(fetched.log_start);
+        // The leader sees no divergence if this log ends exactly where its own begins.
+        if is_unconfirmed && is_beyond_comparison(log, log.end_offset(), start) {
+            may_take_long(|| self.begin_anew(log, epoch, start, now))?;
+        }
+        if fetched.may_have_holes() {
+            return Ok(false);
+        }
+        if is_unconfirmed && self.may_have_diverged_unseen(held, fetched) {
+            may_take_long(|| log.truncate_to_copy(log.high_watermark(), now))?;
+            self.as_follower.uncommitted_cut_in.store(epoch, Ordering::Relaxed);
+            return Ok(true);
+        }
+        if self.must_copy_anew(held, fetched, now)? {
+            warn!(
+                "{}-{}: the leader has compacted records that this replica never got; it is copied again",
+                self.topic, self.index
+            );
+            log.note_compacted()?;
+            may_take_long(|| log.truncate_fully_to_copy(start, now))?;
+            return Ok(true);
+        }
+        Ok(false)
+    }
+
+    /// Whether the uncommitted records must be fetched again. If the leader has copied its log after compaction, each of its
+    /// epochs seems to begin at the first batch that was left, so it may not see a divergence.
+    ///
+    /// The leader must not be adding this replica to the ISR meanwhile. A high watermark beyond the end of this log proves
+    /// that, and so does a gap at its end, because compaction removes only committed records.
+    fn may_have_diverged_unseen(&self, held: &Held, fetched: &Fetched) -> bool {
+        let (log, end) = (&held.log, held.log.end_offset());
+        let is_behind = end < fetched.high_watermark && log.settings().batches.compacted;
+        // Later gaps lie between records of this leader.
+        let epoch = held.role.leader_epoch;
+        let is_first =
+            !fetched.records.is_empty() && self.as_follower.end_checked_in.swap(epoch, Ordering::Relaxed) != epoch;
+        log.high_watermark() < end
+            && !held.may_be_elected
+            && self.as_follower.uncommitted_cut_in.load(Ordering::Relaxed) != epoch
+            && (is_behind || (is_first && fetched.gap_after(end).is_some()))
+    }
+
+    /// The leader cannot deliver the next batch, so it is taken from a spare segment. `records` is what it has sent. Fails
+    /// with `damage` if there is no spare.
+    pub(crate) fn pass_damage(
+        &self,
+        epoch: LeaderEpoch,
+        records: &[u8],
+        damage: Rejection,
+        now: Timestamp,
+    ) -> Result<FollowerProgress, Rejection> {
+        let damaged = batches(records).find(|batch| !batch.is_intact());
+        let undelivered = damaged.map_or(Undelivered::Unknown, |batch| {
+            Undelivered::Batch(batch.header.base_offset)
+        });
+        self.follow(epoch, |Held { log, .. }| {
+            let has_passed = log.doubtful_from().is_none() && append_spare(log, undelivered, epoch, now)?;
+            has_passed.then_some(()).ok_or(damage)
+        })
+    }
+
+    /// Whether the log must begin anew, because it has records whose tombstones or markers the leader has removed.
+    fn must_copy_anew(&self, held: &Held, fetched: &Fetched, now: Timestamp) -> Result<bool, Rejection> {
+        let log = &held.log;
+        // The topic's config does not matter: it may have been compacted until recently, or be so without this broker knowing.
+        if fetched.records.is_empty() || !holds(Rule::CopyCompacted) {
+            return Ok(false);
+        }
+        if log.log_start() == log.end_offset() && log.ongoing_transactions().is_empty() {
+            self.as_follower.copies_begun.fetch_add(1, Ordering::Relaxed);
+            self.as_follower.last_copied.store(now, Ordering::Relaxed);
+            return Ok(false);
+        }
+        let copies = self.as_follower.copies_begun.load(Ordering::Relaxed);
+        let missed = log.missed_in(&fetched.records, now);
+        let has_missed = match missed {
+            Missed::Nothing | Missed::Recent => false,
+            // Every copy of a compacted log meets such gaps. They do no harm if it began only recently, and has not stood still.
+            Missed::Perhaps => copies == 0 || (copies < MAX_COPIES && self.as_follower.has_stalled(log, now)),
+            Missed::Outcome => copies < MAX_COPIES,
+        };
+        let is_unexpected = held.may_be_elected && (has_missed || (missed == Missed::Recent && copies == 0));
+        if is_unexpected && (held.is_in_isr || self.as_follower.may_refuse()) {
+            // Compaction removes only records that all electable replicas have. So this broker's metadata is outdated, for
+            // example because its process was suspended. That includes the configs by which it would judge the gap.
+            let message = "it is too far behind, and copies the log again once it cannot be elected";
+            return Err(Rejection::new(ErrorCode::ReplicaNotAvailable, message));
+        }
+        // An eligible replica stays eligible until it is in sync, so it can neither wait for good nor give up its records.
+        Ok(has_missed && !held.may_be_elected)
+    }
+
+    /// Truncates what the leader does not have, as far as its response shows (KIP-279). The next response may require
+    /// more.
+    pub fn cut_diverging(
+        &self,
+        epoch: LeaderEpoch,
+        theirs: Diverging,
+        now: Timestamp,
+    ) -> Result<FollowerProgress, Rejection> {
+        self.change(epoch, now, |held| {
+            let log = &held.log;
+            let own = log.epoch_end_offset(theirs.epoch);
+            // The end of the log is the upper limit, because a truncation cannot add records.
+            let at = parting(own, theirs).min(log.end_offset());
+            check_cut(held, at)?;
+            if is_beyond_comparison(log, at, leaders_start(theirs.log_start)) {
+                return self.begin_anew(log, epoch, at, now);
+            }
+            let was_compacted = at < log.end_offset() && log.may_have_replaced_earlier(at);
+            log.truncate_to(at, now)?;
+            // After an unclean election, the removed records may have replaced earlier ones that the leader still has.
+            if was_compacted && !held.may_be_elected && from_negative(theirs.log_start).is_none() {
+                log.truncate_fully_to_copy(log.log_start(), now)?;
+            }
+            Ok(())
+        })
+    }
+
+    /// The leader has answered, so records that are missing or damaged here can be truncated and copied again.
+    pub(crate) fn copy_again(&self, epoch: LeaderEpoch, now: Timestamp) -> Result<FollowerProgress, Rejection> {
+        self.follow(epoch, |held| self.cut_doubtful(held, now))
+    }
+
+    /// The leader has confirmed `epoch`, but the log ends with a later one. That is damage which no checksum covers, so
+    /// these records become doubtful.
+    pub(crate) fn doubt_later_epochs(&self, epoch: LeaderEpoch) -> Result<FollowerProgress, Rejection> {
+        let standing = self.follow(epoch, |Held { log, .. }| {
+            let from = log.epoch_end_offset(epoch).map_or(log.log_start(), |(_, end)| end);
+            log.doubt(from).map_err(storage_error)
+        });
+        self.brokers.damage_found.notify_one();
+        standing
+    }
+
+    /// Truncates the log to `offset`.
+    pub fn cut(&self, epoch: LeaderEpoch, offset: Offset, now: Timestamp) -> Result<FollowerProgress, Rejection> {
+        self.change(epoch, now, |held| {
+            check_cut(held, offset)?;
+            held.log.truncate_to(offset, now)
+        })
+    }
+
+    /// Removes all records, because the leader's log begins after the end of this one.
+    pub(crate) fn start_over(
+        &self,
+        epoch: LeaderEpoch,
+        offset: Offset,
+        now: Timestamp,
+    ) -> Result<FollowerProgress, Rejection> {
+        self.change(epoch, now, |held| self.begin_anew(&held.log, epoch, offset, now))
+    }
+
+    /// Removes all records and all state of producers. `start` is the leader's log start offset.
+    fn begin_anew(&self, log: &Log, epoch: LeaderEpoch, start: Offset, now: Timestamp) -> Result<(), Rejection> {
+        log.truncate_fully_and_start_at(start, now)?;
+        self.as_follower.start_checked_in.store(epoch, Ordering::Relaxed);
+        self.as_follower.flushed_in.store(-1, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Lets an empty log begin at `start`, where the leader's does.
+    pub(crate) fn check_start(
+        &self,
+        epoch: LeaderEpoch,
+        start: Offset,
+        now: Timestamp,
+    ) -> Result<FollowerProgress, Rejection> {
+        self.change(epoch, now, |held| {
+            if self.is_start_unchecked(held) && held.log.log_start() != start {
+                held.log.truncate_fully_and_start_at(start, now)?;
+            }
+            self.as_follower.start_checked_in.store(epoch, Ordering::Relaxed);
+            Ok(())
+        })
+    }
+
+    /// An empty log has no leader epochs, so the leader cannot tell whether it diverges. After a loss or an unclean
+    /// election, the leader may have new records at offsets that were deleted here.
+    fn is_start_unchecked(&self, held: &Held) -> bool {
+        let start = held.log.log_start();
+        !held.may_be_elected
+            && start > 0
+            && start == held.log.end_offset()
+            && self.as_follower.start_checked_in.load(Ordering::Relaxed) != held.role.leader_epoch
+            && holds(Rule::CheckEmptyLogs)
+    }
+
+    /// Like `follow`, for changes after a response of the leader. Doubtful records are truncated instead, so that they
+    /// are copied again. The response may not fit the log after that.
+    fn change(
+        &self,
+        epoch: LeaderEpoch,
+        now: Timestamp,
+        act: impl FnOnce(&Held) -> Result<(), Rejection>,
+    ) -> Result<FollowerProgress, Rejection> {
+        self.follow(epoch, |held| {
+            let end = held.log.end_offset();
+            self.cut_doubtful(held, now)?;
+            if held.log.end_offset() != end {
+                let message = "its log was truncated after the request";
+                return Err(Rejection::new(ErrorCode::OffsetOutOfRange, message));
+            }
+            let done = act(held);
+            self.report_doubt(&held.log);
+            done
+        })
+    }
+
+    fn cut_doubtful(&self, held: &Held, now: Timestamp) -> Result<(), Rejection> {
+        self.leader_serves();
+        if self.must_wait(held) {
+            let message = "it has lost records, and copies them again once the controller does not elect it any more";
+            return Err(Rejection::new(ErrorCode::ReplicaNotAvailable, message));
+        }
+        held.log.copy_again(now)?;
+        self.report_doubt(&held.log);
+        Ok(())
+    }
+
+    /// Whether a follower must not truncate its doubtful records yet. The controller could still elect it, and a replica
+    /// with a truncated log must never be elected. If it was complete a moment ago, it may be in the ISR without knowing.
+    fn must_wait(&self, held: &Held) -> bool {
+        let log = &held.log;
+        let is_unreported = self.as_follower.repair.is_copying() && held.directory != Some(directory::LOST);
+        (held.may_be_elected || is_unreported) && log.doubtful_from().is_some_and(|from| from < log.end_offset())
+    }
+
+    /// Call this after a truncation, which may have met damage.
+    fn report_doubt(&self, log: &Log) {
+        if log.doubtful_from().is_some() {
+            self.brokers.damage_found.notify_one();
+        }
+    }
+
+    /// Runs `act` under the lock on the role if this broker still follows in `epoch`, and returns the state of the log
+    /// after it.
+    pub(super) fn follow(
+        &self,
+        epoch: LeaderEpoch,
+        act: impl FnOnce(&Held) -> Result<(), Rejection>,
+    ) -> Result<FollowerProgress, Rejection> {
+        let held = self.held();
+        if held.leader.is_some() || held.role.leads || held.role.leader_epoch != epoch {
+            return Err(Rejection::new(
+                ErrorCode::FencedLeaderEpoch,
+                "this broker does not follow in that epoch any more",
+            ));
+        }
+        act(&held)?;
+        let log = &held.log;
+        let doubtful_from = log.doubtful_from();
+        let (end, last_epoch) = match doubtful_from {
+            None => (log.end_offset(), log.latest_epoch()),
+            // The leader is told only what is certainly here. Otherwise this replica would count as in sync.
+            Some(from) => (from, log.epoch_at(from - 1)),
+        };
+        Ok(FollowerProgress {
+            end,
+            is_to_be_cut: doubtful_from.is_some() && !self.must_wait(&held),
+            is_start_unchecked: self.is_start_unchecked(&held),
+            last_epoch: last_epoch.unwrap_or(-1),
+            log_start: log.log_start(),
+            high_watermark: log.high_watermark(),
+        })
+    }
+}
+
+/// The log start offset in a leader's response to a follower. A doubtful log may begin later only because it has lost
+/// segments, so it names at most its doubtful offset. If it may have holes, it sends that as a negative number, which Kafka's
+/// followers ignore. Ours then give up no records, because they might not get them back.
+pub(super) fn start_for_followers(log: &Log, start: Offset) -> Offset {
+    match log.doubtful_from().filter(|_| holds(Rule::TellDoubt)) {
+        None => start,
+        Some(from) if log.has_lost_records() => as_negative(start.min(from)),
+        Some(from) => start.min(from),
+    }
+}
+
+/// The reverse of `start_for_followers`.
+fn leaders_start(sent: Offset) -> Offset {
+    from_negative(sent).unwrap_or(sent)
+}
+
+/// Puts a number into the field for the log start offset. No real log start offset is negative, so the receiver can tell.
+pub(super) fn as_negative(number: i64) -> Offset {
+    -1 - number
+}
+
+/// The reverse of `as_negative`; `None` for a real log start offset.
+pub(super) fn from_negative(log_start: Offset) -> Option<i64> {
+    (log_start < 0).then(|| -1 - log_start)
+}
+
+pub(super) fn storage_error(error: io::Error) -> Rejection {
+    Rejection::new(ErrorCode::KafkaStorageError, error.to_string())
+}
+
+/// A replica in the ISR keeps its committed records, because it may be elected at any moment. A leader that asks for such a cut is
+/// damaged. If it does not step aside, it will remove this replica from the ISR.
+fn check_cut(held: &Held, at: Offset) -> Result<(), Rejection> {
+    if held.is_in_isr && at < held.log.high_watermark() {
+        let message = format!("the leader wants committed records cut from offset {at} on");
+        return Err(Rejection::new(ErrorCode::ReplicaNotAvailable, message));
+    }
+    Ok(())
+}
+
+/// Whether a log that is kept up to `end` has uncommitted records, and the leader's log begins at `start`, after all that they could be compared
+/// with. They may have diverged, and would leave wrong sequence numbers and open transactions behind.
+fn is_beyond_comparison(log: &Log, end: Offset, start: Offset) -> bool {
+    end == start && log.high_watermark() < end && holds(Rule::DropUnconfirmed)
+}
+
+/// Continues the log from a spare segment. Returns whether it has grown.
+fn append_spare(log: &Log, undelivered: Undelivered, epoch: LeaderEpoch, now: Timestamp) -> Result<bool, Rejection> {
+    let has_grown = may_take_long(|| log.append_spare(undelivered, epoch, now));
+    obey_flush_messages(log, now).map(|()| has_grown)
+}
+
+/// Whether the log must be flushed before it joins the ISR, because it then replaces records that were flushed long ago.
+fn is_unflushed_copy(held: &Held) -> bool {
+    held.is_being_added || (!held.is_in_isr && (held.log.has_unflushed_copy() || replaces_deleted_records(&held.log)))
+}
+
+/// Whether records are deleted from this log because later ones replace them.
+fn replaces_deleted_records(log: &Log) -> bool {
+    **log.topic() == *SHARE_GROUP_STATE
+}
+
+/// The next fetch tells the leader that this replica has the records, so it must wait for a flush that `flush.messages` demands.
+fn obey_flush_messages(log: &Log, now: Timestamp) -> Result<(), Rejection> {
+    if !log.has_reached_flush_messages() {
+        return Ok(());
+    }
+    may_take_long(|| log.flush(log.end_offset(), now))
+}
+
+/// The highest offset at which two logs can diverge. `own` is the follower's greatest epoch that is not above the
+/// leader's, with its end offset.
+fn parting(own: Option<(LeaderEpoch, Offset)>, theirs: Diverging) -> Offset {
+    match own {
+        // This log does not have the leader's epoch. Everything after the previous epoch is removed; the next response
+        // tells whether more must go.
+        Some((epoch, end)) if epoch < theirs.epoch => end,
+        Some((_, end)) => end.min(theirs.end),
+        None => theirs.end,
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,801 @@
+//! Tests of a follower's answers to the responses of its leader.
+
+use super::*;
+use crate::replication::brokers::Brokers;
+use crate::replication::leader::FollowerFetch;
+use ottla_base::clock::ManualClock;
+use ottla_base::record::build::{BatchBuilder, BatchSpec};
+use ottla_base::record::compress::Compression;
+use ottla_base::system::Scratch;
+use ottla_base::types::Uuid;
+use ottla_decisions::metadata;
+use ottla_disk::log::{LogLocation, LogOpenOptions, LogSettings};
+use std::sync::Arc;
+
+const OWN: NodeId = 1;
+const LEADER: NodeId = 2;
+
+fn response(records: Bytes, high_watermark: Offset, log_start: Offset) -> Fetched {
+    Fetched {
+        records,
+        high_watermark,
+        log_start,
+        hole: None,
+    }
+}
+
+/// A log of ten records.
+fn intact(folder: &Scratch) -> Partition {
+    let place = LogLocation::alone(folder.path().join("t-0"), "t", 0, Uuid::ONE);
+    let log = Log::create(place, Arc::default(), 0).unwrap();
+    for offset in 0..10 {
+        log.append_as_follower(&record_of_epoch(offset, 0), 0, 0).unwrap();
+    }
+    let brokers = Arc::new(Brokers::new(OWN, Arc::new(ManualClock::at(0))));
+    Partition::new("t".into(), Uuid::ONE, 0, Arc::new(log), brokers)
+}
+
+/// A log of ten records, of which the last five are doubtful.
+fn doubtful(folder: &Scratch) -> Partition {
+    let partition = intact(folder);
+    partition.log().doubt(5).unwrap();
+    partition
+}
+
+#[test]
+fn a_replica_that_may_be_elected_keeps_its_whole_log() {
+    let nothing_new = response(Bytes::new(), 0, 0);
+    for (case, isr, eligible, directory, kept) in [
+        ("out of the ISR", vec![LEADER, 3], vec![], Uuid::ONE, 5),
+        ("in the ISR", vec![OWN, LEADER, 3], vec![], Uuid::ONE, 10),
+        ("eligible", vec![LEADER], vec![OWN], Uuid::ONE, 10),
+        ("reported as lost", vec![LEADER], vec![OWN], directory::LOST, 5),
+    ] {
+        let folder = Scratch::make().unwrap();
+        let partition = doubtful(&folder);
+        partition.follow_metadata(&metadata::Partition {
+            leader: LEADER,
+            leader_epoch: 1,
+            eligible_leaders: eligible,
+            ..metadata::Partition::new(0, vec![OWN, LEADER, 3], vec![directory, Uuid::ONE, Uuid::ONE], isr)
+        });
+        // The leader must not add the replica to the ISR before the doubtful records are truncated.
+        assert_eq!(partition.standing(1).unwrap().is_to_be_cut, kept == 5, "{case}");
+        // Truncation is refused while the controller may elect this replica.
+        let _ = partition.append_fetched(1, &nothing_new, 0);
+        let standing = partition.standing(1).unwrap();
+        assert_eq!((standing.end, standing.is_to_be_cut), (5, false), "{case}");
+        assert_eq!(partition.log().end_offset(), kept, "{case}");
+    }
+}
+
+#[test]
+fn a_follower_that_may_have_missed_a_tombstone_copies_the_compacted_log_again_once() {
+    const RETENTION_MS: Timestamp = 1_000;
+    let fetched = |base_offset, high_watermark| {
+        let mut batch = BatchBuilder::new(BatchSpec {
+            base_offset,
+            ..BatchSpec::default()
+        });
+        batch.push(0, Some(b"key"), Some(b"value"), &[]);
+        response(batch.finish(Compression::NONE), high_watermark, 0)
+    };
+    let with_isr = |isr: &[NodeId]| metadata::Partition {
+        leader: LEADER,
+        leader_epoch: 1,
+        ..metadata::Partition::new(0, vec![OWN, LEADER], vec![Uuid::ONE; 2], isr.to_vec())
+    };
+    for (case, next, now, isr, end) in [
+        ("no gap", 1, RETENTION_MS, &[LEADER][..], Some(2)),
+        ("a gap of recent records", 5, RETENTION_MS - 1, &[LEADER], Some(6)),
+        ("a gap of old records", 5, RETENTION_MS, &[LEADER], Some(0)),
+        ("a gap after a timestamp in the future", 5, -1, &[LEADER], Some(0)),
+        ("it believes that it is in sync", 5, RETENTION_MS, &[LEADER, OWN], None),
+        ("it believes so, and its configs may be old", 5, 0, &[LEADER, OWN], None),
+        ("it is no longer compacted", 5, RETENTION_MS, &[LEADER], Some(0)),
+    ] {
+        let folder = Scratch::make().unwrap();
+        let mut settings = LogSettings::default();
+        let is_compacted = case != "it is no longer compacted";
+        (settings.batches.compacted, settings.delete_retention_ms) = (is_compacted, RETENTION_MS);
+        let place = LogLocation::alone(folder.path().join("t-0"), "t", 0, Uuid::ONE);
+        let log = Arc::new(Log::create(place, Arc::new(settings), 0).unwrap());
+        let brokers = Arc::new(Brokers::new(OWN, Arc::new(ManualClock::at(0))));
+        let partition = Partition::new("t".into(), Uuid::ONE, 0, log, brokers);
+        // The partition is idle, so the replica gets no fetch response while it is in the ISR.
+        partition.follow_metadata(&with_isr(&[LEADER]));
+        partition.append_fetched(1, &fetched(0, 1), 0).unwrap();
+        partition.follow_metadata(&with_isr(&[LEADER, OWN]));
+        partition.follow_metadata(&with_isr(isr));
+        let standing = partition.append_fetched(1, &fetched(next, 10), now);
+        assert_eq!(standing.ok().map(|standing| standing.end), end, "{case}");
+        if end == Some(0) {
+            // The leader's high watermark is 0, as after a start without its checkpoint.
+            let ends = [2, 5, 9].map(|offset| partition.append_fetched(1, &fetched(offset, 0), now).unwrap().end);
+            assert_eq!(ends, [3, 6, 10], "the new copy passes all gaps");
+            partition.follow_metadata(&metadata::Partition {
+                leader: 3,
+                leader_epoch: 2,
+                ..with_isr(&[3])
+            });
+            let end = partition.append_fetched(2, &fetched(15, 0), now).unwrap().end;
+            assert_eq!(end, 0, "but not those of another leader");
+        }
+    }
+}
+
+#[test]
+fn a_copy_that_has_stood_still_for_longer_than_tombstones_are_kept_begins_anew() {
+    let folder = Scratch::make().unwrap();
+    let partition = returning(&folder, true);
+    let retention_ms = partition.log().settings().delete_retention_ms;
+    let append = |offset, now| {
+        let fetched = response(record_at(offset), 100, 0);
+        partition.append_fetched(1, &fetched, now).unwrap().end
+    };
+    let mut now = retention_ms;
+    assert_eq!(append(5, now), 0);
+    for (copy, end) in [(1, 0), (2, 0), (MAX_COPIES, 10)] {
+        assert_eq!([append(2, now), append(5, now + retention_ms)], [3, 6], "{copy}");
+        now += 2 * retention_ms + 1;
+        // The first response after the pause was sent before it, and has no gap.
+        assert_eq!([append(6, now), append(9, now)], [7, end], "{copy}");
+    }
+}
+
+#[test]
+fn responses_that_a_copy_cannot_append_do_not_count_as_progress() {
+    let folder = Scratch::make().unwrap();
+    let partition = returning(&folder, true);
+    let retention_ms = partition.log().settings().delete_retention_ms;
+    let append = |records, now| {
+        let fetched = response(records, 100, 0);
+        partition.append_fetched(1, &fetched, now).unwrap().end
+    };
+    assert_eq!([5, 2].map(|offset| append(record_at(offset), retention_ms)), [0, 3]);
+    // A batch of a later leader epoch is not appended.
+    assert_eq!(append(record_of_epoch(3, 2), 2 * retention_ms), 3);
+    assert_eq!(append(record_at(5), 3 * retention_ms), 0);
+}
+
+#[test]
+fn records_that_a_leader_appends_after_a_lost_log_end_do_not_count_as_lost() {
+    for (from, remains) in [(10, None), (5, Some(5))] {
+        let folder = Scratch::make().unwrap();
+        let partition = doubtful(&folder);
+        partition.log().doubt(from).unwrap();
+        partition.follow_metadata(&metadata::Partition {
+            leader_epoch: 1,
+            ..metadata::Partition::new(0, vec![OWN, LEADER], vec![Uuid::ONE; 2], vec![OWN])
+        });
+        let nothing = FollowerFetch {
+            id: LEADER,
+            broker_epoch: -1,
+            offset: 0,
+            log_start: 0,
+        };
+        (0..3).for_each(|_| drop(partition.compare_with(1, -1, nothing)));
+        assert_eq!(partition.log().doubtful_from(), remains);
+    }
+}
+
+#[test]
+fn uncommitted_records_below_the_start_of_the_leader_leave_no_open_transaction_behind() {
+    for own_end in [3, 5] {
+        let folder = Scratch::make().unwrap();
+        let place = LogLocation::alone(folder.path().join("t-0"), "t", 0, Uuid::ONE);
+        let log = Arc::new(Log::create(place, Arc::default(), 0).unwrap());
+        for offset in 0..own_end {
+            let mut batch = BatchBuilder::new(BatchSpec {
+                base_offset: offset,
+                producer_id: 7,
+                producer_epoch: 0,
+                base_sequence: offset as i32,
+                transactional: true,
+                ..BatchSpec::default()
+            });
+            batch.push(0, None, Some(b"value"), &[]);
+            log.append_as_follower(&batch.finish(Compression::NONE), 0, 0).unwrap();
+        }
+        let brokers = Arc::new(Brokers::new(OWN, Arc::new(ManualClock::at(0))));
+        let partition = Partition::new("t".into(), Uuid::ONE, 0, log.clone(), brokers);
+        partition.follow_metadata(&metadata::Partition {
+            leader: LEADER,
+            leader_epoch: 1,
+            ..metadata::Partition::new(0, vec![OWN, LEADER], vec![Uuid::ONE; 2], vec![LEADER])
+        });
+        let (epoch, end, log_start) = (0, 3, 3);
+        if own_end > end {
+            partition
+                .cut_diverging(1, Diverging { epoch, end, log_start }, 0)
+                .unwrap();
+        } else {
+            let nothing_new = response(Bytes::new(), end, log_start);
+            partition.append_fetched(1, &nothing_new, 0).unwrap();
+        }
+        assert_eq!((log.log_start(), log.end_offset()), (3, 3), "{own_end}");
+        assert_eq!(log.ongoing_transactions(), [], "{own_end}");
+    }
+}
+
+#[test]
+fn a_returning_replica_fetches_the_uncommitted_end_of_a_compacted_log_again() {
+    for (case, eligible, high_watermark, end) in [
+        ("the leader has committed more", vec![], 9, 1),
+        ("it may be about to join the ISR", vec![], 3, 3),
+        ("it may be elected", vec![OWN], 9, 3),
+    ] {
+        let folder = Scratch::make().unwrap();
+        let mut settings = LogSettings::default();
+        settings.batches.compacted = true;
+        let place = LogLocation::alone(folder.path().join("t-0"), "t", 0, Uuid::ONE);
+        let log = Arc::new(Log::create(place, Arc::new(settings), 0).unwrap());
+        let mut batch = BatchBuilder::new(BatchSpec::default());
+        batch.push(0, Some(b"key"), Some(b"committed"), &[]);
+        log.append_as_follower(&batch.finish(Compression::NONE), 0, 0).unwrap();
+        log.advance_high_watermark(1);
+        let mut batch = BatchBuilder::new(BatchSpec {
+            base_offset: 1,
+            ..BatchSpec::default()
+        });
+        (0..2).for_each(|_| batch.push(0, Some(b"key"), Some(b"never committed"), &[]));
+        log.append_as_follower(&batch.finish(Compression::NONE), 0, 0).unwrap();
+        let brokers = Arc::new(Brokers::new(OWN, Arc::new(ManualClock::at(0))));
+        let partition = Partition::new("t".into(), Uuid::ONE, 0, log, brokers);
+        partition.follow_metadata(&metadata::Partition {
+            leader: LEADER,
+            leader_epoch: 1,
+            eligible_leaders: eligible,
+            ..metadata::Partition::new(0, vec![OWN, LEADER], vec![Uuid::ONE; 2], vec![LEADER])
+        });
+        let fetched = response(Bytes::new(), high_watermark, 0);
+        assert_eq!(partition.append_fetched(1, &fetched, 0).unwrap().end, end, "{case}");
+    }
+}
+
+#[test]
+fn a_follower_truncates_to_the_smaller_end_offset_of_the_common_epoch() {
+    for (case, own, theirs, expected) in [
+        ("the leader has less of it", Some((3, 20)), (3, 15), 15),
+        ("the follower has less of it", Some((3, 12)), (3, 15), 12),
+        ("unknown to the follower", Some((2, 10)), (3, 15), 10),
+        ("nothing known here", None, (3, 15), 15),
+    ] {
+        let theirs = Diverging {
+            epoch: theirs.0,
+            end: theirs.1,
+            log_start: 0,
+        };
+        assert_eq!(parting(own, theirs), expected, "{case}");
+    }
+}
+
+#[test]
+fn a_follower_gives_up_no_records_for_a_leader_that_lacks_some() {
+    for (case, log_start, kept) in [("complete", 0, 0), ("with holes", -1, 1)] {
+        let folder = Scratch::make().unwrap();
+        let partition = returning(&folder, true);
+        partition.log().advance_high_watermark(1);
+        // The gap is older than `delete.retention.ms`.
+        let fetched = response(record_at(5), 6, log_start);
+        partition.append_fetched(1, &fetched, Timestamp::MAX).unwrap();
+        let first = partition.log().header_at(0).filter(|header| header.base_offset == 0);
+        assert_eq!(first.iter().count(), kept, "{case}");
+    }
+}
+
+#[test]
+fn an_uncommitted_end_before_a_gap_is_fetched_again_once_whatever_the_leader_has_committed() {
+    let folder = Scratch::make().unwrap();
+    let partition = returning(&folder, false);
+    let fetched = |offset| response(record_at(offset), 0, 0);
+    let ends = [5, 0, 5].map(|offset| partition.append_fetched(1, &fetched(offset), 0).unwrap().end);
+    assert_eq!(ends, [0, 1, 6]);
+}
+
+fn record_at(base_offset: Offset) -> Bytes {
+    record_of_epoch(base_offset, -1)
+}
+
+fn record_of_epoch(base_offset: Offset, leader_epoch: LeaderEpoch) -> Bytes {
+    let mut batch = BatchBuilder::new(BatchSpec {
+        base_offset,
+        leader_epoch,
+        ..BatchSpec::default()
+    });
+    batch.push(0, Some(b"key"), Some(b"value"), &[]);
+    batch.finish(Compression::NONE)
+}
+
+/// A follower outside the ISR, with one uncommitted record of an earlier leader epoch.
+fn returning(folder: &Scratch, is_compacted: bool) -> Partition {
+    returning_in("t", folder, is_compacted)
+}
+
+fn returning_in(topic: &str, folder: &Scratch, is_compacted: bool) -> Partition {
+    let mut settings = LogSettings::default();
+    settings.batches.compacted = is_compacted;
+    let place = LogLocation::alone(folder.path().join("t-0"), topic, 0, Uuid::ONE);
+    let log = Arc::new(Log::create(place, Arc::new(settings), 0).unwrap());
+    log.append_as_follower(&record_at(0), 0, 0).unwrap();
+    let brokers = Arc::new(Brokers::new(OWN, Arc::new(ManualClock::at(0))));
+    let partition = Partition::new(topic.into(), Uuid::ONE, 0, log, brokers);
+    partition.follow_metadata(&metadata::Partition {
+        leader: LEADER,
+        leader_epoch: 1,
+        ..metadata::Partition::new(0, vec![OWN, LEADER], vec![Uuid::ONE; 2], vec![LEADER])
+    });
+    partition
+}
+
+#[test]
+fn the_snapshots_of_share_groups_are_flushed_before_the_records_that_they_replace_are_deleted() {
+    for (topic, flushed) in [(SHARE_GROUP_STATE, 2), ("t", 0)] {
+        let folder = Scratch::make().unwrap();
+        let partition = returning_in(topic, &folder, false);
+        for (records, log_start) in [(record_at(1), 0), (Bytes::new(), 1)] {
+            let fetched = response(records, 2, log_start);
+            partition.append_fetched(1, &fetched, 0).unwrap();
+        }
+        let log = partition.log();
+        assert_eq!((log.log_start(), log.recovery_point()), (1, flushed), "{topic}");
+    }
+}
+
+#[test]
+fn a_follower_that_begins_anew_flushes_the_snapshots_of_share_groups_before_it_joins() {
+    for (topic, is_flushed) in [(SHARE_GROUP_STATE, true), ("t", false)] {
+        let folder = Scratch::make().unwrap();
+        let partition = returning_in(topic, &folder, false);
+        for start in [5, 9] {
+            partition.start_over(1, start, 0).unwrap();
+            let fetched = response(record_at(start), start + 1, start);
+            partition.append_fetched(1, &fetched, 0).unwrap();
+            assert_eq!(partition.log().recovery_point() > start, is_flushed, "{topic}");
+        }
+    }
+}
+
+#[test]
+fn a_leader_with_holes_still_passes_on_what_was_deleted() {
+    let (own, theirs) = (Scratch::make().unwrap(), Scratch::make().unwrap());
+    let (partition, leader) = (returning(&own, false), doubtful(&theirs).log());
+    let fetched = response(record_at(1), 2, start_for_followers(&leader, 2));
+    assert!(fetched.may_have_holes());
+    assert_eq!(partition.append_fetched(1, &fetched, 0).unwrap().log_start, 2);
+}
+
+#[test]
+fn an_empty_log_forgets_a_transaction_whose_marker_it_may_have_missed() {
+    let folder = Scratch::make().unwrap();
+    let partition = returning(&folder, true);
+    let mut batch = BatchBuilder::new(BatchSpec {
+        base_offset: 1,
+        producer_id: 7,
+        producer_epoch: 0,
+        base_sequence: 0,
+        transactional: true,
+        ..BatchSpec::default()
+    });
+    batch.push(0, Some(b"key"), Some(b"value"), &[]);
+    let log = partition.log();
+    log.append_as_follower(&batch.finish(Compression::NONE), 0, 0).unwrap();
+    log.advance_log_start(2).unwrap();
+    let fetched = response(record_at(5), 6, 2);
+    partition.append_fetched(1, &fetched, Timestamp::MAX).unwrap();
+    assert_eq!(log.ongoing_transactions(), []);
+}
+
+#[test]
+fn a_replica_that_was_in_sync_takes_nothing_back_from_its_spares() {
+    for (isr, end) in [(&[LEADER][..], 10), (&[OWN], 10), (&[LEADER, OWN], 5)] {
+        let folder = Scratch::make().unwrap();
+        let partition = doubtful(&folder);
+        let with = |leader, leader_epoch, isr: &[NodeId]| metadata::Partition {
+            leader,
+            leader_epoch,
+            ..metadata::Partition::new(0, vec![OWN, LEADER], vec![Uuid::ONE; 2], isr.to_vec())
+        };
+        partition.follow_metadata(&with(LEADER, 1, &[LEADER]));
+        partition.copy_again(1, 0).unwrap();
+        partition.follow_metadata(&with(-1, 1, isr));
+        partition.follow_metadata(&with(OWN, 2, &[OWN]));
+        assert_eq!(partition.log().end_offset(), end, "{isr:?}");
+    }
+}
+
+#[test]
+fn records_that_were_replaced_under_another_leader_are_not_acknowledged() {
+    let folder = Scratch::make().unwrap();
+    let partition = returning(&folder, false);
+    let elect = |leader, leader_epoch| {
+        partition.follow_metadata(&metadata::Partition {
+            leader,
+            leader_epoch,
+            ..metadata::Partition::new(0, vec![OWN, LEADER], vec![Uuid::ONE; 2], vec![OWN, LEADER])
+        });
+    };
+    elect(OWN, 2);
+    let uncommitted = partition.uncommitted_end().unwrap();
+    elect(OWN, 3);
+    assert_eq!(partition.is_committed(uncommitted), Ok(false));
+    elect(LEADER, 4);
+    // The other leader has deleted its records at these offsets, so no leader epoch shows that they were different.
+    partition.start_over(4, 1, 0).unwrap();
+    elect(OWN, 5);
+    assert_eq!(partition.is_committed(uncommitted), Err(ErrorCode::NotLeaderOrFollower));
+}
+
+#[test]
+fn an_eligible_replica_waits_for_newer_metadata_before_it_accepts_a_gap() {
+    let folder = Scratch::make().unwrap();
+    let partition = returning(&folder, true);
+    partition.follow_metadata(&metadata::Partition {
+        leader: LEADER,
+        leader_epoch: 1,
+        eligible_leaders: vec![OWN],
+        ..metadata::Partition::new(0, vec![OWN, LEADER], vec![Uuid::ONE; 2], vec![LEADER])
+    });
+    let fetched = response(record_at(5), 6, 0);
+    let accepted_at = (0..100).find(|_| partition.append_fetched(1, &fetched, Timestamp::MAX).is_ok());
+    assert_eq!(accepted_at, Some(MAX_REFUSALS));
+}
+
+#[test]
+fn a_follower_whose_records_are_all_in_spares_is_ahead_of_an_empty_leader() {
+    let folder = Scratch::make().unwrap();
+    let partition = returning(&folder, false);
+    partition.log().truncate_fully_to_copy(0, 0).unwrap();
+    let empty = Diverging {
+        epoch: -1,
+        end: 0,
+        log_start: 0,
+    };
+    assert_eq!(partition.answer_comparison(1, empty, 0).unwrap().end, 1);
+}
+
+#[test]
+fn a_log_that_has_got_spares_during_its_move_is_not_replaced() {
+    let folder = Scratch::make().unwrap();
+    let partition = returning(&folder, false);
+    let log = partition.log();
+    let replace = || partition.replace_log(|| Ok::<_, ()>(Some(log.clone())));
+    assert_eq!(replace(), Ok(true));
+    log.truncate_fully_to_copy(0, 0).unwrap();
+    assert_eq!(replace(), Ok(false));
+}
+
+#[test]
+fn a_follower_keeps_its_spares_if_the_handover_to_it_completes_a_reassignment() {
+    for replicas in [vec![OWN, LEADER], vec![OWN]] {
+        let folder = Scratch::make().unwrap();
+        let partition = returning(&folder, false);
+        partition.log().truncate_fully_to_copy(0, 0).unwrap();
+        let empty = Diverging {
+            epoch: -1,
+            end: 0,
+            log_start: 0,
+        };
+        partition.answer_comparison(1, empty, 0).unwrap();
+        let with = |leader, leader_epoch, isr: &[NodeId]| metadata::Partition {
+            leader,
+            leader_epoch,
+            ..metadata::Partition::new(0, replicas.clone(), vec![Uuid::ONE; replicas.len()], isr.to_vec())
+        };
+        if replicas.contains(&LEADER) {
+            partition.follow_metadata(&with(LEADER, 2, &replicas));
+        }
+        partition.follow_metadata(&with(OWN, 3, &replicas));
+        assert_eq!(partition.log().end_offset(), 1, "{replicas:?}");
+    }
+}
+
+#[test]
+fn spares_count_in_a_comparison_only_if_they_continue_the_log_of_the_leader() {
+    for (leaders_epoch, named_end) in [(0, 3), (1, 0)] {
+        let folder = Scratch::make().unwrap();
+        let partition = returning(&folder, false);
+        for offset in [1, 2] {
+            partition
+                .log()
+                .append_as_follower(&record_of_epoch(offset, 0), 0, 0)
+                .unwrap();
+        }
+        partition.log().truncate_fully_to_copy(0, 0).unwrap();
+        let theirs = Diverging {
+            epoch: leaders_epoch,
+            end: 2,
+            log_start: 0,
+        };
+        assert_eq!(partition.answer_comparison(1, theirs, 0).unwrap().end, named_end);
+    }
+}
+
+#[test]
+fn a_follower_without_the_last_epoch_of_the_leader_is_ahead_if_it_has_committed_a_later_one() {
+    for (high_watermark, named_epoch) in [(6, 1), (1, 2)] {
+        let folder = Scratch::make().unwrap();
+        let partition = returning(&folder, true);
+        let log = partition.log();
+        for (offset, epoch) in [(1, 0), (5, 2)] {
+            log.append_as_follower(&record_of_epoch(offset, epoch), epoch, 0)
+                .unwrap();
+        }
+        log.advance_high_watermark(high_watermark);
+        partition.follow_metadata(&metadata::Partition {
+            leader: LEADER,
+            leader_epoch: 3,
+            ..metadata::Partition::new(0, vec![OWN, LEADER], vec![Uuid::ONE; 2], vec![LEADER])
+        });
+        let theirs = Diverging {
+            epoch: 1,
+            end: 2,
+            log_start: 0,
+        };
+        assert_eq!(
+            partition.answer_comparison(3, theirs, 2).unwrap().last_epoch,
+            named_epoch
+        );
+        let empty = Diverging {
+            epoch: -1,
+            end: 0,
+            log_start: 0,
+        };
+        // The leader would ignore a fetch without an epoch.
+        assert_eq!(partition.answer_comparison(3, empty, 0).unwrap().last_epoch, 2);
+    }
+}
+
+/// Like `returning`, for a replica that a reassignment adds.
+fn being_added(folder: &Scratch) -> Partition {
+    let partition = returning(folder, false);
+    partition.follow_metadata(&metadata::Partition {
+        leader: LEADER,
+        leader_epoch: 1,
+        adding: vec![OWN],
+        ..metadata::Partition::new(0, vec![OWN, LEADER], vec![Uuid::ONE; 2], vec![LEADER])
+    });
+    partition
+}
+
+#[test]
+fn a_replica_that_is_being_added_flushes_its_copy_once_it_has_caught_up() {
+    let folder = Scratch::make().unwrap();
+    let partition = being_added(&folder);
+    let flushed = [1, 2, 3].map(|offset| {
+        let fetched = response(record_at(offset), 3, 0);
+        partition.append_fetched(1, &fetched, 0).unwrap();
+        partition.log().recovery_point()
+    });
+    assert_eq!(flushed, [0, 3, 3]);
+}
+
+#[test]
+fn a_replica_that_is_being_added_does_not_fetch_on_if_its_copy_cannot_be_flushed() {
+    let folder = Scratch::make().unwrap();
+    let partition = being_added(&folder);
+    let fetched = |offset| response(record_at(offset), 3, 0);
+    partition.append_fetched(1, &fetched(1), 0).unwrap();
+    // The open segment still takes records, but the folder cannot be flushed.
+    std::fs::remove_dir_all(folder.path().join("t-0")).unwrap();
+    assert!(partition.append_fetched(1, &fetched(2), 0).is_err());
+    assert_eq!(partition.log().end_offset(), 3);
+    assert!(partition.standing(1).is_err());
+}
+
+#[test]
+fn batches_before_a_bad_one_are_flushed_before_the_next_fetch_confirms_them() {
+    for is_being_added in [false, true] {
+        let folder = Scratch::make().unwrap();
+        let partition = if is_being_added {
+            being_added(&folder)
+        } else {
+            returning(&folder, false)
+        };
+        partition.log().set_settings(Arc::new(LogSettings {
+            flush_messages: if is_being_added { i64::MAX } else { 1 },
+            ..LogSettings::default()
+        }));
+        let mut records = [record_at(1), record_at(2)].concat();
+        *records.last_mut().unwrap() ^= 1;
+        let fetched = response(records.into(), 2, 0);
+        assert!(partition.append_fetched(1, &fetched, 0).is_err());
+        assert_eq!(partition.standing(1).unwrap().end, 2);
+        assert_eq!(partition.log().recovery_point(), 2, "{is_being_added}");
+    }
+}
+
+#[test]
+fn a_log_that_is_cut_within_its_compacted_part_is_copied_again() {
+    for (cleaned_to, log_start, end) in [(1, 0, 1), (2, 0, 0), (2, as_negative(0), 1)] {
+        let folder = Scratch::make().unwrap();
+        let partition = returning(&folder, true);
+        let log = partition.log();
+        log.append_as_follower(&record_of_epoch(1, 0), 0, 0).unwrap();
+        let how = LogOpenOptions {
+            clean: false,
+            recovery_point: 2,
+            log_start: 0,
+            high_watermark: 2,
+            replicated: true,
+            extent_at_stop: None,
+            is_own: true,
+            is_foreign: false,
+            is_backup: false,
+            may_follow_kafka: false,
+            cleaned_to: Some(cleaned_to),
+            now: 0,
+        };
+        let place = LogLocation::alone(log.path().to_path_buf(), "t", 0, Uuid::ONE);
+        let reopen = || Log::open(place, log.settings(), &how).map(|(log, _)| Some(Arc::new(log)));
+        partition.replace_log(reopen).unwrap();
+        let theirs = Diverging {
+            epoch: 0,
+            end: 1,
+            log_start,
+        };
+        assert_eq!(partition.cut_diverging(1, theirs, 0).unwrap().end, end);
+    }
+}
+
+#[test]
+fn a_replica_cuts_committed_records_only_after_it_has_left_the_isr() {
+    let folder = Scratch::make().unwrap();
+    let partition = doubtful(&folder);
+    partition.log().copy_again(0).unwrap();
+    partition.log().advance_high_watermark(4);
+    for (isr, end, expected) in [
+        (vec![LEADER, OWN], 4, 4),
+        (vec![LEADER, OWN], 3, 4),
+        (vec![LEADER], 3, 3),
+    ] {
+        partition.follow_metadata(&metadata::Partition {
+            leader: LEADER,
+            leader_epoch: 1,
+            ..metadata::Partition::new(0, vec![OWN, LEADER], vec![Uuid::ONE; 2], isr)
+        });
+        let _ = partition.cut_diverging(
+            1,
+            Diverging {
+                epoch: 0,
+                end,
+                log_start: 0,
+            },
+            0,
+        );
+        assert_eq!(partition.log().end_offset(), expected);
+    }
+}
+
+#[test]
+fn a_copy_of_flushed_records_is_flushed_before_the_replica_joins_the_isr() {
+    let folder = Scratch::make().unwrap();
+    let partition = returning(&folder, false);
+    let log = partition.log();
+    log.flush(1, 0).unwrap();
+    log.truncate_fully_to_copy(0, 0).unwrap();
+    let flushed = [0, 1, 2].map(|offset| {
+        let fetched = response(record_at(offset), 2, 0);
+        partition.append_fetched(1, &fetched, 0).unwrap();
+        log.recovery_point()
+    });
+    assert_eq!(flushed, [0, 2, 2]);
+}
+
+#[test]
+fn a_response_is_not_appended_after_doubtful_records_were_cut() {
+    let folder = Scratch::make().unwrap();
+    let partition = doubtful(&folder);
+    partition.follow_metadata(&follows_with(Uuid::ONE, vec![LEADER]));
+    let _ = partition.append_fetched(1, &response(record_of_epoch(10, 0), 11, 0), 0);
+    assert_eq!(partition.standing(1).unwrap().end, 5);
+}
+
+#[test]
+fn a_request_that_waits_for_a_change_of_the_role_does_not_hold_up_other_tasks() {
+    let folder = Scratch::make().unwrap();
+    let partition = Arc::new(doubtful(&folder));
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    let runtime = builder.worker_threads(1).build().unwrap();
+    let (sender, steps) = std::sync::mpsc::channel();
+    let (waiting, began) = (partition.clone(), sender.clone());
+    let _change = partition.held.write();
+    runtime.spawn(async move { began.send(()).map(|()| waiting.role()) });
+    steps.recv().unwrap();
+    runtime.spawn(async move { sender.send(()) });
+    assert!(steps.recv_timeout(std::time::Duration::from_secs(60)).is_ok());
+}
+
+/// A follower in the ISR with ten records, one of which has another byte at this position of its batch.
+fn damaged(folder: &Scratch, offset: u64, position: u64) -> Partition {
+    let partition = intact(folder);
+    let log = partition.log();
+    let file = std::fs::File::options()
+        .write(true)
+        .open(log.path().join("00000000000000000000.log"));
+    std::os::unix::fs::FileExt::write_all_at(&file.unwrap(), &[64], offset * log.size() / 10 + position).unwrap();
+    partition.follow_metadata(&follows_with(directory::LOST, vec![LEADER, OWN]));
+    partition
+}
+
+fn follows_with(directory: Uuid, isr: Vec<NodeId>) -> metadata::Partition {
+    metadata::Partition {
+        leader: LEADER,
+        leader_epoch: 1,
+        ..metadata::Partition::new(0, vec![OWN, LEADER], vec![directory, Uuid::ONE], isr)
+    }
+}
+
+#[test]
+fn a_damaged_follower_keeps_its_spares_if_a_late_request_takes_it_into_the_isr() {
+    let folder = Scratch::make().unwrap();
+    let partition = damaged(&folder, 5, 65);
+    assert!(partition.verify_beginning(0..10).is_none());
+    assert_eq!(
+        partition.standing(1).unwrap().end,
+        10,
+        "the leader has not answered yet"
+    );
+    assert_eq!(partition.begin_repair(1).unwrap().end, 0);
+    partition.follow_metadata(&follows_with(Uuid::ONE, vec![LEADER]));
+    assert!(
+        partition.copy_again(1, 0).is_err(),
+        "the controller does not know of the damage"
+    );
+    partition.follow_metadata(&follows_with(directory::LOST, vec![LEADER]));
+    partition.copy_again(1, 0).unwrap();
+    partition.follow_metadata(&follows_with(directory::LOST, vec![LEADER, OWN]));
+    assert!(partition.log().end_of_spares().is_some());
+    for (offset, is_copying) in [(0, true), (1, false)] {
+        partition
+            .append_fetched(1, &response(record_of_epoch(offset, 0), 2, 0), 0)
+            .unwrap();
+        assert_eq!(partition.as_follower.repair.is_copying(), is_copying);
+    }
+}
+
+#[test]
+fn verification_does_not_skip_records_after_a_raised_base_offset() {
+    let folder = Scratch::make().unwrap();
+    let partition = damaged(&folder, 9, 7);
+    let log = partition.log();
+    log.roll(0).unwrap();
+    for offset in 10..100 {
+        log.append_as_follower(&record_of_epoch(offset, 0), 0, 0).unwrap();
+    }
+    let mut from = 0;
+    while let Some(verified) = partition.verify_beginning(from..100) {
+        from = verified.next_offset;
+        assert!(from < 10);
+    }
+}
+
+#[test]
+fn a_follower_that_is_elected_during_its_repair_knows_that_its_last_batch_is_missing() {
+    let folder = Scratch::make().unwrap();
+    let partition = damaged(&folder, 9, 65);
+    partition.log().advance_high_watermark(10);
+    partition.verify_beginning(0..10);
+    partition.begin_repair(1).unwrap();
+    partition.follow_metadata(&follows_with(directory::LOST, vec![LEADER]));
+    partition.copy_again(1, 0).unwrap();
+    partition.follow_metadata(&metadata::Partition {
+        leader: OWN,
+        leader_epoch: 2,
+        ..follows_with(Uuid::ONE, vec![OWN])
+    });
+    assert_eq!(partition.log().missing_until(), Some(10));
+    assert!(!partition.role().leads);
+}
+
+#[test]
+fn a_repair_does_not_begin_if_another_replica_has_left_the_isr() {
+    let folder = Scratch::make().unwrap();
+    let partition = damaged(&folder, 5, 65);
+    partition.verify_beginning(0..10);
+    let mut known = follows_with(Uuid::ONE, vec![LEADER, OWN]);
+    known.replicas.push(3);
+    known.directories.push(Uuid::ONE);
+    partition.follow_metadata(&known);
+    assert_eq!(partition.begin_repair(1).unwrap().end, 10);
+}

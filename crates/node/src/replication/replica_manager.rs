@@ -1,0 +1,859 @@
+//! Applies changes of the cluster metadata to the partitions on this broker: creates, configures and deletes their
+//! logs, and changes their roles.
+//!
+//! This happens before the new image is published, so that a Metadata response names a leader only once it accepts
+//! writes.
+//!
+//! Begin with `ReplicaManager::apply`. `load` opens the existing logs at the start and finds those that have lost records.
+//! `begin_move` and `move_on` move a log to another log dir.
+
+use crate::replication::brokers::Brokers;
+use crate::replication::partition::Partition;
+use crate::replication::placements::OwnLog;
+use crate::replication::replicas::{CreateLogError, Plan, Replicas};
+use crate::replication::settings::log_settings;
+use ottla_base::clock::SharedClock;
+use ottla_base::config::{BrokerConfig, LiveConfig, Properties, TopicConfig};
+use ottla_base::record::validate::Rejection;
+use ottla_base::topics;
+use ottla_base::types::{ErrorCode, NodeId, Offset, PartitionId, Timestamp, Uuid};
+use ottla_decisions::metadata;
+use ottla_decisions::metadata::{Changes, Image, ResourceKind, Topic, directory};
+use ottla_disk::log::{Catalogue, Choice, Copied, FailedDir, LoadReport, LogDirs, LogSettings, Move};
+use std::collections::BTreeSet;
+use std::collections::HashMap;
+use std::path::Path;
+use std::sync::Arc;
+use tokio::sync::Notify;
+use tracing::{error, warn};
+
+pub use ottla_disk::log::DirInfo;
+
+/// How many bytes of a moving log are copied before it is the next one's turn.
+const MOVED_AT_ONCE: u32 = 4 << 20;
+/// A copy that is larger than this is flushed before it replaces its log.
+const FLUSHED_FIRST: u64 = 64 << 20;
+
+/// All replicas on this broker.
+pub struct ReplicaManager {
+    pub node_id: NodeId,
+    pub dirs: Arc<LogDirs>,
+    pub replicas: Arc<Replicas>,
+    pub brokers: Arc<Brokers>,
+    /// Notified when logs must be created in the background, or when the controller must learn the log dirs of
+    /// replicas.
+    pub planned: Notify,
+}
+
+/// Log settings by topic. Topics without configs of their own share one object.
+struct SettingsOf<'a> {
+    broker: &'a BrokerConfig,
+    image: &'a Image,
+    /// The settings of topics without configs of their own.
+    usual: Arc<LogSettings>,
+    /// The settings that were already computed, by topic id.
+    own: HashMap<Uuid, Arc<LogSettings>>,
+}
+
+impl<'a> SettingsOf<'a> {
+    fn new(image: &'a Image, broker: &'a BrokerConfig) -> SettingsOf<'a> {
+        let usual = Arc::new(log_settings(&TopicConfig::new(broker, &Properties::new()), broker));
+        SettingsOf {
+            broker,
+            image,
+            usual,
+            own: HashMap::new(),
+        }
+    }
+
+    /// The log settings of a topic: its own configs on top of the broker's defaults.
+    fn compute(&self, topic: &str) -> Arc<LogSettings> {
+        let Some(own) = self.image.topic_config(topic) else {
+            return self.usual.clone();
+        };
+        let pairs = own.iter().map(|(name, value)| (name.to_string(), value.to_string()));
+        let mut settings = log_settings(&TopicConfig::new(self.broker, &pairs.collect()), self.broker);
+        // The broker's `log.retention.bytes` would delete the state of quiet share groups. Coordinators shorten their logs themselves.
+        if topics::is_internal(topic) && own.get("retention.bytes").is_none() {
+            settings.retention_bytes = -1;
+        }
+        Arc::new(settings)
+    }
+
+    /// Like `compute`, but only once per topic, so that all its partitions share the result.
+    fn of(&mut self, topic: &Topic) -> Arc<LogSettings> {
+        if let Some(known) = self.own.get(&topic.id) {
+            return known.clone();
+        }
+        let settings = self.compute(&topic.name);
+        self.own.insert(topic.id, settings.clone());
+        settings
+    }
+}
+
+/// Which folders in the log dirs belong to this broker, according to the cluster metadata.
+struct KnownTopics<'a> {
+    node_id: NodeId,
+    image: &'a Image,
+    settings: SettingsOf<'a>,
+}
+
+impl Catalogue for KnownTopics<'_> {
+    /// A folder with another topic id belongs to a deleted topic of the same name, so it does not count.
+    fn topic_id(&self, topic: &str, partition: PartitionId, found: Option<Uuid>) -> Option<Uuid> {
+        let known = self.image.topic(topic)?;
+        let here = known.partition(partition)?.replicas.contains(&self.node_id);
+        let same = found.is_none_or(|found| found == known.id);
+        (here && same).then_some(known.id)
+    }
+
+    fn settings(&self, topic: &str) -> Arc<LogSettings> {
+        self.settings.compute(topic)
+    }
+
+    fn is_replicated(&self, topic: &str, partition: PartitionId) -> bool {
+        let known = self.image.topic(topic).and_then(|topic| topic.partition(partition));
+        known.is_some_and(|partition| partition.replicas.len() > 1)
+    }
+
+    fn dir_on_record(&self, topic: &str, partition: PartitionId) -> Option<Uuid> {
+        self.image
+            .topic(topic)?
+            .partition(partition)?
+            .directory_of(self.node_id)
+            .filter(|id| directory::is_real(*id))
+    }
+}
+
+impl ReplicaManager {
+    pub fn new(node_id: NodeId, dirs: Arc<LogDirs>, clock: SharedClock) -> ReplicaManager {
+        let brokers = Arc::new(Brokers::new(node_id, clock.clone()));
+        let maker = LogFactory {
+            brokers: brokers.clone(),
+            dirs: dirs.clone(),
+            clock,
+        };
+        ReplicaManager {
+            node_id,
+            dirs,
+            replicas: Arc::new(Replicas::new(Box::new(move |plan| maker.make(plan)))),
+            brokers,
+            planned: Notify::new(),
+        }
+    }
+
+    /// Opens all logs at start. `image` is the metadata at that time.
+    pub fn load(&self, image: &Image, config: &BrokerConfig, now: Timestamp) -> LoadReport {
+        let known = KnownTopics {
+            node_id: self.node_id,
+            image,
+            settings: SettingsOf::new(image, config),
+        };
+        self.look_for_old_stops(image);
+        let mut report = self.dirs.load(&known, config.recovery_threads(), now);
+        let adopted = self.adopt_orphans(image);
+        self.await_offline_dirs(image);
+        let outdated = self.maybe_outdated(image, &report.found_twice);
+        let known_losses: BTreeSet<_> = report.doubtful.iter().copied().collect();
+        // A log that is known to lack records may be truncated already, and must not pass for one that is not.
+        for replica in adopted
+            .iter()
+            .chain(&outdated)
+            .filter(|replica| !known_losses.contains(replica))
+        {
+            self.doubt_end(image, *replica);
+            report.doubtful.push(*replica);
+        }
+        report.doubtful.extend(self.gone(image));
+        // A partition with a single replica has nowhere to copy its records from.
+        let is_alone = |(topic_id, index): &mut (Uuid, PartitionId)| {
+            image
+                .partition(*topic_id, *index)
+                .is_some_and(|known| known.replicas.len() == 1)
+        };
+        self.settle_losses(&Vec::from_iter(report.doubtful.extract_if(.., is_alone)));
+        self.remember_losses(&report.doubtful);
+        let not_created = self.create_missing(&known, &report.doubtful, now);
+        report.doubtful.extend(not_created);
+        self.mark_backups(image, &BTreeSet::from_iter(outdated.iter().copied()));
+        for warning in &report.warnings {
+            warn!("{warning}");
+        }
+        for path in &report.strays {
+            warn!("{} belongs to no topic of this cluster: renamed", path.display());
+        }
+        for log in &report.broken {
+            error!("{}-{} is offline: {}", log.topic, log.partition, log.reason);
+        }
+        for (path, reason) in &report.failed_dirs {
+            error!("log dir {} is offline: {reason}", path.display());
+        }
+        for (topic_id, index) in &report.doubtful {
+            let topic = image.topic_by_id(*topic_id).map_or("?", |topic| &topic.name);
+            warn!(
+                "{topic}-{index}: records are missing that another replica may have; this one cannot lead before it has copied them"
+            );
+        }
+        self.brokers.placements.lack(report.doubtful.iter().copied());
+        self.brokers.placements.note_outdated(&outdated);
+        report
+    }
+
+    /// Creates the logs of replicas that may be elected but have no folder, unless they are known to be `lost`. Usually the folder
+    /// was never created. But a power failure or a restored backup may have taken it without a trace, so such a log is compared with
+    /// the others before it leads alone (`log_comparison.rs`). Returns those of last leaders that must be created later.
+    fn create_missing(
+        &self,
+        topics: &KnownTopics<'_>,
+        lost: &[(Uuid, PartitionId)],
+        now: Timestamp,
+    ) -> Vec<(Uuid, PartitionId)> {
+        let (lost, mut not_created) = (BTreeSet::from_iter(lost), Vec::new());
+        for topic in topics.image.topics() {
+            for known in topic.partitions().iter().filter(|known| known.replicas.len() > 1) {
+                let is_here = self.may_lead(known) && known.replicas.contains(&self.node_id);
+                if !is_here || self.is_there(&topic.name, known.index) || lost.contains(&(topic.id, known.index)) {
+                    continue;
+                }
+                let (name, settings) = ((topic.name.as_str(), known.index), topics.settings(&topic.name));
+                match self
+                    .dirs
+                    .get_or_create(name, topic.id, self.choice(known), settings, now)
+                {
+                    Ok(log) => log.note_unproven_end(),
+                    Err(rejection) if rejection.code == ErrorCode::ReplicaNotAvailable && self.has_led_last(known) => {
+                        not_created.push((topic.id, known.index));
+                    }
+                    // The failure is handled when the replica gets its role.
+                    Err(_) => {}
+                }
+            }
+        }
+        not_created
+    }
+
+    /// Whether this replica can become the leader before it has followed another one.
+    fn may_lead(&self, known: &metadata::Partition) -> bool {
+        known.may_be_elected(self.node_id) || known.last_known_leaders.contains(&self.node_id)
+    }
+
+    /// Whether this replica was the last one in sync, so that the controller may elect it whatever it has lost.
+    fn has_led_last(&self, known: &metadata::Partition) -> bool {
+        let last = if known.isr.is_empty() {
+            &known.last_known_leaders
+        } else {
+            &known.isr
+        };
+        *last == [self.node_id]
+    }
+
+    /// A log dir whose clean stop is older than the last registration was restored from a backup.
+    fn look_for_old_stops(&self, image: &Image) {
+        let Some(last) = image.broker(self.node_id) else { return };
+        // A log dir that was offline at the last start is old for a good reason.
+        let dirs = self.dirs.dirs().iter();
+        for dir in
+            dirs.filter(|dir| last.directories.is_empty() || dir.id().is_some_and(|id| last.directories.contains(&id)))
+        {
+            let stop = dir.last_stop();
+            // The last process may also have ended before it had opened the logs.
+            let is_of_last = stop.intact.contains(&last.incarnation);
+            if stop.broker_epoch.is_some_and(|epoch| (0..last.epoch).contains(&epoch)) && !is_of_last {
+                dir.note_backup();
+            }
+        }
+    }
+
+    /// Marks the logs that come from a backup, so that they are compared with the others before they lead alone.
+    fn mark_backups(&self, image: &Image, outdated: &BTreeSet<(Uuid, PartitionId)>) {
+        // With eligible leader replicas, the controller takes the start of an unregistered broker for one after a crash.
+        let may_be_old = image.broker(self.node_id).is_none() && !image.elr_enabled();
+        for hosted in self.dirs.all() {
+            let log = &hosted.log;
+            if may_be_old && hosted.dir.last_stop().clean {
+                log.note_unproven_end();
+            }
+            let known = image.partition(log.topic_id(), log.partition());
+            // The old folder of a move does not know either how much it lacks.
+            let is_old = outdated.contains(&(log.topic_id(), log.partition()))
+                && known.is_some_and(|known| self.has_led_last(known));
+            if (hosted.dir.is_backup() || is_old)
+                && known.is_some_and(|known| known.replicas.len() > 1 && self.may_lead(known))
+                && let Err(error) = log.note_missing_until(Offset::MAX)
+            {
+                warn!(
+                    "The next start will not know that {} is a backup: {error}",
+                    log.path().display()
+                );
+            }
+        }
+        self.dirs
+            .dirs()
+            .iter()
+            .filter(|dir| dir.is_online())
+            .for_each(|dir| dir.forget_backup());
+    }
+
+    /// The log dir for a new log of this partition.
+    fn choice(&self, known: &metadata::Partition) -> Choice {
+        match known.directory_of(self.node_id) {
+            None | Some(directory::UNASSIGNED | directory::MIGRATING) => Choice::FewestLogs,
+            // No dir has the id `LOST`. As with a dir that is missing, the log begins anew, unless it may be in a
+            // dir that is offline.
+            Some(id) => Choice::Dir(id),
+        }
+    }
+
+    /// Marks a log that may lack its latest records. Without the mark it would count as truncated, and wait for the other
+    /// replicas even if they are in the same state (`placements.rs`).
+    fn doubt_end(&self, image: &Image, (topic_id, index): (Uuid, PartitionId)) {
+        let Some(topic) = image.topic_by_id(topic_id) else {
+            return;
+        };
+        if topic.partition(index).is_some_and(|known| known.replicas.len() > 1)
+            && let Some(log) = self.dirs.get(&topic.name, index)
+        {
+            log.doubt_end();
+        }
+    }
+
+    /// Handles copies whose log was lost in the middle of a move. If the controller has the copy's log dir on record,
+    /// the copy becomes the log. Returns those replicas, because they may lack records.
+    fn adopt_orphans(&self, image: &Image) -> Vec<(Uuid, PartitionId)> {
+        let mut orphans = self.dirs.orphans();
+        orphans.retain(|copy| {
+            let known = image.partition(copy.log.topic_id(), copy.log.partition());
+            let known = known.filter(|known| known.directory_of(self.node_id) == copy.dir.id());
+            // Without other replicas, records that the copy lacks could not be fetched again.
+            known.is_some_and(|known| known.replicas.len() > 1 || !self.dirs.has_offline_dir())
+        });
+        for copy in &orphans {
+            let name = format!("{}-{}", copy.log.topic(), copy.log.partition());
+            // The controller's record may be that of an earlier move. So it is unknown how much the copy lacks.
+            let known = image.partition(copy.log.topic_id(), copy.log.partition());
+            if known.is_some_and(|known| known.replicas.len() > 1)
+                && let Err(error) = copy.log.note_missing_until(Offset::MAX)
+            {
+                error!("the copy of {name} cannot be marked as incomplete: {error}");
+                continue;
+            }
+            match self.dirs.promote(copy) {
+                Ok(()) => warn!(
+                    "{name} is missing, so its copy in {} takes its place",
+                    copy.dir.path().display()
+                ),
+                Err(rejection) => error!("the copy of {name} cannot be used: {}", rejection.message),
+            }
+        }
+        orphans
+            .iter()
+            .map(|copy| (copy.log.topic_id(), copy.log.partition()))
+            .collect()
+    }
+
+    /// Keeps partitions offline whose log was not found while a log dir is offline, unless another replica has their
+    /// records. An only replica moves without waiting for the controller, so its record may be outdated, and a new log
+    /// would use the offsets a second time. If it has no log dir on record at all, it counts as new, as in Kafka.
+    fn await_offline_dirs(&self, image: &Image) {
+        if !self.dirs.has_offline_dir() {
+            return;
+        }
+        let is_only_here = |known: &metadata::Partition| {
+            let is_new = known.directories == [directory::UNASSIGNED];
+            known.replicas.contains(&self.node_id) && known.rivals(self.node_id).next().is_none() && !is_new
+        };
+        for topic in image.topics() {
+            let only_here = topic.partitions().iter().filter(|known| is_only_here(known));
+            only_here.for_each(|known| self.dirs.await_offline_dir((&topic.name, known.index), topic.id));
+        }
+    }
+
+    /// Replicas that have no log here, although the controller has a log dir on record that is not configured any more,
+    /// or `directory::LOST`. They begin anew, without records, unless they have to wait for a log dir that is offline.
+    /// A replica with no log dir on record counts if any dir is offline or gone, because it may have been there.
+    /// A log dir that no broker has used counts as gone: it may have been emptied and formatted with its old id.
+    fn gone(&self, image: &Image) -> Vec<(Uuid, PartitionId)> {
+        let has_offline_dir = self.dirs.has_offline_dir();
+        let ids: Vec<Uuid> = self.dirs.dirs().iter().filter_map(|dir| dir.id()).collect();
+        let is_new = |id: Uuid| self.dirs.dirs().iter().any(|dir| dir.id() == Some(id) && dir.is_new());
+        // The image still has the registration of the last process.
+        let before = image.broker(self.node_id);
+        let has_lost_dir = before.is_some_and(|before| before.directories.iter().any(|dir| !ids.contains(dir)));
+        let is_elsewhere = |dir: &Uuid| match *dir {
+            directory::UNASSIGNED | directory::MIGRATING => has_offline_dir || has_lost_dir,
+            _ => is_new(*dir) || (!has_offline_dir && !ids.contains(dir)),
+        };
+        let mut gone = Vec::new();
+        for topic in image.topics() {
+            let partitions = topic.partitions().iter();
+            let elsewhere =
+                partitions.filter(|partition| partition.directory_of(self.node_id).as_ref().is_some_and(is_elsewhere));
+            let missing = elsewhere.filter(|partition| !self.is_there(&topic.name, partition.index));
+            gone.extend(missing.map(|partition| (topic.id, partition.index)));
+        }
+        gone
+    }
+
+    /// Replicas whose log is in another log dir than the one on record, while that one is offline or gone. The log may
+    /// be an old one, on a disk that was put back after the replica had been copied to another.
+    ///
+    /// The same holds if it was `found_twice` and has other replicas, because its later leader epoch may never have been committed.
+    fn maybe_outdated(&self, image: &Image, found_twice: &[(Uuid, PartitionId)]) -> Vec<(Uuid, PartitionId)> {
+        let online = self.dirs.dirs().iter().filter(|dir| dir.is_online());
+        let online: Vec<Uuid> = online.filter_map(|dir| dir.id()).collect();
+        let found_twice = BTreeSet::from_iter(found_twice);
+        let outdated = self.dirs.all().into_iter().filter_map(|hosted| {
+            let replica = (hosted.log.topic_id(), hosted.log.partition());
+            let known = image.partition(replica.0, replica.1)?;
+            let on_record = known.directory_of(self.node_id).filter(|dir| !dir.is_reserved())?;
+            let had_rival = found_twice.contains(&replica) && known.replicas.len() > 1;
+            let is_outdated = !online.contains(&on_record) || (had_rival && hosted.dir.id() != Some(on_record));
+            is_outdated.then_some(replica)
+        });
+        outdated.collect()
+    }
+
+    /// Whether there is a log, even if it cannot be opened.
+    fn is_there(&self, topic: &str, index: PartitionId) -> bool {
+        self.dirs.get(topic, index).is_some() || self.dirs.is_broken(topic, index)
+    }
+
+    /// Counts the replicas as lacking records whose logs have become doubtful since the start. This writes to the disk.
+    pub fn note_damage(&self) {
+        let doubtful = self
+            .dirs
+            .all()
+            .into_iter()
+            .filter(|hosted| hosted.log.doubtful_from().is_some());
+        let doubtful = doubtful.map(|hosted| (hosted.log.topic_id(), hosted.log.partition()));
+        let new: Vec<_> = doubtful
+            .filter(|replica| !self.brokers.placements.lacks(replica))
+            .collect();
+        self.remember_losses(&new);
+        self.brokers.placements.lack(new);
+    }
+
+    /// Adds replicas to the list of losses on the disk (`.ottla_lost`).
+    fn remember_losses(&self, lost: &[(Uuid, PartitionId)]) {
+        if let Err(error) = self.dirs.remember_losses(lost) {
+            error!("If this broker ends soon, the next start may not notice that records are missing: {error}");
+        }
+    }
+
+    /// Checks for each replica that lacks records whether it may be elected again.
+    pub fn follow_losses(&self, image: &Image) {
+        let mut settled = self.brokers.placements.lacking();
+        settled.retain(|replica| self.follow_loss(image, *replica));
+        self.settle_losses(&settled);
+    }
+
+    /// Checks whether a replica that lacks records may be elected, or has copied them meanwhile. Returns `true` in the latter case.
+    fn follow_loss(&self, image: &Image, replica: (Uuid, PartitionId)) -> bool {
+        if !self.brokers.placements.lacks(&replica) {
+            return false;
+        }
+        let Some((topic, known)) = image.topic_by_id(replica.0).zip(image.partition(replica.0, replica.1)) else {
+            return false;
+        };
+        let is_active = |broker| image.broker(broker).map(|broker| broker.is_active());
+        let hosted = self.dirs.hosted(&topic.name, known.index);
+        // A log that is about to move counts as being in its new log dir, once the controller has that on record.
+        let target = self.dirs.target_of(&topic.name, known.index);
+        let target = target.filter(|target| known.directory_of(self.node_id) == Some(*target));
+        let partition = self.replicas.get(topic.id, known.index);
+        let partition = partition.as_deref();
+        let own = hosted.map(|hosted| OwnLog {
+            is_ahead: partition.is_some_and(|partition| partition.is_ahead_of(known.leader)),
+            is_copying: partition.is_some_and(|partition| partition.as_follower.repair.is_copying()),
+            directory: target.or(hosted.dir.id()),
+            is_doubtful: hosted.log.doubtful_from().is_some(),
+            is_empty: hosted.log.size() == 0,
+            has_spares: hosted.log.end_of_spares().is_some(),
+        });
+        let placements = &self.brokers.placements;
+        placements.follow(topic.id, known, image.offset, own, is_active)
+    }
+
+    /// Removes replicas from the list of losses on the disk (`.ottla_lost`). Each call writes the whole list.
+    fn settle_losses(&self, settled: &[(Uuid, PartitionId)]) {
+        if let Err(error) = self.dirs.settle_losses(settled) {
+            warn!("After the next start, replicas count as incomplete that are complete: {error}");
+        }
+    }
+
+    /// Deletes the logs of partitions that were removed from this broker while its logs were opened.
+    pub fn drop_what_left(&self, image: &Image, now: Timestamp) {
+        let is_here = |topic_id, index| {
+            let known = image.partition(topic_id, index);
+            known.is_some_and(|partition| partition.replicas.contains(&self.node_id))
+        };
+        self.settle_losses(
+            &self
+                .brokers
+                .placements
+                .forget(|(topic_id, index)| is_here(*topic_id, *index)),
+        );
+        for (topic, topic_id, index) in self.dirs.replicas() {
+            if !is_here(topic_id, index)
+                && let Err(rejection) = self.dirs.delete(&topic, index, now)
+            {
+                error!("{topic}-{index} was not deleted: {}", rejection.message);
+            }
+        }
+    }
+
+    /// Applies the changes between two metadata images. The image must include this broker's registration, because
+    /// older ones show its replicas as they were before the start.
+    pub fn apply(&self, image: &Image, changes: &Changes, live: &LiveConfig, now: Timestamp) {
+        let deleted = || {
+            let topics = changes.topics_deleted.iter();
+            topics.flat_map(|topic| topic.partitions().iter().map(move |partition| (topic, partition.index)))
+        };
+        // Deleting the logs takes long. Meanwhile they must not accept records, which may be meant for a new topic of that name.
+        deleted().for_each(|(topic, index)| self.stop_replica(topic.id, index));
+        deleted().for_each(|(topic, index)| self.drop_replica(topic, index, now));
+        let broker = live.current();
+        self.brokers.set_longest_lag(broker.replica_lag_time_max_ms());
+        self.brokers.set_metadata_version(image.metadata_version());
+        self.brokers.set_elr_enabled(image.elr_enabled());
+        self.brokers.throttles.follow(self.node_id, image, changes, broker);
+        // Brokers come before partitions, because partition leaders use the list of active brokers.
+        if !changes.brokers.is_empty() {
+            self.brokers.follow(image);
+        }
+        let mut settings = SettingsOf::new(image, broker);
+        // A leader must never combine its ISR with a lower `min.insync.replicas` than the controller had for it. It would commit
+        // records without the eligible replicas. So a lower value is applied after the partitions, and all else before.
+        self.apply_configs(image, changes, &mut settings, |old, new| {
+            Some(without_lower_min_isr(old, new))
+        });
+        let (mut to_make, mut settled) = (false, Vec::new());
+        for (id, index) in &changes.partitions {
+            if let Some(topic) = image.topic_by_id(*id) {
+                to_make |= self.apply_partition(topic, *index, &mut settings, now);
+                if self.follow_loss(image, (*id, *index)) {
+                    settled.push((*id, *index));
+                }
+            }
+        }
+        self.settle_losses(&settled);
+        if !changes.brokers.is_empty() {
+            self.follow_losses(image);
+        }
+        if to_make || !self.brokers.placements.is_all_told() {
+            // Notified last, because the task that creates logs would block the planning of others.
+            self.planned.notify_one();
+        }
+        let if_lower = |old: &LogSettings, new: Arc<LogSettings>| {
+            (new.min_insync_replicas < old.min_insync_replicas).then_some(new)
+        };
+        self.apply_configs(image, changes, &mut settings, if_lower);
+    }
+
+    /// Applies the metadata of one partition. Returns `true` if its log must still be created.
+    fn apply_partition(
+        &self,
+        topic: &Topic,
+        index: PartitionId,
+        settings: &mut SettingsOf<'_>,
+        now: Timestamp,
+    ) -> bool {
+        let Some(partition) = topic.partition(index) else {
+            return false;
+        };
+        if !partition.replicas.contains(&self.node_id) {
+            if self.replicas.knows(topic.id, index) {
+                self.drop_replica(topic, index, now);
+            }
+            return false;
+        }
+        if self.replicas.follow_metadata(topic.id, partition) {
+            self.correct_dir(topic, partition);
+            return false;
+        }
+        let there = self.is_there(&topic.name, index);
+        self.replicas.plan(Plan {
+            topic: topic.name.clone(),
+            topic_id: topic.id,
+            index,
+            choice: self.choice(partition),
+            settings: settings.of(topic),
+            known: partition.clone(),
+        });
+        if there {
+            // The log was opened at the start, or is broken. In both cases nothing has to be created, so `get` is fast.
+            self.replicas.get(topic.id, index);
+        }
+        !there
+    }
+
+    /// Reports the log dir of a replica again if the controller has one on record that holds neither the log nor its copy.
+    /// That happens if a move fails, or the replica becomes complete again, while a report is on the way. It has none on record
+    /// if the replica was removed and added again, and this broker has learned of both at once.
+    fn correct_dir(&self, topic: &Topic, known: &metadata::Partition) {
+        let Some(on_record) = known.directory_of(self.node_id) else {
+            return;
+        };
+        let is_own = self.dirs.dirs().iter().any(|dir| dir.id() == Some(on_record));
+        let hosted = self.dirs.hosted(&topic.name, known.index);
+        let is_lost_no_more = on_record == directory::LOST && !self.brokers.placements.lacks(&(topic.id, known.index));
+        if (is_own || is_lost_no_more || on_record == directory::UNASSIGNED)
+            && hosted.is_some_and(|hosted| hosted.dir.id() != Some(on_record))
+            && self.dirs.target_of(&topic.name, known.index) != Some(on_record)
+        {
+            self.withdraw_move(&topic.name, known.index);
+        }
+    }
+
+    fn stop_replica(&self, topic_id: Uuid, index: PartitionId) {
+        if let Some(partition) = self.replicas.remove(topic_id, index) {
+            partition.leave();
+        }
+    }
+
+    /// Ends a replica that was deleted or reassigned, and deletes its log.
+    fn drop_replica(&self, topic: &Topic, index: PartitionId, now: Timestamp) {
+        self.stop_replica(topic.id, index);
+        self.settle_losses(&self.brokers.placements.forget(|replica| *replica != (topic.id, index)));
+        if let Err(rejection) = self.dirs.delete(&topic.name, index, now) {
+            error!("{}-{index} was not deleted: {}", topic.name, rejection.message);
+        }
+    }
+
+    /// Takes the partitions of a failed log dir offline.
+    pub fn lose(&self, failed: &FailedDir) {
+        for log in &failed.lost {
+            if let Some(partition) = self.replicas.take_offline(log.topic_id(), log.partition()) {
+                partition.wake_all();
+                // If the log was about to move, the controller must learn that it was still in the failed dir. The new
+                // dir may have been reported even if the metadata does not show it yet.
+                let was_moving = self.dirs.target_of(log.topic(), log.partition()).is_some();
+                if let Some(directory) = failed.dir.id().filter(|_| was_moving) {
+                    self.report_dir((partition.topic_id, partition.index), directory);
+                }
+            }
+        }
+        // The failed dir may have been the target of a move that the controller already knows of.
+        for partition in self.replicas.all() {
+            if partition.directory_on_record() == failed.dir.id() {
+                self.withdraw_move(&partition.topic, partition.index);
+            }
+        }
+    }
+
+    /// Starts to move a log to another log dir of this broker. A refusal has the same error code as in Kafka.
+    pub fn begin_move(&self, topic: &str, partition: PartitionId, to: &Path, now: Timestamp) -> Result<(), Rejection> {
+        let before = self.dirs.target_of(topic, partition);
+        let begun = self.dirs.begin_move((topic, partition), to, now);
+        if before.is_some() && before != self.dirs.target_of(topic, partition) {
+            self.withdraw_move(topic, partition);
+        }
+        begun
+    }
+
+    /// Tells the controller that a log stays where it is. The log dir of its copy may have been reported already, even
+    /// if the metadata does not show that yet.
+    fn withdraw_move(&self, topic: &str, partition: PartitionId) {
+        if let Some((topic_id, directory)) = self.dirs.location_of(topic, partition) {
+            self.report_dir((topic_id, partition), directory);
+        }
+    }
+
+    /// Notes the log dir of a replica, and wakes the task that tells the controller (`background/dir_assignments.rs`).
+    fn report_dir(&self, replica: (Uuid, PartitionId), directory: Uuid) {
+        self.brokers.placements.place(replica, directory);
+        self.planned.notify_one();
+    }
+
+    /// Whether any log is being moved to another log dir, so that `move_on` has work to do.
+    pub fn is_moving(&self) -> bool {
+        self.dirs.is_moving()
+    }
+
+    /// Copies the next piece of each moving log, and replaces logs whose copies are complete. Returns the number of
+    /// copied bytes.
+    pub fn move_on(&self, now: Timestamp) -> u64 {
+        let mut copied = 0;
+        for moving in self.dirs.moves() {
+            let name = || format!("{}-{}", moving.log.log.topic(), moving.log.log.partition());
+            match self.move_one(&moving, now) {
+                Ok(bytes) => copied += u64::from(bytes),
+                Err(rejection) => match self.dirs.abandon_move(&moving, now) {
+                    Ok(true) => {
+                        error!("{} is not moved: {}", name(), rejection.message);
+                        self.withdraw_move(moving.log.log.topic(), moving.log.log.partition());
+                    }
+                    // The copy failed because the move was cancelled.
+                    Ok(false) => {}
+                    Err(remains) => error!("the copy of {} was not removed: {}", name(), remains.message),
+                },
+            }
+        }
+        copied
+    }
+
+    /// One step of a move (KIP-113): copies a piece, or lets the complete copy replace the log. Returns the number of
+    /// copied bytes.
+    fn move_one(&self, moving: &Move, now: Timestamp) -> Result<u32, Rejection> {
+        let (log, copy) = (&moving.log.log, &moving.copy.log);
+        let partition = self.replicas.get(log.topic_id(), log.partition());
+        if partition
+            .as_ref()
+            .is_some_and(|partition| partition.held().is_being_repaired())
+        {
+            return Ok(0);
+        }
+        let committed = log.high_watermark();
+        let copied = self.dirs.copy_some(moving, MOVED_AT_ONCE, now)?;
+        // A large copy is flushed once, when it has nearly reached the end of the log. A power failure after the
+        // replacement can then only destroy what was written since. A small copy replaces the log immediately, because
+        // more records could arrive during a flush than the copy can catch up with.
+        let was_flushed = copy.recovery_point() > copy.log_start() || copy.recovery_point() == copy.end_offset();
+        if copy.size() > FLUSHED_FIRST && copy.end_offset() >= committed && !was_flushed {
+            copy.flush(copy.end_offset(), now)?;
+        }
+        if let Copied::Bytes(bytes) = copied {
+            return Ok(bytes);
+        }
+        let Some(partition) = partition else {
+            return Ok(0);
+        };
+        let (replica, directory) = ((partition.topic_id, partition.index), moving.copy.dir.id());
+        if let Some(directory) = directory.filter(|directory| partition.is_expected_elsewhere(*directory)) {
+            // The controller must know the new log dir first. Otherwise, if that dir is lost after the replacement,
+            // this replica would begin anew in the old one and could be elected without its records. The other replicas
+            // would then truncate theirs.
+            // From then on the copy takes the place of a lost log, so it must survive a power failure.
+            copy.flush(copy.end_offset(), now)?;
+            self.report_dir(replica, directory);
+            // If the log's dir has failed meanwhile, that report has replaced the one of `lose`, and the controller would elect this replica.
+            if !moving.log.dir.is_online() {
+                self.withdraw_move(log.topic(), log.partition());
+            }
+            return Ok(0);
+        }
+        let replaced = partition.replace_log(|| {
+            let placed = self.dirs.take_place(moving, now)?;
+            Ok(placed.then(|| moving.copy.log.clone()))
+        });
+        if !replaced? {
+            return Ok(0);
+        }
+        if let Some(directory) = directory {
+            self.report_dir(replica, directory);
+        }
+        if let Err(rejection) = self.dirs.finish_move(moving, now) {
+            let old = log.path();
+            warn!(
+                "{} has moved, but was not removed: {}",
+                old.display(),
+                rejection.message
+            );
+        }
+        Ok(0)
+    }
+
+    /// Applies changed configs to the logs. Broker configs can change every topic, because they are the defaults.
+    /// `choose` gets the old and the new settings of a log, and returns those that apply now, or `None` to keep the old ones.
+    fn apply_configs(
+        &self,
+        image: &Image,
+        changes: &Changes,
+        settings: &mut SettingsOf<'_>,
+        choose: impl Fn(&LogSettings, Arc<LogSettings>) -> Option<Arc<LogSettings>>,
+    ) {
+        let kinds = |kind| changes.configs.iter().filter(move |resource| resource.kind == kind);
+        let all = kinds(ResourceKind::Broker).next().is_some();
+        let named: BTreeSet<&str> = kinds(ResourceKind::Topic)
+            .map(|resource| resource.name.as_str())
+            .collect();
+        if !all && named.is_empty() {
+            return;
+        }
+        let concerns = |topic: &Topic| all || named.contains(&topic.name.as_str());
+        let changed = |id| image.topic_by_id(id).filter(|topic| concerns(topic));
+        self.replicas
+            .configure_planned(|id| Some(settings.compute(&changed(id)?.name)), &choose);
+        for partition in self.replicas.all() {
+            if let Some(new) = changed(partition.topic_id).map(|topic| settings.of(topic))
+                && let Some(chosen) = choose(&partition.log().settings(), new)
+            {
+                partition.set_settings(chosen);
+            }
+        }
+    }
+}
+
+/// Creates the logs of planned partitions.
+struct LogFactory {
+    brokers: Arc<Brokers>,
+    dirs: Arc<LogDirs>,
+    clock: SharedClock,
+}
+
+impl LogFactory {
+    /// Opens or creates the log, and gives the partition its role.
+    fn make(&self, plan: &Plan) -> Result<Arc<Partition>, CreateLogError> {
+        let name = (plan.topic.as_str(), plan.index);
+        let settings = plan.settings.clone();
+        let made = self
+            .dirs
+            .get_or_create(name, plan.topic_id, plan.choice, settings, self.clock.now());
+        let made = made.and_then(|log| match self.dirs.hosted(name.0, name.1) {
+            Some(hosted) => Ok((log, hosted.dir.id())),
+            None => Err(Rejection::new(
+                ErrorCode::KafkaStorageError,
+                "its log dir has just failed",
+            )),
+        });
+        // A coordinator asks for its log only when it is elected, so another replica has to take over.
+        let can_wait = plan.known.leader != self.brokers.own || !topics::is_internal(&plan.topic);
+        let (log, directory) = match made {
+            Ok(made) => made,
+            Err(rejection) if rejection.code == ErrorCode::ReplicaNotAvailable && can_wait => {
+                return Err(CreateLogError::ForNow);
+            }
+            Err(rejection) => {
+                error!("{}-{} is offline: {}", name.0, name.1, rejection.message);
+                if let Some(directory) = self.dir_without_log(plan) {
+                    self.brokers.placements.place((plan.topic_id, plan.index), directory);
+                }
+                return Err(CreateLogError::Offline);
+            }
+        };
+        // A log that was opened at the start has the settings of that time.
+        log.set_settings(plan.settings.clone());
+        let partition = Partition::new(plan.topic.clone(), plan.topic_id, plan.index, log, self.brokers.clone());
+        partition.follow_metadata(&plan.known);
+        if let Some(directory) = directory.filter(|directory| plan.choice != Choice::Dir(*directory)) {
+            self.brokers.placements.place((plan.topic_id, plan.index), directory);
+        }
+        Ok(Arc::new(partition))
+    }
+
+    /// The log dir to report for a replica whose log is not available, so that the controller does not elect it.
+    fn dir_without_log(&self, plan: &Plan) -> Option<Uuid> {
+        if plan.choice == Choice::Dir(directory::LOST) {
+            return None;
+        }
+        // The controller learns separately that a log dir is offline.
+        let mut online = self.dirs.dirs().iter().filter(|dir| dir.is_online());
+        let seems_online =
+            plan.choice == Choice::FewestLogs || online.any(|dir| dir.id().map(Choice::Dir) == Some(plan.choice));
+        let is_lost = seems_online || self.dirs.is_broken(&plan.topic, plan.index);
+        // The disks of all replicas may be full at once. If all were reported as lost, they would wait for each other for good.
+        let failed = self.dirs.failed_dir_of(&plan.topic, plan.index);
+        failed.or(is_lost.then_some(directory::LOST))
+    }
+}
+
+/// The new settings, but with the old `min.insync.replicas` if that is higher.
+fn without_lower_min_isr(old: &LogSettings, mut new: Arc<LogSettings>) -> Arc<LogSettings> {
+    if new.min_insync_replicas < old.min_insync_replicas {
+        Arc::make_mut(&mut new).min_insync_replicas = old.min_insync_replicas;
+    }
+    new
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,297 @@
+//! Writes the records that a share group has given up to its dead-letter topic (KIP-1191).
+//!
+//! A record is stored as "archiving" first, and as archived only after its letter is committed. So a failure may repeat a
+//! letter, but does not lose it. As in Kafka, a record whose letter cannot be written is archived without one.
+
+use crate::replication::partition::FetchIsolation;
+use crate::replication::transactions::Proof;
+use crate::share_fetch::SharePartitionManager;
+use crate::share_fetch::partition::LedPartition;
+use bytes::Bytes;
+use compact_str::CompactString;
+use ottla_base::clock::milliseconds;
+use ottla_base::record::batch::batches;
+use ottla_base::record::build::{BatchBuilder, BatchSpec};
+use ottla_base::record::compress::{Codec, Compression};
+use ottla_base::system::{self, Instant};
+use ottla_base::types::{ErrorCode, NodeId, Offset, PartitionId, Timestamp, Uuid};
+use ottla_decisions::share::{DEAD_LETTER_SWITCH, DeadLetter, DeadLetterTopic};
+use ottla_messages::create_topics_request::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
+use ottla_messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
+use ottla_messages::writer::Records;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
+use tracing::error;
+
+/// For this long, a write is repeated while the dead-letter topic is not available.
+const RETRY_FOR: Duration = Duration::from_secs(60);
+const PAUSE: Duration = Duration::from_millis(200);
+/// Time limit for one write.
+const TIMEOUT_MS: i32 = 5_000;
+/// The first version of Produce that names topics by id.
+const PRODUCE_VERSION: i16 = 13;
+/// Maximum number of letters in one batch.
+const MAX_LETTERS: usize = 500;
+/// Records of a batch that is larger than this when decompressed are not copied.
+const MAX_BATCH_BYTES: usize = 32 << 20;
+
+/// The key and the value of a record.
+type Content = (Option<Bytes>, Option<Bytes>);
+
+/// Sends the dead letters of a share partition until that has ended.
+pub(super) async fn forward(sharing: &SharePartitionManager, partition: &Arc<LedPartition>) {
+    loop {
+        let settings = sharing.settings(&partition.key.group);
+        let letters = match partition.change(|state| state.dead_letters(MAX_LETTERS, &settings)) {
+            Ok(Some(letters)) if !letters.is_empty() => letters,
+            Ok(_) => {
+                partition.has_dead_letters.notified().await;
+                continue;
+            }
+            Err(_) => return,
+        };
+        // A leader that was replaced fails here, so it sends no letters for records that its successor delivers again.
+        if partition.storing().done().await.is_err() {
+            return;
+        }
+        let sent = send(sharing, partition, &letters).await.unwrap_or_else(|(count, why)| {
+            let key = &partition.key;
+            error!("{count} records of the share partition {key} are archived without dead letters: {why}");
+            count
+        });
+        let _ = partition.change(|state| state.archive(letters.iter().take(sent)));
+        partition.wake();
+    }
+}
+
+/// Writes as many letters as fit into one batch, and returns their number. The error has the number of letters that are
+/// given up, and the reason.
+async fn send(
+    sharing: &SharePartitionManager,
+    partition: &Arc<LedPartition>,
+    mut letters: &[DeadLetter],
+) -> Result<usize, (usize, String)> {
+    let (key, host, until) = (&partition.key, &sharing.host, Instant::now() + RETRY_FOR);
+    let (all, mut may_copy) = (letters.len(), true);
+    let all_fail = |why: String| (all, why);
+    loop {
+        let image = host.published.image();
+        let mut target = DeadLetterTopic::of(&key.group, &image, &(host.config)()).map_err(all_fail)?;
+        target.copies_records &= may_copy;
+        let source = image.topic_by_id(key.topic_id);
+        let source = source.ok_or_else(|| all_fail("the topic was deleted".into()))?;
+        let (count, written) = match image.topic(&target.name) {
+            Some(topic) => {
+                let writer = LetterWriter {
+                    partition: partition.clone(),
+                    source: source.name.clone(),
+                    target,
+                    now: host.clock.now(),
+                };
+                let letters = letters.to_vec();
+                let built = system::spawn_blocking(move || writer.build(&letters)).await;
+                let (count, batch) = built.map_err(|error| all_fail(error.to_string()))?;
+                let index = key.partition % topic.partitions().len().max(1) as PartitionId;
+                let leader = topic.partition(index).map_or(-1, |known| known.leader);
+                (count, produce(sharing, leader, (topic.id, index), batch).await)
+            }
+            None => (letters.len(), Err(create(sharing, target.name).await)),
+        };
+        match written {
+            Ok(()) => return Ok(count),
+            Err(error) if is_transient(error) && Instant::now() < until => sleep(PAUSE).await,
+            // One record must not cost the others their letters.
+            Err(error) if is_of_content(error) && count > 1 => letters = letters.get(..count / 2).unwrap_or_default(),
+            Err(error) if is_of_content(error) && may_copy => may_copy = false,
+            Err(error) => return Err((count, error.name().to_string())),
+        }
+    }
+}
+
+/// Whether the topic may accept a smaller batch, or one without copied records.
+fn is_of_content(error: ErrorCode) -> bool {
+    matches!(
+        error,
+        ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge | ErrorCode::InvalidRecord
+    )
+}
+
+/// Builds a batch of letters. That may read from the disk.
+struct LetterWriter {
+    partition: Arc<LedPartition>,
+    /// The name of the topic that the group consumes.
+    source: CompactString,
+    target: DeadLetterTopic,
+    now: Timestamp,
+}
+
+impl LetterWriter {
+    /// Returns how many letters the batch has, and the batch.
+    fn build(&self, letters: &[DeadLetter]) -> (usize, Bytes) {
+        let (mut batch, mut contents) = (BatchBuilder::new(BatchSpec::default()), BTreeMap::new());
+        for (index, letter) in letters.iter().enumerate() {
+            if self.target.copies_records && !contents.contains_key(&letter.offset) {
+                contents = self.read(letters.get(index..).unwrap_or_default()).unwrap_or_default();
+            }
+            let texts = self.headers(letter);
+            let headers = texts
+                .each_ref()
+                .map(|(name, text)| (name.as_bytes(), Some(text.as_bytes())));
+            let bare: usize = texts.iter().map(|(name, text)| name.len() + text.len()).sum();
+            // The lengths and deltas of a record and its headers take less than this.
+            let bare = bare + 64;
+            let size =
+                |(key, value): &Content| bare + [key, value].into_iter().flatten().map(Bytes::len).sum::<usize>();
+            let (content, room) = (contents.remove(&letter.offset).unwrap_or_default(), self.room(&batch));
+            if size(&content) > room && !batch.is_empty() {
+                break;
+            }
+            // The letter of a record that is too large for the topic has only headers.
+            let (key, value) = if size(&content) > room { (None, None) } else { content };
+            batch.push(self.now, key.as_deref(), value.as_deref(), &headers);
+        }
+        (batch.count() as usize, batch.finish(Compression::of(Codec::None)))
+    }
+
+    fn room(&self, batch: &BatchBuilder) -> usize {
+        self.target.largest_batch.saturating_sub(batch.size())
+    }
+
+    fn headers(&self, letter: &DeadLetter) -> [(&'static str, String); 6] {
+        let message = if letter.is_rejected {
+            "Offset rejected by client."
+        } else {
+            "Offset delivery count exceeded the threshold."
+        };
+        [
+            ("__dlq.errors.topic", self.source.to_string()),
+            ("__dlq.errors.partition", self.partition.key.partition.to_string()),
+            ("__dlq.errors.offset", letter.offset.to_string()),
+            ("__dlq.errors.group", self.partition.key.group.to_string()),
+            ("__dlq.errors.delivery.count", letter.delivery_count.to_string()),
+            ("__dlq.errors.message", message.to_owned()),
+        ]
+    }
+
+    /// The contents of those letters whose records are in one batch with the first. `None` if it cannot be read any more.
+    fn read(&self, letters: &[DeadLetter]) -> Option<BTreeMap<Offset, Content>> {
+        let (log, first) = (self.partition.replica.log(), letters.first()?.offset);
+        let slice = log.read(first, 1, true, FetchIsolation::HighWatermark.offset_in(&log));
+        let (bytes, mut contents) = (slice.ok()?.bytes().ok()?, BTreeMap::new());
+        let batch = batches(&bytes).next().filter(|batch| batch.is_intact())?;
+        // Compaction may have removed some of them.
+        let offsets = letters.iter().map(|letter| letter.offset);
+        let offsets = offsets.take_while(|offset| *offset < batch.header.next_offset());
+        contents.extend(offsets.map(|offset| (offset, Content::default())));
+        // If the batch is too large, its letters have no contents.
+        let _ = batch.for_each_record(MAX_BATCH_BYTES, |record| {
+            if let Some(content) = contents.get_mut(&record.offset) {
+                let copy = Bytes::copy_from_slice;
+                *content = (record.key.map(copy), record.value.map(copy));
+            }
+            true
+        });
+        Some(contents)
+    }
+}
+
+/// Asks the controller for the topic. Returns the reason why it cannot be used yet.
+async fn create(sharing: &SharePartitionManager, name: CompactString) -> ErrorCode {
+    let configs = [(DEAD_LETTER_SWITCH, "true"), ("message.timestamp.type", "CreateTime")];
+    let configs = configs.map(|(name, value)| CreatableTopicConfig {
+        name: name.into(),
+        value: Some(value.into()),
+    });
+    let request = CreateTopicsRequest {
+        topics: vec![CreatableTopic {
+            name,
+            num_partitions: -1,
+            replication_factor: -1,
+            configs: configs.to_vec(),
+            ..Default::default()
+        }],
+        timeout_ms: TIMEOUT_MS,
+        ..Default::default()
+    };
+    let answer = sharing.controller.create_topics(request).await;
+    let code = answer.ok().and_then(|answer| Some(answer.topics.first()?.error_code));
+    match code.map(ErrorCode::from_code) {
+        None | Some(ErrorCode::None | ErrorCode::TopicAlreadyExists | ErrorCode::NotController) => {
+            ErrorCode::LeaderNotAvailable
+        }
+        Some(error) => error,
+    }
+}
+
+/// Appends a batch, and waits until all in-sync replicas have it.
+async fn produce(
+    sharing: &SharePartitionManager,
+    leader: NodeId,
+    (topic_id, index): (Uuid, PartitionId),
+    batch: Bytes,
+) -> Result<(), ErrorCode> {
+    if leader == sharing.host.node_id {
+        return append_here(sharing, (topic_id, index), batch).await;
+    }
+    let request = ProduceRequest {
+        acks: -1,
+        timeout_ms: TIMEOUT_MS,
+        topic_data: vec![TopicProduceData {
+            topic_id,
+            partition_data: vec![PartitionProduceData {
+                index,
+                records: Some(Records::Bytes(batch)),
+            }],
+            ..Default::default()
+        }],
+        ..Default::default()
+    };
+    let answer = sharing.states.send(leader, PRODUCE_VERSION, &request).await;
+    let topics = answer.map_err(|_| ErrorCode::LeaderNotAvailable)?.responses;
+    let result = topics.iter().flat_map(|topic| &topic.partition_responses).next();
+    match ErrorCode::from_code(result.ok_or(ErrorCode::UnknownServerError)?.error_code) {
+        ErrorCode::None => Ok(()),
+        error => Err(error),
+    }
+}
+
+async fn append_here(
+    sharing: &SharePartitionManager,
+    (topic_id, index): (Uuid, PartitionId),
+    batch: Bytes,
+) -> Result<(), ErrorCode> {
+    let (host, now) = (&sharing.host, sharing.host.clock.now());
+    let replica = host.replicas.find(&host.published.image(), topic_id, index)?;
+    let writer = replica.clone();
+    let appending = system::spawn_blocking(move || {
+        let accepted = writer.validate_within(u64::MAX, &batch, now);
+        let accepted = accepted.ok_or(ErrorCode::UnknownServerError)?;
+        let appended = accepted.and_then(|accepted| writer.append_validated(accepted, true, Proof::Missing, now));
+        let (appended, uncommitted) = appended.map_err(|rejection| rejection.code)?;
+        if appended.flush_due {
+            writer.flush(now).map_err(|rejection| rejection.code)?;
+        }
+        Ok(uncommitted)
+    });
+    let Some(uncommitted) = appending.await.unwrap_or(Err(ErrorCode::UnknownServerError))? else {
+        return Ok(());
+    };
+    let committed = timeout(milliseconds(TIMEOUT_MS), replica.committed(uncommitted)).await;
+    committed.unwrap_or(Err(ErrorCode::RequestTimedOut))
+}
+
+fn is_transient(error: ErrorCode) -> bool {
+    matches!(
+        error,
+        ErrorCode::LeaderNotAvailable
+            | ErrorCode::NotLeaderOrFollower
+            | ErrorCode::UnknownTopicOrPartition
+            | ErrorCode::UnknownTopicId
+            | ErrorCode::RequestTimedOut
+            | ErrorCode::KafkaStorageError
+            | ErrorCode::NotEnoughReplicas
+            | ErrorCode::NotEnoughReplicasAfterAppend
+    )
+}

@@ -1,0 +1,312 @@
+//! Acquires records for a ShareFetch, and waits if there are none.
+//!
+//! The broker reads only the headers of the batches. The records are sent as ranges of the log's files, as for a Fetch.
+
+use crate::replication::partition::FetchIsolation;
+use crate::replication::waiters::Waiters;
+use crate::share_fetch::{Lease, SharePartitionManager, TopicPartition};
+use ottla_base::record::header::BatchHeader;
+use ottla_base::system::Instant;
+use ottla_base::types::Offset;
+use ottla_decisions::share::{AcquireLimits, Acquired, BatchSpan, ShareError, ShareSettings};
+use ottla_disk::log::{Log, LogSlice, ReadError};
+use ottla_messages::file_range::FileRange;
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::Notify;
+use tokio::time::timeout_at;
+
+/// The limits of a ShareFetch, for all partitions together.
+#[derive(Clone, Copy)]
+pub struct FetchLimits<'a> {
+    pub records: AcquireLimits<'a>,
+    pub min_bytes: u32,
+    pub max_bytes: u32,
+    pub max_wait: Duration,
+    pub settings: ShareSettings,
+}
+
+/// A partition of a fetch, and what was acquired in it.
+pub struct Source {
+    pub at: TopicPartition,
+    /// An error replaces the lease.
+    pub lease: Result<Lease, ShareError>,
+    pub delivery: Option<Delivery>,
+}
+
+/// Acquired records, and the batches that contain them.
+pub struct Delivery {
+    pub acquired: Vec<Acquired>,
+    pub batches: FileRange,
+}
+
+/// The result of one look at a partition.
+enum Attempt {
+    Delivered(Delivery),
+    /// The records that were read are hidden, deleted, or acquired by another consumer. There may be others.
+    Again,
+    Nothing,
+}
+
+impl Source {
+    /// Makes the acquired records available again, because they are not sent.
+    pub fn give_back(&mut self, member: &str) {
+        if let (Ok(lease), Some(delivery)) = (&self.lease, self.delivery.take()) {
+            // A share partition that has ended has no locks any more.
+            let _ = lease.change(|state| state.give_back(member, &delivery.acquired));
+            lease.wake();
+        }
+    }
+}
+
+impl FetchLimits<'_> {
+    fn upto(&self) -> FetchIsolation {
+        if self.settings.reads_committed {
+            FetchIsolation::LastStableOffset
+        } else {
+            FetchIsolation::HighWatermark
+        }
+    }
+}
+
+/// Returns when records were acquired, when all partitions have errors, or when the time is over.
+pub async fn fetch(sharing: &SharePartitionManager, sources: &mut [Source], mut limits: FetchLimits<'_>) {
+    let deadline = Instant::now() + limits.max_wait;
+    let mut waiting = None::<Waiting>;
+    loop {
+        let is_over = Instant::now() >= deadline;
+        limits.records.now = sharing.host.clock.uptime();
+        let may_acquire =
+            is_over || limits.min_bytes <= 1 || readable_bytes(sources, &limits) >= limits.min_bytes.into();
+        let has_more = may_acquire && acquire_all(sources, limits);
+        let has_records = sources.iter().any(|source| source.delivery.is_some());
+        if is_over || has_records || sources.iter().all(|source| source.lease.is_err()) {
+            return;
+        }
+        if has_more {
+            tokio::task::yield_now().await;
+            continue;
+        }
+        // After registering, the partitions are read once more, so that a change in between is not missed.
+        match waiting.take() {
+            Some(waiting) => drop(timeout_at(deadline, waiting.notify.notified()).await),
+            None => waiting = Some(Waiting::register(sources, limits.upto())),
+        }
+    }
+}
+
+/// Looks at each partition once. Returns whether another look may find records at once.
+fn acquire_all(sources: &mut [Source], mut limits: FetchLimits<'_>) -> bool {
+    let (mut has_more, mut is_first) = (false, true);
+    for source in sources {
+        let Ok(lease) = &source.lease else { continue };
+        match acquire(lease, &limits, is_first) {
+            Ok(Attempt::Delivered(delivery)) => {
+                let counts = delivery
+                    .acquired
+                    .iter()
+                    .map(|acquired| acquired.offsets.end - acquired.offsets.start);
+                limits.records.max_records -= counts.sum::<i64>();
+                limits.max_bytes = limits.max_bytes.saturating_sub(delivery.batches.length);
+                lease.replica.traffic.bytes_out.add(delivery.batches.length.into());
+                (source.delivery, is_first) = (Some(delivery), false);
+            }
+            Ok(Attempt::Again) => has_more = true,
+            Ok(Attempt::Nothing) => {}
+            Err(error) => source.lease = Err(error),
+        }
+    }
+    has_more
+}
+
+/// The first batch of a response may exceed `max_bytes`, because the consumer could not get past it otherwise.
+fn acquire(lease: &Lease, limits: &FetchLimits<'_>, is_first: bool) -> Result<Attempt, ShareError> {
+    let Some(wanted) = wanted(lease, limits)? else {
+        return Ok(Attempt::Nothing);
+    };
+    let Ok(log) = lease.replica.log_for_clients() else {
+        return Ok(Attempt::Nothing);
+    };
+    let upto = limits.upto().offset_in(&log);
+    let failed = |error| lease.replica.read_failed(error, wanted.start);
+    let slice = match log.read(wanted.start, limits.max_bytes, is_first, upto) {
+        Ok(slice) => slice,
+        Err(ReadError::OutOfRange { log_start, .. }) if wanted.start < log_start => {
+            lease.change(|state| state.skip_to(log_start))?;
+            return Ok(Attempt::Again);
+        }
+        // The offsets of the group were set beyond the end of the log.
+        Err(ReadError::OutOfRange { .. }) => return Ok(Attempt::Nothing),
+        Err(error) => return Err(failed(error).into()),
+    };
+    let headers = checked_headers(&log, &slice, wanted.end).map_err(failed)?;
+    let Some(range) = slice.range.as_ref().filter(|_| !headers.is_empty()) else {
+        return Ok(Attempt::Nothing);
+    };
+    // Some consumers release a batch with a wrong checksum, until it has been delivered too often.
+    if lease.replica.is_stuck_at_damage(&log, wanted.start, range) {
+        return Err(failed(ReadError::Corrupt).into());
+    }
+    let spans = spans(&log, &slice, &headers, limits.settings.reads_committed).map_err(failed)?;
+    // Hidden batches are not sent, so no consumer would notice damage in their headers.
+    for run in spans.chunk_by(|one, next| one.is_hidden == next.is_hidden) {
+        if let Some((first, last)) = run.first().filter(|first| first.is_hidden).zip(run.last()) {
+            lease
+                .replica
+                .verify(first.offsets.start.max(wanted.start)..last.offsets.end)?;
+        }
+    }
+    // If this broker became a follower meanwhile, its log may have other records now.
+    lease.check_leadership()?;
+    let acquired = lease.change(|state| state.acquire(wanted.start, &spans, &limits.records, &limits.settings))?;
+    let acquired = acquired.unwrap_or_default();
+    let (Some(first), Some(last)) = (acquired.first(), acquired.last()) else {
+        return Ok(Attempt::Again);
+    };
+    let batches = covering(range, &headers, first.offsets.start..last.offsets.end);
+    Ok(Attempt::Delivered(Delivery { acquired, batches }))
+}
+
+/// The headers of the batches that begin below `end`. No checksum covers a base offset, and the group would skip all records up
+/// to a wrong one.
+fn checked_headers(log: &Log, slice: &LogSlice, end: Offset) -> Result<Vec<(u64, BatchHeader)>, ReadError> {
+    let mut headers = slice.headers_before(end)?;
+    if headers
+        .first()
+        .is_some_and(|(_, first)| first.base_offset != slice.first_offset)
+    {
+        return Err(ReadError::Corrupt);
+    }
+    // Each batch but the last is confirmed by the next one. A read checks the batch with which it begins.
+    if let [.., (_, before), (_, last)] = headers[..]
+        && last.base_offset > before.next_offset()
+    {
+        let next = log.read(before.next_offset(), 0, false, Offset::MAX);
+        if !next.is_ok_and(|next| next.first_offset == last.base_offset) {
+            headers.pop();
+        }
+    }
+    // A damaged last offset would make the group skip records that are not written yet.
+    if headers
+        .pop_if(|(_, last)| last.next_offset() > log.end_offset())
+        .is_some()
+        && headers.is_empty()
+    {
+        return Err(ReadError::Corrupt);
+    }
+    Ok(headers)
+}
+
+fn wanted(lease: &Lease, limits: &FetchLimits<'_>) -> Result<Option<Range<Offset>>, ShareError> {
+    lease.check_leadership()?;
+    if lease.is_unchecked() {
+        return Ok(None);
+    }
+    let wanted = lease.change(|state| state.wanted(limits.records.max_records, &limits.settings))?;
+    Ok(wanted.flatten())
+}
+
+/// How many bytes the partitions have from their next available records on. A partition with an error counts as enough,
+/// and so does one whose read would end with a closed segment.
+fn readable_bytes(sources: &[Source], limits: &FetchLimits<'_>) -> u64 {
+    let bytes = |lease: &Lease| {
+        let Some(wanted) = wanted(lease, limits).ok()? else {
+            return Some(0);
+        };
+        if lease.replica.is_in_older_segment(wanted.start, limits.upto()) {
+            return None;
+        }
+        let upto = lease.replica.upto(limits.upto());
+        Some(
+            lease
+                .replica
+                .log()
+                .read(wanted.start, limits.min_bytes, true, upto)
+                .ok()?
+                .length(),
+        )
+    };
+    let leases = sources.iter().filter_map(|source| source.lease.as_ref().ok());
+    leases.map(|lease| u64::from(bytes(lease).unwrap_or(u32::MAX))).sum()
+}
+
+/// Share consumers get no list of aborted transactions, so the broker hides their batches.
+fn spans(
+    log: &Log,
+    slice: &LogSlice,
+    headers: &[(u64, BatchHeader)],
+    hides_aborted: bool,
+) -> Result<Vec<BatchSpan>, ReadError> {
+    let mut ends = BTreeMap::new();
+    if hides_aborted {
+        // The slice may be far longer than these batches, and have many more aborted transactions.
+        let mut slice = slice.clone();
+        slice.range = slice
+            .range
+            .map(|range| covering(&range, headers, Offset::MIN..Offset::MAX));
+        let aborted = log.aborted_in(&slice, slice.first_offset)?.into_iter();
+        ends.extend(aborted.map(|aborted| ((aborted.producer_id, aborted.first_offset), aborted.last_offset)));
+    }
+    let is_aborted = |header: &BatchHeader| {
+        let (producer, offset) = (header.producer_id, header.base_offset);
+        let latest = ends.range((producer, Offset::MIN)..=(producer, offset)).next_back();
+        latest.is_some_and(|(_, end)| offset < *end)
+    };
+    let spans = headers.iter().map(|(_, header)| BatchSpan {
+        offsets: header.base_offset..header.next_offset(),
+        is_hidden: header.is_transactional() && is_aborted(header),
+    });
+    Ok(spans.collect())
+}
+
+/// The part of `range` with the batches that hold these offsets. If they lie in a gap, it has the next batch.
+fn covering(range: &FileRange, headers: &[(u64, BatchHeader)], offsets: Range<Offset>) -> FileRange {
+    let first = headers.partition_point(|(_, header)| header.next_offset() <= offsets.start);
+    let last = headers
+        .partition_point(|(_, header)| header.base_offset < offsets.end)
+        .max(first + 1);
+    let sizes = headers
+        .iter()
+        .take(last)
+        .skip(first)
+        .filter_map(|(_, header)| header.size());
+    FileRange {
+        position: headers.get(first).map_or(range.position, |(position, _)| *position),
+        length: sizes.sum::<usize>() as u32,
+        ..range.clone()
+    }
+}
+
+/// A fetch that waits for new records, or for records that become available again. Dropping it ends the wait.
+struct Waiting {
+    leases: Vec<Lease>,
+    upto: FetchIsolation,
+    notify: Arc<Notify>,
+}
+
+impl Waiting {
+    fn register(sources: &[Source], upto: FetchIsolation) -> Waiting {
+        let leases = sources.iter().filter_map(|source| source.lease.as_ref().ok().cloned());
+        let waiting = Waiting {
+            leases: leases.collect(),
+            upto,
+            notify: Arc::default(),
+        };
+        waiting.lists().for_each(|list| list.add(&waiting.notify));
+        waiting
+    }
+
+    fn lists(&self) -> impl Iterator<Item = &Waiters> {
+        self.leases
+            .iter()
+            .flat_map(|lease| [&lease.waiters, lease.replica.waiters(self.upto)])
+    }
+}
+
+impl Drop for Waiting {
+    fn drop(&mut self) {
+        self.lists().for_each(Waiters::leave);
+    }
+}

@@ -1,0 +1,272 @@
+//! Reads and writes the states of share partitions, at their coordinators on this broker or on others.
+
+use crate::coordinator::Host;
+use crate::coordinator::shares::ShareCoordinators;
+use crate::replication::partition::FetchIsolation;
+use compact_str::CompactString;
+use ottla_base::locks::Mutex;
+use ottla_base::system::Instant;
+use ottla_base::topics::SHARE_GROUP_STATE;
+use ottla_base::types::{ErrorCode, NodeId, Offset};
+use ottla_client::peers::broker::RemoteBroker;
+use ottla_decisions::share::{ShareError, ShareKey, ShareState, StateOperation, state_batches};
+use ottla_messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
+use ottla_messages::{Message, Request};
+use ottla_messages::{
+    delete_share_group_state_request as delete, initialize_share_group_state_request as initialize,
+    read_share_group_state_request as read, read_share_group_state_summary_request as summary,
+    write_share_group_state_request as write,
+};
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::Semaphore;
+use tokio::time::{sleep, timeout};
+
+/// For this long, an operation is repeated if its coordinator is loading or moving.
+const RETRY_FOR: Duration = Duration::from_secs(10);
+/// The same for a share partition that is in use. If an operation fails, all its consumers lose their records, so it must outlast the session of a
+/// broker that hangs, and one more attempt.
+const RETRY_IN_USE_FOR: Duration = Duration::from_secs(25);
+/// The first pause between two attempts. It doubles each time.
+const FIRST_PAUSE: Duration = Duration::from_millis(5);
+const MAX_PAUSE: Duration = Duration::from_millis(500);
+/// Time limit for one request to another broker.
+const TIMEOUT: Duration = Duration::from_secs(6);
+/// Maximum number of connections in one pool. Each carries one request at a time.
+const CONNECTIONS: usize = 16;
+/// In ListOffsets, this timestamp asks for the high watermark.
+const LATEST: i64 = -1;
+
+/// The way to all share coordinators.
+pub struct StateClient {
+    host: Host,
+    here: Arc<ShareCoordinators>,
+    /// By broker and API key, so that acknowledgements wait neither for loads nor for throttled dead letters.
+    brokers: Mutex<HashMap<(NodeId, i16), Arc<Pool>>>,
+}
+
+/// The connections to one broker for one kind of request.
+struct Pool {
+    permits: Semaphore,
+    idle: Mutex<Vec<RemoteBroker>>,
+}
+
+/// Sends a request for one share partition, and returns the result for it. The five requests have the same shape.
+macro_rules! call {
+    ($client:ident, $broker:ident, $key:ident, $module:ident::$request:ident, $topic:ident, { $($field:ident: $value:expr),* }) => {{
+        let request = $module::$request {
+            group_id: $key.group.clone(),
+            topics: vec![$module::$topic {
+                topic_id: $key.topic_id,
+                partitions: vec![$module::PartitionData { partition: $key.partition, $($field: $value),* }],
+            }],
+        };
+        let results = $client.send($broker, $module::$request::LAST_VERSION, &request).await?.results;
+        let result = results.into_iter().flat_map(|topic| topic.partitions).next().ok_or(ErrorCode::UnknownServerError)?;
+        check(result.error_code, &result.error_message)?;
+        result
+    }};
+}
+
+impl StateClient {
+    pub(super) fn new(host: Host, here: Arc<ShareCoordinators>) -> StateClient {
+        let brokers = Mutex::default();
+        StateClient { host, here, brokers }
+    }
+
+    /// Runs an operation at the coordinator of a share partition. Each operation may be repeated without harm.
+    pub async fn ask(&self, key: &ShareKey, operation: StateOperation) -> Result<ShareState, ShareError> {
+        self.ask_since(Instant::now(), key, operation).await
+    }
+
+    /// Like `ask`, for one of many operations of a request that began at this time. They share the time for repetitions,
+    /// and all fail once twice that time has passed.
+    pub async fn ask_since(
+        &self,
+        began: Instant,
+        key: &ShareKey,
+        operation: StateOperation,
+    ) -> Result<ShareState, ShareError> {
+        if began.elapsed() > 2 * RETRY_FOR {
+            return Err(ErrorCode::RequestTimedOut.into());
+        }
+        self.ask_until(began + RETRY_FOR, key, operation).await
+    }
+
+    /// Like `ask`, for a share partition whose consumers may hold records.
+    pub(super) async fn ask_while_in_use(
+        &self,
+        key: &ShareKey,
+        operation: StateOperation,
+    ) -> Result<ShareState, ShareError> {
+        self.ask_until(Instant::now() + RETRY_IN_USE_FOR, key, operation).await
+    }
+
+    async fn ask_until(
+        &self,
+        until: Instant,
+        key: &ShareKey,
+        operation: StateOperation,
+    ) -> Result<ShareState, ShareError> {
+        let mut pause = FIRST_PAUSE;
+        loop {
+            match self.ask_once(key, operation.clone()).await {
+                Err(error) if is_transient(error.code) && Instant::now() < until => sleep(pause).await,
+                result => return result,
+            }
+            pause = MAX_PAUSE.min(pause * 2);
+        }
+    }
+
+    pub(super) async fn ask_once(&self, key: &ShareKey, operation: StateOperation) -> Result<ShareState, ShareError> {
+        let image = self.host.published.image();
+        let Some(index) = self.here.partition_of(&image, key) else {
+            // Without the topic there are no states.
+            return match operation {
+                StateOperation::ReadSummary | StateOperation::Delete => Ok(ShareState::default()),
+                _ => Err(ErrorCode::CoordinatorNotAvailable.into()),
+            };
+        };
+        let leader = image
+            .topic(SHARE_GROUP_STATE)
+            .and_then(|topic| Some(topic.partition(index)?.leader));
+        match leader.filter(|leader| *leader >= 0) {
+            Some(leader) if leader == self.host.node_id => self.here.run(&image, key, operation).await,
+            Some(leader) => self.ask_remote(leader, key, operation).await,
+            None => Err(ErrorCode::CoordinatorNotAvailable.into()),
+        }
+    }
+
+    async fn ask_remote(
+        &self,
+        broker: NodeId,
+        key: &ShareKey,
+        operation: StateOperation,
+    ) -> Result<ShareState, ShareError> {
+        let mut state = ShareState::default();
+        match operation {
+            StateOperation::Initialize {
+                state_epoch,
+                start_offset,
+            } => {
+                call!(self, broker, key, initialize::InitializeShareGroupStateRequest, InitializeStateData, {
+                    state_epoch: state_epoch,
+                    start_offset: start_offset
+                });
+            }
+            StateOperation::Read(epoch) => {
+                let read =
+                    call!(self, broker, key, read::ReadShareGroupStateRequest, ReadStateData, { leader_epoch: epoch });
+                (state.state_epoch, state.start_offset) = (read.state_epoch, read.start_offset);
+                state.batches = state_batches!(read.state_batches => ottla_decisions::share::StateBatch);
+            }
+            StateOperation::Write(change) => {
+                call!(self, broker, key, write::WriteShareGroupStateRequest, WriteStateData, {
+                    state_epoch: change.state_epoch,
+                    leader_epoch: change.leader_epoch,
+                    start_offset: change.start_offset,
+                    delivery_complete_count: change.delivery_complete_count,
+                    state_batches: state_batches!(change.batches => write::StateBatch)
+                });
+            }
+            StateOperation::Delete => drop(call!(
+                self,
+                broker,
+                key,
+                delete::DeleteShareGroupStateRequest,
+                DeleteStateData,
+                {}
+            )),
+            StateOperation::ReadSummary => {
+                let read = call!(self, broker, key, summary::ReadShareGroupStateSummaryRequest, ReadStateSummaryData, { leader_epoch: 0 });
+                (state.state_epoch, state.leader_epoch) = (read.state_epoch, read.leader_epoch);
+                (state.start_offset, state.delivery_complete_count) = (read.start_offset, read.delivery_complete_count);
+            }
+        }
+        Ok(state)
+    }
+
+    /// The high watermark of a partition, from its leader. The lag of a share partition is measured against it.
+    pub async fn high_watermark(&self, key: &ShareKey) -> Result<Offset, ErrorCode> {
+        let image = self.host.published.image();
+        let topic = image
+            .topic_by_id(key.topic_id)
+            .ok_or(ErrorCode::UnknownTopicOrPartition)?;
+        let leader = topic
+            .partition(key.partition)
+            .ok_or(ErrorCode::UnknownTopicOrPartition)?
+            .leader;
+        if leader == self.host.node_id {
+            let replica = self.host.replicas.find(&image, key.topic_id, key.partition)?;
+            return Ok(replica.latest(FetchIsolation::HighWatermark)?.offset);
+        }
+        let partition = ListOffsetsPartition {
+            partition_index: key.partition,
+            timestamp: LATEST,
+            ..Default::default()
+        };
+        let request = ListOffsetsRequest {
+            replica_id: -1,
+            topics: vec![ListOffsetsTopic {
+                name: topic.name.clone(),
+                partitions: vec![partition],
+            }],
+            ..Default::default()
+        };
+        let send = || self.send(leader, 7, &request);
+        let answer = match send().await {
+            Ok(answer) => answer,
+            // The leader may have restarted since this connection was last used.
+            Err(_) => send().await.map_err(|_| ErrorCode::LeaderNotAvailable)?,
+        };
+        let found = answer.topics.into_iter().flat_map(|topic| topic.partitions).next();
+        let found = found.ok_or(ErrorCode::UnknownServerError)?;
+        check(found.error_code, &None).map_err(|error| error.code)?;
+        Ok(found.offset)
+    }
+
+    pub(super) async fn send<Q: Request>(
+        &self,
+        broker: NodeId,
+        version: i16,
+        request: &Q,
+    ) -> Result<Q::Answer, ErrorCode> {
+        let new_pool = || {
+            let (permits, idle) = (Semaphore::new(CONNECTIONS), Mutex::default());
+            Arc::new(Pool { permits, idle })
+        };
+        let key = (broker, Q::KEY);
+        let pool = self.brokers.lock().entry(key).or_insert_with(new_pool).clone();
+        let sending = async {
+            let _permit = pool.permits.acquire().await.ok()?;
+            let idle = pool.idle.lock().pop();
+            let client_id = || format!("broker-{}-share-state", self.host.node_id);
+            let mut connection = idle.unwrap_or_else(|| RemoteBroker::new(broker, client_id()));
+            let (image, config) = (self.host.published.image(), (self.host.config)());
+            let asking = connection.ask(&image, &config, |_| version, request);
+            let answer = self.host.published.unless_fenced(broker, asking).await;
+            pool.idle.lock().push(connection);
+            answer.ok()
+        };
+        timeout(TIMEOUT, sending)
+            .await
+            .ok()
+            .flatten()
+            .ok_or(ErrorCode::CoordinatorNotAvailable)
+    }
+}
+
+fn check(code: i16, message: &Option<CompactString>) -> Result<(), ShareError> {
+    match ErrorCode::from_code(code) {
+        ErrorCode::None => Ok(()),
+        code => Err(ShareError::new(code, message.as_deref().unwrap_or(code.text()))),
+    }
+}
+
+fn is_transient(error: ErrorCode) -> bool {
+    matches!(
+        error,
+        ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable | ErrorCode::CoordinatorLoadInProgress
+    )
+}

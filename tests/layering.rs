@@ -1,0 +1,365 @@
+//! Checks which module may import which others. `ARCHITECTURE.md` has the same table for readers.
+//!
+//! Cargo separates the crates. This test does the same for the top-level modules of all crates: it reads
+//! paths like `crate::…` and `ottla_disk::…`. A new import between modules needs a line in this file, and a
+//! reason in the commit message.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::{Path, PathBuf};
+
+/// Modules that import only each other and that every module may import.
+const OPEN: &[&str] = &[
+    "types",
+    "topics",
+    "error_code",
+    "clock",
+    "calendar",
+    "locks",
+    "blocking",
+    "critical_task",
+    "system",
+    "config",
+    "record",
+    "json",
+    "percent",
+    "java_regex",
+    "machine",
+    "tls",
+    "oauth",
+    "kerberos",
+    "http_client",
+];
+
+const ALLOWED: &[(&str, &[&str])] = &[
+    ("net", &["api", "services", "session"]),
+    (
+        "api",
+        &[
+            "telemetry",
+            "share",
+            "share_fetch",
+            "auth",
+            "controller",
+            "coordinator",
+            "group",
+            "api_common",
+            "metadata",
+            "protocol",
+            "quorum",
+            "quota",
+            "replication",
+            "services",
+            "session",
+            "transaction",
+        ],
+    ),
+    (
+        "api_common",
+        &[
+            "group",
+            "share",
+            "share_fetch",
+            "auth",
+            "controller",
+            "metadata",
+            "protocol",
+            "quorum",
+            "replication",
+            "services",
+            "session",
+            "transaction",
+        ],
+    ),
+    (
+        "session",
+        &["auth", "controller", "group", "metadata", "protocol", "quorum", "quota"],
+    ),
+    (
+        "services",
+        &[
+            "telemetry",
+            "share_fetch",
+            "auth",
+            "controller",
+            "coordinator",
+            "group",
+            "metadata",
+            "protocol",
+            "quorum",
+            "replication",
+            "session",
+            "raft",
+        ],
+    ),
+    (
+        "quorum",
+        &["controller", "raft", "metadata", "log", "peers", "protocol"],
+    ),
+    (
+        "coordinator",
+        &[
+            "share",
+            "group",
+            "transaction",
+            "metadata",
+            "peers",
+            "replication",
+            "log",
+            "quorum",
+        ],
+    ),
+    (
+        "background",
+        &["controller", "metadata", "replication", "log", "quorum"],
+    ),
+    ("peers", &["auth", "metadata", "protocol"]),
+    ("fetcher", &["metadata", "peers", "replication"]),
+    ("replication", &["log", "metadata"]),
+    ("log", &["storage"]),
+    ("controller", &["auth", "metadata"]),
+    ("group", &["share", "metadata", "command_context"]),
+    ("transaction", &["metadata", "command_context"]),
+    ("command_context", &["metadata"]),
+    ("share", &["metadata"]),
+    (
+        "share_fetch",
+        &[
+            "coordinator",
+            "group",
+            "log",
+            "metadata",
+            "peers",
+            "quorum",
+            "replication",
+            "share",
+        ],
+    ),
+    ("auth", &["metadata"]),
+    ("quota", &["metadata"]),
+    ("metadata", &["protocol"]),
+    ("telemetry", &[]),
+    ("raft", &[]),
+    ("storage", &[]),
+    ("protocol", &[]),
+    ("format", &["auth", "metadata", "raft", "storage"]),
+    ("local_cluster", &["format"]),
+    (
+        "monitoring",
+        &[
+            "auth",
+            "client",
+            "group",
+            "metadata",
+            "protocol",
+            "replication",
+            "services",
+            "session",
+            "raft",
+            "share",
+            "telemetry",
+        ],
+    ),
+    ("client", &["peers", "protocol"]),
+    (
+        "tools",
+        &[
+            "auth",
+            "client",
+            "controller",
+            "format",
+            "group",
+            "metadata",
+            "raft",
+            "storage",
+        ],
+    ),
+    ("containers", &["broker"]),
+    (
+        "cli",
+        &[
+            "broker",
+            "client",
+            "containers",
+            "format",
+            "local_cluster",
+            "storage",
+            "tools",
+        ],
+    ),
+];
+
+/// Modules that build and start a node, so they may import everything.
+const EVERYWHERE: &[&str] = &["broker", "lib", "main"];
+
+#[test]
+fn modules_import_only_allowed_modules() {
+    let allowed: BTreeMap<&str, &[&str]> = ALLOWED.iter().copied().collect();
+    let mut wrong = Vec::new();
+    for file in sources() {
+        let module = module_of(&file);
+        if EVERYWHERE.contains(&module.as_str()) {
+            continue;
+        }
+        for (number, used) in uses(&fs::read_to_string(&file).unwrap()) {
+            let known = OPEN.contains(&used.as_str()) || used == module;
+            let open = allowed
+                .get(module.as_str())
+                .is_some_and(|allowed| allowed.contains(&used.as_str()));
+            let among_open = OPEN.contains(&module.as_str()) && !OPEN.contains(&used.as_str()) && used != module;
+            if among_open || !(known || open) {
+                wrong.push(format!("{}:{number}: {module} may not import {used}", file.display()));
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "\n{}", wrong.join("\n"));
+}
+
+#[test]
+fn no_allowed_import_is_unused() {
+    let mut used: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+    for file in sources() {
+        let uses = uses(&fs::read_to_string(&file).unwrap())
+            .into_iter()
+            .map(|(_, module)| module);
+        used.entry(module_of(&file)).or_default().extend(uses);
+    }
+    for (module, allowed) in ALLOWED {
+        for import in *allowed {
+            assert!(used[*module].contains(*import), "{module} does not import {import}");
+        }
+    }
+}
+
+#[test]
+fn allowed_imports_form_no_circle() {
+    let mut left: BTreeMap<&str, &[&str]> = ALLOWED.iter().copied().collect();
+    while !left.is_empty() {
+        let before = left.clone();
+        left.retain(|_, allowed| allowed.iter().any(|import| before.contains_key(import)));
+        assert!(left.len() < before.len(), "a circle among {:?}", left.keys());
+    }
+}
+
+/// Operating system calls that only `system/` may make, because the simulation replaces them there.
+const OF_THE_MACHINE: &[&str] = &[
+    "thread::spawn",
+    "thread::sleep",
+    "thread::scope",
+    "thread::Builder",
+    "std::time::Instant",
+    "SystemTime::now",
+    "std::process::exit",
+    "tokio::spawn",
+    "tokio::runtime::Handle",
+    "tokio::task::spawn",
+    "tokio::task::JoinSet",
+    "tokio::net::Tcp",
+    "tokio::time::Instant",
+    "getrandom",
+    ".sync_all()",
+    ".sync_data()",
+];
+
+#[test]
+fn threads_clocks_and_sockets_are_used_only_in_the_system_module() {
+    for file in sources() {
+        if module_of(&file) == "system" {
+            continue;
+        }
+        let text = fs::read_to_string(&file).unwrap();
+        // Unit tests are at the end of a file or in a file of their own.
+        let program = text.split("#[cfg(test)]\nmod ").next().unwrap_or_default();
+        let is_test =
+            file.iter().any(|part| part == "tests") || file.ends_with("tests.rs") || file.ends_with("testing.rs");
+        for name in OF_THE_MACHINE {
+            let asks = !is_test && program.contains(name);
+            assert!(!asks, "{}: {name} is for `system/` alone", file.display());
+        }
+    }
+}
+
+/// The modules in `decisions` do no I/O, so that they can be simulated and tested with a fake clock.
+#[test]
+fn decision_modules_do_no_io() {
+    for file in sources() {
+        let is_decision = file.components().any(|part| part.as_os_str() == "decisions");
+        let text = fs::read_to_string(&file).unwrap();
+        for name in ["tokio::", "std::fs"] {
+            let asks = is_decision && text.contains(name);
+            assert!(!asks, "{}: {name} does not belong into a decision", file.display());
+        }
+    }
+}
+
+#[test]
+fn imports_of_different_modules_are_not_grouped() {
+    for file in sources() {
+        for line in fs::read_to_string(&file).unwrap().lines() {
+            let is_grouped =
+                line.starts_with("use ") && CRATES.iter().any(|name| line.contains(&format!("{name}::{{")));
+            assert!(!is_grouped, "{}: one module a line: {line}", file.display());
+        }
+    }
+}
+
+/// Crates whose modules are checked. All of them may import `ottla_messages`.
+const CRATES: &[&str] = &[
+    "crate",
+    "ottla_base",
+    "ottla_decisions",
+    "ottla_disk",
+    "ottla_client",
+    "ottla_node",
+];
+
+/// All source files of the program and its crates.
+fn sources() -> Vec<PathBuf> {
+    let top = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let crates = fs::read_dir(top.join("crates")).unwrap();
+    let crates = crates.map(|entry| entry.unwrap().path().join("src"));
+    let crates = crates.filter(|source| !source.ends_with("messages/src"));
+    crates.chain([top.join("src")]).flat_map(files_in).collect()
+}
+
+fn files_in(folder: PathBuf) -> Vec<PathBuf> {
+    let mut found = Vec::new();
+    for entry in fs::read_dir(folder).unwrap() {
+        let path = entry.unwrap().path();
+        if path.is_dir() {
+            found.extend(files_in(path));
+        } else if path.extension().is_some_and(|kind| kind == "rs") {
+            found.push(path);
+        }
+    }
+    found
+}
+
+/// The top-level module that a file belongs to.
+fn module_of(file: &Path) -> String {
+    let inside = file.strip_prefix(env!("CARGO_MANIFEST_DIR")).unwrap();
+    let names = inside.iter().map(|part| part.to_str().unwrap());
+    let mut names = names.skip_while(|name| *name != "src").skip(1);
+    names.next().unwrap().trim_end_matches(".rs").into()
+}
+
+/// Finds the modules that a file imports, with line numbers. Comments are ignored.
+fn uses(text: &str) -> Vec<(usize, String)> {
+    let mut found = Vec::new();
+    for (number, line) in text.lines().enumerate() {
+        let code = line.split("//").next().unwrap_or_default();
+        for name in CRATES {
+            for (at, _) in code.match_indices(&format!("{name}::")) {
+                if code[..at].ends_with(|before: char| before.is_alphanumeric() || before == '_' || before == '$') {
+                    continue;
+                }
+                let module: String = code[at + name.len() + 2..]
+                    .chars()
+                    .take_while(|letter| letter.is_alphanumeric() || *letter == '_')
+                    .collect();
+                found.push((number + 1, module));
+            }
+        }
+    }
+    found
+}
