@@ -15,6 +15,7 @@ const OPEN: &[&str] = &[
     "error_code",
     "clock",
     "calendar",
+    "collections",
     "locks",
     "blocking",
     "critical_task",

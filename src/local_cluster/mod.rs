@@ -17,6 +17,7 @@ use crate::local_cluster::commands::{Command, NodeAction};
 use crate::local_cluster::links::{HOST, Links, Proxy};
 use crate::local_cluster::node::Node;
 use crate::local_cluster::page::Page;
+use ottla_base::collections::CollectBTree;
 use ottla_base::config::{BrokerConfig, Properties};
 use ottla_base::system;
 use ottla_base::system::{Instant, Next, Tasks, Worker, announce};
@@ -235,7 +236,7 @@ impl Cluster {
     fn steer_page(&self, changing: Option<NodeId>) {
         let unfit = |node: &&Node| node.is_paused() || self.links.is_isolated(node.id);
         let unfit = self.nodes.iter().filter(unfit).map(|node| node.id);
-        self.page.avoid(unfit.chain(changing).collect());
+        self.page.avoid(unfit.chain(changing).collect_btree());
     }
 
     /// The number of brokers.

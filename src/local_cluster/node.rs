@@ -2,6 +2,7 @@
 
 use crate::local_cluster::links::{HOST, NodeAddress, Proxy};
 use crate::local_cluster::page::Page;
+use ottla_base::collections::CollectBTree;
 use ottla_base::config::Properties;
 use ottla_base::config::broker::{HTTP_CLIENT_LISTENER, HTTP_LISTENER};
 use ottla_base::system;
@@ -96,7 +97,7 @@ impl Node {
         };
         let id = ("node.id", self.id.to_string());
         let own = own.into_iter().chain([id]).map(|(key, value)| (key.to_owned(), value));
-        own.chain(self.given.clone()).collect()
+        own.chain(self.given.clone()).collect_btree()
     }
 
     /// Starts the process, and passes all settings as `--override`. The caller must await `Starting::serves`, because

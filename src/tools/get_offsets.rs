@@ -8,6 +8,7 @@ use crate::tools::options::Options;
 use crate::tools::output::Output;
 use crate::tools::topics::{all_topics, pattern};
 use crate::tools::{admin, complain, java_exceptions, output, say};
+use ottla_base::collections::CollectBTree;
 use ottla_base::json::Json;
 use ottla_base::topics::is_internal;
 use ottla_client::client::failure::Failure;
@@ -70,7 +71,7 @@ async fn show(arguments: &[String]) -> Result<(), GetOffsetsError> {
         partitions.map(move |partition| TopicPartition::new(name, partition.partition_index))
     });
     let wanted = partitions.filter(|partition| rules.iter().any(|rule| rule.includes(partition)));
-    let wanted: BTreeMap<TopicPartition, i64> = wanted.map(|partition| (partition, time)).collect();
+    let wanted: BTreeMap<TopicPartition, i64> = wanted.map(|partition| (partition, time)).collect_btree();
     if wanted.is_empty() {
         let reason = "Could not match any topic-partitions with the specified filters";
         return Err(GetOffsetsError::Said(reason.to_owned()));

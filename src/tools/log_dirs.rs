@@ -6,6 +6,7 @@
 use crate::tools::exit::ToolExit;
 use crate::tools::options::Options;
 use crate::tools::{admin, java_exceptions, java_order, say};
+use ottla_base::collections::CollectBTree;
 use ottla_base::json::Json;
 use ottla_base::types::NodeId;
 use ottla_client::client::To;
@@ -31,18 +32,18 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
             .split(',')
             .filter(|entry| !entry.is_empty()))
     };
-    let topics: BTreeSet<&str> = entries("topic-list")?.collect();
+    let topics: BTreeSet<&str> = entries("topic-list")?.collect_btree();
     let thrown = |failure: Failure| ToolExit::failed(java_exceptions::exception(&failure));
     let known = client.brokers("listNodes").await.map_err(thrown)?;
-    let known: BTreeSet<NodeId> = known.into_iter().map(|(id, _)| id).collect();
+    let known: BTreeSet<NodeId> = known.into_iter().map(|(id, _)| id).collect_btree();
     let asked: Result<BTreeSet<NodeId>, ToolExit> = entries("broker-list")?
         .map(|id| {
             id.parse()
                 .map_err(|_| ToolExit::failed(format!("For input string: \"{id}\"")))
         })
-        .collect();
+        .collect_btree();
     let asked = asked?;
-    let missing: BTreeSet<NodeId> = asked.difference(&known).copied().collect();
+    let missing: BTreeSet<NodeId> = asked.difference(&known).copied().collect_btree();
     if !missing.is_empty() {
         return Err(ToolExit::failed(format!(
             "ERROR: The given brokers do not exist from --broker-list: {}. Current existent brokers: {}",

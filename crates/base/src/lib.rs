@@ -14,6 +14,7 @@
 pub mod blocking;
 pub mod calendar;
 pub mod clock;
+pub mod collections;
 pub mod config;
 pub mod critical_task;
 pub mod error_code;

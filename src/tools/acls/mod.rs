@@ -10,6 +10,7 @@ use crate::tools::acls::binding::{Entry, Lists, Pattern, lines};
 use crate::tools::exit::ToolExit;
 use crate::tools::options::Options;
 use crate::tools::{Bootstrap, connect, java_exceptions, java_order, say};
+use ottla_base::collections::CollectBTree;
 use ottla_client::client::failure::Failure;
 use ottla_client::client::{Client, To};
 use ottla_decisions::auth::resource::{Operation, PatternType, Permission, ResourceType};
@@ -90,7 +91,7 @@ async fn add(client: &mut Client, options: &Options) -> Result<(), ToolExit> {
             say(format_args!("Acl (pattern={pattern}, entry={entry}) already exists."));
         }
         if !new.is_empty() {
-            let new = new.into_iter().cloned().collect();
+            let new = new.into_iter().cloned().collect_btree();
             say(format_args!(
                 "Adding ACLs for resource `{pattern}`: \n {}\n",
                 lines(&new)
@@ -206,10 +207,10 @@ async fn list(client: &mut Client, options: &Options) -> Result<(), ToolExit> {
         say(format_args!("ACLs for principal `{principal}`"));
         let own = lists.iter().filter_map(|(pattern, entries)| {
             let own = entries.iter().filter(|entry| entry.principal == principal);
-            let own: BTreeSet<Entry> = own.cloned().collect();
+            let own: BTreeSet<Entry> = own.cloned().collect_btree();
             (!own.is_empty()).then(|| (pattern.clone(), own))
         });
-        show(&own.collect());
+        show(&own.collect_btree());
     }
     Ok(())
 }

@@ -7,6 +7,7 @@ use crate::tools::group_offsets::error;
 use crate::tools::options::Options;
 use crate::tools::output::Output;
 use crate::tools::{complain, output, say};
+use ottla_base::collections::{CollectBTree, DynSort};
 use ottla_client::client::Client;
 use ottla_client::client::coordinators::CoordinatorKey;
 use ottla_client::client::offsets::{Committed, committed};
@@ -95,8 +96,8 @@ async fn rows<'a>(client: &mut Client, group: &'a Group) -> Result<Vec<Row<'a>>,
         .iter()
         .filter(|member| !member.assigned.is_empty())
         .collect();
-    readers.sort_by_key(|member| Reverse(member.assigned.len()));
-    let assigned: BTreeSet<&TopicPartition> = readers.iter().flat_map(|member| &member.assigned).collect();
+    readers.dyn_sort_by_key(|member| Reverse(member.assigned.len()));
+    let assigned: BTreeSet<&TopicPartition> = readers.iter().flat_map(|member| &member.assigned).collect_btree();
     let left = committed.keys().filter(|partition| !assigned.contains(partition));
     let read = readers
         .iter()
@@ -117,15 +118,18 @@ async fn ends(
     client: &mut Client,
     partitions: impl Iterator<Item = &TopicPartition> + Clone,
 ) -> Result<BTreeMap<TopicPartition, i64>, ToolExit> {
-    let topics = partitions.clone().map(|partition| partition.topic.as_str()).collect();
+    let topics = partitions
+        .clone()
+        .map(|partition| partition.topic.as_str())
+        .collect_btree();
     let leaders = client.leaders(&topics).await.map_err(wrapped)?;
     let led = partitions.filter(|partition| leaders.get(partition) != Some(&None));
-    let wanted = led.map(|partition| (partition.clone(), LATEST)).collect();
+    let wanted = led.map(|partition| (partition.clone(), LATEST)).collect_btree();
     let found = client.offsets(&wanted).await.map_err(wrapped)?;
     let ends = found
         .into_iter()
         .map(|(partition, end)| Ok((partition, end.map_err(wrapped)?)));
-    ends.collect()
+    ends.collect_btree()
 }
 
 fn or_missing(value: Option<impl Display>) -> String {

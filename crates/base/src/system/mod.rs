@@ -32,6 +32,8 @@ mod signals;
 pub mod simulated;
 mod socket_options;
 pub mod standard_error;
+#[cfg(not(feature = "simulation"))]
+mod tasks;
 mod test_folder;
 mod turns;
 

@@ -9,36 +9,19 @@ use std::net::SocketAddr;
 #[cfg(target_os = "linux")]
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::pin::Pin;
 use std::sync::OnceLock;
 use std::thread;
 use std::thread::Thread;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::net::TcpSocket;
-use tokio::runtime::{Builder, Runtime, RuntimeFlavor};
+use tokio::runtime::{Builder, Handle, Runtime, RuntimeFlavor};
 use tokio::sync::watch;
 use tokio::task::block_in_place;
 
+#[cfg_attr(feature = "schedules", allow(unused_imports))]
+pub use super::tasks::{JoinHandle, RuntimeHandle, Tasks, spawn, spawn_blocking};
 pub use tokio::net::{TcpListener, TcpStream};
-/// Handle of the runtime in which a task runs. Other threads can start tasks through it.
-pub use tokio::runtime::Handle as RuntimeHandle;
-pub use tokio::task::JoinHandle;
 pub use tokio::time::Instant;
-
-/// Starts a task. The future is boxed, because a copy of tokio's code for each type of task would take long to compile.
-pub fn spawn<T: Send + 'static>(task: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
-    let task: Pin<Box<dyn Future<Output = T> + Send>> = Box::pin(task);
-    tokio::spawn(task)
-}
-
-/// Runs a blocking function on a separate thread. Boxed for the same reason as in `spawn`.
-pub fn spawn_blocking<T: Send + 'static>(act: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
-    let act: Box<dyn FnOnce() -> T + Send> = Box::new(act);
-    tokio::task::spawn_blocking(act)
-}
-
-/// Tasks that are cancelled when this value is dropped.
-pub type Tasks<T> = tokio::task::JoinSet<T>;
 
 /// Milliseconds since 1970.
 pub fn date() -> i64 {
@@ -76,7 +59,7 @@ pub fn container() -> Option<Container> {
 
 /// Total time for which all runtime threads have been busy, and their number.
 pub fn worked() -> (Duration, usize) {
-    let metrics = RuntimeHandle::current().metrics();
+    let metrics = Handle::current().metrics();
     let threads = metrics.num_workers();
     let worked = (0..threads).map(|thread| metrics.worker_total_busy_duration(thread));
     (worked.sum(), threads)
@@ -100,8 +83,15 @@ pub fn pause(time: Duration) {
 
 /// Runs a function that may block. On a runtime thread, the other tasks of that thread move to another thread first.
 pub fn may_take_long<T>(act: impl FnOnce() -> T) -> T {
-    match RuntimeHandle::try_current() {
-        Ok(home) if home.runtime_flavor() == RuntimeFlavor::MultiThread => block_in_place(act),
+    // Passing `dyn` saves a copy of `block_in_place` for each caller.
+    let (mut act, mut result) = (Some(act), None);
+    run_in_place(&mut || result = act.take().map(|act| act()));
+    result.expect("the function has run once")
+}
+
+fn run_in_place(act: &mut dyn FnMut()) {
+    match Handle::try_current() {
+        Ok(runtime) if runtime.runtime_flavor() == RuntimeFlavor::MultiThread => block_in_place(act),
         _ => act(),
     }
 }

@@ -5,6 +5,7 @@ use crate::controller::refusal::answer;
 use crate::controller::{Action, Caller, Controller, Outcome, Refusal, check_topic_name};
 use crate::metadata::{ConfigResource, MetadataRecord, ResourceKind, Topic};
 use compact_str::CompactString;
+use ottla_base::collections::CollectBTree;
 use ottla_base::config::alter::{Change, Operation, ResourceType, Rules};
 use ottla_base::config::{ConfigError, Properties, alter, keys};
 use ottla_base::types::ErrorCode;
@@ -99,7 +100,7 @@ impl Controller {
         });
         let alter =
             |resource: &ConfigResource, change: &Properties| self.replace_resource(resource, change, caller.forwarded);
-        let outcome = self.alter_each(caller, wanted.collect(), request.validate_only, alter);
+        let outcome = self.alter_each(caller, wanted.collect_btree(), request.validate_only, alter);
         outcome.map(|rows| {
             let row = |row: ResourceResult| {
                 let (error_code, error_message) = answer(&row.result);
@@ -428,7 +429,10 @@ fn changes(configs: &[incremental_alter_configs_request::AlterableConfig]) -> Ve
         operation: Operation::from(config.config_operation),
         value: config.value.as_ref().map(|value| value.to_string()),
     };
-    let last: BTreeMap<&CompactString, Change> = configs.iter().map(|config| (&config.name, change(config))).collect();
+    let last: BTreeMap<&CompactString, Change> = configs
+        .iter()
+        .map(|config| (&config.name, change(config)))
+        .collect_btree();
     last.into_values().collect()
 }
 
@@ -437,7 +441,7 @@ fn values(configs: &[alter_configs_request::AlterableConfig]) -> Properties {
     let given = configs
         .iter()
         .filter_map(|config| Some((config.name.to_string(), config.value.as_ref()?.to_string())));
-    given.collect()
+    given.collect_btree()
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 use crate::metadata::{ConfigResource, Image, Topic};
 use compact_str::CompactString;
+use ottla_base::collections::CollectBTree;
 use ottla_base::types::{NodeId, PartitionId, Uuid};
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
@@ -61,17 +62,17 @@ impl Changes {
         let changed = resources
             .into_iter()
             .filter(|resource| old.config(resource) != new.config(resource));
-        changes.configs = changed.cloned().collect();
+        changes.configs = changed.cloned().collect_btree();
         let brokers = old.brokers.keys().chain(new.brokers.keys());
         changes.brokers = brokers
             .filter(|id| old.broker(**id) != new.broker(**id))
             .copied()
-            .collect();
+            .collect_btree();
         let users = old.scram.keys().chain(new.scram.keys());
         changes.scram = users
             .filter(|user| old.scram.get(*user) != new.scram.get(*user))
             .cloned()
-            .collect();
+            .collect_btree();
         changes
     }
 

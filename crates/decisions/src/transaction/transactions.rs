@@ -9,6 +9,7 @@ use crate::transaction::state::TransactionStatus;
 use crate::transaction::transaction::Transaction;
 use crate::transaction::{Command, Marker, Reply};
 use compact_str::CompactString;
+use ottla_base::collections::CollectBTree;
 use ottla_base::machine::{Decision, Machine, Ticket};
 use ottla_base::types::{ErrorCode, ProducerEpoch, ProducerId};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -225,7 +226,7 @@ impl Machine for Transactions {
     fn loaded(&mut self, world: &CoordinatorInputs) -> Decision<Transactions> {
         self.skips_endings = true;
         if world.has_lost_records {
-            self.outdated = self.known.values().map(|known| known.producer.id).collect();
+            self.outdated = self.known.values().map(|known| known.producer.id).collect_btree();
         }
         let context = &mut CommandContext::new(world);
         for (id, known) in &self.known {

@@ -8,6 +8,7 @@
 //! The file is never flushed. After a reboot or a new mount it is ignored (`last_stop.rs`).
 
 use crate::storage::replace::{read_if_small, remove_if_there};
+use ottla_base::collections::CollectBTree;
 use ottla_base::locks::Mutex;
 use ottla_base::system;
 use ottla_base::system::SharedCells;
@@ -210,7 +211,7 @@ fn keys_in(path: &Path) -> BTreeSet<Key> {
     let bytes = read_if_small(path, MAX_BYTES).ok().flatten().unwrap_or_default();
     let rows = bytes.as_chunks().0.as_chunks::<ROW>().0.iter();
     rows.filter_map(|row| key_of(|cell| i64::from_ne_bytes(row[cell])))
-        .collect()
+        .collect_btree()
 }
 
 impl UnusedRows {

@@ -4,6 +4,7 @@
 //! next start would find a shorter log without any fault, and the replica could be elected as leader.
 
 use crate::storage::replace::{read_small, remove_if_there, replace};
+use ottla_base::collections::CollectBTree;
 use ottla_base::types::{PartitionId, Uuid};
 use std::collections::BTreeSet;
 use std::fmt::Write;
@@ -39,7 +40,7 @@ fn read(dir: &Path) -> io::Result<BTreeSet<(Uuid, PartitionId)>> {
     let lines = text.lines().filter_map(|line| line.split_once(' '));
     Ok(lines
         .filter_map(|(id, partition)| Some((Uuid::parse(id)?, partition.parse().ok()?)))
-        .collect())
+        .collect_btree())
 }
 
 fn write(dir: &Path, lost: &BTreeSet<(Uuid, PartitionId)>) -> io::Result<()> {

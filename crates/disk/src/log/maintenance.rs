@@ -7,6 +7,7 @@ use crate::storage::checkpoint::{Offsets, TopicPartition};
 use crate::storage::replace::replace;
 use crate::storage::{checkpoint, limits, meta_properties};
 use ottla_base::clock::ClockStep;
+use ottla_base::collections::DynSort;
 use ottla_base::record::validate::Rejection;
 use ottla_base::system::crash_point;
 use ottla_base::types::{Offset, Timestamp, Uuid};
@@ -100,7 +101,7 @@ impl LogDirs {
         let mut logs = self.all();
         logs.retain(|hosted| hosted.log.saw_transactions());
         // The order is the same in every run, so that simulations are reproducible.
-        logs.sort_by(|one, other| one.log.name.cmp(&other.log.name));
+        logs.dyn_sort_by(|one, other| one.log.name.cmp(&other.log.name));
         for hosted in logs {
             // If the flush fails, the log goes offline, and `collect_failed` reports the reason.
             let _ = hosted.log.flush(hosted.log.end_offset(), now);

@@ -11,6 +11,7 @@ use crate::storage::folder::{Folder, MISSING_SEGMENTS, SEGMENTS};
 use crate::storage::replace::{overwrite, read_if_small, rename_if_there, sync_folder};
 use crate::storage::segment::Segment;
 use ottla_base::blocking::may_take_long;
+use ottla_base::collections::CollectBTree;
 use ottla_base::locks::atomic::Ordering;
 use ottla_base::record::validate::Rejection;
 use ottla_base::system::crash_point;
@@ -35,7 +36,7 @@ pub(super) fn of(segments: &[Arc<Segment>]) -> SegmentList {
         let is_closed = index + 1 < segments.len();
         (segment.base_offset, is_closed.then(|| segment.size()))
     };
-    segments.iter().enumerate().map(entry).collect()
+    segments.iter().enumerate().map(entry).collect_btree()
 }
 
 /// Reads the list; `None` if it is missing or damaged.
@@ -51,7 +52,7 @@ pub(super) fn read(folder: &Folder) -> io::Result<Option<SegmentList>> {
             .strip_suffix(END)?
             .lines()
             .map(entry)
-            .collect()
+            .collect_btree()
     };
     Ok(read_if_small(&folder.named(SEGMENTS), MAX_BYTES)?.and_then(decode))
 }
@@ -69,7 +70,7 @@ pub(super) fn write(folder: &Folder, list: &SegmentList) -> io::Result<()> {
 pub(super) fn read_missing(folder: &Folder) -> io::Result<BTreeSet<Offset>> {
     let bytes = read_if_small(&folder.named(MISSING_SEGMENTS), MAX_BYTES)?.unwrap_or_default();
     let text = String::from_utf8_lossy(&bytes);
-    Ok(text.lines().filter_map(|base| base.parse().ok()).collect())
+    Ok(text.lines().filter_map(|base| base.parse().ok()).collect_btree())
 }
 
 pub(super) fn write_missing(folder: &Folder, missing: &BTreeSet<Offset>) -> io::Result<()> {

@@ -13,6 +13,7 @@ use crate::storage::segment::Segment;
 use crate::storage::txn_index::{self, AbortedTxn};
 use bytes::Bytes;
 use ottla_base::blocking::may_take_long;
+use ottla_base::collections::{CollectBTree, DynSort};
 use ottla_base::record::build::BatchSpec;
 use ottla_base::record::control::EndMarker;
 use ottla_base::record::header::BatchHeader;
@@ -218,7 +219,9 @@ impl Log {
             // Any open transaction may have come from a spare.
             let open = self.ongoing_transactions().into_iter();
             let markers = open.filter_map(|(_, producer_id)| self.next_marker_of(producer_id));
-            let markers = markers.map(|marker| (marker.header.base_offset, marker)).collect();
+            let markers = markers
+                .map(|marker| (marker.header.base_offset, marker))
+                .collect_btree();
             self.writer().spares.markers = markers;
         }
     }
@@ -406,7 +409,7 @@ impl Log {
 
     fn sorted_spares(&self) -> Vec<Range<Offset>> {
         let mut files = self.writer().spares.files.clone();
-        files.sort_by_key(|offsets| offsets.start);
+        files.dyn_sort_by_key(|offsets| offsets.start);
         files
     }
 

@@ -7,6 +7,7 @@ use crate::log::replica::Log;
 use crate::storage::folder::{Folder, TXN_CHECKSUMS};
 use crate::storage::replace::read_if_small;
 use crate::storage::segment::Segment;
+use ottla_base::collections::CollectBTree;
 use ottla_base::types::Offset;
 use std::collections::BTreeMap;
 use std::io;
@@ -31,7 +32,7 @@ pub(super) fn read(folder: &Folder) -> io::Result<Checksums> {
     Ok(String::from_utf8_lossy(&bytes)
         .split_inclusive('\n')
         .filter_map(entry)
-        .collect())
+        .collect_btree())
 }
 
 impl Log {
@@ -50,7 +51,7 @@ fn store(folder: &Folder, closed: &[Arc<Segment>]) -> io::Result<()> {
     let with_entries = closed.iter().filter(|segment| segment.txn_index.file.count() > 0);
     let checksums: Checksums = with_entries
         .map(|segment| ((segment.base_offset, segment.size()), segment.txn_index.checksum()))
-        .collect();
+        .collect_btree();
     if checksums.is_empty() || read(folder)? == checksums {
         return Ok(());
     }

@@ -10,6 +10,7 @@ use crate::api::{APIS, IntoOutcome, TELEMETRY};
 use crate::services::{ControllerAccess, Metadata, Process};
 use crate::session::context::Context;
 use crate::session::outcome::Outcome;
+use ottla_base::collections::DynSort;
 use ottla_base::protocol::header::Prefix;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::metadata::feature;
@@ -111,7 +112,7 @@ fn api_keys(cx: &Context, process: &Process, metadata: &Metadata, controller: &C
         })
     });
     let mut keys: Vec<ApiVersion> = told.collect();
-    keys.sort_by_key(|row| row.api_key);
+    keys.dyn_sort_by_key(|row| row.api_key);
     keys
 }
 

@@ -9,6 +9,7 @@ use crate::services::Metadata;
 use crate::session::context::Context;
 use crate::session::outcome::Reply;
 use compact_str::CompactString;
+use ottla_base::collections::CollectBTree;
 use ottla_base::topics;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
@@ -31,14 +32,17 @@ pub async fn handle(cx: &Context, metadata: &Metadata, request: DescribeTopicPar
     };
     let all = request.topics.is_empty();
     let names: BTreeSet<CompactString> = if all {
-        image.topics_from(&first).map(|topic| topic.name.clone()).collect()
+        image
+            .topics_from(&first)
+            .map(|topic| topic.name.clone())
+            .collect_btree()
     } else {
         request
             .topics
             .iter()
             .map(|topic| topic.name.clone())
             .filter(|name| *name >= first)
-            .collect()
+            .collect_btree()
     };
     // If the request names topics, its cursor must point to one of them.
     let cursor_is_listed = all || request.cursor.is_none() || names.contains(&first);

@@ -123,7 +123,7 @@ use ottla_messages::produce_request::ProduceRequest;
 use ottla_messages::wire::{DecodeError, Reader};
 use ottla_messages::{Failing, Message};
 use std::future::poll_fn;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::{Arc, Once};
 use std::task::{self, Poll};
 
@@ -227,8 +227,11 @@ macro_rules! apis {
                 run: |_services, cx, mut reader| {
                     let request = Request::decode(&mut reader, cx.prefix.version)?;
                     Ok(Box::pin(async move {
-                        let working = async { serve!($on, cx, $module::handle(&cx, $(group!(_services, $group),)* request)) };
-                        let (answer, pause_ms) = cx.timed(working).await;
+                        let mut answer = None;
+                        let pause_ms = cx.timed(pin!(async {
+                            answer = Some(serve!($on, cx, $module::handle(&cx, $(group!(_services, $group),)* request)));
+                        })).await;
+                        let answer = answer.expect("the handler has finished");
                         IntoOutcome::<<Request as ottla_messages::Request>::Answer>::into_outcome(answer, cx.prefix, pause_ms)
                     }))
                 },

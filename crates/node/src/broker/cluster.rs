@@ -10,6 +10,7 @@ use crate::quorum::replica::{Identity, Quorum};
 use crate::quorum::store_error::StoreError;
 use compact_str::CompactString;
 use ottla_base::clock::SharedClock;
+use ottla_base::collections::CollectBTree;
 use ottla_base::config::BrokerConfig;
 use ottla_base::config::voters::Address;
 use ottla_base::protocol::features::Features;
@@ -146,7 +147,7 @@ fn identity(config: &BrokerConfig, folders: &Folders, sockets: &[Bound]) -> Iden
     });
     Identity {
         cluster_id: folders.cluster_id.clone(),
-        features: features.collect(),
+        features: features.collect_btree(),
         endpoints: if config.roles.controller {
             controller_endpoints(config, sockets)
         } else {

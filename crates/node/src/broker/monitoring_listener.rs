@@ -5,6 +5,7 @@ use crate::broker::{Failure, sockets};
 use crate::monitoring;
 use crate::monitoring::{Connections, MonitoredNode, OwnListener, Page, Writes};
 use crate::services::Services;
+use ottla_base::collections::CollectBTree;
 use ottla_base::config::BrokerConfig;
 use ottla_base::config::broker::{HTTP_CLIENT_LISTENER, HTTP_LISTENER, HTTP_WRITES};
 use ottla_base::config::listener::{Endpoint, SecurityProtocol};
@@ -113,7 +114,7 @@ fn own_listeners(sockets: &[Bound]) -> BTreeMap<String, OwnListener> {
         };
         Some((bound.endpoint.listener.clone(), own))
     });
-    addresses.collect()
+    addresses.collect_btree()
 }
 
 impl HttpListener {

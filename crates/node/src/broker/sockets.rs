@@ -2,6 +2,7 @@
 
 use crate::broker::Failure;
 use crate::session::users;
+use ottla_base::collections::DynSort;
 use ottla_base::config::BrokerConfig;
 use ottla_base::config::listener::Endpoint;
 use ottla_base::system;
@@ -91,7 +92,7 @@ fn addresses(endpoint: &Endpoint) -> Result<Vec<SocketAddr>, Failure> {
     let mut found: Vec<SocketAddr> = found
         .map_err(|error| format!("listeners: {endpoint}: {error}"))?
         .collect();
-    found.sort_by_key(|address| !address.is_ipv4());
+    found.dyn_sort_by_key(|address| !address.is_ipv4());
     Ok(found)
 }
 

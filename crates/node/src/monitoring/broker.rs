@@ -9,6 +9,7 @@ use crate::monitoring::exposition::Kind::{Counter, Gauge};
 use crate::replication::partition::Partition;
 use crate::replication::traffic::{Count, Traffic};
 use crate::session::logins::Counts;
+use ottla_base::collections::DynSort;
 use ottla_base::types::NodeId;
 use ottla_decisions::metadata;
 use ottla_decisions::share::AcknowledgeType::{Accept, Reject, Release, Renew};
@@ -60,7 +61,7 @@ pub fn write(watched: &MonitoredNode, exposition: &mut Exposition) {
         })
     });
     let mut hosted: Vec<Hosted> = hosted.collect();
-    hosted.sort_by(|a, b| (&a.partition.topic, a.partition.index).cmp(&(&b.partition.topic, b.partition.index)));
+    hosted.dyn_sort_by(|a, b| (&a.partition.topic, a.partition.index).cmp(&(&b.partition.topic, b.partition.index)));
     write_totals(&hosted, exposition);
     write_partitions(&hosted, exposition);
     write_traffic(&services.partitions.replica_manager.brokers.topics.all(), exposition);

@@ -7,6 +7,7 @@ use crate::monitoring::exposition::Exposition;
 use crate::monitoring::exposition::Kind::{Counter, Gauge};
 use crate::session::request_times::{Counts, RequestTimes, Step};
 use ottla_base::clock::Uptime;
+use ottla_base::collections::CollectBTree;
 use std::collections::BTreeMap;
 
 /// Minimum time between two copies. With regular scrapes, percentiles cover between one and two such periods.
@@ -65,13 +66,13 @@ impl Window {
             Some(older) => (*request, counts.since(older)),
             None => (*request, counts.clone()),
         });
-        recent.collect()
+        recent.collect_btree()
     }
 }
 
 /// Writes the percentiles and the number of requests, for each API that was used since the start.
 pub fn write(times: &RequestTimes, window: &mut Window, now: Uptime, exposition: &mut Exposition) {
-    let all: ByRequest = times.counts().into_iter().collect();
+    let all: ByRequest = times.counts().into_iter().collect_btree();
     let recent = window.recent(&all, now);
     for (step, ending, about) in STEPS {
         let name = format!("kafka_network_requestmetrics_{ending}");

@@ -43,17 +43,20 @@ fn level(controller: &Controller, records: &[MetadataRecord]) -> MetadataVersion
         .unwrap_or(MetadataVersion::DEFAULT)
 }
 
+/// A decision that stores its reply elsewhere, so that all commands share one copy of the code that carries it out.
+type Decide<'a> = Box<dyn FnOnce(&Controller, &mut Moment<'_>) -> Outcome<()> + 'a>;
+
 impl QuorumHandle {
     /// Runs a decision on a blocking thread.
     pub(super) async fn decide<R: Send + 'static>(
         &self,
         decide: impl FnOnce(&Controller, &mut Moment<'_>) -> Outcome<R> + Send + 'static,
     ) -> Result<Decided<R>, Undecided> {
-        let (turn, shared) = (self.0.seat.turn().await, self.0.clone());
-        if turn.is_none() {
+        let (permit, shared) = (self.0.seat.turn().await, self.0.clone());
+        if permit.is_none() {
             return Err(shared.why_not_active());
         }
-        let decided = system::spawn_blocking(move || shared.decide(turn, decide)).await;
+        let decided = system::spawn_blocking(move || shared.decide(permit, decide)).await;
         decided.unwrap_or_else(|error| {
             self.0.fail(StoreError::new("a decision broke off", error));
             Err(Undecided::Stopped)
@@ -67,14 +70,14 @@ impl QuorumHandle {
     ) -> Result<Result<BrokerHeartbeatResponse, Refusal>, Stopped> {
         let changes_nothing = |active: &Active| active.controller.is_mere_heartbeat(&request);
         let free = self.0.seat.free_turn();
-        let Some(turn) = free.filter(|turn| turn.as_ref().is_some_and(changes_nothing)) else {
+        let Some(permit) = free.filter(|permit| permit.as_ref().is_some_and(changes_nothing)) else {
             return self
                 .judge(move |controller, moment| controller.heartbeat(moment, &request))
                 .await;
         };
         let decided = self
             .0
-            .decide(turn, |controller, moment| controller.heartbeat(moment, &request));
+            .decide(permit, |controller, moment| controller.heartbeat(moment, &request));
         self.judged(decided).await
     }
 }
@@ -84,10 +87,19 @@ impl Shared {
     /// it may depend on earlier decisions.
     pub(super) fn decide<R>(
         &self,
-        mut turn: DecisionPermit,
+        permit: DecisionPermit,
         decide: impl FnOnce(&Controller, &mut Moment<'_>) -> Outcome<R>,
     ) -> Result<Decided<R>, Undecided> {
-        let Some(active) = turn.as_mut() else {
+        let mut reply = None;
+        let decide: Decide<'_> =
+            Box::new(|controller, moment| decide(controller, moment).map(|given| reply = Some(given)));
+        let Decided { end, committed, .. } = self.decide_dyn(permit, decide)?;
+        let reply = reply.expect("the decision has run");
+        Ok(Decided { reply, end, committed })
+    }
+
+    fn decide_dyn(&self, mut permit: DecisionPermit, decide: Decide<'_>) -> Result<Decided<()>, Undecided> {
+        let Some(active) = permit.as_mut() else {
             return Err(self.why_not_active());
         };
         let decided = self.carry_out(active, decide);
@@ -104,11 +116,11 @@ impl Shared {
                 Err(Undecided::Refused)
             }
             Err(Failure::NotLeader) => {
-                *turn = None;
+                *permit = None;
                 Err(self.why_not_active())
             }
             Err(Failure::Store(error)) => {
-                *turn = None;
+                *permit = None;
                 self.fail(error);
                 Err(Undecided::Stopped)
             }
@@ -117,11 +129,7 @@ impl Shared {
 
     /// Decides, encodes, applies and appends. All records are encoded before the first one is applied, so that a
     /// command that cannot be written changes nothing.
-    fn carry_out<R>(
-        &self,
-        active: &mut Active,
-        decide: impl FnOnce(&Controller, &mut Moment<'_>) -> Outcome<R>,
-    ) -> Result<R, Failure> {
+    fn carry_out(&self, active: &mut Active, decide: Decide<'_>) -> Result<(), Failure> {
         self.follow_quorum(active)?;
         let mut moment = Moment {
             now: self.clock.uptime(),
@@ -149,7 +157,7 @@ impl Shared {
         }
         active.suspended_ms = suspended_ms;
         outcome.notes.iter().for_each(|note| active.controller.remember(note));
-        Ok(outcome.reply)
+        Ok(())
     }
 
     /// Checks that the term goes on, and tells the controller of the control records that the quorum has appended.

@@ -6,6 +6,7 @@ use crate::replication::placements::Placements;
 use crate::replication::throttles::Throttles;
 use crate::replication::traffic::Topics;
 use ottla_base::clock::{SharedClock, Uptime};
+use ottla_base::collections::CollectBTree;
 use ottla_base::locks::{Mutex, RwLock, RwLockReadGuard};
 use ottla_base::types::{NodeId, PartitionId, Timestamp, Uuid};
 use ottla_decisions::metadata::{Image, MetadataVersion};
@@ -131,7 +132,7 @@ impl Brokers {
 
     /// Updates the lists of brokers from new metadata.
     pub fn follow(&self, image: &Image) {
-        *self.registered.lock() = image.brokers().map(|broker| (broker.id, broker.epoch)).collect();
+        *self.registered.lock() = image.brokers().map(|broker| (broker.id, broker.epoch)).collect_btree();
         let active = image.brokers().filter(|broker| broker.is_active());
         *self.active.write() = active.map(|broker| (broker.id, broker.epoch)).collect();
     }

@@ -13,6 +13,7 @@ use crate::replication::placements::OwnLog;
 use crate::replication::replicas::{CreateLogError, Plan, Replicas};
 use crate::replication::settings::log_settings;
 use ottla_base::clock::SharedClock;
+use ottla_base::collections::CollectBTree;
 use ottla_base::config::{BrokerConfig, LiveConfig, Properties, TopicConfig};
 use ottla_base::record::validate::Rejection;
 use ottla_base::topics;
@@ -72,7 +73,7 @@ impl<'a> SettingsOf<'a> {
             return self.usual.clone();
         };
         let pairs = own.iter().map(|(name, value)| (name.to_string(), value.to_string()));
-        let mut settings = log_settings(&TopicConfig::new(self.broker, &pairs.collect()), self.broker);
+        let mut settings = log_settings(&TopicConfig::new(self.broker, &pairs.collect_btree()), self.broker);
         // The broker's `log.retention.bytes` would delete the state of quiet share groups. Coordinators shorten their logs themselves.
         if topics::is_internal(topic) && own.get("retention.bytes").is_none() {
             settings.retention_bytes = -1;
@@ -154,7 +155,7 @@ impl ReplicaManager {
         let adopted = self.adopt_orphans(image);
         self.await_offline_dirs(image);
         let outdated = self.maybe_outdated(image, &report.found_twice);
-        let known_losses: BTreeSet<_> = report.doubtful.iter().copied().collect();
+        let known_losses: BTreeSet<_> = report.doubtful.iter().copied().collect_btree();
         // A log that is known to lack records may be truncated already, and must not pass for one that is not.
         for replica in adopted
             .iter()
@@ -766,7 +767,7 @@ impl ReplicaManager {
         let all = kinds(ResourceKind::Broker).next().is_some();
         let named: BTreeSet<&str> = kinds(ResourceKind::Topic)
             .map(|resource| resource.name.as_str())
-            .collect();
+            .collect_btree();
         if !all && named.is_empty() {
             return;
         }

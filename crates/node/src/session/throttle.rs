@@ -27,7 +27,6 @@ use std::net::IpAddr;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::task::Poll;
 use std::time::Duration;
 
 /// Delays of connections are rounded up to a multiple of this, because Kafka checks delayed connections at this
@@ -202,22 +201,24 @@ impl Context {
     }
 
     /// Handles a request, counts the time that it took, and returns the throttle time for it in milliseconds.
-    pub async fn timed<T>(&self, working: impl Future<Output = T>) -> (T, i32) {
+    ///
+    /// All APIs share one copy of this function, so `handler` has to store its response elsewhere.
+    pub async fn timed(&self, handler: Pin<&mut (dyn Future<Output = ()> + Send)>) -> i32 {
         // Requests between nodes are not throttled.
         let quota = if self.peer.controller {
             None
         } else {
             self.quota(Use::Request)
         };
-        let (done, pause) = match quota {
-            None => (working.await, 0),
-            Some(quota) => {
-                let (done, took) = measured(working).await;
-                (done, self.worked(&quota, took))
+        let pause = match quota {
+            None => {
+                handler.await;
+                0
             }
+            Some(quota) => self.worked(&quota, measured(handler).await.1),
         };
         self.note_pause(pause);
-        (done, self.mute(pause.into()))
+        self.mute(pause.into())
     }
 
     /// Counts the time that a request took, and returns the throttle time for it in milliseconds.
@@ -281,7 +282,7 @@ async fn measured<T>(working: impl Future<Output = T>) -> (T, Duration) {
     let (mut working, mut took) = (pin!(working), Duration::ZERO);
     let done = std::future::poll_fn(|task| {
         let began = Instant::now();
-        let polled: Poll<T> = Pin::as_mut(&mut working).poll(task);
+        let polled = working.as_mut().poll(task);
         took += began.elapsed();
         polled
     });

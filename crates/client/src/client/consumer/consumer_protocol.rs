@@ -13,6 +13,7 @@ use crate::client::failure::Failure;
 use crate::client::link::Link;
 use compact_str::CompactString;
 use ottla_base::clock::milliseconds;
+use ottla_base::collections::CollectBTree;
 use ottla_base::error_code::ErrorCode;
 use ottla_base::locks::Mutex;
 use ottla_base::system;
@@ -195,7 +196,9 @@ pub(super) fn new_id() -> Result<CompactString, Failure> {
 async fn names(client: &mut Client, topics: &[CompactString]) -> Result<Names, Failure> {
     let told = client.metadata("metadata", Some(topics.to_vec()), false).await?;
     let topics = told.topics.into_iter().filter(|topic| topic.error_code == 0);
-    Ok(topics.filter_map(|topic| Some((topic.topic_id, topic.name?))).collect())
+    Ok(topics
+        .filter_map(|topic| Some((topic.topic_id, topic.name?)))
+        .collect_btree())
 }
 
 /// Converts topic ids to names. Unknown topics are left out, and the next heartbeat tells the group that the member

@@ -2,6 +2,7 @@
 //! member.
 
 use compact_str::CompactString;
+use ottla_base::collections::DynSort;
 use ottla_messages::consumer_protocol_assignment::{ConsumerProtocolAssignment, TopicPartition};
 use std::collections::BTreeMap;
 
@@ -20,7 +21,7 @@ pub fn assign(
     partitions: &BTreeMap<CompactString, usize>,
 ) -> Vec<(CompactString, ConsumerProtocolAssignment)> {
     // Static members come first, so that they keep their ranges when other members join.
-    wishes.sort_by(|one, other| {
+    wishes.dyn_sort_by(|one, other| {
         let key = |wish: &MemberSubscription| (wish.instance.is_none(), wish.instance.clone(), wish.member.clone());
         key(one).cmp(&key(other))
     });

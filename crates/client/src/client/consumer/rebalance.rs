@@ -5,6 +5,7 @@ use crate::client::consumer::{AssignmentChange, Consumer, Partition, Start, Subs
 use crate::client::coordinators::is_retriable;
 use crate::client::failure::Failure;
 use compact_str::CompactString;
+use ottla_base::collections::CollectBTree;
 use ottla_base::system;
 use ottla_messages::metadata_response::MetadataResponse;
 use std::time::Duration;
@@ -66,7 +67,7 @@ impl Consumer {
     /// the coordinator that the revoked partitions are free for other members.
     pub(super) async fn reconcile(&mut self) -> Result<(), Failure> {
         loop {
-            let owned: Partitions = self.partitions.iter().map(Partition::named).collect();
+            let owned: Partitions = self.partitions.iter().map(Partition::named).collect_btree();
             let Some(member) = &mut self.member else {
                 return Ok(());
             };

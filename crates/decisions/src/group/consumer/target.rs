@@ -16,6 +16,7 @@ use crate::group::records::Record;
 use crate::group::sorted::SortedMap;
 use crate::metadata::{CoordinatorInputs, Image};
 use compact_str::CompactString;
+use ottla_base::collections::CollectBTree;
 use ottla_base::types::Uuid;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -135,7 +136,7 @@ impl ConsumerGroup {
             image: world.image.clone(),
             meanings: resolved
                 .map(|(regex, resolved)| (regex.clone(), resolved.topics.clone()))
-                .collect(),
+                .collect_btree(),
             members: members.collect(),
         }
     }

@@ -2,6 +2,7 @@
 
 use crate::metadata::{ConfigMap, ConfigResource, CoordinatorInputs, ResourceKind};
 use compact_str::CompactString;
+use ottla_base::collections::CollectBTree;
 use ottla_base::config::{BrokerConfig, Properties, group};
 use std::sync::Arc;
 
@@ -25,7 +26,9 @@ impl SettingsSource {
     /// they are invalid, the broker's apply.
     pub fn integers(&self) -> impl Fn(&str) -> i32 + use<> {
         let own = self.own.iter().flat_map(|own| own.iter());
-        let given: Properties = own.map(|(key, text)| (key.to_string(), text.to_string())).collect();
+        let given: Properties = own
+            .map(|(key, text)| (key.to_string(), text.to_string()))
+            .collect_btree();
         let (values, broker) = (group::effective(&self.broker, &given).ok(), self.broker.clone());
         move |name: &str| match &values {
             Some(values) => values.int(name),

@@ -6,6 +6,7 @@
 use crate::group::share::PartitionSet;
 use crate::metadata::Image;
 use compact_str::CompactString;
+use ottla_base::collections::CollectBTree;
 use ottla_base::types::{PartitionId, Uuid};
 use std::collections::BTreeMap;
 
@@ -36,7 +37,10 @@ pub fn assign(
             .or_default()
             .extend(partitions.map(|index| (topic_id, *index)));
     }
-    let mut assignments: BTreeMap<_, _> = members.keys().map(|id| ((*id).clone(), PartitionSet::new())).collect();
+    let mut assignments: BTreeMap<_, _> = members
+        .keys()
+        .map(|id| ((*id).clone(), PartitionSet::new()))
+        .collect_btree();
     for (members, partitions) in pools.iter().filter(|(_, partitions)| !partitions.is_empty()) {
         let sharing = members.len().div_ceil(partitions.len());
         let seats = partitions

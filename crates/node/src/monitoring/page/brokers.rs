@@ -3,6 +3,7 @@
 use crate::monitoring::MonitoredNode;
 use crate::monitoring::page::cluster::{Cluster, name_of};
 use crate::monitoring::page::{Answer, optional};
+use ottla_base::collections::CollectBTree;
 use ottla_base::json::Json;
 use ottla_base::types::NodeId;
 use ottla_messages::describe_log_dirs_response::DescribeLogDirsResult;
@@ -13,7 +14,9 @@ use std::collections::BTreeSet;
 pub async fn list(watched: &MonitoredNode, cluster: &mut Cluster) -> Answer {
     let brokers = cluster.client.cluster(true).await?.brokers;
     let serving = brokers.iter().filter(|broker| !broker.is_fenced);
-    let dirs = cluster.log_dirs(serving.map(|broker| broker.broker_id).collect()).await;
+    let dirs = cluster
+        .log_dirs(serving.map(|broker| broker.broker_id).collect_btree())
+        .await;
     let topics = cluster.topics().await?;
     let brokers = brokers.iter().map(|broker| {
         let disks = dirs.get(&broker.broker_id).into_iter().flatten();
@@ -56,7 +59,7 @@ fn quorum(watched: &MonitoredNode) -> Json {
     let leader = watched.services.controller.quorum.status().leader;
     let image = watched.services.metadata.image();
     let registered = image.controllers().map(|controller| controller.id);
-    let controllers: BTreeSet<NodeId> = registered.chain(leader).collect();
+    let controllers: BTreeSet<NodeId> = registered.chain(leader).collect_btree();
     Json::of([
         ("active", optional(leader.map(i64::from))),
         (

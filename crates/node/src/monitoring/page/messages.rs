@@ -10,6 +10,7 @@ use crate::monitoring::http::Request;
 use crate::monitoring::page::Answer;
 use crate::monitoring::page::cluster::{Cluster, leaders_of};
 use bytes::Bytes;
+use ottla_base::collections::CollectBTree;
 use ottla_base::error_code::ErrorCode;
 use ottla_base::json::Json;
 use ottla_base::record::{Record, batches};
@@ -67,7 +68,7 @@ impl Query<'_> {
             let pairs = request.value(name).unwrap_or_default().split(',');
             let pairs = pairs.filter_map(|pair| pair.split_once(':'));
             let pairs = pairs.filter_map(|(partition, offset)| Some((partition.parse().ok()?, offset.parse().ok()?)));
-            pairs.collect()
+            pairs.collect_btree()
         };
         Query {
             topic: request.value("topic").unwrap_or_default(),
@@ -133,7 +134,7 @@ pub async fn read(cluster: &mut Cluster, request: &Request) -> Answer {
     let all = topic.partitions.iter().map(|partition| partition.partition_index);
     let mut incomplete: BTreeSet<_> = all
         .filter(|index| query.partition.is_none_or(|only| only == *index))
-        .collect();
+        .collect_btree();
     let (mut page, mut covered) = (Vec::new(), BTreeMap::new());
     for (partition, leader, range) in &ranges {
         let mut source = Source {

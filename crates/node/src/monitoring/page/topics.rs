@@ -3,6 +3,7 @@
 use crate::monitoring::MonitoredNode;
 use crate::monitoring::page::cluster::{Cluster, Offsets, leaders_of, name_of};
 use crate::monitoring::page::{Answer, optional};
+use ottla_base::collections::CollectBTree;
 use ottla_base::json::Json;
 use ottla_base::types::NodeId;
 use ottla_client::client::To;
@@ -36,7 +37,7 @@ impl Logs {
             ends: cluster.offsets(&leaders, LATEST).await,
             sizes: BTreeMap::new(),
         };
-        for (broker, dirs) in cluster.log_dirs(leaders.values().copied().collect()).await {
+        for (broker, dirs) in cluster.log_dirs(leaders.values().copied().collect_btree()).await {
             for topic in dirs.iter().flat_map(|dir| &dir.topics) {
                 for replica in topic.partitions.iter().filter(|replica| !replica.is_future_key) {
                     let partition = TopicPartition::new(topic.name.as_str(), replica.partition_index);
