@@ -14,7 +14,7 @@ fn describing_configs_of_nonexistent_groups_does_not_fill_the_memory() {
     const MAX_BYTES: usize = 400 << 20;
     let folder = TestFolder::make();
     let broker = Start::on(folder.path()).start();
-    let Some(before) = broker.memory() else { return };
+    let before = broker.memory().unwrap();
     let ask = |client: usize| {
         let resources = (0..50_000).map(|number| DescribeConfigsResource {
             resource_type: GROUP,

@@ -12,7 +12,7 @@ use ottla_messages::fetch_response::FetchResponse;
 use ottla_messages::produce_response::ProduceResponse;
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream, UdpSocket};
+use std::net::{TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
@@ -410,14 +410,9 @@ fn the_web_page_hides_topics_that_anonymous_users_may_not_describe() {
 
 /// Protects against DNS rebinding: a foreign web page whose host name resolves to this node's address.
 #[test]
+#[ignore = "needs a network namespace with the address 192.0.2.2: scripts/test --only namespaces"]
 fn foreign_web_pages_cannot_read_data_by_dns_rebinding() {
-    // Sends nothing. The system only selects the local address that it would use.
-    let socket = UdpSocket::bind("0.0.0.0:0").unwrap();
-    let _ = socket.connect("192.0.2.1:9");
-    let own = socket.local_addr().unwrap().ip();
-    if own.is_loopback() || own.is_unspecified() {
-        return;
-    }
+    let own = "192.0.2.2";
     let folder = TestFolder::make();
     let http = free_port();
     let start = Start::on(folder.path()).set("advertised.listeners", "PLAINTEXT://kafka.example:9092");

@@ -1,8 +1,7 @@
 //! Tests a broker's copy of the metadata log against Apache Kafka's own controller and broker.
 //!
-//! This takes a minute and needs Java, so it runs only on request: `KAFKA=compat/kafka cargo test --test program
-//! observer:: -- --test-threads 1`. `KEEP=1` keeps the folders, and `KAFKA_VERSION` selects the release of the
-//! controllers.
+//! This takes a minute and needs Java, so it runs only on request: `scripts/test --only observer`.
+//! `KEEP=1` keeps the folders, and `KAFKA_VERSION` selects the release of the controllers.
 
 use crate::remote_log::{first_high_watermark, observe};
 use ottla_base::config::BrokerConfig;
@@ -40,24 +39,24 @@ struct Kafka {
 }
 
 impl Kafka {
-    fn in_folder(name: &str) -> Option<Kafka> {
-        let tool = std::fs::canonicalize(std::env::var_os("KAFKA")?).unwrap();
+    fn in_folder(name: &str) -> Kafka {
+        let tool = Path::new(env!("CARGO_MANIFEST_DIR")).join("compat/kafka");
         let _ = tracing_subscriber::fmt().try_init();
         let folder = std::env::temp_dir().join(format!("ottla-observer-{name}-{}", std::process::id()));
         std::fs::create_dir_all(&folder).unwrap();
-        Some(Kafka { tool, folder })
+        Kafka { tool, folder }
     }
 
-    /// Starts this number of combined nodes. Returns `None` unless this test was requested.
-    fn start(name: &str, nodes: usize) -> Option<Kafka> {
-        let kafka = Kafka::in_folder(name)?;
+    /// Starts this number of combined nodes.
+    fn start(name: &str, nodes: usize) -> Kafka {
+        let kafka = Kafka::in_folder(name);
         kafka.broker("start", &["--port", &PORT.to_string(), "--nodes", &nodes.to_string()]);
-        Some(kafka)
+        kafka
     }
 
     /// Starts one node with a static quorum: the only voter is in the configuration (`controller.quorum.voters`).
-    fn start_static(name: &str) -> Option<Kafka> {
-        let kafka = Kafka::in_folder(name)?;
+    fn start_static(name: &str) -> Kafka {
+        let kafka = Kafka::in_folder(name);
         let node = kafka.folder("kafka/node-1");
         let properties = node.join("server.properties");
         let text = format!(
@@ -70,7 +69,7 @@ impl Kafka {
         let id = "5hO2aO6bq5y_KaI2H4Gi3Q";
         kafka.run(&["cmd", "storage", "format", "-t", id, "-c", properties.to_str().unwrap()]);
         kafka.broker("start", &[]);
-        Some(kafka)
+        kafka
     }
 
     fn folder(&self, name: &str) -> PathBuf {
@@ -264,8 +263,9 @@ fn snapshots(folder: &Path) -> Vec<String> {
 
 #[allow(clippy::too_many_lines)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Apache Kafka: scripts/test --only observer"]
 async fn a_broker_can_follow_the_metadata_log_of_a_kafka_controller() {
-    let Some(kafka) = Kafka::start("one", 1) else { return };
+    let kafka = Kafka::start("one", 1);
     let (a, b) = (kafka.folder("a"), kafka.folder("b"));
     let cluster_id = kafka.cluster_id();
 
@@ -381,8 +381,9 @@ async fn a_broker_can_follow_the_metadata_log_of_a_kafka_controller() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Apache Kafka: scripts/test --only observer"]
 async fn a_broker_follows_the_new_leader_after_a_controller_failover() {
-    let Some(kafka) = Kafka::start("three", 3) else { return };
+    let kafka = Kafka::start("three", 3);
     let cluster_id = kafka.cluster_id();
     // One controller is not in the configuration. The broker must find it through the others.
     let servers = format!("127.0.0.1:{},127.0.0.1:{}", PORT + 5, PORT + 4);
@@ -408,10 +409,9 @@ async fn a_broker_follows_the_new_leader_after_a_controller_failover() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Apache Kafka: scripts/test --only observer"]
 async fn a_broker_can_follow_a_static_controller_quorum() {
-    let Some(kafka) = Kafka::start_static("static") else {
-        return;
-    };
+    let kafka = Kafka::start_static("static");
     let (a, cluster_id) = (kafka.folder("a"), kafka.cluster_id());
     let voters = format!("1@127.0.0.1:{CONTROLLER_PORT}");
     let known = [

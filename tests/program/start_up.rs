@@ -143,15 +143,11 @@ fn the_error_for_an_unusable_log_dir_names_its_path() {
 #[test]
 fn the_error_for_an_unreadable_log_dir_names_its_path() {
     use std::os::unix::fs::PermissionsExt;
-    // File permissions do not apply to root.
-    if rustix::process::geteuid().is_root() {
-        return;
-    }
     let folder = TestFolder::make();
     let data = folder.join("data");
     assert!(Start::on(&data).start().stop().0);
     fs::set_permissions(&data, fs::Permissions::from_mode(0o000)).unwrap();
-    let output = Start::on(&data).run();
+    let output = Start::on(&data).unprivileged().run();
     fs::set_permissions(&data, fs::Permissions::from_mode(0o700)).unwrap();
     names(
         "forbidden",

@@ -1,6 +1,7 @@
 //! A tool that cannot connect says why, and keeps trying.
 
 use crate::support::certificates::Authority;
+use crate::support::terminal::Terminal;
 use crate::support::{Start, TestFolder, tool, users};
 use ottla_base::types::ErrorCode;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -79,11 +80,8 @@ fn tools_report_a_refused_connection_and_succeed_when_the_broker_appears() {
 #[test]
 fn on_a_terminal_the_producer_reports_a_wrong_address_before_the_first_line() {
     let (_reserved, address) = unused();
-    let mut command = tool::on_a_terminal(&format!("console-producer --topic t --bootstrap-server {address}"));
-    let mut tool = Trying(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap());
-    let mut lines = BufReader::new(tool.0.stdout.take().unwrap())
-        .lines()
-        .map_while(Result::ok);
+    let terminal = Terminal::run(&format!("console-producer --topic t --bootstrap-server {address}"));
+    let mut lines = BufReader::new(terminal).lines().map_while(Result::ok);
     assert!(lines.any(|line| line.contains("connection refused")));
 }
 

@@ -2,11 +2,11 @@
 
 use crate::support::cluster::Cluster;
 use crate::support::log::batch;
+use crate::support::terminal::Terminal;
 use crate::support::{Broker, Start, TestFolder, tool};
 use ottla_base::record::build::BatchSpec;
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Read};
-use std::process::Stdio;
 
 /// Starts a broker with three records in the topic `t`, of which the group `g` has read one.
 fn broker(folder: &TestFolder) -> Broker {
@@ -134,7 +134,7 @@ fn a_reset_shows_progress_only_on_a_terminal() {
     let broker = broker(&folder);
     let reset = "consumer-groups --reset-offsets --group g --group h --topic t --to-latest --execute";
     let line = format!("{reset} --bootstrap-server 127.0.0.1:{}", broker.port);
-    let shown = tool::finish(tool::on_a_terminal(&line), "").output;
+    let shown = std::io::read_to_string(Terminal::run(&line)).unwrap();
     assert!(
         shown.contains("Group 2 of 2: committing 1 offsets\r\x1b[K\r\nGROUP"),
         "{shown:?}"
@@ -181,9 +181,8 @@ fn a_reassignment_shows_progress_on_a_terminal_and_can_be_awaited() {
             .contains("copied")
     );
 
-    let mut waiting = tool::on_a_terminal(&format!("{reassign} --verify --wait {server}"));
-    let mut waiting = waiting.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
-    let (mut terminal, mut shown) = (BufReader::new(waiting.stdout.take().unwrap()), Vec::new());
+    let waiting = Terminal::run(&format!("{reassign} --verify --wait {server}"));
+    let (mut terminal, mut shown) = (BufReader::new(waiting), Vec::new());
     terminal.read_until(b'%', &mut shown).unwrap();
     let first = String::from_utf8_lossy(&shown).into_owned();
     assert!(
@@ -196,7 +195,6 @@ fn a_reassignment_shows_progress_on_a_terminal_and_can_be_awaited() {
     );
     let mut rest = String::new();
     terminal.read_to_string(&mut rest).unwrap();
-    waiting.wait().unwrap();
     assert!(rest.contains("Reassignment of partition t-0 is completed."), "{rest:?}");
 }
 

@@ -7,13 +7,16 @@ pub mod log;
 pub mod provider;
 pub mod random;
 pub mod roles;
+pub mod terminal;
 pub mod tool;
 pub mod transactional;
 pub mod users;
 
 pub use ottla_base::system::TestFolder;
 
+use rustix::process::{Resource, Rlimit, setrlimit};
 use std::io::{BufRead, BufReader, Read};
+use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::thread::JoinHandle;
@@ -64,14 +67,32 @@ impl Start {
         Start { command }.piped()
     }
 
-    /// Limits the number of threads. The limit does not apply to root, so as root the broker runs as another user.
-    pub fn threads(self, most: usize) -> Start {
-        let mut command = Command::new("prlimit");
-        command.arg(format!("--nproc={most}"));
-        if rustix::process::geteuid().is_root() {
-            command.args(["setpriv", "--reuid=54321", "--regid=54321", "--clear-groups"]);
+    /// Limits the number of threads.
+    pub fn threads(self, max: u64) -> Start {
+        let mut start = self.unprivileged();
+        let (current, maximum) = (Some(max), Some(max));
+        let limit = move || Ok(setrlimit(Resource::Nproc, Rlimit { current, maximum })?);
+        // SAFETY: the closure makes one system call, and does not allocate.
+        unsafe { start.command.pre_exec(limit) };
+        start
+    }
+
+    /// Runs the broker as another user if the tests run as root, to whom limits and file permissions do not apply.
+    pub fn unprivileged(self) -> Start {
+        if !rustix::process::geteuid().is_root() {
+            return self;
         }
-        command.arg(self.command.get_program()).args(self.command.get_args());
+        // That user may have no access to the directories above the program, so the process enters its directory first.
+        let mut command = Command::new("./ottla");
+        let directory = Path::new(self.command.get_program()).parent().unwrap();
+        command.current_dir(directory).args(self.command.get_args());
+        // SAFETY: the closure makes one system call, and does not allocate.
+        unsafe {
+            command.pre_exec(|| match libc::setuid(54_321) {
+                0 => Ok(()),
+                _ => Err(std::io::Error::last_os_error()),
+            })
+        };
         Start { command }.piped()
     }
 

@@ -37,19 +37,6 @@ pub fn feed(port: u16, line: &str, input: &str) -> String {
     ran.output
 }
 
-/// A command that runs the tool on a terminal, and copies everything that the terminal shows to standard output.
-pub fn on_a_terminal(line: &str) -> Command {
-    let mut command = Command::new("python3");
-    // The alarm ends a tool that waits for input forever, so that its test fails and does not hang.
-    command.args([
-        "-c",
-        "import pty, signal, sys; signal.alarm(120); pty.spawn(sys.argv[1:])",
-        PROGRAM,
-    ]);
-    command.args(line.split_whitespace());
-    command
-}
-
 pub fn finish(mut command: Command, input: &str) -> Ran {
     command
         .stdin(Stdio::piped())

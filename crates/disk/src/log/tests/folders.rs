@@ -420,12 +420,11 @@ fn later_records_are_flushed_before_the_segments_of_deleted_ones_are_removed() {
 }
 
 #[test]
+#[ignore = "needs TMPDIR on ext4, XFS or F2FS: scripts/test --only disk"]
 fn a_kill_at_the_end_of_a_move_keeps_the_new_records_of_a_log_that_was_once_compacted() {
     let broker = Broker::start();
     // Without that, a kill cannot be told from a power failure.
-    if ottla_base::system::mount_id(&broker.path("one")).is_none() {
-        return;
-    }
+    assert!(ottla_base::system::mount_id(&broker.path("one")).is_some());
     broker.dirs.dirs().iter().for_each(|dir| dir.begin(Uuid::ONE).unwrap());
     broker.create(0);
     let before = broker.fill_with_gaps();
