@@ -2,7 +2,7 @@
 //! schedules. shuttle runs all tasks on one thread, and decides at each lock, each atomic and before each change of a
 //! file which task continues. A seed determines the schedule.
 //!
-//!     cargo test --features schedules --test schedules                             # the usual number of schedules
+//!     cargo test --features schedules --test schedules                             # the default number of schedules
 //!     cargo test --features schedules --test schedules -- --model commits --seed 7   # repeats one schedule
 //!     cargo test --features schedules --test schedules -- --minutes 60 --from 1000
 //!
@@ -22,6 +22,7 @@ mod writers;
 
 use crate::runs::Extent;
 use crate::scene::Scene;
+use clap::{Arg, ArgMatches, Command, arg, value_parser};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -30,105 +31,113 @@ pub struct Model {
     pub name: &'static str,
     pub run: fn(&Scene),
     /// Number of schedules in a normal run, chosen so that all models together take about a minute on one core.
-    pub usual: u64,
+    pub default_seeds: u64,
 }
 
 const MODELS: &[Model] = &[
     Model {
         name: "commits",
         run: commits::run,
-        usual: 1_000,
+        default_seeds: 1_000,
     },
     Model {
         name: "readers",
         run: readers::run,
-        usual: 400,
+        default_seeds: 400,
     },
     Model {
         name: "tail",
         run: readers::at_the_tail,
-        usual: 1_000,
+        default_seeds: 1_000,
     },
     Model {
         name: "start",
         run: readers::at_the_start,
-        usual: 1_000,
+        default_seeds: 1_000,
     },
     Model {
         name: "deposed",
         run: readers::at_a_deposed_leader,
-        usual: 1_000,
+        default_seeds: 1_000,
     },
     Model {
         name: "timestamps",
         run: readers::largest_timestamp,
-        usual: 1_000,
+        default_seeds: 1_000,
     },
     Model {
         name: "elections",
         run: elections::run,
-        usual: 1_000,
+        default_seeds: 1_000,
     },
     Model {
         name: "reassignments",
         run: elections::reassign,
-        usual: 500,
+        default_seeds: 500,
     },
     Model {
         name: "writers",
         run: writers::run,
-        usual: 2_000,
+        default_seeds: 2_000,
     },
     Model {
         name: "failed-flushes",
         run: writers::fail_a_flush,
-        usual: 300,
+        default_seeds: 300,
     },
     Model {
         name: "truncations",
         run: truncations::run,
-        usual: 500,
+        default_seeds: 500,
     },
     Model {
         name: "purges",
         run: truncations::end_a_purge,
-        usual: 200,
+        default_seeds: 200,
     },
     Model {
         name: "late-deletions",
         run: truncations::delete_late,
-        usual: 200,
+        default_seeds: 200,
     },
     Model {
         name: "namesakes",
         run: folders::create_again,
-        usual: 500,
+        default_seeds: 500,
     },
     Model {
         name: "failed-targets",
         run: folders::fail_a_target,
-        usual: 200,
+        default_seeds: 200,
     },
     Model {
         name: "probes",
         run: folders::probe_at_once,
-        usual: 100,
+        default_seeds: 100,
     },
     Model {
         name: "decisions",
         run: decisions::run,
-        usual: 500,
+        default_seeds: 500,
     },
 ];
 
+fn options() -> ArgMatches {
+    let number = |option: Arg| option.value_parser(value_parser!(u64));
+    let options = [
+        arg!(--model <NAME> "Runs only this model"),
+        number(arg!(--seed <SEED> "Repeats one schedule")),
+        number(arg!(--from <SEED> "First seed [default: 1]")),
+        number(arg!(--seeds <N> "Number of schedules for each model")),
+        number(arg!(--minutes <N> "Runs new schedules for this long")),
+    ];
+    Command::new("schedules").args(options).get_matches()
+}
+
 fn main() -> ExitCode {
-    let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let text = |name: &str| {
-        let at = arguments.iter().position(|argument| argument == name)?;
-        arguments.get(at + 1)
-    };
-    let number = |name: &str| text(name)?.parse::<u64>().ok();
-    let named = text("--model");
+    let options = options();
+    let number = |name: &str| options.get_one::<u64>(name).copied();
+    let named = options.get_one::<String>("model");
     let wanted = MODELS
         .iter()
         .filter(|model| named.is_none_or(|name| name == model.name));
@@ -137,14 +146,14 @@ fn main() -> ExitCode {
         println!("there is no such model");
         return ExitCode::FAILURE;
     }
-    let (from, extent) = match (number("--seed"), number("--minutes"), number("--seeds")) {
+    let (from, extent) = match (number("seed"), number("minutes"), number("seeds")) {
         (Some(seed), _, _) => (seed, Extent::Seeds(1)),
         (_, Some(minutes), _) => (
-            number("--from").unwrap_or(1),
+            number("from").unwrap_or(1),
             Extent::Time(Duration::from_secs(60 * minutes)),
         ),
-        (_, _, Some(seeds)) => (number("--from").unwrap_or(1), Extent::Seeds(seeds)),
-        _ => (number("--from").unwrap_or(1), Extent::Usual),
+        (_, _, Some(seeds)) => (number("from").unwrap_or(1), Extent::Seeds(seeds)),
+        _ => (number("from").unwrap_or(1), Extent::Default),
     };
     runs::run(&wanted, from, &extent)
 }

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 /// When to stop.
 pub enum Extent {
     /// The default number of schedules of each model.
-    Usual,
+    Default,
     /// This number of schedules for each model.
     Seeds(u64),
     /// Runs schedules until this time is over.
@@ -75,7 +75,7 @@ fn run_model(model: &Model, from: u64, extent: &Extent, models: usize) -> (u64, 
         while !stop.load(Ordering::Relaxed) {
             let seed = next.fetch_add(1, Ordering::Relaxed);
             let ends = match extent {
-                Extent::Usual => seed >= from + model.usual,
+                Extent::Default => seed >= from + model.default_seeds,
                 Extent::Seeds(count) => seed >= from + count,
                 Extent::Time(time) => began.elapsed() >= *time / models as u32,
             };

@@ -1,7 +1,7 @@
 //! Simulates whole clusters from a seed: up to five controllers, three brokers and their clients run on one thread, while hosts
 //! crash, lose power, pause and lose their connections.
 //!
-//!     cargo test --features simulation --test simulation                     # the usual number of seeds
+//!     cargo test --features simulation --test simulation                     # the default number of seeds
 //!     cargo test --features simulation --test simulation -- --seed 7         # one seed, with all its events
 //!     cargo test --features simulation --test simulation -- --from 1000 --seeds 5000
 //!     cargo test --features simulation --test simulation -- --quorum         # longer seeds, with faults of controllers
@@ -43,45 +43,59 @@ mod writers;
 
 use crate::run::Focus;
 use crate::seeds::Extent;
+use clap::{Arg, ArgMatches, Command, arg, value_parser};
 use std::process::ExitCode;
 use std::time::Duration;
 
+fn options() -> ArgMatches {
+    let number = |option: Arg| option.value_parser(value_parser!(u64));
+    let options = [
+        number(arg!(--seed <SEED> "Runs one seed, and prints all its events")),
+        number(arg!(--from <SEED> "First seed [default: 1]")),
+        number(arg!(--seeds <N> "Number of seeds [default: 200, or 1 for each scenario]")),
+        number(arg!(--minutes <N> "Runs new seeds for this long")),
+        arg!(--scenario <NAME> "Runs one scripted scenario"),
+        arg!(--scenarios "Runs all scripted scenarios"),
+        arg!(--quorum "Longer seeds, with faults of controllers"),
+        arg!(--flips "Flips bits in the files of one broker").conflicts_with("quorum"),
+        arg!(--"break-rules" "Disables one safety rule after the other, and expects a failure"),
+        arg!(--quiet "Prints no events"),
+    ];
+    Command::new("simulation").args(options).get_matches()
+}
+
 fn main() -> ExitCode {
-    let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let value = |name: &str| {
-        let at = arguments.iter().position(|argument| argument == name)?;
-        arguments.get(at + 1)?.parse::<u64>().ok()
-    };
-    let has = |name: &str| arguments.iter().any(|argument| argument == name);
-    let focus = if has("--quorum") {
+    let options = options();
+    let value = |name: &str| options.get_one::<u64>(name).copied();
+    let has = |name: &str| options.get_flag(name);
+    let focus = if has("quorum") {
         Focus::Quorum
-    } else if has("--flips") {
+    } else if has("flips") {
         Focus::Flips
     } else {
         Focus::Partitions
     };
     focus.choose();
-    let scenario = arguments.iter().position(|argument| argument == "--scenario");
-    if let Some(name) = scenario.and_then(|at| arguments.get(at + 1)) {
+    if let Some(name) = options.get_one::<String>("scenario") {
         let Some(scenario) = scenarios::named(name) else {
             println!("there is no scenario {name}");
             return ExitCode::FAILURE;
         };
-        return run::run(value("--seed").unwrap_or(1), !has("--quiet"), Some(scenario));
+        return run::run(value("seed").unwrap_or(1), !has("quiet"), Some(scenario));
     }
-    let from = value("--from").unwrap_or(1);
-    if has("--scenarios") {
-        return seeds::run_scenarios(from..from + value("--seeds").unwrap_or(1));
+    let from = value("from").unwrap_or(1);
+    if has("scenarios") {
+        return seeds::run_scenarios(from..from + value("seeds").unwrap_or(1));
     }
-    if let Some(seed) = value("--seed") {
-        return run::run(seed, !has("--quiet"), None);
+    if let Some(seed) = value("seed") {
+        return run::run(seed, !has("quiet"), None);
     }
-    if has("--break-rules") {
+    if has("break-rules") {
         return seeds::break_rules(from);
     }
-    let extent = match value("--minutes") {
+    let extent = match value("minutes") {
         Some(minutes) => Extent::Time(Duration::from_secs(60 * minutes)),
-        None => Extent::Seeds(value("--seeds").unwrap_or(200)),
+        None => Extent::Seeds(value("seeds").unwrap_or(200)),
     };
     seeds::run(from, &extent)
 }
