@@ -158,10 +158,15 @@ fn listen_on(port: u16, given: &mut Properties) -> Result<(), String> {
 /// including the one for the metadata log.
 fn in_memory(given: &mut Properties) -> Result<Scratch, String> {
     let scratch = Scratch::make().map_err(|error| format!("--memory: {error}"))?;
-    if scratch.room() < LITTLE {
-        let (place, room) = (scratch.path().display(), scratch.room() >> 20);
+    let place = scratch.path().display();
+    if !scratch.is_in_memory {
         system::complain(format!(
-            "ottla: warning: only {room} MiB fit into {place}; in a container --shm-size or --tmpfs /tmp gives more"
+            "ottla: no memory file system is available, so the data is in {place} until the broker stops"
+        ));
+    } else if scratch.free_bytes() < LITTLE {
+        let free = scratch.free_bytes() >> 20;
+        system::complain(format!(
+            "ottla: warning: only {free} MiB fit into {place}; in a container --shm-size or --tmpfs /tmp gives more"
         ));
     }
     given.retain(|name, _| !matches!(name.as_str(), "log.dir" | "metadata.log.dir"));

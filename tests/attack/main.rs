@@ -1,7 +1,9 @@
 //! Attacks by an outsider on a real process: raw bytes, hostile and repetitive requests, and a failing disk or clock.
 //! During each attack other clients must be served, and no acknowledged record may be lost.
 //!
-//! `scripts/attack` runs them; `OTTLA_ATTACK=long` makes each attack last longer.
+//! `scripts/attack` runs them; `OTTLA_ATTACK=long` makes each attack last longer. They need Linux, because they
+//! inject faults with `LD_PRELOAD` and measure the broker in `/proc`.
+#![cfg(target_os = "linux")]
 
 mod advisories;
 mod answers;

@@ -27,6 +27,7 @@ fn is_in_memory(path: &Path) -> bool {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn an_in_memory_broker_uses_no_disk_and_deletes_its_data_when_it_stops() {
     let broker = start();
     let place = folder(&broker);
@@ -37,6 +38,7 @@ fn an_in_memory_broker_uses_no_disk_and_deletes_its_data_when_it_stops() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn a_new_in_memory_broker_deletes_the_data_of_a_killed_one() {
     let broker = start();
     let place = folder(&broker);
@@ -48,6 +50,7 @@ fn a_new_in_memory_broker_deletes_the_data_of_a_killed_one() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn a_deleted_topic_gives_its_memory_back_at_once() {
     let broker = start();
     let place = folder(&broker);

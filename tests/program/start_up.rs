@@ -313,6 +313,7 @@ fn config_providers_read_files_folders_and_the_environment() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs a limit on threads")]
 fn a_node_that_cannot_start_enough_threads_exits_with_an_error() {
     let folder = TestFolder::make();
     for most in 1..=6 {

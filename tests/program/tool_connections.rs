@@ -59,6 +59,7 @@ fn unused() -> (TcpListener, String) {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs the address 127.0.0.77")]
 fn tools_report_a_refused_connection_and_succeed_when_the_broker_appears() {
     let (folder, (_reserved, address)) = (TestFolder::make(), unused());
     let lines = [
@@ -78,6 +79,7 @@ fn tools_report_a_refused_connection_and_succeed_when_the_broker_appears() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs the address 127.0.0.77")]
 fn on_a_terminal_the_producer_reports_a_wrong_address_before_the_first_line() {
     let (_reserved, address) = unused();
     let terminal = Terminal::run(&format!("console-producer --topic t --bootstrap-server {address}"));
@@ -136,6 +138,7 @@ fn a_tool_reports_a_silent_server_and_a_web_server() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs the address 127.0.0.77")]
 fn a_tool_reports_an_advertised_address_that_it_cannot_reach() {
     let (folder, (_reserved, address)) = (TestFolder::make(), unused());
     let start = Start::on(folder.path()).set("advertised.listeners", &format!("PLAINTEXT://{address}"));

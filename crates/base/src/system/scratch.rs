@@ -1,4 +1,5 @@
-//! A temporary directory in memory. It uses the memory file system (tmpfs) with the most free space.
+//! A temporary directory in memory. It uses the memory file system (tmpfs) with the most free space. Without
+//! one, as on macOS, it uses the directory for temporary files.
 
 use crate::system;
 use rustix::fs::{FlockOperation, Mode, OFlags, flock, open, statvfs};
@@ -17,31 +18,31 @@ const ATTEMPTS: usize = 100;
 /// removes it.
 pub struct Scratch {
     path: PathBuf,
+    /// False if the directory may be on a disk.
+    pub is_in_memory: bool,
     /// The open directory. Its lock shows other processes that the directory is in use.
     _lock: File,
 }
 
 impl Scratch {
-    /// Creates the directory, and removes those that killed processes have left. Fails if no tmpfs is usable.
+    /// Creates the directory, and removes those that killed processes have left.
     pub fn make() -> io::Result<Scratch> {
-        let mounts = fs::read_to_string("/proc/self/mounts").unwrap_or_default();
-        let mut places: Vec<&str> = PLACES
-            .into_iter()
-            .filter(|place| is_in_memory(&mounts, place))
-            .collect();
-        places.sort_by_key(|place| std::cmp::Reverse(room(place)));
-        let mut refused = io::Error::new(
-            io::ErrorKind::NotFound,
-            "no file system in memory is mounted at /dev/shm",
-        );
-        for place in places {
-            sweep(Path::new(place));
-            match Scratch::make_in(Path::new(place)) {
-                Ok(scratch) => return Ok(scratch),
-                Err(error) => refused = error,
+        Scratch::with_mounts(&fs::read_to_string("/proc/self/mounts").unwrap_or_default())
+    }
+
+    fn with_mounts(mounts: &str) -> io::Result<Scratch> {
+        let mut places = Vec::from_iter(PLACES.into_iter().filter(|place| is_in_memory(mounts, place)));
+        places.sort_by_key(|place| std::cmp::Reverse(free_bytes(place)));
+        for place in places.into_iter().map(Path::new) {
+            sweep(place);
+            if let Ok(mut scratch) = Scratch::make_in(place) {
+                scratch.is_in_memory = true;
+                return Ok(scratch);
             }
         }
-        Err(refused)
+        let place = std::env::temp_dir();
+        sweep(&place);
+        Scratch::make_in(&place)
     }
 
     /// Between creating and locking the directory, another process may sweep it away. Then another name is tried.
@@ -54,7 +55,13 @@ impl Scratch {
             // Other users of this machine must not see the data.
             DirBuilder::new().mode(0o700).create(&path)?;
             match take(&path) {
-                Ok(lock) => return Ok(Scratch { path, _lock: lock }),
+                Ok(lock) => {
+                    return Ok(Scratch {
+                        path,
+                        is_in_memory: false,
+                        _lock: lock,
+                    });
+                }
                 Err(error) => swept = error,
             }
         }
@@ -66,8 +73,8 @@ impl Scratch {
     }
 
     /// Free space in bytes.
-    pub fn room(&self) -> u64 {
-        room(&self.path)
+    pub fn free_bytes(&self) -> u64 {
+        free_bytes(&self.path)
     }
 }
 
@@ -83,7 +90,7 @@ fn is_in_memory(mounts: &str, place: &str) -> bool {
     found.any(|mut mount| mount.next() == Some(place) && mount.next() == Some("tmpfs"))
 }
 
-fn room(place: impl AsRef<Path>) -> u64 {
+fn free_bytes(place: impl AsRef<Path>) -> u64 {
     statvfs(place.as_ref()).map_or(0, |space| space.f_bavail.saturating_mul(space.f_frsize))
 }
 
@@ -117,6 +124,15 @@ mod tests {
     use super::*;
 
     #[test]
+    fn without_a_memory_file_system_the_directory_for_temporary_files_is_used() {
+        let scratch = Scratch::with_mounts("").unwrap();
+        let path = scratch.path().to_owned();
+        assert!(!scratch.is_in_memory && path.is_dir() && path.starts_with(std::env::temp_dir()));
+        drop(scratch);
+        assert!(!path.exists());
+    }
+
+    #[test]
     fn only_unused_temporary_folders_are_removed() {
         let place = std::env::temp_dir().join(format!("scratch-{}", std::process::id()));
         fs::create_dir_all(place.join("kept")).unwrap();
@@ -125,6 +141,7 @@ mod tests {
         assert_eq!(mode & 0o777, 0o700);
         fs::create_dir_all(place.join("ottla-memory-left/data")).unwrap();
         std::os::unix::fs::symlink(place.join("kept"), place.join("ottla-memory-link")).unwrap();
+        #[cfg(target_os = "linux")]
         rustix::fs::mkfifoat(rustix::fs::CWD, place.join("ottla-memory-pipe"), Mode::RWXU).unwrap();
         sweep(&place);
         assert!(scratch.path().exists() && place.join("kept").exists());

@@ -7,12 +7,13 @@ use std::path::Path;
 
 /// Raises the limit of open files as far as possible without privileges, and returns it.
 pub fn raise_open_files() -> u64 {
-    use rustix::process::Resource;
-    let mut limit = rustix::process::getrlimit(Resource::Nofile);
-    let soft = limit.current;
-    limit.current = limit.maximum;
-    let raised = rustix::process::setrlimit(Resource::Nofile, limit).is_ok();
-    let allowed = if raised { limit.maximum } else { soft };
+    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+    /// macOS reports no hard limit, but may refuse more than its `OPEN_MAX`.
+    const OPEN_MAX: u64 = 10_240;
+    let Rlimit { current: soft, maximum } = getrlimit(Resource::Nofile);
+    let current = maximum.or(soft.map(|soft| soft.max(OPEN_MAX)));
+    let raised = setrlimit(Resource::Nofile, Rlimit { current, maximum }).is_ok();
+    let allowed = if raised { current } else { soft };
     allowed.unwrap_or(u64::MAX)
 }
 
@@ -85,7 +86,13 @@ pub(crate) fn lock_file(path: &Path) -> io::Result<Option<File>> {
         Err(std::fs::TryLockError::WouldBlock) => return Ok(None),
         Err(std::fs::TryLockError::Error(error)) => return Err(error),
     }
-    match rustix::fs::fcntl_lock(&file, rustix::fs::FlockOperation::NonBlockingLockExclusive) {
+    // Only Linux keeps the two kinds apart. On macOS the first lock excludes Java, and would exclude the second one, too.
+    let locked = if cfg!(target_os = "linux") {
+        rustix::fs::fcntl_lock(&file, rustix::fs::FlockOperation::NonBlockingLockExclusive)
+    } else {
+        Ok(())
+    };
+    match locked {
         // A process that was ending may have removed the file since it was opened.
         Ok(()) if file.metadata()?.nlink() == 0 => Ok(None),
         Ok(()) => Ok(Some(file)),
