@@ -24,6 +24,9 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 /// Values saved by `save`. Later scripts can use them, too.
 pub type Saved = HashMap<String, Value>;
 
+/// Gets the API key, the version and the body of each response.
+pub type OnResponse<'a> = &'a mut dyn FnMut(i16, i16, &[u8]);
+
 struct Runner<'a> {
     declarations: &'a Declarations,
     address: &'a str,
@@ -31,6 +34,7 @@ struct Runner<'a> {
     /// Users that send each request, with their connections. Empty if requests are sent without a login.
     users: Vec<(String, Connection)>,
     saved: &'a mut Saved,
+    on_response: OnResponse<'a>,
     latest: Option<(String, i16, String)>,
     answer: Value,
     exchanges: usize,
@@ -40,7 +44,13 @@ struct Runner<'a> {
 }
 
 /// Runs a script. Returns the normalized transcript and the number of exchanges.
-pub fn run(declarations: &Declarations, address: &str, script: &str, saved: &mut Saved) -> (String, usize) {
+pub fn run(
+    declarations: &Declarations,
+    address: &str,
+    script: &str,
+    saved: &mut Saved,
+    on_response: OnResponse<'_>,
+) -> (String, usize) {
     let connection = Connection::open(address).unwrap();
     let mut runner = Runner {
         declarations,
@@ -48,6 +58,7 @@ pub fn run(declarations: &Declarations, address: &str, script: &str, saved: &mut
         connection,
         users: Vec::new(),
         saved,
+        on_response,
         latest: None,
         answer: Value::Null,
         exchanges: 0,
@@ -176,6 +187,7 @@ impl Runner<'_> {
                     version
                 };
                 let response = self.declarations.get(&format!("{name}Response"));
+                (self.on_response)(request.key, answered_in, &body);
                 let decoded = codec::decode(response, answered_in, &body);
                 let mut answer = decoded.unwrap_or_else(|error| Value::String(format!("cannot be decoded: {error}")));
                 without_additions(&name, version, &mut answer);
