@@ -1,4 +1,4 @@
-//! Checks which module may import which others. `ARCHITECTURE.md` has the same table for readers.
+//! Checks which module may import which others. `docs/internals/modules.md` has the same table for readers.
 //!
 //! Cargo separates the crates. This test does the same for the top-level modules of all crates: it reads
 //! paths like `crate::…` and `ottla_disk::…`. A new import between modules needs a line in this file, and a

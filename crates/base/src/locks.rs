@@ -2,7 +2,7 @@
 //!
 //! In tests and debug builds they check the order in which they are taken. A thread that could cause a deadlock
 //! panics at once, even if no other thread was waiting. In release builds they are the locks of the standard library.
-//! `ARCHITECTURE.md` describes the order.
+//! `docs/internals/concurrency.md` describes the order.
 //!
 //! With the feature `schedules`, a test decides at each lock which task continues (`system/scheduled.rs`).
 
