@@ -41,7 +41,7 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
             id.parse()
                 .map_err(|_| ToolExit::failed(format!("For input string: \"{id}\"")))
         })
-        .collect_btree();
+        .collect();
     let asked = asked?;
     let missing: BTreeSet<NodeId> = asked.difference(&known).copied().collect_btree();
     if !missing.is_empty() {

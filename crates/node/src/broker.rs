@@ -52,6 +52,7 @@ use ottla_base::config::{BrokerConfig, LiveConfig};
 use ottla_base::critical_task;
 use ottla_base::protocol::features::Features;
 use ottla_base::system;
+use ottla_base::system::JoinHandle;
 use ottla_base::system::{Instant, Tasks};
 use ottla_base::tls::Security;
 use ottla_base::types::Uuid;
@@ -67,7 +68,6 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 use tokio::sync::{Notify, oneshot, watch};
-use tokio::task::JoinHandle;
 use tokio::time::timeout_at;
 use tracing::{error, warn};
 

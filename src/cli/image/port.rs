@@ -13,6 +13,7 @@ use bytes::BytesMut;
 use ottla_base::config::Properties;
 use ottla_base::config::tls::client_security;
 use ottla_base::system;
+use ottla_base::system::JoinHandle;
 use ottla_base::system::{SocketOptions, TcpListener, TcpStream};
 use ottla_base::tls::{Security, Stream};
 use std::collections::VecDeque;
@@ -22,7 +23,6 @@ use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode, Stdio};
 use std::time::Duration;
 use std::{fs, io};
-use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 /// Time limit for each connection.

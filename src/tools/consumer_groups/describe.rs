@@ -129,7 +129,7 @@ async fn ends(
     let ends = found
         .into_iter()
         .map(|(partition, end)| Ok((partition, end.map_err(wrapped)?)));
-    ends.collect_btree()
+    ends.collect()
 }
 
 fn or_missing(value: Option<impl Display>) -> String {

@@ -225,5 +225,5 @@ async fn look_up(
     let found = client.offsets(&wanted).await.map_err(thrown)?.into_iter();
     found
         .map(|(partition, offset)| Ok((partition, offset.map_err(thrown)?)))
-        .collect_btree()
+        .collect()
 }

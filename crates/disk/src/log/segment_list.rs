@@ -52,7 +52,7 @@ pub(super) fn read(folder: &Folder) -> io::Result<Option<SegmentList>> {
             .strip_suffix(END)?
             .lines()
             .map(entry)
-            .collect_btree()
+            .collect()
     };
     Ok(read_if_small(&folder.named(SEGMENTS), MAX_BYTES)?.and_then(decode))
 }

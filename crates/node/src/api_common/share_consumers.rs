@@ -5,7 +5,6 @@ use crate::services::Metadata;
 use crate::session::context::Context;
 use crate::share_fetch::{MemberKey, PendingWrites, SharePartitionManager, TopicPartition};
 use compact_str::CompactString;
-use ottla_base::collections::CollectBTree;
 use ottla_base::types::{ErrorCode, LeaderEpoch, NodeId, Uuid};
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::metadata::Image;
@@ -47,7 +46,7 @@ macro_rules! acknowledgements {
                 let parsed = ottla_decisions::share::Acknowledgement::parse(batches, $request.is_renew_ack);
                 ((topic.topic_id, partition.partition_index), parsed)
             });
-            Ok(all.collect_btree::<Acknowledgements>())
+            Ok(all.collect::<Acknowledgements>())
         }
     }};
 }

@@ -8,6 +8,7 @@ use crate::quorum::controller_channel::ControllerChannel;
 use crate::quorum::observer::Published;
 use ottla_base::critical_task;
 use ottla_base::system::Instant;
+use ottla_base::system::JoinHandle;
 use ottla_base::types::{ErrorCode, Uuid};
 use ottla_decisions::metadata::Image;
 use ottla_messages::broker_heartbeat_request::BrokerHeartbeatRequest;
@@ -18,7 +19,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout_at};
 use tracing::warn;
 

@@ -18,12 +18,12 @@ use ottla_base::clock::milliseconds;
 use ottla_base::config::BrokerConfig;
 use ottla_base::critical_task;
 use ottla_base::system;
+use ottla_base::system::JoinHandle;
 use ottla_base::system::{Container, Turns};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
-use tokio::task::JoinHandle;
 use tracing::{error, info};
 
 /// The task that runs the listeners.

@@ -12,13 +12,13 @@ use crate::quorum::observer::{Observer, Published};
 use crate::services::Services;
 use ottla_base::critical_task;
 use ottla_base::system;
+use ottla_base::system::JoinHandle;
 use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::Offset;
 use ottla_decisions::metadata::Image;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{oneshot, watch};
-use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tracing::warn;
 

@@ -11,13 +11,13 @@ use ottla_base::config::broker::{HTTP_CLIENT_LISTENER, HTTP_LISTENER, HTTP_WRITE
 use ottla_base::config::listener::{Endpoint, SecurityProtocol};
 use ottla_base::config::voters::Address;
 use ottla_base::system;
+use ottla_base::system::JoinHandle;
 use ottla_base::system::TcpListener;
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
 use tracing::error;
 
 /// The socket of the HTTP listener, while it only answers that the node is starting.

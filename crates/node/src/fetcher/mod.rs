@@ -19,6 +19,7 @@ use ottla_base::config::BrokerConfig;
 use ottla_base::critical_task;
 use ottla_base::locks::Mutex;
 use ottla_base::system;
+use ottla_base::system::JoinHandle;
 use ottla_base::types::NodeId;
 use ottla_decisions::metadata::{Changes, Image};
 use std::collections::HashMap;
@@ -26,7 +27,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
-use tokio::task::JoinHandle;
 use tracing::error;
 
 /// Pause before a fetcher that has panicked starts again.
