@@ -61,6 +61,25 @@ jobs:
       - uses: actions/upload-artifact@v5
         with: { name: packages, path: target/packages, if-no-files-found: error }
 
+  macos:
+    needs: version
+    runs-on: macos-15
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v5
+        with: { persist-credentials: false }
+      - run: scripts/release-macos
+      - name: Unpack the archive, and write and read a record
+        run: |
+          tar -xzf target/packages/*-macos.tar.gz -C "$RUNNER_TEMP" --strip-components 1
+          cd "$RUNNER_TEMP"
+          ./ottla --memory &
+          echo first | ./kafka-console-producer.sh --bootstrap-server localhost:9092 --topic orders
+          ./kafka-console-consumer.sh --bootstrap-server localhost:9092 --topic orders --from-beginning --max-messages 1 --timeout-ms 30000 | grep -x first
+          kill $!
+      - uses: actions/upload-artifact@v5
+        with: { name: macos, path: target/packages, if-no-files-found: error }
+
   action:
     needs: packages
     strategy:
@@ -112,7 +131,7 @@ jobs:
 
   publish-images:
     if: github.event_name == 'push'
-    needs: [version, test, action, images]
+    needs: [version, test, action, images, macos]
     runs-on: ubuntu-24.04
     permissions: { contents: read, packages: write, id-token: write, attestations: write }
     strategy:
@@ -158,6 +177,9 @@ jobs:
       - uses: actions/checkout@v5
       - uses: actions/download-artifact@v6
         with: { name: packages, path: target/packages }
+      - uses: actions/download-artifact@v6
+        with: { name: macos, path: target/packages }
+      - run: cd target/packages && sha256sum ottla-*-macos.tar.gz >>SHA256SUMS
       - uses: actions/attest-build-provenance@v3
         with: { subject-path: target/packages/* }
       - env:
