@@ -5,6 +5,8 @@ on:
     branches: [main]
   pull_request:
   workflow_call:
+    inputs:
+      all: { description: Runs all parts at full length, type: boolean, default: false }
 
 permissions:
   contents: read
@@ -19,7 +21,7 @@ jobs:
 
   test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: ${{ inputs.all && 360 || 90 }}
     steps:
       - uses: actions/checkout@v5
         with: { persist-credentials: false }
@@ -33,7 +35,18 @@ jobs:
         with: { python-version: "3.11" }
       # A newer compiler may have lints that would fail a release which has passed everywhere else.
       - run: rustup toolchain install 1.95.0 --profile minimal --component clippy,rustfmt && rustup default 1.95.0
+      - uses: taiki-e/install-action@v2
+        with: { tool: cargo-deny }
       - name: Free disk space for the builds
         run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet /usr/local/.ghcup
       # The tests install Debian packages and create network namespaces, so they run as root.
-      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" scripts/test
+      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" scripts/test ${{ inputs.all && '--all' || '' }}
+
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v5
+        with: { persist-credentials: false }
+      - run: rustup toolchain install 1.95.0 --profile minimal && rustup default 1.95.0
+      - run: ulimit -n 10240 && cargo test --locked --no-fail-fast

@@ -1,9 +1,10 @@
 # Sourced by scripts/test: runs its parts in parallel, because most of them wait more than they compute.
 #
-#   part NAME COMMAND...    starts a part as soon as there is room
-#   all_parts_end           waits for all parts that have started
-#   try_failed_again        repeats each failed part once, alone; if it passes then, it is reported as unsteady
-#   count_line              prints the failures and the sum of all test counts; fails if a part has failed
+#   start_part NAME COMMAND...   starts a part as soon as few enough others run
+#   skip_part NAME REASON        reports a part as skipped, now and in the summary
+#   wait_for_all_parts           waits for all parts that have started
+#   retry_failed_parts           repeats each failed part once, alone; if it passes then, it is reported as flaky
+#   print_summary                prints the failures and the sum of all test counts; fails if a part has failed
 #
 # The output of a part is printed when it ends. Interrupting the script (Ctrl-C) also ends its parts, each of which is a process group.
 # shellcheck shell=bash
@@ -11,22 +12,27 @@ set -m
 
 # With more parallel parts, broker and client sessions expire because the machine is too slow.
 at_once=$(($(nproc) + 1))
-said=$(mktemp -d)
+outputs=$(mktemp -d)
 # Temporary files of all parts are deleted with this folder.
-export TMPDIR=$said/folders
+export TMPDIR=$outputs/folders
 mkdir "$TMPDIR"
-number=0
-declare -A names=() logs=() failed=() commands=() unsteady=()
+number=0 skipped=()
+declare -A names=() logs=() failed=() commands=() flaky=()
 
-part() {
-  while ((${#names[@]} >= at_once)); do a_part_ends; done
-  local log=$said/$((++number)).log TIMEFORMAT='(%0lR, processors were busy for %U s + %S s)'
+skip_part() {
+  skipped+=("SKIPPED: $1 $2")
+  echo "${skipped[-1]}"
+}
+
+start_part() {
+  while ((${#names[@]} >= at_once)); do wait_for_one_part; done
+  local log=$outputs/$((++number)).log TIMEFORMAT='(%0lR, processors were busy for %U s + %S s)'
   { time "${@:2}"; } >"$log" 2>&1 </dev/null &
   names[$!]=$1 logs[$!]=$log
   commands[$1]=$(printf '%q ' "${@:2}")
 }
 
-a_part_ends() {
+wait_for_one_part() {
   local pid status=0
   wait -n -p pid "${!names[@]}" || status=$?
   printf '\n== %s (ended after %d min)\n' "${names[$pid]}" $((SECONDS / 60))
@@ -38,11 +44,11 @@ a_part_ends() {
   unset "names[$pid]" "logs[$pid]"
 }
 
-all_parts_end() {
-  while ((${#names[@]} > 0)); do a_part_ends; done
+wait_for_all_parts() {
+  while ((${#names[@]} > 0)); do wait_for_one_part; done
 }
 
-try_failed_again() {
+retry_failed_parts() {
   local name first
   local -A before=()
   for name in "${!failed[@]}"; do before[$name]=${failed[$name]}; done
@@ -52,29 +58,34 @@ try_failed_again() {
     mv "${before[$name]}" "$first"
     unset 'failed[$name]'
     printf '\n== once more, alone: %s\n' "$name"
-    eval "part \"\$name\" ${commands[$name]}"
-    all_parts_end
+    eval "start_part \"\$name\" ${commands[$name]}"
+    wait_for_all_parts
     [[ -z ${failed[$name]:-} ]] || continue
-    unsteady[$name]=$first
-    printf '\nunsteady: %s\nIts first run:\n' "$name"
+    flaky[$name]=$first
+    printf '\nflaky: %s\nIts first run:\n' "$name"
     cat "$first"
   done
 }
 
-count_line() {
+print_summary() {
   local name
-  for name in "${!unsteady[@]}"; do
-    printf '\nunsteady: %s\n' "$name"
-    reasons "${unsteady[$name]}"
+  for name in "${!flaky[@]}"; do
+    printf '\nflaky: %s\n' "$name"
+    reasons "${flaky[$name]}"
   done
   for name in "${!failed[@]}"; do
     printf '\nFAILED: %s\n' "$name"
     reasons "${failed[$name]}"
   done
+  ((${#skipped[@]} == 0)) || printf '%s\n' '' "${skipped[@]}"
   # Cargo separates the counts by semicolons, other parts by commas. A failed part may have printed no counts.
-  grep -hE '^([0-9]+ passed|test result:)' "$said"/*.log | grep -oE '[0-9]+ (passed|failed|skipped|ignored)' | awk -v parts=${#failed[@]} '
-    { count[$2] += $1 }
-    END { printf "\n%d passed, %d failed, %d skipped\n", count["passed"], count["failed"] ? count["failed"] : parts, count["skipped"] + count["ignored"] }'
+  { grep -shE '^([0-9]+ passed|test result:)' "$outputs"/*.log | grep -oE '[0-9]+ (passed|failed|skipped|ignored)' || true; } |
+    awk -v failed=${#failed[@]} -v skipped=${#skipped[@]} '
+      { count[$2] += $1 }
+      END {
+        if (count["failed"]) failed = count["failed"]
+        printf "\n%d passed, %d failed, %d skipped\n", count["passed"], failed, skipped + count["skipped"] + count["ignored"]
+      }'
   ((${#failed[@]} == 0))
 }
 
@@ -93,7 +104,7 @@ end_parts() {
   for pid in "${!names[@]}"; do kill -KILL -- "-$pid" || true; done
   # Apache Kafka's brokers run in their own process groups.
   find "$TMPDIR" -path '*/node-*/pid' | while read -r file; do kill -KILL "$(cat "$file")" || true; done
-  rm -rf --one-file-system "$said"
+  rm -rf --one-file-system "$outputs"
 } 2>/dev/null
 trap end_parts EXIT
 trap 'exit 130' INT TERM
