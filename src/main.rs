@@ -33,7 +33,7 @@ fn main() -> ExitCode {
             for (logger, level) in &image_logging.levels {
                 logging.set(logger, level);
             }
-            broker::run(config, logging, image_logging.startup_lines)
+            broker::run(config, logging, image_logging.startup_lines).map_err(|error| error.to_string())
         }
         cli::Action::Cluster(wishes) => local_cluster::run(wishes),
         cli::Action::Done(code) => return code,

@@ -30,6 +30,7 @@ const OPEN: &[&str] = &[
     "oauth",
     "kerberos",
     "http_client",
+    "http_server",
 ];
 
 const ALLOWED: &[(&str, &[&str])] = &[

@@ -4,7 +4,6 @@ use bytes::Bytes;
 use ottla_base::config::{BrokerConfig, properties};
 use ottla_base::record::compress::Compression;
 use ottla_base::record::{BatchBuilder, BatchSpec, Codec, batches};
-use ottla_base::system::TestFolder;
 use ottla_base::types::Uuid;
 use ottla_decisions::metadata::MetadataRecord;
 use ottla_decisions::raft::quorum_state::QuorumState;
@@ -14,19 +13,20 @@ use ottla_disk::storage::{checkpoint, epoch_checkpoint, meta_properties, partiti
 use std::fs;
 use std::path::Path;
 use std::sync::Arc;
+use tempfile::TempDir;
 
 const NOW: i64 = 1_700_000_000_000;
 const BATCHES: i64 = 12;
 const TOPIC_ID: Uuid = Uuid([7; 16]);
 
 thread_local! {
-    static SCRATCH: TestFolder = TestFolder::make();
-    static TEMPLATE: Vec<(String, Vec<u8>)> = SCRATCH.with(|scratch| template(&scratch.join("template")));
+    static SCRATCH: TempDir = TempDir::new().expect("a folder");
+    static TEMPLATE: Vec<(String, Vec<u8>)> = SCRATCH.with(|scratch| template(&scratch.path().join("template")));
 }
 
 fn with_file(name: &str, data: &[u8], look: impl FnOnce(&Path)) {
     SCRATCH.with(|scratch| {
-        let path = scratch.join(name);
+        let path = scratch.path().join(name);
         fs::write(&path, data).expect("a file");
         look(&path);
     });
@@ -108,7 +108,7 @@ pub fn partition(data: &[u8]) {
     };
     let clean = how & 1 == 1;
     SCRATCH.with(|scratch| {
-        let folder = scratch.join("t-0");
+        let folder = scratch.path().join("t-0");
         let _ = fs::remove_dir_all(&folder);
         fs::create_dir(&folder).expect("a folder");
         let damaged = TEMPLATE.with(|files| {

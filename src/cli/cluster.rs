@@ -10,11 +10,12 @@ use std::path::PathBuf;
 /// Name of the subcommand. Kafka's tool `kafka-cluster` has the same name; `cli::tool` tells the two apart.
 pub const NAME: &str = "cluster";
 
-const ABOUT: &str = "Starts several brokers on this machine, to try what happens when one of them fails";
-const MORE: &str = "Starts a controller and some brokers on this machine, to try what happens when one of them fails.
+const ABOUT: &str = "Run a local multi-broker cluster, to test what happens when a node fails";
+const MORE: &str = "Run a local multi-broker cluster, to test what happens when a node fails.
 
-Each is a process of its own. While they run, standard input takes commands, a line each: kill, restart, pause, resume, isolate and heal
-with a node's number, status, help, quit. Topics get three replicas, of which two must be in sync.
+Each node is a separate process. Topics get replication factor 3 and min.insync.replicas=2.
+Standard input takes one command per line: kill, restart, pause, resume, isolate or heal with a
+node id, and status, help or quit.
 
 With one of its commands, as in `ottla cluster cluster-id`, this is Kafka's kafka-cluster.";
 
@@ -28,32 +29,32 @@ pub fn command() -> Command {
         .arg(
             number("brokers", "3")
                 .value_parser(clap::value_parser!(u16).range(1..=i64::from(MAX_BROKERS)))
-                .help("How many brokers"),
+                .help("Number of brokers"),
         )
         .arg(
             number("controllers", "1")
                 .value_parser(clap::value_parser!(u16).range(1..=i64::from(MAX_CONTROLLERS)))
-                .help("How many controllers. Their numbers begin with 100. Of three, one may fail"),
+                .help("Number of controllers, with node ids from 100. Three tolerate one failure"),
         )
         .arg(
             number("port", "9092")
                 .value_parser(clap::value_parser!(u16).range(..=i64::from(u16::MAX - MAX_BROKERS)))
-                .help("Of the first broker; the next ones follow. With 0 the system chooses"),
+                .help("Port of the first broker; the others use the next ports. 0 picks free ports"),
         )
         .arg(
             Arg::new("dir")
                 .long("dir")
-                .value_name("FOLDER")
+                .value_name("DIR")
                 .default_value("./ottla-cluster")
                 .value_parser(clap::value_parser!(PathBuf))
-                .help("Where each has a folder of its own, and a log"),
+                .help("Directory for the data and the log output of all nodes"),
         )
         .arg(
             Arg::new("http")
                 .long("http")
                 .value_name("HOST:PORT")
                 .value_parser(loopback_address)
-                .help("Address of the page [default: 127.0.0.1:9080, or a free port]"),
+                .help("Address of the web page [default: 127.0.0.1:9080, or a free port]"),
         )
         .arg(super::start::overrides())
 }

@@ -1,4 +1,4 @@
-//! `ottla help COMMAND`, and the answer to a command that does not exist.
+//! The layout of `ottla --help`, `ottla help COMMAND`, and the answer to a command that does not exist.
 
 use crate::cli::{cluster, completions, storage};
 use crate::tools;
@@ -8,6 +8,15 @@ use std::path::Path;
 use std::process::ExitCode;
 
 const NAME: &str = "help";
+
+/// The layout of `ottla --help`. The commands are listed in a text file, because clap cannot group them under headings.
+pub const TEMPLATE: &str = concat!(
+    "{about}\n\n{usage-heading} {usage}\n\nArguments:\n{positionals}\n\nOptions:\n{options}\n\n",
+    include_str!("commands.txt")
+);
+
+/// A command takes none of the broker's options, which clap's own usage line would suggest.
+pub const USAGE: &str = "ottla [OPTIONS] [server.properties]\n       ottla <COMMAND> [ARGUMENTS]";
 
 /// Tools of Apache Kafka that this program does not have.
 const ONLY_IN_KAFKA: [&str; 7] = [

@@ -52,11 +52,13 @@ pub fn parse(arguments: impl Iterator<Item = OsString>) -> Action {
     if let Some(code) = help::answer(&arguments) {
         return Action::Done(code);
     }
-    // The tools are declared only so that the help lists them. Their command lines were handled above.
+    // The tools are declared only to notice one that follows an option. Their command lines were handled above.
     let tools = TOOLS.iter().filter(|tool| tool.name != cluster::NAME);
-    let tools = tools.map(|tool| Command::new(tool.name).about(tool.about));
+    let tools = tools.map(|tool| Command::new(tool.name));
     let matches = match start::command()
-        .subcommand(Command::new(storage::NAME).about(storage::ABOUT))
+        .help_template(help::TEMPLATE)
+        .override_usage(help::USAGE)
+        .subcommand(Command::new(storage::NAME))
         .subcommand(cluster::command())
         .subcommand(completions::command())
         .subcommands(tools)

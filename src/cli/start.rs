@@ -37,7 +37,7 @@ pub fn command() -> Command {
                 .value_name("FILE")
                 .value_parser(path)
                 .conflicts_with("file")
-                .help("Configuration in Kafka's notation"),
+                .help("Broker configuration file, like Kafka's server.properties"),
         )
         .arg(overrides())
         .arg(
@@ -51,19 +51,19 @@ pub fn command() -> Command {
             Arg::new("http")
                 .long("http")
                 .value_name("HOST:PORT")
-                .help("Serve a page, /metrics and /health there"),
+                .help("Serve the web page, /metrics and /health on this address"),
         )
         .arg(
             Arg::new("memory")
                 .long("memory")
                 .action(ArgAction::SetTrue)
-                .help("Keep all data in memory; it is gone when the broker ends"),
+                .help("Keep all data in memory; it is lost when the broker stops"),
         )
         .arg(
             Arg::new("until-input-ends")
                 .long("until-input-ends")
                 .action(ArgAction::SetTrue)
-                .help("Stop when standard input ends, as it does when the program dies that started this one"),
+                .help("Stop when standard input is closed, as when the parent process exits"),
         )
 }
 
@@ -73,7 +73,7 @@ pub fn overrides() -> Arg {
         .long("override")
         .value_name("KEY=VALUE")
         .action(ArgAction::Append)
-        .help("A value that wins over all others; may be repeated")
+        .help("Override a broker config; may be repeated")
 }
 
 /// Returns the keys and values of all `--override` options, in the order of the command line.
@@ -201,12 +201,9 @@ pub fn valid(given: &Properties) -> Result<BrokerConfig, ConfigError> {
     Ok(config)
 }
 
-/// Reads a properties file. Invalid UTF-8 is replaced.
+/// Reads a properties file. The error is one line for the user.
 pub fn read(file: &Path) -> Result<Properties, String> {
-    let name = file.display();
-    let bytes = std::fs::read(file).map_err(|error| format!("cannot read {name}: {error}"))?;
-    properties::parse(&String::from_utf8_lossy(&bytes))
-        .map_err(|error| format!("{name}, line {}: \\u needs four hexadecimal digits", error.line))
+    properties::load(file).map_err(|error| error.to_string())
 }
 
 #[cfg(test)]

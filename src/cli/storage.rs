@@ -19,7 +19,6 @@ use std::path::Path;
 use std::process::ExitCode;
 
 pub const NAME: &str = "storage";
-pub const ABOUT: &str = "Prepares the folders of a node, and tells what is in them";
 
 /// Runs the command and returns the exit code.
 pub fn run(arguments: &[String]) -> ExitCode {

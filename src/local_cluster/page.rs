@@ -103,7 +103,7 @@ async fn serve(socket: TcpListener, brokers: watch::Receiver<Brokers>) {
 
 async fn forward(mut browser: TcpStream, mut brokers: watch::Receiver<Brokers>) -> io::Result<()> {
     // Browsers open connections in advance. The broker is chosen only when the request comes.
-    browser.readable().await?;
+    browser.peek(&mut [0]).await?;
     let usable = timeout(WAIT_FOR_BROKER, brokers.wait_for(|brokers| brokers.choose().is_some())).await?;
     let port = usable.ok().and_then(|brokers| brokers.choose());
     let mut broker = system::connect(HOST, port.ok_or(io::ErrorKind::NotConnected)?).await?;

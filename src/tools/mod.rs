@@ -1,9 +1,10 @@
 //! Kafka's command line tools, with the same options, texts and exit codes, so that scripts written for them keep
 //! working.
 //!
-//! Each tool has a module of the same name and a line in `TOOLS`. Its function `run` gets the arguments, talks to the
-//! cluster through the module `client`, and prints. If it ends early, it returns an `ToolExit` with the last message and the
-//! exit code. `log_dirs.rs` is a short example to begin with.
+//! Each tool has a module of the same name, a line in `TOOLS`, and one in `cli/commands.txt` for `ottla --help`.
+//! Its function `run` gets the arguments, talks to the cluster through the module `client`, and prints. If it ends
+//! early, it returns a `ToolExit` with the last message and the exit code.
+//! `log_dirs.rs` is a short example to begin with.
 //!
 //! The other modules are shared:
 //! - `options.rs` and `commands.rs` parse the two styles of command line that Kafka's tools have. Both read the
@@ -89,50 +90,47 @@ type Running = Pin<Box<dyn Future<Output = Result<(), ToolExit>>>>;
 /// A tool. Its name is that of Kafka's script without `kafka-` and `.sh`.
 pub struct Tool {
     pub name: &'static str,
-    /// One line for `ottla --help`.
-    pub about: &'static str,
     run: fn(Vec<String>) -> Running,
 }
 
 macro_rules! tools {
-    ($($name:literal $module:ident $about:literal;)*) => {
-        // All tools. Each line of the invocation below has the name, the module and the text for the help.
+    ($($name:literal $module:ident;)*) => {
+        // All tools. Each line of the invocation below has the name and the module.
         pub static TOOLS: &[Tool] = &[$(Tool {
             name: $name,
-            about: $about,
             run: |arguments| Box::pin($module::run(arguments)),
         }),*];
     };
 }
 
 tools! {
-    "acls" acls "Lists, adds and removes access control lists";
-    "broker-api-versions" broker_api_versions "Shows which requests each broker understands";
-    "cluster" cluster "Tells a cluster's id and endpoints, and unregisters brokers";
-    "configs" configs "Describes and changes configs of topics, brokers, clients, users and groups";
-    "console-consumer" console_consumer "Prints records";
-    "console-producer" console_producer "Sends lines as records";
-    "console-share-consumer" console_share_consumer "Prints records as a member of a share group";
-    "consumer-groups" consumer_groups "Lists, describes, resets and deletes consumer groups";
-    "consumer-perf-test" consumer_perf_test "Measures how fast records are read";
-    "delegation-tokens" delegation_tokens "Makes, renews, ends and shows delegation tokens";
-    "delete-records" delete_records "Deletes what lies before given offsets";
-    "dump-log" dump_log "Shows what files of a log hold";
-    "e2e-latency" e2e_latency "Measures how long a record takes from a producer to a consumer";
-    "features" features "Shows and changes the levels of a cluster's features";
-    "get-offsets" get_offsets "Shows where partitions begin and end";
-    "groups" groups "Lists groups of all types";
-    "leader-election" leader_election "Elects leaders of partitions anew";
-    "log-dirs" log_dirs "Shows what lies in the log directories of brokers";
-    "metadata-quorum" metadata_quorum "Describes the quorum of controllers";
-    "producer-perf-test" producer_perf_test "Measures how fast records are written";
-    "reassign-partitions" reassign_partitions "Moves partitions between brokers and directories";
-    "share-groups" share_groups "Lists, describes, resets and deletes share groups";
-    "streams-groups" streams_groups "Lists, describes, resets and deletes streams groups";
-    "topics" topics "Creates, deletes, describes and changes topics";
-    "transactions" transactions "Lists, describes and aborts transactions";
-    "verifiable-consumer" verifiable_consumer "Reads records, and tells of each step as JSON";
-    "verifiable-producer" verifiable_producer "Sends numbers, and tells of each as JSON";
+    "acls" acls;
+    "broker-api-versions" broker_api_versions;
+    "cluster" cluster;
+    "configs" configs;
+    "console-consumer" console_consumer;
+    "console-producer" console_producer;
+    "console-share-consumer" console_share_consumer;
+    "consumer-groups" consumer_groups;
+    "consumer-perf-test" consumer_perf_test;
+    "delegation-tokens" delegation_tokens;
+    "delete-records" delete_records;
+    "dump-log" dump_log;
+    "e2e-latency" e2e_latency;
+    "features" features;
+    "get-offsets" get_offsets;
+    "groups" groups;
+    "leader-election" leader_election;
+    "log-dirs" log_dirs;
+    "metadata-quorum" metadata_quorum;
+    "producer-perf-test" producer_perf_test;
+    "reassign-partitions" reassign_partitions;
+    "share-groups" share_groups;
+    "streams-groups" streams_groups;
+    "topics" topics;
+    "transactions" transactions;
+    "verifiable-consumer" verifiable_consumer;
+    "verifiable-producer" verifiable_producer;
 }
 
 /// Number of threads that a tool needs: one for connections, the others to look up host names.

@@ -48,11 +48,31 @@ fn a_configuration_file_may_have_a_name_like_a_command() {
     assert!(tool::finish(command, "").errors.contains("Invalid value many"));
 }
 
+/// The names under all headings like `Group commands:`.
+fn listed_commands(help: &str) -> Vec<&str> {
+    let groups = help.split("\n\n").filter_map(|part| part.split_once(" commands:\n"));
+    let lines = groups.flat_map(|(_, lines)| lines.lines());
+    lines.filter_map(|line| line.split_whitespace().next()).collect()
+}
+
+#[test]
+fn help_lists_each_command_once_under_a_heading() {
+    let help = tool::run("--help").output;
+    assert!(help.contains("\n\nSecurity commands:\n  acls "), "{help}");
+    let mut names = listed_commands(&help);
+    names.sort_unstable();
+    // The completion script is made from the commands that the program really has.
+    let script = tool::run("completions bash").output;
+    assert!(
+        script.contains(&format!("'{}'", names.join(" "))),
+        "{names:?}\n{script}"
+    );
+}
+
 #[test]
 fn help_prints_the_options_of_each_command() {
     let all = tool::run("help").output;
-    let listed = all.lines().skip_while(|line| *line != "Commands:").skip(1);
-    let names: Vec<&str> = listed.map_while(|line| line.split_whitespace().next()).collect();
+    let names = listed_commands(&all);
     assert!(names.len() > 25, "{all}");
     for name in names.into_iter().filter(|name| *name != "help") {
         let (help, own) = (tool::run(&format!("help {name}")), tool::run(&format!("{name} --help")));

@@ -280,7 +280,8 @@ impl Cluster {
             let stop = async move {
                 let _ = stopping.wait_for(|stopping| *stopping).await;
             };
-            broker::serve(wanted.config, Logging::start(None), StartupLines::Ottla, stop).await
+            let served = broker::serve(wanted.config, Logging::start(None), StartupLines::Ottla, stop).await;
+            served.map_err(|error| error.to_string())
         });
         let process = Process { life, stop, ended };
         self.running

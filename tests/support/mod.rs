@@ -12,8 +12,6 @@ pub mod tool;
 pub mod transactional;
 pub mod users;
 
-pub use ottla_base::system::TestFolder;
-
 use rustix::process::{Resource, Rlimit, setrlimit};
 use std::io::{BufRead, BufReader, Read};
 use std::os::unix::process::CommandExt;
@@ -21,6 +19,24 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
+use tempfile::TempDir;
+
+/// A temporary directory that is deleted when it is dropped.
+pub struct TestFolder(TempDir);
+
+impl TestFolder {
+    pub fn make() -> TestFolder {
+        TestFolder(TempDir::with_prefix("ottla-test-").unwrap())
+    }
+
+    pub fn path(&self) -> &Path {
+        self.0.path()
+    }
+
+    pub fn join(&self, name: &str) -> PathBuf {
+        self.path().join(name)
+    }
+}
 
 /// Command line of a broker that is not started yet.
 pub struct Start {

@@ -2,7 +2,6 @@
 
 use crate::system;
 use crate::system::JoinHandle;
-use std::fmt;
 use std::future::poll_fn;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::pin;
@@ -10,16 +9,9 @@ use std::task::Poll;
 use tracing::error;
 
 /// A task has panicked. The panic itself has already been logged.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("it broke off")]
 pub struct TaskPanicked;
-
-impl fmt::Display for TaskPanicked {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("it broke off")
-    }
-}
-
-impl std::error::Error for TaskPanicked {}
 
 /// Runs a task to its end, and catches a panic.
 pub async fn run<T>(task: impl Future<Output = T>) -> Result<T, TaskPanicked> {

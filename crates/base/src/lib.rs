@@ -19,6 +19,7 @@ pub mod config;
 pub mod critical_task;
 pub mod error_code;
 pub mod http_client;
+pub mod http_server;
 pub mod java_regex;
 pub mod json;
 #[cfg(any(test, feature = "gssapi"))]

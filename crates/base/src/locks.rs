@@ -21,6 +21,13 @@ pub mod atomic {
     pub use std::sync::atomic::*;
 }
 
+/// Number of shards of each `DashMap`. The default depends on the number of cores. So would the order in which entries
+/// are dropped, and a seed of the simulation would run differently on another machine.
+///
+/// The locks of a `DashMap` are neither checked nor scheduled. While an entry is borrowed, do not take a lock, start a
+/// task or await.
+pub const DASHMAP_SHARDS: usize = 4;
+
 /// Guard of a locked mutex.
 pub type MutexGuard<'a, T> = stdsync::MutexGuard<'a, T>;
 pub type RwLockReadGuard<'a, T> = stdsync::RwLockReadGuard<'a, T>;

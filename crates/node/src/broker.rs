@@ -12,6 +12,7 @@
 mod background_tasks;
 mod changes;
 mod cluster;
+mod error;
 mod folders;
 mod listeners;
 mod metadata_publisher;
@@ -20,6 +21,8 @@ mod ready_lines;
 mod registration;
 mod sockets;
 pub mod startup_lines;
+
+pub use error::NodeError;
 
 use crate::api;
 use crate::background::dir_assignments;
@@ -79,23 +82,23 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 /// Threads that a node starts besides its workers, including some that wait for disks.
 const OTHER_THREADS: usize = 8;
 
-/// Why a node does not start, as one line for the person who started it.
-pub type Failure = String;
-
 /// Runs a node until it is told to stop. `startup_lines`: the log lines by which test tools and scripts recognize that
 /// it is ready.
-pub fn run(config: BrokerConfig, logging: Logging, startup_lines: StartupLines) -> Result<(), Failure> {
+pub fn run(config: BrokerConfig, logging: Logging, startup_lines: StartupLines) -> Result<(), NodeError> {
     let threads = std::thread::available_parallelism().map_or(1, |cores| cores.get());
     let workers = workers(&config, threads);
-    system::check_threads(workers + OTHER_THREADS)?;
+    system::check_threads(workers + OTHER_THREADS).map_err(NodeError::System)?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(workers)
         .enable_all()
         .build()
-        .map_err(|error| format!("no threads to work with: {error}"))?;
+        .map_err(|error| NodeError::System(format!("no threads to work with: {error}")))?;
     // Signals are handled from the beginning, because a program that waits for the line "listens" may stop this node
     // right after it.
-    let ended = runtime.block_on(async { serve(config, logging, startup_lines, system::asked_to_stop()?).await });
+    let ended = runtime.block_on(async {
+        let stop = system::asked_to_stop().map_err(NodeError::System)?;
+        serve(config, logging, startup_lines, stop).await
+    });
     // All data is on disk by now, so the threads that are still blocked need not be awaited.
     runtime.shutdown_background();
     ended
@@ -108,7 +111,7 @@ pub async fn serve(
     logging: Logging,
     startup_lines: StartupLines,
     stop: impl Future<Output = ()>,
-) -> Result<(), Failure> {
+) -> Result<(), NodeError> {
     let mut stop = pin!(stop);
     notify("STATUS=Starting: opens its logs, and waits for a majority of the controllers");
     let node = tokio::select! {
@@ -135,13 +138,14 @@ fn notify(state: &str) {
 
 /// Checks the credentials that this node uses to log in to controllers and other brokers. This runs on a blocking
 /// thread, so that the node can be stopped while it waits for an identity provider or a KDC.
-async fn check_logins(config: &BrokerConfig) -> Result<(), Failure> {
+async fn check_logins(config: &BrokerConfig) -> Result<(), NodeError> {
     let securities = [
         ConnectionSecurity::to_controllers(config),
         ConnectionSecurity::to_brokers(config),
     ];
     let checked = system::spawn_blocking(move || securities.iter().try_for_each(ConnectionSecurity::check));
-    checked.await.map_err(|error| error.to_string())?
+    let checked = checked.await.map_err(|error| NodeError::System(error.to_string()))?;
+    checked.map_err(NodeError::Security)
 }
 
 /// Number of worker threads. A node that is only a controller handles one command after the other, and waking a second
@@ -183,10 +187,11 @@ struct Broker {
 
 impl Node {
     /// Resolves when the node serves its clients. The module comment lists the steps.
-    async fn start(config: BrokerConfig, logging: Logging, startup_lines: StartupLines) -> Result<Node, Failure> {
+    async fn start(config: BrokerConfig, logging: Logging, startup_lines: StartupLines) -> Result<Node, NodeError> {
         let open_files = OpenFiles::share(limits::raise_open_files());
-        let clock: SharedClock = SystemClock::start().map_err(|error| format!("no thread for the clock: {error}"))?;
-        let authorizer = Authorizer::wanted(config.given())?;
+        let clock: SharedClock =
+            SystemClock::start().map_err(|error| NodeError::System(format!("no thread for the clock: {error}")))?;
+        let authorizer = Authorizer::wanted(config.given()).map_err(NodeError::Security)?;
         let lacks_keys = lacks_keys(&config)?;
         if !config.roles.controller {
             check_logins(&config).await?;
@@ -222,7 +227,7 @@ impl Node {
             let sockets = sockets::follow(of_broker, &config);
             let announcement = Announcement::new(&config, &sockets, http, startup_lines);
             let request = || registration(&config, &services, &folders, &sockets);
-            let request = config.roles.broker.then(request).transpose()?;
+            let request = config.roles.broker.then(request);
             let http_listener =
                 watchers.map(|socket| HttpListener::start(socket, &services, listening.connections(), &sockets));
             let broker = match request {
@@ -315,7 +320,7 @@ impl Broker {
         services: &Arc<Services>,
         publisher: &mut MetadataPublisher,
         fetchers: &Fetchers,
-    ) -> Result<Broker, Failure> {
+    ) -> Result<Broker, NodeError> {
         let config = services.metadata.config();
         let lifecycle = Lifecycle::start(
             request.clone(),
@@ -333,7 +338,9 @@ impl Broker {
         // they can connect.
         let serves = |image: &Image| image.broker(config.node_id).filter(|broker| !broker.fenced).map(drop);
         if !lifecycle.ready().await || services.metadata.published.wait_until(serves).await.is_none() {
-            return Err("the controller stopped before this broker was ready".into());
+            return Err(NodeError::Registration(
+                "the controller stopped before this broker was ready".into(),
+            ));
         }
         let (stop_background, ending) = watch::channel(false);
         let cut_off = Arc::new(Notify::new());
@@ -408,7 +415,7 @@ async fn join(lifecycle: &Lifecycle, log_dirs: &[Uuid], services: &Services, fet
 }
 
 /// Why this broker cannot join, and what to do about it.
-fn refusal(refused: NotRegistered, config: &BrokerConfig, services: &Services) -> Failure {
+fn refusal(refused: NotRegistered, config: &BrokerConfig, services: &Services) -> NodeError {
     let image = services.metadata.image();
     let finalized = image.features().map(|(name, level)| (name.as_str(), level));
     let advice = match (refused, config.quorum_addresses().first()) {
@@ -418,7 +425,7 @@ fn refusal(refused: NotRegistered, config: &BrokerConfig, services: &Services) -
         }
         _ => None,
     };
-    advice.unwrap_or_else(|| refused.to_string())
+    NodeError::Registration(advice.unwrap_or_else(|| refused.to_string()))
 }
 
 /// Whether a key store or trust store that the configuration file names cannot be read.
@@ -426,7 +433,7 @@ fn refusal(refused: NotRegistered, config: &BrokerConfig, services: &Services) -
 /// Dynamic configs may have replaced it since the file was written. So this is an error only if the node cannot read
 /// the metadata log first: because it has never been in a cluster, or because it needs the store to connect to its
 /// controller.
-fn lacks_keys(config: &BrokerConfig) -> Result<bool, Failure> {
+fn lacks_keys(config: &BrokerConfig) -> Result<bool, NodeError> {
     let Err(failure) = read_stores(config) else {
         return Ok(false);
     };
@@ -439,9 +446,9 @@ fn lacks_keys(config: &BrokerConfig) -> Result<bool, Failure> {
 }
 
 /// Reads all key stores and trust stores once, and returns the first error.
-fn read_stores(config: &BrokerConfig) -> Result<(), Failure> {
-    let refused = config.read_stores(false).map_err(|error| error.to_string())?;
-    refused.into_iter().next().map_or(Ok(()), Err)
+fn read_stores(config: &BrokerConfig) -> Result<(), NodeError> {
+    let refused = config.read_stores(false)?;
+    refused.into_iter().next().map(NodeError::Security).map_or(Ok(()), Err)
 }
 
 /// The heartbeat interval and the deadline for registering. The time until the deadline runs from this call.
@@ -454,10 +461,10 @@ fn timing(config: &BrokerConfig) -> Timing {
 
 /// Runs a part of the start, which might wait forever if the metadata log fails or the other logs cannot be opened.
 async fn unless_logs_fail<T>(
-    starting: impl Future<Output = Result<T, Failure>>,
+    starting: impl Future<Output = Result<T, NodeError>>,
     quorum: &Quorum,
-    logs_failed: oneshot::Receiver<Failure>,
-) -> Result<T, Failure> {
+    logs_failed: oneshot::Receiver<NodeError>,
+) -> Result<T, NodeError> {
     tokio::select! {
         biased;
         Ok(failure) = logs_failed => Err(failure),
@@ -467,8 +474,8 @@ async fn unless_logs_fail<T>(
 }
 
 /// Resolves when the metadata log has failed. The process cannot continue without it.
-async fn failed(quorum: &Quorum) -> Failure {
-    quorum.handle().failed().await.to_string()
+async fn failed(quorum: &Quorum) -> NodeError {
+    NodeError::MetadataLog(quorum.handle().failed().await.to_string())
 }
 
 /// Reads the metadata log to its end, and from then on applies its changes to this node. A broker gives up at `until`.
@@ -476,8 +483,8 @@ async fn follow_metadata(
     services: &Arc<Services>,
     until: Instant,
     lacks_keys: bool,
-    unopened: oneshot::Sender<Failure>,
-) -> Result<(MetadataPublisher, Arc<Fetchers>), Failure> {
+    unopened: oneshot::Sender<NodeError>,
+) -> Result<(MetadataPublisher, Arc<Fetchers>), NodeError> {
     let (config, quorum) = (services.metadata.config(), &services.controller.quorum);
     let mut observer = Observer::new(services.metadata.log.clone());
     let catching_up = async {
@@ -487,11 +494,12 @@ async fn follow_metadata(
     };
     let image = if config.roles.broker {
         let caught_up = timeout_at(until, catching_up).await;
-        caught_up.map_err(|_| NotRegistered::TooLate.to_string())?
+        caught_up.map_err(|_| NodeError::Registration(NotRegistered::TooLate.to_string()))?
     } else {
         catching_up.await
     };
-    let image = image.ok_or("the metadata log ended before this node had read it")?;
+    let image =
+        image.ok_or_else(|| NodeError::MetadataLog("the metadata log ended before this node had read it".into()))?;
     if config.roles.broker {
         name_unserved_features(services, &image);
     }
@@ -514,9 +522,9 @@ async fn follow_metadata(
 async fn join_quorum<T>(
     services: &Services,
     listen: impl Future<Output = ListenerTask>,
-    follow: impl Future<Output = Result<T, Failure>>,
+    follow: impl Future<Output = Result<T, NodeError>>,
     as_controller: Announcement,
-) -> Result<(ListenerTask, T), Failure> {
+) -> Result<(ListenerTask, T), NodeError> {
     let roles = services.metadata.config().roles;
     let announce = || {
         if !roles.broker {
@@ -609,12 +617,14 @@ struct Opened {
 
 /// Opens the metadata log. Reading it may take long, so this runs on a blocking thread and the node can be stopped
 /// meanwhile.
-async fn start_quorum(opened: Opened, clock: SharedClock) -> Result<(Opened, Quorum), Failure> {
+async fn start_quorum(opened: Opened, clock: SharedClock) -> Result<(Opened, Quorum), NodeError> {
     let starting = system::spawn_blocking(move || {
         let quorum = cluster::join(&opened.config, &opened.folders, &opened.sockets, &clock)?;
         Ok((opened, quorum))
     });
-    starting.await.map_err(|error| format!("the metadata log: {error}"))?
+    starting
+        .await
+        .map_err(|error| NodeError::MetadataLog(format!("the metadata log: {error}")))?
 }
 
 /// Random bytes for ids and nonces. The process ends if the system has none, because ids could repeat.

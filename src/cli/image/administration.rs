@@ -9,6 +9,7 @@ use crate::cli::image::users;
 use crate::containers::jaas;
 use ottla_base::config::Properties;
 use ottla_base::error_code::ErrorCode;
+use ottla_base::http_server::Response;
 use ottla_base::json::Json;
 use ottla_base::types::NodeId;
 use ottla_client::client::Client;
@@ -86,8 +87,8 @@ impl Cluster {
     }
 }
 
-/// Returns the whole HTTP response to a request, or `None` if this API does not know the method or path.
-pub async fn answer(question: &HttpRequest<'_>, cluster: &Cluster) -> Option<String> {
+/// Returns the HTTP response to a request, or `None` if this API does not know the method or path.
+pub async fn answer(question: &HttpRequest<'_>, cluster: &Cluster) -> Option<Response> {
     let (status, told) = match (users::read(question), question.path) {
         (Some(wish), _) => change(question, wish, cluster).await,
         (None, path @ ("/v1/brokers" | "/v1/status/ready" | "/v1/cluster/health_overview"))
@@ -97,11 +98,10 @@ pub async fn answer(question: &HttpRequest<'_>, cluster: &Cluster) -> Option<Str
         }
         _ => return None,
     };
-    let told = told.to_string();
-    let length = told.len();
-    Some(format!(
-        "HTTP/1.1 {status}\r\nContent-Type: application/json\r\nContent-Length: {length}\r\nConnection: close\r\n\r\n{told}"
-    ))
+    Some(Response {
+        kind: "application/json",
+        ..Response::text(status, told.to_string())
+    })
 }
 
 /// Carries out a request about users, and returns the HTTP status and the body. If the brokers refuse every login of
@@ -110,39 +110,36 @@ async fn change(
     question: &HttpRequest<'_>,
     wish: Result<users::UserRequest, String>,
     cluster: &Cluster,
-) -> (&'static str, Json) {
+) -> (u16, Json) {
     let refused = |status, reason: String| (status, Json::of([("message", Json::text(reason))]));
     let wish = match wish {
         Ok(wish) => wish,
-        Err(reason) => return refused("400 Bad Request", reason),
+        Err(reason) => return refused(400, reason),
     };
     for login in cluster.logins(question) {
         let mut client = match cluster.client(login, LONG_TIMEOUT_MS) {
             Ok(client) => client,
-            Err(reason) => return refused("503 Service Unavailable", reason),
+            Err(reason) => return refused(503, reason),
         };
         match users::fulfil(&wish, &mut client).await {
-            Ok(told) => return ("200 OK", told),
+            Ok(told) => return (200, told),
             // The password may belong to the other SCRAM mechanism: try the next login.
             Err(failure) if cluster.is_guarded && failure.code == ErrorCode::SaslAuthenticationFailed => {}
             Err(failure) => return refused(users::status(&failure), failure.to_string()),
         }
     }
-    refused(
-        "401 Unauthorized",
-        "the name and password of a user are needed".to_owned(),
-    )
+    refused(401, "the name and password of a user are needed".to_owned())
 }
 
 /// Returns the HTTP status and the body of a health check. The cluster counts as ready and healthy as soon as one
 /// broker is alive, and brokers that are down are not reported.
-fn page(path: &str, brokers: &[NodeId]) -> (&'static str, Json) {
+fn page(path: &str, brokers: &[NodeId]) -> (u16, Json) {
     let is_ready = !brokers.is_empty();
     let ids = || Json::List(brokers.iter().map(Json::number).collect());
     match path {
-        "/v1/status/ready" if is_ready => ("200 OK", Json::of([("status", Json::text("ready"))])),
+        "/v1/status/ready" if is_ready => (200, Json::of([("status", Json::text("ready"))])),
         // Without a broker the status is 503, so that a health check which only looks at the status keeps waiting.
-        "/v1/status/ready" => ("503 Service Unavailable", Json::of([("status", Json::text("booting"))])),
+        "/v1/status/ready" => (503, Json::of([("status", Json::text("booting"))])),
         "/v1/brokers" => {
             let broker = |id| {
                 Json::of([
@@ -151,7 +148,7 @@ fn page(path: &str, brokers: &[NodeId]) -> (&'static str, Json) {
                     ("is_alive", Json::Bool(true)),
                 ])
             };
-            ("200 OK", Json::List(brokers.iter().map(broker).collect()))
+            (200, Json::List(brokers.iter().map(broker).collect()))
         }
         _ => {
             let health = [
@@ -159,7 +156,7 @@ fn page(path: &str, brokers: &[NodeId]) -> (&'static str, Json) {
                 ("all_nodes", ids()),
                 ("nodes_down", Json::List(Vec::new())),
             ];
-            ("200 OK", Json::of(health))
+            (200, Json::of(health))
         }
     }
 }
@@ -171,23 +168,18 @@ mod tests {
     #[test]
     fn the_admin_api_reports_ready_once_a_broker_is_registered() {
         for (path, brokers, status, told) in [
-            (
-                "/v1/status/ready",
-                &[][..],
-                "503 Service Unavailable",
-                r#"{"status":"booting"}"#,
-            ),
-            ("/v1/status/ready", &[0], "200 OK", r#"{"status":"ready"}"#),
+            ("/v1/status/ready", &[][..], 503, r#"{"status":"booting"}"#),
+            ("/v1/status/ready", &[0], 200, r#"{"status":"ready"}"#),
             (
                 "/v1/brokers",
                 &[0],
-                "200 OK",
+                200,
                 r#"[{"node_id":0,"membership_status":"active","is_alive":true}]"#,
             ),
             (
                 "/v1/cluster/health_overview",
                 &[0, 1],
-                "200 OK",
+                200,
                 r#"{"is_healthy":true,"all_nodes":[0,1],"nodes_down":[]}"#,
             ),
         ] {
@@ -210,7 +202,7 @@ mod tests {
                 path,
                 ..HttpRequest::default()
             };
-            assert_eq!(answer(&question, &cluster).await, None);
+            assert!(answer(&question, &cluster).await.is_none());
         }
     }
 
@@ -230,7 +222,7 @@ mod tests {
                 login: None,
             };
             let answer = answer(&question, &cluster).await.expect("about users");
-            assert!(answer.starts_with("HTTP/1.1 400 "), "{answer}");
+            assert_eq!(answer.status, 400, "{body}");
         }
     }
 }

@@ -1,12 +1,21 @@
-//! Parses HTTP requests for the admin API.
-//!
-//! The body is found by `Content-Length` alone. Chunked bodies are not supported.
+//! The admin API on top of `ottla_base::http_server`: its limits, and the parts of a request that it looks at.
 
+use crate::cli::image::administration::Cluster;
+use crate::cli::image::{administration, users};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use ottla_base::http_server;
+use ottla_base::http_server::{Handler, Options, Request, Response, ResponseFuture, Server};
+use ottla_base::system::TcpListener;
+use ottla_base::tls::Secured;
+use std::sync::Arc;
+use tokio::sync::Semaphore;
 
-/// Requests with more headers are invalid.
-const MAX_HEADERS: usize = 64;
+/// Maximum size of the headers of a request, and of its body.
+const MAX_REQUEST_BYTES: usize = 16 << 10;
+/// Maximum number of requests about users that are handled at once. They may wait seconds for the brokers, and must
+/// leave connections for health checks.
+const MAX_USER_REQUESTS: usize = 32;
 
 /// An HTTP request.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -19,46 +28,45 @@ pub struct HttpRequest<'a> {
     pub body: &'a [u8],
 }
 
-/// Result of parsing the bytes that have arrived so far.
-pub enum ParseProgress<'a> {
-    Whole(HttpRequest<'a>),
-    /// The request is not complete yet.
-    Part,
-    /// The bytes are not a valid HTTP request.
-    Nonsense,
+impl HttpRequest<'_> {
+    fn of(request: &Request) -> HttpRequest<'_> {
+        HttpRequest {
+            method: &request.method,
+            path: request.path.trim_end_matches('/'),
+            login: request.header("authorization").and_then(login),
+            body: &request.body,
+        }
+    }
 }
 
-/// Parses a request from its first byte. After `ParseProgress::Part`, call this again with all bytes that have arrived
-/// so far.
-pub fn read(bytes: &[u8]) -> ParseProgress<'_> {
-    let mut headers = [httparse::EMPTY_HEADER; MAX_HEADERS];
-    let mut head = httparse::Request::new(&mut headers);
-    let length = match head.parse(bytes) {
-        Ok(httparse::Status::Complete(length)) => length,
-        Ok(httparse::Status::Partial) => return ParseProgress::Part,
-        Err(_) => return ParseProgress::Nonsense,
+/// Serves the admin API until the process ends.
+pub async fn serve(socket: TcpListener, cluster: Cluster, tls: Option<Arc<Secured>>) {
+    let options = Options {
+        max_head_bytes: MAX_REQUEST_BYTES,
+        max_body_bytes: MAX_REQUEST_BYTES,
+        headers: &[],
+        tls,
     };
-    let (Some(method), Some(target)) = (head.method, head.path) else {
-        return ParseProgress::Nonsense;
-    };
-    let header = |name: &str| {
-        let mut named = head.headers.iter();
-        let found = named.find(|header| header.name.eq_ignore_ascii_case(name))?;
-        // A value that is not UTF-8 counts as empty: it is neither a number nor a login.
-        Some(std::str::from_utf8(found.value).unwrap_or_default().trim())
-    };
-    let expected = header("content-length").map_or(Some(0), |text| text.parse().ok());
-    let (Some(expected), Some(rest)) = (expected, bytes.get(length..)) else {
-        return ParseProgress::Nonsense;
-    };
-    match rest.get(..expected) {
-        Some(body) => ParseProgress::Whole(HttpRequest {
-            method,
-            path: target.split('?').next().unwrap_or_default().trim_end_matches('/'),
-            login: header("authorization").and_then(login),
-            body,
-        }),
-        None => ParseProgress::Part,
+    let user_requests = Semaphore::new(MAX_USER_REQUESTS);
+    http_server::serve(Arc::new(socket), options, Box::new(AdminApi { cluster, user_requests })).await;
+}
+
+struct AdminApi {
+    cluster: Cluster,
+    user_requests: Semaphore,
+}
+
+impl Handler for AdminApi {
+    fn handle<'a>(&'a self, request: Request, server: &'a Server) -> ResponseFuture<'a> {
+        Box::pin(async move {
+            let _permit = if request.path.starts_with(users::PATH) {
+                Some(server.acquire(&self.user_requests).await?)
+            } else {
+                None
+            };
+            let response = administration::answer(&HttpRequest::of(&request), &self.cluster).await;
+            Ok(response.unwrap_or_else(|| Response::text(404, "")))
+        })
     }
 }
 
@@ -78,14 +86,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_http_request_is_complete_once_its_body_has_arrived() {
-        let text = b"POST /v1/security/users/?x HTTP/1.1\r\nHost: a\r\ncontent-length: 4\r\nAuthorization: Basic YTpiOmM=\r\n\r\n{  }";
-        for length in 0..text.len() {
-            assert!(matches!(read(&text[..length]), ParseProgress::Part), "{length}");
-        }
-        let ParseProgress::Whole(question) = read(text) else {
-            panic!("not whole");
+    fn the_login_is_decoded_and_a_final_slash_is_ignored() {
+        let request = Request {
+            method: "POST".to_owned(),
+            path: "/v1/security/users/".to_owned(),
+            query: "x".to_owned(),
+            headers: vec![("authorization".to_owned(), "Basic YTpiOmM=".to_owned())],
+            body: b"{  }".to_vec(),
+            peer: [127, 0, 0, 1].into(),
+            is_local: true,
         };
+        let question = HttpRequest::of(&request);
         let (method, path, body) = ("POST", "/v1/security/users", &b"{  }"[..]);
         let login = Some(("a".to_owned(), "b:c".to_owned()));
         assert_eq!(
@@ -97,21 +108,6 @@ mod tests {
                 body
             }
         );
-    }
-
-    #[test]
-    fn input_that_is_not_http_is_refused_at_once() {
-        for text in [
-            &b"\x16\x03\x01\x02"[..],
-            b"\xff",
-            b"POST / HTTP/1.1\r\nContent-Length: -1\r\n\r\n",
-            b"POST / HTTP/1.1\r\nContent-Length: 99999999999999999999999\r\n\r\n",
-        ] {
-            assert!(matches!(read(text), ParseProgress::Nonsense), "{text:?}");
-        }
-        // The announced length must not decide an allocation.
-        let endless = format!("POST / HTTP/1.1\r\nContent-Length: {}\r\n\r\n", usize::MAX);
-        assert!(matches!(read(endless.as_bytes()), ParseProgress::Part));
     }
 
     #[test]

@@ -6,16 +6,14 @@
 
 use crate::cli::Action;
 use crate::cli::image::administration::Cluster;
-use crate::cli::image::http::ParseProgress;
-use crate::cli::image::{administration, http, utility};
+use crate::cli::image::{http, utility};
 use crate::containers::redpanda;
-use bytes::BytesMut;
 use ottla_base::config::Properties;
 use ottla_base::config::tls::client_security;
 use ottla_base::system;
 use ottla_base::system::JoinHandle;
 use ottla_base::system::{SocketOptions, TcpListener, TcpStream};
-use ottla_base::tls::{Security, Stream};
+use ottla_base::tls::Security;
 use std::collections::VecDeque;
 use std::io::{BufRead, BufReader};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -23,13 +21,11 @@ use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode, Stdio};
 use std::time::Duration;
 use std::{fs, io};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
 /// Time limit for each connection.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// Longer requests are not answered.
-const MAX_REQUEST_BYTES: usize = 16 << 10;
-
 /// Maximum number of connections to a port.
 const MAX_CALLERS: usize = 64;
 
@@ -38,7 +34,7 @@ const PIECE: usize = 1024;
 /// Port of Redpanda's admin API.
 const ADMINISTRATION: u16 = 9644;
 
-/// Turns the bytes of a request into the response. It is used for every request that the admin API does not answer.
+/// Turns the bytes of a request into the response, on ports without the admin API.
 type Responder = fn(&[u8]) -> String;
 
 /// Start of the argument that names the brokers of the admin API.
@@ -135,12 +131,14 @@ pub fn serve(
             let is_administration = socket
                 .local_addr()
                 .is_ok_and(|address| address.port() == ADMINISTRATION);
-            let security = if is_administration {
-                security.clone()
-            } else {
-                Security::None
+            let tls = match &security {
+                Security::Tls(secured) if is_administration => Some(secured.clone()),
+                _ => None,
             };
-            system::spawn(accept(socket, answer, cluster.cloned(), security));
+            match cluster {
+                Some(cluster) => system::spawn(http::serve(socket, cluster.clone(), tls)),
+                None => system::spawn(accept(socket, answer)),
+            };
         }
         stop.await;
         Ok(Action::Done(ExitCode::SUCCESS))
@@ -158,7 +156,7 @@ pub fn open(port: u16) -> io::Result<TcpListener> {
 
 /// Accepts connections. Each has its own task, so that a silent client does not block others. If there are too many,
 /// the oldest is closed.
-async fn accept(socket: TcpListener, answer: Responder, cluster: Option<Cluster>, security: Security) {
+async fn accept(socket: TcpListener, answer: Responder) {
     let mut callers = VecDeque::<JoinHandle<()>>::new();
     loop {
         let Ok((stream, _)) = socket.accept().await else {
@@ -170,41 +168,19 @@ async fn accept(socket: TcpListener, answer: Responder, cluster: Option<Cluster>
         if callers.len() >= MAX_CALLERS {
             callers.pop_front().inspect(JoinHandle::abort);
         }
-        let (cluster, security) = (cluster.clone(), security.clone());
         callers.push_back(system::spawn(async move {
             // If the client disconnects early, it needed only the open port.
-            let _ = timeout(TIMEOUT, converse(stream, answer, cluster.as_ref(), &security)).await;
+            let _ = timeout(TIMEOUT, converse(stream, answer)).await;
         }));
     }
 }
 
-/// Reads one request and sends its response. Without a cluster, the first bytes that arrive count as the whole request,
-/// because they need not be HTTP.
-async fn converse(
-    socket: TcpStream,
-    answer: Responder,
-    cluster: Option<&Cluster>,
-    security: &Security,
-) -> io::Result<()> {
-    let stream = match security {
-        Security::Tls(secured) => secured.accept(socket).await?.0,
-        _ => Stream::Plain(socket),
-    };
-    let mut asked = BytesMut::new();
-    // The response of the admin API, or `None` if the request is not for it.
-    let known = loop {
-        asked.reserve(PIECE);
-        let length = stream.receive(&mut asked, PIECE).await?;
-        match (cluster, http::read(&asked)) {
-            (Some(_), ParseProgress::Part) if length > 0 && asked.len() < MAX_REQUEST_BYTES => {}
-            (Some(cluster), ParseProgress::Whole(question)) => break administration::answer(&question, cluster).await,
-            _ => break None,
-        }
-    };
-    let text = known.unwrap_or_else(|| answer(&asked));
-    let mut left = text.as_bytes();
-    while stream.send_some(&mut left, &mut &b""[..]).await? {}
-    Ok(())
+/// Reads one request and sends its response. The first bytes that arrive count as the whole request, because they need
+/// not be HTTP.
+async fn converse(mut socket: TcpStream, answer: Responder) -> io::Result<()> {
+    let mut asked = [0; PIECE];
+    let length = socket.read(&mut asked).await?;
+    socket.write_all(answer(&asked[..length]).as_bytes()).await
 }
 
 /// Answers HTTP requests with 404. Clients of other protocols, such as JMX, get no answer.
@@ -219,13 +195,12 @@ fn nothing_here(asked: &[u8]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     #[tokio::test]
     async fn silent_http_connections_do_not_block_others() {
         let socket = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
         let address = socket.local_addr().unwrap();
-        let serving = system::spawn(accept(socket, nothing_here, None, Security::None));
+        let serving = system::spawn(accept(socket, nothing_here));
         let mut silent = Vec::new();
         for _ in 0..2 * MAX_CALLERS {
             silent.push(TcpStream::connect(address).await.unwrap());

@@ -8,7 +8,7 @@ use ottla_base::percent;
 use ottla_client::client::Client;
 use ottla_client::client::failure::Failure;
 
-const PATH: &str = "/v1/security/users";
+pub const PATH: &str = "/v1/security/users";
 
 /// A request to the admin API about users.
 #[derive(Debug, PartialEq, Eq)]
@@ -80,12 +80,12 @@ pub async fn fulfil(wish: &UserRequest, client: &mut Client) -> Result<Json, Fai
 }
 
 /// Returns the HTTP status for an error of the brokers.
-pub fn status(failure: &Failure) -> &'static str {
+pub fn status(failure: &Failure) -> u16 {
     match failure.code {
-        ErrorCode::ClusterAuthorizationFailed => "403 Forbidden",
-        ErrorCode::ResourceNotFound => "404 Not Found",
-        ErrorCode::UnsupportedSaslMechanism | ErrorCode::UnacceptableCredential => "400 Bad Request",
-        _ => "503 Service Unavailable",
+        ErrorCode::ClusterAuthorizationFailed => 403,
+        ErrorCode::ResourceNotFound => 404,
+        ErrorCode::UnsupportedSaslMechanism | ErrorCode::UnacceptableCredential => 400,
+        _ => 503,
     }
 }
 

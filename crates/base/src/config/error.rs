@@ -2,22 +2,27 @@
 //! for them.
 
 use crate::types::ErrorCode;
-use std::fmt;
 
 /// A refused configuration or change.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
     /// A value is invalid, or several values contradict each other.
+    #[error("{0}")]
     Invalid(String),
     /// Several values contradict each other. In responses, Kafka puts `requirement failed:` in front of this message.
+    #[error("{0}")]
     Requirement(String),
     /// A change that is always refused: an unknown key, or an operation that does not fit.
+    #[error("{0}")]
     Refused(String),
     /// The request itself is invalid.
+    #[error("{0}")]
     BadRequest(String),
     /// The client is not authorized. The error code needs no message.
+    #[error("")]
     Denied,
     /// The request causes an unexpected exception in Kafka, which answers with UNKNOWN_SERVER_ERROR and no message.
+    #[error("")]
     Senseless,
 }
 
@@ -45,18 +50,3 @@ impl ConfigError {
         }
     }
 }
-
-/// One line for the user who starts the broker.
-impl fmt::Display for ConfigError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            ConfigError::Invalid(text)
-            | ConfigError::Requirement(text)
-            | ConfigError::Refused(text)
-            | ConfigError::BadRequest(text) => f.write_str(text),
-            ConfigError::Denied | ConfigError::Senseless => Ok(()),
-        }
-    }
-}
-
-impl std::error::Error for ConfigError {}

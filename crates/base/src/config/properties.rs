@@ -1,12 +1,33 @@
 //! Parses Java's `.properties` files, with comments, three separators, continuation lines and escapes.
 
 use crate::config::Properties;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+/// Why a properties file cannot be loaded.
+#[derive(Debug, thiserror::Error)]
+pub enum LoadError {
+    #[error("cannot read {file}: {error}")]
+    Unreadable { file: PathBuf, error: io::Error },
+    #[error("{file}, {error}")]
+    Malformed { file: PathBuf, error: MalformedEscape },
+}
 
 /// An invalid `\u` escape, which is the only error that a properties file can have.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("line {line}: \\u needs four hexadecimal digits")]
 pub struct MalformedEscape {
     /// Counted from 1. For a continued line, the number of its first part.
     pub line: usize,
+}
+
+/// Reads and parses a file. Invalid UTF-8 is replaced.
+pub fn load(file: &Path) -> Result<Properties, LoadError> {
+    let file = file.to_owned();
+    match fs::read(&file) {
+        Ok(bytes) => parse(&String::from_utf8_lossy(&bytes)).map_err(|error| LoadError::Malformed { file, error }),
+        Err(error) => Err(LoadError::Unreadable { file, error }),
+    }
 }
 
 /// Parses a whole file. If a key occurs several times, its last value counts, as in Java.

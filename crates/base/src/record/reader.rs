@@ -6,31 +6,23 @@
 
 use crate::record::varint::{Source, Stream};
 use crate::types::{Offset, Timestamp};
-use std::fmt;
 use std::io::BufRead;
 
 /// Why the records of a batch cannot be read.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordFault {
     /// The bytes are not valid records.
+    #[error("Found invalid record structure")]
     Malformed,
     /// The batch contains fewer records than its header says.
+    #[error("Incorrect declared batch size, premature EOF reached")]
     TooFew,
     /// There are bytes after the last record.
+    #[error("Incorrect declared batch size, records still remaining in file")]
     TooMany,
     /// The records cannot be decompressed, or they exceed the limit.
+    #[error("Failed to decompress record stream")]
     Decompression,
-}
-
-impl fmt::Display for RecordFault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            RecordFault::Malformed => "Found invalid record structure",
-            RecordFault::TooFew => "Incorrect declared batch size, premature EOF reached",
-            RecordFault::TooMany => "Incorrect declared batch size, records still remaining in file",
-            RecordFault::Decompression => "Failed to decompress record stream",
-        })
-    }
 }
 
 /// A record. Its data belongs to the batch or to the decompressed buffer.

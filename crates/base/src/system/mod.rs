@@ -34,7 +34,6 @@ mod socket_options;
 pub mod standard_error;
 #[cfg(not(feature = "simulation"))]
 mod tasks;
-mod test_folder;
 mod turns;
 
 pub use container::Container;
@@ -56,7 +55,6 @@ pub use signals::{asked_to_stop, stop_signal, stop_when_input_ends};
 #[cfg(feature = "simulation")]
 pub use simulated::machine::*;
 pub use socket_options::SocketOptions;
-pub use test_folder::TestFolder;
 pub use turns::Turns;
 
 use std::time::Duration;

@@ -4,10 +4,10 @@
 
 use crate::system::Next;
 use std::any::Any;
+use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use std::{fmt, io};
 use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
 
@@ -34,7 +34,8 @@ impl<T> Future for JoinHandle<T> {
 }
 
 /// The task was aborted. A panic never gets here, because it ends the whole test.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("the task was aborted")]
 pub struct JoinError;
 
 impl JoinError {
@@ -43,14 +44,6 @@ impl JoinError {
         Err(self)
     }
 }
-
-impl fmt::Display for JoinError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the task was aborted")
-    }
-}
-
-impl std::error::Error for JoinError {}
 
 pub fn spawn<T: Send + 'static>(task: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
     JoinHandle(shuttle::future::spawn(task))

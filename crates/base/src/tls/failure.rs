@@ -1,19 +1,12 @@
 //! Describes failed TLS handshakes for administrators.
 
 use rustls::{AlertDescription, CertificateError, Error, InvalidMessage};
-use std::{fmt, io};
+use std::io;
 
 /// Both sides cannot agree on a session. Retrying does not help; settings have to change.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
 struct Refusal(String);
-
-impl fmt::Display for Refusal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for Refusal {}
 
 /// Wraps the reason in an error that `is_refusal` recognizes.
 pub fn refusal(reason: String) -> io::Error {
@@ -23,6 +16,12 @@ pub fn refusal(reason: String) -> io::Error {
 /// Whether TLS itself has failed rather than the network, so that connecting again is unlikely to help.
 pub fn is_refusal(error: &io::Error) -> bool {
     error.get_ref().is_some_and(|inner| inner.is::<Refusal>())
+}
+
+/// Replaces an error of rustls that is wrapped in an I/O error with its explanation.
+pub fn explain(error: io::Error) -> io::Error {
+    let reason = error.get_ref().and_then(|inner| inner.downcast_ref()).map(text);
+    reason.map_or(error, refusal)
 }
 
 /// Explains an error of rustls, and names the configuration key to look at where there is one.

@@ -25,6 +25,7 @@ mod stream;
 mod suites;
 mod trust;
 
+pub(crate) use failure::explain;
 pub use failure::is_refusal;
 pub use mapping::Rules;
 pub use secured::{Secured, Security};

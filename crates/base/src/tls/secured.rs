@@ -230,15 +230,6 @@ impl Secured {
         Ok((Stream::Secure(Box::new(session)), shown))
     }
 
-    /// Opens a connection as a client.
-    async fn connect(&self, client: &Arc<ClientConfig>, socket: TcpStream, host: &str) -> io::Result<Stream> {
-        let name = ServerName::try_from(host.to_owned());
-        let name = name.map_err(|error| failure::refusal(format!("{host} cannot be in a certificate: {error}")))?;
-        let connection = ClientConnection::new(client.clone(), name).map_err(io::Error::other)?;
-        let session = Session::begin(socket, connection.into()).await?;
-        Ok(Stream::Secure(Box::new(session)))
-    }
-
     /// Maps a client certificate to a user name with `ssl.principal.mapping.rules`. Without a certificate, the user is
     /// `ANONYMOUS`.
     pub fn principal(&self, shown: Option<CertificateDer<'static>>) -> io::Result<String> {
@@ -325,11 +316,24 @@ impl Security {
     /// Does the client's side of the handshake, if TLS is used. `host` is the name by which the server was reached, and
     /// its certificate must match it.
     pub async fn begin(&self, socket: TcpStream, host: &str) -> io::Result<Stream> {
-        match self {
-            Security::None => Ok(Stream::Plain(socket)),
-            Security::Tls(secured) => secured.connect(&secured.client, socket, host).await,
-            Security::AtHome(secured) => secured.connect(&secured.any_name, socket, host).await,
-            Security::Unread => Err(io::Error::other("the keys for TLS have not been read")),
-        }
+        let Some(session) = self.client_session(host)? else {
+            return Ok(Stream::Plain(socket));
+        };
+        Ok(Stream::Secure(Box::new(Session::begin(socket, session.into()).await?)))
+    }
+
+    /// The client's side of a session before its handshake, or `None` for plaintext.
+    pub(crate) fn client_session(&self, host: &str) -> io::Result<Option<ClientConnection>> {
+        let config = match self {
+            Security::None => return Ok(None),
+            Security::Tls(secured) => &secured.client,
+            Security::AtHome(secured) => &secured.any_name,
+            Security::Unread => return Err(io::Error::other("the keys for TLS have not been read")),
+        };
+        let name = ServerName::try_from(host.to_owned());
+        let name = name.map_err(|error| failure::refusal(format!("{host} cannot be in a certificate: {error}")))?;
+        ClientConnection::new(config.clone(), name)
+            .map(Some)
+            .map_err(io::Error::other)
     }
 }

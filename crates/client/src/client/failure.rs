@@ -2,10 +2,10 @@
 
 use ottla_base::error_code::{ErrorCode, constant};
 use ottla_messages::Message;
-use std::fmt;
 
 /// An error code with its message.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
 pub struct Failure {
     /// `ErrorCode::None` for a failure that the protocol has no code for.
     pub code: ErrorCode,
@@ -61,11 +61,5 @@ impl Failure {
                 message: message.unwrap_or(code.text()).to_owned(),
             }),
         }
-    }
-}
-
-impl fmt::Display for Failure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.message)
     }
 }

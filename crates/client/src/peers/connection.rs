@@ -16,7 +16,6 @@ use ottla_base::tls::{Security, Stream};
 use ottla_messages::Message;
 use ottla_messages::api_versions_request::ApiVersionsRequest;
 use ottla_messages::api_versions_response::ApiVersionsResponse;
-use std::fmt;
 use std::io;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -43,9 +42,11 @@ pub(super) enum Unsent {
 }
 
 /// Error for a server that answers in another protocol than Kafka's.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OtherProtocol {
+    #[error("the other side expects TLS")]
     Tls,
+    #[error("the other side is a web server, not a broker")]
     Http,
 }
 
@@ -65,17 +66,6 @@ impl OtherProtocol {
         error.get_ref()?.downcast_ref().copied()
     }
 }
-
-impl fmt::Display for OtherProtocol {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            OtherProtocol::Tls => "the other side expects TLS",
-            OtherProtocol::Http => "the other side is a web server, not a broker",
-        })
-    }
-}
-
-impl std::error::Error for OtherProtocol {}
 
 /// An encoded request that is not completely written yet.
 pub struct UnsentRequest {

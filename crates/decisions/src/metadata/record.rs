@@ -36,23 +36,23 @@ use ottla_messages::user_scram_credential_record::UserScramCredentialRecord;
 use ottla_messages::wire::{DecodeError, Reader};
 use ottla_messages::writer::{TooLong, Writer};
 use ottla_messages::zk_migration_state_record::ZkMigrationStateRecord;
-use std::fmt;
 
 /// Every record's value begins with this number.
 const FRAME_VERSION: u32 = 1;
 
 /// Why a metadata record cannot be read.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
     /// The value begins with an unknown frame version. All Kafka releases so far write version 1.
+    #[error("metadata frame version {0} is not known")]
     FrameVersion(u32),
     /// The record type or its version is unknown, so a later release probably wrote it.
-    Unknown {
-        key: u32,
-        version: u32,
-    },
-    Malformed(DecodeError),
+    #[error("metadata record {key} version {version} is not known")]
+    Unknown { key: u32, version: u32 },
+    #[error("a metadata record is malformed: {0}")]
+    Malformed(#[from] DecodeError),
     /// Bytes follow the record's last field.
+    #[error("bytes follow a metadata record")]
     Trailing,
 }
 
@@ -63,25 +63,6 @@ impl RecordError {
             RecordError::FrameVersion(_) | RecordError::Unknown { .. } => true,
             RecordError::Malformed(_) | RecordError::Trailing => false,
         }
-    }
-}
-
-impl fmt::Display for RecordError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            RecordError::FrameVersion(version) => write!(f, "metadata frame version {version} is not known"),
-            RecordError::Unknown { key, version } => write!(f, "metadata record {key} version {version} is not known"),
-            RecordError::Malformed(error) => write!(f, "a metadata record is malformed: {error}"),
-            RecordError::Trailing => f.write_str("bytes follow a metadata record"),
-        }
-    }
-}
-
-impl std::error::Error for RecordError {}
-
-impl From<DecodeError> for RecordError {
-    fn from(error: DecodeError) -> RecordError {
-        RecordError::Malformed(error)
     }
 }
 

@@ -13,42 +13,29 @@ use ottla_messages::config_record::ConfigRecord;
 use ottla_messages::partition_change_record::PartitionChangeRecord;
 use ottla_messages::partition_record::PartitionRecord;
 use ottla_messages::topic_record::TopicRecord;
-use std::fmt;
 use std::sync::Arc;
 
 /// A record does not fit the state before it, so the metadata log is inconsistent.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReplayError {
     /// A topic with this name, or with the same id, already exists.
+    #[error("topic {0} is created twice")]
     DuplicateTopic(String),
+    #[error("topic id {0} does not exist")]
     UnknownTopic(Uuid),
     /// The record changes a partition that its topic does not have.
+    #[error("partition {1} of topic id {0} does not exist")]
     UnknownPartition(Uuid, i32),
     /// The broker is not registered, or is registered with another epoch.
-    UnknownBroker {
-        id: NodeId,
-        epoch: i64,
-    },
+    #[error("broker {id} is not registered with epoch {epoch}")]
+    UnknownBroker { id: NodeId, epoch: i64 },
     /// A ConfigRecord has this unknown resource type.
+    #[error("config resources have no type {0}")]
     UnknownResource(i8),
     /// A transaction begins inside another one, or ends without having begun.
+    #[error("a metadata transaction begins or ends where it may not")]
     Transaction,
 }
-
-impl fmt::Display for ReplayError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            ReplayError::DuplicateTopic(name) => write!(f, "topic {name} is created twice"),
-            ReplayError::UnknownTopic(id) => write!(f, "topic id {id} does not exist"),
-            ReplayError::UnknownPartition(id, index) => write!(f, "partition {index} of topic id {id} does not exist"),
-            ReplayError::UnknownBroker { id, epoch } => write!(f, "broker {id} is not registered with epoch {epoch}"),
-            ReplayError::UnknownResource(kind) => write!(f, "config resources have no type {kind}"),
-            ReplayError::Transaction => f.write_str("a metadata transaction begins or ends where it may not"),
-        }
-    }
-}
-
-impl std::error::Error for ReplayError {}
 
 /// Builds the next image from records. Call `apply` or `follow` for each record in log order, and `publish` to hand the
 /// result to readers.

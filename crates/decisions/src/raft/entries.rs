@@ -9,7 +9,6 @@ use ottla_base::types::{LeaderEpoch, Offset, Timestamp};
 use ottla_messages::Message;
 use ottla_messages::k_raft_version_record::KRaftVersionRecord;
 use ottla_messages::wire::Reader;
-use std::fmt;
 
 /// Maximum size of a decompressed batch. Kafka does not compress metadata.
 const BODY_LIMIT: usize = 64 << 20;
@@ -45,24 +44,15 @@ impl Entry {
 }
 
 /// Why batches cannot be read.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EntryError {
     /// The batch has a wrong checksum, or its records cannot be parsed.
+    #[error("the batch at offset {base_offset} is damaged")]
     Damaged { base_offset: Offset },
     /// The bytes end with an incomplete batch.
+    #[error("the last {rest} bytes are no whole batch")]
     Torn { rest: usize },
 }
-
-impl fmt::Display for EntryError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            EntryError::Damaged { base_offset } => write!(f, "the batch at offset {base_offset} is damaged"),
-            EntryError::Torn { rest } => write!(f, "the last {rest} bytes are no whole batch"),
-        }
-    }
-}
-
-impl std::error::Error for EntryError {}
 
 /// Passes the entries to `hand`, one batch at a time. The records of a batch take effect together.
 pub fn each_batch(bytes: &[u8], mut hand: impl FnMut(Vec<Entry>)) -> Result<(), EntryError> {

@@ -9,7 +9,6 @@ use bytes::Bytes;
 use ottla_base::record::build::BatchSpec;
 use ottla_base::record::control::{ControlType, control_batch, kraft_version, snapshot_footer, snapshot_header};
 use ottla_base::types::{LeaderEpoch, Offset, Timestamp};
-use std::fmt;
 
 /// A batch is closed when its records reach this many bytes.
 const BATCH_BYTES: usize = 1 << 20;
@@ -48,26 +47,17 @@ impl SnapshotId {
 }
 
 /// Why a snapshot cannot be read.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SnapshotError {
+    #[error(transparent)]
     Entry(EntryError),
     /// The header or the footer is missing.
+    #[error("the snapshot has no header or no footer")]
     Unfinished,
     /// A control record from a later release.
+    #[error("a control record of the quorum is not known")]
     Unknown,
 }
-
-impl fmt::Display for SnapshotError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            SnapshotError::Entry(error) => error.fmt(f),
-            SnapshotError::Unknown => f.write_str("a control record of the quorum is not known"),
-            SnapshotError::Unfinished => f.write_str("the snapshot has no header or no footer"),
-        }
-    }
-}
-
-impl std::error::Error for SnapshotError {}
 
 /// Data in a snapshot that belongs to the quorum, not to the metadata.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -14,47 +14,30 @@ use ottla_base::system::crash_point;
 use ottla_base::types::{Offset, PartitionId, Uuid};
 use std::collections::{HashMap, HashSet};
 use std::fs::File;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::{fmt, io};
 use tracing::warn;
 
 /// An empty file that exists while `Dir::is_backup` holds.
 const BACKUP: &str = ".ottla_backup";
 
 /// Why a log dir cannot be used.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum DirError {
     /// Another process uses this log dir.
+    #[error("log.dirs: {0} is locked by another process; each broker needs a folder of its own")]
     Locked(PathBuf),
     /// All log dirs failed. Path and error are those of the first.
+    #[error("log.dirs: {0} cannot be used: {1}")]
     AllOffline(PathBuf, io::Error),
     /// Its `meta.properties` is invalid or belongs to another broker.
+    #[error("log.dirs: {0}: {1}")]
     Identity(PathBuf, String),
     /// This segment has messages in a format from before Kafka 0.11.
+    #[error("{0} has a message format from before Kafka 0.11, which Ottla cannot read")]
     OldFormat(PathBuf),
-}
-
-impl fmt::Display for DirError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            DirError::OldFormat(path) => write!(
-                f,
-                "{} has a message format from before Kafka 0.11, which Ottla cannot read",
-                path.display()
-            ),
-            DirError::Locked(path) => {
-                write!(
-                    f,
-                    "log.dirs: {} is locked by another process; each broker needs a folder of its own",
-                    path.display()
-                )
-            }
-            DirError::AllOffline(path, error) => write!(f, "log.dirs: {} cannot be used: {error}", path.display()),
-            DirError::Identity(path, message) => write!(f, "log.dirs: {}: {message}", path.display()),
-        }
-    }
 }
 
 /// One log dir.
@@ -448,7 +431,7 @@ fn split(name: &str) -> Option<(String, PartitionId)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_base::system::TestFolder;
+    use tempfile::TempDir;
 
     #[test]
     fn a_partition_with_a_too_long_topic_name_cannot_move_to_another_log_dir() {
@@ -486,7 +469,7 @@ mod tests {
 
     #[test]
     fn a_log_dir_cannot_be_locked_again_until_it_is_unlocked() {
-        let folder = TestFolder::make();
+        let folder = TempDir::new().unwrap();
         let dir = Dir::lock(folder.path()).unwrap();
         assert!(matches!(Dir::lock(folder.path()), Err(DirError::Locked(_))));
         dir.unlock();
@@ -498,7 +481,7 @@ mod tests {
     fn a_log_dir_gets_the_topdir_flag_if_the_file_system_supports_it() {
         use rustix::fs::IFlags;
         let flags = |folder: &File| rustix::fs::ioctl_getflags(folder).unwrap_or(IFlags::empty());
-        let (here, there) = (TestFolder::make(), TestFolder::make());
+        let (here, there) = (TempDir::new().unwrap(), TempDir::new().unwrap());
         let model = File::open(there.path()).unwrap();
         let _ = rustix::fs::ioctl_setflags(&model, flags(&model) | IFlags::TOPDIR);
         Dir::lock(here.path()).unwrap();

@@ -352,7 +352,7 @@ impl Drop for OwnExtent {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_base::system::TestFolder;
+    use tempfile::TempDir;
 
     const ID: Uuid = Uuid([7; 16]);
 
@@ -362,7 +362,7 @@ mod tests {
 
     #[test]
     fn log_sizes_are_known_after_a_process_restart_but_not_after_a_new_mount() {
-        let folder = TestFolder::make();
+        let folder = TempDir::new().unwrap();
         let open = |is_intact| Extents::open(folder.path(), is_intact).unwrap();
         let extents = open(false);
         let Some(own) = extents.claim(ID, 3) else {
@@ -391,7 +391,7 @@ mod tests {
 
     #[test]
     fn the_extents_of_a_start_that_was_killed_while_it_opened_logs_are_incomplete() {
-        let folder = TestFolder::make();
+        let folder = TempDir::new().unwrap();
         let open = |is_intact| Extents::open(folder.path(), is_intact).unwrap();
         let Some(_claimed) = open(false).claim(ID, 0) else {
             return;
@@ -404,7 +404,7 @@ mod tests {
 
     #[test]
     fn rows_of_deleted_logs_in_the_extents_file_are_reused() {
-        let folder = TestFolder::make();
+        let folder = TempDir::new().unwrap();
         let extents = Extents::open(folder.path(), false).unwrap();
         for partition in 0..3 * ROWS_AT_ONCE as PartitionId {
             let Some(own) = extents.claim(ID, partition) else {

@@ -192,7 +192,7 @@ fn epoch(text: &str) -> Option<i64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_base::system::TestFolder;
+    use tempfile::TempDir;
 
     fn clean(broker_epoch: Option<i64>) -> LastStop {
         LastStop {
@@ -204,7 +204,7 @@ mod tests {
 
     #[test]
     fn the_clean_shutdown_file_contains_the_broker_epoch() {
-        let folder = TestFolder::make();
+        let folder = TempDir::new().unwrap();
         let (folder, marker) = (folder.path(), folder.path().join(CLEAN_SHUTDOWN));
         assert_eq!(read(folder).unwrap(), LastStop::default());
         for (text, epoch) in [("{\"version\":0,\"brokerEpoch\":20}", Some(20)), ("", None)] {
@@ -223,7 +223,7 @@ mod tests {
 
     #[test]
     fn a_copy_of_the_folder_of_a_running_broker_does_not_count_as_intact() {
-        let (folder, copy) = (TestFolder::make(), TestFolder::make());
+        let (folder, copy) = (TempDir::new().unwrap(), TempDir::new().unwrap());
         let (folder, copy) = (folder.path(), copy.path());
         let copy_files = |from: &Path, to: &Path| {
             for name in [LOCK, RUNNING, "meta.properties"] {
@@ -250,18 +250,18 @@ mod tests {
 
     #[test]
     fn a_deleted_lock_file_does_not_make_a_folder_a_copy() {
-        let folder = TestFolder::make();
+        let folder = TempDir::new().unwrap();
         for name in [LOCK, "meta.properties"] {
-            std::fs::write(folder.join(name), "").unwrap();
+            std::fs::write(folder.path().join(name), "").unwrap();
         }
         write_running(folder.path(), &[], Uuid::ONE).unwrap();
-        std::fs::remove_file(folder.join(LOCK)).unwrap();
+        std::fs::remove_file(folder.path().join(LOCK)).unwrap();
         assert!(!read(folder.path()).unwrap().is_copy);
     }
 
     #[test]
     fn a_start_that_is_interrupted_does_not_make_a_folder_a_copy() {
-        let folder = TestFolder::make();
+        let folder = TempDir::new().unwrap();
         let folder = folder.path();
         std::fs::write(folder.join("meta.properties"), "").unwrap();
         // While this file is open, a new one cannot get its inode.
@@ -273,7 +273,7 @@ mod tests {
 
     #[test]
     fn a_folder_whose_changed_files_were_restored_does_not_count_as_intact() {
-        let folder = TestFolder::make();
+        let folder = TempDir::new().unwrap();
         let (folder, extents) = (folder.path(), folder.path().join(extents::NAME));
         let replace_it = || replace(&extents, b"old", false).unwrap();
         let overwrite_it = || {
@@ -291,7 +291,7 @@ mod tests {
 
     #[test]
     fn after_a_clean_shutdown_a_kill_before_registration_loses_no_records() {
-        let folder = TestFolder::make();
+        let folder = TempDir::new().unwrap();
         let folder = folder.path();
         let start = |id: Uuid| {
             std::fs::write(folder.join(LOCK), "").unwrap();
@@ -310,7 +310,7 @@ mod tests {
 
     #[test]
     fn a_crash_loses_nothing_while_the_disk_stays_mounted() {
-        let folder = TestFolder::make();
+        let folder = TempDir::new().unwrap();
         let folder = folder.path();
         let intact = || read(folder).unwrap().intact;
         let [one, other] = [1, 2].map(|id| Uuid([id; 16]));

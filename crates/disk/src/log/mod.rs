@@ -54,7 +54,7 @@ mod voter_mark;
 pub use crate::storage::file_pool::FilePool;
 pub use append::{AppendOptions, Appended};
 pub use cleaner::{CleanError, CleanReport, Cleanable, CleanerLimits, CleanerThrottle, Dirty};
-pub use dir::Dir;
+pub use dir::{Dir, DirError};
 pub use dir_move::{Copied, Move};
 pub use dirs::{Choice, DirInfo, LogDirs};
 pub use gaps::Missed;

@@ -157,12 +157,12 @@ fn parse_committed(line: &str) -> Option<Committed> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_base::system::TestFolder;
+    use tempfile::TempDir;
 
     #[test]
     fn a_crash_while_a_snapshot_replaces_the_log_keeps_the_committed_offset() {
-        let dir = TestFolder::make();
-        let folder = dir.join("__cluster_metadata-0");
+        let dir = TempDir::new().unwrap();
+        let folder = dir.path().join("__cluster_metadata-0");
         std::fs::create_dir(&folder).unwrap();
         let read = || VoterMark::read(folder.clone(), "cluster", Uuid([7; 16]));
         let mut mark = read();

@@ -94,11 +94,11 @@ fn decode(bytes: &[u8]) -> Option<Offsets> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_base::system::TestFolder;
+    use tempfile::TempDir;
 
     #[test]
     fn offset_checkpoints_are_read_back_and_invalid_ones_are_detected() {
-        let folder = TestFolder::make();
+        let folder = TempDir::new().unwrap();
         let path = folder.path().join(HIGH_WATERMARKS);
         assert_eq!(read(&path).unwrap(), CheckpointContent::Missing);
         let offsets = Offsets::from([(("a".into(), 0), 5), (("b".into(), 12), 1 << 40)]);

@@ -285,11 +285,11 @@ impl<const N: usize> EntryFile<N> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_base::system::TestFolder;
+    use tempfile::TempDir;
 
     #[test]
     fn a_search_finds_the_last_matching_entry_in_files_of_any_length() {
-        let temporary = TestFolder::make();
+        let temporary = TempDir::new().unwrap();
         let folder = Arc::new(Folder::new(temporary.path().into()));
         let file = EntryFile::<4>::new(&folder, 0, ".index", &FilePool::new(10));
         for count in [0, 1, SEARCHED_AT_ONCE, SEARCHED_AT_ONCE + 1, 1_000] {

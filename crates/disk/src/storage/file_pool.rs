@@ -176,11 +176,11 @@ impl PooledFile {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_base::system::TestFolder;
+    use tempfile::TempDir;
 
     #[test]
     fn no_more_files_stay_open_than_allowed_and_every_file_stays_usable() {
-        let folder = TestFolder::make();
+        let folder = TempDir::new().unwrap();
         let pool = FilePool::new(3);
         let files: Vec<PooledFile> = (0..10).map(|_| PooledFile::new(&pool)).collect();
         for round in 0..3u8 {
@@ -199,7 +199,7 @@ mod tests {
 
     #[test]
     fn a_file_that_was_busy_during_an_eviction_is_closed_by_the_next_one() {
-        let folder = TestFolder::make();
+        let folder = TempDir::new().unwrap();
         let pool = FilePool::new(3);
         let file = PooledFile::new(&pool);
         file.get_or_create(|| folder.path().join("busy")).unwrap();

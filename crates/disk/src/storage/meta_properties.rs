@@ -80,11 +80,11 @@ fn decode(text: &str) -> Result<MetaProperties, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_base::system::TestFolder;
+    use tempfile::TempDir;
 
     #[test]
     fn meta_properties_are_written_and_read_back() {
-        let folder = TestFolder::make();
+        let folder = TempDir::new().unwrap();
         assert_eq!(read(folder.path()).unwrap(), None);
         let properties = MetaProperties {
             node_id: 7,

@@ -43,11 +43,11 @@ fn decode(bytes: &[u8]) -> Option<Uuid> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_base::system::TestFolder;
+    use tempfile::TempDir;
 
     #[test]
     fn partition_metadata_files_have_the_format_of_kafka() {
-        let folder = TestFolder::make();
+        let folder = TempDir::new().unwrap();
         let path = folder.path().join("partition.metadata");
         assert_eq!(read(&path).unwrap(), MetadataContent::Missing);
         write(&path, Uuid::ONE).unwrap();

@@ -137,11 +137,11 @@ pub(crate) fn read_number(path: &Path, if_damaged: i64) -> io::Result<Option<i64
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_base::system::TestFolder;
+    use tempfile::TempDir;
 
     #[test]
     fn replacing_a_file_leaves_no_old_content_and_no_temporary_file() {
-        let folder = TestFolder::make();
+        let folder = TempDir::new().unwrap();
         let path = folder.path().join("checkpoint");
         for (bytes, durable) in [(&b"old, and longer"[..], false), (b"new", true)] {
             replace(&path, bytes, durable).unwrap();

@@ -804,7 +804,7 @@ mod tests {
     use ottla_base::record::batch::Batch;
     use ottla_base::record::build::{BatchBuilder, BatchSpec};
     use ottla_base::record::compress::Compression;
-    use ottla_base::system::TestFolder;
+    use tempfile::TempDir;
 
     const LAYOUT: Layout = Layout {
         index_bytes: 1_200,
@@ -825,7 +825,7 @@ mod tests {
 
     #[test]
     fn a_slow_search_for_the_largest_timestamp_does_not_hide_newer_records() {
-        let test = TestFolder::make();
+        let test = TempDir::new().unwrap();
         let (folder, pool) = (Arc::new(Folder::new(test.path().into())), FilePool::new(10));
         let first = Segment::create(&folder, 0, &LAYOUT, &pool).unwrap();
         append(&first, 0, 1_000);

@@ -14,7 +14,6 @@ use ottla_decisions::metadata::Image;
 use ottla_messages::broker_heartbeat_request::BrokerHeartbeatRequest;
 use ottla_messages::broker_heartbeat_response::BrokerHeartbeatResponse;
 use ottla_messages::broker_registration_request::BrokerRegistrationRequest;
-use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
@@ -45,24 +44,15 @@ pub enum BrokerState {
 }
 
 /// Why the broker could not register.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotRegistered {
     /// The cluster has finalized a feature level that this broker does not support.
+    #[error("the cluster has finalized a feature level that this broker does not support")]
     Unsupported,
     /// No controller has accepted the registration within `initial.broker.registration.timeout.ms`.
+    #[error("Shutting down because we were unable to register with the controller quorum.")]
     TooLate,
 }
-
-impl fmt::Display for NotRegistered {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            NotRegistered::Unsupported => "the cluster has finalized a feature level that this broker does not support",
-            NotRegistered::TooLate => "Shutting down because we were unable to register with the controller quorum.",
-        })
-    }
-}
-
-impl std::error::Error for NotRegistered {}
 
 /// Heartbeat interval, and the time limit for the registration.
 #[derive(Clone, Copy, Debug)]

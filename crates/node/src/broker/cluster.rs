@@ -3,7 +3,7 @@
 use crate::broker::folders::Folders;
 use crate::broker::registration::controller_endpoints;
 use crate::broker::sockets::Bound;
-use crate::broker::{Failure, random};
+use crate::broker::{NodeError, random};
 use crate::quorum::metadata_files::StoreSettings;
 use crate::quorum::metadata_store::{MetadataStore, Opened};
 use crate::quorum::replica::{Identity, Quorum};
@@ -27,11 +27,11 @@ pub fn join(
     folders: &Folders,
     sockets: &[Bound],
     clock: &SharedClock,
-) -> Result<Quorum, Failure> {
+) -> Result<Quorum, NodeError> {
     let failed = |error: &dyn std::fmt::Display| {
         // The log dir itself is not named, because the advice to replace a folder must not hit its partitions.
         let folder = folders.metadata_place().folder;
-        format!("the metadata log in {}: {error}", folder.display())
+        NodeError::MetadataLog(format!("the metadata log in {}: {error}", folder.display()))
     };
     let mut identity = identity(config, folders, sockets);
     let mark = VoterMark::read(
@@ -80,7 +80,7 @@ fn open(config: &BrokerConfig, folders: &Folders, now: Timestamp) -> Result<Open
 }
 
 /// Tells the replica how far its log was committed before this start.
-fn recall_committed(mark: &VoterMark, opened: &mut Opened, config: &BrokerConfig) -> Result<(), Failure> {
+fn recall_committed(mark: &VoterMark, opened: &mut Opened, config: &BrokerConfig) -> Result<(), String> {
     let Some((epoch, offset)) = mark.committed().filter(|_| holds(Rule::RememberCommitted)) else {
         return Ok(());
     };
@@ -164,7 +164,7 @@ fn check_voters(
     config: &BrokerConfig,
     folders: &Folders,
     identity: &mut Identity,
-) -> Result<(), Failure> {
+) -> Result<(), String> {
     let voters = voters(opened, config);
     let is_own = |server: &Address| {
         let is_local = ["localhost", "127.0.0.1"].contains(&server.host.as_str());

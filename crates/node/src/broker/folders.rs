@@ -1,7 +1,7 @@
 //! The log dirs of a node. They are locked, formatted if they are empty, and checked to belong to this node.
 
-use crate::broker::{Failure, absolute, random};
-use crate::format::{World, start};
+use crate::broker::{NodeError, absolute, random};
+use crate::format::{FormatError, World, start};
 use compact_str::CompactString;
 use ottla_base::config::BrokerConfig;
 use ottla_base::system::announce;
@@ -35,12 +35,12 @@ pub fn know_a_cluster(config: &BrokerConfig) -> bool {
 
 impl Folders {
     /// Locks and checks the log dirs. `open_files`: maximum number of files that all logs together keep open.
-    pub fn open(config: &BrokerConfig, open_files: usize, now: Timestamp) -> Result<Folders, Failure> {
+    pub fn open(config: &BrokerConfig, open_files: usize, now: Timestamp) -> Result<Folders, NodeError> {
         let paths: Vec<PathBuf> = config.log_dirs().iter().map(|path| absolute(path)).collect();
         let metadata = absolute(config.metadata_log_dir());
         let lock = |paths: &[PathBuf]| {
             let pool = FilePool::new(open_files);
-            LogDirs::lock(paths, pool, Box::new(random)).map_err(|error| error.to_string())
+            LogDirs::lock(paths, pool, Box::new(random))
         };
         // Lock the log dirs first, so that a log dir in use is never formatted.
         drop(lock(&paths)?);
@@ -61,12 +61,13 @@ impl Folders {
         for dir in dirs.dirs() {
             let Some(why) = dir.why_unusable() else { continue };
             if dir.path() == metadata {
-                return Err(why.into());
+                return Err(NodeError::Storage(why.into()));
             }
             error!("{why}; the other log dirs are served");
         }
         let identity = dirs.dirs().iter().find_map(|dir| dir.meta());
-        let identity = identity.ok_or_else(|| format!("log.dirs: {} is not formatted", metadata.display()))?;
+        let identity =
+            identity.ok_or_else(|| FormatError(format!("log.dirs: {} is not formatted", metadata.display())))?;
         let cluster_id = identity.cluster_id.as_str().into();
         Ok(Folders {
             dirs: Arc::new(dirs),
@@ -123,7 +124,7 @@ impl Folders {
 
 /// Fails if the metadata log is in another log dir than the configuration says, for example because `log.dirs` has a new
 /// order. The node would begin with an empty log, and take all its partitions for strays.
-fn check_metadata_place(log_dirs: &[PathBuf], metadata: &Path) -> Result<(), Failure> {
+fn check_metadata_place(log_dirs: &[PathBuf], metadata: &Path) -> Result<(), NodeError> {
     // A log dir may have several names.
     let real = |dir: &Path| dir.canonicalize().unwrap_or_else(|_| dir.to_owned());
     let others = log_dirs.iter().filter(|dir| real(dir) != real(metadata));
@@ -131,18 +132,18 @@ fn check_metadata_place(log_dirs: &[PathBuf], metadata: &Path) -> Result<(), Fai
         .map(|dir| dir.join(format!("{METADATA_TOPIC}-0")))
         .find(|log| log.exists())
     {
-        Some(log) => Err(format!(
+        Some(log) => Err(NodeError::MetadataLog(format!(
             "Found unexpected metadata location in data directory `{}` (the configured metadata directory is {}).",
             log.display(),
             metadata.display()
-        )),
+        ))),
         None => Ok(()),
     }
 }
 
 /// Formats empty log dirs if this node is a cluster by itself. A node of a larger cluster has to be formatted with the
 /// id of its cluster.
-fn prepare(config: &BrokerConfig, now: Timestamp) -> Result<(), Failure> {
+fn prepare(config: &BrokerConfig, now: Timestamp) -> Result<(), NodeError> {
     let mut fill = |bytes: &mut [u8]| {
         for chunk in bytes.chunks_mut(16) {
             let drawn: [u8; 16] = random();
@@ -150,7 +151,7 @@ fn prepare(config: &BrokerConfig, now: Timestamp) -> Result<(), Failure> {
         }
     };
     let mut world = World { now, random: &mut fill };
-    let done = start::prepare(config, &mut world).map_err(|error| error.to_string())?;
+    let done = start::prepare(config, &mut world)?;
     if let Some(line) = done {
         announce(line);
     }

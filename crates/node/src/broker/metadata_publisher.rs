@@ -5,7 +5,7 @@
 //! controller in the same process serves the other brokers.
 
 use crate::background::failures;
-use crate::broker::Failure;
+use crate::broker::NodeError;
 use crate::broker::changes::Changed;
 use crate::fetcher::Fetchers;
 use crate::quorum::observer::{Observer, Published};
@@ -46,7 +46,7 @@ impl MetadataPublisher {
         services: Arc<Services>,
         fetchers: Arc<Fetchers>,
         image: Arc<Image>,
-        unopened: oneshot::Sender<Failure>,
+        unopened: oneshot::Sender<NodeError>,
     ) -> MetadataPublisher {
         let (told, replica_manager) = oneshot::channel();
         let (registered, registration) = watch::channel(None);
@@ -70,10 +70,10 @@ impl MetadataPublisher {
 
     /// Resolves once the logs are open and each partition has its role. `broker_epoch` is the offset of this broker's
     /// registration.
-    pub async fn hosts(&mut self, broker_epoch: Offset) -> Result<(), Failure> {
+    pub async fn hosts(&mut self, broker_epoch: Offset) -> Result<(), NodeError> {
         self.registered.send_replace(Some(broker_epoch));
         let replica_manager = (&mut self.replica_manager).await;
-        replica_manager.map_err(|_| "the metadata log ended before the logs were open".into())
+        replica_manager.map_err(|_| NodeError::MetadataLog("the metadata log ended before the logs were open".into()))
     }
 
     /// Stops applying metadata, once the present changes are applied. They may create or delete logs, so they must not go on while
@@ -93,9 +93,9 @@ async fn observe(
     mut observer: Observer,
     listener: Arc<Changed>,
     published: &Published,
-    preparing: impl Future<Output = Result<(), Failure>>,
+    preparing: impl Future<Output = Result<(), NodeError>>,
     serving: impl Future<Output = ()>,
-    unopened: oneshot::Sender<Failure>,
+    unopened: oneshot::Sender<NodeError>,
 ) {
     let mut opened = Ok(());
     let opening = async { opened = preparing.await };
@@ -120,7 +120,7 @@ async fn prepare(
     services: Arc<Services>,
     image: Arc<Image>,
     mut registration: watch::Receiver<Option<Offset>>,
-) -> Result<(), Failure> {
+) -> Result<(), NodeError> {
     if !services.metadata.config().roles.broker {
         return Ok(());
     }
@@ -143,12 +143,14 @@ async fn prepare(
     };
     match registered {
         Some(offset) if published.wait_for(offset).await && published.wait_until(is_complete).await.is_some() => Ok(()),
-        _ => Err("the node stopped before this broker was registered".into()),
+        _ => Err(NodeError::Registration(
+            "the node stopped before this broker was registered".into(),
+        )),
     }
 }
 
 /// Opens all existing logs of this broker, and logs the progress.
-async fn open_logs(services: &Arc<Services>, image: &Arc<Image>) -> Result<(), Failure> {
+async fn open_logs(services: &Arc<Services>, image: &Arc<Image>) -> Result<(), NodeError> {
     let (loading, image) = (services.clone(), image.clone());
     let load = move || {
         let (config, now) = (loading.metadata.config(), loading.process.clock.now());
@@ -157,11 +159,11 @@ async fn open_logs(services: &Arc<Services>, image: &Arc<Image>) -> Result<(), F
     let mut loaded = system::spawn_blocking(load);
     loop {
         if let Ok(ended) = timeout(PROGRESS, &mut loaded).await {
-            let failed = |error| format!("the logs could not be opened: {error}");
+            let failed = |error| NodeError::Storage(format!("the logs could not be opened: {error}"));
             ended.map_err(failed)?;
             let metadata = super::absolute(services.metadata.config().metadata_log_dir());
             let fatal = failures::reason_to_end(&services.partitions.replica_manager.dirs, &metadata);
-            return fatal.map_or(Ok(()), |reason| Err(reason.into()));
+            return fatal.map_or(Ok(()), |reason| Err(NodeError::Storage(reason.into())));
         }
         let (opened, found) = services.partitions.replica_manager.dirs.opened();
         warn!("The logs are recovered after a crash: {opened} of {found} are open.");

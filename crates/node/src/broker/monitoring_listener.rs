@@ -1,15 +1,15 @@
 //! The HTTP listener for monitoring, if one is configured.
 
 use crate::broker::sockets::Bound;
-use crate::broker::{Failure, sockets};
+use crate::broker::{NodeError, sockets};
 use crate::monitoring;
 use crate::monitoring::{Connections, MonitoredNode, OwnListener, Page, Writes};
 use crate::services::Services;
 use ottla_base::collections::CollectBTree;
-use ottla_base::config::BrokerConfig;
 use ottla_base::config::broker::{HTTP_CLIENT_LISTENER, HTTP_LISTENER, HTTP_WRITES};
 use ottla_base::config::listener::{Endpoint, SecurityProtocol};
 use ottla_base::config::voters::Address;
+use ottla_base::config::{BrokerConfig, ConfigError};
 use ottla_base::system;
 use ottla_base::system::JoinHandle;
 use ottla_base::system::TcpListener;
@@ -39,11 +39,15 @@ pub struct HttpListener {
 
 /// Opens the socket, if one is configured. This happens together with the other sockets, so that a port in use ends the
 /// start at once.
-pub fn bind(config: &BrokerConfig) -> Result<Option<HttpSocket>, Failure> {
+pub fn bind(config: &BrokerConfig) -> Result<Option<HttpSocket>, NodeError> {
     let Some(address) = config.http_listener() else {
         return Ok(None);
     };
-    let unreadable = || format!("{HTTP_LISTENER}={address}: a host and a port are needed, as in 127.0.0.1:8080");
+    let unreadable = || {
+        ConfigError::Invalid(format!(
+            "{HTTP_LISTENER}={address}: a host and a port are needed, as in 127.0.0.1:8080"
+        ))
+    };
     let (host, port) = address.trim().rsplit_once(':').ok_or_else(unreadable)?;
     let host = host.trim_matches(['[', ']']);
     let endpoint = Endpoint {
@@ -53,11 +57,10 @@ pub fn bind(config: &BrokerConfig) -> Result<Option<HttpSocket>, Failure> {
         protocol: SecurityProtocol::Plaintext,
     };
     check_client_listener(config)?;
-    let socket = sockets::listen(&endpoint, sockets::options(config));
-    let socket = socket.map_err(|failure| failure.replacen("listeners", HTTP_LISTENER, 1))?;
+    let socket = sockets::listen(HTTP_LISTENER, &endpoint, sockets::options(config))?;
     let bound = socket
         .local_addr()
-        .map_err(|error| format!("{HTTP_LISTENER}: {error}"))?;
+        .map_err(|error| NodeError::System(format!("{HTTP_LISTENER}: {error}")))?;
     let (socket, (starting, started)) = (Arc::new(socket), watch::channel(false));
     system::spawn(monitoring::serve_while_starting(socket.clone(), started));
     Ok(Some(HttpSocket {
@@ -69,7 +72,7 @@ pub fn bind(config: &BrokerConfig) -> Result<Option<HttpSocket>, Failure> {
 }
 
 /// Checks that the listener for the page exists, if one is named.
-fn check_client_listener(config: &BrokerConfig) -> Result<(), Failure> {
+fn check_client_listener(config: &BrokerConfig) -> Result<(), ConfigError> {
     let Some(name) = config.http_client_listener().filter(|_| config.roles.broker) else {
         return Ok(());
     };
@@ -77,19 +80,21 @@ fn check_client_listener(config: &BrokerConfig) -> Result<(), Failure> {
     if listeners.any(|endpoint| endpoint.listener.eq_ignore_ascii_case(name)) {
         Ok(())
     } else {
-        Err(format!(
+        Err(ConfigError::Invalid(format!(
             "{HTTP_CLIENT_LISTENER}={name}: this broker has no such listener"
-        ))
+        )))
     }
 }
 
-fn writes(config: &BrokerConfig, address: SocketAddr) -> Result<Writes, Failure> {
+fn writes(config: &BrokerConfig, address: SocketAddr) -> Result<Writes, ConfigError> {
     match config.given().get(HTTP_WRITES).map(|text| text.trim()) {
         None if address.ip().to_canonical().is_loopback() => Ok(Writes::Direct),
         None => Ok(Writes::Off),
         Some(text) if text.eq_ignore_ascii_case("true") => Ok(Writes::On),
         Some(text) if text.eq_ignore_ascii_case("false") => Ok(Writes::Off),
-        Some(text) => Err(format!("{HTTP_WRITES}={text}: true or false is needed")),
+        Some(text) => Err(ConfigError::Invalid(format!(
+            "{HTTP_WRITES}={text}: true or false is needed"
+        ))),
     }
 }
 

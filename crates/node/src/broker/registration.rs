@@ -3,8 +3,8 @@
 //! For a broker, this file only builds the request. `background/lifecycle.rs` sends it, and retries until it is accepted.
 
 use crate::broker::folders::Folders;
+use crate::broker::random;
 use crate::broker::sockets::Bound;
-use crate::broker::{Failure, random};
 use crate::services::Services;
 use compact_str::CompactString;
 use ottla_base::config::BrokerConfig;
@@ -36,7 +36,7 @@ pub fn registration(
     services: &Services,
     folders: &Folders,
     sockets: &[Bound],
-) -> Result<BrokerRegistrationRequest, Failure> {
+) -> BrokerRegistrationRequest {
     let mut listeners = Vec::new();
     let is_open = |endpoint: &Endpoint| sockets.iter().any(|bound| bound.endpoint.listener == endpoint.listener);
     for endpoint in config.advertised_broker_listeners().into_iter().filter(is_open) {
@@ -61,7 +61,7 @@ pub fn registration(
     let previous_broker_epoch =
         folders.previous_epoch(services.metadata.image().broker(config.node_id).map(|known| &**known));
     folders.dirs.begin(incarnation_id);
-    Ok(BrokerRegistrationRequest {
+    BrokerRegistrationRequest {
         broker_id: config.node_id,
         cluster_id: folders.cluster_id.clone(),
         incarnation_id,
@@ -71,7 +71,7 @@ pub fn registration(
         log_dirs: folders.directory_ids(),
         previous_broker_epoch,
         ..BrokerRegistrationRequest::default()
-    })
+    }
 }
 
 /// The registered log dirs that have failed while their logs were opened.

@@ -1,6 +1,6 @@
 //! The sockets of a node. They are opened before anything else, so that a port in use ends the start at once.
 
-use crate::broker::Failure;
+use crate::broker::NodeError;
 use crate::session::users;
 use ottla_base::collections::DynSort;
 use ottla_base::config::BrokerConfig;
@@ -20,7 +20,7 @@ pub struct Bound {
 }
 
 /// Opens the sockets of all listeners in the configuration file.
-pub fn bind(config: &BrokerConfig) -> Result<Vec<Bound>, Failure> {
+pub fn bind(config: &BrokerConfig) -> Result<Vec<Bound>, NodeError> {
     let controllers = config.controller_listeners().map(|endpoint| (endpoint, true));
     let all = config
         .broker_listeners()
@@ -31,12 +31,12 @@ pub fn bind(config: &BrokerConfig) -> Result<Vec<Bound>, Failure> {
 }
 
 /// Opens the socket of one listener, after checking its SASL configuration.
-pub fn open(endpoint: &Endpoint, controller: bool, config: &BrokerConfig) -> Result<Bound, Failure> {
+pub fn open(endpoint: &Endpoint, controller: bool, config: &BrokerConfig) -> Result<Bound, NodeError> {
     if endpoint.protocol.uses_sasl() {
-        users::check(config, &endpoint.listener)?;
+        users::check(config, &endpoint.listener).map_err(NodeError::Security)?;
     }
     Ok(Bound {
-        socket: listen(endpoint, options(config))?,
+        socket: listen("listeners", endpoint, options(config))?,
         endpoint: endpoint.clone(),
         controller,
     })
@@ -82,37 +82,39 @@ pub fn follow(bound: Vec<Bound>, config: &BrokerConfig) -> Vec<Bound> {
 
 /// The addresses to listen on, in order of preference. Without a host these are all addresses of the machine, IPv6 and
 /// IPv4 if possible. For a host name, IPv4 comes first, because every client tries it.
-fn addresses(endpoint: &Endpoint) -> Result<Vec<SocketAddr>, Failure> {
+fn addresses(endpoint: &Endpoint) -> io::Result<Vec<SocketAddr>> {
     let port = u16::try_from(endpoint.port).unwrap_or(0);
     let Some(host) = endpoint.host.as_deref() else {
         let all: [IpAddr; 2] = [Ipv6Addr::UNSPECIFIED.into(), Ipv4Addr::UNSPECIFIED.into()];
         return Ok(all.map(|address| SocketAddr::new(address, port)).to_vec());
     };
-    let found = (host, port).to_socket_addrs();
-    let mut found: Vec<SocketAddr> = found
-        .map_err(|error| format!("listeners: {endpoint}: {error}"))?
-        .collect();
+    let mut found: Vec<SocketAddr> = (host, port).to_socket_addrs()?.collect();
     found.dyn_sort_by_key(|address| !address.is_ipv4());
     Ok(found)
 }
 
-/// Opens the first address that this machine has.
-pub fn listen(endpoint: &Endpoint, options: SocketOptions) -> Result<TcpListener, Failure> {
-    let mut failure = format!("listeners: {endpoint}: the host has no address");
-    for address in addresses(endpoint)? {
+/// Opens the first address that this machine has. `key` is the configuration key that names the endpoint.
+pub fn listen(key: &'static str, endpoint: &Endpoint, options: SocketOptions) -> Result<TcpListener, NodeError> {
+    let failed = |error| NodeError::Bind {
+        key,
+        endpoint: endpoint.clone(),
+        error,
+    };
+    let mut failure = io::Error::other("the host has no address");
+    for address in addresses(endpoint).map_err(failed)? {
         match system::bind(address, options) {
             Ok(socket) => return Ok(socket),
             Err(error) => {
-                failure = format!("listeners: {endpoint}: {error}");
+                failure = error;
                 // Try the next address only if this machine does not support this address family.
                 let missing = [io::ErrorKind::AddrNotAvailable, io::ErrorKind::Unsupported];
-                if !missing.contains(&error.kind()) && error.raw_os_error() != Some(NO_SUCH_FAMILY) {
+                if !missing.contains(&failure.kind()) && failure.raw_os_error() != Some(NO_SUCH_FAMILY) {
                     break;
                 }
             }
         }
     }
-    Err(failure)
+    Err(failed(failure))
 }
 
 /// EAFNOSUPPORT on Linux: the machine does not support this address family.

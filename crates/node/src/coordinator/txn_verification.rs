@@ -5,8 +5,9 @@
 use crate::coordinator::transactions::TransactionCoordinators;
 use crate::quorum::observer::Published;
 use compact_str::CompactString;
+use dashmap::DashMap;
 use ottla_base::config::BrokerConfig;
-use ottla_base::locks::Mutex;
+use ottla_base::locks::DASHMAP_SHARDS;
 use ottla_base::system::RuntimeHandle;
 use ottla_base::types::{ErrorCode, NodeId};
 use ottla_client::peers::broker::RemoteBroker;
@@ -46,7 +47,7 @@ pub struct TxnVerifier {
     transactions: Arc<TransactionCoordinators>,
     runtime: RuntimeHandle,
     /// The queue of the task for each broker. The task starts with the first question for that broker.
-    brokers: Mutex<HashMap<NodeId, mpsc::Sender<Question>>>,
+    brokers: DashMap<NodeId, mpsc::Sender<Question>>,
 }
 
 impl TxnVerifier {
@@ -66,7 +67,7 @@ impl TxnVerifier {
             way: Arc::new(way),
             transactions,
             runtime: RuntimeHandle::current(),
-            brokers: Mutex::default(),
+            brokers: DashMap::with_shard_amount(DASHMAP_SHARDS),
         }
     }
 
@@ -99,13 +100,18 @@ impl TxnVerifier {
 
     /// The queue for a broker. Its task is started at the first call, and keeps one connection to that broker.
     fn questions_to(&self, broker: NodeId) -> mpsc::Sender<Question> {
-        let mut brokers = self.brokers.lock();
+        let mut new_queue = None;
         let begin = || {
             let (questions, asked) = mpsc::channel(QUEUE);
-            self.runtime.spawn(self.way.clone().carry(broker, asked));
+            new_queue = Some(asked);
             questions
         };
-        brokers.entry(broker).or_insert_with(begin).clone()
+        let questions = self.brokers.entry(broker).or_insert_with(begin).clone();
+        // The task starts after the map is unlocked, because `tests/schedules` may switch to another task here.
+        if let Some(asked) = new_queue {
+            self.runtime.spawn(self.way.clone().carry(broker, asked));
+        }
+        questions
     }
 }
 

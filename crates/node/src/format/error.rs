@@ -1,9 +1,8 @@
 //! The error of formatting. Its texts are those of Kafka's storage tool.
 
-use std::fmt;
-
 /// Why log dirs could not be formatted.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
 pub struct FormatError(pub String);
 
 impl FormatError {
@@ -11,11 +10,3 @@ impl FormatError {
         FormatError(text.into())
     }
 }
-
-impl fmt::Display for FormatError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for FormatError {}

@@ -1,7 +1,7 @@
 //! Monitoring over HTTP: `/metrics` for Prometheus, `/health` for probes, and a web page. It has its own listener,
 //! which is open only if it is configured.
 //!
-//! Begin with `answer`, which maps paths to responses. `http` is the server.
+//! Begin with `answer`, which maps paths to responses. `http` checks and limits the requests.
 //!
 //! - The metrics are collected for each request, from the state of this node, so they need no login: `broker`,
 //!   `clients`, `controller`, `groups`, `process`, `quotas`, `requests` and `topics` write them through `exposition`.
@@ -83,7 +83,6 @@ pub async fn serve_while_starting(socket: Arc<TcpListener>, stop: watch::Receive
     http::serve(socket, Starting, stop).await;
 }
 
-#[derive(Clone)]
 struct Starting;
 
 impl Site for Starting {

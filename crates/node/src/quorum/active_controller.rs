@@ -14,22 +14,14 @@ use ottla_base::system;
 use ottla_base::system::JoinHandle;
 use ottla_base::types::{ErrorCode, LeaderEpoch, Offset};
 use ottla_decisions::controller::{Controller, ControllerSettings, Moment, Outcome, Random, Refusal};
-use std::fmt;
 use std::sync::Arc;
 use tokio::sync::{Notify, OwnedMutexGuard, watch};
 
 /// The quorum has stopped. It makes no more decisions, and commands that were not answered may or may not have taken
 /// effect.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the metadata quorum has stopped")]
 pub struct Stopped;
-
-impl fmt::Display for Stopped {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the metadata quorum has stopped")
-    }
-}
-
-impl std::error::Error for Stopped {}
 
 /// Why a command has no reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

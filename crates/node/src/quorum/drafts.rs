@@ -6,37 +6,18 @@ use ottla_base::record::header::HEADER_SIZE;
 use ottla_decisions::controller::MAX_RECORDS_PER_COMMAND;
 use ottla_decisions::metadata::{MetadataRecord, MetadataVersion};
 use ottla_messages::writer::TooLong;
-use std::fmt;
 
 /// Maximum size of a record's overhead: lengths, attributes and deltas.
 const FRAME: usize = 20;
 
 /// Why the records of a command cannot be written.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unwritable {
-    Text(TooLong),
+    #[error(transparent)]
+    Text(#[from] TooLong),
     /// Records that must take effect together do not fit into one batch.
-    Large {
-        most_bytes: usize,
-    },
-}
-
-impl fmt::Display for Unwritable {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Unwritable::Text(error) => error.fmt(f),
-            Unwritable::Large { most_bytes } => write!(
-                f,
-                "it takes more than a batch of {MAX_RECORDS_PER_COMMAND} records or {most_bytes} bytes"
-            ),
-        }
-    }
-}
-
-impl From<TooLong> for Unwritable {
-    fn from(error: TooLong) -> Unwritable {
-        Unwritable::Text(error)
-    }
+    #[error("it takes more than a batch of {MAX_RECORDS_PER_COMMAND} records or {most_bytes} bytes")]
+    Large { most_bytes: usize },
 }
 
 /// One encoded batch that is not written yet.

@@ -3,20 +3,13 @@
 use std::{fmt, io};
 
 /// Why the metadata log cannot be used, in one line.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{text}")]
 pub struct StoreError {
     text: String,
     /// Whether the cause is damaged files. See `is_damage`.
     damage: bool,
 }
-
-impl fmt::Display for StoreError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.text)
-    }
-}
-
-impl std::error::Error for StoreError {}
 
 impl StoreError {
     pub(super) fn new(what: &str, why: impl fmt::Display) -> StoreError {

@@ -9,7 +9,6 @@ use crate::quorum::store_error::StoreError;
 use ottla_base::clock::ManualClock;
 use ottla_base::config::BrokerConfig;
 use ottla_base::locks::Mutex;
-use ottla_base::system::TestFolder;
 use ottla_base::types::{NodeId, Offset, Uuid};
 use ottla_decisions::controller::{Controller, Moment, Outcome};
 use ottla_decisions::metadata::{Changes, Endpoint, Image, MetadataRecord, VersionRange, feature};
@@ -23,15 +22,16 @@ use ottla_messages::feature_level_record::FeatureLevelRecord;
 use ottla_messages::voters_record::{Voter, VotersRecord};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use tempfile::TempDir;
 
 pub const DIRECTORY: Uuid = Uuid([0x77; 16]);
 
 /// A folder that is removed when it is dropped.
-pub struct Folder(TestFolder);
+pub struct Folder(TempDir);
 
 impl Folder {
     pub fn empty() -> Folder {
-        Folder(TestFolder::make())
+        Folder(TempDir::new().unwrap())
     }
 
     /// A folder as formatting creates it for a single voter with kraft.version 1.
@@ -85,7 +85,7 @@ impl Folder {
     }
 
     pub fn metadata(&self) -> PathBuf {
-        self.0.join(&format!("{TOPIC}-0"))
+        self.0.path().join(&format!("{TOPIC}-0"))
     }
 
     pub fn place(&self) -> LogLocation {

@@ -4,7 +4,8 @@ use crate::coordinator::Host;
 use crate::coordinator::shares::ShareCoordinators;
 use crate::replication::partition::FetchIsolation;
 use compact_str::CompactString;
-use ottla_base::locks::Mutex;
+use dashmap::DashMap;
+use ottla_base::locks::{DASHMAP_SHARDS, Mutex};
 use ottla_base::system::Instant;
 use ottla_base::topics::SHARE_GROUP_STATE;
 use ottla_base::types::{ErrorCode, NodeId, Offset};
@@ -17,7 +18,6 @@ use ottla_messages::{
     read_share_group_state_request as read, read_share_group_state_summary_request as summary,
     write_share_group_state_request as write,
 };
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Semaphore;
@@ -43,7 +43,7 @@ pub struct StateClient {
     host: Host,
     here: Arc<ShareCoordinators>,
     /// By broker and API key, so that acknowledgements wait neither for loads nor for throttled dead letters.
-    brokers: Mutex<HashMap<(NodeId, i16), Arc<Pool>>>,
+    brokers: DashMap<(NodeId, i16), Arc<Pool>>,
 }
 
 /// The connections to one broker for one kind of request.
@@ -71,7 +71,7 @@ macro_rules! call {
 
 impl StateClient {
     pub(super) fn new(host: Host, here: Arc<ShareCoordinators>) -> StateClient {
-        let brokers = Mutex::default();
+        let brokers = DashMap::with_shard_amount(DASHMAP_SHARDS);
         StateClient { host, here, brokers }
     }
 
@@ -237,7 +237,7 @@ impl StateClient {
             Arc::new(Pool { permits, idle })
         };
         let key = (broker, Q::KEY);
-        let pool = self.brokers.lock().entry(key).or_insert_with(new_pool).clone();
+        let pool = self.brokers.entry(key).or_insert_with(new_pool).clone();
         let sending = async {
             let _permit = pool.permits.acquire().await.ok()?;
             let idle = pool.idle.lock().pop();

@@ -281,9 +281,25 @@ impl TcpStream {
         Ok(())
     }
 
+    pub async fn peek(&self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.readable().await?;
+        let flow = self.incoming.state.lock();
+        let length = flow.arrived.len().min(buffer.len());
+        buffer[..length].copy_from_slice(&flow.arrived[..length]);
+        Ok(length)
+    }
+
     pub async fn writable(&self) -> io::Result<()> {
         poll_fn(|cx| self.poll_writable(cx)).await;
         Ok(())
+    }
+
+    pub fn poll_read_ready(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.poll_readable(cx).map(Ok)
+    }
+
+    pub fn poll_write_ready(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.poll_writable(cx).map(Ok)
     }
 
     fn poll_readable(&self, cx: &Context<'_>) -> Poll<()> {

@@ -14,7 +14,6 @@ use ottla_base::types::{LeaderEpoch, Offset, Uuid};
 use ottla_messages::fetch_response::{FetchResponse, PartitionData};
 use ottla_messages::fetch_snapshot_response::PartitionSnapshot;
 use ottla_messages::writer::Records;
-use std::fmt;
 
 /// Maximum size of a snapshot. The metadata of a larger one would not fit into memory.
 pub const MAX_SNAPSHOT_BYTES: i64 = 1 << 31;
@@ -51,32 +50,19 @@ impl Fetched {
 }
 
 /// Why the fetched records cannot be appended to the local log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
     /// The response contains no complete batch.
+    #[error("no whole batch")]
     Torn,
+    #[error("a damaged batch at offset {0}")]
     Damaged(Offset),
     /// The batch does not begin where the previous one ends, or it skips offsets.
-    Offsets {
-        expected: Offset,
-        found: Offset,
-    },
+    #[error("offset {found} where {expected} was due")]
+    Offsets { expected: Offset, found: Offset },
     /// The batch's epoch is lower than the previous batch's, or higher than the leader's.
-    Epoch {
-        offset: Offset,
-        epoch: LeaderEpoch,
-    },
-}
-
-impl fmt::Display for Fault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Fault::Torn => f.write_str("no whole batch"),
-            Fault::Damaged(offset) => write!(f, "a damaged batch at offset {offset}"),
-            Fault::Offsets { expected, found } => write!(f, "offset {found} where {expected} was due"),
-            Fault::Epoch { offset, epoch } => write!(f, "epoch {epoch} at offset {offset}"),
-        }
-    }
+    #[error("epoch {epoch} at offset {offset}")]
+    Epoch { offset: Offset, epoch: LeaderEpoch },
 }
 
 /// Returns the complete batches in `records`, and the end of the log after them. The last batch in a fetch response may

@@ -12,7 +12,6 @@ use ottla_base::clock::Uptime;
 use ottla_base::config::voters::Address;
 use ottla_base::types::{ErrorCode, LeaderEpoch, NodeId, Offset, Timestamp};
 use ottla_messages::voters_record::Endpoint;
-use std::fmt;
 
 /// Settings that do not change while a node runs. The names of the times are those of `controller.quorum.*`.
 #[derive(Clone, Debug)]
@@ -247,13 +246,19 @@ pub struct KnownLeader {
 }
 
 /// A leader contradicts committed records. The node must stop.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Fatal {
     /// The leader's log diverges from the local one below the committed offset.
+    #[error("the controller wants the log cut at offset {to}, yet everything below offset {committed} was committed")]
     Truncation { to: Offset, committed: Offset },
     /// The leader offers a snapshot that ends below the committed offset.
+    #[error(
+        "the controller wants a snapshot taken in that ends at offset {end}, yet everything below offset {committed} \
+         was committed"
+    )]
     Snapshot { end: Offset, committed: Offset },
     /// This node is the only voter in its own log, but another controller knows it as one of several voters.
+    #[error("this node is the only controller in its own log, but controller {other} has a cluster with the same id")]
     SecondCluster { other: NodeId },
 }
 
@@ -270,24 +275,3 @@ impl Fatal {
         }
     }
 }
-
-impl fmt::Display for Fatal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (what, to, committed) = match self {
-            Fatal::Truncation { to, committed } => ("the log cut at", to, committed),
-            Fatal::Snapshot { end, committed } => ("a snapshot taken in that ends at", end, committed),
-            Fatal::SecondCluster { other } => {
-                return write!(
-                    f,
-                    "this node is the only controller in its own log, but controller {other} has a cluster with the same id"
-                );
-            }
-        };
-        write!(
-            f,
-            "the controller wants {what} offset {to}, yet everything below offset {committed} was committed"
-        )
-    }
-}
-
-impl std::error::Error for Fatal {}

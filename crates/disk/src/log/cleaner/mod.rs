@@ -37,9 +37,9 @@ use ottla_base::record::retain::Left;
 use ottla_base::record::validate::Rejection;
 use ottla_base::types::{Offset, ProducerId, Timestamp};
 use std::collections::HashMap;
+use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::{fmt, io};
 
 /// Limits for one cleaner thread.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -71,37 +71,19 @@ pub struct CleanReport {
 }
 
 /// Why a round ended early.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum CleanError {
     /// The cleaner was told to stop, or the log was truncated, deleted, moved or configured differently meanwhile.
+    #[error("it was stopped")]
     Stopped,
     /// There is no valid batch at this position, or its checksum is wrong.
-    Damaged {
-        file: PathBuf,
-        position: u64,
-    },
-    Io(io::Error),
+    #[error("byte {position} of {file} is damaged")]
+    Damaged { file: PathBuf, position: u64 },
+    #[error(transparent)]
+    Io(#[from] io::Error),
     /// The log is offline.
+    #[error("{}", .0.message)]
     Failed(Rejection),
-}
-
-impl fmt::Display for CleanError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            CleanError::Stopped => f.write_str("it was stopped"),
-            CleanError::Damaged { file, position } => {
-                write!(f, "byte {position} of {} is damaged", file.display())
-            }
-            CleanError::Io(error) => error.fmt(f),
-            CleanError::Failed(rejection) => f.write_str(&rejection.message),
-        }
-    }
-}
-
-impl From<io::Error> for CleanError {
-    fn from(error: io::Error) -> CleanError {
-        CleanError::Io(error)
-    }
 }
 
 impl From<Rejection> for CleanError {

@@ -9,13 +9,13 @@ use crate::storage::meta_properties::MetaProperties;
 use crate::storage::segment::Segment;
 use crate::storage::{checkpoint, meta_properties, partition_metadata};
 use ottla_base::record::batch::Batch;
-use ottla_base::system::TestFolder;
 use ottla_base::types::{ErrorCode, PartitionId, Uuid};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
+use tempfile::TempDir;
 
 /// A catalogue that contains only the topic `t`.
 struct OneTopic {
@@ -56,13 +56,13 @@ fn settings() -> Arc<LogSettings> {
 
 /// The log dirs of a broker, in a temporary folder.
 pub struct Broker {
-    folder: TestFolder,
+    folder: TempDir,
     pub dirs: LogDirs,
 }
 
 impl Broker {
     pub fn start() -> Broker {
-        let folder = TestFolder::make();
+        let folder = TempDir::new().unwrap();
         for (index, name) in ["one", "two"].into_iter().enumerate() {
             let id = Some(Uuid([index as u8 + 1; 16]));
             let meta = MetaProperties {
@@ -164,7 +164,7 @@ impl Broker {
     }
 }
 
-fn open(folder: &TestFolder) -> LogDirs {
+fn open(folder: &TempDir) -> LogDirs {
     let next = AtomicU8::new(1);
     let paths = [folder.path().join("one"), folder.path().join("two")];
     let random = Box::new(move || [next.fetch_add(1, Ordering::Relaxed); 16]);
@@ -1676,7 +1676,7 @@ fn the_end_offsets_of_a_clean_stop_survive_an_interrupted_start() {
 fn a_log_dir_with_the_message_format_of_kafka_0_10_is_refused() {
     let message = |crc: u32| [&[0; 11][..], &[22], &crc.to_be_bytes(), &[1], &[0; 9], &[255; 8]].concat();
     for (bytes, is_old) in [(message(0xcc2f_79d9), true), (message(1), false), (vec![0; 100], false)] {
-        let folder = TestFolder::make();
+        let folder = TempDir::new().unwrap();
         std::fs::create_dir(folder.path().join("t-0")).unwrap();
         std::fs::write(folder.path().join("t-0/00000000000000000000.log"), bytes).unwrap();
         let locked = LogDirs::lock(&[folder.path().to_owned()], FilePool::new(50), Box::new(|| [1; 16]));

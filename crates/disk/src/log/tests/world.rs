@@ -11,17 +11,17 @@ use ottla_base::record::build::{BatchBuilder, BatchSpec};
 use ottla_base::record::compress::{Codec, Compression};
 use ottla_base::record::control::EndMarker;
 use ottla_base::record::validate::Rejection;
-use ottla_base::system::TestFolder;
 use ottla_base::types::{Offset, Timestamp, Uuid};
 use std::path::PathBuf;
 use std::sync::Arc;
+use tempfile::TempDir;
 
 pub const NOW: Timestamp = 1_700_000_000_000;
 pub const TOPIC_ID: Uuid = Uuid([7; 16]);
 
 /// A log in a temporary folder.
 pub struct World {
-    folder: TestFolder,
+    folder: TempDir,
     pub settings: LogSettings,
     pub now: Timestamp,
     pub log: Log,
@@ -77,7 +77,7 @@ impl World {
     }
 
     pub fn with(change: impl FnOnce(&mut LogSettings)) -> World {
-        let folder = TestFolder::make();
+        let folder = TempDir::new().unwrap();
         let mut settings = LogSettings::default();
         change(&mut settings);
         let log = Log::create(place(&folder), Arc::new(settings.clone()), NOW).unwrap();
@@ -199,7 +199,7 @@ impl World {
     }
 }
 
-fn place(folder: &TestFolder) -> LogLocation {
+fn place(folder: &TempDir) -> LogLocation {
     LogLocation {
         folder: folder.path().join("t-0"),
         topic: "t".into(),

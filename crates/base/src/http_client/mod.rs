@@ -1,12 +1,18 @@
-//! HTTP requests to identity providers and collectors of metrics. Time and size of the response are limited.
+//! HTTP requests to identity providers, collectors of metrics and the admin API. The calls block. Time and size of the
+//! response are limited.
+
+mod connector;
 
 use crate::tls;
-use crate::tls::TlsSettings;
+use crate::tls::{Security, TlsSettings};
+use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use ureq::Agent;
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
+use ureq::unversioned::resolver::DefaultResolver;
+use ureq::unversioned::transport::{Connector, TcpConnector};
 
 /// Maximum size of a response.
 const MAX_BYTES: u64 = 1 << 20;
@@ -29,7 +35,7 @@ impl Default for Timeouts {
     }
 }
 
-/// The response of a provider.
+/// The status and the body of a response.
 pub struct HttpResponse {
     pub status: u16,
     pub text: String,
@@ -67,6 +73,42 @@ pub fn post_bytes(url: &str, content_type: &str, body: &[u8]) -> Result<(), Stri
     match answer.map_err(|error| error.to_string())?.status() {
         status if status.is_success() => Ok(()),
         status => Err(format!("HTTP status {status}")),
+    }
+}
+
+/// Sends a request with any method and a JSON body, which may be empty. `target` is a URL without its scheme, because
+/// `security` decides whether TLS is used. Redirects are not followed, because the request may contain passwords.
+pub fn send(
+    security: &Security,
+    method: &str,
+    target: &str,
+    authorization: Option<&str>,
+    json: &str,
+) -> io::Result<HttpResponse> {
+    let scheme = if matches!(security, Security::None) {
+        "http"
+    } else {
+        "https"
+    };
+    let mut request = ureq::http::Request::builder()
+        .method(method)
+        .uri(format!("{scheme}://{target}"))
+        .header("Content-Type", "application/json");
+    if let Some(authorization) = authorization {
+        request = request.header("Authorization", authorization);
+    }
+    let config = Agent::config_builder()
+        .timeout_global(Some(TIMEOUT))
+        .max_redirects(0)
+        .http_status_as_error(false)
+        .proxy(None)
+        .build();
+    let connector = ().chain(TcpConnector::default()).chain(security.clone());
+    let agent = Agent::with_parts(config, connector, DefaultResolver::default());
+    match agent.run(request.body(json).map_err(io::Error::other)?) {
+        Err(ureq::Error::Timeout(_)) => Err(io::ErrorKind::TimedOut.into()),
+        Err(ureq::Error::Io(error)) => Err(error),
+        answer => read(answer).map_err(io::Error::other),
     }
 }
 

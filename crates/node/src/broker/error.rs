@@ -1,0 +1,44 @@
+//! The error with which a node ends.
+
+use crate::format::FormatError;
+use ottla_base::config::ConfigError;
+use ottla_base::config::listener::Endpoint;
+use ottla_disk::log::DirError;
+use std::io;
+
+/// Why a node does not start, or cannot go on. It prints as one line for the person who started the node.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum NodeError {
+    #[error(transparent)]
+    Config(#[from] ConfigError),
+    /// A key store, a SASL login or the authorizer cannot be used.
+    #[error("{0}")]
+    Security(String),
+    /// A socket cannot be opened, for example because its port is in use.
+    #[error("{key}: {endpoint}: {error}")]
+    Bind {
+        /// The configuration key that names the endpoint.
+        key: &'static str,
+        endpoint: Endpoint,
+        error: io::Error,
+    },
+    /// A log dir is refused, for example because another process has locked it.
+    #[error(transparent)]
+    LogDir(#[from] DirError),
+    /// The log dirs are not formatted for this node, and it cannot format them by itself.
+    #[error(transparent)]
+    Format(#[from] FormatError),
+    /// The logs in the log dirs cannot be opened.
+    #[error("{0}")]
+    Storage(String),
+    /// The metadata log cannot be opened, or has failed.
+    #[error("{0}")]
+    MetadataLog(String),
+    /// The controller has refused this broker, or has not accepted it in time.
+    #[error("{0}")]
+    Registration(String),
+    /// The operating system refuses a resource, such as a thread or a signal handler.
+    #[error("{0}")]
+    System(String),
+}
