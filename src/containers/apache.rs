@@ -4,7 +4,7 @@
 //! cluster id, and they combine the variables with a mounted file.
 
 use crate::containers::variables::{Completing, value};
-use crate::containers::{Environment, Secrets, lines, variables};
+use crate::containers::{Environment, Secrets, lines, security_keys, variables};
 use ottla_base::config::Properties;
 
 /// Adds variables that the image derives from others. Returns the lines that the image prints meanwhile.
@@ -36,6 +36,11 @@ pub fn server_properties(environment: &Environment, mounted: Option<&str>, usual
         (None, _) => lines(&given),
     };
     if text.trim().is_empty() { usual.to_owned() } else { text }
+}
+
+/// Fails if a security variable has no effect in `file`, the result of `server_properties`.
+pub fn check_security(environment: &Environment, file: &str) -> Result<(), String> {
+    security_keys::check_in_file(&variables::keys(environment), file)
 }
 
 #[cfg(test)]

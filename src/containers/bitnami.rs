@@ -7,7 +7,7 @@ mod security;
 
 pub use security::{client, scram_users};
 
-use crate::containers::{Environment, Secrets, variables};
+use crate::containers::{Environment, Secrets, security_keys, variables};
 use ottla_base::config::Properties;
 
 /// Older names of variables, and the current ones, without the prefixes `KAFKA_` and `KAFKA_CFG_`. If both are set, the
@@ -82,20 +82,24 @@ const IN_FILES: [&str; 10] = [
 
 /// Returns the configuration. Variables that set a key directly win over variables from which keys are derived.
 pub fn configure(given: &Environment, secrets: Secrets<'_>) -> Result<Properties, String> {
-    let environment = from_files(given, secrets);
+    let environment = from_files(given, secrets)?;
     let named = named(&environment);
     let mut properties = Properties::from(IMAGE_DEFAULTS.map(|(key, value)| (key.to_owned(), value.to_owned())));
     properties.extend(security::keys(&environment, &named, secrets)?);
     properties.extend(named);
+    security_keys::check(&properties)?;
     Ok(properties)
 }
 
 /// Reads secrets from their files, and translates older variable names.
-fn from_files(given: &Environment, secrets: Secrets<'_>) -> Environment {
+fn from_files(given: &Environment, secrets: Secrets<'_>) -> Result<Environment, String> {
     let mut environment = given.clone();
     for name in IN_FILES {
         let file = variables::value(given, &format!("{name}_FILE"));
-        if let Some(bytes) = file.and_then(secrets) {
+        if let Some(file) = file {
+            // Without the file, the image's well-known default password would apply.
+            let bytes = secrets(file).filter(|bytes| !bytes.trim_ascii().is_empty());
+            let bytes = bytes.ok_or_else(|| format!("{name}_FILE: {file} is empty or cannot be read"))?;
             let text = String::from_utf8_lossy(&bytes).trim_end_matches('\n').to_owned();
             environment.insert(name.to_owned(), text);
         }
@@ -108,7 +112,16 @@ fn from_files(given: &Environment, secrets: Secrets<'_>) -> Environment {
             environment.insert(name.to_owned(), value.clone());
         }
     }
-    environment
+    Ok(environment)
+}
+
+/// Whether a security variable has a meaning in this image.
+fn is_known(name: &str) -> bool {
+    let short = name.trim_start_matches("KAFKA_");
+    short.starts_with("CFG_")
+        || SHORT.contains(&short)
+        || IN_FILES.contains(&name.trim_end_matches("_FILE"))
+        || ["TLS_TRUSTSTORE_FILE", "CLIENT_SASL_MECHANISM"].contains(&short)
 }
 
 /// Returns the keys that variables set directly. Names with `KAFKA_CFG_` are read first, so that the older and the

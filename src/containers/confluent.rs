@@ -5,7 +5,7 @@
 //! defaults for a single node.
 
 use crate::containers::variables::{Completing, everywhere, value};
-use crate::containers::{Configured, Environment, Secrets, variables};
+use crate::containers::{Configured, Environment, Secrets, security_keys, variables};
 use ottla_base::config::Properties;
 
 /// Variables that the image refuses, because users often misunderstood them.
@@ -82,6 +82,7 @@ pub fn configure(given: &Environment, secrets: Secrets<'_>) -> Result<Configured
     properties
         .entry("log.dirs".to_owned())
         .or_insert_with(|| logs.to_owned());
+    security_keys::check(&properties)?;
     Ok(Configured { properties, told })
 }
 

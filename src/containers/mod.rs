@@ -13,6 +13,7 @@ pub mod confluent;
 pub mod jaas;
 pub mod logging;
 pub mod redpanda;
+pub mod security_keys;
 mod variables;
 pub mod zookeeper_config;
 

@@ -1,50 +1,43 @@
 //! Translates the flags of `rpk redpanda start` and the fields of `redpanda.yaml` into Kafka's configuration.
 //!
-//! The YAML is not really parsed. The few fields that matter are found by their names and their indentation, and all
-//! others are ignored. Functions with an argument `file` take the text of the configuration, not its path.
+//! `yaml.rs` parses the files, and `settings.rs` combines them with the options. A security setting that cannot be
+//! translated is an error.
 
+mod admin;
 mod certificates;
 mod connection;
+mod listeners;
 mod security;
+mod settings;
+mod yaml;
 
+use crate::containers::redpanda::listeners::Listener;
 use crate::containers::redpanda::security::Security;
 use ottla_base::config::Properties;
 
-pub use certificates::{of_administration, read_files};
+pub use admin::AdminApi;
+pub use certificates::read_files;
 pub use connection::{ConnectionSettings, Keys, to_administration, to_brokers};
 pub use security::{first_user, own_login};
+pub use settings::Settings;
 
-/// The log dir: the folder in which Redpanda keeps its data.
+/// Default of `data_directory`, which becomes the log dir.
 const DATA: &str = "/var/lib/redpanda/data";
-/// Name of listeners for which none is given.
-const UNNAMED: &str = "DEFAULT";
-
-/// A listener in Redpanda's configuration.
-struct Listener {
-    name: String,
-    /// Address as `HOST:PORT`.
-    address: String,
-    /// The listener's `authentication_method`. `sasl` requires a login and any other value does not. With `None`,
-    /// `enable_sasl` decides.
-    method: Option<String>,
-}
 
 /// Converts options and configuration files. Options win. The node uses `password` if it must log in to itself. The
 /// result may still name files in place of certificates; the caller must pass it to `read_files`.
-pub fn configure(options: &[String], file: &str, password: &str) -> Properties {
+pub fn configure(options: &[String], settings: &Settings, password: &str) -> Result<Properties, String> {
+    settings.check_ignored()?;
     let options = pairs(options);
     let last = |name: &str| {
         let found = options.iter().rev().find(|(given, _)| given == name);
         found.map(|(_, value)| value.as_str())
     };
-    let opened = last("--kafka-addr").map_or_else(|| in_file(file, "kafka_api"), named);
-    let told = last("--advertise-kafka-addr").map_or_else(|| in_file(file, "advertised_kafka_api"), named);
-    let opened = if opened.is_empty() {
-        named("0.0.0.0:9092")
-    } else {
-        opened
-    };
-    let security = Security::new(&options, file);
+    let opened = listeners::for_clients(settings, last("--kafka-addr"))?;
+    let told = listeners::read(settings, "advertised_kafka_api", 9092)?;
+    let told = last("--advertise-kafka-addr").map_or(told, listeners::parse);
+    let data = settings.get("data_directory").text()?.unwrap_or(DATA);
+    let security = Security::new(settings, &opened)?;
     let opened = security.with_own(opened);
     let list = |listeners: &[Listener]| {
         let entries: Vec<String> = listeners
@@ -55,7 +48,7 @@ pub fn configure(options: &[String], file: &str, password: &str) -> Properties {
     };
     let mut properties: Properties = [
         ("node.id", last("--node-id").unwrap_or("0").to_owned()),
-        ("log.dirs", DATA.to_owned()),
+        ("log.dirs", data.to_owned()),
         ("listeners", list(&opened)),
         ("listener.security.protocol.map", security.protocols(&opened)),
         // The first listener is the node's own, if there is one.
@@ -88,7 +81,7 @@ pub fn configure(options: &[String], file: &str, password: &str) -> Properties {
             properties.insert((*key).to_owned(), value.to_owned());
         }
     }
-    properties
+    Ok(properties)
 }
 
 /// The settings in `--set` that have a counterpart in Kafka, with Kafka's key. Settings about security are read in
@@ -104,9 +97,10 @@ pub fn names_listeners(options: &[String]) -> bool {
     pairs(options).iter().any(|(name, _)| name == "--kafka-addr")
 }
 
-/// Whether the admin API requires a login.
-pub fn guards_administration(options: &[String], file: &str) -> bool {
-    Security::new(&pairs(options), file).guards_administration
+/// The path that `--config` gives for the node's configuration file.
+pub fn config_path(options: &[String]) -> Option<String> {
+    let found = pairs(options).into_iter().rfind(|(name, _)| name == "--config");
+    found.map(|(_, path)| path)
 }
 
 /// Returns the address of the broker for programs on the same machine: `localhost` with the port of the first listener.
@@ -117,7 +111,7 @@ pub fn inside(given: &Properties) -> String {
 }
 
 /// Splits options like `--name value` and `--name=value`. If another option follows a name, its value is empty. In
-/// Redpanda's own compose files, name and value are a single word with a space.
+/// Redpanda's own compose files, name and value are a single word with a space. Other words get an empty name.
 fn pairs(words: &[String]) -> Vec<(String, String)> {
     let mut pairs: Vec<(String, String)> = Vec::new();
     // Whether the last option has no value yet, so that the next word may be its value.
@@ -136,70 +130,20 @@ fn pairs(words: &[String]) -> Vec<(String, String)> {
                 value.clone_from(word);
                 open = false;
             }
-            _ => {}
+            _ => pairs.push((String::new(), word.clone())),
         }
     }
     pairs
 }
 
-/// Parses a list of listeners like `A://h:1,h:2`.
-fn named(list: &str) -> Vec<Listener> {
-    let entries = list.split(',').map(str::trim).filter(|entry| !entry.is_empty());
-    let split = |entry: &str| {
-        let (name, address) = entry.split_once("://").unwrap_or((UNNAMED, entry));
-        Listener {
-            name: name.to_owned(),
-            address: address.to_owned(),
-            method: None,
-        }
-    };
-    entries.map(split).collect()
-}
-
-/// Returns the list entries below a key of the file. Each consists of fields and their values.
-fn entries<'a>(file: &'a str, key: &str) -> Vec<Vec<(&'a str, &'a str)>> {
-    let depth = |line: &str| line.len() - line.trim_start().len();
-    let is_text = |line: &&str| !line.trim().is_empty() && !line.trim_start().starts_with('#');
-    let mut lines = file
-        .lines()
-        .filter(is_text)
-        .skip_while(|line| line.trim() != format!("{key}:"));
-    let Some(head) = lines.next() else {
-        return Vec::new();
-    };
-    let mut entries: Vec<Vec<(&str, &str)>> = Vec::new();
-    // In YAML, the entries of a list may be indented no deeper than their key.
-    for line in lines.take_while(|line| depth(line) > depth(head) || line.trim_start().starts_with('-')) {
-        let text = line.trim();
-        if text.starts_with('-') || entries.is_empty() {
-            entries.push(Vec::new());
-        }
-        let said = text.trim_start_matches(['-', ' ']).split_once(':');
-        if let (Some((name, value)), Some(entry)) = (said, entries.last_mut()) {
-            entry.push((name, value.trim().trim_matches(['"', '\''])));
-        }
-    }
-    entries
-}
-
-/// Returns the value of a field in an entry. If the field occurs twice, the last one wins.
-fn said<'a>(entry: &[(&str, &'a str)], name: &str) -> Option<&'a str> {
-    let found = entry.iter().rev().find(|(known, _)| *known == name);
-    found.map(|(_, value)| *value)
-}
-
-/// Reads the listeners below a key of the file: `name`, `address`, `port` and `authentication_method` of each entry.
-fn in_file(file: &str, key: &str) -> Vec<Listener> {
-    let listener = |entry: &Vec<(&str, &str)>| {
-        let (address, port) = (said(entry, "address"), said(entry, "port"));
-        let method = said(entry, "authentication_method").filter(|method| !method.is_empty());
-        Listener {
-            name: said(entry, "name").unwrap_or(UNNAMED).to_owned(),
-            address: format!("{}:{}", address.unwrap_or_default(), port.unwrap_or("9092")),
-            method: method.map(str::to_owned),
-        }
-    };
-    entries(file, key).iter().map(listener).collect()
+/// Translates options that are separated by spaces, and the text of a file.
+#[cfg(test)]
+fn translate(options: &str, file: &str) -> Result<Properties, String> {
+    let options: Vec<String> = options.split_whitespace().map(str::to_owned).collect();
+    let mut settings = Settings::default();
+    settings.add_file(file)?;
+    settings.add_options(&options)?;
+    configure(&options, &settings, "secret")
 }
 
 #[cfg(test)]
@@ -207,8 +151,7 @@ mod tests {
     use super::*;
 
     fn run(options: &str, file: &str) -> Properties {
-        let options: Vec<String> = options.split_whitespace().map(str::to_owned).collect();
-        configure(&options, file, "p")
+        translate(options, file).unwrap()
     }
 
     #[test]
@@ -240,7 +183,7 @@ mod tests {
             "--kafka-addr A://h:1",
             "--set redpanda.default_topic_partitions=3",
         ];
-        let read = configure(&words.map(str::to_owned), "", "p");
+        let read = configure(&words.map(str::to_owned), &Settings::default(), "p").unwrap();
         assert_eq!(inside(&read), "localhost:1");
         assert!(names_listeners(&words.map(str::to_owned)) && !names_listeners(&[]));
         assert_eq!(

@@ -109,6 +109,7 @@ impl Completing<'_> {
                 self.password("KAFKA_SSL_TRUSTSTORE")?;
             }
         }
+        self.named_trust_store()?;
         if has_sasl {
             told.push("SASL is enabled.".to_owned());
             if !self.needed("KAFKA_OPTS")?.contains("java.security.auth.login.config") {
@@ -116,6 +117,23 @@ impl Completing<'_> {
             }
         }
         Ok(told)
+    }
+
+    /// Uses the named trust store whenever a listener asks for certificates, whatever that listener is called.
+    /// Otherwise the system's authorities would decide which clients get in.
+    fn named_trust_store(&mut self) -> Result<(), String> {
+        let [has_name, has_location, has_password] = ["FILENAME", "LOCATION", "CREDENTIALS"]
+            .map(|part| value(self.environment, &format!("KAFKA_SSL_TRUSTSTORE_{part}")).is_some());
+        let asks = |(name, value): (&String, &String)| {
+            name.ends_with("_SSL_CLIENT_AUTH") && matches!(value.trim(), "required" | "requested")
+        };
+        if has_name && !has_location && self.environment.iter().any(asks) {
+            self.location("KAFKA_SSL_TRUSTSTORE")?;
+            if has_password {
+                self.password("KAFKA_SSL_TRUSTSTORE")?;
+            }
+        }
+        Ok(())
     }
 
     /// Sets `STORE_LOCATION` to the path of the secret that `STORE_FILENAME` names.

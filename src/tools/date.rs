@@ -2,7 +2,7 @@
 //!
 //! The supported letters are `y M d H h m s S a z`. Months are only shown as numbers.
 
-use ottla_base::calendar::{Date, DateTime};
+use ottla_base::calendar;
 use ottla_base::types::Timestamp;
 use std::fmt::Write;
 
@@ -11,8 +11,7 @@ pub const LOG: &str = "yyyy-MM-dd HH:mm:ss,SSS";
 
 /// Formats a time. Returns `None` if the pattern contains a letter that is not supported.
 pub fn format(time: Timestamp, pattern: &str) -> Option<String> {
-    let time = DateTime::of(time);
-    let Date { year, month, day } = time.date;
+    let (year, time) = calendar::year_and_date(time);
     let mut out = String::new();
     let mut letters = pattern.chars().peekable();
     while let Some(letter) = letters.next() {
@@ -34,15 +33,15 @@ pub fn format(time: Timestamp, pattern: &str) -> Option<String> {
         let value = match letter {
             'y' if width == 2 => year % 100,
             'y' => year,
-            'M' if width < 3 => month,
-            'd' => day,
-            'H' => time.hour,
-            'h' => (time.hour + 11) % 12 + 1,
-            'm' => time.minute,
-            's' => time.second,
-            'S' => time.millisecond,
+            'M' if width < 3 => time.month().into(),
+            'd' => time.day().into(),
+            'H' => time.hour().into(),
+            'h' => (i64::from(time.hour()) + 11) % 12 + 1,
+            'm' => time.minute().into(),
+            's' => time.second().into(),
+            'S' => time.millisecond().into(),
             'a' => {
-                out.push_str(if time.hour < 12 { "AM" } else { "PM" });
+                out.push_str(if time.hour() < 12 { "AM" } else { "PM" });
                 continue;
             }
             'z' => {

@@ -18,6 +18,7 @@ mod failover;
 mod forwarding;
 mod frames;
 mod groups;
+mod image_security;
 mod joining;
 mod kafka_4_4;
 mod limits;

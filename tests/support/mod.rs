@@ -58,6 +58,13 @@ impl Start {
         Start { command }.piped()
     }
 
+    /// The program under the name of a command in the container image.
+    pub fn named(name: &str) -> Start {
+        let mut start = Start::bare();
+        start.command.arg0(name);
+        start
+    }
+
     /// A later value wins over an earlier one.
     pub fn set(self, key: &str, value: &str) -> Start {
         self.argument("--override").argument(&format!("{key}={value}"))
@@ -143,7 +150,12 @@ impl Start {
                 String::from_utf8_lossy(&text).into_owned()
             })
         });
-        Broker { child, port: 0, said }
+        Broker {
+            child,
+            port: 0,
+            ports: Vec::new(),
+            said,
+        }
     }
 
     /// Starts the process and waits until it listens. If it exits first, the error is its output.
@@ -154,6 +166,8 @@ impl Start {
         while lines.read_line(&mut line).is_ok_and(|read| read > 0) {
             if let Some(port) = port_in(&line) {
                 broker.port = port;
+                let addresses = line.split(',').filter_map(|part| part.rsplit_once(':'));
+                broker.ports = addresses.filter_map(|(_, port)| port.parse().ok()).collect();
                 return Ok(broker);
             }
             line.clear();
@@ -176,6 +190,8 @@ fn port_in(line: &str) -> Option<u16> {
 pub struct Broker {
     child: Child,
     pub port: u16,
+    /// The ports of all listeners. `port` is the first.
+    pub ports: Vec<u16>,
     said: Option<JoinHandle<String>>,
 }
 

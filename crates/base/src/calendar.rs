@@ -1,84 +1,40 @@
 //! Converts between timestamps and dates of the Gregorian calendar, in UTC.
 
 use crate::types::Timestamp;
+use jiff::SignedDuration;
 use regex::Regex;
 use std::sync::LazyLock;
 
-/// Milliseconds in a day. Timestamps ignore leap seconds, so all days are equally long.
-const DAY_MS: i64 = 86_400_000;
+pub use jiff::civil::DateTime;
 
-/// A day of the calendar. Months and days are counted from 1.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Date {
-    pub year: i64,
-    pub month: i64,
-    pub day: i64,
+const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
+/// Dates and weekdays repeat after 400 years, which have 146,097 days.
+const CYCLE_YEARS: i64 = 400;
+const CYCLE_MS: i64 = 146_097 * 86_400_000;
+
+/// Returns the year of a timestamp, and a date with all its other fields. The year is separate because `jiff` ends with
+/// 9999, while Kafka's tools also print the largest timestamp, for example for a token that never expires.
+pub fn year_and_date(time: Timestamp) -> (i64, DateTime) {
+    let date = EPOCH.saturating_add(SignedDuration::from_millis(time.rem_euclid(CYCLE_MS)));
+    (i64::from(date.year()) + time.div_euclid(CYCLE_MS) * CYCLE_YEARS, date)
 }
 
-impl Date {
-    /// The date of a day counted from 1970. Years are counted from March here, so that the leap day comes last.
-    /// An era is 400 years or 146,097 days, after which the calendar repeats. 719,468 is the number of days from March
-    /// 1 of the year 0 to January 1, 1970.
-    pub(crate) fn of_day(days: i64) -> Date {
-        let shifted = days + 719_468;
-        let (era, day_of_era) = (shifted.div_euclid(146_097), shifted.rem_euclid(146_097));
-        // Take out the leap days: one every 4 years, none every 100, and one again every 400.
-        let year_of_era = (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-        let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-        // From March on, every five months have 153 days.
-        let from_march = (5 * day_of_year + 2) / 153;
-        let day = day_of_year - (153 * from_march + 2) / 5 + 1;
-        let month = if from_march < 10 {
-            from_march + 3
-        } else {
-            from_march - 9
-        };
-        Date {
-            year: era * 400 + year_of_era + i64::from(month <= 2),
-            month,
-            day,
-        }
-    }
-
-    /// The inverse of `of_day`. Days beyond the end of the month continue in the next one.
-    pub fn days_since_1970(self) -> i64 {
-        let (year, from_march) = if self.month > 2 {
-            (self.year, self.month - 3)
-        } else {
-            (self.year - 1, self.month + 9)
-        };
-        let leap_days = year.div_euclid(4) - year.div_euclid(100) + year.div_euclid(400);
-        year * 365 + leap_days + (from_march * 153 + 2) / 5 + self.day - 1 - 719_468
-    }
-
-    /// Whether the calendar has this day. For example, February 29 exists only in leap years.
-    pub fn exists(self) -> bool {
-        Date::of_day(self.days_since_1970()) == self
-    }
+/// Returns the timestamp of a date in UTC.
+pub fn timestamp(date: DateTime) -> Timestamp {
+    // The milliseconds of 12,000 years always fit.
+    date.duration_since(EPOCH).as_millis() as Timestamp
 }
 
-/// A timestamp as a date and a time of day.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct DateTime {
-    pub date: Date,
-    pub hour: i64,
-    pub minute: i64,
-    pub second: i64,
-    pub millisecond: i64,
+/// Formats a time like Java's `Date`: `Sat Nov 21 18:19:37 UTC 2026`.
+pub fn java_date(time: Timestamp) -> String {
+    let (year, date) = year_and_date(time);
+    format!("{} UTC {year}", date.strftime("%a %b %d %H:%M:%S"))
 }
 
-impl DateTime {
-    /// Splits a timestamp, which may be before 1970.
-    pub fn of(time: Timestamp) -> DateTime {
-        let rest = time.rem_euclid(DAY_MS);
-        DateTime {
-            date: Date::of_day(time.div_euclid(DAY_MS)),
-            hour: rest / 3_600_000,
-            minute: rest / 60_000 % 60,
-            second: rest / 1000 % 60,
-            millisecond: rest % 1000,
-        }
-    }
+/// Formats a time like Kafka's log: `2026-11-21 18:19:37,123`.
+pub fn log_date(time: Timestamp) -> String {
+    let (year, date) = year_and_date(time);
+    format!("{year}-{}", date.strftime("%m-%d %H:%M:%S,%3f"))
 }
 
 /// Reads an ISO 8601 duration like `P1DT2H3M4.5S`, as Java's `Duration.parse` does. Returns milliseconds.
@@ -115,22 +71,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn days_and_dates_convert_in_both_directions() {
-        for days in -720_000..200_000 {
-            assert_eq!(Date::of_day(days).days_since_1970(), days);
+    fn dates_are_written_as_java_does() {
+        for (now, text) in [
+            (0, "Thu Jan 01 00:00:00 UTC 1970"),
+            (1_795_285_177_123, "Sat Nov 21 18:19:37 UTC 2026"),
+            (951_782_399_000, "Mon Feb 28 23:59:59 UTC 2000"),
+            (951_782_400_000, "Tue Feb 29 00:00:00 UTC 2000"),
+            (4_107_542_400_000, "Mon Mar 01 00:00:00 UTC 2100"),
+            (i64::MAX, "Sun Aug 17 07:12:55 UTC 292278994"),
+            (i64::MIN, "Sun May 16 16:47:04 UTC -292275055"),
+            (-1, "Wed Dec 31 23:59:59 UTC 1969"),
+        ] {
+            assert_eq!(java_date(now), text);
         }
-        for (year, exists) in [(2023, false), (2024, true), (2000, true), (2100, false)] {
-            assert_eq!(
-                Date {
-                    year,
-                    month: 2,
-                    day: 29
-                }
-                .exists(),
-                exists,
-                "{year}"
-            );
-        }
+        assert_eq!(log_date(0), "1970-01-01 00:00:00,000");
+        assert_eq!(log_date(1_795_285_177_123), "2026-11-21 18:19:37,123");
     }
 
     #[test]

@@ -1,6 +1,12 @@
 //! Reads and writes JSON in the same way as Kafka's tools.
+//!
+//! `serde_json` parses and writes the text. Its own `Value` is not used, because the order of its fields depends on a
+//! Cargo feature, and because it cannot write numbers as Java does.
 
-use std::fmt;
+use serde_core::de::{self, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
+use serde_core::{Serialize, Serializer};
+use serde_json::ser::{CharEscape, CompactFormatter, Formatter};
+use std::{fmt, io};
 
 /// Maximum depth of nested values. The parser is recursive, so deeper input could overflow the stack.
 const MAX_DEPTH: usize = 100;
@@ -10,7 +16,7 @@ const MAX_DEPTH: usize = 100;
 pub enum Json {
     Null,
     Bool(bool),
-    /// The number as it was written.
+    /// The text of the number. It is written unchanged, so that tools can use Java's notation.
     Number(String),
     Text(String),
     List(Vec<Json>),
@@ -21,14 +27,16 @@ pub enum Json {
 impl Json {
     /// Parses a value. Returns `None` for invalid JSON. Text after the value is ignored.
     pub fn parse(text: &str) -> Option<Json> {
-        Reader { rest: text }.value(0)
+        Builder { depth: 0 }
+            .deserialize(&mut serde_json::Deserializer::from_str(text))
+            .ok()
     }
 
     /// Like `parse`, but also returns `None` if there is text after the value.
     pub(crate) fn parse_whole(text: &str) -> Option<Json> {
-        let mut reader = Reader { rest: text };
-        let value = reader.value(0)?;
-        reader.peek().is_none().then_some(value)
+        let mut parser = serde_json::Deserializer::from_str(text);
+        let value = Builder { depth: 0 }.deserialize(&mut parser).ok()?;
+        parser.end().is_ok().then_some(value)
     }
 
     pub fn text(text: impl Into<String>) -> Json {
@@ -104,182 +112,114 @@ impl Json {
     }
 }
 
-/// A recursive descent parser. Its methods return `None` for invalid JSON.
-struct Reader<'a> {
-    rest: &'a str,
+/// Builds a value from what the parser finds.
+#[derive(Clone, Copy)]
+struct Builder {
+    /// Number of lists and objects around the value.
+    depth: usize,
 }
 
-impl<'a> Reader<'a> {
-    fn value(&mut self, depth: usize) -> Option<Json> {
-        if depth > MAX_DEPTH {
-            return None;
+impl<'de> DeserializeSeed<'de> for Builder {
+    type Value = Json;
+
+    fn deserialize<D: Deserializer<'de>>(self, parser: D) -> Result<Json, D::Error> {
+        if self.depth > MAX_DEPTH {
+            return Err(de::Error::custom("nested too deeply"));
         }
-        let words = [
-            ("null", Json::Null),
-            ("true", Json::Bool(true)),
-            ("false", Json::Bool(false)),
-        ];
-        match self.peek()? {
-            '{' => self.object(depth),
-            '[' => self.list(depth),
-            '"' => self.text().map(Json::Text),
-            '-' | '0'..='9' => self.number(),
-            _ => {
-                let (word, value) = words.into_iter().find(|(word, _)| self.rest.starts_with(word))?;
-                self.rest = self.rest.strip_prefix(word)?;
-                Some(value)
-            }
-        }
+        parser.deserialize_any(self)
+    }
+}
+
+impl<'de> Visitor<'de> for Builder {
+    type Value = Json;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a JSON value")
     }
 
-    /// Skips white space and returns the next character.
-    fn peek(&mut self) -> Option<char> {
-        self.rest = self.rest.trim_start_matches([' ', '\t', '\r', '\n']);
-        self.rest.chars().next()
+    fn visit_unit<E>(self) -> Result<Json, E> {
+        Ok(Json::Null)
     }
 
-    /// Consumes the next character after any white space, if it is this one.
-    fn take(&mut self, letter: char) -> bool {
-        let taken = self.peek() == Some(letter);
-        if taken {
-            self.rest = self.rest.get(letter.len_utf8()..).unwrap_or_default();
-        }
-        taken
+    fn visit_bool<E>(self, value: bool) -> Result<Json, E> {
+        Ok(Json::Bool(value))
     }
 
-    fn object(&mut self, depth: usize) -> Option<Json> {
-        let mut fields = Vec::new();
-        self.take('{');
-        if self.take('}') {
-            return Some(Json::Object(fields));
-        }
-        loop {
-            self.peek().filter(|letter| *letter == '"')?;
-            let name = self.text()?;
-            self.take(':').then_some(())?;
-            fields.push((name, self.value(depth + 1)?));
-            if !self.take(',') {
-                return self.take('}').then_some(Json::Object(fields));
-            }
-        }
+    fn visit_i64<E>(self, value: i64) -> Result<Json, E> {
+        Ok(Json::number(value))
     }
 
-    fn list(&mut self, depth: usize) -> Option<Json> {
+    fn visit_u64<E>(self, value: u64) -> Result<Json, E> {
+        Ok(Json::number(value))
+    }
+
+    fn visit_f64<E>(self, value: f64) -> Result<Json, E> {
+        // `Debug` keeps the fraction of `1.0`, which Kafka does not accept as an integer.
+        Ok(Json::Number(format!("{value:?}")))
+    }
+
+    fn visit_str<E>(self, value: &str) -> Result<Json, E> {
+        Ok(Json::text(value))
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<Json, A::Error> {
+        let inner = Builder { depth: self.depth + 1 };
         let mut values = Vec::new();
-        self.take('[');
-        if self.take(']') {
-            return Some(Json::List(values));
+        while let Some(value) = list.next_element_seed(inner)? {
+            values.push(value);
         }
-        loop {
-            values.push(self.value(depth + 1)?);
-            if !self.take(',') {
-                return self.take(']').then_some(Json::List(values));
-            }
-        }
+        Ok(Json::List(values))
     }
 
-    fn number(&mut self) -> Option<Json> {
-        let inside = |letter: char| letter.is_ascii_digit() || "+-.eE".contains(letter);
-        let end = self.rest.find(|letter| !inside(letter)).unwrap_or(self.rest.len());
-        let (number, rest) = self.rest.split_at(end);
-        number.parse::<f64>().ok()?;
-        self.rest = rest;
-        Some(Json::Number(number.to_owned()))
-    }
-
-    fn text(&mut self) -> Option<String> {
-        let mut text = String::new();
-        let mut letters = self.rest.strip_prefix('"')?.chars();
-        loop {
-            match letters.next()? {
-                '"' => break,
-                '\\' => text.push(escaped(&mut letters)?),
-                letter if letter < ' ' => return None,
-                letter => text.push(letter),
-            }
+    fn visit_map<A: MapAccess<'de>>(self, mut object: A) -> Result<Json, A::Error> {
+        let inner = Builder { depth: self.depth + 1 };
+        let mut fields = Vec::new();
+        while let Some(name) = object.next_key()? {
+            fields.push((name, object.next_value_seed(inner)?));
         }
-        self.rest = letters.as_str();
-        Some(text)
+        Ok(Json::Object(fields))
     }
-}
-
-/// Reads the rest of an escape after its backslash.
-fn escaped(letters: &mut std::str::Chars<'_>) -> Option<char> {
-    Some(match letters.next()? {
-        'n' => '\n',
-        't' => '\t',
-        'r' => '\r',
-        'b' => '\u{8}',
-        'f' => '\u{c}',
-        'u' => {
-            let unit = code_unit(letters)?;
-            // Characters above U+FFFF are written as two code units.
-            let units = match unit {
-                0xd800..0xdc00 => {
-                    letters.next().filter(|letter| *letter == '\\')?;
-                    letters.next().filter(|letter| *letter == 'u')?;
-                    vec![unit, code_unit(letters)?]
-                }
-                _ => vec![unit],
-            };
-            char::decode_utf16(units).next()?.ok()?
-        }
-        letter @ ('"' | '\\' | '/') => letter,
-        _ => return None,
-    })
-}
-
-fn code_unit(letters: &mut std::str::Chars<'_>) -> Option<u16> {
-    // `from_str_radix` alone would also accept a sign.
-    let is_hex = |digits: &&str| digits.bytes().all(|digit| digit.is_ascii_hexdigit());
-    let digits = letters.as_str().get(..4).filter(is_hex)?;
-    *letters = letters.as_str().get(4..)?.chars();
-    u16::from_str_radix(digits, 16).ok()
 }
 
 /// Writes no spaces, like Kafka's tools.
 impl fmt::Display for Json {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Json::Null => f.write_str("null"),
-            Json::Bool(value) => write!(f, "{value}"),
-            Json::Number(number) => f.write_str(number),
-            Json::Text(text) => quoted(text, f),
-            Json::List(values) => {
-                f.write_str("[")?;
-                for (index, value) in values.iter().enumerate() {
-                    f.write_str(if index > 0 { "," } else { "" })?;
-                    value.fmt(f)?;
-                }
-                f.write_str("]")
-            }
-            Json::Object(fields) => {
-                f.write_str("{")?;
-                for (index, (name, value)) in fields.iter().enumerate() {
-                    f.write_str(if index > 0 { "," } else { "" })?;
-                    quoted(name, f)?;
-                    write!(f, ":{value}")?;
-                }
-                f.write_str("}")
-            }
+        let mut writer = serde_json::Serializer::with_formatter(Vec::new(), KafkaFormatter);
+        Output(self).serialize(&mut writer).map_err(|_| fmt::Error)?;
+        f.write_str(&String::from_utf8_lossy(&writer.into_inner()))
+    }
+}
+
+/// A value to write with `KafkaFormatter`. Serde has no type for a formatted number, so it is passed as bytes.
+struct Output<'a>(&'a Json);
+
+impl Serialize for Output<'_> {
+    fn serialize<S: Serializer>(&self, writer: S) -> Result<S::Ok, S::Error> {
+        match self.0 {
+            Json::Null => writer.serialize_unit(),
+            Json::Bool(value) => writer.serialize_bool(*value),
+            Json::Number(number) => writer.serialize_bytes(number.as_bytes()),
+            Json::Text(text) => writer.serialize_str(text),
+            Json::List(values) => writer.collect_seq(values.iter().map(Output)),
+            Json::Object(fields) => writer.collect_map(fields.iter().map(|(name, value)| (name, Output(value)))),
         }
     }
 }
 
-fn quoted(text: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-    f.write_str("\"")?;
-    for letter in text.chars() {
-        match letter {
-            '"' => f.write_str("\\\"")?,
-            '\\' => f.write_str("\\\\")?,
-            '\n' => f.write_str("\\n")?,
-            '\r' => f.write_str("\\r")?,
-            '\t' => f.write_str("\\t")?,
-            _ if letter < ' ' => write!(f, "\\u{:04X}", u32::from(letter))?,
-            _ => write!(f, "{letter}")?,
+/// Writes numbers as they are given, and hexadecimal escapes in upper case.
+struct KafkaFormatter;
+
+impl Formatter for KafkaFormatter {
+    fn write_byte_array<W: ?Sized + io::Write>(&mut self, writer: &mut W, number: &[u8]) -> io::Result<()> {
+        writer.write_all(number)
+    }
+
+    fn write_char_escape<W: ?Sized + io::Write>(&mut self, writer: &mut W, escape: CharEscape) -> io::Result<()> {
+        match escape {
+            CharEscape::AsciiControl(byte) => write!(writer, "\\u{byte:04X}"),
+            other => CompactFormatter.write_char_escape(writer, other),
         }
     }
-    f.write_str("\"")
 }
 
 #[cfg(test)]
@@ -288,7 +228,7 @@ mod tests {
 
     #[test]
     fn parsed_json_can_be_written_again() {
-        let text = r#"{"a":[1,-2.5e3,true,null],"b":{"c":"x\"\\\n"},"d":[],"e":{}}"#;
+        let text = r#"{"a":[1,-2500.0,true,null],"b":{"c":"x\"\\\n"},"d":[],"e":{}}"#;
         assert_eq!(Json::parse(text).unwrap().to_string(), text);
         assert_eq!(
             Json::parse(r#" [ "\u00e4\ud83d\ude00" ] "#).unwrap().to_string(),
@@ -307,6 +247,8 @@ mod tests {
             "\"\\x\"",
             "\"a",
             "nul",
+            "01",
+            "1.",
             "-",
             "{a:1}",
             "\"\\u12\"",
@@ -325,5 +267,22 @@ mod tests {
         assert_eq!(json.field("b").unwrap_err(), "No such field exists: `b`");
         let wrong = json.field("a").unwrap().as_int().unwrap_err();
         assert_eq!(wrong, "Expected `Integer` value, received \"1\"");
+    }
+
+    #[test]
+    fn field_order_escapes_and_numbers_are_written_as_in_kafka() {
+        let text = r#"{"z":9223372036854775807,"a":"\u001F\b","z":1.0}"#;
+        let json = Json::parse(text).unwrap();
+        assert_eq!(json.to_string(), text);
+        assert!(json.field("z").unwrap().as_int().is_err());
+        assert_eq!(Json::parse("-2.5e3").unwrap().to_string(), "-2500.0");
+        assert_eq!(Json::number("1.0E10").to_string(), "1.0E10");
+    }
+
+    #[test]
+    fn the_depth_is_limited() {
+        let nested = |depth| Json::parse(&format!("{}1{}", "[".repeat(depth), "]".repeat(depth)));
+        assert!(nested(MAX_DEPTH).is_some());
+        assert_eq!(nested(MAX_DEPTH + 1), None);
     }
 }

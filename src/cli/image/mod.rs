@@ -65,6 +65,7 @@ pub fn answer(arguments: &[OsString]) -> Option<Action> {
 /// - `bitnami-users` prints the SCRAM users with which the script formats the log dir.
 /// - `ports …` is the helper process that `port::open_beside` starts.
 fn assist(words: &[String]) -> Result<Action, String> {
+    require_utf8()?;
     match words {
         [family, file] if family == "confluent" => {
             let configured = confluent::configure(&environment(), &secret)?;
@@ -96,8 +97,16 @@ fn configure(file: &str, properties: &Properties) -> Result<Action, String> {
     Ok(Action::Done(ExitCode::SUCCESS))
 }
 
-/// Returns the environment variables. Those that are not valid UTF-8 are left out, because they cannot be Kafka's
-/// settings.
+/// Fails if a variable for the broker is not valid UTF-8. Without it, a default password could apply.
+fn require_utf8() -> Result<(), String> {
+    let mut invalid = std::env::vars_os().filter(|(_, value)| value.to_str().is_none());
+    match invalid.find(|(name, _)| name.as_encoded_bytes().starts_with(b"KAFKA_")) {
+        Some((name, _)) => Err(format!("{} is not valid UTF-8", name.display())),
+        None => Ok(()),
+    }
+}
+
+/// Returns the environment variables that are valid UTF-8.
 fn environment() -> Environment {
     let pairs = std::env::vars_os();
     pairs

@@ -31,8 +31,8 @@ const MAX_CALLERS: usize = 64;
 
 /// Size of one read.
 const PIECE: usize = 1024;
-/// Port of Redpanda's admin API.
-const ADMINISTRATION: u16 = 9644;
+/// Ports of Redpanda's schema registry and HTTP proxy. They serve nothing, but some scripts wait until they are open.
+pub const STUBS: [u16; 2] = [8081, 8082];
 
 /// Turns the bytes of a request into the response, on ports without the admin API.
 type Responder = fn(&[u8]) -> String;
@@ -72,13 +72,16 @@ pub fn open_beside(ports: &[String], cluster: Option<&Cluster>) -> Result<(), St
     Ok(())
 }
 
-/// Runs `ottla image ports N… [servers=HOST:PORT [guarded]]` until its input ends.
+/// Runs `ottla image ports [IP:]PORT… [servers=HOST:PORT [guarded]]` until its input ends.
 pub fn serve_until_input_ends(ports: &[String]) -> Result<Action, String> {
     system::stop_when_input_ends().map_err(|error| error.to_string())?;
     let sockets = || {
-        let ports = ports.iter().filter_map(|port| port.trim().parse().ok());
+        let open_one = |word: &String| match word.parse() {
+            Ok(address) => open_at(address).ok(),
+            Err(_) => open(word.trim().parse().ok()?).ok(),
+        };
         // A port that is already in use belongs to the real service.
-        let open = ports.filter_map(|port| open(port).ok()).collect();
+        let open = ports.iter().filter_map(open_one).collect();
         // The parent process waits for this line.
         println!("open");
         Ok(open)
@@ -107,7 +110,7 @@ pub fn read(path: &str) -> Result<String, String> {
 }
 
 /// Returns the TLS settings of the admin API, with the certificates loaded, or `Security::None` for plain text.
-fn security(cluster: Option<&Cluster>) -> Result<Security, String> {
+pub fn security(cluster: Option<&Cluster>) -> Result<Security, String> {
     let Some(certificates) = cluster.and_then(|cluster| cluster.certificates.as_ref()) else {
         return Ok(Security::None);
     };
@@ -130,12 +133,12 @@ pub fn serve(
         for socket in sockets()? {
             let is_administration = socket
                 .local_addr()
-                .is_ok_and(|address| address.port() == ADMINISTRATION);
+                .is_ok_and(|address| !STUBS.contains(&address.port()));
             let tls = match &security {
-                Security::Tls(secured) if is_administration => Some(secured.clone()),
+                Security::Tls(secured) => Some(secured.clone()),
                 _ => None,
             };
-            match cluster {
+            match cluster.filter(|_| is_administration) {
                 Some(cluster) => system::spawn(http::serve(socket, cluster.clone(), tls)),
                 None => system::spawn(accept(socket, answer)),
             };
@@ -147,11 +150,15 @@ pub fn serve(
 
 /// Listens on all IPv4 addresses of this machine.
 pub fn open(port: u16) -> io::Result<TcpListener> {
+    open_at(SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)))
+}
+
+fn open_at(address: SocketAddr) -> io::Result<TcpListener> {
     let options = SocketOptions {
         backlog: 16,
         ..SocketOptions::default()
     };
-    system::bind(SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)), options)
+    system::bind(address, options)
 }
 
 /// Accepts connections. Each has its own task, so that a silent client does not block others. If there are too many,

@@ -3,7 +3,7 @@
 use crate::cli::image::{environment, port};
 use crate::cli::{Action, StartOptions, explain, start};
 use crate::containers::logging::ImageLogging;
-use crate::containers::zookeeper_config;
+use crate::containers::{security_keys, zookeeper_config};
 use crate::tools::Tool;
 use ottla_base::config::{Properties, jaas_file};
 use ottla_base::system::{Scratch, complain};
@@ -49,7 +49,9 @@ pub fn start_native(words: &[String]) -> Result<Action, String> {
         .iter()
         .filter_map(|word| word.strip_prefix("-Dkafka.")?.split_once('='));
     let given = properties.map(|(key, value)| (key.to_owned(), value.to_owned()));
-    as_kafka(given.collect(), None, StartupLines::KafkaNative)
+    let given = given.collect();
+    security_keys::check(&given)?;
+    as_kafka(given, None, StartupLines::KafkaNative)
 }
 
 /// Prepares the start of a node that stands in for another image; all ways to start a broker in an image end here.

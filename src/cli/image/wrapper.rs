@@ -3,7 +3,7 @@
 //!
 //! The scripts in `image/tree/etc/kafka/docker/` call them in this order: `check`, `setup`, `start`.
 
-use crate::cli::image::{environment, read_if_there, secret, server, write};
+use crate::cli::image::{environment, read_if_there, require_utf8, secret, server, write};
 use crate::cli::{Action, start, storage};
 use crate::containers::apache;
 use ottla_base::config::properties;
@@ -49,11 +49,13 @@ pub fn run(words: &[String]) -> Result<Action, String> {
 /// Writes the node's configuration and formats its log dirs. `usual`, `mounted` and `out` are the folders with the
 /// image's own file, with the user's file, and for the result.
 fn setup(usual: &Path, mounted: &Path, out: &Path) -> Result<Action, String> {
+    require_utf8()?;
     let mut environment = environment();
     apache::complete(&mut environment, &secret)?;
     let read = |folder: &Path| read_if_there(&folder.join(FILE));
     let usual = read(usual)?.unwrap_or_default();
     let text = apache::server_properties(&environment, read(mounted)?.as_deref(), &usual);
+    apache::check_security(&environment, &text)?;
     let file = out.join(FILE);
     write(&file, &text).map_err(|line| format!("error while preparing configs: {line}"))?;
     let has_roles = properties::parse(&text).is_ok_and(|given| given.contains_key("process.roles"));

@@ -4,15 +4,18 @@
 //! configuration. SCRAM users must be in the metadata log instead, so `scram_users` lists them for the script that
 //! formats the log dir.
 
+use crate::containers::security_keys::{protects_broker, unsupported};
 use crate::containers::variables::value;
 use crate::containers::{Environment, Secrets, jaas, literal};
 use ottla_base::config::Properties;
-use ottla_base::config::listener::{listener_key, mechanism_key};
+use ottla_base::config::listener::{SecurityProtocol, listener_key, mechanism_key};
 
 /// Default of `sasl.enabled.mechanisms`.
 const MECHANISMS: &str = "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512";
 /// Folder of the key stores. The image copies them here from the mounted volume.
 const CERTIFICATES: &str = "/opt/bitnami/kafka/config/certs";
+/// Where users of the original image mount a JAAS file.
+const JAAS_FILE: &str = "/opt/bitnami/kafka/config/kafka_jaas.conf";
 
 /// Name and password.
 type Credentials = (String, String);
@@ -79,17 +82,20 @@ impl Users<'_> {
     /// Returns the names and security protocols of the listeners. Without `listener.security.protocol.map`, the name of
     /// each listener is its protocol.
     fn protocols(&self) -> Vec<(&str, &str)> {
+        // Kafka ignores the case of a protocol.
+        let canonical = |name| SecurityProtocol::from_name(name).map_or(name, |protocol| protocol.name());
         let map = self.named("listener.security.protocol.map", "");
         let mapped: Vec<(&str, &str)> = map
             .split(',')
             .filter_map(|entry| entry.trim().split_once(':'))
+            .map(|(name, protocol)| (name.trim(), canonical(protocol.trim())))
             .collect();
         if !mapped.is_empty() {
             return mapped;
         }
         let listeners = self.named("listeners", "").split(',');
         let names = listeners.filter_map(|listener| Some(listener.trim().split_once("://")?.0));
-        names.map(|name| (name, name)).collect()
+        names.map(|name| (name, canonical(name))).collect()
     }
 
     fn has_sasl(&self) -> bool {
@@ -106,8 +112,9 @@ impl Users<'_> {
         // A controller's listener has one mechanism and one user. All other listeners accept the clients with every
         // mechanism.
         let controller_listeners = self.named("controller.listener.names", "CONTROLLER");
-        let is_for_brokers = listener == self.named("inter.broker.listener.name", "INTERNAL");
-        if !is_for_brokers && controller_listeners.split(',').any(|name| name.trim() == listener) {
+        let is_this = |name: &str| name.trim().eq_ignore_ascii_case(listener);
+        let is_for_brokers = is_this(self.named("inter.broker.listener.name", "INTERNAL"));
+        if !is_for_brokers && controller_listeners.split(',').any(is_this) {
             let mechanism = self.named("sasl.mechanism.controller.protocol", "PLAIN").to_owned();
             set(
                 &mechanism,
@@ -153,8 +160,10 @@ fn login(mechanism: &str, own: Option<&Credentials>, users: &[Credentials]) -> S
 /// and a certificate is missing.
 pub fn keys(environment: &Environment, named: &Properties, secrets: Secrets<'_>) -> Result<Properties, String> {
     let users = Users::new(environment, named)?;
+    refuse_ignored(environment, &users)?;
     let mut properties = Properties::new();
     if users.has_sasl() {
+        refuse_unwanted_default(environment, secrets)?;
         properties.insert("sasl.enabled.mechanisms".to_owned(), users.mechanisms().join(","));
     }
     for (listener, protocol) in users.protocols() {
@@ -173,6 +182,37 @@ pub fn keys(environment: &Environment, named: &Properties, secrets: Secrets<'_>)
         stores(environment, secrets, &mut properties)?;
     }
     Ok(properties)
+}
+
+/// Fails if a security variable would have no effect, for example because it lacks `CFG_`.
+fn refuse_ignored(environment: &Environment, users: &Users<'_>) -> Result<(), String> {
+    for (name, value) in environment.iter().filter(|(name, _)| !super::is_known(name)) {
+        let key = name.strip_prefix("KAFKA_").map(super::key);
+        if !key.is_some_and(|key| protects_broker(&key, value)) {
+            continue;
+        }
+        let listener = name
+            .strip_prefix("KAFKA_TLS_")
+            .and_then(|rest| rest.strip_suffix("_CLIENT_AUTH"));
+        let listener = listener.ok_or_else(|| unsupported(name))?;
+        let has_tls = |(known, protocol): &(&str, &str)| known.to_uppercase() == listener && protocol.ends_with("SSL");
+        if value != "none" && !users.protocols().iter().any(has_tls) {
+            return Err(format!("{name}: there is no listener {listener} with TLS"));
+        }
+    }
+    Ok(())
+}
+
+/// Fails if the default password would let clients in although the user has tried to set another one.
+fn refuse_unwanted_default(environment: &Environment, secrets: Secrets<'_>) -> Result<(), String> {
+    let singular = Some("KAFKA_CLIENT_PASSWORD").filter(|name| value(environment, name).is_some());
+    let ignored = singular.or_else(|| secrets(JAAS_FILE).map(|_| JAAS_FILE));
+    match (ignored, value(environment, "KAFKA_CLIENT_PASSWORDS")) {
+        (Some(name), None) => Err(format!(
+            "{name} is not used; set KAFKA_CLIENT_USERS and KAFKA_CLIENT_PASSWORDS"
+        )),
+        _ => Ok(()),
+    }
 }
 
 /// Adds the broker's key store, and the trust store with the certificates that it accepts. Stores in PEM format are
@@ -230,7 +270,7 @@ fn stores(environment: &Environment, secrets: Secrets<'_>, properties: &mut Prop
 
 /// SCRAM users to write into the metadata log when it is formatted, in the notation of `--add-scram`.
 pub fn scram_users(given: &Environment, secrets: Secrets<'_>) -> Result<Vec<String>, String> {
-    let environment = super::from_files(given, secrets);
+    let environment = super::from_files(given, secrets)?;
     let named = super::named(&environment);
     let users = Users::new(&environment, &named)?;
     if !users.has_sasl() {
@@ -263,7 +303,7 @@ pub fn scram_users(given: &Environment, secrets: Secrets<'_>) -> Result<Vec<Stri
 /// Properties with which tools in the container log in as the first client, for `producer.properties` and
 /// `consumer.properties`. They are empty if the clients' listener needs no login.
 pub fn client(given: &Environment, secrets: Secrets<'_>) -> Result<Properties, String> {
-    let environment = super::from_files(given, secrets);
+    let environment = super::from_files(given, secrets)?;
     let named = super::named(&environment);
     let users = Users::new(&environment, &named)?;
     let listener = value(&environment, "KAFKA_CLIENT_LISTENER_NAME").unwrap_or("CLIENT");
@@ -426,5 +466,27 @@ mod tests {
         assert_eq!(keys.expect("sound")["ssl.keystore.key"], "-\\nx");
         let refused = configure(&environment(given), &|_| None).expect_err("nothing is mounted");
         assert!(refused.contains("kafka.keystore.jks"), "{refused}");
+    }
+
+    #[test]
+    fn security_variables_that_would_be_ignored_are_refused() {
+        for name in [
+            "KAFKA_CLIENT_PASSWORDS_FILE",
+            "KAFKA_CLIENT_PASSWORD",
+            "KAFKA_AUTHORIZER_CLASS_NAME",
+            "KAFKA_TLS_OTHER_CLIENT_AUTH",
+        ] {
+            let given = environment(&format!("KAFKA_CFG_LISTENERS=SASL_PLAINTEXT://:1 {name}=x"));
+            let error = configure(&given, &|_| None).expect_err(name);
+            assert!(error.starts_with(name), "{error}");
+        }
+    }
+
+    #[test]
+    fn the_case_of_listeners_and_protocols_does_not_weaken_security() {
+        let given = environment("KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP=a:ssl,controller:SASL_PLAINTEXT");
+        let keys = configure(&given, &|path| (path != JAAS_FILE).then(Vec::new)).unwrap();
+        assert_eq!(keys["ssl.client.auth"], "required");
+        assert!(!keys["listener.name.controller.plain.sasl.jaas.config"].contains("user_user"));
     }
 }

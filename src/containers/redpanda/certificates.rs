@@ -1,6 +1,7 @@
 //! The TLS settings of listeners, from `kafka_api_tls` and `admin_api_tls`.
 
-use crate::containers::redpanda::{UNNAMED, entries, said};
+use crate::containers::redpanda::listeners::{Listener, UNNAMED};
+use crate::containers::redpanda::settings::{Setting, Settings};
 use ottla_base::config::Properties;
 use ottla_base::config::listener::listener_key;
 
@@ -21,28 +22,22 @@ pub struct Certificates {
 }
 
 impl Certificates {
-    /// Reads the settings of all listeners below `key` that have TLS enabled. `file` is the text of the configuration.
-    pub fn wanted(file: &str, key: &str) -> Vec<Certificates> {
-        let entries = entries(file, key).into_iter();
-        let wanted = entries.filter(|entry| said(entry, "enabled") == Some("true"));
-        let certificates = wanted.map(|entry| {
-            let told = FILES.iter().filter_map(|(name, key)| Some((*key, said(&entry, name)?)));
-            let told = told.filter(|(_, path)| !path.is_empty());
-            let mut keys: Vec<(&str, &str)> = told.collect();
-            if keys.iter().any(|(key, _)| *key == "ssl.truststore.certificates") {
-                keys.push(("ssl.truststore.type", "PEM"));
+    /// Reads the entries below `key` that have TLS enabled. Each must name one of the `listeners`, if those are known.
+    pub fn read(settings: &Settings, key: &str, listeners: Option<&[Listener]>) -> Result<Vec<Certificates>, String> {
+        let mut all: Vec<Certificates> = Vec::new();
+        for entry in settings.get(key).items() {
+            let Some(keys) = kafka_keys(&entry)? else { continue };
+            let field = entry.get("name");
+            let name = field.text()?.unwrap_or(UNNAMED).to_owned();
+            if listeners.is_some_and(|listeners| listeners.iter().all(|listener| listener.name != name)) {
+                return Err(field.error("expected the name of a listener"));
             }
-            if said(&entry, "require_client_auth") == Some("true") {
-                keys.push(("ssl.client.auth", "required"));
+            if all.iter().any(|known| known.name == name) {
+                return Err(field.error("this listener already has TLS settings"));
             }
-            keys.push(("ssl.keystore.type", "PEM"));
-            let keys = keys.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned()));
-            Certificates {
-                name: said(&entry, "name").unwrap_or(UNNAMED).to_owned(),
-                keys: keys.collect(),
-            }
-        });
-        certificates.collect()
+            all.push(Certificates { name, keys });
+        }
+        Ok(all)
     }
 
     /// Returns the keys with the prefix of this listener.
@@ -52,9 +47,41 @@ impl Certificates {
     }
 }
 
-/// Keys for TLS on the port of the admin API; `None` if it uses plain text.
-pub fn of_administration(file: &str) -> Option<Properties> {
-    Some(Certificates::wanted(file, "admin_api_tls").into_iter().next()?.keys)
+/// Translates one entry. Returns `None` if it has TLS switched off.
+fn kafka_keys(entry: &Setting<'_>) -> Result<Option<Properties>, String> {
+    entry.allow_only(&[
+        "name",
+        "enabled",
+        "require_client_auth",
+        "cert_file",
+        "key_file",
+        "truststore_file",
+    ])?;
+    let checks_clients = entry.get("require_client_auth").boolean(false)?;
+    let enabled = entry.get("enabled");
+    if !enabled.is_set() && (checks_clients || entry.get("cert_file").is_set()) {
+        return Err(enabled.error("expected true or false"));
+    }
+    if !enabled.boolean(false)? {
+        return Ok(None);
+    }
+    let mut keys = vec![("ssl.keystore.type", "PEM")];
+    for (name, key) in FILES {
+        let field = entry.get(name);
+        match field.text()? {
+            Some(path) => keys.push((key, path)),
+            None if name == "truststore_file" && !checks_clients => {}
+            None => return Err(field.error("expected the path of a file")),
+        }
+    }
+    if keys.iter().any(|(key, _)| *key == "ssl.truststore.certificates") {
+        keys.push(("ssl.truststore.type", "PEM"));
+    }
+    if checks_clients {
+        keys.push(("ssl.client.auth", "required"));
+    }
+    let keys = keys.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned()));
+    Ok(Some(keys.collect()))
 }
 
 /// Replaces the paths of files by their contents. Kafka's keys for PEM expect the certificate itself, while Redpanda's
@@ -70,7 +97,13 @@ pub fn read_files(keys: &mut Properties, read: impl Fn(&str) -> Result<String, S
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::containers::redpanda::configure;
+    use crate::containers::redpanda::{AdminApi, translate};
+
+    fn of_administration(file: &str) -> Option<Properties> {
+        let mut settings = Settings::default();
+        settings.add_file(file).unwrap();
+        AdminApi::read(&settings).unwrap().certificates
+    }
 
     /// Written like the file of the test module for Go, with a listener that requires client certificates.
     const FILE: &str = "
@@ -103,7 +136,7 @@ schema_registry:
 
     #[test]
     fn a_listener_uses_the_tls_files_that_are_configured_for_it() {
-        let mut read = configure(&[], FILE, "secret");
+        let mut read = translate("", FILE).unwrap();
         read_files(&mut read, |path| Ok(format!("what is in {path}"))).unwrap();
         for (key, value) in [
             (
@@ -137,7 +170,7 @@ schema_registry:
     #[test]
     fn listeners_with_both_tls_and_authentication_use_sasl_ssl() {
         let file = FILE.replace("method: none", "method: sasl");
-        let read = configure(&[], &file, "secret");
+        let read = translate("", &file).unwrap();
         assert_eq!(
             read["listener.security.protocol.map"],
             "NODE:SASL_PLAINTEXT,external:SASL_SSL,internal:SASL_PLAINTEXT"

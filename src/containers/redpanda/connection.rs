@@ -5,7 +5,7 @@
 
 use crate::containers::jaas;
 use crate::containers::redpanda::certificates::Certificates;
-use crate::containers::redpanda::{certificates, in_file};
+use crate::containers::redpanda::{AdminApi, Settings, listeners};
 use ottla_base::config::Properties;
 use std::collections::BTreeMap;
 
@@ -13,7 +13,6 @@ use std::collections::BTreeMap;
 pub type Keys = BTreeMap<String, String>;
 
 const DEFAULT_BROKERS: &str = "localhost:9092";
-const DEFAULT_ADMINISTRATION: &str = "localhost:9644";
 const DEFAULT_MECHANISM: &str = "SCRAM-SHA-256";
 
 /// Addresses, and the client properties to connect to them. Certificates are still given as paths of files.
@@ -27,18 +26,22 @@ pub struct ConnectionSettings {
 /// the keys: SASL if there is a `user`, and TLS if the `tls.` keys or the node's own listener ask for it.
 pub fn to_brokers(keys: &Keys, file: &str) -> Result<ConnectionSettings, String> {
     let named = said(keys, "brokers");
-    let own = in_file(file, "kafka_api")
+    let settings = parse(file)?;
+    let mut all = Certificates::read(&settings, "kafka_api_tls", None)?.into_iter();
+    let own = listeners::read(&settings, "kafka_api", 9092)?
         .into_iter()
         .next()
         .filter(|_| named.is_none());
-    let certificates = own.as_ref().and_then(|listener| {
-        let mut all = Certificates::wanted(file, "kafka_api_tls").into_iter();
-        all.find(|certificates| certificates.name == listener.name)
-    });
+    let certificates = own
+        .as_ref()
+        .and_then(|listener| all.find(|certificates| certificates.name == listener.name));
     let secured = match tls(keys, "tls.")? {
         Some(secured) => Some(secured),
         None => certificates.map(|certificates| of_this_node(&certificates.keys)),
     };
+    if secured.is_none() {
+        allow_plain_text(&settings, "kafka_api", keys, "tls.")?;
+    }
     let login = said(keys, "user").map(|user| login(user, keys));
     let protocol = match (login.is_some(), secured.is_some()) {
         (true, true) => "SASL_SSL",
@@ -61,15 +64,42 @@ pub fn to_brokers(keys: &Keys, file: &str) -> Result<ConnectionSettings, String>
 /// Returns how to reach the admin API. The login is not among the properties, because it is sent as an HTTP header.
 pub fn to_administration(keys: &Keys, file: &str) -> Result<ConnectionSettings, String> {
     let named = said(keys, "admin.hosts");
-    let certificates = certificates::of_administration(file).filter(|_| named.is_none());
+    let settings = parse(file)?;
+    let own = AdminApi::read(&settings)?;
+    let here = if own.address.ip().is_unspecified() {
+        format!("localhost:{}", own.address.port())
+    } else {
+        own.address.to_string()
+    };
+    let certificates = own.certificates.filter(|_| named.is_none());
     let secured = tls(keys, "admin.tls.")?.or_else(|| certificates.map(|keys| of_this_node(&keys)));
+    if secured.is_none() {
+        allow_plain_text(&settings, "admin_api", keys, "admin.tls.")?;
+    }
     let protocol = if secured.is_some() { "SSL" } else { "PLAINTEXT" };
     let mut properties = secured.unwrap_or_default();
     properties.insert("security.protocol".to_owned(), protocol.to_owned());
     Ok(ConnectionSettings {
-        servers: named.unwrap_or(DEFAULT_ADMINISTRATION).to_owned(),
+        servers: named.map_or(here, str::to_owned),
         properties,
     })
+}
+
+fn parse(file: &str) -> Result<Settings, String> {
+    let mut settings = Settings::default();
+    settings
+        .add_file(file)
+        .map_err(|reason| format!("redpanda.yaml: {reason}"))?;
+    Ok(settings)
+}
+
+/// Fails if only the file's section `rpk` asks for TLS. It is not translated, so passwords would be sent unencrypted.
+fn allow_plain_text(settings: &Settings, api: &str, keys: &Keys, prefix: &str) -> Result<(), String> {
+    let tls = settings.get("rpk").get(api).get("tls");
+    if tls.is_set() && tls.get("enabled").boolean(true)? && said(keys, &format!("{prefix}enabled")).is_none() {
+        return Err(tls.error(&format!("not supported; use -X {prefix}enabled and -X {prefix}ca")));
+    }
+    Ok(())
 }
 
 /// Returns the trimmed value of a key. An empty one counts as missing.
@@ -222,6 +252,7 @@ redpanda:
             );
             assert_eq!(way.properties.get(key).map(String::as_str), value, "{given}");
         }
+        assert!(to_brokers(&keys(""), "rpk: {kafka_api: {tls: {}}}").is_err());
         for wrong in ["tls.enabled=maybe", "tls.insecure_skip_verify=true"] {
             assert!(to_brokers(&keys(wrong), "").is_err(), "{wrong}");
         }

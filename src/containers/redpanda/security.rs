@@ -4,15 +4,16 @@
 //! which creates the users.
 
 use crate::containers::jaas;
-use crate::containers::redpanda::Listener;
 use crate::containers::redpanda::certificates::Certificates;
+use crate::containers::redpanda::listeners::{Authentication, Listener};
+use crate::containers::redpanda::{AdminApi, Settings};
 use ottla_base::config::Properties;
 use ottla_base::config::listener::{listener_key, mechanism_key};
 
 /// Name of the node's own listener, and of the user as which it logs in there.
 const NODE: &str = "NODE";
-/// Address that Redpanda's nodes use among themselves.
-const ADDRESS: &str = "127.0.0.1:33145";
+/// Default port of `rpc_server`, which Redpanda's nodes use among themselves.
+const DEFAULT_RPC_PORT: u16 = 33145;
 /// The mechanisms that clients can log in with. The first one is the default.
 const MECHANISMS: [&str; 2] = ["SCRAM-SHA-256", "SCRAM-SHA-512"];
 const JAAS: &str = "sasl.jaas.config";
@@ -29,22 +30,48 @@ pub struct Security {
     /// One entry for each listener that uses TLS.
     certificates: Vec<Certificates>,
     /// Whether callers of the admin API must log in (`admin_api_require_auth`).
-    pub guards_administration: bool,
+    guards_administration: bool,
+    /// Port of the node's own listener.
+    own_port: u16,
 }
 
 impl Security {
-    /// Reads the settings from `--set` options or else from the file. ACLs are enforced whenever logins are required,
+    /// Reads the settings for these listeners. ACLs are enforced whenever logins are required,
     /// unless `kafka_enable_authorization` says otherwise.
-    pub fn new(options: &[(String, String)], file: &str) -> Security {
-        let is_true = |name: &str| setting(options, file, name).map(|values| values == ["true"]);
-        let logins = is_true("enable_sasl").unwrap_or(false);
-        Security {
-            logins,
-            rights: is_true("kafka_enable_authorization").unwrap_or(logins),
-            superusers: setting(options, file, "superusers").unwrap_or_default(),
-            certificates: Certificates::wanted(file, "kafka_api_tls"),
-            guards_administration: is_true("admin_api_require_auth").unwrap_or(false),
+    pub fn new(settings: &Settings, listeners: &[Listener]) -> Result<Security, String> {
+        for (key, supported) in [("sasl_mechanisms", "SCRAM"), ("http_authentication", "BASIC")] {
+            for item in settings.get(key).items() {
+                if item.text()? != Some(supported) {
+                    return Err(item.error(&format!("only {supported} is supported")));
+                }
+            }
         }
+        let logins = settings.get("enable_sasl").boolean(false)?;
+        // Unlike the other switches, this one has null as its documented default.
+        let rights = settings.get("kafka_enable_authorization");
+        let security = Security {
+            logins,
+            rights: if rights.is_set() {
+                rights.boolean(logins)?
+            } else {
+                logins
+            },
+            superusers: superusers(settings)?,
+            certificates: Certificates::read(settings, "kafka_api_tls", Some(listeners))?,
+            guards_administration: AdminApi::read(settings)?.is_guarded,
+            own_port: settings.get("rpc_server").get("port").port(DEFAULT_RPC_PORT)?,
+        };
+        for listener in listeners {
+            let tls = security.certificates(listener);
+            let checks_clients = tls.is_some_and(|tls| tls.keys.contains_key("ssl.client.auth"));
+            if listener.method == Some(Authentication::ClientCertificate) && !checks_clients {
+                return Err(format!(
+                    "authentication_method: mtls_identity needs require_client_auth for {} in kafka_api_tls",
+                    listener.name
+                ));
+            }
+        }
+        Ok(security)
     }
 
     /// Puts the node's own listener before the others, if it needs one. It does if any listener requires a login or
@@ -55,8 +82,8 @@ impl Security {
         if is_guarded || listeners.iter().any(is_closed) {
             let own = Listener {
                 name: NODE.to_owned(),
-                address: ADDRESS.to_owned(),
-                method: Some("sasl".to_owned()),
+                address: format!("127.0.0.1:{}", self.own_port),
+                method: Some(Authentication::Sasl),
             };
             listeners.insert(0, own);
         }
@@ -65,8 +92,9 @@ impl Security {
 
     /// Whether a listener requires SASL. Its own `authentication_method` wins over `enable_sasl`.
     fn has_logins(&self, listener: &Listener) -> bool {
-        let method = listener.method.as_deref();
-        method.map_or(self.logins, |method| method == "sasl")
+        listener
+            .method
+            .map_or(self.logins, |method| method == Authentication::Sasl)
     }
 
     fn certificates(&self, listener: &Listener) -> Option<&Certificates> {
@@ -140,39 +168,23 @@ pub fn first_user(text: &str) -> Option<[&str; 3]> {
     Some([name, password, mechanism])
 }
 
-/// Returns the values of one of Redpanda's own settings, from an option or else from the file. An empty list is written
-/// as `[]`.
-fn setting(options: &[(String, String)], file: &str, name: &str) -> Option<Vec<String>> {
-    let set = options.iter().rev().filter(|(option, _)| option == "--set");
-    let mut set = set.filter_map(|(_, setting)| setting.split_once('='));
-    let set = set.find(|(key, _)| key.strip_prefix("redpanda.").unwrap_or(key) == name);
-    if let Some((_, value)) = set {
-        return Some(values(value));
+fn superusers(settings: &Settings) -> Result<Vec<String>, String> {
+    let mut names = Vec::new();
+    for item in settings.get("superusers").items() {
+        // In `super.users`, a semicolon would begin another user.
+        let name = item.text()?.filter(|name| !name.contains(';'));
+        names.push(
+            name.ok_or_else(|| item.error("expected a name without a semicolon"))?
+                .to_owned(),
+        );
     }
-    let lines = file
-        .lines()
-        .map(|line| line.split(" #").next().unwrap_or_default().trim());
-    let mut lines = lines.filter(|line| !line.is_empty() && !line.starts_with('#'));
-    let first = lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))?;
-    // A list is either on the line of its key, in brackets, or on the following lines, each with a dash.
-    let following = lines.map_while(|line| line.strip_prefix("- "));
-    Some(match values(first) {
-        first if first.is_empty() => following.flat_map(values).collect(),
-        first => first,
-    })
-}
-
-/// Parses a value like `a`, `"a"` or `[a, 'b']`.
-fn values(text: &str) -> Vec<String> {
-    let text = text.trim().trim_start_matches('[').trim_end_matches(']');
-    let values = text.split(',').map(|value| value.trim().trim_matches(['"', '\'']));
-    values.filter(|value| !value.is_empty()).map(str::to_owned).collect()
+    Ok(names)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::containers::redpanda::configure;
+    use crate::containers::redpanda::translate;
 
     /// Written like the files of test modules.
     const FILE: &str = "
@@ -194,8 +206,7 @@ redpanda:
 ";
 
     fn run(options: &str, file: &str) -> Properties {
-        let options: Vec<String> = options.split_whitespace().map(str::to_owned).collect();
-        configure(&options, file, "secret")
+        translate(options, file).unwrap()
     }
 
     #[test]
@@ -292,20 +303,15 @@ redpanda:
 
     #[test]
     fn lists_are_read_from_options_and_all_yaml_notations() {
-        let options = |text: &str| vec![("--set".to_owned(), text.to_owned())];
         for (options, file, expected) in [
-            (
-                Vec::new(),
-                "x:\n  - a\n  # b\n  - 'c'\ny: d\n  - e",
-                Some(&["a", "c"][..]),
-            ),
-            (Vec::new(), "x: [a, \"b\"]\n- c", Some(&["a", "b"])),
-            (Vec::new(), "x:\n  []\n", Some(&[])),
-            (Vec::new(), "xx: a\n# x: b", None),
-            (options("redpanda.x=[\"a\"]"), "x: b", Some(&["a"])),
+            ("", "superusers:\n  - a\n  # b\n  - 'c'\ny: d\n  - e", "User:a;User:c;"),
+            ("", "superusers: [a, \"CN=b,O=c\"]", "User:a;User:CN=b,O=c;"),
+            ("", "superusers:\n  []\n", ""),
+            ("", "# superusers: b", ""),
+            ("--set redpanda.superusers=[\"a\"]", "superusers: b", "User:a;"),
         ] {
-            let expected = expected.map(|values| values.iter().map(|value| (*value).to_owned()).collect());
-            assert_eq!(setting(&options, file, "x"), expected, "{file}");
+            let read = run(options, &format!("enable_sasl: true\n{file}"));
+            assert_eq!(read["super.users"], format!("{expected}User:NODE"), "{file}");
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Reads dates and durations from the command line.
 
-use ottla_base::calendar::Date;
+use ottla_base::calendar::{self, DateTime};
 use regex::Regex;
 
 /// One hour in milliseconds.
@@ -27,12 +27,9 @@ fn read_date(text: &str) -> Option<i64> {
             .map_or(Some(0), |digits| digits.as_str().parse::<i64>().ok())
     };
     let within = |group: usize, least: i64, most: i64| number(group).filter(|number| (least..=most).contains(number));
-    let date = Date {
-        year: within(1, 1, 9999)?,
-        month: within(2, 1, 12)?,
-        day: within(3, 1, 31)?,
-    };
-    let time = within(4, 0, 23)? * HOUR + within(5, 0, 59)? * 60_000 + within(6, 0, 59)? * 1000 + within(7, 0, 999)?;
+    let field = |group: usize| i8::try_from(number(group)?).ok();
+    let year = i16::try_from(within(1, 1, 9999)?).ok()?;
+    let date = DateTime::new(year, field(2)?, field(3)?, field(4)?, field(5)?, field(6)?, 0).ok()?;
     let ahead = within(9, 0, 23)? * HOUR + within(10, 0, 59)? * 60_000;
     let ahead = if parts.get(8).is_some_and(|sign| sign.as_str() == "-") {
         -ahead
@@ -40,7 +37,7 @@ fn read_date(text: &str) -> Option<i64> {
         ahead
     };
     // Subtract the offset of the time zone to get UTC.
-    date.exists().then(|| date.days_since_1970() * 24 * HOUR + time - ahead)
+    Some(calendar::timestamp(date) + within(7, 0, 999)? - ahead)
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@
 //! of the program only has to know `sasl.jaas.config`.
 
 use crate::config::jaas_words::{Word, Words};
-use crate::config::listener::{SecurityProtocol, mechanism_key, parse_protocol_map};
+use crate::config::listener::{ProtocolMap, SecurityProtocol, mechanism_key, parse_protocol_map};
 use crate::config::{Properties, java_options};
 use std::{fs, mem};
 
@@ -51,11 +51,29 @@ pub fn add_to(given: &mut Properties) -> Result<(), String> {
     if listeners.is_empty() {
         return Ok(());
     }
-    let found = found(|text| keys(text, &listeners))?;
+    let found = found(|text| {
+        check_section_names(text, &listeners, &protocols)?;
+        keys(text, &listeners)
+    })?;
     for (key, value) in found.unwrap_or_default() {
         given.entry(key).or_insert(value);
     }
     Ok(())
+}
+
+/// Refuses a section for an unknown listener while a SASL listener has none of its own. The name may be misspelled, and
+/// that listener would then let in the users of the general section.
+fn check_section_names(text: &str, listeners: &[String], protocols: &ProtocolMap) -> Result<(), String> {
+    let names: Vec<String> = sections(text)?.into_iter().map(|(name, _)| name).collect();
+    let section_of = |listener: &String| format!("{}.{SECTION}", listener.to_lowercase());
+    let known: Vec<String> = listeners.iter().chain(protocols.keys()).map(section_of).collect();
+    let falls_back = names.iter().any(|name| name == SECTION)
+        && listeners.iter().any(|listener| !names.contains(&section_of(listener)));
+    let is_unknown = |name: &&String| name.ends_with(&format!(".{SECTION}")) && !known.contains(name);
+    match names.iter().find(is_unknown) {
+        Some(name) if falls_back => Err(format!("the section {name} does not name a listener in lower case")),
+        _ => Ok(()),
+    }
 }
 
 /// The login of a client that does not set `sasl.jaas.config`: the module for this mechanism in the section
@@ -165,6 +183,9 @@ fn sections(text: &str) -> Result<Vec<(String, Vec<String>)>, String> {
             Word::Sign(';') => continue,
             Word::Sign(sign) => return Err(format!("a section cannot begin with `{sign}`")),
         };
+        if sections.iter().any(|(known, _)| *known == name) {
+            return Err(format!("Can not specify multiple entries for {name}"));
+        }
         match words.read()? {
             Some(Word::Sign('{')) => sections.push((name, modules(&mut words)?)),
             _ => return Err(format!("`{{` is missing after {name}")),
@@ -297,5 +318,22 @@ Client { com.example.Other required; };";
         assert!(keys("KafkaServer { a required;", &[]).is_err());
         let unknown = keys("KafkaServer { a.B required; };", &["A".to_owned()]);
         assert_eq!(unknown.err().as_deref(), Some("No LoginModule found for a.B"));
+    }
+
+    #[test]
+    fn sections_that_would_be_ignored_are_refused() {
+        let protocols = parse_protocol_map("A:SASL_SSL,B:SASL_SSL").unwrap();
+        for (section, is_accepted) in [
+            ("a.KafkaServer", true),
+            ("b.KafkaServer", true),
+            ("Client", true),
+            ("A.KafkaServer", false),
+            ("c.KafkaServer", false),
+            ("KafkaServer", false),
+        ] {
+            let text = format!("KafkaServer {{ a.B required; }}; {section} {{ a.B required; }};");
+            let checked = check_section_names(&text, &["A".to_owned()], &protocols);
+            assert_eq!(checked.is_ok(), is_accepted, "{section}");
+        }
     }
 }

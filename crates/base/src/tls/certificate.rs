@@ -1,27 +1,21 @@
 //! Reads a certificate: subject, alternative names, extensions and validity.
 
-use crate::calendar::Date;
-use crate::tls::der::{BIT_STRING, Der, INTEGER, OBJECT_ID, OCTET_STRING, SEQUENCE};
+use crate::tls::der::{BIT_STRING, Der, SEQUENCE};
 use crate::tls::name;
 use std::net::IpAddr;
+use x509_parser::asn1_rs::{FromDer, Oid, Tag};
+use x509_parser::certificate::TbsCertificateParser;
+use x509_parser::extensions::{BasicConstraints, ExtendedKeyUsage, GeneralName, KeyUsage, SubjectAlternativeName};
+use x509_parser::nom::Parser;
+use x509_parser::oid_registry::{
+    OID_X509_EXT_BASIC_CONSTRAINTS, OID_X509_EXT_EXTENDED_KEY_USAGE, OID_X509_EXT_KEY_USAGE,
+    OID_X509_EXT_SUBJECT_ALT_NAME,
+};
+use x509_parser::time::ASN1Time;
+use x509_parser::x509::X509Version;
 
-/// Object ids of certificate extensions, such as 2.5.29.15.
-const KEY_USAGE: &[u8] = &[0x55, 0x1d, 15];
-const SUBJECT_ALT_NAME: &[u8] = &[0x55, 0x1d, 17];
-const BASIC_CONSTRAINTS: &[u8] = &[0x55, 0x1d, 19];
-const EXTENDED_KEY_USAGE: &[u8] = &[0x55, 0x1d, 37];
-const ANY_USAGE: &[u8] = &[0x55, 0x1d, 37, 0];
-/// Bits of `KEY_USAGE`.
-const SIGNS: u8 = 0x80;
-const SIGNS_CERTIFICATES: u8 = 0x04;
-/// Version numbers are counted from 0.
-const THIRD_VERSION: u32 = 2;
-// DER tags of the fields that are read here.
-const BOOLEAN: u8 = 0x01;
-const EXTENSIONS: u8 = 0xa3;
-const VERSION: u8 = 0xa0;
-const DNS_NAME: u8 = 0x82;
-const IP_ADDRESS: u8 = 0x87;
+/// Tag of a host name among the alternative names.
+const DNS_NAME: Tag = Tag(2);
 
 /// The parts of an X.509 certificate that are needed here.
 pub struct Certificate<'a> {
@@ -39,7 +33,7 @@ pub struct Certificate<'a> {
     /// Public key with its algorithm.
     pub public_key: &'a [u8],
     /// Alternative names of the subject, each with its type.
-    pub alternatives: Vec<(u8, &'a [u8])>,
+    pub alternatives: Vec<GeneralName<'a>>,
     /// Whether the key may be used to authenticate in a TLS handshake.
     pub signs: bool,
     /// Whether its key may sign other certificates.
@@ -51,48 +45,50 @@ pub struct Certificate<'a> {
 impl<'a> Certificate<'a> {
     /// Parses a certificate. Returns `None` if it is invalid.
     pub fn read(bytes: &'a [u8]) -> Option<Certificate<'a>> {
+        // Verifying the signature takes the encoded bytes of these three parts, which the library does not return.
         let mut whole = Der(bytes).enter(SEQUENCE)?;
         let signed = whole.next().filter(|signed| signed.tag == SEQUENCE)?;
         let algorithm = whole.field(SEQUENCE)?;
         // The first byte of a bit string is the number of unused bits.
         let signature = whole.field(BIT_STRING)?.strip_prefix(&[0])?;
-        let mut fields = Der(signed.content);
-        let version = fields.enter(VERSION).and_then(|mut version| version.number());
-        // Skip the serial number, and the second copy of the signature algorithm.
-        fields.field(INTEGER)?;
-        fields.field(SEQUENCE)?;
-        let issuer = fields.field(SEQUENCE)?;
-        let mut valid = fields.enter(SEQUENCE)?;
-        let valid = [valid.next()?, valid.next()?].map(|time| seconds(time.tag, time.content));
-        let subject = fields.field(SEQUENCE)?;
-        let public_key = fields.next().filter(|key| key.tag == SEQUENCE)?;
-        let extensions = fields.find(|field| field.tag == EXTENSIONS);
-        let extension = |id| extensions.and_then(|extensions| extension(extensions.content, id));
-        let usage = extension(KEY_USAGE).map(|usage| {
-            let bits = Der(usage).field(BIT_STRING);
-            bits.and_then(|bits| bits.get(1).copied()).unwrap_or(0)
-        });
-        // Without the key usage extension, the key may be used for anything.
-        let may = |bit| usage.is_none_or(|usage| usage & bit != 0);
-        let constraints = extension(BASIC_CONSTRAINTS).and_then(|constraints| Der(constraints).enter(SEQUENCE));
-        let is_authority = constraints.and_then(|mut constraints| constraints.field(BOOLEAN));
-        let is_authority = is_authority.is_some_and(|value| value != [0]);
+        // Only the four extensions below are parsed, because the certificate may come from a stranger.
+        let mut parser = TbsCertificateParser::new().with_deep_parse_extensions(false);
+        let (_, fields) = parser.parse(signed.whole).ok()?;
+        let extension = |id: Oid<'_>| {
+            fields
+                .iter_extensions()
+                .find(|found| found.oid == id)
+                .map(|found| found.value)
+        };
+        // Without the key usage extension, the key may be used for anything. With an invalid one, for nothing.
+        let usage = extension(OID_X509_EXT_KEY_USAGE).map(KeyUsage::from_der);
+        let may = |allows: fn(&KeyUsage) -> bool| match &usage {
+            Some(parsed) => parsed.as_ref().is_ok_and(|(_, usage)| allows(usage)),
+            None => true,
+        };
+        let constraints = extension(OID_X509_EXT_BASIC_CONSTRAINTS).map(BasicConstraints::from_der);
+        let is_authority = matches!(constraints, Some(Ok((_, constraints))) if constraints.ca);
+        let purposes = extension(OID_X509_EXT_EXTENDED_KEY_USAGE).map(ExtendedKeyUsage::from_der);
+        let alternatives = match extension(OID_X509_EXT_SUBJECT_ALT_NAME) {
+            Some(names) => SubjectAlternativeName::from_der(names).ok()?.1.general_names,
+            None => Vec::new(),
+        };
         Some(Certificate {
             signed: signed.whole,
             algorithm,
             signature,
-            issuer,
-            valid: [valid[0]?, valid[1]?],
-            subject,
-            public_key: public_key.whole,
-            alternatives: extension(SUBJECT_ALT_NAME).map_or(Some(Vec::new()), alternatives)?,
-            signs: may(SIGNS),
+            issuer: Der(fields.issuer.as_raw()).field(SEQUENCE)?,
+            valid: [
+                seconds(fields.validity.not_before)?,
+                seconds(fields.validity.not_after)?,
+            ],
+            subject: Der(fields.subject.as_raw()).field(SEQUENCE)?,
+            public_key: fields.subject_pki.raw,
+            alternatives,
+            signs: may(KeyUsage::digital_signature),
             // Certificates of version 1 and 2 have no extensions, so they cannot restrict this.
-            vouches: version.is_none_or(|version| version < THIRD_VERSION) || is_authority && may(SIGNS_CERTIFICATES),
-            is_limited: extension(EXTENDED_KEY_USAGE).is_some_and(|purposes| {
-                let purposes = Der(purposes).enter(SEQUENCE);
-                purposes.is_none_or(|mut purposes| !purposes.any(|purpose| purpose.content == ANY_USAGE))
-            }),
+            vouches: fields.version.0 < X509Version::V3.0 || is_authority && may(KeyUsage::key_cert_sign),
+            is_limited: purposes.is_some_and(|parsed| !parsed.is_ok_and(|(_, purposes)| purposes.any)),
         })
     }
 
@@ -104,36 +100,24 @@ impl<'a> Certificate<'a> {
     /// Whether the certificate is valid for this host. As in Java, the common name is used if the alternative names
     /// contain no host names.
     pub fn is_for(&self, host: &str) -> bool {
-        let of_kind = |wanted: u8| {
-            let names = self.alternatives.iter();
-            names.filter(move |(kind, _)| *kind == wanted).map(|(_, name)| *name)
-        };
         // An IP address must be among the alternative names. The common name does not count for it.
         if let Ok(address) = host.parse::<IpAddr>() {
             return match address {
-                IpAddr::V4(address) => of_kind(IP_ADDRESS).any(|known| known == address.octets()),
-                IpAddr::V6(address) => of_kind(IP_ADDRESS).any(|known| known == address.octets()),
+                IpAddr::V4(address) => self.alternatives.contains(&GeneralName::IPAddress(&address.octets())),
+                IpAddr::V6(address) => self.alternatives.contains(&GeneralName::IPAddress(&address.octets())),
             };
         }
-        let mut hosts = of_kind(DNS_NAME).map(String::from_utf8_lossy).peekable();
+        let hosts = self.alternatives.iter().filter_map(|name| match name {
+            GeneralName::DNSName(pattern) => Some(pattern.as_bytes()),
+            GeneralName::Invalid(DNS_NAME, pattern) => Some(*pattern),
+            _ => None,
+        });
+        let mut hosts = hosts.map(String::from_utf8_lossy).peekable();
         if hosts.peek().is_some() {
             return hosts.any(|pattern| fits(&pattern, host));
         }
         name::common_name(self.subject).is_some_and(|name| fits(&name, host))
     }
-}
-
-/// The value of the extension with this object id.
-fn extension<'a>(extensions: &'a [u8], id: &[u8]) -> Option<&'a [u8]> {
-    let mut all = Der(extensions).enter(SEQUENCE)?;
-    let found = all.find(|extension| Der(extension.content).field(OBJECT_ID) == Some(id))?;
-    let value = Der(found.content).find(|field| field.tag == OCTET_STRING);
-    value.map(|value| value.content)
-}
-
-fn alternatives(names: &[u8]) -> Option<Vec<(u8, &[u8])>> {
-    let names = Der(names).enter(SEQUENCE)?;
-    Some(names.map(|name| (name.tag, name.content)).collect())
 }
 
 /// Whether a host name matches a pattern. `*.example.com` matches only one more level.
@@ -148,28 +132,9 @@ fn fits(pattern: &str, host: &str) -> bool {
     }
 }
 
-/// Parses a time, either as `YYMMDDhhmmssZ` or, depending on the tag, as `YYYYMMDDhhmmssZ`.
-fn seconds(tag: u8, text: &[u8]) -> Option<u64> {
-    const WITH_CENTURY: u8 = 0x18;
-    let digits = text.strip_suffix(b"Z")?;
-    let mut pairs = digits.chunks_exact(2).map(|pair| match pair {
-        [tens @ b'0'..=b'9', ones @ b'0'..=b'9'] => Some(i64::from(tens - b'0') * 10 + i64::from(ones - b'0')),
-        _ => None,
-    });
-    let mut next = || pairs.next().flatten();
-    let year = match next()? {
-        century if tag == WITH_CENTURY => century * 100 + next()?,
-        // Two-digit years stand for 1950 to 2049 (RFC 5280).
-        year @ 50.. => 1900 + year,
-        year => 2000 + year,
-    };
-    let (month, day) = (next()?, next()?);
-    let (hour, minute, second) = (next()?, next()?, next()?);
-    if !(1970..).contains(&year) || !(1..=12).contains(&month) || day == 0 {
-        return None;
-    }
-    let days = Date { year, month, day }.days_since_1970();
-    u64::try_from(((days * 24 + hour) * 60 + minute) * 60 + second).ok()
+/// Seconds since 1970, or `None` for an earlier time.
+fn seconds(time: ASN1Time) -> Option<u64> {
+    u64::try_from(time.timestamp()).ok()
 }
 
 #[cfg(test)]
@@ -184,11 +149,14 @@ mod tests {
             (0x18, "20000229235959Z", Some(951_868_799)),
             (0x18, "20000301000000Z", Some(951_868_800)),
             (0x18, "99991231235959Z", Some(253_402_300_799)),
-            (0x17, "2612200102Z", None),
+            (0x17, "2612200102Z", Some(1_797_728_520)),
+            (0x17, "26122001Z", None),
             (0x17, "26122001020xZ", None),
             (0x17, "260020010203Z", None),
         ] {
-            assert_eq!(seconds(tag, text.as_bytes()), expected, "{text}");
+            let encoded = [&[tag, text.len() as u8], text.as_bytes()].concat();
+            let time = ASN1Time::from_der(&encoded).ok();
+            assert_eq!(time.and_then(|(_, time)| seconds(time)), expected, "{text}");
         }
     }
 
@@ -204,6 +172,25 @@ mod tests {
             ("*", "a", false),
         ] {
             assert_eq!(fits(pattern, host), expected, "{pattern} {host}");
+        }
+    }
+
+    #[test]
+    fn a_damaged_certificate_causes_no_panic() {
+        let mut wanted = rcgen::CertificateParams::new(["a.example".to_owned(), "127.0.0.1".to_owned()]).unwrap();
+        wanted.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Constrained(1));
+        wanted.key_usages = vec![rcgen::KeyUsagePurpose::KeyCertSign];
+        wanted.extended_key_usages = vec![rcgen::ExtendedKeyUsagePurpose::ClientAuth];
+        let made = wanted.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap();
+        let read = Certificate::read(made.der()).unwrap();
+        assert!(read.vouches && !read.signs && read.is_limited);
+        assert!(read.is_for("a.example") && read.is_for("127.0.0.1") && !read.is_for("127.0.0.2"));
+        for position in 0..made.der().len() {
+            let mut damaged = made.der().to_vec();
+            for byte in 0..=u8::MAX {
+                damaged[position] = byte;
+                Certificate::read(&damaged);
+            }
         }
     }
 }

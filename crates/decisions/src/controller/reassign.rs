@@ -441,7 +441,7 @@ mod tests {
         assert_eq!(ask(&mut world, 0, Some(&[2]), true).0, 0);
         let alone = world.image().partition(topic, 0).unwrap();
         assert_eq!((&alone.replicas[..], &alone.isr[..]), (&[2][..], &[2][..]));
-        assert_eq!(alone.eligible_leaders, [], "0 and 1 have deleted their logs");
+        assert_eq!(alone.eligible_leaders, [0_i32; 0], "0 and 1 have deleted their logs");
     }
 
     #[test]

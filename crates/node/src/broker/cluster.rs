@@ -171,7 +171,7 @@ fn check_voters(
         identity
             .endpoints
             .iter()
-            .any(|own| server.port == own.port.into() && (is_local || server.host == own.host))
+            .any(|own| server.port == i32::from(own.port) && (is_local || server.host == own.host))
     };
     let knows_no_other = config.quorum_addresses().iter().all(is_own);
     if voters.is_empty() && knows_no_other {

@@ -4,7 +4,7 @@
 use crate::broker::monitoring_listener::reachable;
 use crate::broker::sockets::Bound;
 use crate::broker::startup_lines::{StartedNode, StartupLines};
-use crate::format::date;
+use ottla_base::calendar;
 use ottla_base::config::BrokerConfig;
 use ottla_base::config::broker::Roles;
 use ottla_base::system::announce;
@@ -59,7 +59,7 @@ impl Announcement {
             id: self.id,
             roles: self.roles,
             listeners: &self.listeners,
-            date: &date::log_date(now),
+            date: &calendar::log_date(now),
         };
         announce(&self.line);
         let is_public = self.http.is_some_and(|http| http.ip().is_unspecified());

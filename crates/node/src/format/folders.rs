@@ -6,8 +6,9 @@
 
 use crate::format::error::FormatError;
 use crate::format::plan::Plan;
-use crate::format::{World, checkpoint, date};
+use crate::format::{World, checkpoint};
 use bytes::Bytes;
+use ottla_base::calendar;
 use ottla_base::system::crash_point;
 use ottla_base::types::{NodeId, Timestamp, Uuid};
 use ottla_disk::storage::meta_properties;
@@ -180,7 +181,7 @@ fn format_one(
     let written = fs::create_dir_all(path)
         .and_then(|()| write_checkpoints(plan, folder, world.now))
         // This file is written last, because a folder that has it counts as formatted.
-        .and_then(|()| meta_properties::write(path, &properties, &date::java_date(world.now)))
+        .and_then(|()| meta_properties::write(path, &properties, &calendar::java_date(world.now)))
         .and_then(|()| give_to_owner(path));
     written.map_err(|error| FormatError(format!("Error while writing meta.properties file {folder}: {error}")))
 }

@@ -6,7 +6,6 @@
 //! plan.
 
 pub(crate) mod checkpoint;
-pub(crate) mod date;
 pub(crate) mod error;
 pub mod features;
 pub mod folders;

@@ -7,7 +7,8 @@
 use crate::format::error::FormatError;
 use crate::format::folders::FolderContents;
 use crate::format::plan::Plan;
-use crate::format::{World, date, folders};
+use crate::format::{World, folders};
+use ottla_base::calendar;
 use ottla_base::config::BrokerConfig;
 use ottla_disk::storage::meta_properties::MetaProperties;
 use ottla_disk::storage::replace::replace;
@@ -71,7 +72,7 @@ fn add_missing_ids(found: &FolderContents, world: &mut World<'_>) {
             ..old.clone()
         };
         // One failed disk must not keep the node from starting.
-        if let Err(error) = meta_properties::write(Path::new(folder), &properties, &date::java_date(world.now)) {
+        if let Err(error) = meta_properties::write(Path::new(folder), &properties, &calendar::java_date(world.now)) {
             warn!("{folder} cannot be given a directory id: {error}");
         }
     }
@@ -255,7 +256,7 @@ fn add(config: &BrokerConfig, found: &FolderContents, world: &mut World<'_>) -> 
         };
         let path = Path::new(folder);
         let written = fs::create_dir_all(path)
-            .and_then(|()| meta_properties::write(path, &properties, &date::java_date(world.now)));
+            .and_then(|()| meta_properties::write(path, &properties, &calendar::java_date(world.now)));
         written.map_err(|error| FormatError(format!("{folder}: {error}")))?;
     }
     Ok(format!("Took {} into use", found.empty.join(", ")))

@@ -134,7 +134,7 @@ pub(super) fn points(data: &[u8], is_wanted: impl Fn(&str) -> bool) -> Option<Ve
 
 /// A gauge is read as a sum without temporality.
 fn add_points<'a>(name: &'a str, sum: &'a [u8], is_sum: bool, points: &mut Vec<Point<'a>>) -> Option<()> {
-    let (is_delta, is_counter) = (last(sum, 2)?.0 == DELTA.into(), last(sum, 3)?.0 != 0);
+    let (is_delta, is_counter) = (last(sum, 2)?.0 == u64::from(DELTA), last(sum, 3)?.0 != 0);
     each(sum, 1, |point| {
         let (mut value, mut times, mut attributes) = (0.0, [0; 2], Vec::new());
         each_field(point, |field| {

@@ -105,6 +105,13 @@ pub fn run(words: &[String]) -> Result<Action, String> {
 
 /// Collects the connection settings. `-X` wins over the older flags, and these win over variables like `RPK_TLS_CA`.
 fn keys(flags: &Flags, environment: &Environment) -> Result<Keys, String> {
+    // A profile or another file may ask for TLS, so ignoring it could expose a password.
+    if flags.last("profile").is_some() || environment.get("RPK_PROFILE").is_some_and(|name| !name.is_empty()) {
+        return Err("--profile and RPK_PROFILE are not supported; use -X".to_owned());
+    }
+    if flags.last("config").is_some_and(|path| path != FILE) {
+        return Err(format!("--config supports only {FILE}; use -X"));
+    }
     let mut keys = Keys::new();
     if let Some(brokers) = environment.get("REDPANDA_BROKERS") {
         keys.insert("brokers".to_owned(), brokers.clone());
@@ -206,6 +213,10 @@ mod tests {
             keys.join(" "),
             "admin.hosts=h:2 brokers=h:1 pass=d tls.ca=ca.pem tls.enabled=true user=b"
         );
+        for ignored in ["--profile=a", "--config=a.yaml"] {
+            let flags = Flags::read(&[ignored.to_owned()], &[]).unwrap();
+            assert!(super::keys(&flags, &Environment::new()).is_err(), "{ignored}");
+        }
         for wrong in ["secret", "password=secret"] {
             let words = ["-X".to_owned(), wrong.to_owned()];
             let flags = Flags::read(&words, &[]).unwrap();

@@ -7,50 +7,66 @@ use crate::cli::image::administration::Cluster;
 use crate::cli::image::rpk::FILE;
 use crate::cli::image::{port, read_if_there, server};
 use crate::cli::{Action, start};
-use crate::containers::redpanda;
+use crate::containers::redpanda::{self, AdminApi, Settings};
 use ottla_base::config::Properties;
 use ottla_base::system;
 use ottla_base::system::Instant;
 use ottla_node::broker::startup_lines::StartupLines;
 use ottla_node::format;
 use ottla_node::format::{World, scram};
+use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
 /// Configuration file of the cluster. Test modules copy it before the container starts, but copy the node's file only
 /// after the start script has called `rpk`. Redpanda starts so slowly that this is early enough; this program has to
 /// wait for the node's file. The presence of the cluster's file is the sign that the node's file will come.
-const EARLIER: &str = "/etc/redpanda/.bootstrap.yaml";
+const EARLIER: &str = ".bootstrap.yaml";
 /// Environment variable with a user that a new cluster has from the beginning.
 const FIRST_USER: &str = "RP_BOOTSTRAP_USER";
 /// How long to wait for the node's configuration file.
 const TIMEOUT: Duration = Duration::from_secs(3);
-/// Ports of the admin API, the schema registry and the HTTP proxy. Some scripts wait until these are open.
-const PORTS: [&str; 3] = ["9644", "8081", "8082"];
 
 /// Opens the ports of Redpanda's other services, creates the first user if one is wanted, and returns the broker to
 /// start.
 pub fn start(options: &[String]) -> Result<Action, String> {
-    let files = files(redpanda::names_listeners(options))?;
-    let mut given = redpanda::configure(options, &files, &password()?);
+    let settings = settings(options)?;
+    let mut given = redpanda::configure(options, &settings, &password()?)?;
+    let admin = AdminApi::read(&settings)?;
     redpanda::read_files(&mut given, port::read)?;
     let cluster = Cluster {
         servers: redpanda::inside(&given),
         login: redpanda::own_login(&given).cloned(),
-        is_guarded: redpanda::guards_administration(options, &files),
-        certificates: redpanda::of_administration(&files),
+        is_guarded: admin.is_guarded,
+        certificates: admin.certificates,
     };
-    port::open_beside(&PORTS.map(str::to_owned), Some(&cluster))?;
+    // The helper process loads the certificates again, but its failure would not stop the start.
+    port::security(Some(&cluster)).map_err(|reason| format!("admin_api_tls: {reason}"))?;
+    let mut addresses = vec![admin.address.to_string()];
+    addresses.extend(port::STUBS.map(|port| SocketAddr::new(admin.address.ip(), port).to_string()));
+    port::open_beside(&addresses, Some(&cluster))?;
     if let Ok(user) = std::env::var(FIRST_USER) {
         make_first_user(&given, &user)?;
     }
     server::as_kafka(given, None, StartupLines::Redpanda)
 }
 
-/// Returns the text of both configuration files: first that of the node, then that of the cluster.
-fn files(is_complete: bool) -> Result<String, String> {
-    let node = file(is_complete)?;
-    Ok(node + "\n" + &read_if_there(Path::new(EARLIER))?.unwrap_or_default())
+/// Reads all settings. Options win over the node's file, and that wins over the cluster's file in the same directory.
+fn settings(options: &[String]) -> Result<Settings, String> {
+    let (node, path) = match redpanda::config_path(options) {
+        Some(path) if path != FILE => (port::read(&path)?, path),
+        _ => (file(redpanda::names_listeners(options))?, FILE.to_owned()),
+    };
+    let cluster_path = Path::new(&path).with_file_name(EARLIER);
+    let cluster = read_if_there(&cluster_path)?.unwrap_or_default();
+    let mut settings = Settings::default();
+    for (path, text) in [(cluster_path, cluster), (path.into(), node)] {
+        settings
+            .add_file(&text)
+            .map_err(|reason| format!("{}: {reason}", path.display()))?;
+    }
+    settings.add_options(options)?;
+    Ok(settings)
 }
 
 /// Creates the first user, but only if this node starts a new cluster.
@@ -76,7 +92,7 @@ fn password() -> Result<String, String> {
 /// that the options name the listeners, so there is no need to wait.
 fn file(is_complete: bool) -> Result<String, String> {
     let until = Instant::now() + TIMEOUT;
-    let is_expected = !is_complete && Path::new(EARLIER).exists();
+    let is_expected = !is_complete && Path::new(FILE).with_file_name(EARLIER).exists();
     loop {
         // A file that is just being copied may not have its permissions yet.
         let text = read_if_there(Path::new(FILE)).map(Option::unwrap_or_default);

@@ -83,7 +83,7 @@ fn the_subscriptions_of_a_group_are_limited() {
 #[test]
 fn partitions_are_assigned_once_they_have_a_state_and_shared_if_members_outnumber_them() {
     let mut driver = coordinator(2);
-    assert_eq!(assigned(&mut driver, "a"), []);
+    assert_eq!(assigned(&mut driver, "a"), [0_i32; 0]);
     assert_eq!(assigned(&mut driver, "a"), [0, 1]);
     for member in ["b", "c", "d"] {
         assigned(&mut driver, member);

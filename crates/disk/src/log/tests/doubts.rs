@@ -463,7 +463,7 @@ fn segments_that_compaction_has_emptied_do_not_count_as_lost_after_a_power_failu
             world.put("same", Some("a value of some length"));
         }
         world.roll_and_clean();
-        assert_eq!(std::fs::read(world.path("00000000000000000000.log")).unwrap(), []);
+        assert_eq!(std::fs::read(world.path("00000000000000000000.log")).unwrap(), b"");
         world.set(|settings| settings.batches.compacted = is_still_compacted);
         let known = Known {
             replicated: true,
@@ -613,7 +613,7 @@ fn a_compacted_log_that_loses_its_empty_first_segment_is_copied_again() {
         }
         world.roll_and_clean();
         let first = "00000000000000000000";
-        assert_eq!(std::fs::read(world.path(&format!("{first}.log"))).unwrap(), []);
+        assert_eq!(std::fs::read(world.path(&format!("{first}.log"))).unwrap(), b"");
         let known = Known {
             replicated: true,
             extent_at_stop: Some(world.log.current_extent()),

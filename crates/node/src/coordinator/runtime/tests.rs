@@ -261,7 +261,7 @@ async fn answers_wait_until_their_records_are_appended() {
     let answers = vec![scene.ask(Ask::Add(1, 0)).await, scene.ask(Ask::Total).await];
     tokio::task::yield_now().await;
     assert!(answers.iter().all(|answer| !answer.is_finished()));
-    assert_eq!(scene.batches(), []);
+    assert_eq!(scene.batches(), [0_i32; 0]);
     scene.allow(200);
     let next = scene.ask(Ask::Add(2, 100)).await;
     assert_eq!(told(answers).await, [Ok(1), Ok(1)], "what has no room closes the batch");
@@ -317,7 +317,7 @@ async fn a_coordinator_that_lost_leadership_appends_nothing_until_it_is_elected_
     assert_eq!(told(answers).await, [Err(ErrorCode::NotCoordinator); 2]);
     let later = scene.coordinators.run(0, Ask::Total).await;
     assert_eq!(later, Err(ErrorCode::NotCoordinator));
-    assert_eq!(scene.batches(), []);
+    assert_eq!(scene.batches(), [0_i32; 0]);
     scene.coordinators.elected(scene.partition.clone(), 2);
     assert_eq!(scene.total().await, 0);
 }
@@ -340,7 +340,7 @@ async fn requests_waiting_for_a_batch_fail_when_the_coordinator_resigns() {
     let answer = scene.ask(Ask::Add(1, 0)).await;
     scene.coordinators.resigned(0);
     assert_eq!(told(vec![answer]).await, [Err(ErrorCode::NotCoordinator)]);
-    assert_eq!(scene.batches(), []);
+    assert_eq!(scene.batches(), [0_i32; 0]);
 }
 
 #[tokio::test]
