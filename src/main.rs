@@ -35,7 +35,7 @@ fn main() -> ExitCode {
             }
             broker::run(config, logging, image_logging.startup_lines).map_err(|error| error.to_string())
         }
-        cli::Action::Cluster(wishes) => local_cluster::run(wishes),
+        cli::Action::Cluster(feature_options) => local_cluster::run(feature_options),
         cli::Action::Done(code) => return code,
     };
     if let Err(line) = &ended {

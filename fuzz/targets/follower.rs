@@ -35,7 +35,7 @@ struct Hands {
 fn settings() -> Settings {
     let at = |port| Address { host: "h".into(), port };
     Settings {
-        asker: Requester {
+        requester: Requester {
             node_id: 7,
             cluster_id: "cluster".into(),
             directory: Uuid([7; 16]),

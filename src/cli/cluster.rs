@@ -22,7 +22,7 @@ With one of its commands, as in `ottla cluster cluster-id`, this is Kafka's kafk
 /// Declares the options of `ottla cluster`. The highest `--port` leaves room for the ports of all brokers.
 pub fn command() -> Command {
     let number =
-        |name: &'static str, usual: &'static str| Arg::new(name).long(name).value_name("N").default_value(usual);
+        |name: &'static str, default: &'static str| Arg::new(name).long(name).value_name("N").default_value(default);
     Command::new(NAME)
         .about(ABOUT)
         .long_about(MORE)
@@ -68,7 +68,7 @@ fn loopback_address(text: &str) -> Result<SocketAddr, String> {
 }
 
 /// Collects the parsed options. Fails only if an `--override` has no `=`.
-pub fn wishes(matches: &ArgMatches) -> Result<ClusterOptions, String> {
+pub fn feature_options(matches: &ArgMatches) -> Result<ClusterOptions, String> {
     let number = |name| matches.get_one(name).copied().unwrap_or_default();
     Ok(ClusterOptions {
         brokers: number("brokers"),

@@ -72,7 +72,7 @@ pub fn parse(arguments: impl Iterator<Item = OsString>) -> Action {
             print!("{}", completions::script(matches));
             return Action::Done(ExitCode::SUCCESS);
         }
-        Some((cluster::NAME, matches)) => cluster::wishes(matches).map(Action::Cluster),
+        Some((cluster::NAME, matches)) => cluster::feature_options(matches).map(Action::Cluster),
         Some((name, _)) => Err(format!("the command must come first, as in: ottla {name} --help")),
         None => start::wanted(&matches).map(|wanted| Action::Start(Box::new(wanted))),
     };

@@ -79,10 +79,10 @@ fn configuration(arguments: &Arguments) -> Result<BrokerConfig, String> {
 /// Formats the log dirs. The options about the first voters belong to a dynamic quorum (KIP-853): they are refused if
 /// `controller.quorum.voters` is set, and otherwise a controller needs one of them.
 fn format(arguments: &Arguments, config: &BrokerConfig, world: &mut World<'_>) -> Result<(), FormatError> {
-    let wishes = wishes(arguments, config)?;
+    let feature_options = feature_options(arguments, config)?;
     let initial = arguments.text("--initial-controllers");
     let standalone = arguments.has("--standalone");
-    if !wishes.dynamic_quorum && (initial.is_some() || standalone) {
+    if !feature_options.dynamic_quorum && (initial.is_some() || standalone) {
         return Err(FormatError::new(
             "You cannot specify controller.quorum.voters and format the node with --initial-controllers or --standalone. \
              If you want to use dynamic quorum, please remove controller.quorum.voters and specify \
@@ -95,14 +95,14 @@ fn format(arguments: &Arguments, config: &BrokerConfig, world: &mut World<'_>) -
         None => None,
     };
     let said_so = arguments.has("--no-initial-controllers") || voters.is_some();
-    if config.roles.controller && wishes.dynamic_quorum && !said_so {
+    if config.roles.controller && feature_options.dynamic_quorum && !said_so {
         return Err(FormatError::new(
             "Because controller.quorum.voters is not set on this controller, you must specify one of the following: \
              --standalone, --initial-controllers, or --no-initial-controllers.",
         ));
     }
     let cluster_id = arguments.text("--cluster-id").unwrap_or_default().to_owned();
-    let mut plan = Plan::new(config, cluster_id, &wishes)?;
+    let mut plan = Plan::new(config, cluster_id, &feature_options)?;
     let credentials: Result<Vec<_>, _> = arguments
         .texts("--add-scram")
         .into_iter()
@@ -115,7 +115,7 @@ fn format(arguments: &Arguments, config: &BrokerConfig, world: &mut World<'_>) -
 }
 
 /// Reads the release and the feature levels with which a new cluster begins.
-fn wishes(arguments: &Arguments, config: &BrokerConfig) -> Result<FeatureOptions, FormatError> {
+fn feature_options(arguments: &Arguments, config: &BrokerConfig) -> Result<FeatureOptions, FormatError> {
     let unstable = config.unstable_feature_versions();
     let release = arguments.text("--release-version");
     let given = arguments.texts("--feature").into_iter();

@@ -26,16 +26,20 @@ pub fn complete(environment: &mut Environment, secrets: Secrets<'_>) -> Result<V
 }
 
 /// Returns the text of `server.properties`: the mounted file, then the variables, which win because they come last.
-/// `usual`, the image's own file, is used only if there is neither. So even a single variable discards all of its
+/// `default`, the image's own file, is used only if there is neither. So even a single variable discards all of its
 /// values.
-pub fn server_properties(environment: &Environment, mounted: Option<&str>, usual: &str) -> String {
+pub fn server_properties(environment: &Environment, mounted: Option<&str>, default: &str) -> String {
     let given: Properties = variables::keys(environment);
     let text = match (mounted, given.is_empty()) {
         (Some(mounted), true) => mounted.to_owned(),
         (Some(mounted), false) => format!("{mounted}\n{}", lines(&given)),
         (None, _) => lines(&given),
     };
-    if text.trim().is_empty() { usual.to_owned() } else { text }
+    if text.trim().is_empty() {
+        default.to_owned()
+    } else {
+        text
+    }
 }
 
 /// Fails if a security variable has no effect in `file`, the result of `server_properties`.

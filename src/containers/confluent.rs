@@ -61,9 +61,9 @@ pub fn configure(given: &Environment, secrets: Secrets<'_>) -> Result<Configured
             let listeners = format!("{},CONTROLLER://localhost:29093", told.trim_end_matches(','));
             environment.insert("KAFKA_LISTENERS".to_owned(), listeners);
         }
-        for (name, usual) in LOCAL {
+        for (name, default) in LOCAL {
             if value(&environment, name).is_none() {
-                environment.insert(name.to_owned(), usual.to_owned());
+                environment.insert(name.to_owned(), default.to_owned());
             }
         }
     }

@@ -88,9 +88,9 @@ fn address(given: &mut Properties, key: &str, parts: [&str; 2]) {
     if given.contains_key(key) || (host.is_none() && port.is_none()) {
         return;
     }
-    let usual = if key == "listeners" { "" } else { "localhost" };
+    let default = if key == "listeners" { "" } else { "localhost" };
     let (host, port) = (
-        host.unwrap_or_else(|| usual.into()),
+        host.unwrap_or_else(|| default.into()),
         port.unwrap_or_else(|| "9092".into()),
     );
     given.insert(key.to_owned(), format!("PLAINTEXT://{host}:{port}"));

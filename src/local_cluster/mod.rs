@@ -59,12 +59,12 @@ pub struct ClusterOptions {
 }
 
 /// Runs a cluster until it is told to stop.
-pub fn run(wishes: ClusterOptions) -> Result<(), String> {
+pub fn run(feature_options: ClusterOptions) -> Result<(), String> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| format!("no thread to work with: {error}"))?;
     let ended = runtime.block_on(async {
         let mut stop = Box::pin(system::asked_to_stop()?);
-        let mut cluster = Cluster::prepare(wishes).await?;
+        let mut cluster = Cluster::prepare(feature_options).await?;
         // The nodes are stopped in every case: after `quit`, after a signal, and if one of them did not start.
         let ended = tokio::select! {
             ended = cluster.serve() => ended,
@@ -128,13 +128,13 @@ fn folder_of_controller(id: NodeId) -> String {
 
 /// Refuses a folder that was used with another number of controllers. Empty controllers could outvote those that have
 /// the metadata.
-fn check_controllers(wishes: &ClusterOptions) -> Result<(), String> {
-    let exists = |id: &NodeId| wishes.folder.join(folder_of_controller(*id)).exists();
+fn check_controllers(feature_options: &ClusterOptions) -> Result<(), String> {
+    let exists = |id: &NodeId| feature_options.folder.join(folder_of_controller(*id)).exists();
     let before = (CONTROLLER..).take(MAX_CONTROLLERS.into()).filter(exists).last();
     match before.map(|last| last - CONTROLLER + 1) {
-        Some(before) if before != NodeId::from(wishes.controllers) => Err(format!(
+        Some(before) if before != NodeId::from(feature_options.controllers) => Err(format!(
             "{} was used with --controllers {before}; give the same number, or another --dir",
-            wishes.folder.display()
+            feature_options.folder.display()
         )),
         _ => Ok(()),
     }
@@ -142,9 +142,9 @@ fn check_controllers(wishes: &ClusterOptions) -> Result<(), String> {
 
 impl Cluster {
     /// Sets up the nodes, and formats log dirs that are not formatted yet.
-    async fn prepare(wishes: ClusterOptions) -> Result<Cluster, String> {
-        check_controllers(&wishes)?;
-        let page = Page::open(wishes.http)?;
+    async fn prepare(feature_options: ClusterOptions) -> Result<Cluster, String> {
+        check_controllers(&feature_options)?;
+        let page = Page::open(feature_options.http)?;
         let links = Links::default();
         let proxy = |id| {
             links
@@ -152,25 +152,29 @@ impl Cluster {
                 .map_err(|error| format!("no port for node {id}: {error}"))
         };
         // The controllers' proxies come first, because their ports are part of every node's configuration.
-        let ids = (CONTROLLER..).take(wishes.controllers.into());
+        let ids = (CONTROLLER..).take(feature_options.controllers.into());
         let controllers = ids.map(|id| Ok((id, proxy(id)?))).collect::<Result<Vec<_>, String>>()?;
-        let common = common(wishes.brokers, &controllers);
+        let common = common(feature_options.brokers, &controllers);
         let node = |id, port, proxy, name: &str| {
-            let data = wishes.folder.join(name);
+            let data = feature_options.folder.join(name);
             let mut given = common.clone();
             given.insert("log.dirs".to_owned(), data.display().to_string());
-            given.extend(wishes.overrides.iter().cloned());
+            given.extend(feature_options.overrides.iter().cloned());
             Node::new(id, port, proxy, given, data.with_extension("log"))
         };
         let mut nodes = Vec::new();
-        for (id, number) in (1..).zip(0..wishes.brokers) {
-            let port = if wishes.port == 0 { 0 } else { wishes.port + number };
+        for (id, number) in (1..).zip(0..feature_options.brokers) {
+            let port = if feature_options.port == 0 {
+                0
+            } else {
+                feature_options.port + number
+            };
             nodes.push(node(id, Some(port), proxy(id)?, &id.to_string()));
         }
         for (id, proxy) in controllers {
             nodes.push(node(id, None, proxy, &folder_of_controller(id)));
         }
-        format_all(&wishes.folder, &nodes).await?;
+        format_all(&feature_options.folder, &nodes).await?;
         Ok(Cluster { nodes, links, page })
     }
 

@@ -202,8 +202,8 @@ fn rule(text: &str) -> Result<PartitionFilter, GetOffsetsError> {
         ))
     };
     let (topic, partitions) = text.split_once(':').unwrap_or((text, ""));
-    let number = |text: &str, usual: i32| match text {
-        "" => Ok(usual),
+    let number = |text: &str, default: i32| match text {
+        "" => Ok(default),
         text if text.chars().all(|letter| letter.is_ascii_digit()) => text
             .parse()
             .map_err(|_| GetOffsetsError::Said(format!("For input string: \"{text}\""))),

@@ -35,21 +35,21 @@ pub fn given(options: &Options, file: &str, words: &str) -> Result<Properties, T
     Ok(all)
 }
 
-/// Sets the property `key`. The option wins over a value that is already there, and the default `usual` is used if
+/// Sets the property `key`. The option wins over a value that is already there, and the default `default` is used if
 /// there is neither. If the default is a number, the option must be a number, too.
 pub fn merge(
     properties: &mut Properties,
     key: &str,
     options: &Options,
     option: &str,
-    usual: &str,
+    default: &str,
 ) -> Result<(), ToolExit> {
-    if usual.parse::<u64>().is_ok() {
+    if default.parse::<u64>().is_ok() {
         options.parsed::<i64>(option)?;
     }
     match options.text(option)? {
         Some(text) => drop(properties.insert(key.to_owned(), text.to_owned())),
-        None => drop(properties.entry(key.to_owned()).or_insert_with(|| usual.to_owned())),
+        None => drop(properties.entry(key.to_owned()).or_insert_with(|| default.to_owned())),
     }
     Ok(())
 }

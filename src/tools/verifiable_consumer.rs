@@ -125,15 +125,15 @@ fn settings(arguments: &Arguments) -> Result<ConsumerSettings, ToolExit> {
 /// commits after each poll that returned records.
 async fn consume(consumer: &mut Consumer, arguments: &Arguments) -> Result<(), Failure> {
     let topic = arguments.text("--topic").unwrap_or_default();
-    let most: i64 = arguments.number("--max-messages").unwrap_or(-1);
-    let most = u64::try_from(most).unwrap_or(u64::MAX);
+    let max: i64 = arguments.number("--max-messages").unwrap_or(-1);
+    let max = u64::try_from(max).unwrap_or(u64::MAX);
     let (is_verbose, commits) = (arguments.has("--verbose"), !arguments.has("--enable-autocommit"));
     consumer.subscribe(&[topic])?;
     consumer.time_to_prepare = TIME_TO_PREPARE;
     let mut consumed = 0;
-    while consumed < most {
+    while consumed < max {
         let mut came = Came::default();
-        let mut take = |arrived: &FetchedRecord<'_>| came.take(arrived, most - consumed, is_verbose);
+        let mut take = |arrived: &FetchedRecord<'_>| came.take(arrived, max - consumed, is_verbose);
         let polled = consumer.poll(Instant::now() + POLL, &mut take).await;
         // Report rebalances before the records, and even if the poll has failed.
         for (_, change) in consumer.changes.drain(..) {

@@ -107,13 +107,13 @@ pub async fn run(words: Vec<String>) -> Result<(), ToolExit> {
 
 /// Sends `--max-messages` records, or sends forever if that is negative. Does not wait for the acknowledgements.
 async fn send_all(producer: &Producer, arguments: &Arguments, form: RecordFormat, counted: &Counted) {
-    let most: i64 = arguments.number("--max-messages").unwrap_or(-1);
-    let most = u64::try_from(most).unwrap_or(u64::MAX);
+    let max: i64 = arguments.number("--max-messages").unwrap_or(-1);
+    let max = u64::try_from(max).unwrap_or(u64::MAX);
     let began = system::date();
     let mut create_time: Option<i64> = arguments.number("--message-create-time").filter(|time| *time != -1);
     let throttle = Throttle::new(arguments.number("--throughput").unwrap_or(-1.0));
     let topic = arguments.text("--topic").unwrap_or_default();
-    for number in 0..most {
+    for number in 0..max {
         let now = system::date();
         let (key, value) = (form.key(number), form.value(number));
         let record = Outgoing {

@@ -333,8 +333,8 @@ fn max_connections_stays_exact_while_it_changes_and_clients_reconnect() {
         .set("inter.broker.listener.name", "BROKERS")
         .start();
     let mut admin = Client::connect(broker.address()).unwrap();
-    let mut allow = |most: usize| {
-        let changed = admin.set_config(BROKER, "", "max.connections", &most.to_string());
+    let mut allow = |max: usize| {
+        let changed = admin.set_config(BROKER, "", "max.connections", &max.to_string());
         changed.is_ok_and(|error| error == 0)
     };
     let ended = AtomicBool::new(false);
@@ -357,7 +357,7 @@ fn max_connections_stays_exact_while_it_changes_and_clients_reconnect() {
         (0..2).for_each(|_| drop(scope.spawn(|| come(broker.port))));
         let until = Instant::now() + duration();
         let mut numbers = [3, 100, 1, 8, 2].into_iter().cycle();
-        let refused = numbers.find(|most| !allow(*most) || Instant::now() > until);
+        let refused = numbers.find(|max| !allow(*max) || Instant::now() > until);
         ended.store(true, Ordering::Relaxed);
         assert!(Instant::now() > until, "{refused:?}");
     });

@@ -94,11 +94,11 @@ fn clients_that_read_no_responses_do_not_block_others() {
 
 #[test]
 fn requests_queued_behind_a_produce_leave_memory_for_follower_fetches() {
-    let most = [
+    let max = [
         ("queued.max.request.bytes", "100000"),
         ("socket.request.max.bytes", "100000"),
     ];
-    let overrides: Vec<_> = LONG_TIMEOUTS.into_iter().chain(most).collect();
+    let overrides: Vec<_> = LONG_TIMEOUTS.into_iter().chain(max).collect();
     let cluster = Cluster::start(&overrides);
     cluster.create_topic("t", &[1, 2]);
     let mut client = cluster.client(1);
@@ -135,8 +135,8 @@ fn a_large_idempotent_produce_leaves_memory_for_follower_fetches() {
     };
     let large = produce_request(-1, "t", 0, batch("r", 1, 90_000, spec));
     let largest = (frame(&large, 8, 0).len() - 4).to_string();
-    let most = ["queued.max.request.bytes", "socket.request.max.bytes"].map(|key| (key, largest.as_str()));
-    let cluster = Cluster::start(&[LONG_TIMEOUTS, most].concat());
+    let max = ["queued.max.request.bytes", "socket.request.max.bytes"].map(|key| (key, largest.as_str()));
+    let cluster = Cluster::start(&[LONG_TIMEOUTS, max].concat());
     cluster.create_topic("t", &[1, 2]);
     let answer: ProduceResponse = cluster.client(1).call(8, &large).unwrap();
     assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
@@ -154,8 +154,8 @@ fn a_large_transactional_produce_leaves_memory_for_the_followers_of_its_coordina
         request
     };
     let largest = (frame(&large((0, 0)), 12, 0).len() - 4).to_string();
-    let most = ["queued.max.request.bytes", "socket.request.max.bytes"].map(|key| (key, largest.as_str()));
-    let cluster = Cluster::start(&[LONG_TIMEOUTS, most].concat());
+    let max = ["queued.max.request.bytes", "socket.request.max.bytes"].map(|key| (key, largest.as_str()));
+    let cluster = Cluster::start(&[LONG_TIMEOUTS, max].concat());
     let node = coordinator(&mut cluster.client(1), "x");
     cluster.create_topic("t", &[node]);
     let mut client = cluster.client(node);

@@ -71,7 +71,7 @@ fn beat(client: &mut Client) {
 /// Attacks all APIs of a listener. Returns the requests that were too expensive.
 fn attack(broker: &Broker, controller: bool) -> Vec<String> {
     let declarations = Declarations::load();
-    let (size, most) = limits();
+    let (size, max) = limits();
     let mut dear = Vec::new();
     for api in APIS.iter().filter(|api| api.is_on(controller) && api.key != PRODUCE) {
         let message = declarations.request(api.key);
@@ -85,7 +85,7 @@ fn attack(broker: &Broker, controller: bool) -> Vec<String> {
                 let _ = client.read_frame();
             });
             let cost = broker.processor_time() - before;
-            if cost > most || waited > stranger::TOO_LONG {
+            if cost > max || waited > stranger::TOO_LONG {
                 dear.push(format!(
                     "{what}: {cost:?} of the processor, a stranger waited {waited:?}"
                 ));

@@ -188,21 +188,21 @@ fn costly_patterns_for_transactional_ids_delay_no_other_client() {
         ..ListTransactionsRequest::default()
     };
     let ask = || {
-        let mut asker = TcpStream::connect(broker.address()).unwrap();
-        asker.write_all(&frame(&costly, 2, 1)).unwrap();
-        asker
+        let mut requester = TcpStream::connect(broker.address()).unwrap();
+        requester.write_all(&frame(&costly, 2, 1)).unwrap();
+        requester
     };
     // More requests than the broker has threads.
-    let askers: Vec<TcpStream> = (0..64).map(|_| ask()).collect();
+    let requesters: Vec<TcpStream> = (0..64).map(|_| ask()).collect();
     // Waits until the broker is busy with them.
     let busy = broker.processor_time() + Duration::from_secs(1);
     while broker.processor_time() < busy {
         std::thread::yield_now();
     }
     client.metadata().unwrap();
-    for asker in askers {
-        asker.set_nonblocking(true).unwrap();
-        let answer = asker.peek(&mut [0]);
+    for requester in requesters {
+        requester.set_nonblocking(true).unwrap();
+        let answer = requester.peek(&mut [0]);
         assert_eq!(answer.map_err(|error| error.kind()), Err(ErrorKind::WouldBlock));
     }
 }

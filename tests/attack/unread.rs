@@ -144,10 +144,10 @@ fn a_process_that_cannot_start_threads_exits_with_an_error() {
 /// A pipe that is already full.
 fn full_pipe() -> (PipeReader, PipeWriter) {
     let (reader, mut writer) = std::io::pipe().unwrap();
-    let usual = fcntl_getfl(&writer).unwrap();
-    fcntl_setfl(&writer, usual | OFlags::NONBLOCK).unwrap();
+    let default = fcntl_getfl(&writer).unwrap();
+    fcntl_setfl(&writer, default | OFlags::NONBLOCK).unwrap();
     while writer.write(b"\n").is_ok() {}
-    fcntl_setfl(&writer, usual).unwrap();
+    fcntl_setfl(&writer, default).unwrap();
     (reader, writer)
 }
 

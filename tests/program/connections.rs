@@ -29,10 +29,10 @@ fn is_answered(client: &mut Client) -> bool {
 }
 
 fn is_left_waiting(client: &mut Client) -> bool {
-    let usual = client.stream.read_timeout().unwrap();
+    let default = client.stream.read_timeout().unwrap();
     client.stream.set_read_timeout(Some(SHORT)).unwrap();
     let read = client.read_frame();
-    client.stream.set_read_timeout(usual).unwrap();
+    client.stream.set_read_timeout(default).unwrap();
     read.is_err_and(|error| matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut))
 }
 
@@ -143,10 +143,10 @@ fn the_broker_stops_reading_requests_at_queued_max_request_bytes() {
     let mut greedy = Client::connect(broker.address()).unwrap();
     assert_eq!(greedy.create_topic("t", 1, &[]).unwrap(), 0);
     greedy.await_leaders().unwrap();
-    let most = || batch("a", 1, 99_000, BatchSpec::default());
+    let max = || batch("a", 1, 99_000, BatchSpec::default());
     for _ in 0..3 {
         assert_eq!(
-            greedy.produce("t", 0, most()).unwrap().error_code,
+            greedy.produce("t", 0, max()).unwrap().error_code,
             0,
             "it has room alone"
         );
@@ -160,7 +160,7 @@ fn the_broker_stops_reading_requests_at_queued_max_request_bytes() {
         .unwrap();
     drop(greedy);
     assert!(is_answered(&mut modest));
-    assert_eq!(modest.produce("t", 0, most()).unwrap().error_code, 0);
+    assert_eq!(modest.produce("t", 0, max()).unwrap().error_code, 0);
 }
 
 #[test]
@@ -178,8 +178,8 @@ fn stored_passwords_do_not_count_towards_queued_max_request_bytes() {
     let mut client = Client::connect(broker.address()).unwrap();
     assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
     client.await_leaders().unwrap();
-    let most = batch("a", 1, 99_000, BatchSpec::default());
-    assert_eq!(client.produce("t", 0, most).unwrap().error_code, 0);
+    let max = batch("a", 1, 99_000, BatchSpec::default());
+    assert_eq!(client.produce("t", 0, max).unwrap().error_code, 0);
 }
 
 #[test]

@@ -81,7 +81,7 @@ fn largest_value(key: &Key) -> Option<i64> {
         _ => return None,
     };
     match key.check {
-        Check::Between(_, most) => Some(most),
+        Check::Between(_, max) => Some(max),
         _ => Some(of_type),
     }
 }

@@ -42,14 +42,14 @@ fn remote(leader: Option<Leader>, timeout: Duration) -> RemoteController {
 }
 
 async fn ask(remote: &RemoteController) -> Result<CreateTopicsResponse, NotForwarded> {
-    let asker = Requester {
+    let requester = Requester {
         principal: &Principal::anonymous(),
         version: 7,
         correlation_id: 5,
         client_id: None,
         address: IpAddr::V4(Ipv4Addr::LOCALHOST),
     };
-    remote.forward(&CreateTopicsRequest::default(), &asker).await
+    remote.forward(&CreateTopicsRequest::default(), &requester).await
 }
 
 /// Starts a fake controller that answers every Envelope request with this error.

@@ -88,7 +88,7 @@ fn the_largest_batch_of_a_topic_is_compacted() {
     let around = record(b"k", MAX_BYTES).len() - MAX_BYTES;
     for (limit, name) in [("max.message.bytes", "by-message"), ("segment.bytes", "by-segment")] {
         let size = MAX_BYTES.to_string();
-        let most = match limit {
+        let max = match limit {
             "segment.bytes" => "2147483647",
             _ => size.as_str(),
         };
@@ -96,7 +96,7 @@ fn the_largest_batch_of_a_topic_is_compacted() {
             ("cleanup.policy", "compact"),
             ("min.cleanable.dirty.ratio", "0"),
             ("segment.bytes", size.as_str()),
-            ("max.message.bytes", most),
+            ("max.message.bytes", max),
         ];
         assert_eq!(client.create_topic(name, 1, &configs).unwrap(), 0);
         client.await_leaders().unwrap();

@@ -247,12 +247,12 @@ fn rpk_topic_describe_shows_the_requested_sections() {
     );
     done(&["topic", "produce", "t", "-p", "1", "-k", "k"], &at, "a\n");
     let summary = "SUMMARY\n=======\nNAME        t\nPARTITIONS  2\nREPLICAS    1\n";
-    let usual = done(&["topic", "describe", "t"], &at, "");
+    let default = done(&["topic", "describe", "t"], &at, "");
     assert!(
-        usual.starts_with(&format!("{summary}\nCONFIGS\n=======\nKEY  ")),
-        "{usual}"
+        default.starts_with(&format!("{summary}\nCONFIGS\n=======\nKEY  ")),
+        "{default}"
     );
-    let config = usual.lines().find(|line| line.starts_with("cleanup.policy "));
+    let config = default.lines().find(|line| line.starts_with("cleanup.policy "));
     let words: Vec<&str> = config.unwrap().split_whitespace().collect();
     assert_eq!(words, ["cleanup.policy", "compact", "DYNAMIC_TOPIC_CONFIG"]);
     let partitions = done(&["topic", "describe", "t", "-sp"], &at, "");

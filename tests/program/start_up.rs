@@ -324,9 +324,9 @@ fn config_providers_read_files_folders_and_the_environment() {
 #[cfg_attr(not(target_os = "linux"), ignore = "needs a limit on threads")]
 fn a_node_that_cannot_start_enough_threads_exits_with_an_error() {
     let folder = TestFolder::make();
-    for most in 1..=6 {
-        let output = Start::on(&folder.join("data")).threads(most).run();
-        let case = format!("{most} threads");
+    for max in 1..=6 {
+        let output = Start::on(&folder.join("data")).threads(max).run();
+        let case = format!("{max} threads");
         names(
             &case,
             &refusal(&case, &output),

@@ -7,6 +7,7 @@ use crate::support::{Broker, Start, TestFolder, tool};
 use ottla_base::record::build::BatchSpec;
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Read};
+use std::process::Stdio;
 
 /// Starts a broker with three records in the topic `t`, of which the group `g` has read one.
 fn broker(folder: &TestFolder) -> Broker {

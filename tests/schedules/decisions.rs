@@ -129,7 +129,7 @@ impl ImageListener for Flushed {
 /// Fetches the metadata log as another node does, until the quorum stops.
 async fn follow(handle: QuorumHandle) {
     let epoch = handle.status().epoch;
-    let asker = Requester {
+    let requester = Requester {
         node_id: -1,
         cluster_id: "cluster".into(),
         directory: Uuid::ZERO,
@@ -139,7 +139,7 @@ async fn follow(handle: QuorumHandle) {
     };
     let mut offset = 0;
     loop {
-        let fetch = asker.fetch(Position {
+        let fetch = requester.fetch(Position {
             leader_epoch: epoch,
             offset,
             last_epoch: if offset == 0 { 0 } else { epoch },

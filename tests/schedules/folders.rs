@@ -42,8 +42,8 @@ fn files_of(log: &Log) -> BTreeSet<OsString> {
 }
 
 /// Delays a short action, which would otherwise only meet the beginning of a long one.
-fn skip_turns(most: u32) {
-    for _ in 0..shuttle::rand::thread_rng().gen_range(0..most) {
+fn skip_turns(max: u32) {
+    for _ in 0..shuttle::rand::thread_rng().gen_range(0..max) {
         shuttle::thread::yield_now();
     }
 }

@@ -161,8 +161,8 @@ fn any(nodes: &[HostId]) -> HostId {
     nodes[random::below(nodes.len() as u64) as usize]
 }
 
-fn up_to(longest_ms: u64) -> Duration {
-    Duration::from_millis(random::below(longest_ms))
+fn up_to(max_ms: u64) -> Duration {
+    Duration::from_millis(random::below(max_ms))
 }
 
 impl Faults {
@@ -307,8 +307,8 @@ impl Faults {
     async fn stir(&self, node: HostId) {
         if !random::once_in(3) {
             Mover::new(self.history.clone()).move_some(node, 2).await;
-            let longest_ms = if random::once_in(2) { 20 } else { 500 };
-            sleep(up_to(longest_ms)).await;
+            let max_ms = if random::once_in(2) { 20 } else { 500 };
+            sleep(up_to(max_ms)).await;
         }
     }
 

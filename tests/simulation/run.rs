@@ -77,10 +77,10 @@ impl Focus {
     }
 
     /// A random pause of work that is not about the quorum.
-    pub fn pause_up_to(self, longest_ms: u64) -> Duration {
+    pub fn pause_up_to(self, max_ms: u64) -> Duration {
         Duration::from_millis(match self {
-            Focus::Partitions | Focus::Flips => random::below(longest_ms),
-            Focus::Quorum => random::below(10 * longest_ms),
+            Focus::Partitions | Focus::Flips => random::below(max_ms),
+            Focus::Quorum => random::below(10 * max_ms),
         })
     }
 
@@ -122,10 +122,10 @@ pub fn run(seed: u64, loud: bool, scenario: Option<&'static Scenario>) -> ExitCo
         println!("it does not come to an end");
         std::process::exit(2);
     });
-    let usual = std::panic::take_hook();
+    let default = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         PANICKED.store(true, Ordering::Relaxed);
-        usual(panic);
+        default(panic);
     }));
     repairs::read_warnings(loud);
     let folder = folder(seed);
@@ -343,11 +343,11 @@ impl Clients {
             busy: BTreeSet::new(),
         };
         let own = hosts::current().expect("the host of the clients");
-        let most = match Focus::of_this_run() {
+        let max = match Focus::of_this_run() {
             Focus::Partitions | Focus::Flips => usize::MAX,
             Focus::Quorum => 1,
         };
-        for (number, epochs) in TRANSACTIONAL.into_iter().enumerate().take(most) {
+        for (number, epochs) in TRANSACTIONAL.into_iter().enumerate().take(max) {
             let writer = Transactional {
                 name: format!("t{number}"),
                 history: history.clone(),
@@ -359,7 +359,7 @@ impl Clients {
         }
         // The first partition has two writers.
         let written = all_partitions().filter(|partition| partition.topic != &PARTS);
-        for (number, partition) in [NUMBERS.partition(0)].into_iter().chain(written).take(most).enumerate() {
+        for (number, partition) in [NUMBERS.partition(0)].into_iter().chain(written).take(max).enumerate() {
             let writer = Writer {
                 name: format!("w{number}"),
                 partition,
@@ -379,14 +379,14 @@ impl Clients {
                 write_to_all(&NUMBERS, history.clone(), stopping.clone()),
             );
         }
-        for number in (0..GROUPS).take(most) {
+        for number in (0..GROUPS).take(max) {
             let committer = Committer {
                 group: format!("g{number}"),
                 history: history.clone(),
             };
             clients.add(committer.group.clone(), committer.run(stopping.clone()));
         }
-        for partition in all_partitions().take(most) {
+        for partition in all_partitions().take(max) {
             let reader = keep_reading(partition, history.clone(), stopping.clone());
             clients.add(format!("reader of {partition}"), reader);
         }

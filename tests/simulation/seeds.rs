@@ -237,7 +237,7 @@ fn break_rules_of_scenarios() -> usize {
 
 /// Tests the checker itself: with each rule switched off, some seed or scenario must fail.
 pub fn break_rules(from: u64) -> ExitCode {
-    let (rules, most_seeds, mut unnoticed): (&[&str], _, _) = match Focus::of_this_run() {
+    let (rules, max_seeds, mut unnoticed): (&[&str], _, _) = match Focus::of_this_run() {
         Focus::Partitions | Focus::Flips => (&RULES, 400, break_rules_of_scenarios()),
         Focus::Quorum => (&RULES_OF_QUORUM, 100, 0),
     };
@@ -246,7 +246,7 @@ pub fn break_rules(from: u64) -> ExitCode {
         on_all_cores(|| {
             while noticed.lock().expect("nobody panics with it").is_none() {
                 let seed = next.fetch_add(1, Ordering::Relaxed);
-                if seed >= from + most_seeds {
+                if seed >= from + max_seeds {
                     return;
                 }
                 if judge(seed, Some(rule)).is_err() {
@@ -257,7 +257,7 @@ pub fn break_rules(from: u64) -> ExitCode {
         match noticed.into_inner().expect("nobody panics with it") {
             Some(seed) => println!("without {rule}: noticed by seed {seed}"),
             None => {
-                println!("without {rule}: NOT noticed by {most_seeds} seeds");
+                println!("without {rule}: NOT noticed by {max_seeds} seeds");
                 unnoticed += 1;
             }
         }

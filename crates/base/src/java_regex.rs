@@ -88,11 +88,11 @@ impl Replacement {
         self.replaced(name, usize::MAX)
     }
 
-    /// Replaces up to `most` matches. As in Java, an empty match directly after another match counts, so `.*` matches
+    /// Replaces up to `max` matches. As in Java, an empty match directly after another match counts, so `.*` matches
     /// twice.
-    fn replaced(&self, name: &str, most: usize) -> String {
+    fn replaced(&self, name: &str, max: usize) -> String {
         let (mut replaced, mut copied, mut from, mut count) = (String::new(), 0, 0, 0);
-        while let Some(found) = (from <= name.len() && count < most)
+        while let Some(found) = (from <= name.len() && count < max)
             .then(|| self.pattern.captures_at(name, from))
             .flatten()
         {

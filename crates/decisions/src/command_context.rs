@@ -7,7 +7,7 @@ use ottla_base::types::Timestamp;
 /// One step of a coordinator: it reads the `CoordinatorInputs` and collects records, replies and timers in a
 /// `Decision`.
 ///
-/// The functions that handle a command pass the turn along and add to it. Nothing is written or sent until the state
+/// The functions that handle a command pass the context along and add to it. Nothing is written or sent until the state
 /// machine returns the decision to the runtime.
 pub struct CommandContext<'a, M: Machine> {
     pub world: &'a CoordinatorInputs,

@@ -73,10 +73,10 @@ impl Reader {
         Reader::within(frame, usize::MAX)
     }
 
-    /// Creates a reader with a budget of at most `most` bytes, for callers that treat larger requests differently.
-    pub fn within(frame: Bytes, most: usize) -> Reader {
+    /// Creates a reader with a budget of at most `max` bytes, for callers that treat larger requests differently.
+    pub fn within(frame: Bytes, max: usize) -> Reader {
         let budget = frame.len().saturating_mul(BUDGET_PER_BYTE).saturating_add(BUDGET_FIXED);
-        let budget = budget.min(most);
+        let budget = budget.min(max);
         Reader {
             frame,
             at: 0,

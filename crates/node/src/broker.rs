@@ -235,9 +235,7 @@ impl Node {
                 None => None,
             };
             listening.serve_clients(sockets).await;
-            http_listener
-                .iter()
-                .for_each(|http_listener| http_listener.is_open(true));
+            http_listener.iter().for_each(|listener| listener.is_open(true));
             if config.roles.broker {
                 announcement.say(services.process.clock.now());
             }
@@ -270,9 +268,7 @@ impl Node {
     /// Leaves the cluster, closes the listeners, flushes all logs and writes the clean shutdown file.
     async fn stop(mut self) {
         let config = self.services.metadata.config();
-        self.http_listener
-            .iter()
-            .for_each(|http_listener| http_listener.is_open(false));
+        self.http_listener.iter().for_each(|listener| listener.is_open(false));
         let stopped = match self.broker {
             Some(broker) => Some(broker.stop(config.controlled_shutdown_enable(), &self.listening).await),
             None => None,

@@ -90,7 +90,7 @@ impl Cluster {
 /// Returns the HTTP response to a request, or `None` if this API does not know the method or path.
 pub async fn answer(question: &HttpRequest<'_>, cluster: &Cluster) -> Option<Response> {
     let (status, told) = match (users::read(question), question.path) {
-        (Some(wish), _) => change(question, wish, cluster).await,
+        (Some(user_request), _) => change(question, user_request, cluster).await,
         (None, path @ ("/v1/brokers" | "/v1/status/ready" | "/v1/cluster/health_overview"))
             if question.method == "GET" =>
         {
@@ -108,12 +108,12 @@ pub async fn answer(question: &HttpRequest<'_>, cluster: &Cluster) -> Option<Res
 /// the caller, the status is 401.
 async fn change(
     question: &HttpRequest<'_>,
-    wish: Result<users::UserRequest, String>,
+    user_request: Result<users::UserRequest, String>,
     cluster: &Cluster,
 ) -> (u16, Json) {
     let refused = |status, reason: String| (status, Json::of([("message", Json::text(reason))]));
-    let wish = match wish {
-        Ok(wish) => wish,
+    let user_request = match user_request {
+        Ok(user_request) => user_request,
         Err(reason) => return refused(400, reason),
     };
     for login in cluster.logins(question) {
@@ -121,7 +121,7 @@ async fn change(
             Ok(client) => client,
             Err(reason) => return refused(503, reason),
         };
-        match users::fulfil(&wish, &mut client).await {
+        match users::fulfil(&user_request, &mut client).await {
             Ok(told) => return (200, told),
             // The password may belong to the other SCRAM mechanism: try the next login.
             Err(failure) if cluster.is_guarded && failure.code == ErrorCode::SaslAuthenticationFailed => {}

@@ -61,8 +61,8 @@ fn set(body: &[u8], name: Option<String>) -> Result<UserRequest, String> {
 }
 
 /// Carries out a request on the brokers, and returns the body of the response.
-pub async fn fulfil(wish: &UserRequest, client: &mut Client) -> Result<Json, Failure> {
-    match wish {
+pub async fn fulfil(user_request: &UserRequest, client: &mut Client) -> Result<Json, Failure> {
+    match user_request {
         UserRequest::List => {
             let users = scram_users::describe(client, &[]).await?;
             return Ok(Json::List(
@@ -110,7 +110,7 @@ mod tests {
             password: "p".to_owned(),
             algorithm: "SCRAM-SHA-256".to_owned(),
         };
-        for (method, path, wish) in [
+        for (method, path, user_request) in [
             ("GET", "/v1/security/users", Some(UserRequest::List)),
             ("POST", "/v1/security/users", Some(set("a"))),
             ("PUT", "/v1/security/users/b%20c", Some(set("b c"))),
@@ -123,7 +123,7 @@ mod tests {
             ("GET", "/v1/security/usersx", None),
             ("GET", "/v1/security", None),
         ] {
-            assert_eq!(asked(method, path, body), wish.map(Ok), "{method} {path}");
+            assert_eq!(asked(method, path, body), user_request.map(Ok), "{method} {path}");
         }
     }
 

@@ -37,24 +37,24 @@ pub fn run(words: &[String]) -> Result<Action, String> {
             Ok(Action::Done(ExitCode::SUCCESS))
         }
         Some("setup") => {
-            let usual = option("--default-configs-dir", "-D")?;
+            let default = option("--default-configs-dir", "-D")?;
             let mounted = option("--mounted-configs-dir", "-M")?;
-            setup(&usual, &mounted, &option("--final-configs-dir", "-F")?)
+            setup(&default, &mounted, &option("--final-configs-dir", "-F")?)
         }
         Some("start") => server::as_kafka(start::read(&option("--config", "-C")?)?, None, StartupLines::Kafka),
         _ => Err("usage: kafka-docker-wrapper [-h] {start,setup} ...".to_owned()),
     }
 }
 
-/// Writes the node's configuration and formats its log dirs. `usual`, `mounted` and `out` are the folders with the
+/// Writes the node's configuration and formats its log dirs. `default`, `mounted` and `out` are the folders with the
 /// image's own file, with the user's file, and for the result.
-fn setup(usual: &Path, mounted: &Path, out: &Path) -> Result<Action, String> {
+fn setup(default: &Path, mounted: &Path, out: &Path) -> Result<Action, String> {
     require_utf8()?;
     let mut environment = environment();
     apache::complete(&mut environment, &secret)?;
     let read = |folder: &Path| read_if_there(&folder.join(FILE));
-    let usual = read(usual)?.unwrap_or_default();
-    let text = apache::server_properties(&environment, read(mounted)?.as_deref(), &usual);
+    let default = read(default)?.unwrap_or_default();
+    let text = apache::server_properties(&environment, read(mounted)?.as_deref(), &default);
     apache::check_security(&environment, &text)?;
     let file = out.join(FILE);
     write(&file, &text).map_err(|line| format!("error while preparing configs: {line}"))?;

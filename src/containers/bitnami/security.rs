@@ -36,9 +36,9 @@ impl Users<'_> {
     /// Reads the users from the variables, with the image's default names and passwords. Lists may be separated by
     /// commas, semicolons or spaces.
     fn new<'a>(environment: &Environment, named: &'a Properties) -> Result<Users<'a>, String> {
-        let text = |name: &str, usual: &str| value(environment, name).unwrap_or(usual).to_owned();
-        let list = |name: &str, usual: &str| -> Vec<String> {
-            let text = text(name, usual);
+        let text = |name: &str, default: &str| value(environment, name).unwrap_or(default).to_owned();
+        let list = |name: &str, default: &str| -> Vec<String> {
+            let text = text(name, default);
             let entries = text.split([',', ';', ' ']).filter(|entry| !entry.is_empty());
             entries.map(str::to_owned).collect()
         };
@@ -57,8 +57,8 @@ impl Users<'_> {
         // Brokers may log in as one of the clients. By default they then use its password, because each user has only
         // one.
         let same = clients.iter().find(|(name, _)| *name == brokers);
-        let usual = same.map_or("bitnami", |(_, password)| password.as_str());
-        let password = text("KAFKA_INTER_BROKER_PASSWORD", usual);
+        let default = same.map_or("bitnami", |(_, password)| password.as_str());
+        let password = text("KAFKA_INTER_BROKER_PASSWORD", default);
         Ok(Users {
             named,
             clients,
@@ -70,8 +70,8 @@ impl Users<'_> {
         })
     }
 
-    fn named(&self, key: &str, usual: &'static str) -> &str {
-        self.named.get(key).map_or(usual, String::as_str)
+    fn named(&self, key: &str, default: &'static str) -> &str {
+        self.named.get(key).map_or(default, String::as_str)
     }
 
     fn mechanisms(&self) -> Vec<&str> {
@@ -221,8 +221,8 @@ fn stores(environment: &Environment, secrets: Secrets<'_>, properties: &mut Prop
     let mut set = |key: &str, text: &str| properties.insert(key.to_owned(), text.to_owned());
     let kind = value(environment, "KAFKA_TLS_TYPE").unwrap_or("JKS");
     let end = kind.to_lowercase();
-    let usual = format!("{CERTIFICATES}/kafka.truststore.{end}");
-    let trusted = value(environment, "KAFKA_TLS_TRUSTSTORE_FILE").unwrap_or(&usual);
+    let default = format!("{CERTIFICATES}/kafka.truststore.{end}");
+    let trusted = value(environment, "KAFKA_TLS_TRUSTSTORE_FILE").unwrap_or(&default);
     set(
         "ssl.client.auth",
         value(environment, "KAFKA_TLS_CLIENT_AUTH").unwrap_or("required"),

@@ -140,11 +140,11 @@ fn internal(topic: internal::Topic, kinds: &[i16], key: &[u8], value: Option<&[u
 
 impl Fields {
     fn new(given: &Properties) -> Fields {
-        let flag = |key: &str, usual: bool| {
+        let flag = |key: &str, default: bool| {
             let text = given.get(key);
-            text.map_or(usual, |text| text.trim().eq_ignore_ascii_case("true"))
+            text.map_or(default, |text| text.trim().eq_ignore_ascii_case("true"))
         };
-        let bytes = |key: &str, usual: &str| given.get(key).map_or(usual, String::as_str).as_bytes().to_vec();
+        let bytes = |key: &str, default: &str| given.get(key).map_or(default, String::as_str).as_bytes().to_vec();
         let deserializer = |key: &str| given.get(key).and_then(|class| Deserializer::find(class));
         Fields {
             timestamp: flag("print.timestamp", false),

@@ -97,7 +97,7 @@ pub struct Printer<'f> {
     formatter: &'f Formatter,
     logger: &'static str,
     /// Number of records after which to stop. It is `None` if `--max-messages` is missing or negative.
-    most: Option<u64>,
+    max: Option<u64>,
     /// The tool stops if no record arrives for this long (`--timeout-ms`).
     timeout: Duration,
     /// Whether to print `shutdown_complete` at the end (`--enable-systest-events`).
@@ -120,9 +120,9 @@ impl<'f> Printer<'f> {
         Ok(Printer {
             formatter,
             logger,
-            most: options
+            max: options
                 .parsed::<i32>("max-messages")?
-                .and_then(|most| u64::try_from(most).ok()),
+                .and_then(|max| u64::try_from(max).ok()),
             timeout: timeout.map_or(FOREVER, Duration::from_millis),
             tells_events: options.has("enable-systest-events"),
             on_error: None,
@@ -155,7 +155,7 @@ impl<'f> Printer<'f> {
             }
         };
         tokio::pin!(signal);
-        if self.most == Some(0) {
+        if self.max == Some(0) {
             return None;
         }
         while self.ended.is_none() {
@@ -219,7 +219,7 @@ impl<'f> Printer<'f> {
                 self.ended = Some(1);
             }
         }
-        if self.most.is_some_and(|most| self.count >= most) {
+        if self.max.is_some_and(|max| self.count >= max) {
             self.ended = self.ended.or(Some(0));
         }
         written.is_ok()

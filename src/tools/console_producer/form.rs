@@ -34,7 +34,7 @@ pub struct Parts<'a> {
 
 impl LineFormat {
     pub fn new(given: &Properties) -> Result<LineFormat, ToolExit> {
-        let text = |key: &str, usual: &str| given.get(key).map_or(usual, String::as_str).to_owned();
+        let text = |key: &str, default: &str| given.get(key).map_or(default, String::as_str).to_owned();
         let flag = |key: &str| {
             given
                 .get(key)

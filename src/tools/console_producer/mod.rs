@@ -226,8 +226,8 @@ fn settings(options: &Options) -> Result<ProducerSettings, ToolExit> {
     given.insert("compression.type".to_owned(), codec.to_owned());
     let client_id = given.entry("client.id".to_owned());
     client_id.or_insert_with(|| "console-producer".to_owned());
-    for (option, key, usual) in MERGED {
-        properties::merge(&mut given, key, options, option, usual)?;
+    for (option, key, default) in MERGED {
+        properties::merge(&mut given, key, options, option, default)?;
     }
     let servers = options.text("bootstrap-server")?.unwrap_or_default();
     ProducerSettings::without_transactions(servers, &given).map_err(ToolExit::failed)

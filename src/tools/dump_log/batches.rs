@@ -36,7 +36,7 @@ pub struct DumpOptions {
     /// Whether offset, timestamp and sizes are left out of a record's line (`--skip-record-metadata`).
     pub skips_metadata: bool,
     /// Number of bytes to read from the file (`--max-bytes`).
-    pub most: u64,
+    pub max: u64,
     pub decoder: Decoder,
 }
 
@@ -56,7 +56,7 @@ pub(super) fn dump(path: &Path, name: &str, wanted: &DumpOptions, output: &mut O
     }
     let file = File::open(path)?;
     let size = file.metadata()?.len();
-    let end = size.min(wanted.most);
+    let end = size.min(wanted.max);
     // Kafka's tool also begins at -1, and so reports a gap before the first record unless that has the offset 0.
     let (mut position, mut last_offset) = (0, -1);
     while let Some(header) = header_at(&file, path, position, end)? {
@@ -72,7 +72,7 @@ pub(super) fn dump(path: &Path, name: &str, wanted: &DumpOptions, output: &mut O
         position += batch_size;
     }
     // With `--max-bytes`, the limit may cut a batch in two, so the remaining bytes are no sign of damage.
-    if end > position && wanted.most == u64::from(i32::MAX.cast_unsigned()) {
+    if end > position && wanted.max == u64::from(i32::MAX.cast_unsigned()) {
         output.line(format_args!(
             "Found {} invalid bytes at the end of {name}",
             end - position

@@ -87,7 +87,7 @@ fn wanted(options: &Options) -> Result<DumpOptions, ToolExit> {
         is_deep: prints || options.has("deep-iteration"),
         skips_metadata: options.has("skip-record-metadata"),
         decoder: Decoder::new(options)?,
-        most: u64::from(options.parsed::<u32>("max-bytes")?.unwrap_or(i32::MAX.cast_unsigned())),
+        max: u64::from(options.parsed::<u32>("max-bytes")?.unwrap_or(i32::MAX.cast_unsigned())),
     })
 }
 

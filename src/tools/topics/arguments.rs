@@ -135,9 +135,9 @@ impl TopicSpec {
             .factor
             .is_some_and(|factor| !(1..=i16::MAX.into()).contains(&factor))
         {
-            let most = i16::MAX;
+            let max = i16::MAX;
             return Err(ToolExit::failed(format!(
-                "The replication factor must be between 1 and {most} inclusive"
+                "The replication factor must be between 1 and {max} inclusive"
             )));
         }
         match self.partitions {

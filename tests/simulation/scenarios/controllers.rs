@@ -71,11 +71,11 @@ async fn late_forwarded_request(stage: &Stage) {
     for seconds in [4, 7, 14] {
         set_quota(&mut client, 1, "name", 1.0).await;
         net::cut(1, CONTROLLER);
-        let mending = async {
+        let repairing = async {
             sleep(Duration::from_secs(seconds)).await;
             net::heal_all();
         };
-        tokio::join!(mending, set_quota(&mut client, 1, "name", 2.0));
+        tokio::join!(repairing, set_quota(&mut client, 1, "name", 2.0));
         while !set_quota(&mut client, 2, "name", 3.0).await {}
         sleep(Duration::from_secs(20)).await;
         let quota = quota_of(&mut client, 2, "name").await;

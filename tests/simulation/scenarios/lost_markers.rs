@@ -70,8 +70,8 @@ async fn lose_power(stage: &Stage) {
         disk::flush_all(&coordinator).expect("the folder of a node that does not run");
     }
     stage.cluster.lose_power(1).await;
-    let longest_ms = [100, 100, 30_000][random::below(3) as usize];
-    sleep(Duration::from_millis(random::below(longest_ms))).await;
+    let max_ms = [100, 100, 30_000][random::below(3) as usize];
+    sleep(Duration::from_millis(random::below(max_ms))).await;
     stage.cluster.start(1);
 }
 

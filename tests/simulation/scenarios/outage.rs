@@ -91,8 +91,8 @@ async fn work(stage: &Stage, partitions: &[Partition]) {
         let node = brokers()[random::below(3) as usize];
         disk::write_back(&stage.cluster.folder(node)).expect("a folder in memory can be read");
     }
-    let longest_ms = [1, 3_000, 40_000][random::below(3) as usize];
-    sleep(Duration::from_millis(random::below(longest_ms))).await;
+    let max_ms = [1, 3_000, 40_000][random::below(3) as usize];
+    sleep(Duration::from_millis(random::below(max_ms))).await;
 }
 
 /// The nodes return in any order, within two seconds.

@@ -49,8 +49,8 @@ impl Check {
         match *self {
             Check::Any => Ok(()),
             Check::AtLeast(least) => range(name, value, least as f64, None),
-            Check::Between(least, most) => range(name, value, least as f64, Some(most as f64)),
-            Check::UpTo(most) => range(name, value, 0.0, Some(most)),
+            Check::Between(least, max) => range(name, value, least as f64, Some(max as f64)),
+            Check::UpTo(max) => range(name, value, 0.0, Some(max)),
             Check::OneOf(allowed) => one_of(name, value, allowed),
             Check::OneOfAnyCase(allowed) => one_of_any_case(name, value, allowed),
             Check::NonEmpty => non_empty(name, value),
@@ -123,7 +123,7 @@ const MUST_BE_SOME: ListRule = ListRule {
     allowed: &[],
 };
 
-fn range(name: &str, value: &Value, least: f64, most: Option<f64>) -> Result<(), ConfigError> {
+fn range(name: &str, value: &Value, least: f64, max: Option<f64>) -> Result<(), ConfigError> {
     let Some(number) = value.as_number() else {
         return Err(ConfigError::value(name, "null", "Value must be non-null"));
     };
@@ -134,11 +134,11 @@ fn range(name: &str, value: &Value, least: f64, most: Option<f64>) -> Result<(),
             &format!("Value must be at least {least}"),
         ));
     }
-    match most {
-        Some(most) if number > most => Err(ConfigError::value(
+    match max {
+        Some(max) if number > max => Err(ConfigError::value(
             name,
             &value.shown(),
-            &format!("Value must be no more than {most}"),
+            &format!("Value must be no more than {max}"),
         )),
         _ => Ok(()),
     }

@@ -8,11 +8,11 @@ use crate::config::error::ConfigError;
 use crate::config::values::Values;
 use crate::config::{BrokerConfig, Properties, keys};
 
-/// The limits of a group key. `least` and `most` are names of broker keys.
+/// The limits of a group key. `least` and `max` are names of broker keys.
 struct Bound {
     key: &'static str,
     least: Option<&'static str>,
-    most: Option<&'static str>,
+    max: Option<&'static str>,
     /// Check the limits only if the group sets the key. The broker's default can change at run time.
     only_if_set: bool,
 }
@@ -21,7 +21,7 @@ struct Bound {
 // check.
 macro_rules! bounds {
     ($($key:literal $from:tt .. $to:tt $when:ident;)*) => {
-        &[$(Bound { key: $key, least: bounds!(@$from), most: bounds!(@$to), only_if_set: bounds!(@$when) },)*]
+        &[$(Bound { key: $key, least: bounds!(@$from), max: bounds!(@$to), only_if_set: bounds!(@$when) },)*]
     };
     (@_) => { None };
     (@$key:literal) => { Some($key) };
@@ -89,10 +89,10 @@ pub fn check_broker(values: &Values) -> Result<(), ConfigError> {
     for family in FAMILIES {
         let key = |name: &str| format!("group.{family}.{name}");
         for name in ["heartbeat.interval.ms", "session.timeout.ms", "assignment.interval.ms"] {
-            let (least, most) = (key(&format!("min.{name}")), key(&format!("max.{name}")));
-            at_least(values, &most, &least)?;
+            let (least, max) = (key(&format!("min.{name}")), key(&format!("max.{name}")));
+            at_least(values, &max, &least)?;
             at_least(values, &key(name), &least)?;
-            at_most(values, &key(name), &most)?;
+            at_most(values, &key(name), &max)?;
             if name == "session.timeout.ms" {
                 let (heartbeat, session) = (key("heartbeat.interval.ms"), key(name));
                 require(values.int(&heartbeat) < values.int(&session), || {
@@ -115,12 +115,12 @@ pub fn check_broker(values: &Values) -> Result<(), ConfigError> {
         "partition.max.record.locks",
         "record.lock.duration.ms",
     ] {
-        let (own, least, most) = (
+        let (own, least, max) = (
             format!("group.share.{name}"),
             format!("group.share.min.{name}"),
             format!("group.share.max.{name}"),
         );
-        at_least(values, &most, &own)?;
+        at_least(values, &max, &own)?;
         at_least(values, &own, &least)?;
     }
     at_least(values, "group.share.max.share.sessions", "group.share.max.size")
@@ -140,9 +140,9 @@ fn at_least(values: &Values, name: &str, least: &str) -> Result<(), ConfigError>
     })
 }
 
-fn at_most(values: &Values, name: &str, most: &str) -> Result<(), ConfigError> {
-    require(values.int(name) <= values.int(most), || {
-        format!("{name} must be less than or equal to {most}")
+fn at_most(values: &Values, name: &str, max: &str) -> Result<(), ConfigError> {
+    require(values.int(name) <= values.int(max), || {
+        format!("{name} must be less than or equal to {max}")
     })
 }
 
@@ -173,12 +173,12 @@ pub fn validate(broker: &BrokerConfig, given: &Properties) -> Result<(), ConfigE
         .filter(|bound| !bound.only_if_set || given.contains_key(bound.key))
     {
         let value = values.int(bound.key);
-        match (bound.least, bound.most) {
+        match (bound.least, bound.max) {
             (Some(least), _) if value < broker.values().int(least) => {
                 return refuse(format!("{} must be greater than or equal to {least}", bound.key));
             }
-            (_, Some(most)) if value > broker.values().int(most) => {
-                return refuse(format!("{} must be less than or equal to {most}", bound.key));
+            (_, Some(max)) if value > broker.values().int(max) => {
+                return refuse(format!("{} must be less than or equal to {max}", bound.key));
             }
             _ => {}
         }
@@ -212,8 +212,8 @@ pub fn effective(broker: &BrokerConfig, given: &Properties) -> Result<Values, Co
     for bound in BOUNDS {
         if let Some(value) = given.get(bound.key).and_then(|text| text.trim().parse::<i32>().ok()) {
             let least = bound.least.map_or(i32::MIN, |name| broker.values().int(name));
-            let most = bound.most.map_or(i32::MAX, |name| broker.values().int(name));
-            combined.insert(bound.key.to_owned(), value.max(least).min(most).to_string());
+            let max = bound.max.map_or(i32::MAX, |name| broker.values().int(name));
+            combined.insert(bound.key.to_owned(), value.max(least).min(max).to_string());
         }
     }
     Values::parse(keys::dynamic::GROUP.iter(), &combined)

@@ -76,9 +76,9 @@ impl<'a> Words<'a> {
     /// Reads an octal escape. As in Java it is at most 255, so a third digit is read only if the first one is at most
     /// 3.
     fn octal(&mut self, first: char) -> char {
-        let most = if first <= '3' { 3 } else { 2 };
+        let max = if first <= '3' { 3 } else { 2 };
         let (mut code, mut digit) = (0, Some(first));
-        for left in (0..most).rev() {
+        for left in (0..max).rev() {
             let Some(value) = digit.and_then(|digit| digit.to_digit(8)) else {
                 break;
             };

@@ -130,15 +130,15 @@ impl Given<'_> {
                 ));
             }
         };
-        let usual = Timeouts::default();
+        let default = Timeouts::default();
         Ok(Retriever::Endpoint(Box::new(Endpoint {
             settings: tls::client_settings(self.options).map_err(|error| error.to_string())?,
             timeout: Timeouts {
-                connect: self.time("sasl.login.connect.timeout.ms")?.unwrap_or(usual.connect),
-                read: self.time("sasl.login.read.timeout.ms")?.unwrap_or(usual.read),
+                connect: self.time("sasl.login.connect.timeout.ms")?.unwrap_or(default.connect),
+                read: self.time("sasl.login.read.timeout.ms")?.unwrap_or(default.read),
             },
             backoff: self.time("sasl.login.retry.backoff.ms")?.unwrap_or_default(),
-            backoff_most: self.time("sasl.login.retry.backoff.max.ms")?.unwrap_or_default(),
+            max_backoff: self.time("sasl.login.retry.backoff.max.ms")?.unwrap_or_default(),
             scope: match grant {
                 Grant::Bearer(_) => self.text("sasl.oauthbearer.scope")?,
                 _ => self.key_or_option("sasl.oauthbearer.scope", "scope")?,

@@ -40,7 +40,7 @@ pub struct Endpoint {
     /// Delay after the first failure. It doubles with each further one.
     pub backoff: Duration,
     /// Maximum time for all attempts together.
-    pub backoff_most: Duration,
+    pub max_backoff: Duration,
     pub grant: Grant,
     pub scope: Option<String>,
 }
@@ -116,9 +116,9 @@ enum Failure {
 }
 
 impl Endpoint {
-    /// Repeats the request with exponential backoff until it succeeds, fails for good, or `backoff_most` has passed.
+    /// Repeats the request with exponential backoff until it succeeds, fails for good, or `max_backoff` has passed.
     fn ask_until_answered(&self) -> Result<String, String> {
-        let until = Instant::now() + self.backoff_most;
+        let until = Instant::now() + self.max_backoff;
         let mut backoff = self.backoff;
         loop {
             let reason = match self.ask() {

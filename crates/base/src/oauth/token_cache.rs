@@ -67,7 +67,7 @@ struct CachedToken {
     failed: Option<(Instant, String)>,
 }
 
-/// What a login finds in the wallet.
+/// What a login finds in the cache.
 enum Lookup {
     Token(Own),
     /// There is no valid token, and the last request has just failed for this reason.
@@ -190,7 +190,7 @@ impl std::fmt::Debug for TokenCache {
 pub struct TokenCaches(Mutex<Vec<Arc<TokenCache>>>);
 
 impl TokenCaches {
-    /// Returns the wallet with these settings, or creates it. Connections with the same login thus share one token.
+    /// Returns the cache with these settings, or creates it. Connections with the same login thus share one token.
     pub fn of(&self, retriever: Retriever, refresh: Refresh) -> Arc<TokenCache> {
         let mut token_caches = self.0.lock();
         let known =

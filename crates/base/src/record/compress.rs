@@ -527,8 +527,8 @@ mod tests {
             assert!(has_data_after_empty_block(&[header, data, empty, data, end].concat()));
             assert!(!has_data_after_empty_block(&[header, data, data, empty, end].concat()));
         }
-        let usual = compress(Compression::of(Codec::Lz4), &[7; 200_000]).unwrap();
-        assert!(!has_data_after_empty_block(&usual));
+        let default = compress(Compression::of(Codec::Lz4), &[7; 200_000]).unwrap();
+        assert!(!has_data_after_empty_block(&default));
     }
 
     #[test]

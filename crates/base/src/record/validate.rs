@@ -175,7 +175,7 @@ pub fn validate(
     partition: &str,
     now: Timestamp,
 ) -> Result<Accepted, Rejection> {
-    let within = |most| validate_within(most, records, rules, origin, partition, now);
+    let within = |max| validate_within(max, records, rules, origin, partition, now);
     let too_much = || Rejection::new(ErrorCode::UnknownServerError, "the batch is too much work");
     match within(QUICK) {
         Some(judged) => judged,
@@ -189,16 +189,16 @@ pub const QUICK: u64 = 4 << 20;
 /// No limit on the work.
 pub const ANY_WORK: u64 = u64::MAX;
 
-/// Like `validate`, but returns `None` if the check needs more work than `most`.
+/// Like `validate`, but returns `None` if the check needs more work than `max`.
 pub fn validate_within(
-    most: u64,
+    max: u64,
     records: &Bytes,
     rules: &BatchRules,
     origin: Origin,
     partition: &str,
     now: Timestamp,
 ) -> Option<Result<Accepted, Rejection>> {
-    match judge(most, records, rules, origin, partition, now) {
+    match judge(max, records, rules, origin, partition, now) {
         Ok(accepted) => Some(Ok(accepted)),
         Err(Halt::Refused(rejection)) => Some(Err(rejection)),
         Err(Halt::TooMuch) => None,
@@ -219,7 +219,7 @@ impl From<Rejection> for Halt {
 }
 
 fn judge(
-    most: u64,
+    max: u64,
     records: &Bytes,
     rules: &BatchRules,
     origin: Origin,
@@ -235,7 +235,7 @@ fn judge(
         origin,
         partition,
         now,
-        most,
+        max,
     };
     check.envelope()?;
     if batches(&records[batch.size()..]).next().is_some() {
@@ -254,7 +254,7 @@ struct Check<'a> {
     partition: &'a str,
     now: Timestamp,
     /// Maximum amount of work.
-    most: u64,
+    max: u64,
 }
 
 /// Result of reading all records.
@@ -361,7 +361,7 @@ impl Check<'_> {
             }
             return Ok(self.in_place(body, &walk));
         }
-        if (walk.size + self.work_on_records()).saturating_mul(target.cost()) > self.most {
+        if (walk.size + self.work_on_records()).saturating_mul(target.cost()) > self.max {
             return Err(Halt::TooMuch);
         }
         Ok(self.rebuild(&walk, target)?)
@@ -388,13 +388,13 @@ impl Check<'_> {
                 Err(self.fault(RecordFault::TooMany).into())
             };
         }
-        if self.work_on_records() > self.most {
+        if self.work_on_records() > self.max {
             return Err(Halt::TooMuch);
         }
         // A batch of a megabyte can decompress to gigabytes, so limit the work.
-        match self.unpack(source, kind, self.most.min(WALK_LIMIT)) {
+        match self.unpack(source, kind, self.max.min(WALK_LIMIT)) {
             Some(walk) => Ok(walk?),
-            None if self.most < WALK_LIMIT => Err(Halt::TooMuch),
+            None if self.max < WALK_LIMIT => Err(Halt::TooMuch),
             None => Err(self.fault(RecordFault::Decompression).into()),
         }
     }
@@ -984,7 +984,7 @@ mod tests {
                 compression: Some(Compression { codec, level }),
                 ..rules()
             };
-            let is_done = |bytes, most| validate_within(most, bytes, &rules, Origin::Client, "t-0", NOW).is_some();
+            let is_done = |bytes, max| validate_within(max, bytes, &rules, Origin::Client, "t-0", NOW).is_some();
             assert!(is_done(&small, QUICK), "{codec:?} {level:?}");
             assert_eq!(is_done(&large, QUICK), is_quick, "{codec:?} {level:?}");
             assert!(is_done(&large, ANY_WORK), "{codec:?} {level:?}");

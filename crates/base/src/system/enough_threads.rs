@@ -15,7 +15,7 @@ const CLEARED: Duration = Duration::from_millis(100);
 /// Starts this number of threads for a moment. If that fails, the error says how many could be started.
 pub fn check_threads(wanted: usize) -> Result<(), String> {
     let limits = [getrlimit(Resource::Nproc).current, limit_of_group()];
-    if limits.into_iter().flatten().all(|most| most >= PLENTY) {
+    if limits.into_iter().flatten().all(|max| max >= PLENTY) {
         return Ok(());
     }
     let before = running();

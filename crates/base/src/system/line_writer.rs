@@ -57,8 +57,8 @@ impl Queue {
         let size = line.len() + PER_LINE;
         while self.size + size > MAX_BUFFERED_BYTES {
             let own = self.held.get(&cause).copied().unwrap_or(0);
-            let most = self.held.iter().max_by_key(|(_, held)| **held);
-            match most {
+            let max = self.held.iter().max_by_key(|(_, held)| **held);
+            match max {
                 Some((largest, held)) if *held > own + size => self.lose_last_of(*largest),
                 _ => return self.count_lost(),
             }
@@ -217,8 +217,8 @@ impl LineWriter {
         None
     }
 
-    /// Waits until everything is written, but at most for `most`, and only while the reader keeps reading.
-    pub fn finish(&self, most: Duration) {
+    /// Waits until everything is written, but at most for `max`, and only while the reader keeps reading.
+    pub fn finish(&self, max: Duration) {
         let (waits, written) = mpsc::channel();
         let mut queue = self.queue.lock();
         let Some(writer) = &queue.writer else { return };
@@ -226,7 +226,7 @@ impl LineWriter {
         queue.waiting.push(waits);
         drop(queue);
         let began = Instant::now();
-        let left = || most.saturating_sub(began.elapsed());
+        let left = || max.saturating_sub(began.elapsed());
         while !left().is_zero() && written.recv_timeout(left().min(TIMEOUT)).is_ok() {}
     }
 }

@@ -229,8 +229,8 @@ pub fn memory_of_all_sockets() -> usize {
 fn memory_for_sockets(limits: &str, memory: &str) -> usize {
     let number = |words: &str, place| words.split_whitespace().nth(place)?.parse::<usize>().ok();
     let pages = number(limits, 0).map(|pages| pages * rustix::param::page_size());
-    let usual = || Some((number(memory, 1)? << 10) / 64 * 3);
-    pages.or_else(usual).unwrap_or(256 << 20)
+    let default = || Some((number(memory, 1)? << 10) / 64 * 3);
+    pages.or_else(default).unwrap_or(256 << 20)
 }
 
 /// Whether the other side is known to have closed the connection, even if some of its data is unread. Needs no system call.

@@ -45,9 +45,9 @@ pub fn tell(message: &str) {
     ERRORS.leave(line, CAUSE.get());
 }
 
-/// Waits until everything is written, but at most for `most`, and only while the reader keeps reading.
-pub fn finish(most: Duration) {
-    ERRORS.finish(most);
+/// Waits until everything is written, but at most for `max`, and only while the reader keeps reading.
+pub fn finish(max: Duration) {
+    ERRORS.finish(max);
 }
 
 /// Writes panic messages to the log from now on. The panicking thread waits until its message is written, because the

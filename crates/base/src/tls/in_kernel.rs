@@ -292,8 +292,8 @@ impl Records<'_> {
 
 impl Read for Records<'_> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        let most = into.len().min(self.bounds.left());
-        let read = self.socket.try_read_buf(&mut &mut into[..most])?;
+        let max = into.len().min(self.bounds.left());
+        let read = self.socket.try_read_buf(&mut &mut into[..max])?;
         self.bounds.pass(&into[..read]);
         self.arrived.extend_from_slice(&into[..read]);
         Ok(read)

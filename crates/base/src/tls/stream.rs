@@ -242,8 +242,8 @@ impl Session {
     /// bytes, so that rustls buffers no more than the rest of one record.
     fn fetch(&self, connection: &mut Connection, into: &mut BytesMut, wanted: usize) -> io::Result<usize> {
         ARRIVED.with_borrow_mut(|arrived| {
-            let most = wanted.min(PIECE);
-            let read = read(&self.socket, &mut &mut arrived[..most], most)?;
+            let max = wanted.min(PIECE);
+            let read = read(&self.socket, &mut &mut arrived[..max], max)?;
             let (mut arrived, mut taken) = (&arrived[..read], 0);
             // `read_tls` takes no more data after the end of the session.
             while connection.read_tls(&mut arrived)? > 0 {

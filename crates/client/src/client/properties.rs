@@ -3,7 +3,7 @@
 use ottla_base::config::Properties;
 use std::time::Duration;
 
-/// The properties of a client. In all methods, `usual` is the default for a key that is not set.
+/// The properties of a client. In all methods, `default` is the default for a key that is not set.
 pub struct ClientProperties<'a>(pub &'a Properties);
 
 impl ClientProperties<'_> {
@@ -11,9 +11,9 @@ impl ClientProperties<'_> {
         self.0.get(key).map(|text| text.trim())
     }
 
-    pub fn number(&self, key: &str, usual: i64, least: i64) -> Result<i64, String> {
+    pub fn number(&self, key: &str, default: i64, least: i64) -> Result<i64, String> {
         let Some(text) = self.text(key) else {
-            return Ok(usual);
+            return Ok(default);
         };
         match text.parse() {
             Err(_) => Err(format!(
@@ -26,19 +26,19 @@ impl ClientProperties<'_> {
         }
     }
 
-    pub fn size(&self, key: &str, usual: usize) -> Result<usize, String> {
-        let number = self.number(key, usual as i64, 0)?;
+    pub fn size(&self, key: &str, default: usize) -> Result<usize, String> {
+        let number = self.number(key, default as i64, 0)?;
         Ok(usize::try_from(number).unwrap_or(usize::MAX))
     }
 
-    pub fn milliseconds(&self, key: &str, usual: u64) -> Result<Duration, String> {
-        let number = self.number(key, usual as i64, 0)?;
+    pub fn milliseconds(&self, key: &str, default: u64) -> Result<Duration, String> {
+        let number = self.number(key, default as i64, 0)?;
         Ok(Duration::from_millis(number.unsigned_abs()))
     }
 
-    pub fn flag(&self, key: &str, usual: bool) -> Result<bool, String> {
+    pub fn flag(&self, key: &str, default: bool) -> Result<bool, String> {
         match self.text(key).map(str::to_lowercase).as_deref() {
-            None => Ok(usual),
+            None => Ok(default),
             Some("true") => Ok(true),
             Some("false") => Ok(false),
             Some(_) => {

@@ -32,8 +32,8 @@ impl ClientSettings {
     /// `default_id` is the default client id. An error is one line for the user. This call may block, because the login
     /// may need a token from an identity provider.
     pub fn new(bootstrap: &str, given: &Properties, default_id: &str) -> Result<ClientSettings, String> {
-        let milliseconds = |key: &str, usual: u64| match given.get(key) {
-            None => Ok(Duration::from_millis(usual)),
+        let milliseconds = |key: &str, default: u64| match given.get(key) {
+            None => Ok(Duration::from_millis(default)),
             Some(text) => text
                 .trim()
                 .parse()

@@ -87,17 +87,17 @@ impl Authorizer {
     pub fn judge<'a>(
         &self,
         acls: &'a Acls,
-        asker: &Requester,
+        requester: &Requester,
         operation: Operation,
         resource: Resource<'_>,
     ) -> Rule<'a> {
-        if self.super_users.contains(&asker.principal) {
+        if self.super_users.contains(&requester.principal) {
             return Rule::SuperUser;
         }
-        let about = acls.about(resource.kind().code(), resource.name(), &asker.principal);
+        let about = acls.about(resource.kind().code(), resource.name(), &requester.principal);
         let mut rule = Rule::Default(self.open_without_acl && !about.exists);
         for acl in about.lists {
-            let is_meant = is_at(acl, asker.host) && covers(acl, operation);
+            let is_meant = is_at(acl, requester.host) && covers(acl, operation);
             match acl.permission_type == Permission::Deny.code() {
                 true if is_meant => return Rule::Acl(acl),
                 false if is_meant => rule = Rule::Acl(acl),
@@ -109,27 +109,27 @@ impl Authorizer {
 
     /// Whether the principal may have more rights from another address: an ACL allows something only elsewhere, or
     /// denies something only here. With an unspecified address, each ACL for a host or a subnet counts.
-    pub fn may_gain_elsewhere(&self, acls: &Acls, asker: &Requester) -> bool {
-        let mut for_one_host = acls.naming(&asker.principal).filter(|acl| acl.host != WILDCARD);
+    pub fn may_gain_elsewhere(&self, acls: &Acls, requester: &Requester) -> bool {
+        let mut for_one_host = acls.naming(&requester.principal).filter(|acl| acl.host != WILDCARD);
         let denies = |acl: &Acl| acl.permission_type == Permission::Deny.code();
-        let gains = |acl| asker.host.is_unspecified() || denies(acl) == is_at(acl, asker.host);
-        !self.super_users.contains(&asker.principal) && for_one_host.any(gains)
+        let gains = |acl| requester.host.is_unspecified() || denies(acl) == is_at(acl, requester.host);
+        !self.super_users.contains(&requester.principal) && for_one_host.any(gains)
     }
 
     /// Whether the principal may do this on at least one resource of the type. A denied prefix overrides all allowed
     /// names and prefixes that begin with it.
-    pub fn judge_any(&self, acls: &Acls, asker: &Requester, operation: Operation, kind: ResourceType) -> bool {
+    pub fn judge_any(&self, acls: &Acls, requester: &Requester, operation: Operation, kind: ResourceType) -> bool {
         let nameless = match kind {
             ResourceType::Topic => Resource::Topic(NAMELESS),
             ResourceType::Group => Resource::Group(NAMELESS),
             _ => Resource::TransactionalId(NAMELESS),
         };
-        if self.judge(acls, asker, operation, nameless).allows() {
+        if self.judge(acls, requester, operation, nameless).allows() {
             return true;
         }
-        let meant = acls.naming(&asker.principal).filter(|acl| {
+        let meant = acls.naming(&requester.principal).filter(|acl| {
             let exactly = [operation.code(), Operation::All.code()].contains(&acl.operation);
-            acl.resource_type == kind.code() && exactly && is_at(acl, asker.host)
+            acl.resource_type == kind.code() && exactly && is_at(acl, requester.host)
         });
         let (denied, allowed): (Vec<&Acl>, Vec<&Acl>) =
             meant.partition(|acl| acl.permission_type == Permission::Deny.code());

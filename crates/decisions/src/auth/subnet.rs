@@ -70,6 +70,6 @@ fn without_leading_zeros(group: &str) -> Option<String> {
     }
 }
 
-fn is_decimal(text: &str, most_digits: usize) -> bool {
-    text.len() <= most_digits && text.bytes().all(|byte| byte.is_ascii_digit())
+fn is_decimal(text: &str, max_digits: usize) -> bool {
+    text.len() <= max_digits && text.bytes().all(|byte| byte.is_ascii_digit())
 }

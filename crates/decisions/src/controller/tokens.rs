@@ -240,8 +240,8 @@ impl Controller {
 }
 
 /// The requested time, if it is positive and not above the maximum; otherwise the maximum.
-fn shorter(most: i64, wanted: i64) -> i64 {
-    if wanted > 0 { most.min(wanted) } else { most }
+fn shorter(max: i64, wanted: i64) -> i64 {
+    if wanted > 0 { max.min(wanted) } else { max }
 }
 
 /// A copy of the token with a new expiry, limited by its maximum lifetime.

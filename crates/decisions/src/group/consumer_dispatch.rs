@@ -1,6 +1,6 @@
 //! Passes requests, records and timers to consumer groups (KIP-848), and creates these groups.
 //!
-//! A `ConsumerGroup` returns its decisions as `Changes`. This file adds them to the turn, and starts the background
+//! A `ConsumerGroup` returns its decisions as `Changes`. This file adds them to the context, and starts the background
 //! tasks that they ask for.
 
 use crate::group::classic::refused_join;

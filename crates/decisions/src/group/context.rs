@@ -6,13 +6,13 @@ use crate::metadata::{CoordinatorInputs, offsets_compression};
 use ottla_base::record::compress::Codec;
 use ottla_base::types::ErrorCode;
 
-/// A turn of the group coordinator. It counts the bytes of its records, because they must all fit into one batch.
+/// The context of one command of the group coordinator. It counts the bytes of its records, because they must all fit into one batch.
 pub type CommandContext<'a> = crate::command_context::CommandContext<'a, Groups>;
 
 impl<'a> CommandContext<'a> {
-    /// Begins a turn that may write one full batch to `__consumer_offsets`.
+    /// Begins a command that may write one full batch to `__consumer_offsets`.
     pub fn new(world: &'a CoordinatorInputs) -> CommandContext<'a> {
-        CommandContext::with_room(world, size::most(world))
+        CommandContext::with_room(world, size::max(world))
     }
 
     /// Number of bytes that may still be written.
@@ -38,7 +38,7 @@ impl<'a> CommandContext<'a> {
 
     /// Adds all records or none. If they do not fit, the error is UNKNOWN_SERVER_ERROR, and the rest of the iterator is
     /// not consumed. As in Kafka, their size after compression counts. That takes long to find out, so it is done only for the
-    /// first records of a turn.
+    /// first records of a command.
     pub fn record_all(&mut self, records: impl IntoIterator<Item = Record>) -> Result<(), ErrorCode> {
         let (before, room) = (self.decision.records.len(), self.room);
         let may_shrink = before == 0 && offsets_compression(&self.world.config).codec != Codec::None;

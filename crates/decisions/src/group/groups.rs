@@ -104,11 +104,11 @@ impl Groups {
     fn join(
         &mut self,
         context: &mut CommandContext<'_>,
-        asker: (Ticket, &Client),
+        requester: (Ticket, &Client),
         request: JoinGroupRequest,
         fresh: Uuid,
     ) {
-        let (ticket, client) = asker;
+        let (ticket, client) = requester;
         let refuse = |error| Reply::Join(refused_join(client, &request.member_id, error));
         let session = request.session_timeout_ms;
         let sessions = context.int("group.min.session.timeout.ms")..=context.int("group.max.session.timeout.ms");
@@ -154,7 +154,7 @@ impl Groups {
                 .insert(request.group_id.clone(), Group::Classic(Box::new(group)));
         }
         if let Some(group) = self.classic_mut(&request.group_id) {
-            group.join(context, asker, request, fresh);
+            group.join(context, requester, request, fresh);
         }
     }
 
@@ -231,7 +231,7 @@ impl Machine for Groups {
 
     fn decide(&mut self, world: &CoordinatorInputs, ticket: Ticket, command: Command) -> Decision<Groups> {
         let context = &mut CommandContext::new(world);
-        // `None` means that the handler replies by itself, possibly in a later turn, or that no client waits.
+        // `None` means that the handler replies by itself, possibly with a later command, or that no client waits.
         let reply = match command {
             Command::Join(client, request, fresh) => {
                 self.join(context, (ticket, &client), request, fresh);

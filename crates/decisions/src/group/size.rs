@@ -67,7 +67,7 @@ fn unsigned_varint(value: usize) -> usize {
 }
 
 /// Maximum number of bytes that the records of one command may take.
-pub fn most(world: &CoordinatorInputs) -> usize {
+pub fn max(world: &CoordinatorInputs) -> usize {
     let limit = world.largest_batch(CONSUMER_OFFSETS).saturating_sub(HEADER);
     if compressions(world).any(|compression| compression.codec != Codec::None) {
         room_before_compression(limit)
@@ -98,7 +98,7 @@ fn fit_with(compression: Compression, records: &[Record], world: &CoordinatorInp
         };
         batch.push(world.now, Some(&key), value.as_deref(), &[]);
     }
-    batch.finish(compression).len() <= most(world) / 16 * 15
+    batch.finish(compression).len() <= max(world) / 16 * 15
 }
 
 #[cfg(test)]

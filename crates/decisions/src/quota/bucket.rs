@@ -15,11 +15,11 @@ impl Bucket {
     /// The content of the bucket now; negative if it is overdrawn. It refills at `per_second`, up to the quota of all
     /// windows together.
     fn level(&self, per_second: f64, windows: Windows, now: Uptime) -> f64 {
-        let most = per_second * windows.count as f64 * (windows.length_ms as f64 / 1_000.0);
+        let max = per_second * windows.count as f64 * (windows.length_ms as f64 / 1_000.0);
         let held = self
             .held
             .map(|(since, held)| held + per_second * ((now - since) as f64 / 1_000.0));
-        held.unwrap_or(most).min(most)
+        held.unwrap_or(max).min(max)
     }
 
     /// How much was missing after the last request. Used to compare buckets.

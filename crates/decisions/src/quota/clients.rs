@@ -78,18 +78,18 @@ pub fn quota(image: &Image, what: Use, user: &str, client_id: &str) -> Option<Qu
         Some(Some(CompactString::from(user))),
         Some(Some(CompactString::from(client_id))),
     );
-    // Each level is a user and a client id, in Kafka's order of precedence. `usual` is the default entity, and `None`
+    // Each level is a user and a client id, in Kafka's order of precedence. `default` is the default entity, and `None`
     // means that the quota does not have this part.
-    let usual = Some(None);
+    let default = Some(None);
     let levels = [
         (&own_user, &own_id),
-        (&own_user, &usual),
+        (&own_user, &default),
         (&own_user, &None),
-        (&usual, &own_id),
-        (&usual, &usual),
-        (&usual, &None),
+        (&default, &own_id),
+        (&default, &default),
+        (&default, &None),
         (&None, &own_id),
-        (&None, &usual),
+        (&None, &default),
     ];
     levels.into_iter().find_map(|(of_user, of_id)| {
         let user_part = of_user.clone().map(|name| ("user".into(), name));
@@ -259,7 +259,7 @@ impl Meter<Used> {
     }
 
     /// The largest usage that causes no delay for a client that was idle before.
-    pub fn most_at_once(&self, quota: &Quota) -> f64 {
+    pub fn max_at_once(&self, quota: &Quota) -> f64 {
         quota.limit * (self.windows.count as f64 - 1.0) * (self.windows.length_ms as f64 / 1_000.0)
     }
 }

@@ -77,7 +77,7 @@ fn is_true(text: Option<&str>) -> bool {
 
 impl SharePartition {
     /// The first records that wait for their dead letters, in the order of their offsets.
-    pub fn dead_letters(&self, most: usize, settings: &ShareSettings) -> Vec<DeadLetter> {
+    pub fn dead_letters(&self, max: usize, settings: &ShareSettings) -> Vec<DeadLetter> {
         let waiting = self.runs.iter().filter_map(|(first, run)| {
             let Delivery::Archiving { is_rejected } = run.delivery else {
                 return None;
@@ -88,7 +88,7 @@ impl SharePartition {
                 is_rejected: is_rejected.unwrap_or(run.count < settings.delivery_count_limit),
             }))
         });
-        waiting.flatten().take(most).collect()
+        waiting.flatten().take(max).collect()
     }
 
     /// Whether any record waits for its dead letter.

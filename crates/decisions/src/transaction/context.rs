@@ -13,7 +13,7 @@ const FRAME: usize = 256;
 /// Maximum length of a transactional id. Strings in a key have a two-byte length.
 const MAX_ID_LENGTH: usize = i16::MAX as usize;
 
-/// A turn of the transaction coordinator. It counts the bytes of its records, because they must all fit into one batch.
+/// The context of one command of the transaction coordinator. It counts the bytes of its records, because they must all fit into one batch.
 pub type CommandContext<'a> = crate::command_context::CommandContext<'a, Transactions>;
 
 impl<'a> CommandContext<'a> {

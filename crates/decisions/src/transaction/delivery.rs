@@ -43,7 +43,7 @@ impl Source {
     }
 }
 
-/// The marker of one transaction for the partitions that one broker leads. The caller passes the parcels of a request
+/// The marker of one transaction for the partitions that one broker leads. The caller passes the deliveries of a request
 /// back to `Delivery::answered`.
 #[derive(Clone, Debug)]
 pub struct MarkerDelivery {
@@ -79,7 +79,7 @@ impl Delivery {
         let round = self.rounds.entry(source.partition).or_default();
         if *round != source.round {
             *round = source.round;
-            let is_current = |parcel: &MarkerDelivery| parcel.source.partition != source.partition;
+            let is_current = |marker_delivery: &MarkerDelivery| marker_delivery.source.partition != source.partition;
             self.later.retain(is_current);
             self.lines.values_mut().for_each(|line| line.waiting.retain(is_current));
         }
@@ -99,12 +99,12 @@ impl Delivery {
 
     /// Queues each partition's marker for the partition's current leader. A partition that no longer exists counts as
     /// done.
-    fn route(&mut self, image: &Image, parcel: MarkerDelivery) {
+    fn route(&mut self, image: &Image, marker_delivery: MarkerDelivery) {
         let MarkerDelivery {
             source,
             marker,
             partitions,
-        } = parcel;
+        } = marker_delivery;
         if self.rounds.get(&source.partition) != Some(&source.round) {
             return;
         }
@@ -121,14 +121,14 @@ impl Delivery {
             }
         }
         for (leader, partitions) in by_leader {
-            let parcel = MarkerDelivery {
+            let marker_delivery = MarkerDelivery {
                 source,
                 marker: marker.clone(),
                 partitions,
             };
             match leader {
-                Some(leader) => self.lines.entry(leader).or_default().waiting.push_back(parcel),
-                None => self.later.push(parcel),
+                Some(leader) => self.lines.entry(leader).or_default().waiting.push_back(marker_delivery),
+                None => self.later.push(marker_delivery),
             }
         }
         self.know(source, &marker, gone);
@@ -155,7 +155,9 @@ impl Delivery {
     /// Tries all postponed markers again, with the current leaders.
     pub fn try_again(&mut self, image: &Image) {
         let later = std::mem::take(&mut self.later);
-        later.into_iter().for_each(|parcel| self.route(image, parcel));
+        later
+            .into_iter()
+            .for_each(|marker_delivery| self.route(image, marker_delivery));
     }
 
     /// Returns the next request, for a broker that has none in flight.
@@ -165,25 +167,30 @@ impl Delivery {
         line.is_being_told = true;
         // The response lists results by producer id, so a request may contain each producer only once.
         let (mut producers, mut size) = (HashSet::new(), 0);
-        let (mut parcels, mut left) = (Vec::new(), VecDeque::new());
+        let (mut deliveries, mut left) = (Vec::new(), VecDeque::new());
         while size < MAX_PARTITIONS
-            && let Some(parcel) = line.waiting.pop_front()
+            && let Some(marker_delivery) = line.waiting.pop_front()
         {
-            if producers.insert(parcel.marker.producer.id) {
-                size += parcel.partitions.len();
-                parcels.push(parcel);
+            if producers.insert(marker_delivery.marker.producer.id) {
+                size += marker_delivery.partitions.len();
+                deliveries.push(marker_delivery);
             } else {
-                left.push_back(parcel);
+                left.push_back(marker_delivery);
             }
         }
         left.append(&mut line.waiting);
         line.waiting = left;
-        Some((*broker, parcels))
+        Some((*broker, deliveries))
     }
 
     /// Handles a broker's response, or `None` if there was none. Partitions that the broker has not confirmed are
     /// postponed until `try_again`.
-    pub fn answered(&mut self, broker: NodeId, parcels: Vec<MarkerDelivery>, answer: Option<WriteTxnMarkersResponse>) {
+    pub fn answered(
+        &mut self,
+        broker: NodeId,
+        deliveries: Vec<MarkerDelivery>,
+        answer: Option<WriteTxnMarkersResponse>,
+    ) {
         if let Some(line) = self.lines.get_mut(&broker) {
             line.is_being_told = false;
             // The broker may be dead, so the markers that waited for it look for their leaders again, too.
@@ -192,18 +199,18 @@ impl Delivery {
             }
         }
         let errors = answer.map(errors_of).unwrap_or_default();
-        for parcel in parcels {
-            let of_producer = errors.get(&parcel.marker.producer.id);
+        for marker_delivery in deliveries {
+            let of_producer = errors.get(&marker_delivery.marker.producer.id);
             let knows = |(topic, index): &(CompactString, PartitionId)| {
                 let error = of_producer.and_then(|errors| errors.get(topic)?.get(index));
                 error.is_some_and(|error| knows_the_end(*error))
             };
-            let (known, unknown): (Vec<_>, Vec<_>) = parcel.partitions.into_iter().partition(knows);
-            self.know(parcel.source, &parcel.marker, known);
+            let (known, unknown): (Vec<_>, Vec<_>) = marker_delivery.partitions.into_iter().partition(knows);
+            self.know(marker_delivery.source, &marker_delivery.marker, known);
             if !unknown.is_empty() {
                 self.later.push(MarkerDelivery {
                     partitions: unknown,
-                    ..parcel
+                    ..marker_delivery
                 });
             }
         }
@@ -245,11 +252,11 @@ fn knows_the_end(error: ErrorCode) -> bool {
     }
 }
 
-/// Builds the WriteTxnMarkers request for the parcels that `take_next` returned.
-pub fn request(parcels: &[MarkerDelivery]) -> WriteTxnMarkersRequest {
-    let markers = parcels.iter().map(|parcel| {
+/// Builds the WriteTxnMarkers request for the deliveries that `take_next` returned.
+pub fn request(deliveries: &[MarkerDelivery]) -> WriteTxnMarkersRequest {
+    let markers = deliveries.iter().map(|marker_delivery| {
         let mut topics: Vec<WritableTxnMarkerTopic> = Vec::new();
-        for (name, index) in &parcel.partitions {
+        for (name, index) in &marker_delivery.partitions {
             match topics.last_mut() {
                 Some(topic) if topic.name == *name => topic.partition_indexes.push(*index),
                 _ => topics.push(WritableTxnMarkerTopic {
@@ -258,13 +265,13 @@ pub fn request(parcels: &[MarkerDelivery]) -> WriteTxnMarkersRequest {
                 }),
             }
         }
-        let marker = &parcel.marker;
+        let marker = &marker_delivery.marker;
         WritableTxnMarker {
             producer_id: marker.producer.id,
             producer_epoch: marker.producer.epoch,
             transaction_result: marker.commit,
             topics,
-            coordinator_epoch: parcel.source.epoch,
+            coordinator_epoch: marker_delivery.source.epoch,
             transaction_version: i8::try_from(marker.version).unwrap_or(i8::MAX),
         }
     });

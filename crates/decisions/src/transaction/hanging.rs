@@ -58,31 +58,33 @@ fn will_end(current: &Transaction, unended: &OpenTransaction) -> bool {
 }
 
 impl Transactions {
-    /// Returns the `fate` of an open transaction, and remembers it if it stays open.
+    /// Returns the `expected_outcome` of an open transaction, and remembers it if it stays open.
     pub(in crate::transaction) fn check(&mut self, unended: &OpenTransaction) -> ExpectedOutcome {
-        let (fate, Producer { id, epoch }) = (self.fate(unended), unended.producer);
-        if fate == ExpectedOutcome::Unclear {
+        let (expected_outcome, Producer { id, epoch }) = (self.expected_outcome(unended), unended.producer);
+        if expected_outcome == ExpectedOutcome::Unclear {
             let latest = self.left_open.entry(id).or_insert(epoch);
             *latest = epoch.max(*latest);
         }
-        fate
+        expected_outcome
     }
 
     /// Tells how an open transaction will end or has ended. It uses the producer's current transaction, and the endings
     /// that were found in the log when it was loaded.
-    fn fate(&self, unended: &OpenTransaction) -> ExpectedOutcome {
+    fn expected_outcome(&self, unended: &OpenTransaction) -> ExpectedOutcome {
         let known = self.by_producer(unended.producer.id).map(|(_, known)| known);
-        let fate = match (self.endings.get(&unended.producer.id), known) {
-            (Some(endings), _) => endings.fate(unended),
+        let expected_outcome = match (self.endings.get(&unended.producer.id), known) {
+            (Some(endings), _) => endings.expected_outcome(unended),
             (None, Some(_)) => ExpectedOutcome::Unclear,
             (None, None) => ExpectedOutcome::Unknown,
         };
         let Some(current) = known.filter(|known| will_end(known, unended)) else {
-            return fate;
+            return expected_outcome;
         };
-        match fate {
+        match expected_outcome {
             // The next marker must not end an earlier transaction with another outcome.
-            ExpectedOutcome::Ended { commit, .. } if current.state != TransactionStatus::prepared(commit) => fate,
+            ExpectedOutcome::Ended { commit, .. } if current.state != TransactionStatus::prepared(commit) => {
+                expected_outcome
+            }
             _ => ExpectedOutcome::Pending,
         }
     }

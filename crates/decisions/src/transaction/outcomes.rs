@@ -203,7 +203,7 @@ impl TxnOutcomes {
     }
 
     /// How this open transaction has ended.
-    pub(in crate::transaction) fn fate(&self, unended: &OpenTransaction) -> ExpectedOutcome {
+    pub(in crate::transaction) fn expected_outcome(&self, unended: &OpenTransaction) -> ExpectedOutcome {
         let epoch = unended.producer.epoch;
         let partition = (unended.topic.clone(), unended.partition);
         let mut own = self.own_outcomes.get(&partition).into_iter().flatten();

@@ -99,9 +99,8 @@ impl Log {
     ) -> Result<Attempt<Appended>, Rejection> {
         self.usable()?;
         let settings = self.settings();
-        let (most, rules) = (validate::QUICK, &settings.batches);
-        let Some(accepted) =
-            validate::validate_within(most, records, rules, how.origin, &self.name, now).transpose()?
+        let (max, rules) = (validate::QUICK, &settings.batches);
+        let Some(accepted) = validate::validate_within(max, records, rules, how.origin, &self.name, now).transpose()?
         else {
             return Ok(Attempt::TakesLong);
         };
@@ -112,10 +111,10 @@ impl Log {
     }
 
     /// Validates a client's batch for `append_validated`. Returns `None` once that turns out to need more work than
-    /// `most`.
-    pub fn validate_within(&self, most: u64, records: &Bytes, now: Timestamp) -> Option<Result<Accepted, Rejection>> {
+    /// `max`.
+    pub fn validate_within(&self, max: u64, records: &Bytes, now: Timestamp) -> Option<Result<Accepted, Rejection>> {
         let settings = self.settings();
-        validate::validate_within(most, records, &settings.batches, Origin::Client, &self.name, now)
+        validate::validate_within(max, records, &settings.batches, Origin::Client, &self.name, now)
     }
 
     /// Appends a batch that has already been validated.

@@ -228,8 +228,8 @@ impl LogDirs {
             }
             // This fails if the records may be in an offline dir. A requested move must not replace them with an empty log.
             let chosen = self.choose(&table, choice)?;
-            let wished = table.take_wish(topic, partition);
-            let dir = wished.filter(|dir| dir.is_online()).unwrap_or(chosen);
+            let preferred = table.take_preferred_dir(topic, partition);
+            let dir = preferred.filter(|dir| dir.is_online()).unwrap_or(chosen);
             // The log counts while it is created, so that another one that is created meanwhile goes to another dir.
             dir.logs.fetch_add(1, Ordering::Relaxed);
             dir

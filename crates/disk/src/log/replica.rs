@@ -422,13 +422,13 @@ impl Log {
     pub(crate) fn expect_extent<'a>(&self, kept: impl Iterator<Item = &'a Arc<Segment>>, cleaned: &CleanedSegment) {
         if let Some(own) = &self.extent {
             let (kept, current) = (self.extent_of(kept), self.current_extent());
-            let most = if holds(Rule::ExpectSmallerExtent) {
+            let max = if holds(Rule::ExpectSmallerExtent) {
                 current.bytes
             } else {
                 u64::MAX
             };
             own.tell(Extent {
-                bytes: most.min(kept.bytes + cleaned.size()),
+                bytes: max.min(kept.bytes + cleaned.size()),
                 aborted: current.aborted.min(kept.aborted + cleaned.aborted()),
                 ..kept
             });

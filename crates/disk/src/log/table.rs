@@ -13,7 +13,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// Maximum number of wishes, because clients can name topics that are never created.
+/// Maximum number of preferred dirs, because clients can name topics that are never created.
 const MAX_PREFERRED_DIRS: usize = 10_000;
 
 /// All logs of the broker by state.
@@ -33,7 +33,7 @@ pub struct Table {
     /// Log dirs that get no new logs.
     pub cordoned: HashSet<PathBuf>,
     /// The log dir that a client has chosen for a replica that does not exist yet (AlterReplicaLogDirs).
-    wishes: HashMap<TopicPartition, Arc<Dir>>,
+    preferred_dirs: HashMap<TopicPartition, Arc<Dir>>,
 }
 
 /// A log that could not be opened or created, or whose log dir has failed.
@@ -47,13 +47,13 @@ pub struct Broken {
 impl Table {
     /// Remembers the log dir for a replica that does not exist yet. It takes precedence over the controller's choice.
     pub fn wish(&mut self, topic: &str, partition: PartitionId, dir: &Arc<Dir>) {
-        if self.wishes.len() < MAX_PREFERRED_DIRS {
-            self.wishes.insert((topic.to_string(), partition), dir.clone());
+        if self.preferred_dirs.len() < MAX_PREFERRED_DIRS {
+            self.preferred_dirs.insert((topic.to_string(), partition), dir.clone());
         }
     }
 
-    pub fn take_wish(&mut self, topic: &str, partition: PartitionId) -> Option<Arc<Dir>> {
-        self.wishes.remove(&(topic.to_string(), partition))
+    pub fn take_preferred_dir(&mut self, topic: &str, partition: PartitionId) -> Option<Arc<Dir>> {
+        self.preferred_dirs.remove(&(topic.to_string(), partition))
     }
 
     /// Logs that are moving to another log dir, each with its copy. A copy without its log is left out, because it may

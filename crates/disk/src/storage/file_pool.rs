@@ -51,11 +51,11 @@ impl FilePool {
         self.open_files() < open
     }
 
-    /// Closes files until no more than `most` are open, but never `kept`.
-    fn close_oldest(&self, queue: &mut VecDeque<Weak<Slot>>, most: usize, kept: Option<&Arc<Slot>>) {
+    /// Closes files until no more than `max` are open, but never `kept`.
+    fn close_oldest(&self, queue: &mut VecDeque<Weak<Slot>>, max: usize, kept: Option<&Arc<Slot>>) {
         // Two rounds are enough, because each file loses its second chance in the first one.
         for _ in 0..2 * queue.len() {
-            if self.open_files() <= most {
+            if self.open_files() <= max {
                 break;
             }
             let Some(oldest) = queue.pop_front().map(|weak| weak.upgrade()) else {

@@ -49,8 +49,8 @@ pub async fn handle(cx: &Context, metadata: &Metadata, request: DescribeTopicPar
     if !cursor_is_listed || first_partition < 0 {
         return Reply::Send(refused(&request));
     }
-    let most = metadata.config().max_request_partition_size_limit();
-    let mut left = request.response_partition_limit.min(most).max(1) as usize;
+    let max = metadata.config().max_request_partition_size_limit();
+    let mut left = request.response_partition_limit.min(max).max(1) as usize;
     let (mut answer, mut denied) = (Response::default(), Vec::new());
     for name in names {
         let topic = Resource::Topic(&name);
@@ -131,16 +131,16 @@ fn unknown(cx: &Context, name: CompactString) -> DescribeTopicPartitionsResponse
     }
 }
 
-/// At most `most` partitions of a topic, and where the next page begins if there is more.
+/// At most `max` partitions of a topic, and where the next page begins if there is more.
 fn describe(
     cx: &Context,
     image: &Image,
     topic: &Topic,
     from: usize,
-    most: usize,
+    max: usize,
 ) -> (DescribeTopicPartitionsResponseTopic, Option<i32>) {
     let listener = &cx.peer.listener;
-    let end = topic.partitions().len().min(from.saturating_add(most));
+    let end = topic.partitions().len().min(from.saturating_add(max));
     let page = topic.partitions().get(from..end).unwrap_or_default();
     let partitions = page.iter().map(|partition| DescribeTopicPartitionsResponsePartition {
         partition_index: partition.index,

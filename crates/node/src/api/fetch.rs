@@ -249,13 +249,13 @@ const FIRST_FROM_ANY_REPLICA: i16 = 11;
 impl Limits {
     /// The limits of the request. Permissions are not checked until `judge` is called.
     fn new(cx: &Context, metadata: &Metadata, request: &FetchRequest) -> Limits {
-        let most = metadata.config().fetch_max_bytes();
-        let max_bytes = request.max_bytes.min(most).max(0);
+        let max = metadata.config().fetch_max_bytes();
+        let max_bytes = request.max_bytes.min(max).max(0);
         let follower = follower(request);
         let quota = follower.is_none().then(|| cx.of_consumer()).flatten();
         // A response above what the quota ever allows at once would be throttled forever, so the request is limited to
         // that size.
-        let allowed = quota.as_ref().map_or(u32::MAX, |quota| cx.most_fetched(quota));
+        let allowed = quota.as_ref().map_or(u32::MAX, |quota| cx.max_fetch_bytes(quota));
         let max_bytes = max_bytes.min(i32::try_from(allowed).unwrap_or(i32::MAX));
         let by_rack = follower.is_none() && !request.rack_id.is_empty() && metadata.config().selects_replicas_by_rack();
         Limits {

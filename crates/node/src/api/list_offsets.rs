@@ -39,7 +39,7 @@ pub async fn handle(
 ) -> ListOffsetsResponse {
     let image = metadata.image();
     let seen = count(&request);
-    let asker = ClientView {
+    let requester = ClientView {
         version: cx.prefix.version,
         upto: match (request.replica_id, request.isolation_level) {
             (CONSUMER, 1) => FetchIsolation::LastStableOffset,
@@ -54,7 +54,7 @@ pub async fn handle(
             let refuse = |wanted: &ListOffsetsPartition| {
                 encode(
                     wanted.partition_index,
-                    asker.version,
+                    requester.version,
                     Err(ErrorCode::TopicAuthorizationFailed),
                 )
             };
@@ -77,12 +77,12 @@ pub async fn handle(
             let found = if twice {
                 Err(ErrorCode::InvalidRequest)
             } else {
-                asker.find(partitions, &image, &topic.name, wanted).await
+                requester.find(partitions, &image, &topic.name, wanted).await
             };
             if twice && !told.insert(wanted.partition_index) {
                 continue;
             }
-            results.push(encode(wanted.partition_index, asker.version, found));
+            results.push(encode(wanted.partition_index, requester.version, found));
         }
         response.topics.push(ListOffsetsTopicResponse {
             name: topic.name.clone(),

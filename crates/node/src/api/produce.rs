@@ -218,14 +218,14 @@ static TURNS: [(Semaphore, u64); 2] = [
 /// Validates a batch on a blocking thread, so that a closed connection or a stopping node does not have to wait for the
 /// end of the validation.
 async fn validate_aside(partition: &Arc<Partition>, records: &Bytes, now: Timestamp) -> Result<Accepted, Rejection> {
-    for (turns, most) in &TURNS {
+    for (turns, max) in &TURNS {
         // The semaphores are never closed, so this always returns a permit.
         let turn = turns.acquire().await;
         let (partition, records) = (partition.clone(), records.clone());
         let validating = spawn_blocking(move || {
             // The permit is held until the validation ends, even if the connection closes earlier.
             let _turn = turn;
-            partition.validate_within(*most, &records, now)
+            partition.validate_within(*max, &records, now)
         });
         match validating.await {
             Ok(Some(judged)) => return judged,

@@ -39,14 +39,14 @@ async fn push(
     request: &PushTelemetryRequest,
 ) -> Result<(), ErrorCode> {
     let subscription = Subscription::of(cx, &metadata.image(), request.client_instance_id);
-    let most_bytes = usize::try_from(metadata.config().telemetry_max_bytes()).unwrap_or(0);
+    let max_bytes = usize::try_from(metadata.config().telemetry_max_bytes()).unwrap_or(0);
     let (reporter, now) = (&cx.peer.reporter, process.clock.uptime());
-    let connection = reporter.push(now, request, &subscription, most_bytes)?;
+    let connection = reporter.push(now, request, &subscription, max_bytes)?;
     if request.metrics.is_empty() || !process.client_metrics.is_on() {
         return Ok(());
     }
     let codec = Codec::from_id(request.compression_type.into()).ok_or(ErrorCode::UnsupportedCompressionType)?;
-    let metrics = decompress(codec, &request.metrics, most_bytes).map_err(|_| ErrorCode::InvalidRecord)?;
+    let metrics = decompress(codec, &request.metrics, max_bytes).map_err(|_| ErrorCode::InvalidRecord)?;
     let sender = Sender {
         instance: request.client_instance_id,
         principal: cx.peer.principal.to_string(),

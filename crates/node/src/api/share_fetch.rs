@@ -120,7 +120,7 @@ async fn fetch(
     sources: &mut [Source],
 ) -> i32 {
     let quota = cx.of_consumer();
-    let allowed = quota.as_ref().map_or(u32::MAX, |quota| cx.most_fetched(quota));
+    let allowed = quota.as_ref().map_or(u32::MAX, |quota| cx.max_fetch_bytes(quota));
     let max_bytes = allowed.min(
         request
             .max_bytes

@@ -41,7 +41,7 @@ pub async fn run(
                 () = replica_manager.brokers.isr_wanted.notified() => {}
                 () = sleep_until(next_look) => {
                     replica_manager.replicas.all().iter().for_each(|partition| partition.look_after_followers());
-                    let pause = (replica_manager.brokers.longest_lag_ms() / 2).clamp(MIN_CHECK_INTERVAL_MS, MAX_CHECK_INTERVAL_MS);
+                    let pause = (replica_manager.brokers.max_lag_ms() / 2).clamp(MIN_CHECK_INTERVAL_MS, MAX_CHECK_INTERVAL_MS);
                     next_look = Instant::now() + milliseconds(pause);
                 }
             }

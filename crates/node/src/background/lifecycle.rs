@@ -80,7 +80,7 @@ struct Beating {
     interval: Duration,
     channel: Arc<dyn ControllerChannel>,
     published: Arc<Published>,
-    wishes: watch::Receiver<HeartbeatState>,
+    wanted_state: watch::Receiver<HeartbeatState>,
     state: watch::Sender<BrokerState>,
     /// How many of the failed log dirs the controller knows of.
     offline_known: watch::Sender<usize>,
@@ -89,7 +89,7 @@ struct Beating {
 /// The registration of this broker. Heartbeats are sent as long as it exists.
 pub struct Lifecycle {
     broker_epoch: Arc<AtomicI64>,
-    wishes: watch::Sender<HeartbeatState>,
+    wanted_state: watch::Sender<HeartbeatState>,
     state: watch::Receiver<BrokerState>,
     offline_known: watch::Receiver<usize>,
     beating: JoinHandle<()>,
@@ -106,7 +106,7 @@ impl Lifecycle {
         let registered = timeout_at(timing.register_until, register(&*channel, &registration)).await;
         let broker_epoch = registered.unwrap_or(Err(NotRegistered::TooLate))?;
         let broker_epoch = Arc::new(AtomicI64::new(broker_epoch));
-        let (wishes, heard) = watch::channel(HeartbeatState {
+        let (wanted_state, heard) = watch::channel(HeartbeatState {
             fence: true,
             shut_down: false,
             offline: Vec::new(),
@@ -120,14 +120,14 @@ impl Lifecycle {
             interval: timing.heartbeat_interval,
             channel,
             published,
-            wishes: heard,
+            wanted_state: heard,
             state: told,
             offline_known: offline_told,
         };
         let beating = critical_task::spawn("the heartbeats of this broker", beating.run());
         Ok(Lifecycle {
             broker_epoch,
-            wishes,
+            wanted_state,
             state,
             offline_known,
             beating,
@@ -149,7 +149,7 @@ impl Lifecycle {
     /// Call this when logs and listeners are ready. Waits until the broker is unfenced. Returns `false` if heartbeats
     /// have stopped before.
     pub async fn ready(&self) -> bool {
-        self.wishes.send_modify(|wishes| wishes.fence = false);
+        self.wanted_state.send_modify(|wanted_state| wanted_state.fence = false);
         self.state
             .clone()
             .wait_for(|state| *state == BrokerState::Running)
@@ -161,9 +161,9 @@ impl Lifecycle {
     /// controller knows.
     pub fn directories_failed(&self, directories: &[Uuid]) -> impl Future<Output = ()> + use<> {
         let mut count = 0;
-        self.wishes.send_modify(|wishes| {
-            wishes.offline.extend_from_slice(directories);
-            count = wishes.offline.len();
+        self.wanted_state.send_modify(|wanted_state| {
+            wanted_state.offline.extend_from_slice(directories);
+            count = wanted_state.offline.len();
         });
         let mut known = self.offline_known.clone();
         async move {
@@ -174,9 +174,9 @@ impl Lifecycle {
 
     /// Reports the cordoned log dirs. The list replaces the previous one.
     pub fn directories_cordoned(&self, directories: Vec<Uuid>) {
-        self.wishes.send_if_modified(|wishes| {
-            let changed = wishes.cordoned != directories;
-            wishes.cordoned = directories;
+        self.wanted_state.send_if_modified(|wanted_state| {
+            let changed = wanted_state.cordoned != directories;
+            wanted_state.cordoned = directories;
             changed
         });
     }
@@ -184,7 +184,8 @@ impl Lifecycle {
     /// Controlled shutdown: hands over the leaderships of this broker. Returns when the controller allows the shutdown,
     /// or after `timeout`.
     pub async fn shut_down(self, timeout: Duration) {
-        self.wishes.send_modify(|wishes| wishes.shut_down = true);
+        self.wanted_state
+            .send_modify(|wanted_state| wanted_state.shut_down = true);
         let mut state = self.state.clone();
         let released = state.wait_for(|state| *state == BrokerState::ShuttingDown);
         if tokio::time::timeout(timeout, released).await.is_err() {
@@ -236,13 +237,13 @@ impl Beating {
         }
         let mut backoff = FIRST_BACKOFF;
         loop {
-            let wishes = self.wishes.borrow_and_update().clone();
-            let answer = self.channel.heartbeat(self.request(&wishes)).await;
+            let wanted_state = self.wanted_state.borrow_and_update().clone();
+            let answer = self.channel.heartbeat(self.request(&wanted_state)).await;
             let pause = match answer {
                 Ok(response) if response.error_code == 0 => {
                     backoff = FIRST_BACKOFF;
-                    self.offline_known.send_replace(wishes.offline.len());
-                    self.advance(&wishes, &response)
+                    self.offline_known.send_replace(wanted_state.offline.len());
+                    self.advance(&wanted_state, &response)
                 }
                 refused => {
                     if refused.is_ok() {
@@ -259,7 +260,7 @@ impl Beating {
             }
             tokio::select! {
                 () = sleep(pause) => {}
-                changed = self.wishes.changed() => if changed.is_err() { return },
+                changed = self.wanted_state.changed() => if changed.is_err() { return },
             }
         }
     }
@@ -288,31 +289,32 @@ impl Beating {
     }
 
     /// The next heartbeat. From its metadata offset, the controller sees whether this broker has caught up.
-    fn request(&self, wishes: &HeartbeatState) -> BrokerHeartbeatRequest {
+    fn request(&self, wanted_state: &HeartbeatState) -> BrokerHeartbeatRequest {
         let starting = *self.state.borrow() == BrokerState::Starting;
         // Read before the image, so that the image is at least as new as the controller believes.
         let applied = self.published.applied();
         // If one heartbeat reports a failed log dir and asks to be unfenced, Kafka's controller elects the replicas in that dir.
         let image = self.published.image();
         let fenced = image.broker(self.registration.broker_id).filter(|own| own.fenced);
-        let has_failed_dir = fenced.is_some_and(|own| wishes.offline.iter().any(|dir| own.directories.contains(dir)));
+        let has_failed_dir =
+            fenced.is_some_and(|own| wanted_state.offline.iter().any(|dir| own.directories.contains(dir)));
         BrokerHeartbeatRequest {
             broker_id: self.registration.broker_id,
             broker_epoch: self.broker_epoch.load(Ordering::Relaxed),
             current_metadata_offset: applied,
-            want_fence: wishes.fence || has_failed_dir,
-            want_shut_down: wishes.shut_down,
-            offline_log_dirs: wishes.offline.clone(),
-            cordoned_log_dirs: (!starting || !wishes.fence).then(|| wishes.cordoned.clone()),
+            want_fence: wanted_state.fence || has_failed_dir,
+            want_shut_down: wanted_state.shut_down,
+            offline_log_dirs: wanted_state.offline.clone(),
+            cordoned_log_dirs: (!starting || !wanted_state.fence).then(|| wanted_state.cordoned.clone()),
         }
     }
 
     /// Moves to the next state that the controller allows. Returns the pause before the next heartbeat.
-    fn advance(&self, wishes: &HeartbeatState, response: &BrokerHeartbeatResponse) -> Duration {
+    fn advance(&self, wanted_state: &HeartbeatState, response: &BrokerHeartbeatResponse) -> Duration {
         let before = *self.state.borrow();
         let after = match before {
             _ if response.should_shut_down => BrokerState::ShuttingDown,
-            _ if wishes.shut_down => BrokerState::PendingControlledShutdown,
+            _ if wanted_state.shut_down => BrokerState::PendingControlledShutdown,
             BrokerState::Starting | BrokerState::Recovery if !response.is_fenced => BrokerState::Running,
             BrokerState::Starting if response.is_caught_up => BrokerState::Recovery,
             same => same,

@@ -81,9 +81,9 @@ pub async fn run<C: Fn() -> Arc<BrokerConfig> + Send + Sync + 'static>(
     let mut next_round = pin!(cleaners.confirm(&metadata, Duration::ZERO));
     loop {
         let config = (cleaners.config)();
-        let most = usize::try_from(config.log_cleaner_threads()).unwrap_or(0);
-        let most = if config.log_cleaner_enable() { most } else { 0 };
-        while busy.len() < most {
+        let max = usize::try_from(config.log_cleaner_threads()).unwrap_or(0);
+        let max = if config.log_cleaner_enable() { max } else { 0 };
+        while busy.len() < max {
             let Some(dirty) = cleaners.clone().next(Arc::clone(&cleanable)).await else {
                 break;
             };

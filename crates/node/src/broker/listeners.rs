@@ -53,7 +53,7 @@ struct Listeners {
     /// `queued.max.request.bytes`, with the same indexes; `None` if there is no limit.
     budgets: [Option<Budget>; 2],
     /// Maximum number of connections that the system allows.
-    most: usize,
+    max: usize,
     /// The open listeners by name.
     open: BTreeMap<String, Open>,
     container: Option<Container>,
@@ -62,18 +62,18 @@ struct Listeners {
 }
 
 impl ListenerTask {
-    /// Opens the controller's listeners. Those for clients follow with `serve_clients`. `most`: the maximum number of
+    /// Opens the controller's listeners. Those for clients follow with `serve_clients`. `max`: the maximum number of
     /// connections that the system allows.
-    pub async fn start(sockets: Vec<Bound>, services: &Arc<Services>, most: usize) -> ListenerTask {
+    pub async fn start(sockets: Vec<Bound>, services: &Arc<Services>, max: usize) -> ListenerTask {
         let mut live = services.metadata.live.subscribe();
         let config = live.borrow_and_update().current().clone();
         let mut listeners = Listeners {
             services: services.clone(),
             buffers: Arc::new(Buffers::default()),
             limits: limits(&config),
-            quotas: quotas_of(&config, most).await.map(Quotas::new),
+            quotas: quotas_of(&config, max).await.map(Quotas::new),
             budgets: [(); 2].map(|()| Budget::of(config.queued_max_request_bytes())),
-            most,
+            max,
             open: BTreeMap::new(),
             container: system::container(),
             clients: false,
@@ -142,7 +142,7 @@ impl Listeners {
 
     /// Applies a changed configuration.
     async fn follow(&mut self, config: &BrokerConfig) {
-        let limits = quotas_of(config, self.most).await;
+        let limits = quotas_of(config, self.max).await;
         self.quotas
             .iter()
             .zip(limits)
@@ -215,14 +215,14 @@ impl Listeners {
 
 /// Connection limits of the broker and of the controller. A controller in the same process as a broker gets an eighth,
 /// because few nodes connect to it.
-async fn quotas_of(config: &BrokerConfig, most: usize) -> [Arc<connection_limits::Limits>; 2] {
+async fn quotas_of(config: &BrokerConfig, max: usize) -> [Arc<connection_limits::Limits>; 2] {
     let of_controller = match (config.roles.broker, config.roles.controller) {
-        (true, true) => most / 8,
+        (true, true) => max / 8,
         (true, false) => 0,
-        (false, _) => most,
+        (false, _) => max,
     };
     let limits = connection_limits::Limits::of(config).await;
-    [most - of_controller, of_controller].map(|most| Arc::new(limits.clone().within(most)))
+    [max - of_controller, of_controller].map(|max| Arc::new(limits.clone().within(max)))
 }
 
 /// Largest request before authentication, unless `sasl.server.max.receive.size` is set. Kafka's default is half a

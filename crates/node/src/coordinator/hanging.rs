@@ -257,10 +257,10 @@ impl Hanging {
             has_broker_time: has_one_clock && (has_append_time || partition.topic == self.groups.topic()),
             is_first_of_epoch: first.is_some_and(|first| first.base_sequence == 0),
         };
-        let fate = self.transactions.fate(&image, &unended).await;
+        let expected_outcome = self.transactions.expected_outcome(&image, &unended).await;
         let has_lost = |coordinator: &Arc<Partition>| coordinator.log().has_lost_records();
         let can_hang = open.may_lack_marker || self.unreplicated_coordinators().iter().any(has_lost);
-        match fate {
+        match expected_outcome {
             Err(ErrorCode::CoordinatorLoadInProgress) => Look::TooEarly,
             _ if !can_hang => Look::Over,
             Ok(ExpectedOutcome::Ended { commit, epoch }) => self.end(open, commit, epoch),

@@ -80,15 +80,15 @@ impl Markers {
             for (partition, told) in delivery.take_told() {
                 tasks.spawn(this.clone().tell(partition, told.into()));
             }
-            while let Some((broker, parcels)) = delivery.take_next() {
+            while let Some((broker, deliveries)) = delivery.take_next() {
                 let connection = brokers.remove(&broker);
-                tasks.spawn(this.clone().ask(broker, parcels, connection));
+                tasks.spawn(this.clone().ask(broker, deliveries, connection));
             }
             let partitions = messengers.len();
             tokio::select! {
                 Some((source, markers)) = due.recv() => delivery.add(&this.published.newest(), source, markers),
                 Some(done) = tasks.join_next() => match done {
-                    Ok(Done::Asked(broker, parcels, answer, connection)) => {
+                    Ok(Done::Asked(broker, deliveries, answer, connection)) => {
                         // A broker that does not answer is logged once, until it answers again.
                         match &answer {
                             Ok(_) => drop(silent.remove(&broker)),
@@ -97,7 +97,7 @@ impl Markers {
                             }
                             Err(_) => {}
                         }
-                        delivery.answered(broker, parcels, answer.ok());
+                        delivery.answered(broker, deliveries, answer.ok());
                         brokers.extend(connection.map(|connection| (broker, connection)));
                     }
                     Ok(Done::MarkersWritten(partition, told, Err(ErrorCode::CoordinatorNotAvailable))) => {
@@ -184,13 +184,13 @@ impl Markers {
     async fn ask(
         self: Arc<Self>,
         broker: NodeId,
-        parcels: Vec<MarkerDelivery>,
+        deliveries: Vec<MarkerDelivery>,
         connection: Option<RemoteBroker>,
     ) -> Done {
-        let request = delivery::request(&parcels);
+        let request = delivery::request(&deliveries);
         if broker == self.node_id {
             let answer = self.here.write(request, Proof::Missing).await;
-            return Done::Asked(broker, parcels, Ok(answer), None);
+            return Done::Asked(broker, deliveries, Ok(answer), None);
         }
         let client_id = || format!("broker-{}-txn-marker-sender", self.node_id);
         let mut connection = connection.unwrap_or_else(|| RemoteBroker::new(broker, client_id()));
@@ -198,7 +198,7 @@ impl Markers {
         let (image, config) = (self.published.image(), (self.config)());
         let asking = connection.ask(&image, &config, version, &request);
         let answer = self.published.unless_fenced(broker, asking).await;
-        Done::Asked(broker, parcels, answer, Some(connection))
+        Done::Asked(broker, deliveries, answer, Some(connection))
     }
 
     /// Tells a coordinator which of its markers are written.

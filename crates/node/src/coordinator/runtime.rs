@@ -447,14 +447,14 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
             }
         };
         let settings = shard.partition.log().settings();
-        let mut most = settings.batches.max_message_bytes.min(settings.segment_bytes) as usize;
+        let mut max = settings.batches.max_message_bytes.min(settings.segment_bytes) as usize;
         if settings.batches.compression.unwrap_or(self.maker.compression).codec != Codec::None {
-            most = room_before_compression(most);
+            max = room_before_compression(max);
         }
-        if !state.has_room_for(&part, most) && !self.close(shard, state) {
+        if !state.has_room_for(&part, max) && !self.close(shard, state) {
             return None;
         }
-        let is_large = part.size() > most;
+        let is_large = part.size() > max;
         let begins = state.add(part);
         if let Ok(machine) = state.machine() {
             records.iter().for_each(|record| machine.apply(record));

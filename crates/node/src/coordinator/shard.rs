@@ -256,20 +256,20 @@ impl<M: Machine> State<M> {
         self.machine()?;
         // Removes clients that have disconnected.
         if self.last_ticket.is_multiple_of(SWEEP_EVERY) {
-            self.asked.retain(|_, asker| !asker.is_closed());
+            self.asked.retain(|_, requester| !requester.is_closed());
         }
         self.last_ticket += 1;
         let ticket = Ticket(self.last_ticket);
-        let (asker, answer) = oneshot::channel();
-        self.asked.insert(ticket, asker);
+        let (requester, answer) = oneshot::channel();
+        self.asked.insert(ticket, requester);
         Ok((ticket, answer))
     }
 
     /// Whether the records fit into the open batch. If none is open, the answer is yes, because a new one accepts any
     /// size.
-    pub fn has_room_for(&self, part: &Part, most: usize) -> bool {
+    pub fn has_room_for(&self, part: &Part, max: usize) -> bool {
         let open = self.batch.as_ref();
-        open.is_none_or(|batch| batch.builder.size().saturating_add(part.size()) <= most)
+        open.is_none_or(|batch| batch.builder.size().saturating_add(part.size()) <= max)
     }
 
     /// Adds records to the open batch. Returns whether that began a new one.
@@ -343,9 +343,9 @@ impl<M: Machine> State<M> {
 
     /// Sends the reply for a ticket. Only the first reply counts, and a ticket whose client is gone is ignored.
     fn tell(&mut self, ticket: Ticket, answer: Result<M::Reply, ErrorCode>) {
-        if let Some(asker) = self.asked.remove(&ticket) {
+        if let Some(requester) = self.asked.remove(&ticket) {
             // The client may have disconnected.
-            let _ = asker.send(answer);
+            let _ = requester.send(answer);
         }
     }
 

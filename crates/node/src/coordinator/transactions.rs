@@ -34,7 +34,7 @@ pub struct TransactionCoordinators {
     published: Arc<Published>,
     /// While set, requests of producers are refused. See `Hanging::find`.
     holds_back: AtomicBool,
-    /// Whether the check for hanging transactions may still call `fate`.
+    /// Whether the check for hanging transactions may still call `expected_outcome`.
     needs_endings: Arc<AtomicBool>,
 }
 
@@ -69,13 +69,13 @@ impl TransactionCoordinators {
         self.topic.node_id
     }
 
-    /// While this is set, `run` and `ask` fail with COORDINATOR_LOAD_IN_PROGRESS. `fate` still works, because the check
+    /// While this is set, `run` and `ask` fail with COORDINATOR_LOAD_IN_PROGRESS. `expected_outcome` still works, because the check
     /// for hanging transactions needs it.
     pub(super) fn hold_back(&self, holds_back: bool) {
         self.holds_back.store(holds_back, Ordering::Release);
     }
 
-    /// Call this once `fate` is not needed any more. Coordinators that are loaded from now on save the memory for it.
+    /// Call this once `expected_outcome` is not needed any more. Coordinators that are loaded from now on save the memory for it.
     pub(super) fn skip_endings(&self) {
         self.needs_endings.store(false, Ordering::Release);
     }
@@ -188,7 +188,11 @@ impl TransactionCoordinators {
 
     /// How a transaction that is open in a partition will end. Fails if its coordinator may be on another broker or is
     /// still loading.
-    pub async fn fate(&self, image: &Image, unended: &OpenTransaction) -> Result<ExpectedOutcome, ErrorCode> {
+    pub async fn expected_outcome(
+        &self,
+        image: &Image,
+        unended: &OpenTransaction,
+    ) -> Result<ExpectedOutcome, ErrorCode> {
         // A log knows only the producer id, which does not tell the partition of the coordinator. So all coordinators
         // are asked.
         let command = || Command::Fate(unended.clone());
@@ -197,7 +201,7 @@ impl TransactionCoordinators {
         for answer in &answers {
             match answer {
                 Ok(Reply::Fate(ExpectedOutcome::Unknown)) => {}
-                Ok(Reply::Fate(fate)) => return Ok(*fate),
+                Ok(Reply::Fate(expected_outcome)) => return Ok(*expected_outcome),
                 Ok(_) | Err(_) => lacks_answers = true,
             }
         }

@@ -31,7 +31,7 @@ type VerificationResult = Result<AddPartitionsToTxnResult, ErrorCode>;
 /// One transaction to verify, and where to send the result.
 struct Question {
     transaction: AddPartitionsToTxnTransaction,
-    asker: oneshot::Sender<VerificationResult>,
+    requester: oneshot::Sender<VerificationResult>,
 }
 
 /// What the background tasks need to send requests to other brokers.
@@ -83,8 +83,8 @@ impl TxnVerifier {
         if transaction.transactional_id.len() > MAX_STRING_LENGTH {
             return Err(ErrorCode::InvalidProducerIdMapping);
         }
-        let (asker, answer) = oneshot::channel();
-        let question = Question { transaction, asker };
+        let (requester, answer) = oneshot::channel();
+        let question = Question { transaction, requester };
         let sent = self.questions_to(coordinator).send(question).await;
         sent.map_err(|_| ErrorCode::NetworkException)?;
         answer.await.unwrap_or(Err(ErrorCode::NetworkException))
@@ -168,10 +168,10 @@ fn tell(mut asked: HashMap<CompactString, Question>, answer: io::Result<AddParti
     for result in answer.into_iter().flat_map(|answer| answer.results_by_transaction) {
         if let Some(question) = asked.remove(&result.transactional_id) {
             // The client's request may have ended meanwhile.
-            let _ = question.asker.send(Ok(result));
+            let _ = question.requester.send(Ok(result));
         }
     }
     for question in asked.into_values() {
-        let _ = question.asker.send(Err(error));
+        let _ = question.requester.send(Err(error));
     }
 }

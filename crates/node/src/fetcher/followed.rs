@@ -120,8 +120,8 @@ impl One {
 
 /// Pause after a failure. It doubles each time, because most problems disappear quickly when brokers learn of a
 /// metadata change.
-pub fn pause(failures: u32, longest_ms: i64) -> i64 {
-    (FIRST_PAUSE_MS << failures.min(16)).min(longest_ms)
+pub fn pause(failures: u32, max_ms: i64) -> i64 {
+    (FIRST_PAUSE_MS << failures.min(16)).min(max_ms)
 }
 
 /// All partitions of one fetcher.
@@ -305,12 +305,12 @@ impl Followed {
     }
 
     /// Pauses a partition after a failure, without affecting others. Returns the number of failures in a row.
-    pub fn failed(&mut self, key: &Key, leader_epoch: LeaderEpoch, now: Uptime, longest_ms: i64) -> u32 {
+    pub fn failed(&mut self, key: &Key, leader_epoch: LeaderEpoch, now: Uptime, max_ms: i64) -> u32 {
         let Some(one) = self.of(key, leader_epoch) else {
             return 0;
         };
         one.standing = None;
-        one.paused_until = Some(now + pause(one.failures, longest_ms));
+        one.paused_until = Some(now + pause(one.failures, max_ms));
         one.failures = one.failures.saturating_add(1);
         let failures = one.failures;
         self.waiting.insert(*key);

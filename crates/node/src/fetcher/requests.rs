@@ -43,8 +43,8 @@ impl FollowerIdentity {
                 }),
             }
         }
-        let most = config.replica_fetch_wait_max_ms().max(0);
-        let left = until.map(|until| i32::try_from((until - now).max(0)).unwrap_or(most));
+        let max = config.replica_fetch_wait_max_ms().max(0);
+        let left = until.map(|until| i32::try_from((until - now).max(0)).unwrap_or(max));
         FetchRequest {
             // The id is set in both places, because Fetch v15 has moved it into `replica_state`.
             replica_id: self.node_id,
@@ -52,7 +52,7 @@ impl FollowerIdentity {
                 replica_id: self.node_id,
                 replica_epoch: self.broker_epoch,
             },
-            max_wait_ms: left.map_or(most, |left| left.min(most)),
+            max_wait_ms: left.map_or(max, |left| left.min(max)),
             min_bytes: config.replica_fetch_min_bytes(),
             max_bytes: config.replica_fetch_response_max_bytes(),
             session_id: questions.session_id,
@@ -93,7 +93,7 @@ impl FollowerIdentity {
 pub const BEHIND_ALL_LOGS: Offset = Offset::MAX;
 
 /// The entry for one partition. The fetch offset also tells the leader how far this replica has come.
-fn partition(index: PartitionId, asked: RequestedPartition, most_bytes: i32) -> FetchPartition {
+fn partition(index: PartitionId, asked: RequestedPartition, max_bytes: i32) -> FetchPartition {
     let RequestedPartition { leader_epoch, standing } = asked;
     if standing.is_to_be_cut || standing.is_start_unchecked {
         // If it requested the end of its log, this replica could join the ISR, be elected, and then bring back records
@@ -102,7 +102,7 @@ fn partition(index: PartitionId, asked: RequestedPartition, most_bytes: i32) -> 
             partition: index,
             current_leader_epoch: leader_epoch,
             fetch_offset: BEHIND_ALL_LOGS,
-            partition_max_bytes: most_bytes,
+            partition_max_bytes: max_bytes,
             ..FetchPartition::default()
         };
     }
@@ -112,7 +112,7 @@ fn partition(index: PartitionId, asked: RequestedPartition, most_bytes: i32) -> 
         fetch_offset: standing.end,
         last_fetched_epoch: standing.last_epoch,
         log_start_offset: standing.log_start,
-        partition_max_bytes: most_bytes,
+        partition_max_bytes: max_bytes,
         high_watermark: standing.high_watermark,
         ..FetchPartition::default()
     }

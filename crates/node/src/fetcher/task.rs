@@ -158,7 +158,7 @@ impl Fetcher {
     /// Sends one request and processes the response. An error means that the request has failed as a whole.
     async fn fetch(&mut self, questions: FetchContent, now: Uptime, until: Option<Uptime>) -> io::Result<()> {
         let (image, config) = (self.around.image(), (self.around.config)());
-        let request = self.asker().fetch(&config, questions, now, until);
+        let request = self.requester().fetch(&config, questions, now, until);
         let version = MetadataVersion::replica_fetch_version;
         let newcomers = newcomers(&self.post, &self.around.clock, self.session.len());
         let answer: FetchResponse = tokio::select! {
@@ -207,7 +207,7 @@ impl Fetcher {
 
     /// The identity for the next request. The broker epoch is read each time, because it changes if the broker
     /// registers again.
-    fn asker(&self) -> FollowerIdentity {
+    fn requester(&self) -> FollowerIdentity {
         FollowerIdentity {
             node_id: self.around.node_id,
             broker_epoch: self.broker_epoch.load(Ordering::Relaxed),
@@ -429,7 +429,7 @@ impl Fetcher {
         image: &Image,
         config: &BrokerConfig,
     ) -> io::Result<HashMap<(CompactString, i32), Result<Offset, ErrorCode>>> {
-        let request = self.asker().offsets(partitions, at);
+        let request = self.requester().offsets(partitions, at);
         let version = MetadataVersion::replica_list_offsets_version;
         let answer: ListOffsetsResponse = self.leader.ask(image, config, version, &request).await?;
         let mut found = HashMap::new();

@@ -143,9 +143,9 @@ pub struct FeatureOptions {
 }
 
 /// Decides the release and the level of every feature, including `metadata.version` and `kraft.version`.
-pub fn decide(wishes: &FeatureOptions) -> Result<(MetadataVersion, BTreeMap<String, i16>), FormatError> {
-    let release = decide_release(wishes)?;
-    if let Some(name) = wishes
+pub fn decide(feature_options: &FeatureOptions) -> Result<(MetadataVersion, BTreeMap<String, i16>), FormatError> {
+    let release = decide_release(feature_options)?;
+    if let Some(name) = feature_options
         .levels
         .keys()
         .find(|name| *name != feature::METADATA_VERSION && Feature::find(name).is_none())
@@ -159,9 +159,9 @@ pub fn decide(wishes: &FeatureOptions) -> Result<(MetadataVersion, BTreeMap<Stri
     }
     let mut levels = BTreeMap::from([(feature::METADATA_VERSION.to_owned(), release.0)]);
     for known in &FEATURES {
-        let wished = wishes.levels.get(known.name).copied();
+        let wished = feature_options.levels.get(known.name).copied();
         let level = match known.name {
-            feature::KRAFT_VERSION => decide_kraft(wished, wishes.dynamic_quorum)?,
+            feature::KRAFT_VERSION => decide_kraft(wished, feature_options.dynamic_quorum)?,
             _ => wished.unwrap_or_else(|| known.default_level(release)),
         };
         known.check(level, release)?;
@@ -171,8 +171,11 @@ pub fn decide(wishes: &FeatureOptions) -> Result<(MetadataVersion, BTreeMap<Stri
 }
 
 /// The release: from `--release-version`, from a level for `metadata.version`, or else the default one.
-fn decide_release(wishes: &FeatureOptions) -> Result<MetadataVersion, FormatError> {
-    let release = match (wishes.levels.get(feature::METADATA_VERSION), wishes.release) {
+fn decide_release(feature_options: &FeatureOptions) -> Result<MetadataVersion, FormatError> {
+    let release = match (
+        feature_options.levels.get(feature::METADATA_VERSION),
+        feature_options.release,
+    ) {
         (Some(_), Some(_)) => {
             return Err(FormatError::new(
                 "Use --release-version instead of --feature metadata.version=X to avoid ambiguity.",
@@ -180,10 +183,10 @@ fn decide_release(wishes: &FeatureOptions) -> Result<MetadataVersion, FormatErro
         }
         (Some(level), None) => release_of_level(*level)?,
         (None, Some(release)) => release,
-        (None, None) if wishes.unstable => MetadataVersion::LATEST_UNSTABLE,
+        (None, None) if feature_options.unstable => MetadataVersion::LATEST_UNSTABLE,
         (None, None) => MetadataVersion::DEFAULT,
     };
-    if is_stable(release) || wishes.unstable {
+    if is_stable(release) || feature_options.unstable {
         Ok(release)
     } else {
         Err(FormatError(format!(
@@ -217,7 +220,7 @@ fn decide_kraft(wished: Option<i16>, dynamic: bool) -> Result<i16, FormatError> 
 mod tests {
     use super::*;
 
-    fn wishes(levels: &[(&str, i16)]) -> FeatureOptions {
+    fn feature_options(levels: &[(&str, i16)]) -> FeatureOptions {
         let levels = levels
             .iter()
             .map(|(name, level)| ((*name).to_owned(), *level))
@@ -229,8 +232,8 @@ mod tests {
         }
     }
 
-    fn shown(wishes: &FeatureOptions) -> Result<String, String> {
-        let (_, levels) = decide(wishes).map_err(|error| error.0)?;
+    fn shown(feature_options: &FeatureOptions) -> Result<String, String> {
+        let (_, levels) = decide(feature_options).map_err(|error| error.0)?;
         Ok(levels.values().map(i16::to_string).collect::<Vec<_>>().join(" "))
     }
 
@@ -245,7 +248,10 @@ mod tests {
         ] {
             let release = Some(release_of_name(name, false).expect(name));
             assert_eq!(
-                shown(&FeatureOptions { release, ..wishes(&[]) }),
+                shown(&FeatureOptions {
+                    release,
+                    ..feature_options(&[])
+                }),
                 Ok(levels.to_owned()),
                 "{name}"
             );
@@ -253,14 +259,14 @@ mod tests {
         assert_eq!(
             shown(&FeatureOptions {
                 dynamic_quorum: false,
-                ..wishes(&[])
+                ..feature_options(&[])
             }),
             Ok("1 1 0 30 1 1 2".to_owned())
         );
         assert_eq!(
             shown(&FeatureOptions {
                 unstable: true,
-                ..wishes(&[])
+                ..feature_options(&[])
             }),
             Ok("1 1 1 34 2 1 2".to_owned())
         );
@@ -290,20 +296,20 @@ mod tests {
                 "eligible.leader.replicas.version could not be set to 1 because it depends on metadata.version level 23",
             ),
         ] {
-            assert_eq!(shown(&wishes(&levels)), Err(said.to_owned()));
+            assert_eq!(shown(&feature_options(&levels)), Err(said.to_owned()));
         }
         assert!(
-            shown(&wishes(&[("kraft.version", 0)]))
+            shown(&feature_options(&[("kraft.version", 0)]))
                 .is_err_and(|said| said.starts_with("Cannot set kraft.version to 0 if"))
         );
         let fixed = FeatureOptions {
             dynamic_quorum: false,
-            ..wishes(&[("kraft.version", 1)])
+            ..feature_options(&[("kraft.version", 1)])
         };
         assert!(shown(&fixed).is_err_and(|said| said.starts_with("Cannot set kraft.version to 1 unless")));
         let both = FeatureOptions {
             release: Some(MetadataVersion::LATEST),
-            ..wishes(&[("metadata.version", 30)])
+            ..feature_options(&[("metadata.version", 30)])
         };
         assert!(shown(&both).is_err_and(|said| said.starts_with("Use --release-version instead of")));
     }

@@ -34,10 +34,14 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// A plan for the log dirs in the configuration, with the feature levels that follow from `wishes`. It has no
+    /// A plan for the log dirs in the configuration, with the feature levels that follow from `feature_options`. It has no
     /// voters and no credentials yet.
-    pub fn new(config: &BrokerConfig, cluster_id: String, wishes: &FeatureOptions) -> Result<Plan, FormatError> {
-        let (release, levels) = features::decide(wishes)?;
+    pub fn new(
+        config: &BrokerConfig,
+        cluster_id: String,
+        feature_options: &FeatureOptions,
+    ) -> Result<Plan, FormatError> {
+        let (release, levels) = features::decide(feature_options)?;
         let level = |name: &str| levels.get(name).copied().unwrap_or(0);
         let level_record = |name: &str| {
             let record = FeatureLevelRecord {
@@ -71,12 +75,12 @@ impl Plan {
 
     /// The plan for a node whose log dirs are empty when it starts. A controller becomes the only voter.
     pub fn of_its_own(config: &BrokerConfig, world: &mut World<'_>) -> Result<Plan, FormatError> {
-        let wishes = FeatureOptions {
+        let feature_options = FeatureOptions {
             unstable: config.unstable_feature_versions(),
             dynamic_quorum: config.voters.is_empty(),
             ..FeatureOptions::default()
         };
-        let mut plan = Plan::new(config, world.fresh_id().to_string(), &wishes)?;
+        let mut plan = Plan::new(config, world.fresh_id().to_string(), &feature_options)?;
         if config.roles.controller && config.voters.is_empty() {
             plan.voters = Some(vec![standalone_voter(config, world)?]);
         }

@@ -44,13 +44,13 @@ impl Buffers {
         if !buffer.try_reclaim(SMALL) {
             return;
         }
-        let (kept, most) = match buffer.capacity() {
+        let (kept, max) = match buffer.capacity() {
             0..=SMALL => (&self.small, SMALL_KEPT),
             capacity if capacity <= MAX_KEPT_BYTES => (&self.large, LARGE_KEPT),
             _ => return,
         };
         let mut kept = kept.lock();
-        if kept.len() < most {
+        if kept.len() < max {
             kept.push(buffer);
         }
     }

@@ -163,14 +163,14 @@ impl Connection {
             Ok(()) => {}
             // Clients may disconnect at any time, so this is not worth a warning.
             Err(Failure::Io(error)) => debug!(peer = %self.peer.address, "the connection ended: {error}"),
-            Err(Failure::BadSize(size, most)) => {
+            Err(Failure::BadSize(size, max)) => {
                 let guess = if is_tls(size) {
                     "; the client speaks TLS, this listener does not"
                 } else {
                     ""
                 };
                 caused_by(self.peer.address.ip(), || {
-                    warn!(peer = %self.peer.address, "closing: a request of {size} bytes; allowed are 0 to {most}{guess}");
+                    warn!(peer = %self.peer.address, "closing: a request of {size} bytes; allowed are 0 to {max}{guess}");
                 });
             }
             Err(Failure::Idle) => info!(peer = %self.peer.address, "closing: idle for too long"),

@@ -60,7 +60,7 @@ pub struct Limits {
     /// Maximum number of connections, except that the listener between brokers may exceed it.
     all: usize,
     /// Maximum number of connections including those of the listener between brokers.
-    most: usize,
+    max: usize,
     by_listener: HashMap<Arc<str>, usize>,
     /// New connections per second.
     rate: usize,
@@ -79,7 +79,7 @@ impl Default for Limits {
     fn default() -> Limits {
         Limits {
             all: usize::MAX,
-            most: usize::MAX,
+            max: usize::MAX,
             by_listener: HashMap::new(),
             rate: usize::MAX,
             rate_by_listener: HashMap::new(),
@@ -106,13 +106,13 @@ impl Limits {
     pub async fn of(config: &BrokerConfig) -> Limits {
         let count = |limit: i32| usize::try_from(limit).unwrap_or(0);
         let mut by_address = HashMap::new();
-        for (host, most) in config.max_connections_per_ip_overrides() {
+        for (host, max) in config.max_connections_per_ip_overrides() {
             // A host name that cannot be resolved now has no override.
             let addresses = lookup_host((host.as_str(), 0)).await.into_iter().flatten();
-            by_address.extend(addresses.map(|address| (address.ip(), count(most))));
+            by_address.extend(addresses.map(|address| (address.ip(), count(max))));
         }
         let of_listener = |name: &str, key: &str| match config.listener_value(name, key) {
-            Ok(Value::Int(most)) => count(most),
+            Ok(Value::Int(max)) => count(max),
             _ => usize::MAX,
         };
         let names = || {
@@ -129,7 +129,7 @@ impl Limits {
         let step = Duration::from_secs(u64::try_from(config.quota_window_size_seconds()).unwrap_or(0));
         Limits {
             all: count(config.max_connections()),
-            most: usize::MAX,
+            max: usize::MAX,
             by_listener: by_listener("max.connections"),
             rate: count(config.max_connection_creation_rate()),
             rate_by_listener: by_listener("max.connection.creation.rate"),
@@ -143,13 +143,13 @@ impl Limits {
         }
     }
 
-    /// Applies the system's limit of `most` connections in total. With more, there would be no file descriptors left
+    /// Applies the system's limit of `max` connections in total. With more, there would be no file descriptors left
     /// for logs.
-    pub fn within(self, most: usize) -> Limits {
+    pub fn within(self, max: usize) -> Limits {
         // Reserve some connections for other brokers, so that they need not wait until a client's connection is closed.
-        let kept = self.protected.as_ref().map_or(0, |_| most / 8);
-        let all = self.all.min(most - kept);
-        Limits { all, most, ..self }
+        let kept = self.protected.as_ref().map_or(0, |_| max / 8);
+        let all = self.all.min(max - kept);
+        Limits { all, max, ..self }
     }
 }
 
@@ -163,26 +163,26 @@ impl State {
     /// Number of connections of a listener, and its maximum.
     fn of_listener(&self, listener: &Arc<str>) -> (usize, usize) {
         let held = self.by_listener.get(listener).copied().unwrap_or(0);
-        let most = self.limits.by_listener.get(listener).copied().unwrap_or(usize::MAX);
-        (held, most)
+        let max = self.limits.by_listener.get(listener).copied().unwrap_or(usize::MAX);
+        (held, max)
     }
 
     /// Whether one more connection fits within the limits of its listener and of the node. The limit for its address is
     /// checked separately.
     fn has_room(&self, listener: &Arc<str>) -> bool {
-        let (held, most) = self.of_listener(listener);
+        let (held, max) = self.of_listener(listener);
         let all = if self.protects(listener) {
-            self.limits.most
+            self.limits.max
         } else {
             self.limits.all
         };
-        held < most && self.total < all
+        held < max && self.total < all
     }
 
     /// Whether more than half of the connections that this listener may have are in use.
     fn fills(&self, listener: &Arc<str>) -> bool {
-        let (held, most) = self.of_listener(listener);
-        held > most / 2 || self.total > self.limits.all / 2
+        let (held, max) = self.of_listener(listener);
+        held > max / 2 || self.total > self.limits.all / 2
     }
 
     /// How long a connection that arrives `now` has to wait because of the limits on new connections per second.
@@ -233,7 +233,7 @@ impl Quotas {
     /// Maximum number of connections at which a listener still holds a refused one open for a while. It is a sixteenth
     /// of the system's limit, so that refused connections cannot use up the file descriptors.
     pub fn beside(&self) -> usize {
-        self.lock().limits.most / 16
+        self.lock().limits.max / 16
     }
 
     /// Waits until there is room for another connection. Returns `None` if this address has too many.

@@ -21,7 +21,7 @@ const LARGE: usize = 1 << 20;
 /// One kind of memory: how much of it is used by unread responses, and its limit.
 pub struct Account {
     held: AtomicUsize,
-    most: LazyLock<usize>,
+    max: LazyLock<usize>,
 }
 
 /// Memory of this process for responses that clients have not read.
@@ -34,10 +34,10 @@ pub static READ_SLOWLY: Account = Account::new(|| 256 << 20);
 pub static SOCKETS: Account = Account::new(|| (system::memory_of_all_sockets() / 2).min(512 << 20));
 
 impl Account {
-    const fn new(most: fn() -> usize) -> Account {
+    const fn new(max: fn() -> usize) -> Account {
         Account {
             held: AtomicUsize::new(0),
-            most: LazyLock::new(most),
+            max: LazyLock::new(max),
         }
     }
 
@@ -60,7 +60,7 @@ impl Account {
 
     /// Whether more is counted than the limit allows. `hold` never refuses, so the callers have to check this.
     pub fn is_overdrawn(&self) -> bool {
-        self.held.load(Ordering::Relaxed) > *self.most
+        self.held.load(Ordering::Relaxed) > *self.max
     }
 }
 
@@ -74,7 +74,7 @@ impl UnreadBytes {
     /// Whether these bytes must be given up at once, because they are many and the others are already far over the limit.
     pub fn is_unaffordable(&self) -> bool {
         let others = self.account.held.load(Ordering::Relaxed).saturating_sub(self.bytes);
-        self.bytes > LARGE && others > FAR_OVER * *self.account.most
+        self.bytes > LARGE && others > FAR_OVER * *self.account.max
     }
 }
 

@@ -85,17 +85,17 @@ impl ControllerSlot {
         }
     }
 
-    pub async fn turn(&self) -> DecisionPermit {
+    pub async fn permit(&self) -> DecisionPermit {
         self.active.clone().lock_owned().await
     }
 
-    /// Like `turn`, but `None` if a decision is running.
-    pub fn free_turn(&self) -> Option<DecisionPermit> {
+    /// Like `permit`, but `None` if a decision is running.
+    pub fn try_permit(&self) -> Option<DecisionPermit> {
         self.active.clone().try_lock_owned().ok()
     }
 
     pub async fn vacate(&self) {
-        *self.turn().await = None;
+        *self.permit().await = None;
     }
 }
 
@@ -110,7 +110,7 @@ impl Term {
     /// must be applied to the store.
     pub async fn begin(shared: &Arc<Shared>, epoch: LeaderEpoch) -> Result<Term, StoreError> {
         let (committed, watching) = watch::channel(*shared.committed.borrow());
-        let (mut turn, own) = (shared.seat.turn().await, shared.clone());
+        let (mut permit, own) = (shared.controller_slot.permit().await, shared.clone());
         let activate = move || -> Result<(), StoreError> {
             let replay = own.store.committed();
             // A new cluster gets its bootstrap records here.
@@ -126,9 +126,9 @@ impl Term {
                 quorum: Default::default(),
             };
             let position = (replay.image().offset + 1, own.clock.uptime());
-            *turn = Some(Active {
+            *permit = Some(Active {
                 controller: Controller::new(settings, own.config.clone(), replay, position),
-                random: own.seat.seeds.lock().fork(),
+                random: own.controller_slot.seeds.lock().fork(),
                 epoch,
                 committed: watching,
                 suspended_ms: own.clock.suspended_ms(),
@@ -136,7 +136,7 @@ impl Term {
             let first = |controller: &Controller, _: &mut Moment<'_>| {
                 Outcome::of(controller.activation_records(&bootstrap), ())
             };
-            match own.decide(turn, first) {
+            match own.decide(permit, first) {
                 Err(Undecided::Refused) => Err(StoreError::of("the first records cannot be written".into())),
                 // The next actions of the state machine end this term.
                 Ok(_) | Err(Undecided::Stopped | Undecided::NotController) => Ok(()),
@@ -166,9 +166,9 @@ impl QuorumHandle {
         &self,
         decide: impl FnOnce(&Controller, &mut Moment<'_>) -> Outcome<R> + Send + 'static,
     ) -> Result<Done<R>, Undecided> {
-        let turn = self.0.seat.commands.lock().await;
+        let permit = self.0.controller_slot.commands.lock().await;
         let decided = self.decide(decide).await;
-        drop(turn);
+        drop(permit);
         self.done(decided).await
     }
 

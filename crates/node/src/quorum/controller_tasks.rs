@@ -50,11 +50,11 @@ async fn show_life(handle: QuorumHandle, interval: Duration) {
     loop {
         tokio::time::sleep(interval).await;
         // If another decision is running, it writes records anyway.
-        if let Some(turn) = handle.0.seat.free_turn() {
+        if let Some(permit) = handle.0.controller_slot.try_permit() {
             // If the term is over, this task is about to be aborted.
             let _ = handle
                 .0
-                .decide(turn, |_, _| Outcome::of(vec![NoOpRecord::default().into()], ()));
+                .decide(permit, |_, _| Outcome::of(vec![NoOpRecord::default().into()], ()));
         }
     }
 }
@@ -64,8 +64,8 @@ async fn fence_silent(handle: QuorumHandle) {
     loop {
         let next = handle
             .0
-            .seat
-            .turn()
+            .controller_slot
+            .permit()
             .await
             .as_ref()
             .and_then(|active| active.controller.next_session_end());
@@ -73,7 +73,7 @@ async fn fence_silent(handle: QuorumHandle) {
         tokio::select! {
             () = tokio::time::sleep(wait) => {}
             // Without any session, waits for the next decision, which may be a new registration.
-            () = handle.0.seat.decided.notified(), if next.is_none() => continue,
+            () = handle.0.controller_slot.decided.notified(), if next.is_none() => continue,
         }
         let fenced = handle.decide(|controller, moment| controller.fence_one_silent(moment.now));
         match fenced.await {

@@ -52,7 +52,7 @@ impl QuorumHandle {
         &self,
         decide: impl FnOnce(&Controller, &mut Moment<'_>) -> Outcome<R> + Send + 'static,
     ) -> Result<Decided<R>, Undecided> {
-        let (permit, shared) = (self.0.seat.turn().await, self.0.clone());
+        let (permit, shared) = (self.0.controller_slot.permit().await, self.0.clone());
         if permit.is_none() {
             return Err(shared.why_not_active());
         }
@@ -69,7 +69,7 @@ impl QuorumHandle {
         request: BrokerHeartbeatRequest,
     ) -> Result<Result<BrokerHeartbeatResponse, Refusal>, Stopped> {
         let changes_nothing = |active: &Active| active.controller.is_mere_heartbeat(&request);
-        let free = self.0.seat.free_turn();
+        let free = self.0.controller_slot.try_permit();
         let Some(permit) = free.filter(|permit| permit.as_ref().is_some_and(changes_nothing)) else {
             return self
                 .judge(move |controller, moment| controller.heartbeat(moment, &request))
@@ -103,7 +103,7 @@ impl Shared {
             return Err(self.why_not_active());
         };
         let decided = self.carry_out(active, decide);
-        self.seat.decided.notify_one();
+        self.controller_slot.decided.notify_one();
         match decided {
             Ok(reply) => Ok(Decided {
                 reply,
@@ -147,8 +147,8 @@ impl Shared {
             outcome.records.push(NoOpRecord::default().into());
         }
         let level = level(&active.controller, &outcome.records);
-        let most_bytes = self.store.settings().batch_bytes as usize;
-        let drafts = draft(outcome.records, level, outcome.atomic, most_bytes).map_err(Failure::Unwritable)?;
+        let max_bytes = self.store.settings().batch_bytes as usize;
+        let drafts = draft(outcome.records, level, outcome.atomic, max_bytes).map_err(Failure::Unwritable)?;
         if outcome.upgrades_quorum {
             self.upgrade_quorum(active)?;
         }

@@ -16,8 +16,8 @@ pub enum Unwritable {
     #[error(transparent)]
     Text(#[from] TooLong),
     /// Records that must take effect together do not fit into one batch.
-    #[error("it takes more than a batch of {MAX_RECORDS_PER_COMMAND} records or {most_bytes} bytes")]
-    Large { most_bytes: usize },
+    #[error("it takes more than a batch of {MAX_RECORDS_PER_COMMAND} records or {max_bytes} bytes")]
+    Large { max_bytes: usize },
 }
 
 /// One encoded batch that is not written yet.
@@ -28,22 +28,22 @@ pub struct Draft {
     pub values: Vec<Bytes>,
 }
 
-/// Distributes records over as few batches as possible, of at most `most_bytes` each. If `atomic` records do not fit
+/// Distributes records over as few batches as possible, of at most `max_bytes` each. If `atomic` records do not fit
 /// into one batch, this fails.
 pub fn draft(
     records: Vec<MetadataRecord>,
     level: MetadataVersion,
     atomic: bool,
-    most_bytes: usize,
+    max_bytes: usize,
 ) -> Result<Vec<Draft>, Unwritable> {
     let mut drafts = Vec::new();
     let (mut open, mut size) = (Draft::default(), HEADER_SIZE);
     for record in records {
         let value = record.encode(level)?;
         let more = value.len() + FRAME;
-        let is_full = size + more > most_bytes || open.records.len() == MAX_RECORDS_PER_COMMAND;
-        if HEADER_SIZE + more > most_bytes || (is_full && atomic) {
-            return Err(Unwritable::Large { most_bytes });
+        let is_full = size + more > max_bytes || open.records.len() == MAX_RECORDS_PER_COMMAND;
+        if HEADER_SIZE + more > max_bytes || (is_full && atomic) {
+            return Err(Unwritable::Large { max_bytes });
         }
         if is_full {
             drafts.push(std::mem::take(&mut open));
@@ -73,7 +73,7 @@ mod tests {
 
     #[test]
     fn atomic_metadata_records_are_written_in_one_batch_or_not_at_all() {
-        let large = Err(Unwritable::Large { most_bytes: 1_000 });
+        let large = Err(Unwritable::Large { max_bytes: 1_000 });
         for (case, sizes, atomic, expected) in [
             ("all fit", &[100, 100, 100][..], true, Ok(vec![3])),
             ("too many bytes", &[400, 400, 400], true, large.clone()),

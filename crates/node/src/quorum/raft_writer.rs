@@ -93,12 +93,12 @@ impl RaftWriter {
         match ordered {
             OrderedAction::Write(write) => self.write(write).await?,
             OrderedAction::Flush => self.flush(),
-            OrderedAction::Fill(unfilled, asker) => {
+            OrderedAction::Fill(unfilled, requester) => {
                 let (source, (first, size)) = (unfilled.source, self.last_append);
                 let is_small = matches!(source, Source::Log { from, .. } if from >= first && size <= SMALL);
                 match self.access(!is_small, move |store, _| store.bytes(source)).await {
                     // The connection may be closed by now.
-                    Ok(bytes) => drop(asker.send(unfilled.fill(bytes))),
+                    Ok(bytes) => drop(requester.send(unfilled.fill(bytes))),
                     // The follower's connection is closed, and it asks again.
                     Err(error) => tracing::error!("A follower cannot be served: {error}"),
                 }
@@ -165,7 +165,7 @@ impl RaftWriter {
         let shared = self.shared.clone();
         if self.term.take().is_some() {
             shared.leader.send_replace(None);
-            shared.seat.vacate().await;
+            shared.controller_slot.vacate().await;
         }
         let leader = match leadership {
             Leadership::Unknown(_) => None,

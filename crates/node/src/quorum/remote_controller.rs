@@ -137,24 +137,24 @@ impl RemoteController {
     pub async fn forward<A: Message>(
         &self,
         request: &dyn AnyRequest,
-        asker: &Requester<'_>,
+        requester: &Requester<'_>,
     ) -> Result<A, NotForwarded> {
-        self.carry(request, asker).await?.read().map_err(unreadable)
+        self.carry(request, requester).await?.read().map_err(unreadable)
     }
 
     /// Wraps the request in an Envelope, and sends it until a controller accepts it. Returns the inner response
     /// undecoded.
-    async fn carry(&self, request: &dyn AnyRequest, asker: &Requester<'_>) -> Result<AnyAnswer, NotForwarded> {
+    async fn carry(&self, request: &dyn AnyRequest, requester: &Requester<'_>) -> Result<AnyAnswer, NotForwarded> {
         let prefix = Prefix {
             key: request.key(),
-            version: asker.version,
-            correlation_id: asker.correlation_id,
+            version: requester.version,
+            correlation_id: requester.correlation_id,
         };
         let unwritable = |_| NotForwarded::Error(ErrorCode::UnknownServerError);
         let envelope = EnvelopeRequest {
-            request_data: header::request(prefix, asker.client_id, request).map_err(unwritable)?,
-            request_principal: Some(asker.principal.encode().map_err(unwritable)?),
-            client_host_address: match asker.address {
+            request_data: header::request(prefix, requester.client_id, request).map_err(unwritable)?,
+            request_principal: Some(requester.principal.encode().map_err(unwritable)?),
+            client_host_address: match requester.address {
                 IpAddr::V4(address) => Bytes::copy_from_slice(&address.octets()),
                 IpAddr::V6(address) => Bytes::copy_from_slice(&address.octets()),
             },

@@ -75,7 +75,7 @@ pub(super) struct Shared {
     /// The state machine limits how many actions can wait in these two queues.
     ordered_actions: mpsc::UnboundedSender<OrderedAction>,
     outgoing: mpsc::UnboundedSender<Outgoing>,
-    pub seat: ControllerSlot,
+    pub controller_slot: ControllerSlot,
     /// The end of the records that are committed and applied to the store; -1 until a leader has reported it.
     pub committed: watch::Sender<Offset>,
     /// The first high watermark that a leader has reported.
@@ -114,7 +114,7 @@ fn settings(config: &BrokerConfig, identity: &Identity) -> Settings {
     });
     let listener = config.controller_listener_names().first();
     Settings {
-        asker: Requester {
+        requester: Requester {
             node_id: config.node_id,
             cluster_id: identity.cluster_id.clone(),
             directory: identity.directory,
@@ -162,7 +162,7 @@ impl Quorum {
             store: opened.store,
             clock,
             config: config.clone(),
-            seat: ControllerSlot::new(identity.seed),
+            controller_slot: ControllerSlot::new(identity.seed),
             identity,
             core: Mutex::new(core),
             ordered_actions,
@@ -258,7 +258,7 @@ impl Shared {
     /// on the offsets of its records.
     pub async fn step_in_turn(&self, event: Event) {
         let _turn = if event.may_change_voters() {
-            Some(self.seat.turn().await)
+            Some(self.controller_slot.permit().await)
         } else {
             None
         };
@@ -280,13 +280,13 @@ impl Shared {
                     ordered(OrderedAction::Announce(leadership));
                 }
                 Action::ReplyWithBytes(ticket, unfilled) => {
-                    if let Some(asker) = core.waiting.remove(&ticket) {
-                        ordered(OrderedAction::Fill(Box::new(unfilled), asker));
+                    if let Some(requester) = core.waiting.remove(&ticket) {
+                        ordered(OrderedAction::Fill(Box::new(unfilled), requester));
                     }
                 }
                 Action::Reply(ticket, response) => {
                     // The connection may be closed by now.
-                    drop(core.waiting.remove(&ticket).map(|asker| asker.send(response)));
+                    drop(core.waiting.remove(&ticket).map(|requester| requester.send(response)));
                 }
                 Action::Send { call, to, request } => {
                     drop(self.outgoing.send(Outgoing::Call(call, to, Box::new(request))));
@@ -331,10 +331,10 @@ impl Shared {
 impl QuorumHandle {
     /// Lets the state machine answer a request that has arrived on this listener. The client must be authorized.
     pub async fn ask<Q: Into<Request>, A: TryFrom<Response>>(&self, listener: &str, request: Q) -> Result<A, Stopped> {
-        let (asker, answer) = oneshot::channel();
+        let (requester, answer) = oneshot::channel();
         let request = request.into();
-        let turn = if request.may_change_voters() {
-            Some(self.0.seat.turn().await)
+        let permit = if request.may_change_voters() {
+            Some(self.0.controller_slot.permit().await)
         } else {
             None
         };
@@ -345,7 +345,7 @@ impl QuorumHandle {
             }
             core.last_ticket += 1;
             let ticket = Ticket(core.last_ticket);
-            core.waiting.insert(ticket, asker);
+            core.waiting.insert(ticket, requester);
             ticket
         };
         self.0.step(Event::Request {
@@ -353,7 +353,7 @@ impl QuorumHandle {
             listener: listener.into(),
             request,
         });
-        drop(turn);
+        drop(permit);
         let response = answer.await.map_err(|_| Stopped)?;
         A::try_from(response).map_err(|_| Stopped)
     }

@@ -27,7 +27,7 @@ pub struct Brokers {
     registered: Mutex<BTreeMap<NodeId, i64>>,
     /// `replica.lag.time.max.ms`. Until the first metadata is applied it is `i64::MAX`, so no follower counts as
     /// lagging.
-    longest_lag_ms: AtomicI64,
+    max_lag_ms: AtomicI64,
     can_report_log_dirs: AtomicBool,
     elr_enabled: AtomicBool,
     /// Partitions that this broker leads and whose ISR it wants to change.
@@ -55,7 +55,7 @@ impl Brokers {
             clock,
             active: RwLock::default(),
             registered: Mutex::default(),
-            longest_lag_ms: AtomicI64::new(i64::MAX),
+            max_lag_ms: AtomicI64::new(i64::MAX),
             can_report_log_dirs: AtomicBool::new(true),
             elr_enabled: AtomicBool::new(true),
             to_alter: Mutex::default(),
@@ -80,12 +80,12 @@ impl Brokers {
     }
 
     /// The value of `replica.lag.time.max.ms`.
-    pub(crate) fn longest_lag_ms(&self) -> i64 {
-        self.longest_lag_ms.load(Ordering::Relaxed)
+    pub(crate) fn max_lag_ms(&self) -> i64 {
+        self.max_lag_ms.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn set_longest_lag(&self, milliseconds: i64) {
-        self.longest_lag_ms.store(milliseconds, Ordering::Relaxed);
+    pub(crate) fn set_max_lag(&self, milliseconds: i64) {
+        self.max_lag_ms.store(milliseconds, Ordering::Relaxed);
     }
 
     /// Whether the metadata version knows the log dirs of replicas (KIP-858). Without that a leader cannot step aside, because

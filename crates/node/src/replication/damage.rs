@@ -108,7 +108,7 @@ impl Partition {
 
     /// Followers need some time to look into their spares, but less than a coordinator waits for them.
     fn are_followers_stuck_by(&self, offset: Offset) -> bool {
-        let (held, for_ms) = (self.held(), self.brokers.longest_lag_ms() / 2);
+        let (held, for_ms) = (self.held(), self.brokers.max_lag_ms() / 2);
         let leader = held.leader.as_ref();
         leader.is_some_and(|leader| leader.lock().are_all_stuck_by(offset, for_ms))
     }
@@ -188,7 +188,7 @@ impl Partition {
             .as_ref()
             .filter(|_| waits && holds(Rule::AwaitMissing))?
             .lock();
-        let mut late = leader.late_followers(self.brokers.longest_lag_ms());
+        let mut late = leader.late_followers(self.brokers.max_lag_ms());
         late.find(|id| self.brokers.is_registered(*id))
     }
 
@@ -238,7 +238,7 @@ impl Held {
 
     fn expects_followers(&self, brokers: &Brokers) -> bool {
         let Some(leader) = &self.leader else { return false };
-        leader.lock().expects_followers(brokers.longest_lag_ms(), brokers.now())
+        leader.lock().expects_followers(brokers.max_lag_ms(), brokers.now())
     }
 }
 

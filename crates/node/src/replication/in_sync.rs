@@ -39,7 +39,7 @@ impl Partition {
     /// The current limits for the ISR. They are looked up for each use, so that changed configs take effect at once.
     fn terms(&self, settings: &LogSettings) -> IsrSettings {
         IsrSettings {
-            longest_lag_ms: self.brokers.longest_lag_ms(),
+            max_lag_ms: self.brokers.max_lag_ms(),
             min_isr: settings.min_insync_replicas,
             elr_enabled: self.brokers.elr_enabled(),
         }

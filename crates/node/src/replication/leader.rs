@@ -157,7 +157,7 @@ pub struct IsrProposal {
 /// `replica.lag.time.max.ms`, `min.insync.replicas`, and whether the cluster uses eligible leader replicas.
 #[derive(Clone, Copy, Debug)]
 pub struct IsrSettings {
-    pub longest_lag_ms: i64,
+    pub max_lag_ms: i64,
     pub min_isr: usize,
     pub elr_enabled: bool,
 }
@@ -251,20 +251,17 @@ impl Leader {
         self.floors.take_if(|floors| floors.current.hole_end <= offset);
     }
 
-    /// Goes on to the next floor if no follower has made progress above this one for `longest_lag_ms`, and none is awaited that
+    /// Goes on to the next floor if no follower has made progress above this one for `max_lag_ms`, and none is awaited that
     /// `may_return`. The first time that it stays only for such a follower, that one is returned.
     pub(crate) fn lower_floor(
         &mut self,
-        longest_lag_ms: i64,
+        max_lag_ms: i64,
         now: Uptime,
         may_return: impl Fn(NodeId) -> bool,
     ) -> Option<NodeId> {
-        let floors = self
-            .floors
-            .as_ref()
-            .filter(|floors| now - floors.heard > longest_lag_ms)?;
+        let floors = self.floors.as_ref().filter(|floors| now - floors.heard > max_lag_ms)?;
         let is_awaited = |id: &NodeId| floors.current.awaited.contains(id) && may_return(*id);
-        let awaited = self.late_followers(longest_lag_ms).find(is_awaited);
+        let awaited = self.late_followers(max_lag_ms).find(is_awaited);
         if awaited.is_none() {
             let lower = self.floors.take()?.lower;
             self.refuse_below(lower, now);
@@ -331,17 +328,17 @@ impl Leader {
 
     /// Whether complete replicas may still join the ISR: this broker has led only for a short time, or a follower is catching
     /// up from beyond a hole.
-    pub(crate) fn expects_followers(&self, longest_lag_ms: i64, now: Uptime) -> bool {
+    pub(crate) fn expects_followers(&self, max_lag_ms: i64, now: Uptime) -> bool {
         let since = self
             .floors
             .as_ref()
             .map_or(self.elected_at, |floor| floor.furthest_since);
-        now - since < longest_lag_ms
+        now - since < max_lag_ms
     }
 
     /// The followers that may still join the ISR, because they have not fetched in vain for this long.
-    pub(crate) fn late_followers(&self, longest_lag_ms: i64) -> impl Iterator<Item = NodeId> {
-        let is_late = move |follower: &&Follower| follower.progress.is_none_or(|known| known.stuck_ms < longest_lag_ms);
+    pub(crate) fn late_followers(&self, max_lag_ms: i64) -> impl Iterator<Item = NodeId> {
+        let is_late = move |follower: &&Follower| follower.progress.is_none_or(|known| known.stuck_ms < max_lag_ms);
         self.followers.iter().filter(is_late).map(|follower| follower.id)
     }
 
@@ -709,7 +706,7 @@ impl Follower {
 
     /// Whether the follower has all records now, or had them within `replica.lag.time.max.ms`.
     fn is_caught_up(&self, leader_end: Offset, terms: IsrSettings, now: Uptime) -> bool {
-        self.end() == Some(leader_end) || self.caught_up.is_some_and(|at| now.0 - at.0 <= terms.longest_lag_ms)
+        self.end() == Some(leader_end) || self.caught_up.is_some_and(|at| now.0 - at.0 <= terms.max_lag_ms)
     }
 
     /// Whether the follower's broker still has the epoch of its last fetch, and may be in sync.

@@ -197,17 +197,17 @@ impl Comparison {
         &self,
         followers: usize,
         now: Uptime,
-        longest_ms: i64,
+        max_ms: i64,
         may_join: impl Fn(&FollowerFetch) -> bool,
     ) -> Verdict {
         let (reports, waited) = (|| self.followers.values(), now - self.began);
-        if reports().filter(|report| report.is_complete()).count() < followers && waited < longest_ms {
+        if reports().filter(|report| report.is_complete()).count() < followers && waited < max_ms {
             return Verdict::Wait;
         }
         let is_there =
             |report: &Report| now - report.heard < SILENCE_MS && report.better.as_ref().is_some_and(&may_join);
         // A follower that is known to have more gets twice the time.
-        let is_awaited = |report: &Report| waited / 2 < longest_ms || is_there(report);
+        let is_awaited = |report: &Report| waited / 2 < max_ms || is_there(report);
         let better = reports().filter(|report| report.better.is_some() && is_awaited(report));
         match better.max_by_key(|report| report.end) {
             // An earlier fetch proves nothing, because the follower's disk may have failed since.
@@ -510,11 +510,11 @@ impl Partition {
         if !leader.is_alone() {
             return Verdict::Wait;
         }
-        let (now, longest_ms, active) = (self.brokers.now(), self.brokers.longest_lag_ms(), self.brokers.active());
+        let (now, max_ms, active) = (self.brokers.now(), self.brokers.max_lag_ms(), self.brokers.active());
         for running in leader.follower_ids().filter(|id| active.contains_key(id)) {
             comparison.followers.entry(running).or_default();
         }
-        let verdict = comparison.verdict(leader.follower_ids().len(), now, longest_ms, |fetch| {
+        let verdict = comparison.verdict(leader.follower_ids().len(), now, max_ms, |fetch| {
             fetch.may_join(&active)
         });
         // A leader that is known to lack records needs at least one. Its time may have run out while it was too busy for fetches.
@@ -571,7 +571,7 @@ impl Partition {
     pub(super) fn lower_floor(&self, held: &Held, leader: &mut Leader) {
         leader.forget_holes_below(held.log.doubtful_from().unwrap_or(Offset::MAX));
         let may_return = |id| held.waits_for_lost_records(&self.brokers) && self.brokers.is_registered(id);
-        if let Some(awaited) = leader.lower_floor(self.brokers.longest_lag_ms(), self.brokers.now(), may_return) {
+        if let Some(awaited) = leader.lower_floor(self.brokers.max_lag_ms(), self.brokers.now(), may_return) {
             error!(
                 "{}-{} gets no other replica in sync until broker {awaited} fetches it, because that broker may have records that \
                  were lost here. To give them up, set unclean.leader.election.enable=true for the topic",

@@ -387,15 +387,15 @@ impl Partition {
     }
 
     /// Validates a client's batch for `append_validated`. Returns `None` once that turns out to need more work than
-    /// `most`. No lock is held meanwhile, so the leader may change.
+    /// `max`. No lock is held meanwhile, so the leader may change.
     pub(crate) fn validate_within(
         &self,
-        most: u64,
+        max: u64,
         records: &Bytes,
         now: Timestamp,
     ) -> Option<Result<Accepted, Rejection>> {
         let log = self.held().log.clone();
-        log.validate_within(most, records, now)
+        log.validate_within(max, records, now)
     }
 
     /// Appends a client's batch that `validate_within` has accepted.

@@ -69,9 +69,9 @@ impl Quota {
     pub fn copied(&mut self, bytes: u64, now: Uptime) {
         let is_over = |window: &Window| now - window.began >= self.limit.window_ms();
         if self.windows.back().is_none_or(is_over) {
-            let most = usize::try_from(self.limit.windows).unwrap_or(0);
+            let max = usize::try_from(self.limit.windows).unwrap_or(0);
             // Keeps one window more than configured, because the oldest one began before the measured time.
-            while self.windows.len() > most {
+            while self.windows.len() > max {
                 self.windows.pop_front();
             }
             self.windows.push_back(Window {

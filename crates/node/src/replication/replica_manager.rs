@@ -51,18 +51,18 @@ struct SettingsOf<'a> {
     broker: &'a BrokerConfig,
     image: &'a Image,
     /// The settings of topics without configs of their own.
-    usual: Arc<LogSettings>,
+    default: Arc<LogSettings>,
     /// The settings that were already computed, by topic id.
     own: HashMap<Uuid, Arc<LogSettings>>,
 }
 
 impl<'a> SettingsOf<'a> {
     fn new(image: &'a Image, broker: &'a BrokerConfig) -> SettingsOf<'a> {
-        let usual = Arc::new(log_settings(&TopicConfig::new(broker, &Properties::new()), broker));
+        let default = Arc::new(log_settings(&TopicConfig::new(broker, &Properties::new()), broker));
         SettingsOf {
             broker,
             image,
-            usual,
+            default,
             own: HashMap::new(),
         }
     }
@@ -70,7 +70,7 @@ impl<'a> SettingsOf<'a> {
     /// The log settings of a topic: its own configs on top of the broker's defaults.
     fn compute(&self, topic: &str) -> Arc<LogSettings> {
         let Some(own) = self.image.topic_config(topic) else {
-            return self.usual.clone();
+            return self.default.clone();
         };
         let pairs = own.iter().map(|(name, value)| (name.to_string(), value.to_string()));
         let mut settings = log_settings(&TopicConfig::new(self.broker, &pairs.collect_btree()), self.broker);
@@ -514,7 +514,7 @@ impl ReplicaManager {
         deleted().for_each(|(topic, index)| self.stop_replica(topic.id, index));
         deleted().for_each(|(topic, index)| self.drop_replica(topic, index, now));
         let broker = live.current();
-        self.brokers.set_longest_lag(broker.replica_lag_time_max_ms());
+        self.brokers.set_max_lag(broker.replica_lag_time_max_ms());
         self.brokers.set_metadata_version(image.metadata_version());
         self.brokers.set_elr_enabled(image.elr_enabled());
         self.brokers.throttles.follow(self.node_id, image, changes, broker);

@@ -223,7 +223,7 @@ const MAX_FAILED: usize = 5_000;
 /// All fetch sessions of a broker.
 pub struct Sessions {
     cache: Mutex<Cache>,
-    most: usize,
+    max: usize,
     /// After this time without a fetch, any new session may replace it.
     stale_after_ms: i64,
 }
@@ -256,11 +256,11 @@ impl Cache {
 }
 
 impl Sessions {
-    /// `most` is the maximum number of sessions, `max.incremental.fetch.session.cache.slots`.
-    pub fn new(most: usize, stale_after_ms: i64) -> Sessions {
+    /// `max` is the maximum number of sessions, `max.incremental.fetch.session.cache.slots`.
+    pub fn new(max: usize, stale_after_ms: i64) -> Sessions {
         Sessions {
             cache: Mutex::default(),
-            most,
+            max,
             stale_after_ms,
         }
     }
@@ -417,7 +417,7 @@ impl Sessions {
             epoch: next_epoch(FIRST_EPOCH),
         };
         let mut cache = self.cache.lock();
-        let has_room = |cache: &Cache| cache.held.len() < self.most && cache.bytes + session.bytes <= MAX_BYTES;
+        let has_room = |cache: &Cache| cache.held.len() < self.max && cache.bytes + session.bytes <= MAX_BYTES;
         let fits = has_room(&cache) || (self.evict(&mut cache, &session) && has_room(&cache));
         if !fits {
             return NO_SESSION;

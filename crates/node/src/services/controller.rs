@@ -236,14 +236,14 @@ async fn pass_on<A: Message>(
     request: &dyn AnyRequest,
     refuse: impl FnOnce(ErrorCode) -> A,
 ) -> Result<A, Stopped> {
-    let asker = Requester {
+    let requester = Requester {
         principal: &cx.peer.principal,
         version,
         correlation_id: cx.prefix.correlation_id,
         client_id: cx.client_id.as_ref(),
         address: cx.peer.address.ip(),
     };
-    match remote.forward::<A>(request, &asker).await {
+    match remote.forward::<A>(request, &requester).await {
         Ok(mut answer) => {
             // The controller computes the throttle time, but this broker has the connection that must be muted.
             let told = answer.throttle_time();

@@ -22,7 +22,7 @@ use tracing::{debug, info, trace};
 pub struct Access {
     authorizer: Arc<Authorizer>,
     image: Arc<Image>,
-    asker: Requester,
+    requester: Requester,
     /// The API that was called, for the log.
     api: &'static str,
     /// Number of refusals for this request.
@@ -59,7 +59,7 @@ impl Access {
         Access {
             authorizer: authorizer.clone(),
             image,
-            asker: Requester {
+            requester: Requester {
                 principal: peer.principal.to_string(),
                 host: peer.address.ip(),
             },
@@ -73,15 +73,15 @@ impl Access {
     fn judge(&self, operation: Operation, resource: Resource<'_>, asked: AccessKind, times: usize) -> bool {
         let rule = self
             .authorizer
-            .judge(self.image.acls(), &self.asker, operation, resource);
+            .judge(self.image.acls(), &self.requester, operation, resource);
         let allows = rule.allows();
         let line = || {
             format!(
                 "Principal = {} is {} operation = {operation} from host = {} on resource = {}:LITERAL:{} for request = {} \
                  with resourceRefCount = {times} based on rule {rule}",
-                shortened(&self.asker.principal),
+                shortened(&self.requester.principal),
                 if allows { "Allowed" } else { "Denied" },
-                self.asker.host,
+                self.requester.host,
                 resource.kind().spoken(),
                 shortened(resource.name()),
                 self.api,
@@ -91,7 +91,7 @@ impl Access {
             (false, AccessKind::Use) if self.denied.fetch_add(1, Ordering::Relaxed) >= MAX_LOGGED => {
                 debug!("{}", line())
             }
-            (false, AccessKind::Use) => caused_by(&self.asker.principal, || info!("{}", line())),
+            (false, AccessKind::Use) => caused_by(&self.requester.principal, || info!("{}", line())),
             (true, AccessKind::Use) => debug!("{}", line()),
             (_, AccessKind::Look) => trace!("{}", line()),
         }
@@ -104,7 +104,7 @@ impl Drop for Access {
     fn drop(&mut self) {
         let untold = self.denied.get_mut().saturating_sub(MAX_LOGGED);
         if untold > 0 {
-            let (principal, host, api) = (&self.asker.principal, self.asker.host, self.api);
+            let (principal, host, api) = (&self.requester.principal, self.requester.host, self.api);
             let shown = shortened(principal);
             caused_by(principal, || {
                 info!("Principal = {shown} is Denied {untold} more operations from host = {host} for request = {api}");
@@ -123,7 +123,7 @@ impl Context {
         let access = Access {
             authorizer: access.authorizer.clone(),
             image,
-            asker: access.asker.clone(),
+            requester: access.requester.clone(),
             api: access.api,
             denied: AtomicUsize::new(0),
         };
@@ -158,10 +158,10 @@ impl Context {
             let Access {
                 authorizer,
                 image,
-                asker,
+                requester,
                 ..
             } = &**access;
-            authorizer.judge_any(image.acls(), asker, operation, kind)
+            authorizer.judge_any(image.acls(), requester, operation, kind)
         })
     }
 

@@ -299,16 +299,13 @@ impl<'a> Authentication<'a> {
     fn lifetime(&self, mechanism: Mechanism, proven: &Proven) -> Option<Duration> {
         let config = self.users.config();
         let (listener, key) = (&self.peer.listener, "connections.max.reauth.ms");
-        let most = config.mechanism_value(listener, mechanism.name(), key);
-        let most = match most.or_else(|_| config.listener_value(listener, key)) {
-            Ok(Value::Long(most)) => most,
+        let max = config.mechanism_value(listener, mechanism.name(), key);
+        let max = match max.or_else(|_| config.listener_value(listener, key)) {
+            Ok(Value::Long(max)) => max,
             _ => 0,
         };
         let of_proof = proven.until.map(|until| until - self.users.clock.now());
-        let shorter = [Some(most).filter(|most| *most > 0), of_proof]
-            .into_iter()
-            .flatten()
-            .min();
+        let shorter = [Some(max).filter(|max| *max > 0), of_proof].into_iter().flatten().min();
         shorter.map(|lifetime| Duration::from_millis(lifetime.max(0) as u64))
     }
 }

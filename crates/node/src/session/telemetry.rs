@@ -176,7 +176,7 @@ impl Reporter {
         now: Uptime,
         request: &PushTelemetryRequest,
         subscription: &Subscription,
-        most_bytes: usize,
+        max_bytes: usize,
     ) -> Result<Weak<()>, ErrorCode> {
         if [Uuid::ZERO, Uuid::ONE].contains(&request.client_instance_id) {
             return Err(ErrorCode::InvalidRequest);
@@ -198,7 +198,7 @@ impl Reporter {
             ErrorCode::UnknownSubscriptionId
         } else if !COMPRESSIONS.contains(&request.compression_type) {
             ErrorCode::UnsupportedCompressionType
-        } else if request.metrics.len() > most_bytes {
+        } else if request.metrics.len() > max_bytes {
             ErrorCode::TelemetryTooLarge
         } else {
             ErrorCode::None

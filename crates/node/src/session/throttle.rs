@@ -50,7 +50,7 @@ pub struct Usage {
     /// Time window over which metrics are averaged.
     watched: Windows,
     /// Maximum delay for request time and for the rate of connections.
-    longest_ms: i64,
+    max_ms: i64,
     /// The metadata, which contains the quotas.
     published: Arc<Published>,
     clock: SharedClock,
@@ -86,7 +86,7 @@ impl Usage {
                 count: usize::try_from(values.int("metrics.num.samples")).unwrap_or(1),
                 length_ms: values.long("metrics.sample.window.ms"),
             },
-            longest_ms: windows.length_ms,
+            max_ms: windows.length_ms,
             published,
             clock,
         }
@@ -128,7 +128,7 @@ impl Usage {
         }
         // The connection is refused, so it must not count towards the rate.
         usage.note(&quota, -1.0, now);
-        let steps = (pause.min(self.longest_ms) + STEP_MS - 1) / STEP_MS;
+        let steps = (pause.min(self.max_ms) + STEP_MS - 1) / STEP_MS;
         Some(milliseconds(steps * STEP_MS))
     }
 }
@@ -173,7 +173,7 @@ impl Context {
         /// Approximate size of the entry for a partition without its records. As in Kafka, it counts towards the quota.
         const WITHOUT_RECORDS: usize = 64;
         // The entries must not make a response so large that it is throttled forever.
-        let room = (self.most_fetched(quota) as usize).saturating_sub(records);
+        let room = (self.max_fetch_bytes(quota) as usize).saturating_sub(records);
         let bytes = records + room.min(WITHOUT_RECORDS * partitions);
         let (usage, now) = (&self.usage.fetched, self.usage.clock.uptime());
         let pause = usage.note(quota, bytes as f64, now);
@@ -196,8 +196,8 @@ impl Context {
     }
 
     /// Maximum number of bytes for one response. More would exceed the quota each time and never be sent.
-    pub fn most_fetched(&self, quota: &Quota) -> u32 {
-        self.usage.fetched.most_at_once(quota) as u32
+    pub fn max_fetch_bytes(&self, quota: &Quota) -> u32 {
+        self.usage.fetched.max_at_once(quota) as u32
     }
 
     /// Handles a request, counts the time that it took, and returns the throttle time for it in milliseconds.
@@ -234,7 +234,7 @@ impl Context {
     /// Adds request time to the quota, or takes it back if it is negative. Returns the throttle time in milliseconds.
     fn note_time(&self, quota: &Quota, percent: f64) -> i32 {
         let (usage, now) = (&self.usage, self.usage.clock.uptime());
-        usage.worked.note(quota, percent, now).min(usage.longest_ms) as i32
+        usage.worked.note(quota, percent, now).min(usage.max_ms) as i32
     }
 
     /// Adds the throttle time to the metrics. If two quotas are exceeded, only the one with the longer time is counted,

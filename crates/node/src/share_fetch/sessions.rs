@@ -106,11 +106,11 @@ impl SharePartitionManager {
         connection: &SessionsOfConnection,
         image: &Image,
     ) -> Result<Vec<(TopicPartition, bool)>, ErrorCode> {
-        let most = (self.host.config)().values().int("group.share.max.share.sessions");
+        let max = (self.host.config)().values().int("group.share.max.share.sessions");
         let mut sessions = self.sessions.lock();
         if update.epoch == OPEN {
             sessions.by_member.remove(key);
-            if sessions.by_member.len() >= usize::try_from(most).unwrap_or(0) {
+            if sessions.by_member.len() >= usize::try_from(max).unwrap_or(0) {
                 return Err(ErrorCode::ShareSessionLimitReached);
             }
             let session = Session {

@@ -54,7 +54,7 @@ const FOREVER: Duration = Duration::from_secs(100 * 365 * 86_400);
 /// consumer is closed properly, so that it leaves its group.
 pub async fn run(flags: &Flags, keys: &Keys) -> Result<(), ToolExit> {
     let form = OutputFormat::new(flags).map_err(ToolExit::failed)?;
-    let most: u64 = flags.number("num", 0).map_err(ToolExit::failed)?;
+    let max: u64 = flags.number("num", 0).map_err(ToolExit::failed)?;
     let span = places::parse(flags.last("offset").unwrap_or("start"), system::date()).map_err(ToolExit::failed)?;
     if flags.arguments.is_empty() {
         return Err(ToolExit::failed("requires at least 1 arg(s), only received 0"));
@@ -69,7 +69,7 @@ pub async fn run(flags: &Flags, keys: &Keys) -> Result<(), ToolExit> {
     };
     let mut printing = Printer {
         form,
-        most: Some(most).filter(|most| *most > 0),
+        max: Some(max).filter(|max| *max > 0),
         ends,
         count: 0,
         output: io::BufWriter::new(io::stdout()),
@@ -215,7 +215,7 @@ async fn partitions(client: &mut Client, flags: &Flags) -> Result<Vec<TopicParti
 struct Printer {
     form: OutputFormat,
     /// Number of records after which to stop (`--num`). `None` means no limit.
-    most: Option<u64>,
+    max: Option<u64>,
     /// Offsets at which to stop, exclusive. `None` means that reading never ends.
     ends: Option<Ends>,
     /// Number of records printed so far.
@@ -266,7 +266,7 @@ impl Printer {
         self.count += 1;
         let text = self.form.text(arrived, self.count);
         self.is_output_closed = self.output.write_all(&text).is_err();
-        self.is_over |= self.is_output_closed || self.most.is_some_and(|most| self.count >= most);
+        self.is_over |= self.is_output_closed || self.max.is_some_and(|max| self.count >= max);
         !self.is_over
     }
 }

@@ -40,10 +40,10 @@ pub async fn run(flags: &Flags, keys: &Keys) -> Result<(), ToolExit> {
         )));
     }
     // Without any of these flags, everything but the partitions is printed.
-    let is_usual = !["print-configs", "print-partitions", "print-summary"]
+    let is_default = !["print-configs", "print-partitions", "print-summary"]
         .iter()
         .any(|part| flags.has(part));
-    let is_wanted = |part: &str, usual: bool| flags.has("print-all") || flags.has(part) || is_usual && usual;
+    let is_wanted = |part: &str, default: bool| flags.has("print-all") || flags.has(part) || is_default && default;
     for (place, topic) in topics.iter().enumerate() {
         let name = topic.name.as_deref().unwrap_or_default();
         let mut parts = Vec::new();

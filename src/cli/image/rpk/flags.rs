@@ -172,10 +172,10 @@ impl Flags {
         self.last(name).is_some_and(|value| value != "false")
     }
 
-    /// Parses the value of a flag, or returns `usual` if the flag is not given.
-    pub fn number<T: std::str::FromStr>(&self, name: &str, usual: T) -> Result<T, String> {
+    /// Parses the value of a flag, or returns `default` if the flag is not given.
+    pub fn number<T: std::str::FromStr>(&self, name: &str, default: T) -> Result<T, String> {
         let Some(text) = self.last(name) else {
-            return Ok(usual);
+            return Ok(default);
         };
         text.parse()
             .map_err(|_| format!("invalid argument \"{text}\" for \"--{name}\" flag: it is no such number"))

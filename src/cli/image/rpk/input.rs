@@ -28,12 +28,12 @@ pub struct Input<R> {
     input: R,
     pieces: Vec<Piece>,
     /// Maximum length of a field.
-    most: usize,
+    max: usize,
 }
 
 impl<R: BufRead> Input<R> {
     /// Fails if the format has parts that can only be printed, such as offsets or headers.
-    pub fn new(input: R, pieces: Vec<Piece>, most: usize) -> Result<Input<R>, String> {
+    pub fn new(input: R, pieces: Vec<Piece>, max: usize) -> Result<Input<R>, String> {
         let is_read = |piece: &Piece| match piece {
             Piece::Text(_) | Piece::Bytes(..) => true,
             Piece::Number(Number::Length(_) | Number::Partition, digits) => *digits != Digits::Bool,
@@ -44,7 +44,7 @@ impl<R: BufRead> Input<R> {
                 "invalid format: only topics, keys, values, their lengths and partitions are read here".to_owned(),
             );
         }
-        Ok(Input { input, pieces, most })
+        Ok(Input { input, pieces, max })
     }
 
     /// Returns the next record, or `None` at the end. The last record may lack the final delimiter.
@@ -97,7 +97,7 @@ impl<R: BufRead> Input<R> {
 
     /// Reads a field of known length. The length comes from the input, so it is checked before anything is read.
     fn exactly(&mut self, length: usize) -> Result<Vec<u8>, String> {
-        if length > self.most {
+        if length > self.max {
             return Err(format!("a field of {length} bytes is longer than a record may be"));
         }
         let mut bytes = Vec::new();
@@ -125,7 +125,7 @@ impl<R: BufRead> Input<R> {
         loop {
             // Read no more than the longest field with its delimiter, so that input without delimiters cannot fill the
             // memory.
-            let room = (self.most + delimiter.len()).saturating_sub(bytes.len()) as u64;
+            let room = (self.max + delimiter.len()).saturating_sub(bytes.len()) as u64;
             let mut input = (&mut self.input).take(room);
             // Read up to the last byte of the delimiter, then check whether all of it is there.
             let read = match delimiter.last() {
@@ -138,7 +138,7 @@ impl<R: BufRead> Input<R> {
                 return Ok(bytes);
             }
             if read as u64 == room && !self.fill()?.is_empty() {
-                return Err(format!("a field is longer than {} bytes", self.most));
+                return Err(format!("a field is longer than {} bytes", self.max));
             }
             if read == 0 || delimiter.is_empty() {
                 return if may_end {

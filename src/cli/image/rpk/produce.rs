@@ -194,7 +194,7 @@ impl<'f> Template<'f> {
             value: Some(value).filter(|value| !(self.has_tombstones && value.is_empty())),
             timestamp: system::date(),
         };
-        let partition = self.partition.map(|usual| parsed.partition.unwrap_or(usual));
+        let partition = self.partition.map(|default| parsed.partition.unwrap_or(default));
         let outgoing = Outgoing {
             topic,
             partition: partition.map(|partition| usize::try_from(partition).unwrap_or(usize::MAX)),

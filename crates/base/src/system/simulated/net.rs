@@ -35,7 +35,7 @@ static NET: Mutex<Net> = Mutex::new(Net {
     next_port: 40_000,
 });
 /// Notifies waiting tasks that cut links work again.
-static MENDED: Notify = Notify::const_new();
+static REPAIRED: Notify = Notify::const_new();
 
 static TAP: OnceLock<Tap> = OnceLock::new();
 
@@ -77,7 +77,7 @@ pub fn cut(from: HostId, to: HostId) {
 /// Restores all cut links. Data that was held up is then delivered.
 pub fn heal_all() {
     NET.lock().cut.clear();
-    MENDED.notify_waiters();
+    REPAIRED.notify_waiters();
 }
 
 /// While a host loses packets, some of its connections stall for seconds, and the others go on.
@@ -99,11 +99,11 @@ fn stall(from: HostId, to: HostId) -> Option<Duration> {
 /// Waits until the link works.
 async fn passage(from: HostId, to: HostId) {
     loop {
-        let mended = MENDED.notified();
+        let repaired = REPAIRED.notified();
         if !is_cut(from, to) {
             return;
         }
-        mended.await;
+        repaired.await;
     }
 }
 

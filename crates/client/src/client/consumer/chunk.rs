@@ -237,11 +237,11 @@ pub(super) mod tests {
         })
     }
 
-    fn read(chunk: &mut Chunk, position: Offset, most: usize) -> (Vec<String>, Offset, bool) {
+    fn read(chunk: &mut Chunk, position: Offset, max: usize) -> (Vec<String>, Offset, bool) {
         let mut values = Vec::new();
         let mut visit = |arrived: &FetchedRecord<'_>| {
             values.push(String::from_utf8_lossy(arrived.record.value.unwrap_or_default()).into_owned());
-            values.len() < most
+            values.len() < max
         };
         let ReadProgress { position, is_all, .. } = chunk.read(position, &mut visit).unwrap();
         (values, position, is_all)

@@ -111,9 +111,12 @@ impl Member {
         Failure::check(joined.error_code, None)?;
         self.id = joined.member_id.clone();
         self.epoch.store(joined.generation_id);
-        let wishes = wishes(&joined);
+        let subscriptions = subscriptions(&joined);
         let counted = if joined.leader == joined.member_id {
-            let mut topics: Vec<CompactString> = wishes.iter().flat_map(|wish| wish.topics.clone()).collect();
+            let mut topics: Vec<CompactString> = subscriptions
+                .iter()
+                .flat_map(|subscription| subscription.topics.clone())
+                .collect();
             topics.sort();
             topics.dedup();
             Some(count(client, topics).await?)
@@ -129,7 +132,7 @@ impl Member {
             protocol_name: Some(ASSIGNOR.into()),
             assignments: match &counted {
                 // A static leader that returns to a stable group is told to keep the existing assignment (KIP-814).
-                Some(counted) if !joined.skip_assignment => assignments(wishes, counted),
+                Some(counted) if !joined.skip_assignment => assignments(subscriptions, counted),
                 _ => Vec::new(),
             },
         };
@@ -266,7 +269,7 @@ fn read_with_version<M: Message>(bytes: Bytes) -> Option<M> {
 }
 
 /// The subscriptions of all members. Only the response to the group leader contains them.
-fn wishes(joined: &JoinGroupResponse) -> Vec<MemberSubscription> {
+fn subscriptions(joined: &JoinGroupResponse) -> Vec<MemberSubscription> {
     let members = joined.members.iter().map(|member| {
         let subscription: Option<ConsumerProtocolSubscription> = read_with_version(member.metadata.clone());
         MemberSubscription {
@@ -279,10 +282,10 @@ fn wishes(joined: &JoinGroupResponse) -> Vec<MemberSubscription> {
 }
 
 fn assignments(
-    wishes: Vec<MemberSubscription>,
+    subscriptions: Vec<MemberSubscription>,
     partitions: &BTreeMap<CompactString, usize>,
 ) -> Vec<SyncGroupRequestAssignment> {
-    let assigned = range::assign(wishes, partitions).into_iter();
+    let assigned = range::assign(subscriptions, partitions).into_iter();
     assigned
         .map(|(member_id, assignment)| SyncGroupRequestAssignment {
             member_id,

@@ -17,21 +17,31 @@ pub struct MemberSubscription {
 /// Assigns partitions to members. `partitions` has the number of partitions of each topic.
 /// If a topic's partitions cannot be divided evenly, the first members get one more.
 pub fn assign(
-    mut wishes: Vec<MemberSubscription>,
+    mut subscriptions: Vec<MemberSubscription>,
     partitions: &BTreeMap<CompactString, usize>,
 ) -> Vec<(CompactString, ConsumerProtocolAssignment)> {
     // Static members come first, so that they keep their ranges when other members join.
-    wishes.dyn_sort_by(|one, other| {
-        let key = |wish: &MemberSubscription| (wish.instance.is_none(), wish.instance.clone(), wish.member.clone());
+    subscriptions.dyn_sort_by(|one, other| {
+        let key = |subscription: &MemberSubscription| {
+            (
+                subscription.instance.is_none(),
+                subscription.instance.clone(),
+                subscription.member.clone(),
+            )
+        };
         key(one).cmp(&key(other))
     });
-    let mut assigned: Vec<_> = wishes
+    let mut assigned: Vec<_> = subscriptions
         .iter()
-        .map(|wish| (wish.member.clone(), ConsumerProtocolAssignment::default()))
+        .map(|subscription| (subscription.member.clone(), ConsumerProtocolAssignment::default()))
         .collect();
     for (topic, count) in partitions {
-        let wants = |index: &usize| wishes.get(*index).is_some_and(|wish| wish.topics.contains(topic));
-        let members: Vec<usize> = (0..wishes.len()).filter(wants).collect();
+        let wants = |index: &usize| {
+            subscriptions
+                .get(*index)
+                .is_some_and(|subscription| subscription.topics.contains(topic))
+        };
+        let members: Vec<usize> = (0..subscriptions.len()).filter(wants).collect();
         let mut next = 0;
         for (place, member) in members.iter().enumerate() {
             let share = count / members.len() + usize::from(place < count % members.len());
@@ -54,18 +64,18 @@ mod tests {
 
     #[test]
     fn the_range_assignor_gives_extra_partitions_to_static_members_first() {
-        let wish = |member: &str, instance: Option<&str>, topics: &[&str]| MemberSubscription {
+        let subscription = |member: &str, instance: Option<&str>, topics: &[&str]| MemberSubscription {
             member: member.into(),
             instance: instance.map(CompactString::from),
             topics: topics.iter().map(|topic| CompactString::from(*topic)).collect(),
         };
-        let wishes = vec![
-            wish("b", None, &["t"]),
-            wish("a", None, &["t", "u"]),
-            wish("z", Some("1"), &["t"]),
+        let subscriptions = vec![
+            subscription("b", None, &["t"]),
+            subscription("a", None, &["t", "u"]),
+            subscription("z", Some("1"), &["t"]),
         ];
         let partitions = [("t".into(), 5), ("u".into(), 1)].into();
-        let assigned = assign(wishes, &partitions);
+        let assigned = assign(subscriptions, &partitions);
         let shown = assigned.iter().map(|(member, assignment)| {
             let topics = assignment.assigned_partitions.iter();
             let topics = topics.map(|topic| format!("{}{:?}", topic.topic, topic.partitions));

@@ -67,8 +67,8 @@ impl ConsumerSettings {
             }
         };
         let classic = is_classic(&wanted)?;
-        let bytes = |key: &str, usual: i32| {
-            let number = wanted.number(key, usual.into(), 0)?;
+        let bytes = |key: &str, default: i32| {
+            let number = wanted.number(key, default.into(), 0)?;
             Ok::<i32, String>(i32::try_from(number).unwrap_or(i32::MAX))
         };
         let interval = wanted.milliseconds("auto.commit.interval.ms", 5_000)?;

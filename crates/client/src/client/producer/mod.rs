@@ -127,9 +127,9 @@ impl Producer {
         let size = record.size();
         let settings = &self.shared.settings;
         if size > settings.max_request_size {
-            let most = settings.max_request_size;
+            let max = settings.max_request_size;
             return Err(too_large(format!(
-                "The message is {size} bytes when serialized which is larger than {most}, which is the value of the max.request.size configuration."
+                "The message is {size} bytes when serialized which is larger than {max}, which is the value of the max.request.size configuration."
             )));
         }
         if size > settings.buffer_memory {

@@ -2,7 +2,7 @@
 
 use crate::group::classic::member::{Member, PendingJoin, Protocol, protocols_of};
 use crate::group::classic::{
-    ClassicGroup, ClassicGroupState, MAX_MEMBERS, answer_join, answer_sync, most_members, session,
+    ClassicGroup, ClassicGroupState, MAX_MEMBERS, answer_join, answer_sync, max_members, session,
 };
 use crate::group::context::CommandContext;
 use crate::group::{Client, Reply};
@@ -35,12 +35,12 @@ impl ClassicGroup {
     pub fn join(
         &mut self,
         context: &mut CommandContext<'_>,
-        asker: (Ticket, &Client),
+        requester: (Ticket, &Client),
         request: JoinGroupRequest,
         fresh: Uuid,
     ) {
-        let (ticket, client) = asker;
-        if let Err((id, error)) = self.try_join(context, asker, &request, fresh) {
+        let (ticket, client) = requester;
+        if let Err((id, error)) = self.try_join(context, requester, &request, fresh) {
             context.reply(ticket, Reply::Join(refusal(client.version, &id, error)));
         }
     }
@@ -95,7 +95,7 @@ impl ClassicGroup {
     /// shrink.
     fn has_room_for(&self, context: &CommandContext<'_>, id: &str) -> bool {
         let member = self.members.get(id);
-        let most = most_members(context);
+        let max = max_members(context);
         if member.is_none() && self.members.len() + self.pending.len() >= MAX_MEMBERS && !self.pending.contains(id) {
             return false;
         }
@@ -103,10 +103,10 @@ impl ClassicGroup {
             ClassicGroupState::Empty => true,
             ClassicGroupState::PreparingRebalance => {
                 let waits = member.is_some_and(|member| member.joining.is_some());
-                waits || self.members.len() < most || self.awaiting_join() < most
+                waits || self.members.len() < max || self.awaiting_join() < max
             }
             ClassicGroupState::CompletingRebalance | ClassicGroupState::Stable => {
-                member.is_some() || self.members.len() < most
+                member.is_some() || self.members.len() < max
             }
         }
     }

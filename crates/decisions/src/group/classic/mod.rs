@@ -151,7 +151,7 @@ impl ClassicGroup {
         for member in self.members.values() {
             context.set_timer(session(&self.id, &member.id), member.session_timeout_ms);
         }
-        if self.members.len() > most_members(context) {
+        if self.members.len() > max_members(context) {
             self.prepare_rebalance(context);
         }
     }
@@ -246,10 +246,10 @@ impl ClassicGroup {
                 *votes.entry(vote).or_default() += 1;
             }
         }
-        let most = votes
+        let max = votes
             .into_iter()
             .max_by_key(|(name, count)| (*count, Reverse(bucket(name))));
-        most.map(|(name, _)| name.clone())
+        max.map(|(name, _)| name.clone())
     }
 
     /// How long the group waits in each phase of a rebalance: the longest rebalance timeout of any member.
@@ -290,7 +290,7 @@ fn bucket(text: &str) -> u32 {
 const MAX_MEMBERS: usize = 100_000;
 
 /// Maximum number of members: `group.max.size`, but never more than `MAX_MEMBERS`.
-fn most_members(context: &CommandContext<'_>) -> usize {
+fn max_members(context: &CommandContext<'_>) -> usize {
     let allowed = usize::try_from(context.int("group.max.size")).unwrap_or(MAX_MEMBERS);
     allowed.min(MAX_MEMBERS)
 }

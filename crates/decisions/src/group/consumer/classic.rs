@@ -103,7 +103,7 @@ impl ConsumerGroup {
     ) -> Result<(JoinGroupResponse, Changes), ErrorCode> {
         let first = request.protocols.first().ok_or(ErrorCode::InconsistentGroupProtocol)?;
         let subscription = embedded::subscription(&first.metadata).map_err(|_| ErrorCode::UnknownServerError)?;
-        let speaker = HeartbeatSender {
+        let sender = HeartbeatSender {
             member,
             about: &Arc::new(member.about.joined(client, request, &subscription)),
             replaces,
@@ -117,20 +117,20 @@ impl ConsumerGroup {
 
         let mut changes = Changes::default();
         let heard = self
-            .hear(world, &speaker, &mut changes)
+            .hear(world, &sender, &mut changes)
             .map_err(|refusal| refusal.error)?;
         let bump = heard.subscription_changed();
-        let epoch = self.update_epoch(world, &speaker, bump, &mut changes.records);
+        let epoch = self.update_epoch(world, &sender, bump, &mut changes.records);
         let goal = match &replaced {
             // A member that gets a rebalance after this request can report its partitions there, so no new target is
             // computed now.
-            Some(_) => (self.membership.target_epoch >= epoch).then(|| self.last_goal(&speaker)),
-            None => Some(self.update_target(world, epoch, &speaker, &mut changes)),
+            Some(_) => (self.membership.target_epoch >= epoch).then(|| self.last_goal(&sender)),
+            None => Some(self.update_target(world, epoch, &sender, &mut changes)),
         };
         let mut standing = member.standing.clone();
         if let Some(goal) = &goal {
             let owned = owned(&world.image, &subscription);
-            let reconciled = self.reconcile(world, &speaker, goal, bump, Some(&owned));
+            let reconciled = self.reconcile(world, &sender, goal, bump, Some(&owned));
             standing = reconciled.map_err(|refusal| refusal.error)?;
             if standing != member.standing {
                 changes.records.push(self.current_record(&member.id, Some(&standing)));
@@ -147,7 +147,7 @@ impl ConsumerGroup {
         if let Some(replaced) = replaced {
             let joining = Member {
                 id: member.id.clone(),
-                about: speaker.about.clone(),
+                about: sender.about.clone(),
                 standing,
             };
             changes.downgrade = Some(Downgrade {

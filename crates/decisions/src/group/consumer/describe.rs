@@ -21,7 +21,7 @@ impl ConsumerGroup {
     /// Describes the group and its members. It takes `&mut self` only to refresh the cached settings.
     pub fn describe(&mut self, world: &CoordinatorInputs) -> DescribedGroup {
         let asked = self.index.assignors.clone();
-        let assignor = self.most_asked(world, &asked);
+        let assignor = self.max_requested(world, &asked);
         let mut members: Vec<_> = self.membership.members.values().collect();
         members.dyn_sort_by_key(|member| hash::place_in_table(&member.id));
         DescribedGroup {

@@ -79,8 +79,8 @@ impl ConsumerGroup {
         fault: Option<&str>,
     ) -> Result<Outcome, Refusal> {
         self.refuse_if_full(world, &request.member_id)?;
-        let (member, replaces) = self.speaker(request)?;
-        let speaker = HeartbeatSender {
+        let (member, replaces) = self.sender(request)?;
+        let sender = HeartbeatSender {
             member: &member,
             about: &member.about.updated(client, request),
             replaces: replaces.as_ref(),
@@ -88,16 +88,16 @@ impl ConsumerGroup {
             visible: &client.visible,
         };
         let mut changes = Changes::default();
-        let heard = self.hear(world, &speaker, &mut changes)?;
+        let heard = self.hear(world, &sender, &mut changes)?;
         // A pattern whose topics are not known yet increases the epoch later, when it has been matched.
         let bump = heard.topics_changed || heard.regex == RegexChange::Known;
-        let epoch = self.update_epoch(world, &speaker, bump, &mut changes.records);
-        let goal = self.update_target(world, epoch, &speaker, &mut changes);
+        let epoch = self.update_epoch(world, &sender, bump, &mut changes.records);
+        let goal = self.update_target(world, epoch, &sender, &mut changes);
         let owned = request.topic_partitions.as_deref();
-        let standing = self.reconcile(world, &speaker, &goal, heard.subscription_changed(), owned)?;
+        let standing = self.reconcile(world, &sender, &goal, heard.subscription_changed(), owned)?;
         if standing != member.standing {
             changes.records.push(self.current_record(&member.id, Some(&standing)));
-            self.watch_revocation(world, &member.id, speaker.about, &standing, &mut changes);
+            self.watch_revocation(world, &member.id, sender.about, &standing, &mut changes);
         }
         changes.notes.push(Note::Checked(world.image.offset));
         let session = self.settings(world).session_timeout_ms;
@@ -112,11 +112,11 @@ impl ConsumerGroup {
     pub(super) fn hear(
         &mut self,
         world: &CoordinatorInputs,
-        speaker: &HeartbeatSender<'_>,
+        sender: &HeartbeatSender<'_>,
         changes: &mut Changes,
     ) -> Result<SubscriptionChange, Refusal> {
-        let HeartbeatSender { member, about, .. } = speaker;
-        if let Some(old) = speaker.replaces {
+        let HeartbeatSender { member, about, .. } = sender;
+        if let Some(old) = sender.replaces {
             self.replace(old, member, &mut changes.records);
         }
         if !Arc::ptr_eq(about, &member.about) && **about != member.about {
@@ -124,7 +124,7 @@ impl ConsumerGroup {
         }
         Ok(SubscriptionChange {
             topics_changed: about.topics != member.about.topics,
-            regex: self.change_regex(world, speaker, changes)?,
+            regex: self.change_regex(world, sender, changes)?,
         })
     }
 
@@ -132,12 +132,12 @@ impl ConsumerGroup {
     pub(super) fn reconcile(
         &self,
         world: &CoordinatorInputs,
-        speaker: &HeartbeatSender<'_>,
+        sender: &HeartbeatSender<'_>,
         goal: &Goal,
         subscription_changed: bool,
         owned: Option<&[TopicPartitions]>,
     ) -> Result<Arc<CurrentAssignment>, Refusal> {
-        let HeartbeatSender { member, replaces, .. } = speaker;
+        let HeartbeatSender { member, replaces, .. } = sender;
         if !subscription_changed && member.reached(goal.epoch) {
             return Ok(member.standing.clone());
         }
@@ -146,7 +146,7 @@ impl ConsumerGroup {
         let step = ReconcileInput {
             target_epoch: goal.epoch,
             target: &goal.target,
-            topics: &self.wanted_topics(&world.image, speaker.about),
+            topics: &self.wanted_topics(&world.image, sender.about),
             subscription_changed,
             owned,
             taken: &|topic, index| self.index.owner(topic, index).is_some_and(|owner| !own(owner)),
@@ -155,7 +155,7 @@ impl ConsumerGroup {
     }
 
     /// Returns the member before this heartbeat, and the id of the static member that it replaces.
-    fn speaker(&self, request: &ConsumerGroupHeartbeatRequest) -> Result<(Member, Option<CompactString>), Refusal> {
+    fn sender(&self, request: &ConsumerGroupHeartbeatRequest) -> Result<(Member, Option<CompactString>), Refusal> {
         let (id, joins) = (&request.member_id, request.member_epoch == JOIN);
         let Some(instance) = &request.instance_id else {
             let member = match self.membership.members.get(id) {
@@ -233,8 +233,8 @@ impl ConsumerGroup {
 
     /// Refuses a new member if the group has reached `group.consumer.max.size`.
     pub(super) fn refuse_if_full(&mut self, world: &CoordinatorInputs, id: &CompactString) -> Result<(), Refusal> {
-        let most = self.settings(world).max_size;
-        self.membership.check_size("consumer", id, most)
+        let max = self.settings(world).max_size;
+        self.membership.check_size("consumer", id, max)
     }
 
     /// The records that move a static member's metadata, target and partitions from its old member id to the new one.
@@ -250,7 +250,7 @@ impl ConsumerGroup {
     pub(super) fn update_epoch(
         &mut self,
         world: &CoordinatorInputs,
-        speaker: &HeartbeatSender<'_>,
+        sender: &HeartbeatSender<'_>,
         bump: bool,
         records: &mut Vec<Record>,
     ) -> i32 {
@@ -259,10 +259,10 @@ impl ConsumerGroup {
             return self.membership.epoch;
         }
         let mut hashes = std::mem::take(&mut self.soft.hashes);
-        let hash = if speaker.about == &speaker.member.about {
+        let hash = if sender.about == &sender.member.about {
             hashes.group_hash(&world.image, self.index.topics.keys())
         } else {
-            hashes.group_hash(&world.image, self.topics_with(speaker).keys())
+            hashes.group_hash(&world.image, self.topics_with(sender).keys())
         };
         self.soft.hashes = hashes;
         let mut epoch = self.membership.epoch;

@@ -85,8 +85,8 @@ impl ConsumerGroup {
 
     /// Whether the migration policy allows a downgrade, and this many members fit into a classic group.
     fn may_downgrade(&mut self, world: &CoordinatorInputs, members: usize) -> bool {
-        let most = world.config.values().int("group.max.size");
-        self.settings(world).migration.downgrades() && usize::try_from(most).is_ok_and(|most| members <= most)
+        let max = world.config.values().int("group.max.size");
+        self.settings(world).migration.downgrades() && usize::try_from(max).is_ok_and(|max| members <= max)
     }
 
     /// Tombstones for the group. Its latest records already use the new id of a replaced static member.

@@ -94,7 +94,7 @@ pub enum Note {
 }
 
 /// The result of a command: records to append as one batch and then to apply, and timers as in `machine::Decision`. The
-/// group itself does not write anything; `consumer_dispatch.rs` adds these changes to the turn.
+/// group itself does not write anything; `consumer_dispatch.rs` adds these changes to the context.
 #[derive(Debug, Default, PartialEq)]
 pub struct Changes {
     pub records: Vec<Record>,

@@ -66,8 +66,8 @@ fn build(pattern: &str) -> Result<Regex, regex::Error> {
             .build()
     };
     build(false).or_else(|_| {
-        let most = if ignores_case(pattern) { MAX_FOLDED } else { MAX_CLASSES };
-        if large_classes(pattern) > most {
+        let max = if ignores_case(pattern) { MAX_FOLDED } else { MAX_CLASSES };
+        if large_classes(pattern) > max {
             return Err(regex::Error::CompiledTooBig(MAX_BYTES));
         }
         build(true)
@@ -173,13 +173,13 @@ fn counter(rest: &str) -> Result<Option<usize>, &'static str> {
         else {
             return Ok(None);
         };
-        let (least, most) = inside.split_once(',').unwrap_or((inside, ""));
+        let (least, max) = inside.split_once(',').unwrap_or((inside, ""));
         let is_number = |text: &str| text.bytes().all(|digit| digit.is_ascii_digit());
-        if least.is_empty() || !is_number(least) || !is_number(most) {
+        if least.is_empty() || !is_number(least) || !is_number(max) {
             return Ok(None);
         }
         let is_too_much = |text: &str| !text.is_empty() && text.parse().map_or(true, |count: u32| count > MAX_REPEAT);
-        if is_too_much(least) || is_too_much(most) {
+        if is_too_much(least) || is_too_much(max) {
             return Err(BAD_COUNT);
         }
         length = inside.len() + 2;

@@ -38,13 +38,13 @@ impl ConsumerGroup {
     pub(super) fn change_regex(
         &mut self,
         world: &CoordinatorInputs,
-        speaker: &HeartbeatSender<'_>,
+        sender: &HeartbeatSender<'_>,
         changes: &mut Changes,
     ) -> Result<RegexChange, Refusal> {
-        let (old, new) = (speaker.member.about.regex(), speaker.about.regex());
+        let (old, new) = (sender.member.about.regex(), sender.about.regex());
         let mut change = RegexChange::None;
         let mut needed = false;
-        if speaker.member.about.regex != speaker.about.regex {
+        if sender.member.about.regex != sender.about.regex {
             change = RegexChange::Unknown;
             // The last member that used the old pattern takes its matches away.
             if let Some(old) = old.filter(|old| self.index.members_with(old) == 1) {
@@ -53,7 +53,7 @@ impl ConsumerGroup {
             match new {
                 // Only a pattern that is new to the group can be invalid; the others were checked before.
                 Some(new) if self.index.members_with(new) == 0 => {
-                    speaker.fault.map_or(Ok(()), |why| Err(invalid(new, why)))?;
+                    sender.fault.map_or(Ok(()), |why| Err(invalid(new, why)))?;
                     needed = true;
                 }
                 Some(new) if self.resolved.contains_key(new) => change = RegexChange::Known,
@@ -61,16 +61,16 @@ impl ConsumerGroup {
                 _ => {}
             }
         }
-        if (needed || !self.index.regexes.is_empty()) && self.is_time_to_resolve(world, speaker, needed) {
+        if (needed || !self.index.regexes.is_empty()) && self.is_time_to_resolve(world, sender, needed) {
             changes.timers.push((Timer::Resolve, Some(world.uptime)));
-            self.soft.visible = Some(speaker.visible.clone());
+            self.soft.visible = Some(sender.visible.clone());
         }
         Ok(change)
     }
 
     /// Whether to match the patterns again: because one is new (`needed`) or has no result, the results are old, or
     /// topics were created or deleted. Never while a round is running or within `MIN_INTERVAL_MS` of the last.
-    fn is_time_to_resolve(&mut self, world: &CoordinatorInputs, speaker: &HeartbeatSender<'_>, needed: bool) -> bool {
+    fn is_time_to_resolve(&mut self, world: &CoordinatorInputs, sender: &HeartbeatSender<'_>, needed: bool) -> bool {
         let last = self.resolved.values().map(|resolved| resolved.timestamp).max();
         let last = last.max(self.soft.in_vain_at);
         // A time in the future means that the clock was set back. It counts as long ago.
@@ -79,13 +79,13 @@ impl ConsumerGroup {
             return false;
         }
         let mut regexes = self.index.regexes.clone();
-        speaker
+        sender
             .member
             .about
             .regex()
             .into_iter()
             .for_each(|old| decrease(&mut regexes, old));
-        speaker
+        sender
             .about
             .regex()
             .into_iter()
@@ -179,8 +179,8 @@ impl ConsumerGroup {
     }
 
     /// The group's topics after the change of this member's subscription.
-    pub(super) fn topics_with(&self, speaker: &HeartbeatSender<'_>) -> SortedMap<CompactString, usize> {
-        let (before, now) = (&speaker.member.about, speaker.about);
+    pub(super) fn topics_with(&self, sender: &HeartbeatSender<'_>) -> SortedMap<CompactString, usize> {
+        let (before, now) = (&sender.member.about, sender.about);
         let mut topics = self.index.topics.clone();
         before.topics.iter().for_each(|topic| decrease(&mut topics, topic));
         let last = before

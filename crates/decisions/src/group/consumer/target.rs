@@ -50,10 +50,10 @@ const MAX_AT_ONCE: usize = 20_000;
 
 impl ConsumerGroup {
     /// The member's part of the current target assignment.
-    pub(super) fn last_goal(&self, speaker: &HeartbeatSender<'_>) -> Goal {
+    pub(super) fn last_goal(&self, sender: &HeartbeatSender<'_>) -> Goal {
         Goal {
             epoch: self.membership.target_epoch,
-            target: self.target(speaker.replaces.unwrap_or(&speaker.member.id)),
+            target: self.target(sender.replaces.unwrap_or(&sender.member.id)),
         }
     }
 
@@ -63,35 +63,35 @@ impl ConsumerGroup {
         &mut self,
         world: &CoordinatorInputs,
         epoch: i32,
-        speaker: &HeartbeatSender<'_>,
+        sender: &HeartbeatSender<'_>,
         changes: &mut Changes,
     ) -> Goal {
         let interval = self.settings(world).assignment_interval_ms;
         if !self.membership.is_assignment_due(epoch, world.now, interval) {
-            return self.last_goal(speaker);
+            return self.last_goal(sender);
         }
-        let assignor = self.preferred_assignor(world, speaker);
+        let assignor = self.preferred_assignor(world, sender);
         if self.takes_long_to_assign(assignor) {
             if !self.soft.is_assigning {
                 changes.timers.push((Timer::Assign, Some(world.uptime)));
             }
-            return self.last_goal(speaker);
+            return self.last_goal(sender);
         }
         // The group does not have this heartbeat's changes yet, so the member is added to the input separately.
-        let others = |id: &CompactString| *id != speaker.member.id && Some(id) != speaker.replaces;
+        let others = |id: &CompactString| *id != sender.member.id && Some(id) != sender.replaces;
         let mut input = self.assignment_input(world, epoch, assignor, others);
         let own = AssignableMember {
-            id: speaker.member.id.clone(),
-            about: speaker.about.clone(),
-            target: self.target(speaker.replaces.unwrap_or(&speaker.member.id)),
+            id: sender.member.id.clone(),
+            about: sender.about.clone(),
+            target: self.target(sender.replaces.unwrap_or(&sender.member.id)),
         };
         let place = input.members.partition_point(|member| member.id < own.id);
         input.members.insert(place, own);
         let mut own = Arc::default();
         for (id, target) in input.assign() {
-            let known_as = speaker.replaces.filter(|_| id == speaker.member.id);
+            let known_as = sender.replaces.filter(|_| id == sender.member.id);
             changes.records.extend(self.new_target(&id, known_as, &target));
-            if id == speaker.member.id {
+            if id == sender.member.id {
                 own = target;
             }
         }
@@ -158,7 +158,7 @@ impl ConsumerGroup {
     pub fn begin_assigning(&mut self, world: &CoordinatorInputs) -> AssignmentInput {
         self.soft.is_assigning = true;
         let asked = self.index.assignors.clone();
-        let assignor = self.most_asked(world, &asked);
+        let assignor = self.max_requested(world, &asked);
         self.assignment_input(world, self.membership.epoch, assignor, |_| true)
     }
 
@@ -193,20 +193,20 @@ impl ConsumerGroup {
     }
 
     /// The assignor that most members ask for; in a tie, the one that comes first in the configuration.
-    fn preferred_assignor(&mut self, world: &CoordinatorInputs, speaker: &HeartbeatSender<'_>) -> Assignor {
+    fn preferred_assignor(&mut self, world: &CoordinatorInputs, sender: &HeartbeatSender<'_>) -> Assignor {
         let mut asked = self.index.assignors.clone();
-        let before = speaker.member.about.server_assignor.iter();
+        let before = sender.member.about.server_assignor.iter();
         before.for_each(|name| decrease(&mut asked, name));
-        speaker
+        sender
             .about
             .server_assignor
             .iter()
             .for_each(|name| increase(&mut asked, name));
-        self.most_asked(world, &asked)
+        self.max_requested(world, &asked)
     }
 
     /// The configured assignor with the most votes in `asked`. Without any votes, that is the first one.
-    pub(super) fn most_asked(
+    pub(super) fn max_requested(
         &mut self,
         world: &CoordinatorInputs,
         asked: &SortedMap<CompactString, usize>,
@@ -219,8 +219,8 @@ impl ConsumerGroup {
             for_it.map(|(_, count)| count).sum()
         };
         // `max_by_key` returns the last of several maxima, so iterate in reverse.
-        let most = settings.assignors.iter().rev().copied().max_by_key(votes);
-        most.unwrap_or_else(|| settings.default_assignor())
+        let max = settings.assignors.iter().rev().copied().max_by_key(votes);
+        max.unwrap_or_else(|| settings.default_assignor())
     }
 
     /// Topics that the member subscribes to by name or by pattern.

@@ -65,13 +65,13 @@ fn keep(
 ) -> (Arc<Partitions>, bool) {
     // Most members keep everything, so the old target is shared instead of copied.
     let (mut kept, mut count) = (old.clone(), 0);
-    let most = least + usize::from(extra);
+    let max = least + usize::from(extra);
     for (topic, partitions) in old.iter() {
         let mut taken = taken.get_mut(topic);
         for index in partitions {
             let place = usize::try_from(*index).ok();
             let place = place.and_then(|place| taken.as_mut()?.get_mut(place));
-            match place.filter(|place| !**place && count < most) {
+            match place.filter(|place| !**place && count < max) {
                 Some(place) => {
                     *place = true;
                     count += 1;

@@ -143,21 +143,21 @@ impl Balance {
         }
         let mut givers: BTreeSet<(usize, usize)> = owned.keys().map(|member| (self.load(*member), *member)).collect();
         let mut moved = 0;
-        while let (Some(most), Some(least)) = (givers.last().copied(), all.first().copied()) {
-            if most.0 <= least.0 + 1 {
+        while let (Some(max), Some(least)) = (givers.last().copied(), all.first().copied()) {
+            if max.0 <= least.0 + 1 {
                 break;
             }
-            givers.remove(&most);
-            let Some(index) = owned.get_mut(&most.1).and_then(Vec::pop) else {
+            givers.remove(&max);
+            let Some(index) = owned.get_mut(&max.1).and_then(Vec::pop) else {
                 continue;
             };
             self.pass(place, index, least.1);
             moved += 1;
-            all.remove(&most);
+            all.remove(&max);
             all.remove(&least);
-            all.insert((most.0 - 1, most.1));
+            all.insert((max.0 - 1, max.1));
             all.insert((least.0 + 1, least.1));
-            givers.insert((most.0 - 1, most.1));
+            givers.insert((max.0 - 1, max.1));
             givers.remove(&least);
             owned.entry(least.1).or_default().push(index);
             givers.insert((least.0 + 1, least.1));

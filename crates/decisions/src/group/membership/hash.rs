@@ -78,9 +78,9 @@ impl TopicHashes {
 /// left out, so an election causes no rebalance.
 fn topic_hash(image: &Image, topic: &Topic) -> u64 {
     let mut bytes = vec![MAGIC];
-    let (most, least) = topic.id.0.split_at(8);
+    let (max, least) = topic.id.0.split_at(8);
     // Kafka hashes the topic id as two little-endian longs.
-    bytes.extend(most.iter().rev());
+    bytes.extend(max.iter().rev());
     bytes.extend(least.iter().rev());
     put_string(&mut bytes, &topic.name);
     put_int(&mut bytes, topic.partitions().len());

@@ -70,12 +70,12 @@ impl<M, Target> Default for Membership<M, Target> {
 }
 
 impl<M, Target> Membership<M, Target> {
-    /// Refuses a new member if the group has `most` members. `kind` is the group type for the error message.
-    pub fn check_size(&self, kind: &str, member: &str, most: usize) -> Result<(), Refusal> {
-        if self.members.len() < most || self.members.contains_key(member) {
+    /// Refuses a new member if the group has `max` members. `kind` is the group type for the error message.
+    pub fn check_size(&self, kind: &str, member: &str, max: usize) -> Result<(), Refusal> {
+        if self.members.len() < max || self.members.contains_key(member) {
             return Ok(());
         }
-        let message = format!("The {kind} group has reached its maximum capacity of {most} members.");
+        let message = format!("The {kind} group has reached its maximum capacity of {max} members.");
         Err(Refusal::new(ErrorCode::GroupMaxSizeReached, message))
     }
 

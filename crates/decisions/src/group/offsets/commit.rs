@@ -169,8 +169,8 @@ pub(in crate::group::offsets) fn is_too_long(config: &BrokerConfig, metadata: Op
     if text.is_empty() {
         return false;
     }
-    let most = usize::try_from(config.values().int("offset.metadata.max.bytes")).unwrap_or(0);
-    text.len() > MAX_TEXT_LENGTH || text.len() > most && text.encode_utf16().count() > most
+    let max = usize::try_from(config.values().int("offset.metadata.max.bytes")).unwrap_or(0);
+    text.len() > MAX_TEXT_LENGTH || text.len() > max && text.encode_utf16().count() > max
 }
 
 /// Adds a record for each offset of the request. `outcome` reports the error for those that are skipped here.

@@ -192,8 +192,8 @@ impl ShareGroup {
     /// The member that sends this heartbeat, or a new one.
     fn admit(&self, context: &CommandContext<'_>, request: &Request) -> Result<Member, ShareError> {
         let epoch = request.member_epoch;
-        let most = usize::try_from(context.int("group.share.max.size")).unwrap_or(0);
-        self.membership.check_size("share", &request.member_id, most)?;
+        let max = usize::try_from(context.int("group.share.max.size")).unwrap_or(0);
+        self.membership.check_size("share", &request.member_id, max)?;
         let fenced = |text: CompactString| {
             let message = format_compact!(
                 "The share group member has {text}. The member must abandon all its partitions and rejoin."

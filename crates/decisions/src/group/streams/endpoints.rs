@@ -10,15 +10,11 @@ use ottla_messages::streams_group_heartbeat_response::{Endpoint, EndpointToParti
 use std::collections::{BTreeMap, BTreeSet};
 
 impl StreamsGroup {
-    /// One entry for each member that has an endpoint. `speaker` is the member whose heartbeat the group has not stored
+    /// One entry for each member that has an endpoint. `sender` is the member whose heartbeat the group has not stored
     /// yet.
-    pub(super) fn endpoints(&self, topology: &Topology, image: &Image, speaker: &Member) -> Vec<EndpointToPartitions> {
-        let others = self
-            .membership
-            .members
-            .values()
-            .filter(|member| member.id != speaker.id);
-        let entries = others.chain([speaker]).filter_map(|member| {
+    pub(super) fn endpoints(&self, topology: &Topology, image: &Image, sender: &Member) -> Vec<EndpointToPartitions> {
+        let others = self.membership.members.values().filter(|member| member.id != sender.id);
+        let entries = others.chain([sender]).filter_map(|member| {
             let endpoint = member.about.user_endpoint.as_ref()?;
             Some(EndpointToPartitions {
                 user_endpoint: Endpoint {

@@ -74,17 +74,17 @@ impl StreamsGroup {
         self.membership.targets.get(member).cloned().unwrap_or_default()
     }
 
-    /// Copies the input of an assignment. `speaker` is the member whose heartbeat the group has not stored yet.
+    /// Copies the input of an assignment. `sender` is the member whose heartbeat the group has not stored yet.
     pub(super) fn assignment_input(
         &self,
         epoch: i32,
         layout: &Arc<Layout>,
         settings: &Settings,
-        speaker: Option<&Member>,
+        sender: Option<&Member>,
     ) -> AssignmentInput {
         let others = self.membership.members.values();
-        let others = others.filter(|member| speaker.is_none_or(|speaker| speaker.id != member.id));
-        let mut members: Vec<&Member> = others.chain(speaker).collect();
+        let others = others.filter(|member| sender.is_none_or(|sender| sender.id != member.id));
+        let mut members: Vec<&Member> = others.chain(sender).collect();
         members.dyn_sort_by_key(|member| &member.id);
         let candidates = members.iter().map(|member| Candidate {
             process: member.about.process_id.clone(),

@@ -113,8 +113,8 @@ impl Scenario {
         }
     }
 
-    fn sleep(&mut self, most: usize) {
-        let pause = self.random.index(most) as i64;
+    fn sleep(&mut self, max: usize) {
+        let pause = self.random.index(max) as i64;
         self.driver.sleep(pause);
         self.notice();
     }

@@ -35,7 +35,7 @@ impl Replica {
     }
 
     fn own_entry_request(&self) -> Option<Request> {
-        let cluster_id = Some(self.settings.asker.cluster_id.clone());
+        let cluster_id = Some(self.settings.requester.cluster_id.clone());
         let Some(voters) = self.log.voters() else {
             // Each leader of a static quorum collects the entries of all voters in memory, for the upgrade.
             return self.is_voter().then(|| self.update_request());
@@ -60,7 +60,7 @@ impl Replica {
                 cluster_id,
                 timeout_ms: i32::try_from(self.settings.request_timeout_ms).unwrap_or(i32::MAX),
                 voter_id: self.id(),
-                voter_directory_id: self.settings.asker.directory,
+                voter_directory_id: self.settings.requester.directory,
                 listeners: convert_endpoints!(self.settings.endpoints, Listener),
                 ack_when_committed: false,
             }),
@@ -71,7 +71,7 @@ impl Replica {
         use update_raft_voter_request::Listener;
         let own = self.own_entry();
         Request::UpdateRaftVoter(UpdateRaftVoterRequest {
-            cluster_id: Some(self.settings.asker.cluster_id.clone()),
+            cluster_id: Some(self.settings.requester.cluster_id.clone()),
             current_leader_epoch: self.election.epoch,
             voter_id: own.voter_id,
             voter_directory_id: own.voter_directory_id,

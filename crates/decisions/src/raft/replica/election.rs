@@ -116,7 +116,7 @@ impl Replica {
             pre_vote,
         };
         Request::Vote(VoteRequest {
-            cluster_id: Some(self.settings.asker.cluster_id.clone()),
+            cluster_id: Some(self.settings.requester.cluster_id.clone()),
             voter_id: voter.voter_id,
             topics: metadata_topic!(vote_request, candidacy),
         })

@@ -64,12 +64,12 @@ impl Replica {
             _ => None,
         };
         let leader = following.and_then(|_| self.leader_address());
-        let (asker, end) = (&self.settings.asker, self.log.end());
+        let (requester, end) = (&self.settings.requester, self.log.end());
         let request = match following.and_then(|following| following.download.as_ref()) {
             Some((id, bytes)) if leader.is_some() => {
-                Request::FetchSnapshot(asker.snapshot(self.election.epoch, *id, bytes.len() as i64))
+                Request::FetchSnapshot(requester.snapshot(self.election.epoch, *id, bytes.len() as i64))
             }
-            _ => Request::Fetch(asker.fetch(Position {
+            _ => Request::Fetch(requester.fetch(Position {
                 leader_epoch: self.election.epoch,
                 offset: end.offset,
                 last_epoch: end.epoch,

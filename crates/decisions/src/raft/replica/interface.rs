@@ -17,7 +17,7 @@ use ottla_messages::voters_record::Endpoint;
 #[derive(Clone, Debug)]
 pub struct Settings {
     /// The ids of this node, its directory and its cluster, and the limits of its fetches.
-    pub asker: Requester,
+    pub requester: Requester,
     /// The first of `controller.listener.names`. Controllers use it among themselves.
     pub listener: CompactString,
     /// The advertised controller listeners. Empty on a node that is only a broker, which can never be a voter.
@@ -37,7 +37,7 @@ pub struct Settings {
 
 impl Settings {
     pub(super) fn key(&self) -> ReplicaKey {
-        (self.asker.node_id, self.asker.directory)
+        (self.requester.node_id, self.requester.directory)
     }
 
     pub(super) fn is_controller(&self) -> bool {
@@ -52,7 +52,7 @@ impl Settings {
 
     /// Refuses a request that is meant for another cluster. A request without a cluster id is accepted.
     pub(super) fn check_cluster(&self, named: Option<&CompactString>) -> Result<(), ErrorCode> {
-        if named.is_some_and(|named| *named != self.asker.cluster_id) {
+        if named.is_some_and(|named| *named != self.requester.cluster_id) {
             return Err(ErrorCode::InconsistentClusterId);
         }
         Ok(())

@@ -121,7 +121,7 @@ impl Replica {
     /// This node as it should be in the voter set.
     pub(super) fn own_entry(&self) -> Voter {
         let endpoints = convert_endpoints!(self.settings.endpoints, Endpoint);
-        epoch::voter(self.id(), self.settings.asker.directory, endpoints)
+        epoch::voter(self.id(), self.settings.requester.directory, endpoints)
     }
 
     pub(super) fn append_batch(&mut self, batch: Bytes) {

@@ -144,7 +144,7 @@ impl Replica {
         key: ReplicaKey,
     ) -> Result<(), ChangeRefused> {
         if let Some(named) = cluster.filter(|_| self.settings.check_cluster(cluster).is_err()) {
-            let own = &self.settings.asker.cluster_id;
+            let own = &self.settings.requester.cluster_id;
             let message = format!("The given id \"{named}\" doesn't match the cluster id \"{own}\"");
             return Err(ChangeRefused::new(ErrorCode::InconsistentClusterId, message));
         }

@@ -365,7 +365,7 @@ impl Replica {
     }
 
     fn id(&self) -> NodeId {
-        self.settings.asker.node_id
+        self.settings.requester.node_id
     }
 
     /// Whether this node is a voter, and there is no other one.

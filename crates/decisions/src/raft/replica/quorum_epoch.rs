@@ -61,7 +61,7 @@ impl Replica {
             leader_epoch: self.election.epoch,
         };
         Request::BeginQuorumEpoch(BeginQuorumEpochRequest {
-            cluster_id: Some(self.settings.asker.cluster_id.clone()),
+            cluster_id: Some(self.settings.requester.cluster_id.clone()),
             voter_id: voter.voter_id,
             topics: metadata_topic!(begin_quorum_epoch_request, claim),
             leader_endpoints: convert_endpoints!(self.settings.endpoints, LeaderEndpoint),
@@ -106,7 +106,7 @@ impl Replica {
         };
         // No message must be able to end a node that is meant to be alone.
         let expects_others = self.settings.auto_join || self.settings.servers.len() > 1;
-        let is_to_this_node = voter_id == self.id() && cluster_id.as_ref() == Some(&self.settings.asker.cluster_id);
+        let is_to_this_node = voter_id == self.id() && cluster_id.as_ref() == Some(&self.settings.requester.cluster_id);
         // If this node really were the only voter, no other one could have been elected since.
         let has_rival =
             matches!(self.role, Role::Leader(_)) && leads_in.is_some_and(|epoch| epoch >= self.election.epoch);
@@ -189,7 +189,7 @@ impl Replica {
             preferred_candidates: successors.iter().map(candidate).collect(),
         };
         Request::EndQuorumEpoch(EndQuorumEpochRequest {
-            cluster_id: Some(self.settings.asker.cluster_id.clone()),
+            cluster_id: Some(self.settings.requester.cluster_id.clone()),
             topics: metadata_topic!(end_quorum_epoch_request, resignation),
             leader_endpoints: convert_endpoints!(self.settings.endpoints, LeaderEndpoint),
         })

@@ -92,7 +92,7 @@ impl Replica {
         } else if level > LATEST_KRAFT_VERSION {
             return Err(invalid("this controller does not support it".to_owned()));
         }
-        if self.settings.asker.directory == Uuid::ZERO {
+        if self.settings.requester.directory == Uuid::ZERO {
             return Err(invalid("the directory of the metadata log has no id".to_owned()));
         }
         let mut voters = vec![self.own_entry()];

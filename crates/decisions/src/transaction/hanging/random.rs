@@ -91,9 +91,9 @@ impl Model {
         }
     }
 
-    fn fate(&mut self, unended: &OpenTransaction) -> ExpectedOutcome {
+    fn expected_outcome(&mut self, unended: &OpenTransaction) -> ExpectedOutcome {
         match self.driver.run(Command::Fate(unended.clone())) {
-            Reply::Fate(fate) => fate,
+            Reply::Fate(expected_outcome) => expected_outcome,
             _ => panic!("no fate"),
         }
     }
@@ -114,17 +114,21 @@ fn no_transaction_gets_a_wrong_outcome() {
                 model.driver.begin("x", None).unwrap();
                 model.driver.reload();
             }
-            assert_eq!(model.fate(&lost), ExpectedOutcome::Unclear, "seed {seed}: {lost:?}");
+            assert_eq!(
+                model.expected_outcome(&lost),
+                ExpectedOutcome::Unclear,
+                "seed {seed}: {lost:?}"
+            );
         } else {
             // The producer may go on before the coordinator is asked.
             (0..model.random.below(3)).for_each(|_| model.transact());
         }
         for (unended, committed) in std::mem::take(&mut model.ended) {
-            let fate = model.fate(&unended);
-            let is_right = matches!(fate, ExpectedOutcome::Ended { commit, .. } if commit == committed);
+            let expected_outcome = model.expected_outcome(&unended);
+            let is_right = matches!(expected_outcome, ExpectedOutcome::Ended { commit, .. } if commit == committed);
             assert!(
-                is_right || fate == ExpectedOutcome::Unclear,
-                "seed {seed}: {fate:?} for {unended:?}"
+                is_right || expected_outcome == ExpectedOutcome::Unclear,
+                "seed {seed}: {expected_outcome:?} for {unended:?}"
             );
             (asked, told) = (asked + 1, told + u32::from(is_right));
         }

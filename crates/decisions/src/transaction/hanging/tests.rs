@@ -42,7 +42,7 @@ fn a_transaction_whose_records_were_compacted_away_is_not_taken_for_an_aborted_o
     ] {
         last.producer.epoch = epoch;
         assert_eq!(
-            loaded_with_gap([begun.clone(), last]).fate(&unended),
+            loaded_with_gap([begun.clone(), last]).expected_outcome(&unended),
             ExpectedOutcome::Unclear
         );
     }
@@ -60,13 +60,13 @@ fn a_transaction_in_a_gap_does_not_get_the_outcome_of_those_around_it() {
     let unended = without_marker(Producer { id: 7, epoch: 1 }, NO_TIMESTAMP);
     let last = second.completed(5);
     assert_eq!(
-        loaded_with_gap([first, second, last]).fate(&unended),
+        loaded_with_gap([first, second, last]).expected_outcome(&unended),
         ExpectedOutcome::Unclear
     );
 }
 
 /// The coordinator's answers for two partitions.
-fn fates(driver: &mut Driver, producer: Producer) -> [ExpectedOutcome; 2] {
+fn expected_outcomes(driver: &mut Driver, producer: Producer) -> [ExpectedOutcome; 2] {
     let unended = without_marker(producer, driver.world.now);
     [0, 1].map(|partition| {
         ask(
@@ -79,7 +79,7 @@ fn fates(driver: &mut Driver, producer: Producer) -> [ExpectedOutcome; 2] {
     })
 }
 
-fn fate(
+fn expected_outcome(
     driver: &mut Driver,
     producer: Producer,
     partition: PartitionId,
@@ -95,7 +95,7 @@ fn fate(
 
 fn ask(driver: &mut Driver, unended: OpenTransaction) -> ExpectedOutcome {
     match driver.run(Command::Fate(unended)) {
-        Reply::Fate(fate) => fate,
+        Reply::Fate(expected_outcome) => expected_outcome,
         _ => panic!("no fate"),
     }
 }
@@ -107,21 +107,24 @@ fn the_coordinator_reports_whether_an_open_transaction_is_hanging() {
         let producer = driver.begin("x", None).unwrap();
         driver.add("x", producer, &[0], OWN_EPOCHS);
         assert_eq!(
-            fates(&mut driver, producer),
+            expected_outcomes(&mut driver, producer),
             [ExpectedOutcome::Pending, ExpectedOutcome::Unclear]
         );
         let next = driver.end("x", producer, commit, OWN_EPOCHS).unwrap();
         let ended = ExpectedOutcome::Ended { commit, epoch: 1 };
         driver.reload();
         assert_eq!(
-            fates(&mut driver, producer),
+            expected_outcomes(&mut driver, producer),
             [ExpectedOutcome::Pending, ExpectedOutcome::Unclear]
         );
         driver.settle();
-        assert_eq!(fates(&mut driver, producer), [ended, ExpectedOutcome::Unclear]);
+        assert_eq!(
+            expected_outcomes(&mut driver, producer),
+            [ended, ExpectedOutcome::Unclear]
+        );
         driver.add("x", next, &[0], OWN_EPOCHS);
         assert_eq!(
-            fates(&mut driver, producer),
+            expected_outcomes(&mut driver, producer),
             [ended, ExpectedOutcome::Unclear],
             "before the next marker"
         );
@@ -129,14 +132,14 @@ fn the_coordinator_reports_whether_an_open_transaction_is_hanging() {
         driver.settle();
         driver.reload();
         assert_eq!(
-            fates(&mut driver, producer),
+            expected_outcomes(&mut driver, producer),
             [ended, ExpectedOutcome::Unclear],
             "the log tells"
         );
         driver.compact();
         driver.reload();
         assert_eq!(
-            fates(&mut driver, producer),
+            expected_outcomes(&mut driver, producer),
             [ExpectedOutcome::Unclear; 2],
             "it does not any more"
         );
@@ -152,7 +155,10 @@ fn the_last_abort_in_a_compacted_log_does_not_hide_an_earlier_commit_of_its_epoc
     driver.settle();
     driver.compact();
     driver.reload();
-    assert_eq!(fate(&mut driver, producer, 0, None), ExpectedOutcome::Unclear);
+    assert_eq!(
+        expected_outcome(&mut driver, producer, 0, None),
+        ExpectedOutcome::Unclear
+    );
 }
 
 #[test]
@@ -174,12 +180,12 @@ fn the_hanging_transaction_is_the_first_one_without_a_marker() {
         driver.reload();
         let now = driver.world.now;
         for (producer, commit, at) in decided {
-            let found = fate(&mut driver, producer, 0, Some(at - 10));
+            let found = expected_outcome(&mut driver, producer, 0, Some(at - 10));
             let is_right = matches!(found, ExpectedOutcome::Ended { commit: found, .. } if found == commit);
             assert!(is_right, "version {version}, {producer:?}: {found:?}");
         }
         assert_eq!(
-            fate(&mut driver, producer, 0, Some(now)),
+            expected_outcome(&mut driver, producer, 0, Some(now)),
             ExpectedOutcome::Pending,
             "{version}"
         );
@@ -240,12 +246,12 @@ fn a_commit_is_not_given_up_because_of_timestamps_that_prove_nothing() {
     driver.reload();
     let now = driver.world.now;
     assert_eq!(
-        fate(&mut driver, producer, 0, Some(now)),
+        expected_outcome(&mut driver, producer, 0, Some(now)),
         ExpectedOutcome::Unclear,
         "all in one millisecond"
     );
     assert_eq!(
-        fate(&mut driver, producer, 0, Some(now + 1)),
+        expected_outcome(&mut driver, producer, 0, Some(now + 1)),
         ExpectedOutcome::Unclear,
         "a later marker"
     );
@@ -270,9 +276,15 @@ fn reloaded_after_a_commit() -> (Driver, Producer) {
 #[test]
 fn a_committed_transaction_is_not_aborted_because_its_producer_goes_on_elsewhere() {
     let (mut driver, producer) = reloaded_after_a_commit();
-    assert_eq!(fate(&mut driver, producer, 0, None), ExpectedOutcome::Unclear);
+    assert_eq!(
+        expected_outcome(&mut driver, producer, 0, None),
+        ExpectedOutcome::Unclear
+    );
     driver.add("x", producer, &[1], SHARED_EPOCH);
-    assert_eq!(fate(&mut driver, producer, 0, None), ExpectedOutcome::Unclear);
+    assert_eq!(
+        expected_outcome(&mut driver, producer, 0, None),
+        ExpectedOutcome::Unclear
+    );
 }
 
 #[test]
@@ -289,8 +301,8 @@ fn the_ending_of_a_transaction_with_its_own_epoch_is_still_known_after_its_produ
         producer = driver.end("x", producer, true, OWN_EPOCHS).unwrap();
         driver.settle();
     }
-    assert_eq!(fate(&mut driver, first, 0, None), ABORTED);
-    assert_eq!(fate(&mut driver, second, 1, None), ExpectedOutcome::Unclear);
+    assert_eq!(expected_outcome(&mut driver, first, 0, None), ABORTED);
+    assert_eq!(expected_outcome(&mut driver, second, 1, None), ExpectedOutcome::Unclear);
 }
 
 #[test]
@@ -305,7 +317,7 @@ fn an_abort_in_the_millisecond_of_the_previous_marker_does_not_get_the_next_outc
     }
     driver.reload();
     assert_eq!(
-        fate(&mut driver, producer, 0, Some(last_marker)),
+        expected_outcome(&mut driver, producer, 0, Some(last_marker)),
         ExpectedOutcome::Unclear
     );
 }
@@ -328,7 +340,7 @@ fn a_quick_transaction_after_a_pause_has_written_the_marker_of_its_millisecond()
     let (mut driver, producer) = reloaded_after_a_commit();
     let [aborted, _] = end_in_turn(&mut driver, producer, [false, true]);
     let committed = ExpectedOutcome::Ended { commit: true, epoch: 0 };
-    assert_eq!(fate(&mut driver, producer, 0, Some(aborted)), committed);
+    assert_eq!(expected_outcome(&mut driver, producer, 0, Some(aborted)), committed);
 }
 
 #[test]
@@ -352,7 +364,10 @@ fn a_commit_is_not_taken_for_a_later_abort_by_the_coordinator() {
     driver.settle();
     driver.reload();
     driver.begin("x", None).unwrap();
-    assert_eq!(fate(&mut driver, producer, 0, None), ExpectedOutcome::Unclear);
+    assert_eq!(
+        expected_outcome(&mut driver, producer, 0, None),
+        ExpectedOutcome::Unclear
+    );
 }
 
 #[test]
@@ -424,17 +439,20 @@ fn a_prepared_commit_is_finished_after_the_clock_was_set_back() {
         driver.end("x", producer, true, SHARED_EPOCH).unwrap();
         driver.reload();
         assert_eq!(
-            fate(&mut driver, producer, 0, Some(last_marker)),
+            expected_outcome(&mut driver, producer, 0, Some(last_marker)),
             ExpectedOutcome::Pending
         );
         driver.settle();
         assert_eq!(
-            fate(&mut driver, producer, 0, Some(last_marker)),
+            expected_outcome(&mut driver, producer, 0, Some(last_marker)),
             ExpectedOutcome::Unclear
         );
     }
     let much_later = Some(last_marker + 2_000);
-    assert_eq!(fate(&mut driver, producer, 0, much_later), ExpectedOutcome::Unclear);
+    assert_eq!(
+        expected_outcome(&mut driver, producer, 0, much_later),
+        ExpectedOutcome::Unclear
+    );
 }
 
 #[test]
@@ -453,9 +471,13 @@ fn a_transaction_that_times_out_after_a_start_does_not_hide_how_the_previous_one
         driver.sleep(5_000);
         assert_eq!(driver.state("x"), "PrepareAbort");
         let committed = ExpectedOutcome::Ended { commit: true, epoch };
-        assert_eq!(fate(&mut driver, first, 0, Some(decided - 1)), committed, "{version}");
         assert_eq!(
-            fate(&mut driver, second, 0, Some(decided)),
+            expected_outcome(&mut driver, first, 0, Some(decided - 1)),
+            committed,
+            "{version}"
+        );
+        assert_eq!(
+            expected_outcome(&mut driver, second, 0, Some(decided)),
             ExpectedOutcome::Pending,
             "{version}"
         );
@@ -483,7 +505,11 @@ fn a_lost_transaction_is_not_taken_for_an_aborted_one_when_its_epoch_ends() {
         driver.begin("x", None).unwrap();
         driver.reload();
         let later = Some(driver.world.now + 1);
-        assert_eq!(fate(&mut driver, lost, 0, later), ExpectedOutcome::Unclear, "{version}");
+        assert_eq!(
+            expected_outcome(&mut driver, lost, 0, later),
+            ExpectedOutcome::Unclear,
+            "{version}"
+        );
     }
 }
 
@@ -516,7 +542,7 @@ fn a_producer_keeps_its_id_if_its_next_marker_may_have_to_end_a_lost_transaction
         driver.reload();
         if let Some(epoch) = lost_epoch {
             assert_eq!(
-                fate(&mut driver, Producer { epoch, ..producer }, 0, None),
+                expected_outcome(&mut driver, Producer { epoch, ..producer }, 0, None),
                 ExpectedOutcome::Unclear
             );
         }
@@ -539,7 +565,10 @@ fn setting_the_clock_back_does_not_confuse_transactions_with_earlier_ones() {
     }
     driver.add("x", producer, &[0], SHARED_EPOCH);
     driver.reload();
-    assert_eq!(fate(&mut driver, producer, 0, Some(last)), ExpectedOutcome::Pending);
+    assert_eq!(
+        expected_outcome(&mut driver, producer, 0, Some(last)),
+        ExpectedOutcome::Pending
+    );
 }
 
 #[test]
@@ -548,15 +577,15 @@ fn the_outcome_of_transactions_with_later_epochs_is_unknown() {
     let producer = driver.begin("x", None).unwrap();
     driver.add("x", producer, &[0], OWN_EPOCHS);
     let later = Producer { epoch: 1, ..producer };
-    assert_eq!(fates(&mut driver, later), [ExpectedOutcome::Unclear; 2]);
+    assert_eq!(expected_outcomes(&mut driver, later), [ExpectedOutcome::Unclear; 2]);
     driver.end("x", producer, false, OWN_EPOCHS).unwrap();
     assert_eq!(
-        fates(&mut driver, later),
+        expected_outcomes(&mut driver, later),
         [ExpectedOutcome::Unclear; 2],
         "its marker is refused"
     );
     let stranger = Producer { id: 7, epoch: 0 };
-    assert_eq!(fates(&mut driver, stranger), [ExpectedOutcome::Unknown; 2]);
+    assert_eq!(expected_outcomes(&mut driver, stranger), [ExpectedOutcome::Unknown; 2]);
 }
 
 #[test]
@@ -566,15 +595,15 @@ fn the_epoch_does_not_identify_transactions_before_transaction_version_2() {
     driver.add("x", producer, &[0], SHARED_EPOCH);
     driver.end("x", producer, true, SHARED_EPOCH).unwrap();
     assert_eq!(
-        fates(&mut driver, producer),
+        expected_outcomes(&mut driver, producer),
         [ExpectedOutcome::Pending, ExpectedOutcome::Unclear]
     );
     driver.settle();
-    assert_eq!(fates(&mut driver, producer), [ExpectedOutcome::Unclear; 2]);
+    assert_eq!(expected_outcomes(&mut driver, producer), [ExpectedOutcome::Unclear; 2]);
     driver.reload();
     let committed = ExpectedOutcome::Ended { commit: true, epoch: 0 };
     assert_eq!(
-        fates(&mut driver, producer),
+        expected_outcomes(&mut driver, producer),
         [committed, ExpectedOutcome::Unclear],
         "the log tells"
     );
@@ -584,16 +613,16 @@ fn the_epoch_does_not_identify_transactions_before_transaction_version_2() {
         (Some(now + 1), ExpectedOutcome::Unclear),
         (None, ExpectedOutcome::Unclear),
     ] {
-        let found = fate(&mut driver, producer, 0, last_marker);
+        let found = expected_outcome(&mut driver, producer, 0, last_marker);
         assert_eq!(found, expected, "last marker: {last_marker:?}, now: {now}");
     }
     driver.compact();
     driver.reload();
     assert_eq!(
-        fates(&mut driver, producer),
+        expected_outcomes(&mut driver, producer),
         [ExpectedOutcome::Unclear; 2],
         "it does not any more"
     );
     driver.begin("x", None).unwrap();
-    assert_eq!(fates(&mut driver, producer), [ExpectedOutcome::Unclear; 2]);
+    assert_eq!(expected_outcomes(&mut driver, producer), [ExpectedOutcome::Unclear; 2]);
 }

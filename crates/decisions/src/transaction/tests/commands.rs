@@ -221,9 +221,12 @@ fn producers_get_a_new_id_when_their_epochs_are_exhausted() {
         partition: 0,
         last_marker: None,
     };
-    let fate = driver.run(Command::Fate(unended));
+    let expected_outcome = driver.run(Command::Fate(unended));
     assert!(
-        matches!(fate, Reply::Fate(ExpectedOutcome::Ended { commit: true, .. })),
+        matches!(
+            expected_outcome,
+            Reply::Fate(ExpectedOutcome::Ended { commit: true, .. })
+        ),
         "its marker was lost"
     );
     assert_eq!(driver.end("x", last, COMMIT, 2), Ok(next), "the answer was lost");
@@ -306,13 +309,13 @@ fn open_transactions_are_aborted_after_their_timeout_even_after_a_reload() {
 #[test]
 fn a_transaction_whose_end_was_refused_still_times_out() {
     let (mut driver, producer) = ongoing(0);
-    let usual = driver.world.config.clone();
+    let default = driver.world.config.clone();
     driver.world.config = Driver::with(&[("message.max.bytes", "100")]).world.config;
     let refused = driver.end("x", producer, COMMIT, 0);
     assert_eq!(refused, Err(ErrorCode::UnknownServerError));
     driver.sleep(2 * i64::from(TIMEOUT_MS));
     assert_eq!(driver.state("x"), "Ongoing");
-    driver.world.config = usual;
+    driver.world.config = default;
     driver.sleep(i64::from(TIMEOUT_MS));
     assert_eq!(driver.state("x"), "PrepareAbort");
 }

@@ -56,8 +56,8 @@ fn marker(producer: ProducerId, partitions: &[PartitionId]) -> Marker {
 }
 
 /// A response with the error that `error` returns for each partition.
-fn answer(parcels: &[MarkerDelivery], error: impl Fn(PartitionId) -> ErrorCode) -> Option<WriteTxnMarkersResponse> {
-    let markers = request(parcels)
+fn answer(deliveries: &[MarkerDelivery], error: impl Fn(PartitionId) -> ErrorCode) -> Option<WriteTxnMarkersResponse> {
+    let markers = request(deliveries)
         .markers
         .into_iter()
         .map(|marker| WritableTxnMarkerResult {
@@ -134,10 +134,10 @@ fn markers_are_sent_to_partition_leaders_and_retried_after_errors() {
     delivery.try_again(cluster.image());
     // A response lists its results by producer id, so a request contains each producer only once.
     let mut heard = Vec::new();
-    while let Some((broker, parcels)) = delivery.take_next() {
-        assert_eq!((broker, parcels.len()), (2, 1));
-        let answer = answer(&parcels, |_| ErrorCode::None);
-        delivery.answered(broker, parcels, answer);
+    while let Some((broker, deliveries)) = delivery.take_next() {
+        assert_eq!((broker, deliveries.len()), (2, 1));
+        let answer = answer(&deliveries, |_| ErrorCode::None);
+        delivery.answered(broker, deliveries, answer);
         heard.extend(told(&mut delivery));
     }
     heard.sort_unstable();
@@ -150,14 +150,14 @@ fn markers_for_deleted_topics_or_from_former_coordinators_are_dropped() {
     let mut cluster = cluster(&[1, NOBODY]);
     let mut delivery = Delivery::default();
     delivery.add(cluster.image(), source(1), vec![marker(9, &[0, 1])]);
-    let (_, parcels) = delivery.take_next().unwrap();
+    let (_, deliveries) = delivery.take_next().unwrap();
     // The coordinator has started a new round, and names all markers again.
     delivery.add(cluster.image(), source(2), vec![marker(9, &[0, 1])]);
-    delivery.answered(1, parcels, None);
+    delivery.answered(1, deliveries, None);
     delivery.try_again(cluster.image());
-    let (_, parcels) = delivery.take_next().unwrap();
-    assert_eq!(parcels.len(), 1, "not twice");
-    delivery.answered(1, parcels, None);
+    let (_, deliveries) = delivery.take_next().unwrap();
+    assert_eq!(deliveries.len(), 1, "not twice");
+    delivery.answered(1, deliveries, None);
     let removed = RemoveTopicRecord { topic_id: TOPIC };
     cluster.apply(20, 1, &removed.into()).unwrap();
     delivery.try_again(cluster.image());
@@ -185,9 +185,9 @@ fn the_error_code_determines_whether_a_marker_is_sent_again() {
         let cluster = cluster(&[1]);
         let mut delivery = Delivery::default();
         delivery.add(cluster.image(), source(1), vec![marker(9, &[0])]);
-        let (_, parcels) = delivery.take_next().unwrap();
-        let answer = answer(&parcels, |_| error);
-        delivery.answered(1, parcels, answer);
+        let (_, deliveries) = delivery.take_next().unwrap();
+        let answer = answer(&deliveries, |_| error);
+        delivery.answered(1, deliveries, answer);
         assert_eq!(
             (told(&mut delivery).len() == 1, delivery.has_later()),
             (knows, !knows),

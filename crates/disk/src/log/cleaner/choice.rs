@@ -115,7 +115,7 @@ pub struct Sizes {
 /// at which the last segment ends.
 ///
 /// The sizes before compaction must fit into one segment, and the offsets into the 32 bits of an index entry.
-pub fn groups(segments: &[Sizes], most_log: u64, most_index: u64, end: Offset) -> Vec<usize> {
+pub fn groups(segments: &[Sizes], max_log: u64, max_index: u64, end: Offset) -> Vec<usize> {
     let mut groups = Vec::new();
     let mut rest = segments;
     while let Some((first, others)) = rest.split_first() {
@@ -123,9 +123,9 @@ pub fn groups(segments: &[Sizes], most_log: u64, most_index: u64, end: Offset) -
         let mut count = 1;
         for (index, next) in others.iter().enumerate() {
             let ends_before = others.get(index + 1).map_or(end, |after| after.base_offset);
-            let fits = sum.log + next.log <= most_log
-                && sum.index + next.index <= most_index
-                && sum.time_index + next.time_index <= most_index
+            let fits = sum.log + next.log <= max_log
+                && sum.index + next.index <= max_index
+                && sum.time_index + next.time_index <= max_index
                 && (next.log == 0 || ends_before - 1 - first.base_offset <= i64::from(i32::MAX));
             if !fits {
                 break;

@@ -76,12 +76,13 @@ impl Round<'_> {
 
     /// How to set the delete horizon of a batch. The time of a tombstone begins only in the round that maps it, and so removes the
     /// old values.
-    pub fn filter(&self, header: &BatchHeader, fate: BatchRetention, horizon: Timestamp) -> Filter {
-        let is_due = header.last_offset() <= self.map.latest() && (self.is_dirty(header) || fate.idle_marker);
+    pub fn filter(&self, header: &BatchHeader, batch_retention: BatchRetention, horizon: Timestamp) -> Filter {
+        let is_due =
+            header.last_offset() <= self.map.latest() && (self.is_dirty(header) || batch_retention.idle_marker);
         Filter {
             horizon: is_due.then_some(horizon),
             keeps_horizon: !self.is_dirty(header),
-            idle_marker: fate.idle_marker,
+            idle_marker: batch_retention.idle_marker,
         }
     }
 
@@ -219,12 +220,12 @@ mod tests {
                 upper_bound: 500,
                 now: NOW,
             };
-            let fate = BatchRetention {
+            let batch_retention = BatchRetention {
                 records_go,
                 stays: false,
                 idle_marker,
             };
-            assert_eq!(round.batch(&header, discarded), fate, "{case}");
+            assert_eq!(round.batch(&header, discarded), batch_retention, "{case}");
         }
     }
 }

@@ -98,16 +98,16 @@ impl Log {
         &self,
         dirt: &DirtyRange,
         limits: &CleanerLimits,
-        brake: &dyn CleanerThrottle,
+        throttle: &dyn CleanerThrottle,
         now: Timestamp,
     ) -> Result<CleanReport, CleanError> {
         let mut work = Work {
             log: self,
             settings: self.settings(),
             limits,
-            brake,
+            throttle,
             cuts: dirt.cuts,
-            unbraked: 0,
+            unthrottled: 0,
             now,
             report: CleanReport::default(),
         };
@@ -129,11 +129,11 @@ struct Work<'a> {
     log: &'a Log,
     settings: Arc<LogSettings>,
     limits: &'a CleanerLimits,
-    brake: &'a dyn CleanerThrottle,
+    throttle: &'a dyn CleanerThrottle,
     /// Value of `CleanerState::cuts` before this round read anything. If it has changed, the log was truncated meanwhile.
     cuts: u64,
-    /// Bytes that were not reported to the brake yet.
-    unbraked: u64,
+    /// Bytes that were not reported to the throttle yet.
+    unthrottled: u64,
     now: Timestamp,
     report: CleanReport,
 }
@@ -160,12 +160,12 @@ impl Work<'_> {
         self.report.keys = map.len();
         let cleanable = &cleanable[..below(end).min(cleanable.len())];
         let sizes: Vec<Sizes> = cleanable.iter().map(|segment| sizes(segment)).collect();
-        let (most_log, most_index) = (self.settings.segment_bytes, self.settings.index_bytes);
+        let (max_log, max_index) = (self.settings.segment_bytes, self.settings.index_bytes);
         // A fetch reads from one segment, so a follower is told of a hole only if that lies between two.
         let has_no_hole =
             |one: &Sizes, next: &Sizes| self.log.missing_between(one.base_offset, next.base_offset).is_none();
         let parts = sizes.chunk_by(has_no_hole);
-        let counts = parts.flat_map(|part| groups(part, most_log.into(), most_index.into(), dirt.first_uncleanable));
+        let counts = parts.flat_map(|part| groups(part, max_log.into(), max_index.into(), dirt.first_uncleanable));
         let counts = Vec::from_iter(counts);
         // Producers can write during the round, but only after the part that is being compacted.
         let producers = self.log.last_of_producers();
@@ -186,7 +186,7 @@ impl Work<'_> {
         self.log.cleaned_up_to(end, dirt.cuts);
         // Reports the remaining bytes, so that many small logs cannot bypass the rate limit. The round is complete, so
         // the answer does not matter.
-        self.brake.moved(std::mem::take(&mut self.unbraked));
+        self.throttle.moved(std::mem::take(&mut self.unthrottled));
         Ok(())
     }
 
@@ -334,13 +334,13 @@ impl Work<'_> {
         }
     }
 
-    /// Reports processed bytes to the brake, in portions of one buffer.
+    /// Reports processed bytes to the throttle, in portions of one buffer.
     fn pay(&mut self, bytes: u64) -> Result<(), CleanError> {
-        self.unbraked += bytes;
-        if self.unbraked < self.limits.buffer_bytes as u64 {
+        self.unthrottled += bytes;
+        if self.unthrottled < self.limits.buffer_bytes as u64 {
             return Ok(());
         }
-        let goes_on = self.brake.moved(std::mem::take(&mut self.unbraked));
+        let goes_on = self.throttle.moved(std::mem::take(&mut self.unthrottled));
         if goes_on && !self.is_outdated() {
             Ok(())
         } else {
@@ -422,18 +422,18 @@ fn write_batch(
     } else {
         transactions.data(header)
     };
-    let fate = round.batch(header, discarded);
-    let left = if fate.records_go {
+    let batch_retention = round.batch(header, discarded);
+    let left = if batch_retention.records_go {
         Left::Nothing
     } else {
-        let filter = round.filter(header, fate, horizon);
+        let filter = round.filter(header, batch_retention, horizon);
         let left = filter.apply(batch, |record| round.record(header, record));
         left.map_err(|_| BatchError::Malformed)?
     };
     match left {
         Left::Everything => cleaned.push(header, batch.body)?,
         Left::Part(header, body) => cleaned.push(&header, &body)?,
-        Left::Nothing if fate.stays => cleaned.push(&retain::emptied(header), &[])?,
+        Left::Nothing if batch_retention.stays => cleaned.push(&retain::emptied(header), &[])?,
         Left::Nothing => {}
     }
     Ok(())

@@ -17,7 +17,7 @@ pub struct OffsetMap {
     entries: Vec<Entry>,
     count: usize,
     /// Number of keys at which the map counts as full.
-    most: usize,
+    max: usize,
     latest: Offset,
 }
 
@@ -32,14 +32,14 @@ impl OffsetMap {
             entries: vec![[0; 3]; slots],
             count: 0,
             // One slot always stays free, because a search for an unknown key ends there.
-            most: ((slots as f64 * load_factor) as usize).clamp(1, slots - 1),
+            max: ((slots as f64 * load_factor) as usize).clamp(1, slots - 1),
             latest: -1,
         }
     }
 
     /// Stores the offset of a key. Returns `false` if the map is full.
     pub fn put(&mut self, key: KeyHash, offset: Offset) -> bool {
-        if self.count >= self.most {
+        if self.count >= self.max {
             return false;
         }
         let index = self.find(key);
@@ -110,7 +110,7 @@ mod tests {
 
     #[test]
     fn the_offset_map_accepts_no_more_keys_when_it_is_full() {
-        for (bytes, load_factor, records, most) in [
+        for (bytes, load_factor, records, max) in [
             (24 * 10, 0.9, 1_000, 9),
             (24 * 10, 0.5, 1_000, 5),
             (24 * 1_000, 0.9, 4, 5),
@@ -120,9 +120,9 @@ mod tests {
         ] {
             let mut map = OffsetMap::new(bytes, load_factor, records);
             let taken = (0..1_000i64).take_while(|key| map.put(hash(&key.to_be_bytes()), *key));
-            assert_eq!(taken.count(), most, "{bytes} {load_factor} {records}");
+            assert_eq!(taken.count(), max, "{bytes} {load_factor} {records}");
             assert_eq!(map.get(hash(&5_000i64.to_be_bytes())), None, "a search ends");
-            assert_eq!(map.latest(), most as i64 - 1);
+            assert_eq!(map.latest(), max as i64 - 1);
         }
     }
 }

@@ -36,10 +36,10 @@ impl Dirty {
     pub fn clean(
         &self,
         limits: &CleanerLimits,
-        brake: &dyn CleanerThrottle,
+        throttle: &dyn CleanerThrottle,
         now: Timestamp,
     ) -> Result<CleanReport, CleanError> {
-        let done = self.log.clean(&self.dirt, limits, brake, now);
+        let done = self.log.clean(&self.dirt, limits, throttle, now);
         match &done {
             Ok(_) | Err(CleanError::Stopped | CleanError::Failed(_)) => {}
             Err(CleanError::Io(_)) => self.log.cleaning.rest_until(now.saturating_add(RETRY_MS)),
@@ -83,7 +83,7 @@ impl LogDirs {
             let Some((ratio, dirty)) = log.and_then(|log| grab(&log, *end, now)) else {
                 continue;
             };
-            if dirtiest.as_ref().is_none_or(|(most, _)| ratio > *most) {
+            if dirtiest.as_ref().is_none_or(|(max, _)| ratio > *max) {
                 dirtiest = Some((ratio, dirty));
             }
         }

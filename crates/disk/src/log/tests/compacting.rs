@@ -17,7 +17,7 @@ pub const LIMITS: CleanerLimits = CleanerLimits {
     buffer_bytes: 4096,
 };
 
-/// A brake that never slows the cleaner down.
+/// A throttle that never slows the cleaner down.
 pub struct Free;
 
 impl CleanerThrottle for Free {

@@ -336,16 +336,16 @@ fn a_read_returns_only_aborted_transactions_near_its_range() {
         ended.unwrap();
     }
     let end = world.log.end_offset();
-    let (mut at, mut most) = (0, 0);
+    let (mut at, mut max) = (0, 0);
     while at < end {
         let slice = world.log.read(at, 1, true, end).unwrap();
         let aborted = world.log.aborted_in(&slice, at).unwrap();
         let begun = at - at % 2;
         assert!(aborted.iter().any(|txn| txn.first_offset == begun), "{at}: {aborted:?}");
-        most = most.max(aborted.len());
+        max = max.max(aborted.len());
         at += 1;
     }
-    assert!(most < 5, "{most} at once");
+    assert!(max < 5, "{max} at once");
 }
 
 #[test]

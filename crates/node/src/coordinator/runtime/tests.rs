@@ -9,6 +9,7 @@ use ottla_base::machine::Ticket;
 use ottla_base::record::batch::batches;
 use ottla_base::record::build::{BatchBuilder, BatchSpec};
 use ottla_base::system;
+use ottla_base::system::JoinHandle;
 use ottla_base::types::{NodeId, Uuid};
 use ottla_decisions::metadata;
 use ottla_disk::log::{Log, LogLocation, LogSettings};
@@ -16,7 +17,6 @@ use ottla_messages::wire::DecodeError;
 use ottla_messages::writer::Writer;
 use std::future::Future;
 use std::task::Poll;
-use tokio::task::JoinHandle;
 
 /// A coordinator that adds up numbers.
 #[derive(Default)]

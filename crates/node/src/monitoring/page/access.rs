@@ -79,7 +79,7 @@ pub struct Viewer {
     /// `None` if the listener needs no login.
     credentials: Option<Arc<Credentials>>,
     /// The viewer's principal, with the address of the browser.
-    asker: Requester,
+    requester: Requester,
 }
 
 impl Viewer {
@@ -97,7 +97,7 @@ impl Viewer {
         let principal = principal.to_string();
         Viewer {
             credentials,
-            asker: Requester { principal, host },
+            requester: Requester { principal, host },
         }
     }
 
@@ -170,7 +170,7 @@ impl<'a> Entry<'a> {
             addresses.any(|address| address.ip().to_canonical() == request.peer.to_canonical())
         };
         let limits = self.config.max_connections_per_ip_overrides();
-        if limits.iter().any(|(host, most)| *most == 0 && is_peer(host)) {
+        if limits.iter().any(|(host, max)| *max == 0 && is_peer(host)) {
             return Err(Response::text(
                 403,
                 "This broker accepts no connections from your address.",
@@ -194,12 +194,12 @@ impl<'a> Entry<'a> {
         let Some(authorizer) = &self.watched.services.security.authorizer else {
             return Ok(());
         };
-        let principal = &viewer.asker.principal;
+        let principal = &viewer.requester.principal;
         let reason = if viewer.credentials.is_none() && authorizer.super_users.contains(principal) {
             "Anonymous users are super users of this cluster. This page would show everything to everyone, so it is \
              disabled."
                 .to_owned()
-        } else if authorizer.may_gain_elsewhere(self.watched.services.metadata.image().acls(), &viewer.asker) {
+        } else if authorizer.may_gain_elsewhere(self.watched.services.metadata.image().acls(), &viewer.requester) {
             format!(
                 "{principal} has ACLs for single hosts. The brokers would apply those for the address of this node \
                  instead of yours, so this page is disabled for that user."
@@ -269,7 +269,7 @@ impl<'a> Entry<'a> {
         let authorizer = services.security.authorizer.as_ref();
         authorizer.is_none_or(|authorizer| {
             authorizer
-                .judge(services.metadata.image().acls(), &viewer.asker, operation, resource)
+                .judge(services.metadata.image().acls(), &viewer.requester, operation, resource)
                 .allows()
         })
     }

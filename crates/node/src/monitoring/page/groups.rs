@@ -381,7 +381,7 @@ async fn add_classic_members(cluster: &mut Cluster, broker: NodeId, groups: &mut
 
 /// Decodes the assignment of a classic member. All its versions begin with the fields of version 0. A client has
 /// written it, so it may be invalid, or repeat a huge topic name for countless partitions.
-fn assigned(member: &DescribedGroupMember, known: &BTreeSet<&str>, most: usize) -> Vec<TopicPartition> {
+fn assigned(member: &DescribedGroupMember, known: &BTreeSet<&str>, max: usize) -> Vec<TopicPartition> {
     let mut reader = Reader::new(member.member_assignment.clone());
     let assignment = reader
         .i16()
@@ -389,7 +389,7 @@ fn assigned(member: &DescribedGroupMember, known: &BTreeSet<&str>, most: usize) 
     let topics = assignment.iter().flat_map(|assignment| &assignment.assigned_partitions);
     let topics = topics.filter(|topic| known.contains(topic.topic.as_str()));
     let partitions = topics.flat_map(|topic| partitions_of(&topic.topic, &topic.partitions));
-    partitions.take(most).collect()
+    partitions.take(max).collect()
 }
 
 fn partitions_of(topic: &str, indexes: &[i32]) -> impl Iterator<Item = TopicPartition> {

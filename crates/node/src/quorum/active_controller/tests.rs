@@ -75,7 +75,7 @@ async fn after_a_suspension_even_a_decision_without_changes_waits_for_a_new_reco
     let nothing = |_: &Controller, _: &mut Moment<'_>| Outcome::of(Vec::new(), ());
     let before = handle.submit(nothing).await.unwrap().offset;
     // As if the clock had noticed a suspension since the last decision.
-    handle.0.seat.turn().await.as_mut().unwrap().suspended_ms -= 1;
+    handle.0.controller_slot.permit().await.as_mut().unwrap().suspended_ms -= 1;
     for _ in 0..2 {
         assert_eq!(handle.submit(nothing).await.unwrap().offset, before + 1);
     }

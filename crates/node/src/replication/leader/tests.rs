@@ -3,7 +3,7 @@ use ottla_base::types::Uuid;
 
 const LAG: i64 = 30_000;
 const TERMS: IsrSettings = IsrSettings {
-    longest_lag_ms: LAG,
+    max_lag_ms: LAG,
     min_isr: 1,
     elr_enabled: true,
 };

@@ -159,8 +159,8 @@ fn offsets_expire_once_the_group_is_empty_and_the_group_goes_with_them() {
 
 #[test]
 fn an_expired_group_leaves_no_record_behind_wherever_a_batch_is_full() {
-    for most_bytes in (400..700).step_by(10) {
-        let mut world = World::with(&[("t", 1)], &[("message.max.bytes", &most_bytes.to_string())]);
+    for max_bytes in (400..700).step_by(10) {
+        let mut world = World::with(&[("t", 1)], &[("message.max.bytes", &max_bytes.to_string())]);
         for number in 0..10 {
             let group_id = format!("group-{number}").into();
             let joined = Request {
@@ -177,9 +177,6 @@ fn an_expired_group_leaves_no_record_behind_wherever_a_batch_is_full() {
         world.driver.sleep(1_200_000);
         assert!(world.driver.machine.groups.is_empty());
         world.driver.compact();
-        assert!(
-            world.driver.log.iter().all(|(_, value)| value.is_none()),
-            "{most_bytes}"
-        );
+        assert!(world.driver.log.iter().all(|(_, value)| value.is_none()), "{max_bytes}");
     }
 }

@@ -164,7 +164,7 @@ fn invalid_fetches_are_refused_and_name_the_leader() {
 #[test]
 fn requests_of_another_cluster_are_refused() {
     let mut other = settings(0, &[0, 1, 2]);
-    other.asker.cluster_id = "other".into();
+    other.requester.cluster_id = "other".into();
     let mut node = Node::start(other, disk_with(&[])).elected();
     let snapshot = fetch_snapshot(1, 1, SnapshotId::FORMATTED, 0);
     for request in [

@@ -313,7 +313,7 @@ fn only_a_controller_of_a_dynamic_quorum_joins_by_itself() {
         ..joining.clone()
     };
     let mut with_new_disk = joining.clone();
-    with_new_disk.asker.directory = key_with_new_disk(0).1;
+    with_new_disk.requester.directory = key_with_new_disk(0).1;
     let Request::AddRaftVoter(mut add) = add_voter(key(0)) else {
         panic!()
     };

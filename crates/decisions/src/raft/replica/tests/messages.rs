@@ -112,13 +112,13 @@ pub fn ended(epoch: LeaderEpoch, leader: NodeId) -> Response {
     ))
 }
 
-fn asker((node_id, directory): ReplicaKey, max_wait_ms: i32) -> Requester {
+fn requester((node_id, directory): ReplicaKey, max_wait_ms: i32) -> Requester {
     Requester {
         node_id,
         directory,
         max_wait_ms,
         snapshot_bytes: 100,
-        ..settings(0, &[]).asker
+        ..settings(0, &[]).requester
     }
 }
 
@@ -134,7 +134,7 @@ pub fn waiting_fetch(
     high_watermark: Offset,
     max_wait_ms: i32,
 ) -> Request {
-    Request::Fetch(asker(replica, max_wait_ms).fetch(requests::Position {
+    Request::Fetch(requester(replica, max_wait_ms).fetch(requests::Position {
         leader_epoch,
         offset,
         last_epoch,
@@ -144,7 +144,7 @@ pub fn waiting_fetch(
 
 /// Asks for at most 100 bytes.
 pub fn fetch_snapshot(id: NodeId, epoch: LeaderEpoch, snapshot: SnapshotId, position: i64) -> Request {
-    Request::FetchSnapshot(asker(key(id), 0).snapshot(epoch, snapshot, position))
+    Request::FetchSnapshot(requester(key(id), 0).snapshot(epoch, snapshot, position))
 }
 
 /// A Fetch response that names this leader, and has no records unless `change` adds them.

@@ -63,7 +63,7 @@ fn voters(ids: &[NodeId]) -> Voters {
 /// The settings of a controller, with Kafka's default times.
 fn settings(id: NodeId, static_voters: &[NodeId]) -> Settings {
     Settings {
-        asker: Requester {
+        requester: Requester {
             node_id: id,
             cluster_id: CLUSTER.into(),
             directory: key(id).1,

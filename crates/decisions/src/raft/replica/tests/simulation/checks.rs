@@ -255,7 +255,7 @@ impl World {
         };
         let would_grant = |(id, directory): &&ReplicaKey| {
             let Host { settings, disk, .. } = &self.hosts[*id as usize];
-            let is_there = [Uuid::ZERO, settings.asker.directory].contains(directory);
+            let is_there = [Uuid::ZERO, settings.requester.directory].contains(directory);
             is_there && rank(&disk.written).min(rank(&disk.durable)) <= rank(files)
         };
         voters.iter().filter(would_grant).count() * 2 > voters.len()

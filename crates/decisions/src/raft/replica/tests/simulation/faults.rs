@@ -124,8 +124,8 @@ impl Plan {
         let mut settings = settings(node as NodeId, if self.is_dynamic { &[] } else { &initial });
         settings.servers = (0..self.controllers() as NodeId).map(address).collect();
         settings.auto_join = self.auto_join;
-        settings.asker.fetch_bytes = self.response_bytes;
-        settings.asker.snapshot_bytes = self.response_bytes;
+        settings.requester.fetch_bytes = self.response_bytes;
+        settings.requester.snapshot_bytes = self.response_bytes;
         if node >= self.controllers() {
             settings.endpoints.clear();
         }
@@ -248,7 +248,7 @@ impl World {
         let host = &mut self.hosts[node];
         host.process = None;
         host.disk = Disk::formatted(None);
-        host.settings.asker.directory = key_with_new_disk(node as NodeId).1;
+        host.settings.requester.directory = key_with_new_disk(node as NodeId).1;
     }
 
     /// The network ignores ports, but the voter set must follow them.
