@@ -49,7 +49,8 @@ async fn ask(remote: &RemoteController) -> Result<CreateTopicsResponse, NotForwa
         client_id: None,
         address: IpAddr::V4(Ipv4Addr::LOCALHOST),
     };
-    remote.forward(&CreateTopicsRequest::default(), &requester).await
+    let response = remote.forward(&CreateTopicsRequest::default(), &requester).await?;
+    Ok(response.read().unwrap())
 }
 
 /// Starts a fake controller that answers every Envelope request with this error.

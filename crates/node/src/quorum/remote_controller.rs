@@ -133,18 +133,13 @@ impl RemoteController {
         }
     }
 
-    /// Forwards a client's request to the controller and returns its response.
-    pub async fn forward<A: Message>(
+    /// Wraps a client's request in an Envelope, and sends it until a controller accepts it. Returns the inner response
+    /// undecoded.
+    pub async fn forward(
         &self,
         request: &dyn AnyRequest,
         requester: &Requester<'_>,
-    ) -> Result<A, NotForwarded> {
-        self.carry(request, requester).await?.read().map_err(unreadable)
-    }
-
-    /// Wraps the request in an Envelope, and sends it until a controller accepts it. Returns the inner response
-    /// undecoded.
-    async fn carry(&self, request: &dyn AnyRequest, requester: &Requester<'_>) -> Result<AnyAnswer, NotForwarded> {
+    ) -> Result<AnyAnswer, NotForwarded> {
         let prefix = Prefix {
             key: request.key(),
             version: requester.version,
@@ -215,7 +210,7 @@ fn open_envelope(envelope: EnvelopeResponse, prefix: Prefix) -> Result<AnyAnswer
     answer.ok_or(NotForwarded::Error(ErrorCode::UnknownServerError))
 }
 
-fn unreadable(error: DecodeError) -> NotForwarded {
+pub(crate) fn unreadable(error: DecodeError) -> NotForwarded {
     debug!("the controller's answer cannot be read: {error}");
     NotForwarded::Error(ErrorCode::UnknownServerError)
 }

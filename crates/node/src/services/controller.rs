@@ -6,12 +6,13 @@
 
 use crate::quorum::active_controller::{Stopped, Undecided};
 use crate::quorum::controller_channel::{ActiveChannel, ControllerChannel, LocalChannel};
-use crate::quorum::remote_controller::{FORWARDING_TIMEOUT, NotForwarded, RemoteController, Requester};
+use crate::quorum::remote_controller::{FORWARDING_TIMEOUT, NotForwarded, RemoteController, Requester, unreadable};
 use crate::quorum::replica::QuorumHandle;
 use crate::services::Metadata;
 use crate::session::context::Context;
+use crate::session::throttle::MutationQuota;
 use ottla_base::clock::milliseconds;
-use ottla_base::protocol::any_request::AnyRequest;
+use ottla_base::protocol::any_request::{AnyAnswer, AnyRequest};
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::controller::{AllRights, Caller, Controller, Moment, Outcome};
@@ -24,6 +25,7 @@ use ottla_messages::create_topics_response::CreatableTopicResult;
 use ottla_messages::delete_topics_request::DeleteTopicsRequest;
 use ottla_messages::delete_topics_response::DeleteTopicsResponse;
 use ottla_messages::{Message, Request};
+use std::any::Any;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -115,7 +117,8 @@ impl ControllerAccess {
         Q::Answer: TryFrom<replica::Response>,
     {
         if self.forwards(cx) {
-            pass_on(cx, &self.remote, cx.prefix.version, &request, refuse).await
+            let handled = pass_on(cx, &self.remote, cx.prefix.version, &request).await?;
+            Ok(handled.into_response(cx, refuse))
         } else if cx.allows(needs, Resource::Cluster) {
             self.quorum.ask(&cx.peer.listener, request).await
         } else {
@@ -176,20 +179,34 @@ impl ControllerAccess {
         version: i16,
         request: R,
     ) -> Result<R::Answer, Stopped> {
+        let request = Arc::new(request);
+        let handled = self.route(cx, version, request.clone()).await?;
+        Ok(handled.into_response(cx, |error| request.refuse(error)))
+    }
+
+    /// Decides a request here, or forwards it. This is not generic, so that all APIs share one copy of it.
+    async fn route(
+        &self,
+        cx: &Context,
+        version: i16,
+        request: Arc<dyn AnyControllerRequest>,
+    ) -> Result<Handled, Stopped> {
         if self.forwards(cx) {
-            return pass_on(cx, &self.remote, version, &request, |error| request.refuse(error)).await;
+            return pass_on(cx, &self.remote, version, &*request).await;
         }
-        if R::NEEDS.is_some_and(|operation| !cx.allows(operation, Resource::Cluster)) {
-            return Ok(request.refuse(ErrorCode::ClusterAuthorizationFailed));
+        if request
+            .needs()
+            .is_some_and(|operation| !cx.allows(operation, Resource::Cluster))
+        {
+            return Ok(Handled::Refused(ErrorCode::ClusterAuthorizationFailed));
         }
         // A request that came in on a broker's listener counts as forwarded, although the controller is in the same
         // process.
         let forwarded = cx.peer.forwarded || !cx.peer.controller;
-        let request = Arc::new(request);
         let (asked, access) = (request.clone(), cx.access.clone());
         let principal = cx.peer.principal.to_string();
-        let spending = Arc::new(cx.permits(R::STRICT_SINCE));
-        let permits = spending.clone();
+        let quota = Arc::new(cx.permits(request.strict_since()));
+        let permits = quota.clone();
         let decide = move |controller: &Controller, moment: &mut Moment<'_>| {
             let caller = Caller {
                 version,
@@ -201,7 +218,7 @@ impl ControllerAccess {
                 permits: &*permits,
                 forwarded,
             };
-            asked.decide(controller, moment, &caller)
+            asked.decide_any(controller, moment, &caller)
         };
         match self.quorum.submit(decide).await {
             Ok(done) => {
@@ -210,32 +227,59 @@ impl ControllerAccess {
                 if !cx.peer.forwarded {
                     self.metadata.published.wait_for(done.offset).await;
                 }
-                let mut answer = done.reply;
-                if let Some(told) = answer.throttle_time() {
-                    *told = cx.spent(&spending);
-                }
-                Ok(answer)
+                Ok(Handled::Decided(done.reply, quota))
             }
-            Err(Undecided::Refused) => Ok(request.refuse(ErrorCode::UnknownServerError)),
+            Err(Undecided::Refused) => Ok(Handled::Refused(ErrorCode::UnknownServerError)),
             // This node has just lost the lead.
-            Err(Undecided::NotController) if !cx.peer.controller => {
-                pass_on(cx, &self.remote, version, &*request, |error| request.refuse(error)).await
-            }
-            Err(Undecided::NotController) if !cx.peer.forwarded => Ok(request.refuse(ErrorCode::NotController)),
+            Err(Undecided::NotController) if !cx.peer.controller => pass_on(cx, &self.remote, version, &*request).await,
+            Err(Undecided::NotController) if !cx.peer.forwarded => Ok(Handled::Refused(ErrorCode::NotController)),
             // The handler of Envelope tells the broker to ask the next leader.
             Err(Undecided::NotController | Undecided::Stopped) => Err(Stopped),
         }
     }
 }
 
-/// Forwards the request to the controller in another process. If it cannot be reached, `refuse` creates the response.
-async fn pass_on<A: Message>(
+/// The result of a request, before it becomes a response of the request's own type.
+enum Handled {
+    /// The response of the controller in this process, and the quota that the request has used.
+    Decided(Box<dyn Any + Send>, Arc<MutationQuota>),
+    Forwarded(AnyAnswer),
+    Refused(ErrorCode),
+}
+
+impl Handled {
+    fn into_response<A: Message>(self, cx: &Context, refuse: impl FnOnce(ErrorCode) -> A) -> A {
+        match self {
+            Handled::Decided(response, quota) => {
+                let mut response: A = *response
+                    .downcast()
+                    .expect("the request has decided on its own response");
+                if let Some(throttle_ms) = response.throttle_time() {
+                    *throttle_ms = cx.spent(&quota);
+                }
+                response
+            }
+            Handled::Forwarded(response) => match response.read::<A>().map_err(unreadable) {
+                Ok(mut response) => {
+                    // The controller computes the throttle time, but this broker has the connection that must be muted.
+                    cx.peer
+                        .mute(response.throttle_time().map_or(0, |throttle_ms| *throttle_ms));
+                    response
+                }
+                Err(_) => refuse(ErrorCode::UnknownServerError),
+            },
+            Handled::Refused(error) => refuse(error),
+        }
+    }
+}
+
+/// Forwards the request to the controller in another process.
+async fn pass_on(
     cx: &Context,
     remote: &RemoteController,
     version: i16,
     request: &dyn AnyRequest,
-    refuse: impl FnOnce(ErrorCode) -> A,
-) -> Result<A, Stopped> {
+) -> Result<Handled, Stopped> {
     let requester = Requester {
         principal: &cx.peer.principal,
         version,
@@ -243,14 +287,9 @@ async fn pass_on<A: Message>(
         client_id: cx.client_id.as_ref(),
         address: cx.peer.address.ip(),
     };
-    match remote.forward::<A>(request, &requester).await {
-        Ok(mut answer) => {
-            // The controller computes the throttle time, but this broker has the connection that must be muted.
-            let told = answer.throttle_time();
-            cx.peer.mute(told.map_or(0, |told| *told));
-            Ok(answer)
-        }
-        Err(NotForwarded::Error(error)) => Ok(refuse(error)),
+    match remote.forward(request, &requester).await {
+        Ok(response) => Ok(Handled::Forwarded(response)),
+        Err(NotForwarded::Error(error)) => Ok(Handled::Refused(error)),
         Err(NotForwarded::Outdated) => {
             let key = request.key();
             info!(peer = %cx.peer.address, "the controller no longer takes version {version} of API key {key}");
@@ -272,4 +311,28 @@ pub trait ControllerRequest: Request + Send + Sync + 'static {
 
     /// The response if the request fails as a whole, for example because no controller can be reached.
     fn refuse(&self, error: ErrorCode) -> Self::Answer;
+}
+
+/// `ControllerRequest` as a trait object.
+trait AnyControllerRequest: AnyRequest + Send + Sync {
+    fn needs(&self) -> Option<Operation>;
+    fn strict_since(&self) -> i16;
+    fn decide_any(&self, controller: &Controller, moment: &mut Moment<'_>, caller: &Caller<'_>) -> AnyOutcome;
+}
+
+type AnyOutcome = Outcome<Box<dyn Any + Send>>;
+
+impl<R: ControllerRequest> AnyControllerRequest for R {
+    fn needs(&self) -> Option<Operation> {
+        R::NEEDS
+    }
+
+    fn strict_since(&self) -> i16 {
+        R::STRICT_SINCE
+    }
+
+    fn decide_any(&self, controller: &Controller, moment: &mut Moment<'_>, caller: &Caller<'_>) -> AnyOutcome {
+        self.decide(controller, moment, caller)
+            .map(|response| Box::new(response) as _)
+    }
 }
