@@ -50,7 +50,7 @@ const READ_ELSEWHERE: [&str; 9] = [
     "ssl.keystore.credentials",
     "ssl.keystore.filename",
     "ssl.truststore.credentials",
-    "ssl.truststore.filename",
+    "tls.type",
 ];
 /// SASL mechanisms, as they follow the listener's name in a key.
 const MECHANISMS: [&str; 5] = ["gssapi.", "oauthbearer.", "plain.", "scram-sha-256.", "scram-sha-512."];
@@ -79,7 +79,16 @@ pub(super) fn protects_broker(key: &str, value: &str) -> bool {
     // A listener's name, such as SASL_SSL, says nothing about the setting.
     let prefixed = key.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.'));
     let setting = prefixed.map_or(key, |(_, setting)| setting);
-    is_about_security(setting) && !is_foreign && !value.trim().is_empty()
+    is_about_security(setting) && !is_foreign && !asks_for_nothing(setting, value)
+}
+
+/// Whether a value only turns protection off, so that ignoring it opens nothing.
+fn asks_for_nothing(key: &str, value: &str) -> bool {
+    match value.trim().to_lowercase().as_str() {
+        "" | "none" | "plaintext" => true,
+        "false" => key.contains("enable"),
+        map => map.split(',').all(|entry| entry.ends_with(":plaintext")),
+    }
 }
 
 /// Checks keys that make up a whole properties file.
@@ -101,9 +110,15 @@ pub fn check_in_file(translated: &Properties, file: &str) -> Result<(), String> 
                 listeners.iter().any(|(_, protocol)| *protocol == value),
                 "no listener has this protocol; set it in listener.security.protocol.map",
             ),
+            // Without a trust store, the system's authorities would decide which clients get in.
+            "ssl.truststore.filename" => (
+                all.contains_key("ssl.truststore.location") || !asks_for_certificates(&all),
+                "it is only used with KAFKA_SSL_CLIENT_AUTH; set that, or KAFKA_SSL_TRUSTSTORE_LOCATION",
+            ),
             key if key.starts_with("listener.name.") => (
                 listeners.iter().any(|(name, _)| is_key_of(name, key)),
-                "expected the name of a listener, followed by a known setting",
+                "expected the name of a listener, followed by a known setting; except in Bitnami's image, \
+                 a variable writes `_` in a name as `__`, and `-` as `___`",
             ),
             key if keys::broker(key).is_some() || READ_ELSEWHERE.contains(&key) => continue,
             key => return Err(unsupported(key)),
@@ -113,6 +128,11 @@ pub fn check_in_file(translated: &Properties, file: &str) -> Result<(), String> 
         }
     }
     Ok(())
+}
+
+fn asks_for_certificates(all: &Properties) -> bool {
+    all.iter()
+        .any(|(key, value)| key.ends_with("ssl.client.auth") && !asks_for_nothing(key, value))
 }
 
 /// Names and protocols in lower case. The map may include listeners of other nodes that share the same variables.
@@ -139,7 +159,7 @@ fn is_key_of(listener: &str, key: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use crate::containers::{confluent, environment};
+    use crate::containers::{apache, confluent, environment};
 
     fn run(variable: &str) -> Result<(), String> {
         let given = format!("KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=A_B:SASL_SSL {variable}");
@@ -156,6 +176,7 @@ mod tests {
                 "a.b.ssl.client.auth",
             ),
             ("KAFKA_LISTENER_NAME_A__B_SSL_CLIENTAUTH=required", "ssl.clientauth"),
+            ("KAFKA_SSL_DISABLED=false", "ssl.disabled"),
             ("KAFKA_SECURITY_PROTOCOL=SSL", "security.protocol"),
             ("KAFKA_ALLOW_EVERYONE_IF_NO_ACL_FOUND=no", "allow.everyone"),
             ("KAFKA_AT=x\\ KAFKA_AUTHORIZER_CLASS_NAME=a", "authorizer.class.name"),
@@ -173,10 +194,21 @@ mod tests {
     fn known_empty_and_foreign_variables_are_accepted() {
         for variable in [
             "KAFKA_LISTENER_NAME_A__B_SCRAM___SHA___256_SASL_JAAS_CONFIG=x",
+            "KAFKA_SSL_ENABLED=false KAFKA_TLS_CLIENT_AUTH=none KAFKA_LISTENER_SECURITY_PROTOCOL=PLAINTEXT",
+            "KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP=A:PLAINTEXT,B:PLAINTEXT",
             "KAFKA_SECURITY_PROTOCOL=SASL_SSL KAFKA_SUPER_USERS=User:a",
             "KAFKA_ZOOKEEPER_SET_ACL=true KAFKA_TLS_SERVICE_HOST=h KAFKA_SSL_X= KAFKA_COLOUR=blue",
         ] {
             assert_eq!(run(variable), Ok(()));
+        }
+    }
+
+    #[test]
+    fn a_trust_store_is_not_ignored_if_the_mounted_file_asks_for_certificates() {
+        let given = environment("KAFKA_SSL_TRUSTSTORE_FILENAME=own");
+        for (mounted, is_accepted) in [("ssl.client.auth=none", true), ("ssl.client.auth=required", false)] {
+            let file = apache::server_properties(&given, Some(mounted), "");
+            assert_eq!(apache::check_security(&given, &file).is_ok(), is_accepted, "{mounted}");
         }
     }
 }

@@ -1,12 +1,20 @@
 //! A security setting in the format of another image either takes effect or stops the start.
 
+use crate::monitoring::free_port;
 use crate::support::certificates::{self, Authority};
 use crate::support::client::Client;
 use crate::support::{Broker, Start, TestFolder, users};
+use base64::prelude::{BASE64_STANDARD, Engine};
 use std::fs;
+use std::io::Write;
+use std::net::TcpStream;
 
 /// Starts a node on free ports. `settings` continue the section `redpanda` of its file.
 fn start(folder: &TestFolder, settings: &str) -> Result<Broker, String> {
+    configure(folder, settings).try_start()
+}
+
+fn configure(folder: &TestFolder, settings: &str) -> Start {
     let (file, data) = (folder.join("redpanda.yaml"), folder.join("data"));
     let text = format!(
         "redpanda:
@@ -17,7 +25,7 @@ fn start(folder: &TestFolder, settings: &str) -> Result<Broker, String> {
     );
     fs::write(&file, text).unwrap();
     let start = Start::named("rpk").argument("redpanda").argument("start");
-    start.argument(&format!("--config={}", file.display())).try_start()
+    start.argument(&format!("--config={}", file.display()))
 }
 
 const LISTENER: &str = "
@@ -125,5 +133,29 @@ fn a_misspelled_security_variable_stops_every_image() {
         let error = String::from_utf8_lossy(&output.stderr).to_lowercase();
         assert_eq!(output.status.code(), Some(1), "{arguments:?}");
         assert!(error.contains("authorizer: this security setting"), "{error}");
+    }
+}
+
+#[test]
+fn only_superusers_may_manage_users_even_without_acls() {
+    for (superuser, expected) in [("bob", "200"), ("admin", "403")] {
+        let (folder, admin_port) = (TestFolder::make(), free_port());
+        let settings = format!("{LISTENER}  admin_api_require_auth: true\n  superusers: [{superuser}]");
+        let _broker = configure(&folder, &settings)
+            .argument(&format!("--set=redpanda.admin[0].port={admin_port}"))
+            .argument(&format!("--set=redpanda.rpc_server={{port: {}}}", free_port()))
+            .environment("RP_BOOTSTRAP_USER", "bob:secret")
+            .start();
+        for (login, status) in [("bob:secret", expected), ("bob:wrong", "401")] {
+            let mut stream = TcpStream::connect(("127.0.0.1", admin_port)).unwrap();
+            let login = BASE64_STANDARD.encode(login);
+            write!(
+                stream,
+                "GET /v1/security/users HTTP/1.1\r\nAuthorization: Basic {login}\r\n\r\n"
+            )
+            .unwrap();
+            let response = std::io::read_to_string(stream).unwrap();
+            assert_eq!(response.split(' ').nth(1), Some(status), "{superuser}: {response}");
+        }
     }
 }

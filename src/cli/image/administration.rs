@@ -27,8 +27,9 @@ pub struct Cluster {
     pub servers: String,
     /// Value of `sasl.jaas.config` for PLAIN, if the brokers require a login.
     pub login: Option<String>,
-    /// Whether callers must log in to see or change users. They then have that user's rights on the brokers.
+    /// Whether callers must log in as one of `superusers` to see or change users.
     pub is_guarded: bool,
+    pub superusers: Vec<String>,
     /// Kafka's `ssl.*` properties with the certificates of the admin API, if it uses TLS.
     pub certificates: Option<Properties>,
 }
@@ -116,13 +117,24 @@ async fn change(
         Ok(user_request) => user_request,
         Err(reason) => return refused(400, reason),
     };
+    let is_superuser = question
+        .login
+        .as_ref()
+        .is_some_and(|(name, _)| cluster.superusers.contains(name));
     for login in cluster.logins(question) {
         let mut client = match cluster.client(login, LONG_TIMEOUT_MS) {
             Ok(client) => client,
             Err(reason) => return refused(503, reason),
         };
-        match users::fulfil(&user_request, &mut client).await {
-            Ok(told) => return (200, told),
+        let response = if cluster.is_guarded && !is_superuser {
+            // The password is checked first, so that strangers do not learn the names of the superusers.
+            let logged_in = client.brokers("listNodes").await;
+            logged_in.map(|_| refused(403, "only superusers may manage users".to_owned()))
+        } else {
+            users::fulfil(&user_request, &mut client).await.map(|body| (200, body))
+        };
+        match response {
+            Ok(response) => return response,
             // The password may belong to the other SCRAM mechanism: try the next login.
             Err(failure) if cluster.is_guarded && failure.code == ErrorCode::SaslAuthenticationFailed => {}
             Err(failure) => return refused(users::status(&failure), failure.to_string()),
@@ -194,6 +206,7 @@ mod tests {
             servers: "localhost:1".to_owned(),
             login: None,
             is_guarded: false,
+            superusers: Vec::new(),
             certificates: None,
         };
         for (method, path) in [("GET", ""), ("POST", "/v1/brokers"), ("GET", "/v1/security/users/a")] {
@@ -212,6 +225,7 @@ mod tests {
             servers: "localhost:1".to_owned(),
             login: None,
             is_guarded: false,
+            superusers: Vec::new(),
             certificates: None,
         };
         for body in ["{", r#"{"username":"a","password":"p","algorithm":"SCRAM-SHA-1"}"#] {

@@ -41,6 +41,8 @@ type Responder = fn(&[u8]) -> String;
 const SERVERS: &str = "servers=";
 /// Argument that makes the admin API require a login.
 const GUARDED: &str = "guarded";
+/// Start of each argument that names a superuser.
+const SUPERUSER: &str = "superuser=";
 /// Login for the brokers. It is an environment variable, because all users of the machine can see the arguments of a
 /// command.
 const LOGIN: &str = "OTTLA_ADMINISTRATION_LOGIN";
@@ -55,6 +57,7 @@ pub fn open_beside(ports: &[String], cluster: Option<&Cluster>) -> Result<(), St
     if let Some(cluster) = cluster {
         command.arg(format!("{SERVERS}{}", cluster.servers));
         command.args(cluster.is_guarded.then_some(GUARDED));
+        command.args(cluster.superusers.iter().map(|name| format!("{SUPERUSER}{name}")));
         let certificates = cluster.certificates.iter().flatten();
         command.args(certificates.map(|(key, value)| format!("{key}={value}")));
         command.envs(cluster.login.iter().map(|login| (LOGIN, login)));
@@ -72,7 +75,7 @@ pub fn open_beside(ports: &[String], cluster: Option<&Cluster>) -> Result<(), St
     Ok(())
 }
 
-/// Runs `ottla image ports [IP:]PORT… [servers=HOST:PORT [guarded]]` until its input ends.
+/// Runs `ottla image ports [IP:]PORT… [servers=HOST:PORT [guarded superuser=NAME…]]` until its input ends.
 pub fn serve_until_input_ends(ports: &[String]) -> Result<Action, String> {
     system::stop_when_input_ends().map_err(|error| error.to_string())?;
     let sockets = || {
@@ -91,6 +94,10 @@ pub fn serve_until_input_ends(ports: &[String]) -> Result<Action, String> {
         servers: servers.to_owned(),
         login: std::env::var(LOGIN).ok(),
         is_guarded: ports.iter().any(|word| word == GUARDED),
+        superusers: ports
+            .iter()
+            .filter_map(|word| Some(word.strip_prefix(SUPERUSER)?.to_owned()))
+            .collect(),
         certificates: certificates(ports),
     });
     serve(sockets, nothing_here, cluster.as_ref())

@@ -205,11 +205,19 @@ fn refuse_ignored(environment: &Environment, users: &Users<'_>) -> Result<(), St
 
 /// Fails if the default password would let clients in although the user has tried to set another one.
 fn refuse_unwanted_default(environment: &Environment, secrets: Secrets<'_>) -> Result<(), String> {
-    let singular = Some("KAFKA_CLIENT_PASSWORD").filter(|name| value(environment, name).is_some());
-    let ignored = singular.or_else(|| secrets(JAAS_FILE).map(|_| JAAS_FILE));
+    let sets_logins = |(name, value): &(&String, &String)| {
+        let short = name
+            .strip_prefix("KAFKA_")
+            .unwrap_or_default()
+            .trim_start_matches("CFG_");
+        let is_named = short.starts_with("CLIENT_PASSWORD") || short == "SASL_JAAS_CONFIG";
+        is_named && !value.is_empty() || value.contains("java.security.auth.login.config")
+    };
+    let variable = environment.iter().find(sets_logins).map(|(name, _)| name.as_str());
+    let ignored = variable.or_else(|| secrets(JAAS_FILE).map(|_| JAAS_FILE));
     match (ignored, value(environment, "KAFKA_CLIENT_PASSWORDS")) {
         (Some(name), None) => Err(format!(
-            "{name} is not used; set KAFKA_CLIENT_USERS and KAFKA_CLIENT_PASSWORDS"
+            "{name} does not replace the default password; set KAFKA_CLIENT_USERS and KAFKA_CLIENT_PASSWORDS"
         )),
         _ => Ok(()),
     }
@@ -488,5 +496,20 @@ mod tests {
         let keys = configure(&given, &|path| (path != JAAS_FILE).then(Vec::new)).unwrap();
         assert_eq!(keys["ssl.client.auth"], "required");
         assert!(!keys["listener.name.controller.plain.sasl.jaas.config"].contains("user_user"));
+    }
+
+    #[test]
+    fn the_default_password_is_refused_after_any_attempt_to_set_another() {
+        for (name, value) in [
+            ("KAFKA_OPTS", "-Djava.security.auth.login.config=/jaas"),
+            ("KAFKA_CFG_SASL_JAAS_CONFIG", "x"),
+            ("KAFKA_CFG_CLIENT_PASSWORDS", "x"),
+            ("KAFKA_CLIENT_PASSWORD_FILE", "/x"),
+        ] {
+            let given =
+                crate::containers::environment(&format!("KAFKA_CFG_LISTENERS=SASL_PLAINTEXT://:1 {name}={value}"));
+            let error = super::super::configure(&given, &|_| None).expect_err(name);
+            assert!(error.contains(name), "{error}");
+        }
     }
 }

@@ -12,6 +12,8 @@ pub struct AdminApi {
     pub address: SocketAddr,
     /// Whether callers must log in (`admin_api_require_auth`).
     pub is_guarded: bool,
+    /// The users that may then call it.
+    pub superusers: Vec<String>,
     /// Kafka's keys for TLS, with paths in place of certificates; `None` for plain text.
     pub certificates: Option<Properties>,
 }
@@ -36,7 +38,21 @@ impl AdminApi {
         Ok(AdminApi {
             address: SocketAddr::new(ip, port.parse().unwrap_or(DEFAULT_PORT)),
             is_guarded: settings.get("admin_api_require_auth").boolean(false)?,
+            superusers: superusers(settings)?,
             certificates: own.map(|certificates| certificates.keys),
         })
     }
+}
+
+fn superusers(settings: &Settings) -> Result<Vec<String>, String> {
+    let mut names = Vec::new();
+    for item in settings.get("superusers").items() {
+        // In `super.users`, a semicolon would begin another user.
+        let name = item.text()?.filter(|name| !name.contains(';'));
+        names.push(
+            name.ok_or_else(|| item.error("expected a name without a semicolon"))?
+                .to_owned(),
+        );
+    }
+    Ok(names)
 }

@@ -49,6 +49,7 @@ impl Security {
         let logins = settings.get("enable_sasl").boolean(false)?;
         // Unlike the other switches, this one has null as its documented default.
         let rights = settings.get("kafka_enable_authorization");
+        let admin = AdminApi::read(settings)?;
         let security = Security {
             logins,
             rights: if rights.is_set() {
@@ -56,9 +57,9 @@ impl Security {
             } else {
                 logins
             },
-            superusers: superusers(settings)?,
+            superusers: admin.superusers,
             certificates: Certificates::read(settings, "kafka_api_tls", Some(listeners))?,
-            guards_administration: AdminApi::read(settings)?.is_guarded,
+            guards_administration: admin.is_guarded,
             own_port: settings.get("rpc_server").get("port").port(DEFAULT_RPC_PORT)?,
         };
         for listener in listeners {
@@ -166,19 +167,6 @@ pub fn first_user(text: &str) -> Option<[&str; 3]> {
         .filter(|(_, mechanism)| MECHANISMS.contains(mechanism));
     let (password, mechanism) = named.unwrap_or((rest, MECHANISMS[0]));
     Some([name, password, mechanism])
-}
-
-fn superusers(settings: &Settings) -> Result<Vec<String>, String> {
-    let mut names = Vec::new();
-    for item in settings.get("superusers").items() {
-        // In `super.users`, a semicolon would begin another user.
-        let name = item.text()?.filter(|name| !name.contains(';'));
-        names.push(
-            name.ok_or_else(|| item.error("expected a name without a semicolon"))?
-                .to_owned(),
-        );
-    }
-    Ok(names)
 }
 
 #[cfg(test)]

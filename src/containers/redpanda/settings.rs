@@ -50,9 +50,8 @@ impl Settings {
         for (option, text) in pairs(options) {
             let setting = text.split_once('=').filter(|_| option == "--set");
             if let Some((key, value)) = setting {
-                let value = Yaml::parse(value).map_err(|reason| format!("--set {key}: {reason}"))?;
-                let key = key.trim().trim_start_matches("redpanda.");
-                self.add(Mapping::from([(key.to_owned(), value)]))?;
+                self.set(key.trim().trim_start_matches("redpanda."), value)
+                    .map_err(|reason| format!("--set {key}: {reason}"))?;
             } else if is_about_security(&option) {
                 return Err(unsupported(&option));
             } else if option == "--set" && is_about_security(&text) {
@@ -61,6 +60,27 @@ impl Settings {
                 refuse_swallowed(&text)?;
             }
         }
+        Ok(())
+    }
+
+    /// Sets a whole setting, or one field of a list's entry, as in `kafka_api[0].port`.
+    fn set(&mut self, key: &str, text: &str) -> Result<(), String> {
+        let value = match Yaml::parse(text) {
+            Err(_) if is_of_other_service(key) => Yaml::Text(text.to_owned()),
+            parsed => parsed?,
+        };
+        let Some((list, index, field)) = path_into_list(key) else {
+            return self.add(Mapping::from([(key.to_owned(), value)]));
+        };
+        let mut entries = self.0.get(list).map(Yaml::items).unwrap_or_default().to_vec();
+        if index == entries.len() {
+            entries.push(Yaml::Mapping(Mapping::new()));
+        }
+        let Some(Yaml::Mapping(entry)) = entries.get_mut(index) else {
+            return Err(format!("{list} has no such entry"));
+        };
+        entry.insert(field.to_owned(), value);
+        self.0.insert(list.to_owned(), Yaml::List(entries));
         Ok(())
     }
 
@@ -85,14 +105,21 @@ impl Settings {
     /// Fails if a setting that is not translated is about security, or contains one that is.
     pub(super) fn check_ignored(&self) -> Result<(), String> {
         for (key, value) in &self.0 {
-            if OTHER_SERVICES.iter().any(|prefix| key.starts_with(prefix)) {
+            if is_of_other_service(key) {
                 // Wrong indentation can move the broker's settings here. Only `rpk` has a `kafka_api` of its own.
-                let is_misplaced = |name: &str| SECURITY.contains(&name) || name == "kafka_api" && key != "rpk";
+                let of_listeners = if key == "rpk" {
+                    "authentication_method"
+                } else {
+                    "kafka_api"
+                };
+                let is_misplaced = |name: &str| SECURITY.contains(&name) || name == of_listeners;
                 refuse_inside(key, value, &is_misplaced)?;
             } else if !SECURITY.contains(&key.as_str()) && !LISTENERS.contains(&key.as_str()) {
-                // A path into `admin` may be meant to keep the admin API off the network.
-                let is_in_admin = key.starts_with("admin[") || key.starts_with("admin.");
-                if (is_in_admin || is_about_security(key)) && !value.items().is_empty() {
+                // A path into a listener may be meant to keep it off the network.
+                let is_in_listener = key
+                    .split_once(['.', '['])
+                    .is_some_and(|(list, _)| ["admin", "kafka_api"].contains(&list));
+                if (is_in_listener || is_about_security(key)) && !value.items().is_empty() {
                     return Err(unsupported(key));
                 }
                 refuse_inside(key, value, &is_about_security)?;
@@ -107,6 +134,17 @@ impl Settings {
             value: self.0.get(name),
         }
     }
+}
+
+fn is_of_other_service(key: &str) -> bool {
+    OTHER_SERVICES.iter().any(|prefix| key.starts_with(prefix))
+}
+
+/// Splits `LIST[INDEX].FIELD`, if that list is translated.
+fn path_into_list(key: &str) -> Option<(&str, usize, &str)> {
+    let (list, rest) = key.split_once('[')?;
+    let (index, field) = rest.split_once("].")?;
+    (LISTENERS.contains(&list) || SECURITY.contains(&list)).then_some((list, index.parse().ok()?, field))
 }
 
 /// Fails if a key at any depth of `value` is refused.
@@ -222,6 +260,17 @@ mod tests {
     fn security_settings_apply_in_every_notation() {
         let mutual = "truststore_file: t, require_client_auth: y";
         for (options, file, protocol) in [
+            (
+                "--set redpanda.kafka_api[0].authentication_method=sasl",
+                "",
+                "SASL_PLAINTEXT",
+            ),
+            (
+                "--set redpanda.kafka_api[0].port=1",
+                "kafka_api: {authentication_method: sasl}",
+                "SASL_PLAINTEXT",
+            ),
+            ("--set pandaproxy_client.scram_password=@x", "", "PLAINTEXT"),
             ("", "enable_sasl: yes", "SASL_PLAINTEXT"),
             (
                 "",
@@ -278,6 +327,7 @@ mod tests {
             ("enable-sasl: true", "enable-sasl"),
             ("enable_sasl: true\nredpanda: {enable_sasl: false}", "enable_sasl"),
             ("pandaproxy: {enable_sasl: true}", "pandaproxy.enable_sasl"),
+            ("rpk: {kafka_api: [{authentication_method: sasl}]}", "rpk.kafka_api"),
             ("redpnada: {enable_sasl: true}", "redpnada.enable_sasl"),
             ("kafka_enable_authorization: [true]", "kafka_enable_authorization"),
             ("admin_api_require_auth: 2", "admin_api_require_auth"),
@@ -312,7 +362,8 @@ mod tests {
     fn options_that_would_lose_a_security_setting_are_refused() {
         for (options, name) in [
             ("--kafka-addr other://h:1", "authentication_method"),
-            ("--set redpanda.admin[0].address=127.0.0.1", "admin[0]"),
+            ("--set redpanda.admin.address=127.0.0.1", "admin.address"),
+            ("--set redpanda.kafka_api[2].port=1", "kafka_api[2]"),
             ("--enable-sasl", "--enable-sasl"),
             ("--set redpanda.enable_sasl true", "enable_sasl"),
             ("--set a=1 redpanda.enable_sasl=true", "enable_sasl"),

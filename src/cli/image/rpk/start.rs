@@ -21,7 +21,7 @@ use std::time::Duration;
 /// Configuration file of the cluster. Test modules copy it before the container starts, but copy the node's file only
 /// after the start script has called `rpk`. Redpanda starts so slowly that this is early enough; this program has to
 /// wait for the node's file. The presence of the cluster's file is the sign that the node's file will come.
-const EARLIER: &str = ".bootstrap.yaml";
+const BOOTSTRAP_FILE: &str = ".bootstrap.yaml";
 /// Environment variable with a user that a new cluster has from the beginning.
 const FIRST_USER: &str = "RP_BOOTSTRAP_USER";
 /// How long to wait for the node's configuration file.
@@ -38,6 +38,7 @@ pub fn start(options: &[String]) -> Result<Action, String> {
         servers: redpanda::inside(&given),
         login: redpanda::own_login(&given).cloned(),
         is_guarded: admin.is_guarded,
+        superusers: admin.superusers,
         certificates: admin.certificates,
     };
     // The helper process loads the certificates again, but its failure would not stop the start.
@@ -51,16 +52,21 @@ pub fn start(options: &[String]) -> Result<Action, String> {
     server::as_kafka(given, None, StartupLines::Redpanda)
 }
 
-/// Reads all settings. Options win over the node's file, and that wins over the cluster's file in the same directory.
+/// Reads all settings. Options win over the node's file, and that wins over the cluster's file, which may be
+/// beside it or in the default directory.
 fn settings(options: &[String]) -> Result<Settings, String> {
     let (node, path) = match redpanda::config_path(options) {
         Some(path) if path != FILE => (port::read(&path)?, path),
         _ => (file(redpanda::names_listeners(options))?, FILE.to_owned()),
     };
-    let cluster_path = Path::new(&path).with_file_name(EARLIER);
-    let cluster = read_if_there(&cluster_path)?.unwrap_or_default();
+    let mut files = Vec::new();
+    for beside in [FILE, &path] {
+        let cluster_path = Path::new(beside).with_file_name(BOOTSTRAP_FILE);
+        files.extend(read_if_there(&cluster_path)?.map(|text| (cluster_path, text)));
+    }
+    files.push((path.into(), node));
     let mut settings = Settings::default();
-    for (path, text) in [(cluster_path, cluster), (path.into(), node)] {
+    for (path, text) in files {
         settings
             .add_file(&text)
             .map_err(|reason| format!("{}: {reason}", path.display()))?;
@@ -92,7 +98,7 @@ fn password() -> Result<String, String> {
 /// that the options name the listeners, so there is no need to wait.
 fn file(is_complete: bool) -> Result<String, String> {
     let until = Instant::now() + TIMEOUT;
-    let is_expected = !is_complete && Path::new(FILE).with_file_name(EARLIER).exists();
+    let is_expected = !is_complete && Path::new(FILE).with_file_name(BOOTSTRAP_FILE).exists();
     loop {
         // A file that is just being copied may not have its permissions yet.
         let text = read_if_there(Path::new(FILE)).map(Option::unwrap_or_default);
