@@ -20,6 +20,8 @@ use tokio::sync::watch;
 
 /// Maximum number of headers in a request.
 const MAX_HEADERS: usize = 64;
+/// Allowance for the size lines of a chunked body. hyper itself accepts any number of them, and of any length.
+const MAX_FRAMING_BYTES: usize = 16 << 10;
 /// Time limit for a TLS handshake, and for reading the next 64 KiB of a response, while all connections are in use.
 const BUSY_TRANSFER_TIMEOUT: Duration = Duration::from_millis(250);
 
@@ -63,7 +65,9 @@ impl Connection<'_> {
             None => Stream::Plain(socket),
         };
         self.step_timeout.send_replace(BUSY_REQUEST_TIMEOUT);
-        let transport = Transport::new(stream, self.step_timeout.clone());
+        let options = &self.server.options;
+        let read_budget = options.max_head_bytes + options.max_body_bytes + MAX_FRAMING_BYTES;
+        let transport = Transport::new(stream, self.step_timeout.clone(), read_budget);
         let serving = http1::Builder::new()
             .keep_alive(false)
             // `nc` closes its side after the request. Also, a client must not free a handler's permit by closing.
@@ -72,7 +76,7 @@ impl Connection<'_> {
             // hyper would take the date from the real clock, even in a simulation.
             .auto_date_header(false)
             .max_headers(MAX_HEADERS)
-            .max_header_size(self.server.options.max_head_bytes)
+            .max_header_size(options.max_head_bytes)
             .serve_connection(transport, service_fn(|request| self.respond(request)));
         serving.await.map_err(io::Error::other)
     }

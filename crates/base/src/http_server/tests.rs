@@ -174,3 +174,13 @@ async fn server_and_client_follow_kafkas_tls_settings() {
     assert!(put(&trusting.nameless(), "/").is_err(), "no client certificate");
     assert!(put(&Security::None, "/").is_err());
 }
+
+#[tokio::test]
+async fn the_size_lines_of_chunks_count_towards_the_limit() {
+    let mut stream = send(start(None), "POST / HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n").await;
+    let mut response = Vec::new();
+    // The server may reset the connection at any point.
+    let _ = stream.write_all(("0".repeat(100_000) + "\r\n\r\n").as_bytes()).await;
+    let _ = stream.read_to_end(&mut response).await;
+    assert!(!response.starts_with(b"HTTP/1.1 200"));
+}

@@ -21,14 +21,17 @@ pub(super) struct Transport {
     /// Marked as changed at each progress, which restarts the timer of the connection's watchdog.
     step_timeout: watch::Sender<Duration>,
     sent_since_progress: usize,
+    /// How many more bytes the client may send.
+    read_budget: usize,
 }
 
 impl Transport {
-    pub(super) fn new(stream: Stream, step_timeout: watch::Sender<Duration>) -> Transport {
+    pub(super) fn new(stream: Stream, step_timeout: watch::Sender<Duration>, read_budget: usize) -> Transport {
         Transport {
             stream,
             step_timeout,
             sent_since_progress: 0,
+            read_budget,
         }
     }
 
@@ -50,7 +53,10 @@ impl Transport {
 }
 
 impl Read for Transport {
-    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, mut into: ReadBufCursor<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, mut into: ReadBufCursor<'_>) -> Poll<io::Result<()>> {
+        if self.read_budget == 0 {
+            return Poll::Ready(Err(ErrorKind::QuotaExceeded.into()));
+        }
         let wanted = into.remaining().min(READ_BYTES);
         let mut bytes = BytesMut::with_capacity(wanted);
         loop {
@@ -58,7 +64,10 @@ impl Read for Transport {
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {
                     ready!(self.stream.socket().poll_read_ready(cx))?
                 }
-                read => return Poll::Ready(read.map(|_| into.put_slice(&bytes))),
+                read => {
+                    self.read_budget = self.read_budget.saturating_sub(bytes.len());
+                    return Poll::Ready(read.map(|_| into.put_slice(&bytes)));
+                }
             }
         }
     }
