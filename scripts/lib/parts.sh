@@ -67,7 +67,7 @@ part deny default "licenses and sources of dependencies" cargo-deny
 run_deny() { cargo deny --workspace --all-features --log-level error check bans licenses sources && echo "1 passed"; }
 
 part checker default "the checker of exactly-once histories" python3
-run_checker() { python3 -m unittest discover -s compat/scenarios; }
+run_checker() { python3 -m unittest discover -s compat/scenarios && echo "1 passed"; }
 
 part schedules --all "random thread schedules"
 run_schedules() {

@@ -5,7 +5,7 @@ use std::process::Command;
 fn offered(line: &str) -> String {
     let program = env!("CARGO_BIN_EXE_ottla");
     let script = format!(
-        "PATH=$(dirname {program}):$PATH; source <(ottla completions bash); \
+        "PATH=$(dirname {program}):$PATH; eval \"$(ottla completions bash)\"; \
          COMP_WORDS=({line} ''); COMP_CWORD=$((${{#COMP_WORDS[@]}} - 2)); _ottla; echo \"${{COMPREPLY[@]}}\""
     );
     let output = Command::new("bash")

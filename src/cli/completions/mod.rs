@@ -11,7 +11,7 @@ const SHELLS: [&str; 3] = ["bash", "fish", "zsh"];
 
 pub fn command() -> Command {
     Command::new(NAME)
-        .about("Print a shell completion script, as in: source <(ottla completions bash)")
+        .about("Print a shell completion script, as in: eval \"$(ottla completions bash)\"")
         .arg(Arg::new("shell").required(true).value_parser(SHELLS))
 }
 

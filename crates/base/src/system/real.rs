@@ -307,6 +307,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "other systems round the sizes")]
     async fn accepted_connections_use_tcp_nodelay_and_the_configured_buffer_sizes() {
         let options = SocketOptions {
             backlog: 1,

@@ -361,14 +361,12 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs TMPDIR on ext4, XFS or F2FS: scripts/test --only disk"]
     fn log_sizes_are_known_after_a_process_restart_but_not_after_a_new_mount() {
         let folder = TempDir::new().unwrap();
         let open = |is_intact| Extents::open(folder.path(), is_intact).unwrap();
         let extents = open(false);
-        let Some(own) = extents.claim(ID, 3) else {
-            // New mounts of this file system cannot be detected, so there are no rows.
-            return;
-        };
+        let own = extents.claim(ID, 3).unwrap();
         own.tell(extent(100, 5));
         own.grow(20, 7);
         own.list_aborted();
@@ -390,12 +388,11 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs TMPDIR on ext4, XFS or F2FS: scripts/test --only disk"]
     fn the_extents_of_a_start_that_was_killed_while_it_opened_logs_are_incomplete() {
         let folder = TempDir::new().unwrap();
         let open = |is_intact| Extents::open(folder.path(), is_intact).unwrap();
-        let Some(_claimed) = open(false).claim(ID, 0) else {
-            return;
-        };
+        let _claimed = open(false).claim(ID, 0).unwrap();
         let next = open(true);
         assert!(!next.is_intact());
         next.finish_loading();
@@ -403,13 +400,12 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs TMPDIR on ext4, XFS or F2FS: scripts/test --only disk"]
     fn rows_of_deleted_logs_in_the_extents_file_are_reused() {
         let folder = TempDir::new().unwrap();
         let extents = Extents::open(folder.path(), false).unwrap();
         for partition in 0..3 * ROWS_AT_ONCE as PartitionId {
-            let Some(own) = extents.claim(ID, partition) else {
-                return;
-            };
+            let own = extents.claim(ID, partition).unwrap();
             own.tell(extent(1, 1));
             own.retire();
         }

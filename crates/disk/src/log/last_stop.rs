@@ -260,6 +260,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs TMPDIR on ext4, XFS or F2FS: scripts/test --only disk"]
     fn a_start_that_is_interrupted_does_not_make_a_folder_a_copy() {
         let folder = TempDir::new().unwrap();
         let folder = folder.path();
@@ -268,7 +269,7 @@ mod tests {
         let _first = std::fs::File::create(folder.join(extents::NAME)).unwrap();
         write_running(folder, &[], Uuid::ONE).unwrap();
         extents::Extents::open(folder, false).unwrap();
-        assert!(system::mount_id(folder).is_none() || !read(folder).unwrap().is_copy);
+        assert!(!read(folder).unwrap().is_copy);
     }
 
     #[test]
