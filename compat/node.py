@@ -111,7 +111,7 @@ class Link:
             self.whole, ends = False, set(self.ends)
         self.end(*ends)
 
-    def mend(self):
+    def repair(self):
         with self.lock:
             self.whole = True
 

@@ -89,9 +89,9 @@ async fn describe(client: &mut Client, node: Option<i32>) -> Result<(), String> 
     for feature in supported {
         let name = feature.name.as_str();
         let current = finalized.get(name).copied().unwrap_or(0);
-        let [least, max, current] = [feature.min_version, feature.max_version, current].map(|level| shown(name, level));
+        let [min, max, current] = [feature.min_version, feature.max_version, current].map(|level| shown(name, level));
         say(format_args!(
-            "Feature: {name:<40}  SupportedMinVersion: {least:<15}  SupportedMaxVersion: {max:<15}  \
+            "Feature: {name:<40}  SupportedMinVersion: {min:<15}  SupportedMaxVersion: {max:<15}  \
              FinalizedVersionLevel: {current:<15}  Epoch: {epoch}"
         ));
     }

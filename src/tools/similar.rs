@@ -33,11 +33,11 @@ pub fn distance(from: &str, to: &str) -> usize {
     for i in 0..from.len() {
         let mut row = vec![i + 1];
         for j in 0..to.len() {
-            let mut least = last[j] + if from[i] == to[j] { 0 } else { 2 };
+            let mut min = last[j] + if from[i] == to[j] { 0 } else { 2 };
             if i > 0 && j > 0 && from[i] != to[j] && from[i - 1] == to[j] && from[i] == to[j - 1] {
-                least = least.min(before[j - 1]);
+                min = min.min(before[j - 1]);
             }
-            row.push(least.min(last[j + 1] + 4).min(row[j] + 1));
+            row.push(min.min(last[j + 1] + 4).min(row[j] + 1));
         }
         before = std::mem::replace(&mut last, row);
     }

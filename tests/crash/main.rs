@@ -25,7 +25,7 @@ const TOO_MANY: u64 = 5_000;
 const ALONE: Pace = Pace { stride: 7, at_once: 1 };
 
 /// Settings that make background work run constantly, so that it gets interrupted, too.
-const CHORES: [&str; 7] = [
+const INTERVAL_KEYS: [&str; 7] = [
     "log.initial.task.delay.ms",
     "log.cleaner.backoff.ms",
     "log.retention.check.interval.ms",
@@ -221,8 +221,8 @@ fn with_chores(start: Start, folder: &Path, death: Option<Death>) -> Start {
         .set("metadata.log.max.record.bytes.between.snapshots", "2000")
         .set("metadata.max.retention.bytes", "4000")
         .set("internal.metadata.log.segment.bytes", "1500");
-    for chore in CHORES {
-        start = start.set(chore, "20");
+    for key in INTERVAL_KEYS {
+        start = start.set(key, "20");
     }
     if let Some(death) = death {
         start = start.environment("OTTLA_CRASH_AT", &death.at.to_string());

@@ -507,7 +507,7 @@ impl Faults {
         links.iter().for_each(|(from, to)| net::cut(*from, *to));
         sleep(up_to(10_000)).await;
         net::heal_all();
-        self.history.note("links are mended");
+        self.history.note("links are repaired");
     }
 
     /// Lets single connections stall, so that requests arrive after their sender has repeated them on another one.
@@ -552,7 +552,7 @@ impl Faults {
         sleep(Duration::from_secs(4) + up_to(2_000)).await;
         self.die(any(&others)).await;
         net::heal_all();
-        self.history.note("links are mended");
+        self.history.note("links are repaired");
     }
 
     async fn fill_disk(&self, node: HostId) {

@@ -133,7 +133,7 @@ pub struct SystemClock {
     /// Time since the start that was spent suspended.
     lost: AtomicI64,
     /// The uptime at the latest suspension. The uptime never falls below this value.
-    least: AtomicI64,
+    min: AtomicI64,
     /// Held while a suspension is subtracted, so that two threads do not subtract the same one.
     waking: Mutex<()>,
 }
@@ -145,7 +145,7 @@ impl SystemClock {
             began: Instant::now(),
             looked: AtomicI64::new(0),
             lost: AtomicI64::new(0),
-            least: AtomicI64::new(-GRACE),
+            min: AtomicI64::new(-GRACE),
             waking: Mutex::new(()),
         });
         let watched: Weak<SystemClock> = Arc::downgrade(&clock);
@@ -182,7 +182,7 @@ impl SystemClock {
             self.looked.fetch_max(passed, Ordering::AcqRel);
         }
         let counted = passed - self.lost.load(Ordering::Acquire);
-        Uptime(counted.max(self.least.load(Ordering::Acquire)))
+        Uptime(counted.max(self.min.load(Ordering::Acquire)))
     }
 
     /// Removes the time of a suspension from the uptime. The first thread that reads the clock after a suspension does
@@ -194,15 +194,15 @@ impl SystemClock {
         if passed - looked <= SUSPENDED {
             return;
         }
-        let (counted, least) = (
+        let (counted, min) = (
             looked - self.lost.load(Ordering::Acquire),
-            self.least.load(Ordering::Acquire),
+            self.min.load(Ordering::Acquire),
         );
-        let before = counted.max(least);
+        let before = counted.max(min);
         // Even if the process is suspended again and again, the uptime advances for at least half of the time that it
         // runs.
-        let grace = (before - least).min(GRACE).max(least - counted);
-        self.least.store(before, Ordering::Release);
+        let grace = (before - min).min(GRACE).max(min - counted);
+        self.min.store(before, Ordering::Release);
         self.lost.store(passed + grace - before, Ordering::Release);
         // Stored last, so that a thread that sees this value also sees the others.
         self.looked.fetch_max(passed, Ordering::AcqRel);
@@ -291,7 +291,7 @@ mod tests {
             began: Instant::now(),
             looked: AtomicI64::new(0),
             lost: AtomicI64::new(0),
-            least: AtomicI64::new(-GRACE),
+            min: AtomicI64::new(-GRACE),
             waking: Mutex::new(()),
         };
         let mut passed = 0;

@@ -228,9 +228,9 @@ const OF_MEMBERS: [&str; 11] = [
 fn show_members(group: &Group, verbose: bool) {
     let filled = is_alive(group) && !group.members.is_empty();
     let members: &[Member] = &group.members;
-    let longest = |least: usize, text: &dyn Fn(&Member) -> String| {
+    let longest = |min: usize, text: &dyn Fn(&Member) -> String| {
         let widths = members.iter().filter(|_| filled).map(|member| width(&text(member)));
-        widths.max().unwrap_or(0).max(least)
+        widths.max().unwrap_or(0).max(min)
     };
     let with_instance = members
         .iter()

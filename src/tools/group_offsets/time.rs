@@ -26,7 +26,7 @@ fn read_date(text: &str) -> Option<i64> {
             .get(group)
             .map_or(Some(0), |digits| digits.as_str().parse::<i64>().ok())
     };
-    let within = |group: usize, least: i64, max: i64| number(group).filter(|number| (least..=max).contains(number));
+    let within = |group: usize, min: i64, max: i64| number(group).filter(|number| (min..=max).contains(number));
     let field = |group: usize| i8::try_from(number(group)?).ok();
     let year = i16::try_from(within(1, 1, 9999)?).ok()?;
     let date = DateTime::new(year, field(2)?, field(3)?, field(4)?, field(5)?, field(6)?, 0).ok()?;

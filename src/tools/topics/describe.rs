@@ -79,10 +79,10 @@ pub async fn run(client: &mut Client, options: &Options, format: Output) -> Resu
     let mut entries = Vec::new();
     for (topic, configs) in topics.iter().zip(&configs) {
         let with_topic = only.whole_topics() && (!only_overrides || !overridden(configs).is_empty());
-        let least = min_in_sync(configs);
+        let min = min_in_sync(configs);
         let moving = |partition: &Partition| moves.get(&(topic.name.clone(), partition.index));
         let partitions = topic.partitions.iter().filter(|partition| {
-            !only_overrides && (only.whole_topics() || only.shows(partition, moving(partition), least, &alive))
+            !only_overrides && (only.whole_topics() || only.shows(partition, moving(partition), min, &alive))
         });
         if format == Output::Json {
             let partitions: Vec<Json> = partitions
@@ -136,21 +136,21 @@ impl Only {
         !(self.under_replicated || self.unavailable || self.under_min_isr || self.at_min_isr)
     }
 
-    /// Whether a partition is in any of the selected states. `least` is the topic's `min.insync.replicas`, and `alive`
+    /// Whether a partition is in any of the selected states. `min` is the topic's `min.insync.replicas`, and `alive`
     /// lists the live brokers.
     fn shows(
         &self,
         partition: &Partition,
         moving: Option<&OngoingPartitionReassignment>,
-        least: usize,
+        min: usize,
         alive: &[NodeId],
     ) -> bool {
         let in_sync = partition.isr.len();
         let led = partition.leader >= 0;
         self.under_replicated && replication_factor(partition, moving) > in_sync
             || self.unavailable && !(led && alive.contains(&partition.leader))
-            || self.under_min_isr && (!led || in_sync < least)
-            || self.at_min_isr && in_sync == least
+            || self.under_min_isr && (!led || in_sync < min)
+            || self.at_min_isr && in_sync == min
     }
 }
 

@@ -48,8 +48,8 @@ impl Check {
     pub fn ensure(&self, name: &str, value: &Value) -> Result<(), ConfigError> {
         match *self {
             Check::Any => Ok(()),
-            Check::AtLeast(least) => range(name, value, least as f64, None),
-            Check::Between(least, max) => range(name, value, least as f64, Some(max as f64)),
+            Check::AtLeast(min) => range(name, value, min as f64, None),
+            Check::Between(min, max) => range(name, value, min as f64, Some(max as f64)),
             Check::UpTo(max) => range(name, value, 0.0, Some(max)),
             Check::OneOf(allowed) => one_of(name, value, allowed),
             Check::OneOfAnyCase(allowed) => one_of_any_case(name, value, allowed),
@@ -123,15 +123,15 @@ const MUST_BE_SOME: ListRule = ListRule {
     allowed: &[],
 };
 
-fn range(name: &str, value: &Value, least: f64, max: Option<f64>) -> Result<(), ConfigError> {
+fn range(name: &str, value: &Value, min: f64, max: Option<f64>) -> Result<(), ConfigError> {
     let Some(number) = value.as_number() else {
         return Err(ConfigError::value(name, "null", "Value must be non-null"));
     };
-    if number < least {
+    if number < min {
         return Err(ConfigError::value(
             name,
             &value.shown(),
-            &format!("Value must be at least {least}"),
+            &format!("Value must be at least {min}"),
         ));
     }
     match max {

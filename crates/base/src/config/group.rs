@@ -8,10 +8,10 @@ use crate::config::error::ConfigError;
 use crate::config::values::Values;
 use crate::config::{BrokerConfig, Properties, keys};
 
-/// The limits of a group key. `least` and `max` are names of broker keys.
+/// The limits of a group key. `min` and `max` are names of broker keys.
 struct Bound {
     key: &'static str,
-    least: Option<&'static str>,
+    min: Option<&'static str>,
     max: Option<&'static str>,
     /// Check the limits only if the group sets the key. The broker's default can change at run time.
     only_if_set: bool,
@@ -21,7 +21,7 @@ struct Bound {
 // check.
 macro_rules! bounds {
     ($($key:literal $from:tt .. $to:tt $when:ident;)*) => {
-        &[$(Bound { key: $key, least: bounds!(@$from), max: bounds!(@$to), only_if_set: bounds!(@$when) },)*]
+        &[$(Bound { key: $key, min: bounds!(@$from), max: bounds!(@$to), only_if_set: bounds!(@$when) },)*]
     };
     (@_) => { None };
     (@$key:literal) => { Some($key) };
@@ -89,9 +89,9 @@ pub fn check_broker(values: &Values) -> Result<(), ConfigError> {
     for family in FAMILIES {
         let key = |name: &str| format!("group.{family}.{name}");
         for name in ["heartbeat.interval.ms", "session.timeout.ms", "assignment.interval.ms"] {
-            let (least, max) = (key(&format!("min.{name}")), key(&format!("max.{name}")));
-            at_least(values, &max, &least)?;
-            at_least(values, &key(name), &least)?;
+            let (min, max) = (key(&format!("min.{name}")), key(&format!("max.{name}")));
+            at_least(values, &max, &min)?;
+            at_least(values, &key(name), &min)?;
             at_most(values, &key(name), &max)?;
             if name == "session.timeout.ms" {
                 let (heartbeat, session) = (key("heartbeat.interval.ms"), key(name));
@@ -115,13 +115,13 @@ pub fn check_broker(values: &Values) -> Result<(), ConfigError> {
         "partition.max.record.locks",
         "record.lock.duration.ms",
     ] {
-        let (own, least, max) = (
+        let (own, min, max) = (
             format!("group.share.{name}"),
             format!("group.share.min.{name}"),
             format!("group.share.max.{name}"),
         );
         at_least(values, &max, &own)?;
-        at_least(values, &own, &least)?;
+        at_least(values, &own, &min)?;
     }
     at_least(values, "group.share.max.share.sessions", "group.share.max.size")
 }
@@ -134,9 +134,9 @@ fn require(condition: bool, text: impl FnOnce() -> String) -> Result<(), ConfigE
     }
 }
 
-fn at_least(values: &Values, name: &str, least: &str) -> Result<(), ConfigError> {
-    require(values.int(name) >= values.int(least), || {
-        format!("{name} must be greater than or equal to {least}")
+fn at_least(values: &Values, name: &str, min: &str) -> Result<(), ConfigError> {
+    require(values.int(name) >= values.int(min), || {
+        format!("{name} must be greater than or equal to {min}")
     })
 }
 
@@ -173,9 +173,9 @@ pub fn validate(broker: &BrokerConfig, given: &Properties) -> Result<(), ConfigE
         .filter(|bound| !bound.only_if_set || given.contains_key(bound.key))
     {
         let value = values.int(bound.key);
-        match (bound.least, bound.max) {
-            (Some(least), _) if value < broker.values().int(least) => {
-                return refuse(format!("{} must be greater than or equal to {least}", bound.key));
+        match (bound.min, bound.max) {
+            (Some(min), _) if value < broker.values().int(min) => {
+                return refuse(format!("{} must be greater than or equal to {min}", bound.key));
             }
             (_, Some(max)) if value > broker.values().int(max) => {
                 return refuse(format!("{} must be less than or equal to {max}", bound.key));
@@ -211,9 +211,9 @@ pub fn effective(broker: &BrokerConfig, given: &Properties) -> Result<Values, Co
     }
     for bound in BOUNDS {
         if let Some(value) = given.get(bound.key).and_then(|text| text.trim().parse::<i32>().ok()) {
-            let least = bound.least.map_or(i32::MIN, |name| broker.values().int(name));
+            let min = bound.min.map_or(i32::MIN, |name| broker.values().int(name));
             let max = bound.max.map_or(i32::MAX, |name| broker.values().int(name));
-            combined.insert(bound.key.to_owned(), value.max(least).min(max).to_string());
+            combined.insert(bound.key.to_owned(), value.max(min).min(max).to_string());
         }
     }
     Values::parse(keys::dynamic::GROUP.iter(), &combined)

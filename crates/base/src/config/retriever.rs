@@ -85,7 +85,7 @@ impl Given<'_> {
         Ok(Refresh {
             factor: part("sasl.login.refresh.window.factor")?,
             jitter: part("sasl.login.refresh.window.jitter")?,
-            least: seconds("sasl.login.refresh.min.period.seconds")?,
+            min: seconds("sasl.login.refresh.min.period.seconds")?,
             buffer: seconds("sasl.login.refresh.buffer.seconds")?,
         })
     }

@@ -192,13 +192,13 @@ pub fn validate(broker: &BrokerConfig, before: &Properties, own: &Properties) ->
     let mut texts = broker_defaults(broker.values());
     texts.extend(own.clone());
     let values = Values::parse(keys::topic::TOPIC.iter(), &texts)?;
-    let (least, max) = (
+    let (min, max) = (
         values.long("min.compaction.lag.ms"),
         values.long("max.compaction.lag.ms"),
     );
-    if least > max {
+    if min > max {
         return Err(ConfigError::Refused(format!(
-            "conflict topic config setting min.compaction.lag.ms ({least}) > max.compaction.lag.ms ({max})"
+            "conflict topic config setting min.compaction.lag.ms ({min}) > max.compaction.lag.ms ({max})"
         )));
     }
     if values.boolean("remote.storage.enable") {

@@ -28,7 +28,7 @@ pub struct Refresh {
     pub factor: f64,
     pub jitter: f64,
     /// Minimum time between two requests, in milliseconds.
-    pub least: i64,
+    pub min: i64,
     /// A token is replaced at least this many milliseconds before it expires, if it lives long enough for that.
     pub buffer: i64,
 }
@@ -39,11 +39,11 @@ impl Refresh {
         let part = self.factor + self.jitter * random;
         let of_life = |from: Timestamp| from.saturating_add((token.expires.saturating_sub(from) as f64 * part) as i64);
         // The token expires too soon to respect both minimums, so use the fraction of the time that it has left.
-        if now.saturating_add(self.least).saturating_add(self.buffer) > token.expires {
+        if now.saturating_add(self.min).saturating_add(self.buffer) > token.expires {
             return of_life(now);
         }
         let latest = token.expires - self.buffer;
-        of_life(token.issued.unwrap_or(now)).min(latest).max(now + self.least)
+        of_life(token.issued.unwrap_or(now)).min(latest).max(now + self.min)
     }
 }
 
@@ -181,7 +181,7 @@ impl Drop for Asking {
 
 impl std::fmt::Debug for TokenCache {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Wallet(hidden)")
+        f.write_str("TokenCache(hidden)")
     }
 }
 
@@ -213,7 +213,7 @@ mod tests {
         let refresh = Refresh {
             factor: 0.8,
             jitter: 0.05,
-            least: 60_000,
+            min: 60_000,
             buffer: 300_000,
         };
         let due = |issued, expires, now, random| {

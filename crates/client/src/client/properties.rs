@@ -11,7 +11,7 @@ impl ClientProperties<'_> {
         self.0.get(key).map(|text| text.trim())
     }
 
-    pub fn number(&self, key: &str, default: i64, least: i64) -> Result<i64, String> {
+    pub fn number(&self, key: &str, default: i64, min: i64) -> Result<i64, String> {
         let Some(text) = self.text(key) else {
             return Ok(default);
         };
@@ -19,8 +19,8 @@ impl ClientProperties<'_> {
             Err(_) => Err(format!(
                 "Invalid value {text} for configuration {key}: Not a number of type INT"
             )),
-            Ok(number) if number < least => Err(format!(
-                "Invalid value {number} for configuration {key}: Value must be at least {least}"
+            Ok(number) if number < min => Err(format!(
+                "Invalid value {number} for configuration {key}: Value must be at least {min}"
             )),
             Ok(number) => Ok(number),
         }

@@ -62,6 +62,6 @@ impl Filter {
         let has_producer = self.producer_ids.is_empty() || self.producer_ids.contains(&known.producer.id);
         let has_state = self.states.is_empty() || self.states.contains(known.state.name());
         let open_for = now.saturating_sub(known.started);
-        has_producer && has_state && self.longer_than_ms.is_none_or(|least| open_for > least)
+        has_producer && has_state && self.longer_than_ms.is_none_or(|min| open_for > min)
     }
 }

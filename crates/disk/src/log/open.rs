@@ -396,9 +396,9 @@ impl LogOpener<'_> {
         // that, because the disk may be full.
         let is_valid = |listed: &SegmentList| {
             let kept = listed.range(segments.first().map_or(0, |first| first.base_offset)..);
-            let fits = |(base, least): (&Offset, &Option<u64>)| {
+            let fits = |(base, min): (&Offset, &Option<u64>)| {
                 list.get(base)
-                    .is_some_and(|size| least <= size && least.is_some() == size.is_some())
+                    .is_some_and(|size| min <= size && min.is_some() == size.is_some())
             };
             kept.clone().count() == list.len() && kept.into_iter().all(fits)
         };

@@ -18,7 +18,7 @@ const MAX_ROUNDS: u32 = 12;
 /// Decides when to try.
 struct Attempts {
     /// The least memory that this process has held.
-    least: usize,
+    min: usize,
     /// Rounds to wait after an attempt.
     pause: u32,
     /// Rounds that are left until the next attempt.
@@ -28,7 +28,7 @@ struct Attempts {
 impl Attempts {
     fn new(held: usize) -> Attempts {
         Attempts {
-            least: held,
+            min: held,
             pause: 0,
             left: 0,
         }
@@ -36,9 +36,9 @@ impl Attempts {
 
     /// Counts a round, and returns whether to try now. `held` is the memory of the process in bytes.
     fn is_due(&mut self, held: usize) -> bool {
-        self.least = self.least.min(held);
+        self.min = self.min.min(held);
         self.left = self.left.saturating_sub(1);
-        self.left == 0 && held - self.least > MARGIN
+        self.left == 0 && held - self.min > MARGIN
     }
 
     /// Notes the result of an attempt. If it has freed little, the memory is really in use, and the pause doubles.

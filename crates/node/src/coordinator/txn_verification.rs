@@ -118,7 +118,7 @@ impl TxnVerifier {
 impl Way {
     /// Sends the requests for one broker. Runs until the last sender is dropped.
     async fn carry(self: Arc<Self>, broker: NodeId, mut questions: mpsc::Receiver<Question>) {
-        let client_id = format!("broker-{}-txn-enlisting", self.node_id);
+        let client_id = format!("broker-{}-txn-verification", self.node_id);
         let mut connection = RemoteBroker::new(broker, client_id);
         let mut left = None;
         while let Some(first) = match left.take() {

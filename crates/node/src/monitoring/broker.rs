@@ -23,7 +23,7 @@ struct Hosted {
     known: Arc<metadata::Partition>,
     leads: bool,
     /// The topic's `min.insync.replicas`, but at most its number of replicas, as for `acks=all`.
-    least_in_sync: usize,
+    min_in_sync: usize,
 }
 
 impl Hosted {
@@ -37,11 +37,11 @@ impl Hosted {
     }
 
     fn is_under_min_isr(&self) -> bool {
-        self.leads && self.known.isr.len() < self.least_in_sync
+        self.leads && self.known.isr.len() < self.min_in_sync
     }
 
     fn is_at_min_isr(&self) -> bool {
-        self.leads && self.known.isr.len() == self.least_in_sync
+        self.leads && self.known.isr.len() == self.min_in_sync
     }
 }
 
@@ -51,12 +51,12 @@ pub fn write(watched: &MonitoredNode, exposition: &mut Exposition) {
     let image = services.metadata.image();
     let hosted = services.partitions.replicas.all().into_iter().filter_map(|partition| {
         let known = image.partition(partition.topic_id, partition.index)?.clone();
-        let least_in_sync = partition.log().settings().min_insync_replicas.min(known.replicas.len());
+        let min_in_sync = partition.log().settings().min_insync_replicas.min(known.replicas.len());
         Some(Hosted {
             // A leader that waits for its followers before it serves must show as under-replicated.
             leads: partition.is_elected(),
             known,
-            least_in_sync,
+            min_in_sync,
             partition,
         })
     });

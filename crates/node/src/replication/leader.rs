@@ -466,8 +466,8 @@ impl Leader {
     fn needed(&self, terms: IsrSettings) -> usize {
         // Eligible replicas must have all committed records. Kafka's controller leaves them in place when it elects one of them,
         // even if `min.insync.replicas` was lowered to 1 meanwhile. It removes them with the next change of the ISR.
-        let least = if self.has_eligible && terms.elr_enabled { 2 } else { 0 };
-        terms.min_isr.max(least).min(self.followers.len() + 1)
+        let min = if self.has_eligible && terms.elr_enabled { 2 } else { 0 };
+        terms.min_isr.max(min).min(self.followers.len() + 1)
     }
 
     /// Sets the end of the leader's own log, after an append or a flush.

@@ -518,8 +518,8 @@ impl Partition {
             fetch.may_join(&active)
         });
         // A leader that is known to lack records needs at least one. Its time may have run out while it was too busy for fetches.
-        let least = usize::from(held.log.doubtful_from().is_some());
-        let witnesses = settings.min_insync_replicas.saturating_sub(1).max(least);
+        let min = usize::from(held.log.doubtful_from().is_some());
+        let witnesses = settings.min_insync_replicas.saturating_sub(1).max(min);
         let may_return = |id| leader.has_follower(id) && self.brokers.is_registered(id);
         let is_needed =
             |id: &NodeId| holds(Rule::AwaitMissing) && comparison.may_have_missing(*id, &verdict) && may_return(*id);

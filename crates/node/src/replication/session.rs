@@ -444,8 +444,8 @@ impl Sessions {
             .held
             .iter()
             .filter(|(_, held)| now - held.created > self.stale_after_ms || (new.privileged && !held.privileged));
-        let least = evictable.min_by_key(|(id, held)| (held.privileged, held.size, **id));
-        match least {
+        let min = evictable.min_by_key(|(id, held)| (held.privileged, held.size, **id));
+        match min {
             Some((id, held)) if (new.privileged, new.size) >= (held.privileged, held.size) => {
                 cache.remove(*id).is_some()
             }

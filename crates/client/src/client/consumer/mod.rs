@@ -300,8 +300,8 @@ impl Consumer {
                 }
             }
             // Wake up regularly even without news, because metadata updates, retries and commits may become due.
-            let chores = Instant::now() + self.settings.retry_backoff;
-            match timeout_at(until.min(chores), self.heard.recv()).await {
+            let retry_at = Instant::now() + self.settings.retry_backoff;
+            match timeout_at(until.min(retry_at), self.heard.recv()).await {
                 Ok(Some(news)) => self.hear(news)?,
                 Ok(None) | Err(_) if Instant::now() >= until => return Ok(0),
                 Ok(None) | Err(_) => {}

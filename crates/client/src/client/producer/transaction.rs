@@ -68,7 +68,7 @@ pub(super) async fn advance(shared: &Shared, client: &mut Client, id: &CompactSt
     let done = match is_ending {
         true => end(shared, client, id, identity).await,
         false if new.is_empty() => return,
-        false => enlist(shared, client, id, identity, new).await,
+        false => add_partitions(shared, client, id, identity, new).await,
     };
     // Temporary errors are retried in the next round.
     if let Err(failure) = done
@@ -111,7 +111,7 @@ async fn end(shared: &Shared, client: &mut Client, id: &CompactString, identity:
 }
 
 /// Adds partitions to the transaction with AddPartitionsToTxn. Only then do the senders take their batches.
-async fn enlist(
+async fn add_partitions(
     shared: &Shared,
     client: &mut Client,
     id: &CompactString,

@@ -173,13 +173,13 @@ fn counter(rest: &str) -> Result<Option<usize>, &'static str> {
         else {
             return Ok(None);
         };
-        let (least, max) = inside.split_once(',').unwrap_or((inside, ""));
+        let (min, max) = inside.split_once(',').unwrap_or((inside, ""));
         let is_number = |text: &str| text.bytes().all(|digit| digit.is_ascii_digit());
-        if least.is_empty() || !is_number(least) || !is_number(max) {
+        if min.is_empty() || !is_number(min) || !is_number(max) {
             return Ok(None);
         }
         let is_too_much = |text: &str| !text.is_empty() && text.parse().map_or(true, |count: u32| count > MAX_REPEAT);
-        if is_too_much(least) || is_too_much(max) {
+        if is_too_much(min) || is_too_much(max) {
             return Err(BAD_COUNT);
         }
         length = inside.len() + 2;

@@ -22,8 +22,8 @@ pub fn assign(group: &Group) -> Vec<Arc<Partitions>> {
         .map(|(topic, count)| (topic, usize::try_from(count).unwrap_or(0)))
         .collect();
     let total: usize = counts.iter().map(|(_, count)| count).sum();
-    // Every member gets `least` partitions, and `extra` members get one more.
-    let (least, mut extra) = (total / group.members.len(), total % group.members.len());
+    // Every member gets `min` partitions, and `extra` members get one more.
+    let (min, mut extra) = (total / group.members.len(), total % group.members.len());
 
     let mut taken: BTreeMap<Uuid, Vec<bool>> = counts
         .iter()
@@ -32,7 +32,7 @@ pub fn assign(group: &Group) -> Vec<Arc<Partitions>> {
     let mut targets: Vec<Arc<Partitions>> = Vec::with_capacity(group.members.len());
     for member in &group.members {
         // A member may keep one partition more than the minimum, until the number of such members is reached.
-        let (kept, has_extra) = keep(&member.target, &mut taken, least, extra > 0);
+        let (kept, has_extra) = keep(&member.target, &mut taken, min, extra > 0);
         extra -= usize::from(has_extra);
         targets.push(kept);
     }
@@ -43,8 +43,8 @@ pub fn assign(group: &Group) -> Vec<Arc<Partitions>> {
     let mut free = free.collect::<Vec<_>>().into_iter();
     for target in &mut targets {
         let has = size(target);
-        let mut room = least.saturating_sub(has);
-        if has <= least && extra > 0 {
+        let mut room = min.saturating_sub(has);
+        if has <= min && extra > 0 {
             room += 1;
             extra -= 1;
         }
@@ -60,12 +60,12 @@ pub fn assign(group: &Group) -> Vec<Arc<Partitions>> {
 fn keep(
     old: &Arc<Partitions>,
     taken: &mut BTreeMap<Uuid, Vec<bool>>,
-    least: usize,
+    min: usize,
     extra: bool,
 ) -> (Arc<Partitions>, bool) {
     // Most members keep everything, so the old target is shared instead of copied.
     let (mut kept, mut count) = (old.clone(), 0);
-    let max = least + usize::from(extra);
+    let max = min + usize::from(extra);
     for (topic, partitions) in old.iter() {
         let mut taken = taken.get_mut(topic);
         for index in partitions {
@@ -83,7 +83,7 @@ fn keep(
             Arc::make_mut(&mut kept).remove(topic);
         }
     }
-    (kept, count > least)
+    (kept, count > min)
 }
 
 fn size(target: &Partitions) -> usize {

@@ -101,15 +101,15 @@ impl Balance {
         if free.is_empty() {
             return;
         }
-        let mut least: BTreeSet<(usize, usize)> = topic
+        let mut min: BTreeSet<(usize, usize)> = topic
             .wanted_by
             .iter()
             .map(|member| (self.load(*member), *member))
             .collect();
         for index in free {
-            if let Some((load, member)) = least.pop_first() {
+            if let Some((load, member)) = min.pop_first() {
                 self.pass(place, index, member);
-                least.insert((load + 1, member));
+                min.insert((load + 1, member));
             }
         }
     }
@@ -143,24 +143,24 @@ impl Balance {
         }
         let mut givers: BTreeSet<(usize, usize)> = owned.keys().map(|member| (self.load(*member), *member)).collect();
         let mut moved = 0;
-        while let (Some(max), Some(least)) = (givers.last().copied(), all.first().copied()) {
-            if max.0 <= least.0 + 1 {
+        while let (Some(max), Some(min)) = (givers.last().copied(), all.first().copied()) {
+            if max.0 <= min.0 + 1 {
                 break;
             }
             givers.remove(&max);
             let Some(index) = owned.get_mut(&max.1).and_then(Vec::pop) else {
                 continue;
             };
-            self.pass(place, index, least.1);
+            self.pass(place, index, min.1);
             moved += 1;
             all.remove(&max);
-            all.remove(&least);
+            all.remove(&min);
             all.insert((max.0 - 1, max.1));
-            all.insert((least.0 + 1, least.1));
+            all.insert((min.0 + 1, min.1));
             givers.insert((max.0 - 1, max.1));
-            givers.remove(&least);
-            owned.entry(least.1).or_default().push(index);
-            givers.insert((least.0 + 1, least.1));
+            givers.remove(&min);
+            owned.entry(min.1).or_default().push(index);
+            givers.insert((min.0 + 1, min.1));
         }
         moved
     }

@@ -78,10 +78,10 @@ impl TopicHashes {
 /// left out, so an election causes no rebalance.
 fn topic_hash(image: &Image, topic: &Topic) -> u64 {
     let mut bytes = vec![MAGIC];
-    let (max, least) = topic.id.0.split_at(8);
+    let (max, min) = topic.id.0.split_at(8);
     // Kafka hashes the topic id as two little-endian longs.
     bytes.extend(max.iter().rev());
-    bytes.extend(least.iter().rev());
+    bytes.extend(min.iter().rev());
     put_string(&mut bytes, &topic.name);
     put_int(&mut bytes, topic.partitions().len());
     for (index, partition) in topic.partitions().iter().enumerate() {

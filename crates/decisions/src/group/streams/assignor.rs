@@ -88,18 +88,18 @@ fn jobs(layout: &Layout, members: &[Candidate]) -> BTreeMap<TaskId, Job> {
     jobs
 }
 
-/// The even share of tasks: each member may have `least`, and `extras` more members may have one more.
+/// The even share of tasks: each member may have `min`, and `extras` more members may have one more.
 struct Quota {
-    least: usize,
+    min: usize,
     extras: usize,
 }
 
 impl Quota {
     /// Whether a member with this many tasks may have another one.
     fn admits(&mut self, load: usize) -> bool {
-        let takes_extra = load == self.least && self.extras > 0;
+        let takes_extra = load == self.min && self.extras > 0;
         self.extras -= usize::from(takes_extra);
-        load < self.least || takes_extra
+        load < self.min || takes_extra
     }
 }
 
@@ -124,8 +124,8 @@ impl Process {
     /// The load of its least loaded member, and then its average load in thousandths. The second number spreads a few
     /// tasks over the processes, instead of filling the threads of the first one.
     fn rank(&self) -> (usize, usize) {
-        let least = self.members.first().map_or(0, |(load, _)| *load);
-        (least, self.tasks * 1000 / self.members.len().max(1))
+        let min = self.members.first().map_or(0, |(load, _)| *load);
+        (min, self.tasks * 1000 / self.members.len().max(1))
     }
 }
 
@@ -152,9 +152,9 @@ impl Loads {
     fn quota(&self, more: usize) -> Quota {
         let (loads, count) = (self.members.iter().map(|(_, load)| *load), self.members.len().max(1));
         let total = loads.clone().sum::<usize>() + more;
-        let least = total / count;
-        let extras = (total % count).saturating_sub(loads.filter(|load| *load > least).count());
-        Quota { least, extras }
+        let min = total / count;
+        let extras = (total % count).saturating_sub(loads.filter(|load| *load > min).count());
+        Quota { min, extras }
     }
 
     /// Gives the job to members that had it in one of these roles and have room, until it has `copies` members.

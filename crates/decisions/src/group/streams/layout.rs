@@ -304,12 +304,12 @@ fn common_count(
     internal: &BTreeMap<&str, i32>,
     fixed_counts: &BTreeSet<i32>,
 ) -> Result<Option<i32>, Failure> {
-    let (least, max) = match (sources.is_empty(), internal.is_empty()) {
+    let (min, max) = match (sources.is_empty(), internal.is_empty()) {
         (false, _) => (sources.values().min(), sources.values().max()),
         (true, false) if !fixed_counts.is_empty() => (fixed_counts.first(), fixed_counts.last()),
         (true, _) => return Ok(internal.values().max().copied()),
     };
-    if least == max {
+    if min == max {
         return Ok(max.copied());
     }
     let unequal = if sources.is_empty() { internal } else { sources };

@@ -173,9 +173,9 @@ impl LogOpener<'_> {
         };
         let count = self.missing_segments.len();
         for (closed, next) in segments.iter().zip(segments.iter().skip(1)) {
-            let least = listed.get(&closed.base_offset).copied().flatten();
+            let min = listed.get(&closed.base_offset).copied().flatten();
             // A file that ends within a batch is fenced off instead.
-            if least > Some(closed.size())
+            if min > Some(closed.size())
                 && listed.contains_key(&next.base_offset)
                 && let Ok(last) = closed.last_batch()
             {

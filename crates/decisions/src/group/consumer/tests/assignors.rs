@@ -67,8 +67,8 @@ fn assert_even(group: &Group, targets: &[Arc<Partitions>]) {
     for (owner, target) in targets.iter().enumerate() {
         for topic in target.keys() {
             let wants = |member: &usize| group.members[*member].topics.contains(topic);
-            let least = (0..sizes.len()).filter(wants).map(|member| sizes[member]).min();
-            assert!(sizes[owner] <= least.unwrap_or(0) + 1, "{sizes:?}");
+            let min = (0..sizes.len()).filter(wants).map(|member| sizes[member]).min();
+            assert!(sizes[owner] <= min.unwrap_or(0) + 1, "{sizes:?}");
         }
     }
 }
