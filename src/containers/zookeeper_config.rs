@@ -74,7 +74,7 @@ fn opens_for_controllers(given: &Properties) -> bool {
         .any(|listener| listener.trim().starts_with(&format!("{name}://")))
 }
 
-/// Whether `zookeeper.connect` is set. Ask before `renew`, which removes that key.
+/// Whether `zookeeper.connect` is set. Ask before `convert_to_kraft`, which removes that key.
 pub fn uses_zookeeper(given: &Properties) -> bool {
     given.get("zookeeper.connect").is_some_and(|place| !place.is_empty())
 }

@@ -73,7 +73,7 @@ async fn live(partition: Arc<Partition>, ended: Arc<AtomicBool>) {
         world: Box::new(|_| ()),
         compression: Compression::NONE,
         linger: Linger::WhileBusy,
-        timeout: Duration::from_secs(1 << 20),
+        time_limit: Duration::from_secs(1 << 20),
         jobs: 1,
     };
     let coordinators = Coordinators::new(maker, Arc::new(ManualClock::at(NOW)));

@@ -85,7 +85,7 @@ impl Folder {
     }
 
     pub fn metadata(&self) -> PathBuf {
-        self.0.path().join(&format!("{TOPIC}-0"))
+        self.0.path().join(format!("{TOPIC}-0"))
     }
 
     pub fn place(&self) -> LogLocation {
