@@ -5,7 +5,7 @@
 
 mod security;
 
-pub use security::{client, scram_users};
+pub use security::{accepts_default_password, client, scram_users};
 
 use crate::containers::{Environment, Secrets, security_keys, variables};
 use ottla_base::config::Properties;
@@ -108,8 +108,8 @@ fn from_files(given: &Environment, secrets: Secrets<'_>) -> Result<Environment, 
         ("KAFKA_BROKER_USER", "KAFKA_CLIENT_USERS"),
         ("KAFKA_BROKER_PASSWORD", "KAFKA_CLIENT_PASSWORDS"),
     ] {
-        if let Some(value) = given.get(old) {
-            environment.insert(name.to_owned(), value.clone());
+        if let Some(value) = variables::value(given, old) {
+            environment.insert(name.to_owned(), value.to_owned());
         }
     }
     Ok(environment)

@@ -159,3 +159,30 @@ fn only_superusers_may_manage_users_even_without_acls() {
         }
     }
 }
+
+#[test]
+fn the_bitnami_image_warns_while_any_user_has_the_default_password() {
+    for (variables, warns) in [
+        ("", true),
+        ("KAFKA_CLIENT_USERS=a KAFKA_CLIENT_PASSWORDS=s", true),
+        (
+            "KAFKA_INTER_BROKER_PASSWORD=s KAFKA_CFG_SASL_ENABLED_MECHANISMS=SCRAM-SHA-256",
+            true,
+        ),
+        ("KAFKA_CLIENT_PASSWORDS=s KAFKA_BROKER_PASSWORD=", false),
+    ] {
+        let folder = TestFolder::make();
+        let mut start = Start::bare()
+            .argument("image")
+            .argument("bitnami")
+            .argument(folder.join("server.properties").to_str().unwrap())
+            .environment("KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP", "INTERNAL:SASL_PLAINTEXT");
+        for (name, value) in variables.split(' ').filter_map(|variable| variable.split_once('=')) {
+            start = start.environment(name, value);
+        }
+        let output = start.run();
+        let errors = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{errors}");
+        assert_eq!(errors.contains("default password"), warns, "{variables}");
+    }
+}

@@ -79,7 +79,14 @@ fn assist(words: &[String]) -> Result<Action, String> {
             for name in ["producer.properties", "consumer.properties"] {
                 write(&Path::new(file).with_file_name(name), &client)?;
             }
-            configure(file, &bitnami::configure(&environment, &secret)?)
+            let properties = bitnami::configure(&environment, &secret)?;
+            if bitnami::accepts_default_password(&properties, &bitnami::scram_users(&environment, &secret)?) {
+                eprintln!(
+                    "ottla: warning: anyone can log in with the image's default password; set KAFKA_CLIENT_PASSWORDS, \
+                     KAFKA_INTER_BROKER_PASSWORD and KAFKA_CONTROLLER_PASSWORD"
+                );
+            }
+            configure(file, &properties)
         }
         [family] if family == "bitnami-users" => {
             let users = bitnami::scram_users(&environment(), &secret)?;

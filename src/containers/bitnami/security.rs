@@ -10,6 +10,8 @@ use crate::containers::{Environment, Secrets, jaas, literal};
 use ottla_base::config::Properties;
 use ottla_base::config::listener::{SecurityProtocol, listener_key, mechanism_key};
 
+/// The password of all users that are given none, as in the original image.
+const DEFAULT_PASSWORD: &str = "bitnami";
 /// Default of `sasl.enabled.mechanisms`.
 const MECHANISMS: &str = "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512";
 /// Folder of the key stores. The image copies them here from the mounted volume.
@@ -44,7 +46,7 @@ impl Users<'_> {
         };
         let (names, passwords) = (
             list("KAFKA_CLIENT_USERS", "user"),
-            list("KAFKA_CLIENT_PASSWORDS", "bitnami"),
+            list("KAFKA_CLIENT_PASSWORDS", DEFAULT_PASSWORD),
         );
         if names.len() != passwords.len() {
             return Err(
@@ -57,7 +59,7 @@ impl Users<'_> {
         // Brokers may log in as one of the clients. By default they then use its password, because each user has only
         // one.
         let same = clients.iter().find(|(name, _)| *name == brokers);
-        let default = same.map_or("bitnami", |(_, password)| password.as_str());
+        let default = same.map_or(DEFAULT_PASSWORD, |(_, password)| password.as_str());
         let password = text("KAFKA_INTER_BROKER_PASSWORD", default);
         Ok(Users {
             named,
@@ -65,7 +67,7 @@ impl Users<'_> {
             brokers: (brokers, password),
             controllers: (
                 text("KAFKA_CONTROLLER_USER", "controller_user"),
-                text("KAFKA_CONTROLLER_PASSWORD", "bitnami"),
+                text("KAFKA_CONTROLLER_PASSWORD", DEFAULT_PASSWORD),
             ),
         })
     }
@@ -306,6 +308,15 @@ pub fn scram_users(given: &Environment, secrets: Secrets<'_>) -> Result<Vec<Stri
         }
     }
     Ok(shown)
+}
+
+/// Whether any user has the default password, according to the results of `configure` and `scram_users`.
+pub fn accepts_default_password(properties: &Properties, scram_users: &[String]) -> bool {
+    let option = format!("=\"{DEFAULT_PASSWORD}\"");
+    properties
+        .values()
+        .chain(scram_users)
+        .any(|text| text.contains(&option))
 }
 
 /// Properties with which tools in the container log in as the first client, for `producer.properties` and

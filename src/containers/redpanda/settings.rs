@@ -72,6 +72,7 @@ impl Settings {
         let Some((list, index, field)) = path_into_list(key) else {
             return self.add(Mapping::from([(key.to_owned(), value)]));
         };
+        refuse_swallowed(text)?;
         let mut entries = self.0.get(list).map(Yaml::items).unwrap_or_default().to_vec();
         if index == entries.len() {
             entries.push(Yaml::Mapping(Mapping::new()));
@@ -79,7 +80,11 @@ impl Settings {
         let Some(Yaml::Mapping(entry)) = entries.get_mut(index) else {
             return Err(format!("{list} has no such entry"));
         };
-        entry.insert(field.to_owned(), value);
+        // An unset variable in a compose file gives an empty value, which must not take back what a file has set.
+        if value != Yaml::Null && value != Yaml::Text(String::new()) {
+            entry.remove(field);
+        }
+        entry.entry(field.to_owned()).or_insert(value);
         self.0.insert(list.to_owned(), Yaml::List(entries));
         Ok(())
     }
@@ -270,6 +275,11 @@ mod tests {
                 "kafka_api: {authentication_method: sasl}",
                 "SASL_PLAINTEXT",
             ),
+            (
+                "--set redpanda.kafka_api[0].authentication_method=",
+                "kafka_api: {authentication_method: sasl}",
+                "SASL_PLAINTEXT",
+            ),
             ("--set pandaproxy_client.scram_password=@x", "", "PLAINTEXT"),
             ("", "enable_sasl: yes", "SASL_PLAINTEXT"),
             (
@@ -364,6 +374,10 @@ mod tests {
             ("--kafka-addr other://h:1", "authentication_method"),
             ("--set redpanda.admin.address=127.0.0.1", "admin.address"),
             ("--set redpanda.kafka_api[2].port=1", "kafka_api[2]"),
+            (
+                "--set redpanda.admin[0].address=a,redpanda.enable_sasl=true",
+                "enable_sasl",
+            ),
             ("--enable-sasl", "--enable-sasl"),
             ("--set redpanda.enable_sasl true", "enable_sasl"),
             ("--set a=1 redpanda.enable_sasl=true", "enable_sasl"),
