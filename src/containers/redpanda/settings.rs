@@ -238,8 +238,9 @@ impl<'a> Setting<'a> {
     }
 
     pub fn port(&self, default: u16) -> Result<u16, String> {
-        let port = self.text()?.map_or(Ok(default), str::parse);
-        port.map_err(|_| self.error("expected a port number"))
+        let Some(text) = self.text()? else { return Ok(default) };
+        text.parse()
+            .map_err(|_| self.error(&format!("{text} is not a port number")))
     }
 
     /// Reads a boolean of YAML 1.1. A key without a value is an error.
