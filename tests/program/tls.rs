@@ -13,7 +13,6 @@ use ottla_messages::sasl_authenticate_response::SaslAuthenticateResponse;
 use ottla_messages::sasl_handshake_request::SaslHandshakeRequest;
 use ottla_messages::sasl_handshake_response::SaslHandshakeResponse;
 use ottla_messages::writer::Records;
-use rustix::net::sockopt::set_tcp_cork;
 use rustls::crypto::CryptoProvider;
 use rustls::crypto::ring::kx_group;
 use rustls::version::{TLS12, TLS13};
@@ -184,7 +183,8 @@ fn a_request_sent_together_with_a_tls_close_notify_is_answered() {
         while conn.wants_write() {
             conn.write_tls(&mut last).unwrap();
         }
-        set_tcp_cork(&*sock, true).unwrap();
+        #[cfg(target_os = "linux")]
+        rustix::net::sockopt::set_tcp_cork(&*sock, true).unwrap();
         sock.write_all(&last).unwrap();
         sock.shutdown(Shutdown::Write).unwrap();
         client.answer::<MetadataResponse>(9, 1).unwrap();

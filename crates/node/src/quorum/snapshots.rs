@@ -166,7 +166,7 @@ mod tests {
     use super::*;
 
     #[test]
-    #[cfg(target_os = "linux")]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs /dev/full")]
     fn a_snapshot_that_does_not_fit_on_the_disk_leaves_no_file() {
         let folder = system::Scratch::make().unwrap();
         let id = SnapshotId {
