@@ -86,7 +86,7 @@ run_schedules() {
 part workflows --all "the GitHub workflows" go
 run_workflows() { scripts/check-workflows; }
 
-part clusters --all "clusters of Ottla's and Kafka's nodes" "${compat[@]}"
+part clusters default "clusters of Ottla's and Kafka's nodes" "${compat[@]}"
 run_clusters() { compat clusters $(short --scenario leading-fixed); }
 
 part tools default "the same command lines for Kafka's tools and ours" "${compat[@]}"
@@ -101,7 +101,7 @@ run_interrupted() {
   [[ -z $all ]] || compat interrupted --scenario replica --turns 100
 }
 
-part failed-disks --all "failed disks under Kafka's controller" "${compat[@]}"
+part failed-disks default "failed disks under Kafka's controller" "${compat[@]}"
 run_failed_disks() { compat failed-disks $(short --scenario fails-at-start); }
 
 part clients default "real clients on one broker" ottla python3 kcat javac mvn go npm ${all:+cmake}
@@ -133,10 +133,10 @@ run_replicas() { compat replicas --scenario own; }
 part exactly-once default "transactions while brokers and clients die" "${compat[@]}"
 run_exactly_once() { compat exactly-once $(short --seconds 20); }
 
-part share-groups --all "a share group while brokers and consumers die" "${compat[@]}"
+part share-groups default "a share group while brokers and consumers die" "${compat[@]}"
 run_share_groups() { compat queues $(short --faults 3); }
 
-part quorum --all "controllers that die in turn, one of them Kafka's" "${compat[@]}"
+part quorum default "controllers that die in turn, one of them Kafka's" "${compat[@]}"
 run_quorum() { compat quorum --controllers oko --faults "$(count 4 200)"; }
 
 part packages --all "the packages, as users install them" ottla python3 javac mvn npm dpkg-deb
@@ -158,7 +158,7 @@ run_cluster_clients() {
 part portable-io default "recorded exchanges without the system calls of Linux" ottla
 run_portable_io() { OTTLA=$ottla OTTLA_PORTABLE_IO=1 cargo test --test exchanges; }
 
-part telemetry --all "metrics that clients push" "${compat[@]}"
+part telemetry default "metrics that clients push" "${compat[@]}"
 run_telemetry() { compat telemetry; }
 
 part page default "the web page in a browser" ottla python3 kcat chromium

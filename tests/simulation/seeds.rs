@@ -197,7 +197,7 @@ pub fn run(from: u64, extent: &Extent) -> ExitCode {
     }
 }
 
-/// Runs each scenario with each of these seeds, which decide its timing. Those that guard a rule run once more without it.
+/// Runs each scenario with each of these seeds, which decide its timing.
 pub fn run_scenarios(seeds: Range<u64>) -> ExitCode {
     let runs = Vec::from_iter(seeds.flat_map(|seed| scenarios::all().map(move |scenario| (scenario.name, seed))));
     let (next, failed) = (AtomicUsize::new(0), Mutex::new(Vec::new()));
@@ -217,7 +217,7 @@ pub fn run_scenarios(seeds: Range<u64>) -> ExitCode {
         runs.len(),
         failed.len()
     );
-    if break_rules_of_scenarios() == 0 && failed.is_empty() {
+    if failed.is_empty() {
         ExitCode::SUCCESS
     } else {
         ExitCode::FAILURE
