@@ -54,6 +54,8 @@ impl Start {
     }
 
     pub fn bare() -> Start {
+        // Some tests open thousands of connections, and the soft limit of a shell is often 1,024.
+        ottla_disk::storage::limits::raise_open_files();
         let command = Command::new(env!("CARGO_BIN_EXE_ottla"));
         Start { command }.piped()
     }
