@@ -117,7 +117,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     ("peers", &["auth", "metadata", "protocol"]),
     ("fetcher", &["metadata", "peers", "replication"]),
-    ("replication", &["log", "metadata"]),
+    ("replication", &["auth", "log", "metadata"]),
     ("log", &["storage"]),
     ("controller", &["auth", "metadata"]),
     ("group", &["share", "metadata", "command_context"]),
@@ -127,6 +127,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "share_fetch",
         &[
+            "auth",
             "coordinator",
             "group",
             "log",

@@ -75,7 +75,8 @@ run_schedules() {
   # These models must notice if their rule is switched off.
   local pair
   for pair in reassignments:CommitUnflushed failed-flushes:FailBeforeNextFlush namesakes:KeepFolderName \
-    failed-targets:CheckMoveTarget; do
+    failed-targets:CheckMoveTarget wake-ups:WakeAfter{Creation,Append,Commit,Deletion,Metadata} \
+    wake-ups:NoticeClosedReplicas; do
     if OTTLA_WITHOUT=${pair#*:} nice "$schedules" --model "${pair%:*}" --seeds 300 >/dev/null 2>&1; then
       echo "without ${pair#*:}: NOT noticed"
       return 1

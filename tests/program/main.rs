@@ -15,6 +15,7 @@ mod damage;
 mod dynamic;
 mod extreme_limits;
 mod failover;
+mod fetch_sessions;
 mod forwarding;
 mod frames;
 mod groups;

@@ -537,3 +537,41 @@ fn expect_partitions_to_take_turns(in_between: impl Fn(&mut Client, ShareFetchRe
     }
     assert!(served.iter().all(|count| *count > 50), "{served:?}");
 }
+
+#[test]
+fn a_partition_that_is_idle_in_a_share_session_delivers_released_and_new_records() {
+    let folder = TestFolder::make();
+    let broker = Start::on(folder.path()).start();
+    let connect = || Client::connect(broker.address()).unwrap();
+    let mut client = connect();
+    assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
+    client.await_leaders().unwrap();
+    coordinator(&mut client);
+    rewind(&mut client);
+    let mut produce = || client.produce("t", 0, batch("one", 1, 10, BatchSpec::default()));
+    produce().unwrap();
+    let (mut first, mut second) = (Consumer::new(connect(), "a"), Consumer::new(connect(), "b"));
+    assert_eq!(first.fetch(), [(0, 0, 1)]);
+    second.max_wait_ms = 0;
+    assert_eq!(second.fetch(), []);
+    // These requests name no partition, so only a wake-up makes it due.
+    let mut fetch = |max_wait_ms| {
+        let request = ShareFetchRequest {
+            group_id: Some("g".into()),
+            member_id: Some("b".into()),
+            share_session_epoch: second.epoch,
+            max_wait_ms,
+            max_records: 500,
+            batch_size: 500,
+            ..Default::default()
+        };
+        second.epoch += 1;
+        let answer: ShareFetchResponse = second.client.call(2, &request).unwrap();
+        Some(answer.responses.first()?.partitions[0].acquired_records[0].first_offset)
+    };
+    assert_eq!(fetch(50), None);
+    first.acknowledge(&[RELEASE]);
+    assert_eq!((fetch(20_000), fetch(0)), (Some(0), None));
+    produce().unwrap();
+    assert_eq!(fetch(20_000), Some(1));
+}

@@ -11,6 +11,8 @@
 mod commits;
 mod decisions;
 mod elections;
+#[path = "../support/fetching.rs"]
+mod fetching;
 mod folders;
 mod pace;
 mod random;
@@ -18,6 +20,7 @@ mod readers;
 mod runs;
 mod scene;
 mod truncations;
+mod wake_ups;
 mod writers;
 
 use crate::runs::Extent;
@@ -114,6 +117,11 @@ const MODELS: &[Model] = &[
         name: "probes",
         run: folders::probe_at_once,
         default_seeds: 100,
+    },
+    Model {
+        name: "wake-ups",
+        run: wake_ups::run,
+        default_seeds: 1_000,
     },
     Model {
         name: "decisions",

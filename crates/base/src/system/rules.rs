@@ -109,6 +109,18 @@ pub enum Rule {
     DiscardUnsent,
     /// The tools' producer looks for a response that throttles it before it gives up a blocked write.
     ReadWhileWriting,
+    /// Fetch sessions learn that the log of a new partition exists.
+    WakeAfterCreation,
+    /// The sessions of followers learn of appended records.
+    WakeAfterAppend,
+    /// The sessions of consumers learn that a follower has moved the high watermark.
+    WakeAfterCommit,
+    /// Fetch sessions learn of a new log start offset.
+    WakeAfterDeletion,
+    /// Fetch sessions learn of a new leader epoch or ISR.
+    WakeAfterMetadata,
+    /// A session that subscribes to a replica after its last wake-up still learns that it is gone.
+    NoticeClosedReplicas,
     /// Elections and commits of the metadata quorum need more than half of the voters.
     NeedMajority,
     /// A voter grants one vote in each epoch.

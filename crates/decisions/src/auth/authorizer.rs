@@ -35,6 +35,18 @@ pub struct Requester {
     pub host: IpAddr,
 }
 
+/// A requester with the ACLs of one moment. While two of these are equal, all verdicts are the same.
+pub struct Permissions {
+    pub requester: Requester,
+    pub acls: Acls,
+}
+
+impl PartialEq for Permissions {
+    fn eq(&self, other: &Permissions) -> bool {
+        self.requester == other.requester && self.acls.is_same(&other.acls)
+    }
+}
+
 /// The rule that decided an authorization.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Rule<'a> {

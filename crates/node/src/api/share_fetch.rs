@@ -9,7 +9,9 @@ use crate::api_common::share_consumers::{
 };
 use crate::services::{Coordination, Metadata};
 use crate::session::context::Context;
-use crate::share_fetch::{self, CLOSE, FetchLimits, OPEN, SessionUpdate, Source, TopicPartition};
+use crate::share_fetch::{
+    self, CLOSE, Conditions, DuePartitions, FetchLimits, OPEN, SessionUpdate, Source, TopicPartition,
+};
 use bytes::Bytes;
 use ottla_base::clock::milliseconds;
 use ottla_base::collections::CollectBTree;
@@ -53,7 +55,12 @@ async fn answer(
     if forgotten.sum::<usize>() > MAX_PARTITIONS {
         return Err(ErrorCode::InvalidRequest);
     }
-    let update = session_update(request, acknowledgements.keys().copied().collect());
+    let mut consumer = ShareConsumer::new(cx, &image, sharing, key);
+    let conditions = Conditions {
+        permissions: cx.permissions(),
+        reads_committed: consumer.settings.reads_committed,
+    };
+    let update = session_update(request, acknowledgements.keys().copied().collect(), conditions);
     acknowledgements.retain(|_, parsed| !parsed.as_ref().is_ok_and(Vec::is_empty));
     let wants_records = [
         request.max_bytes,
@@ -68,29 +75,12 @@ async fn answer(
         .peer
         .kept(|| sharing.new_connection())
         .ok_or(ErrorCode::UnknownServerError)?;
-    let partitions = sharing.update_session(&key, &update, connection, &image)?;
-    let mut consumer = ShareConsumer::new(cx, &image, sharing, key);
+    let due = sharing.update_session(&consumer.key, update, connection, &image)?;
     let storing = consumer.acknowledge(sharing, acknowledgements);
-    let mut sources = Vec::new();
-    if update.acquires {
-        sources.extend(partitions.into_iter().map(|(at, is_new)| {
-            let lease = consumer.share_key(at).and_then(|key| sharing.open(&image, key));
-            if let Ok(lease) = &lease
-                && is_new
-            {
-                lease.check_again();
-            }
-            Source {
-                at,
-                lease: lease.map_err(ShareError::from),
-                delivery: None,
-            }
-        }));
-    }
-    let throttle_time_ms = fetch(cx, coordinators, &consumer, request, &mut sources).await;
+    let (mut sources, throttle_time_ms) = fetch(cx, coordinators, &mut consumer, request, due).await;
     sharing.finish_fetch(&consumer.key, &mut sources);
     let acknowledged = storing.await;
-    if update.epoch == CLOSE {
+    if request.share_session_epoch == CLOSE {
         sharing.close_session(&consumer.key);
     }
     Ok(ShareFetchResponse {
@@ -100,7 +90,7 @@ async fn answer(
     })
 }
 
-fn session_update(request: &ShareFetchRequest, added: Vec<TopicPartition>) -> SessionUpdate {
+fn session_update(request: &ShareFetchRequest, added: Vec<TopicPartition>, conditions: Conditions) -> SessionUpdate {
     let forgotten = request.forgotten_topics_data.iter();
     let forgotten = forgotten.flat_map(|topic| topic.partitions.iter().map(|index| (topic.topic_id, *index)));
     SessionUpdate {
@@ -108,17 +98,19 @@ fn session_update(request: &ShareFetchRequest, added: Vec<TopicPartition>) -> Se
         acquires: request.max_records > 0 && request.max_bytes > 0,
         added,
         forgotten: forgotten.collect(),
+        conditions,
     }
 }
 
-/// Acquires records within the client's quota, and returns its throttle time. A throttled client gets no records.
+/// Acquires records within the client's quota, and adds its throttle time. A throttled client gets no records.
 async fn fetch(
     cx: &Context,
     coordinators: &Coordination,
-    consumer: &ShareConsumer<'_>,
+    consumer: &mut ShareConsumer<'_>,
     request: &ShareFetchRequest,
-    sources: &mut [Source],
-) -> i32 {
+    due: DuePartitions,
+) -> (Vec<Source>, i32) {
+    let (sharing, key) = (&coordinators.sharing, consumer.key.clone());
     let quota = cx.of_consumer();
     let allowed = quota.as_ref().map_or(u32::MAX, |quota| cx.max_fetch_bytes(quota));
     let max_bytes = allowed.min(
@@ -130,7 +122,7 @@ async fn fetch(
     );
     let limits = FetchLimits {
         records: AcquireLimits {
-            member: &consumer.key.member,
+            member: &key.member,
             max_records: request.max_records.into(),
             batch_size: request.batch_size.into(),
             is_strict: request.share_acquire_mode == RECORD_LIMIT,
@@ -141,17 +133,16 @@ async fn fetch(
         max_wait: milliseconds(request.max_wait_ms),
         settings: consumer.settings,
     };
-    share_fetch::fetch(&coordinators.sharing, sources, limits).await;
+    let open = |at| sharing.open(consumer.image, consumer.share_key(at)?);
+    let mut sources = share_fetch::fetch(sharing, &key, due, open, limits).await;
     let deliveries = sources.iter().filter_map(|source| source.delivery.as_ref());
     let partitions = deliveries.clone().count().max(1);
     let records = deliveries.map(|delivery| delivery.batches.length as usize).sum();
     let pause_ms = quota.map_or(0, |quota| cx.fetched(&quota, records, partitions, 0));
     if pause_ms > 0 {
-        sources
-            .iter_mut()
-            .for_each(|source| source.give_back(&consumer.key.member));
+        sources.iter_mut().for_each(|source| source.give_back(&key.member));
     }
-    pause_ms
+    (sources, pause_ms)
 }
 
 fn response(

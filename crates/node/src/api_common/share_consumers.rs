@@ -78,7 +78,7 @@ pub fn check_member(
 /// A member of a share group during one request.
 pub struct ShareConsumer<'a> {
     cx: &'a Context,
-    image: &'a Image,
+    pub image: &'a Image,
     pub key: MemberKey,
     pub settings: ShareSettings,
     /// Whether the client may read each topic, so that the ACLs are checked once per request.

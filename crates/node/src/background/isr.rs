@@ -40,7 +40,7 @@ pub async fn run(
             tokio::select! {
                 () = replica_manager.brokers.isr_wanted.notified() => {}
                 () = sleep_until(next_look) => {
-                    replica_manager.replicas.all().iter().for_each(|partition| partition.look_after_followers());
+                    check_followers(&replica_manager);
                     let pause = (replica_manager.brokers.max_lag_ms() / 2).clamp(MIN_CHECK_INTERVAL_MS, MAX_CHECK_INTERVAL_MS);
                     next_look = Instant::now() + milliseconds(pause);
                 }
@@ -51,6 +51,14 @@ pub async fn run(
     tokio::select! {
         () = work => {}
         _ = stop.wait_for(|stopping| *stopping) => {}
+    }
+}
+
+fn check_followers(replica_manager: &ReplicaManager) {
+    for (topic_id, index) in replica_manager.brokers.take_to_check() {
+        if let Some(partition) = replica_manager.replicas.get(topic_id, index) {
+            partition.look_after_followers();
+        }
     }
 }
 

@@ -10,13 +10,18 @@ use ottla_base::clock::Uptime;
 use ottla_base::types::{ErrorCode, LeaderEpoch, Offset, PartitionId, Uuid};
 use ottla_messages::fetch_response::PartitionData;
 use ottla_messages::writer::Records;
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap};
 
 /// Topic id and partition number.
 pub type Key = (Uuid, PartitionId);
 
 /// Pause after the first failure. The maximum is `replica.fetch.backoff.ms`.
 const FIRST_PAUSE_MS: i64 = 25;
+
+/// Maximum number of partitions that one request adds to a session, so that they do not delay the others for long.
+const MAX_ADDED: usize = 1_000;
+
+const AT_ONCE: Uptime = Uptime(i64::MIN);
 
 /// What was requested for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -92,7 +97,8 @@ struct One {
     standing: Option<FollowerProgress>,
     /// High watermark in the leader's last response.
     committed: Option<Offset>,
-    paused_until: Option<Uptime>,
+    /// When the log is looked up, if its state is unknown.
+    due: Uptime,
     /// Number of failures in a row.
     failures: u32,
     /// Number of the response that last brought records (`Followed::servings`).
@@ -112,10 +118,6 @@ impl One {
         let has = self.standing.map(|standing| standing.end);
         self.committed.is_some() && has >= self.committed
     }
-
-    fn is_paused(&self, now: Uptime) -> bool {
-        self.paused_until.is_some_and(|until| until > now)
-    }
 }
 
 /// Pause after a failure. It doubles each time, because most problems disappear quickly when brokers learn of a
@@ -128,12 +130,14 @@ pub fn pause(failures: u32, max_ms: i64) -> i64 {
 #[derive(Default)]
 pub struct Followed {
     partitions: HashMap<Key, One>,
-    /// Partitions whose log must still be looked up.
-    waiting: HashSet<Key>,
+    /// Partitions whose log must still be looked up, with `One::due`.
+    waiting: BTreeSet<(Uptime, Key)>,
     /// Partitions that may have changed since the last request.
-    touched: HashSet<Key>,
+    touched: BTreeSet<Key>,
+    /// Partitions that may not be in sync.
+    behind: BTreeSet<Key>,
     /// Throttled partitions that are not fetched at the moment.
-    held_back: HashSet<Key>,
+    held_back: BTreeSet<Key>,
     /// Counts the responses that brought records.
     servings: u64,
 }
@@ -148,29 +152,45 @@ impl Followed {
             leader_epoch,
             standing: None,
             committed: None,
-            paused_until: None,
+            due: AT_ONCE,
             failures: 0,
             served: 0,
         };
+        self.leave(&key);
         self.partitions.insert(key, one);
-        self.waiting.insert(key);
-        self.touched.insert(key);
+        self.look_up_at(&key, AT_ONCE);
     }
 
     /// Stops following a partition. The next request tells the leader to remove it from the fetch session.
     pub fn leave(&mut self, key: &Key) {
-        self.partitions.remove(key);
-        self.waiting.remove(key);
+        if let Some(one) = self.partitions.remove(key) {
+            self.waiting.remove(&(one.due, *key));
+        }
+        self.behind.remove(key);
         self.touched.insert(*key);
     }
 
     /// Fetches no partition before its log has been looked up again.
     pub fn forget_logs(&mut self) {
-        for (key, one) in &mut self.partitions {
-            one.standing = None;
-            self.waiting.insert(*key);
-            self.touched.insert(*key);
-        }
+        let all = Vec::from_iter(self.partitions.iter().map(|(key, one)| (*key, one.due)));
+        all.into_iter().for_each(|(key, due)| self.look_up_at(&key, due));
+    }
+
+    /// Drops the state of a log.
+    fn look_up_at(&mut self, key: &Key, due: Uptime) {
+        let Some(one) = self.partitions.get_mut(key) else {
+            return;
+        };
+        self.waiting.remove(&(one.due, *key));
+        (one.standing, one.due) = (None, due);
+        self.waiting.insert((due, *key));
+        self.behind.insert(*key);
+        self.touched.insert(*key);
+    }
+
+    /// The number of logs that must be looked up, now or after a pause.
+    pub fn backlog(&self) -> usize {
+        self.waiting.len()
     }
 
     pub fn is_empty(&self) -> bool {
@@ -179,13 +199,9 @@ impl Followed {
 
     /// Logs that must be looked up. Those that have waited longest come first, so that failing ones cannot starve the others.
     pub fn unknown(&self, now: Uptime) -> Vec<(Key, LeaderEpoch)> {
-        let waiting = self
-            .waiting
-            .iter()
-            .filter_map(|key| Some((key, self.partitions.get(key)?)));
-        let mut unknown = Vec::from_iter(waiting.filter(|(_, one)| !one.is_paused(now)));
-        unknown.sort_unstable_by_key(|(_, one)| one.paused_until);
-        unknown.into_iter().map(|(key, one)| (*key, one.leader_epoch)).collect()
+        let due = self.waiting.iter().take_while(|(due, _)| *due <= now);
+        let due = due.filter_map(|(_, key)| Some((*key, self.partitions.get(key)?.leader_epoch)));
+        due.take(MAX_ADDED).collect()
     }
 
     /// The partitions whose logs are known, and which are fetched without errors.
@@ -195,23 +211,17 @@ impl Followed {
         fetched.map(|(key, one)| (*key, one.leader_epoch)).collect()
     }
 
-    /// Whether `unknown` would return any log.
-    pub fn has_unknown(&self, now: Uptime) -> bool {
-        self.until(now) == Some(now)
-    }
-
     /// When the next request is due, even if no other event comes before.
     pub fn until(&self, now: Uptime) -> Option<Uptime> {
-        let waiting = self.waiting.iter().filter_map(|key| self.partitions.get(key));
-        waiting.map(|one| one.paused_until.unwrap_or(now).max(now)).min()
+        self.waiting.first().map(|(due, _)| now.max(*due))
     }
 
     /// Stops fetching partitions that are `throttled`, unless they are in sync, until the next call. Returns whether
     /// there are any.
     pub fn hold_back(&mut self, throttled: impl Fn(&Key) -> bool) -> bool {
-        let held_back = self.partitions.iter();
-        let held_back = held_back.filter(|(key, one)| !one.is_in_sync() && throttled(key));
-        let held_back: HashSet<Key> = held_back.map(|(key, _)| *key).collect();
+        let lags = |key: &Key| self.partitions.get(key).is_some_and(|one| !one.is_in_sync());
+        let held_back = self.behind.iter().copied().filter(|key| throttled(key) && lags(key));
+        let held_back: BTreeSet<Key> = held_back.collect();
         self.touched.extend(held_back.symmetric_difference(&self.held_back));
         self.held_back = held_back;
         !self.held_back.is_empty()
@@ -219,7 +229,7 @@ impl Followed {
 
     /// Fetches throttled partitions again.
     pub fn hold_back_none(&mut self) {
-        self.touched.extend(self.held_back.drain());
+        self.touched.extend(std::mem::take(&mut self.held_back));
     }
 
     /// All partitions to fetch. Those that have waited longest for records come first. The leader fills its response in
@@ -285,7 +295,8 @@ impl Followed {
     pub fn found(&mut self, key: &Key, leader_epoch: LeaderEpoch, standing: FollowerProgress) {
         if let Some(one) = self.of(key, leader_epoch) {
             one.standing = Some(standing);
-            self.waiting.remove(key);
+            let due = one.due;
+            self.waiting.remove(&(due, *key));
             self.touched.insert(*key);
         }
     }
@@ -296,11 +307,17 @@ impl Followed {
         let Some(one) = self.of(key, leader_epoch) else { return };
         one.failures = 0;
         let before = one.standing.replace(standing);
+        let (due, is_in_sync) = (one.due, one.is_in_sync());
         if before.is_some_and(|before| before.end < standing.end) {
             one.served = servings;
             self.servings = servings;
         }
-        self.waiting.remove(key);
+        if is_in_sync {
+            self.behind.remove(key);
+        } else {
+            self.behind.insert(*key);
+        }
+        self.waiting.remove(&(due, *key));
         self.touched.insert(*key);
     }
 
@@ -309,12 +326,10 @@ impl Followed {
         let Some(one) = self.of(key, leader_epoch) else {
             return 0;
         };
-        one.standing = None;
-        one.paused_until = Some(now + pause(one.failures, max_ms));
+        let due = now + pause(one.failures, max_ms);
         one.failures = one.failures.saturating_add(1);
         let failures = one.failures;
-        self.waiting.insert(*key);
-        self.touched.insert(*key);
+        self.look_up_at(key, due);
         failures
     }
 
@@ -373,7 +388,7 @@ mod tests {
     fn logs_that_keep_failing_do_not_starve_the_others() {
         let mut followed = Followed::default();
         (0..1_000).for_each(|index| followed.follow((Uuid::ONE, index), EPOCH));
-        let mut seen = HashSet::new();
+        let mut seen = BTreeSet::new();
         for now in (0..10).map(|round| Uptime(round * MAX_BACKOFF_MS)) {
             for (key, epoch) in followed.unknown(now).into_iter().take(100) {
                 followed.failed(&key, epoch, now, MAX_BACKOFF_MS);

@@ -73,11 +73,6 @@ impl Session {
         })
     }
 
-    /// Number of partitions in the session.
-    pub fn len(&self) -> usize {
-        self.asked.len()
-    }
-
     /// The request for this partition as the leader remembers it. It may have been sent many fetches ago.
     pub fn asked(&self, key: &Key) -> Option<&RequestedPartition> {
         self.asked.get(key)
@@ -142,7 +137,7 @@ mod tests {
         session.answered(7);
         let (gone, _) = at(1, 5);
         assert_eq!(session.go_on(vec![(gone, None)]), questions(7, 3, &[], &[gone]));
-        assert_eq!((session.asked(&gone), session.len()), (None, 1));
+        assert_eq!((session.asked(&gone), session.asked.len()), (None, 1));
         assert_eq!(session.asked(&at(0, 6).0), Some(&at(0, 6).1));
         session.answered(7);
         assert_eq!(

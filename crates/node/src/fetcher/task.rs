@@ -2,6 +2,7 @@
 //!
 //! Each round looks up the logs of new partitions, sends one Fetch request, and processes its response. An error of a
 //! partition pauses only that partition. If the whole request fails, the fetcher pauses and begins a new fetch session.
+//! New partitions wait for the response to the current request (`replication/awaited_followers.rs`).
 
 use crate::fetcher::followed::{Key, NextAction, Range, RequestedPartition, Reset, pause};
 use crate::fetcher::requests::FollowerIdentity;
@@ -11,7 +12,7 @@ use crate::replication::follower::FollowerProgress;
 use crate::replication::partition::Partition;
 use compact_str::CompactString;
 use ottla_base::blocking::may_take_long;
-use ottla_base::clock::{SharedClock, Uptime, milliseconds};
+use ottla_base::clock::{Uptime, milliseconds};
 use ottla_base::config::BrokerConfig;
 use ottla_base::record::validate::Rejection;
 use ottla_base::types::{ErrorCode, LeaderEpoch, Offset};
@@ -24,19 +25,15 @@ use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::time::Duration;
 use tokio::time::timeout;
 use tracing::{info, warn};
 
 /// If a response has more bytes of records, it is processed as blocking work, so that the other tasks of this thread
 /// move to another thread.
 const MUCH: usize = 64 << 10;
-/// Minimum time to wait for a response before new partitions are added to the request. A leader with new records
-/// answers sooner.
-const BEFORE_NEWCOMERS: Duration = Duration::from_millis(10);
-/// Additional wait for each partition in the request, because the whole request must be sent again.
-const PER_PARTITION: Duration = Duration::from_micros(100);
-/// Time limit for looking up logs between two requests. Creating thousands of them would stop the replication of the others.
+/// If more logs than this wait to be looked up, a fetcher creates none of them. It would hold up its other partitions.
+const MAX_CREATED: usize = 32;
+/// Time limit for looking up logs between two requests.
 const MAX_CHECK_INTERVAL_MS: i64 = 50;
 /// Number of failures before a problem is logged. A few are normal, because brokers learn of a metadata change at
 /// different times.
@@ -51,9 +48,6 @@ pub struct Fetcher {
     broker_epoch: Arc<AtomicI64>,
     /// How many requests to the leader have failed in a row.
     failures: u32,
-    /// Whether to wait for the next response even if new partitions arrive. Set if the last response had many records
-    /// or was not waited for.
-    busy: bool,
     /// Value of `Replicas::failures` when the logs were looked up.
     failed_logs: usize,
     /// Value of `Brokers::repair_events` when repairs were last begun.
@@ -82,7 +76,6 @@ impl Fetcher {
             session: Session::default(),
             broker_epoch,
             failures: 0,
-            busy: false,
             failed_logs: 0,
             repair_events: 0,
         }
@@ -115,7 +108,12 @@ impl Fetcher {
         }
         let began = self.now();
         let unknown = self.post.followed.lock().unknown(began);
+        let may_create = self.post.followed.lock().backlog() <= MAX_CREATED;
         for (key, epoch) in unknown {
+            if !may_create && self.around.replicas.get_planned(key.0, key.1).is_some() {
+                self.pause_partition(&key, epoch);
+                continue;
+            }
             match self.act(&key, |partition| partition.standing(epoch)) {
                 Ok(standing) => self.post.followed.lock().found(&key, epoch, standing),
                 failed => self.settle(&key, epoch, failed),
@@ -160,19 +158,7 @@ impl Fetcher {
         let (image, config) = (self.around.image(), (self.around.config)());
         let request = self.requester().fetch(&config, questions, now, until);
         let version = MetadataVersion::replica_fetch_version;
-        let newcomers = newcomers(&self.post, &self.around.clock, self.session.len());
-        let answer: FetchResponse = tokio::select! {
-            answer = self.leader.ask(&image, &config, version, &request) => answer?,
-            // The leader is still waiting for records of the other partitions. The connection is closed, which ends the
-            // fetch session.
-            () = newcomers, if !self.busy => {
-                self.session.begin_anew();
-                // The next response is waited for even if more partitions arrive. Otherwise no response might ever be
-                // read.
-                self.busy = true;
-                return Ok(());
-            }
-        };
+        let answer: FetchResponse = self.leader.ask(&image, &config, version, &request).await?;
         match ErrorCode::from_code(answer.error_code) {
             ErrorCode::None => {}
             // The leader has dropped the session in favour of another one. The next request begins a new session.
@@ -228,19 +214,20 @@ impl Fetcher {
                 }
             }
         }
-        self.busy = bytes > MUCH;
         let (mut lost, mut outdated) = (Vec::new(), false);
         let act = || {
             for PartitionAnswer { key, asked, data } in answers {
+                // After an error, the leader sends the offsets again anyway.
+                let has_offsets = data.error_code == 0;
                 let meaning = self.post.followed.lock().read(&key, &asked, data);
                 match meaning {
-                    NextAction::Outdated => outdated = true,
+                    NextAction::Outdated => outdated |= has_offsets,
                     NextAction::OutOfRange => lost.push((key, asked)),
                     meaning => outdated |= !self.obey(&key, &asked, meaning),
                 }
             }
         };
-        if self.busy {
+        if bytes > MUCH {
             may_take_long(act)
         } else {
             act()
@@ -347,13 +334,18 @@ impl Fetcher {
             Ok(standing) => return self.post.followed.lock().done(key, epoch, standing),
             Err(rejection) => rejection,
         };
-        let longest = (self.around.config)().replica_fetch_backoff_ms().into();
-        let failures = self.post.followed.lock().failed(key, epoch, self.now(), longest);
+        let failures = self.pause_partition(key, epoch);
         let told_at = if passes(rejection.code) { PASSING } else { 1 };
         if failures == told_at {
             let (name, leader) = (self.name(key), self.leader.id);
             warn!("{name} does not follow broker {leader}: {}", rejection.message);
         }
+    }
+
+    /// Returns the number of pauses in a row.
+    fn pause_partition(&self, key: &Key, epoch: LeaderEpoch) -> u32 {
+        let longest = (self.around.config)().replica_fetch_backoff_ms().into();
+        self.post.followed.lock().failed(key, epoch, self.now(), longest)
     }
 
     fn name(&self, key: &Key) -> String {
@@ -461,16 +453,6 @@ impl Fetcher {
 
     fn now(&self) -> Uptime {
         self.around.clock.uptime()
-    }
-}
-
-/// Returns once there are new partitions that would have to wait for the response to the current request. A larger
-/// request is more expensive to repeat, so the minimum wait grows with its size.
-async fn newcomers(post: &Post, clock: &SharedClock, asked: usize) {
-    let at_least = BEFORE_NEWCOMERS + asked as u32 * PER_PARTITION;
-    tokio::time::sleep(at_least).await;
-    while !post.followed.lock().has_unknown(clock.uptime()) {
-        post.changed.notified().await;
     }
 }
 

@@ -1,6 +1,7 @@
 //! State that all partitions of this broker share: its id, the brokers that may be in sync, pending ISR changes,
 //! replication throttles and traffic counters.
 
+use crate::replication::awaited_followers::AwaitedFollowers;
 use crate::replication::leader::ActiveBrokers;
 use crate::replication::placements::Placements;
 use crate::replication::throttles::Throttles;
@@ -25,11 +26,15 @@ pub struct Brokers {
     active: RwLock<ActiveBrokers>,
     /// The epochs of all registered brokers.
     registered: Mutex<BTreeMap<NodeId, i64>>,
+    changes: AtomicUsize,
     /// `replica.lag.time.max.ms`. Until the first metadata is applied it is `i64::MAX`, so no follower counts as
     /// lagging.
     max_lag_ms: AtomicI64,
     can_report_log_dirs: AtomicBool,
     elr_enabled: AtomicBool,
+    pub(super) awaited_followers: AwaitedFollowers,
+    /// Partitions that this broker leads and whose followers may lag.
+    pub(super) to_check: Mutex<BTreeSet<(Uuid, PartitionId)>>,
     /// Partitions that this broker leads and whose ISR it wants to change.
     to_alter: Mutex<BTreeSet<(Uuid, PartitionId)>>,
     /// Notified when `to_alter` gets an entry.
@@ -58,6 +63,9 @@ impl Brokers {
             max_lag_ms: AtomicI64::new(i64::MAX),
             can_report_log_dirs: AtomicBool::new(true),
             elr_enabled: AtomicBool::new(true),
+            changes: AtomicUsize::new(0),
+            awaited_followers: AwaitedFollowers::default(),
+            to_check: Mutex::default(),
             to_alter: Mutex::default(),
             isr_wanted: Notify::new(),
             damage_found: Notify::new(),
@@ -135,6 +143,17 @@ impl Brokers {
         *self.registered.lock() = image.brokers().map(|broker| (broker.id, broker.epoch)).collect_btree();
         let active = image.brokers().filter(|broker| broker.is_active());
         *self.active.write() = active.map(|broker| (broker.id, broker.epoch)).collect();
+        self.changes.fetch_add(1, Ordering::Release);
+    }
+
+    /// A number that changes with the lists of brokers.
+    pub(super) fn changes(&self) -> usize {
+        self.changes.load(Ordering::Acquire)
+    }
+
+    /// Returns the partitions that need `Partition::look_after_followers`, and empties the list.
+    pub(crate) fn take_to_check(&self) -> BTreeSet<(Uuid, PartitionId)> {
+        std::mem::take(&mut self.to_check.lock())
     }
 
     /// Notes that a partition has an ISR proposal, and wakes the task that sends it (`background/isr.rs`).

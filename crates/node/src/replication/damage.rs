@@ -67,6 +67,7 @@ impl Partition {
                 self.topic, self.index
             );
             self.brokers.damage_found.notify_one();
+            self.wake_all();
         }
         Ok(())
     }

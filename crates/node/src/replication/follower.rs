@@ -217,7 +217,7 @@ impl Partition {
         fetched: &Fetched,
         now: Timestamp,
     ) -> Result<FollowerProgress, Rejection> {
-        let (mut seen, mut must_flush) = (false, false);
+        let mut must_flush = false;
         let standing = self.change(epoch, now, |held| {
             let log = &held.log;
             if self.drop_outdated(held, fetched, now)? {
@@ -234,9 +234,7 @@ impl Partition {
                 obey_flush_messages(log, now)?;
             }
             must_flush = is_unflushed_copy(held);
-            let before = log.high_watermark();
             let committed = log.advance_high_watermark(fetched.high_watermark);
-            seen = committed > before;
             if self.as_follower.repair.is_copying() && committed >= fetched.high_watermark {
                 self.as_follower.repair.end();
             }
@@ -251,9 +249,6 @@ impl Partition {
             }
             log.advance_log_start(start)
         })?;
-        if seen {
-            self.waiters.wake();
-        }
         if must_flush {
             self.flush_once_caught_up(epoch, fetched.high_watermark, now)?;
         }
@@ -549,7 +544,10 @@ impl Partition {
                 "this broker does not follow in that epoch any more",
             ));
         }
-        act(&held)?;
+        let done = act(&held);
+        // Consumers may read from this follower.
+        self.waiters.wake();
+        done?;
         let log = &held.log;
         let doubtful_from = log.doubtful_from();
         let (end, last_epoch) = match doubtful_from {

@@ -3,12 +3,15 @@
 //! `leader.rs` has the rules. This file applies them to a `Partition`: it takes the locks, moves the log's high
 //! watermark, and wakes the requests that wait.
 
-use crate::replication::leader::{FollowerFetch, IsrProposal, IsrSettings, Leader};
-use crate::replication::partition::{Held, Partition};
+use crate::replication::leader::{FollowerFetch, IsrProposal, IsrSettings, Leader, SessionActivity};
+use crate::replication::partition::{Held, Partition, ReadRequest};
 use ottla_base::locks::Mutex;
 use ottla_base::record::validate::Rejection;
+use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::{ErrorCode, LeaderEpoch, NodeId, Offset};
 use ottla_disk::log::LogSettings;
+use ottla_messages::fetch_response::PartitionData;
+use std::sync::atomic::Ordering;
 
 /// The end of an append that is not committed yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,6 +36,8 @@ struct Notifications {
     isr_wanted: bool,
     /// Whether the log start offset of a follower has moved forward.
     cut: bool,
+    /// Whether the sessions of followers have to read this partition again.
+    ends_idle: bool,
 }
 
 impl Partition {
@@ -89,13 +94,45 @@ impl Partition {
     /// Moves the high watermark forward if all in-sync replicas have the records. The leader's state stays locked, so
     /// that no replica with fewer records can join the ISR in between.
     pub(super) fn advance(&self, held: &Held, leader: &Leader) -> bool {
+        let before = held.log.high_watermark();
+        if !held.role.leads || !leader.is_at_rest(before) {
+            self.check_later();
+        }
         if !held.role.leads {
             return false;
         }
         let terms = self.terms(&held.log.settings());
         let committed = leader.committed(terms, &self.brokers.active(), self.brokers.now());
-        let before = held.log.high_watermark();
         committed.is_some_and(|to| to > before && held.log.advance_high_watermark(to) > before)
+    }
+
+    /// Includes this partition in the next check for followers that lag.
+    fn check_later(&self) {
+        if !self.awaits_check.swap(true, Ordering::AcqRel) {
+            self.brokers.to_check.lock().insert((self.topic_id, self.index));
+        }
+    }
+
+    /// Whether repeating a read would give the same `answer` and change nothing, until its waiters are woken. If so, a
+    /// follower counts as caught up for as long as its session goes on.
+    pub(super) fn try_idle(&self, request: &ReadRequest, answer: &PartitionData, session: &SessionActivity) -> bool {
+        let (held, offset) = (self.held(), request.wanted.offset);
+        if offset < request.upto.offset_in(&held.log) || held.log.doubtful_from().is_some() {
+            return false;
+        }
+        let Some(follower) = request.follower else { return true };
+        let fetch = follower.fetching(&request.wanted);
+        // A commit does not wake followers, because it would not end their wait.
+        let leader = held.leader.as_ref().filter(|_| answer.high_watermark >= offset);
+        leader.is_some_and(|leader| leader.lock().try_idle(&fetch, &self.brokers.active(), session))
+    }
+
+    /// Call this when a follower removes this partition from a session. It may be idle in another one by now.
+    pub(crate) fn end_idle(&self, follower: NodeId) {
+        if let Some(leader) = &self.held().leader {
+            leader.lock().end_idle(follower);
+        }
+        self.followers_waiting.wake();
     }
 
     /// Updates the leader's state, moves the high watermark if possible, and notifies waiting tasks after the locks are
@@ -114,8 +151,11 @@ impl Partition {
         if news.isr_wanted {
             self.brokers.want_isr(self.topic_id, self.index);
         }
-        if committed || news.cut {
+        if (committed && holds(Rule::WakeAfterCommit)) || news.cut {
             self.waiters.wake();
+        }
+        if news.ends_idle {
+            self.followers_waiting.wake();
         }
         Ok(())
     }
@@ -176,6 +216,13 @@ impl Partition {
             }
             is_repeated = gets_records && leader.serves_again(fetch.id, fetch.offset);
             let is_first = leader.is_first_of(fetch.id);
+            if is_first {
+                self.brokers
+                    .awaited_followers
+                    .arrived(fetch.id, (self.topic_id, self.index));
+            }
+            // This may be a late request from an old connection. The present session then has to report its offset again.
+            let ends_idle = leader.end_idle(fetch.id);
             let cut = leader.fetched(fetch, end, &self.brokers.active(), self.brokers.now())?;
             let high_watermark = held.log.high_watermark();
             // If it were elected before the response has moved its log start offset, deleted records would return. A doubtful
@@ -186,7 +233,11 @@ impl Partition {
             let may_join = !leader.is_in_sync(fetch.id) && !has_deleted_records() && !is_too_new();
             let isr_wanted = (is_first && leader.expel(fetch, high_watermark))
                 || (may_join && leader.expand(fetch.id, high_watermark, &self.brokers.active()));
-            Ok(Notifications { isr_wanted, cut })
+            Ok(Notifications {
+                isr_wanted,
+                cut,
+                ends_idle,
+            })
         })?;
         Ok(is_repeated)
     }
@@ -232,8 +283,9 @@ impl Partition {
 
     /// Proposes to remove followers from the ISR that were not caught up for longer than `replica.lag.time.max.ms`.
     pub(crate) fn look_after_followers(&self) {
+        self.awaits_check.store(false, Ordering::Release);
         if self.check_comparison() {
-            return;
+            return self.check_later();
         }
         // The call fails if the partition has no followers. Then there is nothing to do.
         let _ = self.learn(|held, leader| {
@@ -257,13 +309,17 @@ impl Partition {
             leader.agreed(asked, partition_epoch, isr);
             Ok(Notifications::default())
         });
+        self.followers_waiting.wake();
     }
 
     /// The controller has refused the proposal. Returns whether to ask again.
     pub(crate) fn isr_refused(&self, asked: &IsrProposal, why: ErrorCode) -> bool {
         let held = self.held();
         let leader = held.leader.as_ref();
-        leader.is_some_and(|leader| leader.lock().refused(asked, why))
+        let asks_again = leader.is_some_and(|leader| leader.lock().refused(asked, why));
+        // The next fetch of a follower may lead to another proposal.
+        self.followers_waiting.wake();
+        asks_again
     }
 
     /// The log end offset, if records below it are not committed yet.

@@ -13,6 +13,8 @@ use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::{ErrorCode, LeaderEpoch, NodeId, Offset};
 use ottla_decisions::metadata;
 use std::collections::HashMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 
 /// Epochs of the brokers that may be in sync, because they are neither fenced nor shutting down.
 pub type ActiveBrokers = HashMap<NodeId, i64>;
@@ -41,7 +43,7 @@ pub struct Leader {
     /// End of the leader's own log, without records that still wait for a flush.
     own_end: Offset,
     /// Set if the leader's log has a hole: see `refuse_below`.
-    floors: Option<Floors>,
+    floors: Option<Box<Floors>>,
     elected_at: Uptime,
 }
 
@@ -90,6 +92,8 @@ struct Follower {
     broker_epoch: i64,
     /// When the follower last had all records of the leader.
     caught_up: Option<Uptime>,
+    /// Set while its fetch session skips this partition. Each fetch of that session then counts as caught up.
+    idle_in: Option<SessionActivity>,
     /// Whether a reassignment is adding it.
     is_being_added: bool,
     /// Noted only while no follower is in sync.
@@ -97,6 +101,20 @@ struct Follower {
     last_fetch: Option<LastFetch>,
     /// The offset of its latest fetch that found records at once.
     served_from: Option<Offset>,
+}
+
+/// The time of the latest fetch of a session, shared with its idle partitions.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct SessionActivity(Arc<AtomicI64>);
+
+impl SessionActivity {
+    pub fn note_fetch(&self, now: Uptime) {
+        self.0.store(now.0, Ordering::Relaxed);
+    }
+
+    fn last_fetch(&self) -> Uptime {
+        Uptime(self.0.load(Ordering::Relaxed))
+    }
 }
 
 /// How far a follower has come, and how long it has tried in vain to get further.
@@ -173,7 +191,7 @@ impl Leader {
             isr: known.isr.clone(),
             has_eligible: !known.eligible_leaders.is_empty(),
             proposed: None,
-            followers: Vec::new(),
+            followers: Vec::with_capacity(known.replicas.len().saturating_sub(1)),
             own_end: end,
             floors: None,
             elected_at: now,
@@ -196,7 +214,7 @@ impl Leader {
         // to join.
         let has_left = |id: &NodeId| self.isr.contains(id) && !known.isr.contains(id);
         for follower in self.followers.iter_mut().filter(|follower| has_left(&follower.id)) {
-            (follower.log, follower.caught_up) = (None, None);
+            (follower.log, follower.caught_up, follower.idle_in) = (None, None, None);
         }
         self.isr.clone_from(&known.isr);
         self.has_eligible = !known.eligible_leaders.is_empty();
@@ -217,6 +235,7 @@ impl Leader {
                 broker_epoch: ANY_EPOCH,
                 // A replica that is in sync gets the full `replica.lag.time.max.ms` to catch up with the new leader.
                 caught_up: self.isr.contains(&id).then_some(now),
+                idle_in: None,
                 is_being_added: false,
                 progress: None,
                 last_fetch: None,
@@ -236,13 +255,15 @@ impl Leader {
     /// Refuses fetches below the last of these floors. The leader's log has a hole, so a follower that is further behind would copy it
     /// without these records, and could then be elected.
     pub(crate) fn refuse_below(&mut self, mut floors: Vec<Floor>, now: Uptime) {
-        self.floors = floors.pop().map(|current| Floors {
-            furthest: current.offset,
-            furthest_since: now,
-            current,
-            lower: floors,
-            has_warned: false,
-            heard: now,
+        self.floors = floors.pop().map(|current| {
+            Box::new(Floors {
+                furthest: current.offset,
+                furthest_since: now,
+                current,
+                lower: floors,
+                has_warned: false,
+                heard: now,
+            })
         });
     }
 
@@ -472,7 +493,52 @@ impl Leader {
 
     /// Sets the end of the leader's own log, after an append or a flush.
     pub fn appended(&mut self, end: Offset) {
-        self.own_end = self.own_end.max(end);
+        if end > self.own_end {
+            self.own_end = end;
+            self.followers.iter_mut().for_each(Follower::end_idle);
+        }
+    }
+
+    /// Whether repeating this fetch would change nothing but the time at which the follower was caught up. If so, the
+    /// session provides that time from now on.
+    pub(crate) fn try_idle(
+        &mut self,
+        fetch: &FollowerFetch,
+        active: &ActiveBrokers,
+        session: &SessionActivity,
+    ) -> bool {
+        let may_be_proposed = !self.is_in_sync(fetch.id) && self.proposed.is_none() && fetch.may_join(active);
+        let Some(follower) = self.followers.iter_mut().find(|follower| follower.id == fetch.id) else {
+            return false;
+        };
+        let is_idle =
+            follower.log == Some((self.own_end, fetch.log_start)) && !may_be_proposed && self.floors.is_none();
+        // The last request of a closed connection may still be waiting in an older session.
+        if is_idle
+            && follower
+                .idle_in
+                .as_ref()
+                .is_none_or(|other| other.last_fetch() <= session.last_fetch())
+        {
+            follower.idle_in = Some(session.clone());
+        }
+        is_idle
+    }
+
+    /// Stops counting the fetches of a follower's session. Returns whether they did count.
+    pub(crate) fn end_idle(&mut self, id: NodeId) -> bool {
+        let is_idle = |follower: &&mut Follower| follower.id == id && follower.idle_in.is_some();
+        self.followers
+            .iter_mut()
+            .find(is_idle)
+            .map(Follower::end_idle)
+            .is_some()
+    }
+
+    /// Whether time alone can change neither the ISR nor the high watermark.
+    pub(crate) fn is_at_rest(&self, high_watermark: Offset) -> bool {
+        let mut in_sync = self.followers.iter().filter(|follower| self.is_in_sync(follower.id));
+        high_watermark >= self.own_end && in_sync.all(|follower| follower.end() == Some(self.own_end))
     }
 
     /// Applies the progress of a follower. `leader_end` is the leader's log end offset before the fetch was served.
@@ -699,6 +765,11 @@ pub struct NotEnough {
 }
 
 impl Follower {
+    fn end_idle(&mut self) {
+        let last_fetch = self.idle_in.take().map(|session| session.last_fetch());
+        self.caught_up = self.caught_up.max(last_fetch);
+    }
+
     /// The follower's log end offset; `None` before its first fetch in this leader epoch.
     fn end(&self) -> Option<Offset> {
         self.log.map(|(end, _)| end)

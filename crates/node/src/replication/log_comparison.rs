@@ -331,8 +331,14 @@ impl Partition {
             |(id, epoch): &(NodeId, i64)| self.brokers.epoch_of(*id) == Some(*epoch) && !known.is_lost(*id);
         let accepts_loss =
             is_unclean && (!was_last_resort || known.is_lost(own) || were_eligible.iter().any(is_passed_over));
-        held.comparison =
-            is_needed.then(|| Comparison::new(&held.log, known.leader_epoch, accepts_loss, self.brokers.now()));
+        held.comparison = is_needed.then(|| {
+            Box::new(Comparison::new(
+                &held.log,
+                known.leader_epoch,
+                accepts_loss,
+                self.brokers.now(),
+            ))
+        });
     }
 
     /// Notes where a follower's log ends, and returns the response to it. `None` unless this broker compares logs in the

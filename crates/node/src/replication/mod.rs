@@ -3,10 +3,14 @@
 //! Begin with `partition`, which is one replica with its role and its log. `in_sync` and `leader` are its leader's
 //! side, and `follower` is its follower's side. `log_comparison` and `damage` let a leader whose log is incomplete make way for
 //! a follower, and `verification` looks for damage that no client has read. `replicas` finds a partition for a request,
-//! and `replica_manager` creates and removes partitions when the metadata changes.
+//! and `replica_manager` creates and removes partitions when the metadata changes. `fetch` reads the partitions of a Fetch
+//! request, and `session` keeps them until the next one.
 
+mod awaited_followers;
 pub mod brokers;
 mod damage;
+pub mod fetch;
+pub mod fetch_set;
 pub mod follower;
 pub(crate) mod in_sync;
 pub mod leader;
@@ -15,7 +19,7 @@ pub mod partition;
 pub(crate) mod placements;
 pub(crate) mod quota;
 pub(crate) mod replica_manager;
-pub(crate) mod replicas;
+pub mod replicas;
 pub mod session;
 pub(crate) mod settings;
 pub(crate) mod throttles;

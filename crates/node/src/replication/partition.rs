@@ -31,7 +31,7 @@ use ottla_disk::log::{AppendOptions, Log, LogSettings, LogSlice, Proof, ReadErro
 use ottla_messages::fetch_response::{AbortedTransaction, EpochEndOffset, PartitionData};
 use ottla_messages::writer::Records;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// A partition of which this broker has a replica.
 pub struct Partition {
@@ -45,7 +45,10 @@ pub struct Partition {
     /// Requests that wait until more records are committed.
     pub(super) waiters: Waiters,
     /// Fetches of followers that wait for new records.
-    followers_waiting: Waiters,
+    pub(super) followers_waiting: Waiters,
+    /// Whether this partition is in `Brokers::to_check`.
+    pub(super) awaits_check: AtomicBool,
+    is_closed: AtomicBool,
     pub(super) as_follower: FollowerMemory,
     pub(super) last_fetched: LastFetched,
 }
@@ -71,7 +74,7 @@ pub(super) struct Held {
     /// Set only if this broker is the leader and the partition has other replicas.
     pub leader: Option<Mutex<Leader>>,
     /// Set while this broker is elected but does not serve yet. Meanwhile `role.leads` is `false`.
-    pub comparison: Option<Comparison>,
+    pub comparison: Option<Box<Comparison>>,
 }
 
 impl Held {
@@ -116,14 +119,14 @@ pub struct ReadRequest {
 }
 
 /// The follower that sent the fetch.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Follower {
     pub id: NodeId,
     pub broker_epoch: i64,
 }
 
 impl Follower {
-    fn fetching(self, wanted: &FetchPartition) -> FollowerFetch {
+    pub(super) fn fetching(self, wanted: &FetchPartition) -> FollowerFetch {
         FollowerFetch {
             id: self.id,
             broker_epoch: self.broker_epoch,
@@ -177,6 +180,8 @@ impl Partition {
             held: RwLock::new(held),
             waiters: Waiters::default(),
             followers_waiting: Waiters::default(),
+            awaits_check: AtomicBool::new(false),
+            is_closed: AtomicBool::new(false),
             as_follower: FollowerMemory::new(),
             last_fetched: LastFetched::new(),
         }
@@ -195,10 +200,20 @@ impl Partition {
         }
     }
 
-    /// Wakes all waiting requests, so that they check again.
+    /// Wakes all waiting requests and idle sessions. Sessions learn of a change only if it wakes them.
     pub(crate) fn wake_all(&self) {
         self.waiters.wake();
         self.followers_waiting.wake();
+    }
+
+    /// Call this when requests no longer find this replica. It wakes the waiters for the last time.
+    pub(crate) fn close(&self) {
+        self.is_closed.store(true, Ordering::Release);
+        self.wake_all();
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.is_closed.load(Ordering::Acquire) && holds(Rule::NoticeClosedReplicas)
     }
 
     pub fn log_start(&self) -> Offset {
@@ -215,8 +230,8 @@ impl Partition {
         self.held().is_elected()
     }
 
-    /// Applies the metadata of this partition. If the role changes, all waiting requests are woken, because their
-    /// clients may have to ask another broker.
+    /// Applies the metadata of this partition. All waiters are woken, because their clients may have to ask another
+    /// broker, or to join the ISR again.
     pub fn follow_metadata(&self, known: &metadata::Partition) {
         let is_elected = known.leader == self.brokers.own;
         let repair = &self.as_follower.repair;
@@ -256,7 +271,6 @@ impl Partition {
         held.directory = known
             .directory_of(self.brokers.own)
             .filter(|_| known.replicas.len() > 1);
-        let high_watermark = held.log.high_watermark();
         held.leader = match held.leader.take() {
             _ if !is_elected || known.replicas.len() == 1 => None,
             Some(leader) if !is_new => {
@@ -279,16 +293,17 @@ impl Partition {
             }
         };
         if let Some(leader) = &held.leader {
-            self.advance(&held, &leader.lock());
+            let leader = leader.lock();
+            self.advance(&held, &leader);
+            for id in leader.follower_ids().filter(|id| leader.is_first_of(*id)) {
+                self.brokers.awaited_followers.add(id, (self.topic_id, self.index), now);
+            }
         } else if is_new && role.leads {
             self.commit(&held, held.log.end_offset());
         }
-        let committed = held.log.high_watermark() > high_watermark;
         drop(held);
-        if is_new {
+        if holds(Rule::WakeAfterMetadata) {
             self.wake_all();
-        } else if committed {
-            self.waiters.wake();
         }
     }
 
@@ -342,7 +357,7 @@ impl Partition {
         held.leader = None;
         held.comparison = None;
         drop(held);
-        self.wake_all();
+        self.close();
     }
 
     /// Replaces the log if `replace` returns a new one. Appends wait meanwhile. Returns whether the log was replaced.
@@ -354,6 +369,7 @@ impl Partition {
         if let Some(log) = log {
             log.set_follower(!held.is_elected());
             held.log = log;
+            self.wake_all();
         }
         Ok(replaced)
     }
@@ -465,7 +481,9 @@ impl Partition {
         if committed {
             self.waiters.wake();
         }
-        self.followers_waiting.wake();
+        if holds(Rule::WakeAfterAppend) {
+            self.followers_waiting.wake();
+        }
         uncommitted
     }
 
@@ -659,7 +677,11 @@ impl Partition {
         let mut before = before;
         loop {
             let log = self.log();
-            before = log.delete_records(before)?;
+            let deleted = log.delete_records(before);
+            if holds(Rule::WakeAfterDeletion) {
+                self.wake_all();
+            }
+            before = deleted?;
             // A copy may have replaced the log meanwhile, and still have these records.
             if Arc::ptr_eq(&log, &self.log()) {
                 return Ok(before);

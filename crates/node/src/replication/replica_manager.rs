@@ -625,7 +625,7 @@ impl ReplicaManager {
     pub fn lose(&self, failed: &FailedDir) {
         for log in &failed.lost {
             if let Some(partition) = self.replicas.take_offline(log.topic_id(), log.partition()) {
-                partition.wake_all();
+                partition.close();
                 // If the log was about to move, the controller must learn that it was still in the failed dir. The new
                 // dir may have been reported even if the metadata does not show it yet.
                 let was_moving = self.dirs.target_of(log.topic(), log.partition()).is_some();

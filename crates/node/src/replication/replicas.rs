@@ -4,9 +4,11 @@
 //! shortly after, so that creating a topic with a thousand partitions does not wait for a thousand folders.
 
 use crate::replication::partition::Partition;
+use crate::replication::waiters::Waiters;
 use compact_str::CompactString;
 use ottla_base::blocking::may_take_long;
 use ottla_base::locks::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::{ErrorCode, PartitionId, Uuid};
 use ottla_decisions::metadata;
 use ottla_decisions::metadata::Image;
@@ -51,11 +53,21 @@ enum Held {
 }
 
 /// A plan, shared by the threads that want its log.
-struct Planned {
-    plan: Plan,
+pub(crate) struct Planned {
+    pub plan: Plan,
+    /// Fetches that wait until the log exists or the plan changes.
+    pub waiters: Waiters,
     /// Held while the log is created or the plan is changed, so that each log is created only once, with the latest
     /// metadata. Only requests for this partition wait for the disk.
     making: Mutex<()>,
+}
+
+impl Drop for Planned {
+    fn drop(&mut self) {
+        if holds(Rule::WakeAfterCreation) {
+            self.waiters.wake();
+        }
+    }
 }
 
 type Key = (Uuid, PartitionId);
@@ -88,6 +100,19 @@ impl Replicas {
             Some(partition) => Ok(partition),
             None if image.partition(topic_id, index).is_some() => Err(ErrorCode::NotLeaderOrFollower),
             None => Err(ErrorCode::UnknownTopicOrPartition),
+        }
+    }
+
+    /// Like `find`, for a partition that is known to exist in the cluster.
+    pub(crate) fn find_existing(&self, topic_id: Uuid, index: PartitionId) -> Result<Arc<Partition>, ErrorCode> {
+        self.made((topic_id, index))?.ok_or(ErrorCode::NotLeaderOrFollower)
+    }
+
+    /// The plan of a partition whose log does not exist yet.
+    pub(crate) fn get_planned(&self, topic_id: Uuid, index: PartitionId) -> Option<Arc<Planned>> {
+        match self.held().get(&(topic_id, index))? {
+            Held::Planned(planned) => Some(planned.clone()),
+            Held::Here(_) | Held::Offline => None,
         }
     }
 
@@ -165,8 +190,8 @@ impl Replicas {
     /// Adds a partition without creating its log, or replaces its plan. This does not touch the disk.
     pub fn plan(&self, plan: Plan) {
         let key = (plan.topic_id, plan.index);
-        let making = Mutex::default();
-        self.put(key, Held::Planned(Arc::new(Planned { plan, making })));
+        let (waiters, making) = Default::default();
+        self.put(key, Held::Planned(Arc::new(Planned { plan, waiters, making })));
     }
 
     /// Marks a partition whose log dir has failed. Clients then get a storage error instead of being sent to another

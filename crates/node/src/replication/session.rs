@@ -8,12 +8,13 @@
 //!
 //! The handler calls `Sessions::open` to learn which partitions to read, and `Sessions::close` with the results.
 
+use crate::replication::fetch_set::FetchSet;
 use compact_str::CompactString;
 use ottla_base::clock::Uptime;
 use ottla_base::locks::Mutex;
 use ottla_base::types::{ErrorCode, Uuid};
 use ottla_messages::fetch_response::PartitionData;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 
 /// The session id of a fetch without a session. In a response it means that the broker has created none.
 pub(crate) const NO_SESSION: i32 = 0;
@@ -44,117 +45,12 @@ pub struct FetchPartition {
     pub last_fetched_epoch: i32,
 }
 
-/// What the session remembers of a partition: the client's request, and the offsets that it was last told.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Cached {
-    wanted: FetchPartition,
-    high_watermark: i64,
-    log_start_offset: i64,
-}
-
-impl Cached {
-    fn new(wanted: FetchPartition) -> Cached {
-        Cached {
-            wanted,
-            // No log has these offsets, so the next response includes the partition.
-            high_watermark: -1,
-            log_start_offset: -1,
-        }
-    }
-
-    /// Notes the offsets of this response. Returns whether the partition must be included in it.
-    fn update(&mut self, answer: &PartitionData) -> bool {
-        let records = answer.records.as_ref().is_some_and(|records| !records.is_empty());
-        let failed = answer.error_code != 0;
-        let moved = self.high_watermark != answer.high_watermark || self.log_start_offset != answer.log_start_offset;
-        let diverging = answer.diverging_epoch.end_offset >= 0;
-        self.log_start_offset = answer.log_start_offset;
-        // A client ignores the offsets that come with an error or a divergence, so the partition must be sent again.
-        self.high_watermark = if failed || diverging { -1 } else { answer.high_watermark };
-        records || failed || moved || diverging || answer.preferred_read_replica >= 0
-    }
-}
-
-/// The partitions of a session, in the order in which they are served. A partition that returned records moves to the
-/// end. So all partitions get their turn, even if each response has room for only a few.
-#[derive(Default)]
-pub struct Partitions {
-    order: BTreeMap<u64, (Key, Cached)>,
-    /// The key in `order` for each partition.
-    places: HashMap<Key, u64>,
-    /// The key in `order` for the next partition that goes to the end.
-    next: u64,
-    /// Memory that the partitions use.
-    bytes: usize,
-}
-
-impl Partitions {
-    /// Adds a partition at the end of the order. It must not be in the session yet.
-    fn push(&mut self, key: Key, cached: Cached) {
-        self.bytes += key.bytes();
-        self.places.insert(key.clone(), self.next);
-        self.order.insert(self.next, (key, cached));
-        self.next += 1;
-    }
-
-    fn get(&self, key: &Key) -> Option<Cached> {
-        self.order.get(self.places.get(key)?).map(|(_, cached)| *cached)
-    }
-
-    fn get_mut(&mut self, key: &Key) -> Option<&mut Cached> {
-        let place = self.places.get(key)?;
-        self.order.get_mut(place).map(|(_, cached)| cached)
-    }
-
-    fn remove(&mut self, key: &Key) -> Option<Cached> {
-        let place = self.places.remove(key)?;
-        self.bytes -= key.bytes();
-        self.order.remove(&place).map(|(_, cached)| cached)
-    }
-
-    /// Adds a partition to the session, or changes what the client wants of it.
-    fn want(&mut self, key: &Key, wanted: FetchPartition) {
-        match self.get_mut(key) {
-            Some(cached) => cached.wanted = wanted,
-            None => {
-                self.push(key.clone(), Cached::new(wanted));
-            }
-        }
-    }
-
-    /// Notes the response for a partition. Returns whether the client must receive it.
-    fn tell(&mut self, key: &Key, answer: &PartitionData) -> bool {
-        let Some(cached) = self.get_mut(key) else {
-            return false;
-        };
-        let told = cached.update(answer);
-        let cached = *cached;
-        if answer.records.as_ref().is_some_and(|records| !records.is_empty()) {
-            self.remove(key);
-            self.push(key.clone(), cached);
-        }
-        told
-    }
-}
-
-impl Key {
-    /// Memory that a partition needs in a session, which stores the key twice.
-    fn bytes(&self) -> usize {
-        let name = if self.topic.is_heap_allocated() {
-            self.topic.len()
-        } else {
-            0
-        };
-        2 * (size_of::<Key>() + name) + size_of::<Cached>() + 4 * size_of::<u64>()
-    }
-}
-
 /// An entry of the cache.
 struct Session {
     /// The name of the client's principal. Only clients with this name can use or close the session.
     owner: CompactString,
     /// `None` while a fetch is being answered.
-    partitions: Option<Partitions>,
+    partitions: Option<FetchSet>,
     /// Number of partitions and their memory, as of the last response.
     size: usize,
     bytes: usize,
@@ -168,37 +64,21 @@ struct Session {
     epoch: i32,
 }
 
-/// How a fetch request is answered.
-pub enum Fetch {
-    /// With all partitions of the request. A new session may be created for them.
-    Full(Vec<(Key, FetchPartition)>),
-    /// With all partitions of the request, and without a session.
-    Sessionless(Vec<(Key, FetchPartition)>),
-    /// With the partitions of the session that have changed.
-    Incremental {
-        id: i32,
-        expected_epoch: i32,
-        partitions: Vec<(Key, FetchPartition)>,
-        session: Partitions,
-    },
+/// A fetch request that is being answered.
+pub struct Fetch {
+    pub kind: FetchKind,
+    pub partitions: FetchSet,
 }
 
-impl Fetch {
-    /// The partitions to read, in the order in which they may use up the size limit of the response.
-    pub fn partitions(&self) -> &[(Key, FetchPartition)] {
-        match self {
-            Fetch::Full(partitions) | Fetch::Sessionless(partitions) => partitions,
-            Fetch::Incremental { partitions, .. } => partitions,
-        }
-    }
-
-    /// Whether the response would have an entry for this result.
-    pub fn includes(&self, key: &Key, answer: &PartitionData) -> bool {
-        let Fetch::Incremental { session, .. } = self else {
-            return true;
-        };
-        session.get(key).is_some_and(|mut cached| cached.update(answer))
-    }
+/// How a fetch request is answered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FetchKind {
+    /// With all partitions of the request. A new session may be created for them.
+    Full,
+    /// With all partitions of the request, and without a session.
+    Sessionless,
+    /// With the partitions of the session that have changed.
+    Incremental { id: i32, expected_epoch: i32 },
 }
 
 /// The part of a fetch request that concerns its session.
@@ -217,7 +97,8 @@ pub struct SessionRequest {
 /// Maximum memory for all sessions: enough for a thousand consumers with a thousand partitions each.
 const MAX_BYTES: usize = 256 << 20;
 
-/// A session ends if more of its partitions fail. Each response repeats them, so tiny requests would cause a lot of work.
+/// A consumer's session ends if more of its partitions fail. Each response repeats them, so tiny requests would cause a
+/// lot of work.
 const MAX_FAILED: usize = 5_000;
 
 /// All fetch sessions of a broker.
@@ -265,43 +146,41 @@ impl Sessions {
         }
     }
 
-    /// Begins a fetch: applies the request to its session, and returns all partitions that must be read. The caller has
+    /// Begins a fetch: applies the request to its session, and returns the partitions of that session. The caller has
     /// to end the fetch with `close` or `keep`, or the session cannot be used again.
     pub fn open(&self, now: Uptime, opening: SessionRequest) -> Result<Fetch, ErrorCode> {
         let (id, epoch) = (opening.session_id, opening.session_epoch);
+        let as_named = |kind| {
+            let partitions = FetchSet::of(&opening.partitions);
+            Ok(Fetch { kind, partitions })
+        };
         if epoch == FIRST_EPOCH || epoch == FINAL_EPOCH {
             if id != NO_SESSION {
                 self.cache.lock().end(id, &opening.owner);
             }
-            return Ok(match epoch {
-                FINAL_EPOCH => Fetch::Sessionless(opening.partitions),
-                _ => Fetch::Full(opening.partitions),
+            return as_named(match epoch {
+                FINAL_EPOCH => FetchKind::Sessionless,
+                _ => FetchKind::Full,
             });
         }
-        let (mut session, expected_epoch) = self.take(now, &opening)?;
+        let (mut partitions, expected_epoch) = self.take(now, &opening)?;
         for (key, wanted) in &opening.partitions {
-            session.want(key, *wanted);
+            partitions.want(key, *wanted);
         }
         for key in &opening.forgotten {
-            session.remove(key);
+            partitions.remove(key);
         }
         // The client has removed all partitions, which ends the session.
-        if session.order.is_empty() {
+        if partitions.entries.is_empty() {
             self.cache.lock().remove(id);
-            return Ok(Fetch::Sessionless(opening.partitions));
+            return as_named(FetchKind::Sessionless);
         }
-        let partitions = session.order.values();
-        let partitions = partitions.map(|(key, cached)| (key.clone(), cached.wanted));
-        Ok(Fetch::Incremental {
-            id,
-            expected_epoch,
-            partitions: partitions.collect(),
-            session,
-        })
+        let kind = FetchKind::Incremental { id, expected_epoch };
+        Ok(Fetch { kind, partitions })
     }
 
     /// Takes the partitions out of a session, and returns them with the session's next epoch.
-    fn take(&self, now: Uptime, opening: &SessionRequest) -> Result<(Partitions, i32), ErrorCode> {
+    fn take(&self, now: Uptime, opening: &SessionRequest) -> Result<(FetchSet, i32), ErrorCode> {
         let mut cache = self.cache.lock();
         let session = cache.held.get_mut(&opening.session_id);
         let session = session.filter(|session| session.owner == opening.owner);
@@ -319,29 +198,25 @@ impl Sessions {
         Ok((partitions, session.epoch))
     }
 
-    /// Ends a fetch: removes unchanged partitions from the response, and stores what the client will know after it.
-    /// Returns the session id.
+    /// Ends a fetch, and stores what the client will know after its response. Returns the session id.
     pub fn close(
         &self,
         now: Uptime,
-        fetch: Fetch,
-        answers: &mut Vec<(Key, PartitionData)>,
+        mut fetch: Fetch,
+        answers: &[(Key, PartitionData)],
         new_session: NewSession,
     ) -> Result<i32, (ErrorCode, i32)> {
-        match fetch {
-            Fetch::Sessionless(_) => Ok(NO_SESSION),
-            Fetch::Full(asked) => Ok(self.create(now, &asked, answers, new_session)),
-            Fetch::Incremental {
-                id,
-                expected_epoch,
-                mut session,
-                ..
-            } => {
-                answers.retain(|(key, answer)| session.tell(key, answer));
-                if !self.give_back(id, expected_epoch, session) {
-                    return Err((ErrorCode::InvalidFetchSessionEpoch, id));
-                }
-                if answers.iter().filter(|(_, answer)| answer.error_code != 0).count() > MAX_FAILED {
+        match fetch.kind {
+            FetchKind::Sessionless => Ok(NO_SESSION),
+            FetchKind::Full => {
+                fetch.partitions.note_response(answers, false);
+                Ok(self.create(now, fetch.partitions, new_session))
+            }
+            FetchKind::Incremental { .. } => {
+                fetch.partitions.note_response(answers, true);
+                let id = self.keep(fetch)?;
+                let failed = answers.iter().filter(|(_, answer)| answer.error_code != 0);
+                if !new_session.privileged && failed.count() > MAX_FAILED {
                     self.cache.lock().remove(id);
                 }
                 Ok(id)
@@ -351,16 +226,10 @@ impl Sessions {
 
     /// Ends a fetch whose response is empty. The session stays unchanged, because the client learns nothing new.
     pub fn keep(&self, fetch: Fetch) -> Result<i32, (ErrorCode, i32)> {
-        let Fetch::Incremental {
-            id,
-            expected_epoch,
-            session,
-            ..
-        } = fetch
-        else {
+        let FetchKind::Incremental { id, expected_epoch } = fetch.kind else {
             return Ok(NO_SESSION);
         };
-        if self.give_back(id, expected_epoch, session) {
+        if self.give_back(id, expected_epoch, fetch.partitions) {
             Ok(id)
         } else {
             Err((ErrorCode::InvalidFetchSessionEpoch, id))
@@ -368,7 +237,8 @@ impl Sessions {
     }
 
     /// Returns the partitions to their session. `false` if the session has ended meanwhile.
-    fn give_back(&self, id: i32, expected_epoch: i32, partitions: Partitions) -> bool {
+    fn give_back(&self, id: i32, expected_epoch: i32, mut partitions: FetchSet) -> bool {
+        partitions.shrink();
         let mut cache = self.cache.lock();
         let held = cache.held.get(&id);
         if !held.is_some_and(|held| held.epoch == expected_epoch && held.partitions.is_none()) {
@@ -377,7 +247,7 @@ impl Sessions {
         let Some(mut session) = cache.remove(id) else {
             return false;
         };
-        session.size = partitions.order.len();
+        session.size = partitions.entries.len();
         session.bytes = partitions.bytes;
         session.partitions = Some(partitions);
         // A session that has become too large is dropped. The client's next fetch fails with an unknown session id, and
@@ -389,25 +259,11 @@ impl Sessions {
     }
 
     /// Stores a new session after a full fetch. Returns its id, or `NO_SESSION` if the cache has no room for it.
-    fn create(
-        &self,
-        now: Uptime,
-        asked: &[(Key, FetchPartition)],
-        answers: &[(Key, PartitionData)],
-        new_session: NewSession,
-    ) -> i32 {
-        let wanted: HashMap<&Key, FetchPartition> = asked.iter().map(|(key, wanted)| (key, *wanted)).collect();
-        let mut partitions = Partitions::default();
-        for (key, answer) in answers {
-            if let Some(wanted) = wanted.get(key) {
-                let mut cached = Cached::new(*wanted);
-                cached.update(answer);
-                partitions.push(key.clone(), cached);
-            }
-        }
+    fn create(&self, now: Uptime, mut partitions: FetchSet, new_session: NewSession) -> i32 {
+        partitions.shrink();
         let session = Session {
             owner: new_session.owner,
-            size: partitions.order.len(),
+            size: partitions.entries.len(),
             bytes: partitions.bytes,
             partitions: Some(partitions),
             uses_topic_ids: new_session.uses_topic_ids,
@@ -532,8 +388,8 @@ mod tests {
     /// A session with partitions 0 and 1. The client knows a high watermark of 5 for both.
     fn session_over_two(sessions: &Sessions) {
         let fetch = sessions.open(Uptime(0), opening(0, 0, &[0, 1])).unwrap();
-        let mut answers = vec![answer(0, 5, b""), answer(1, 5, b"")];
-        assert_eq!(sessions.close(Uptime(0), fetch, &mut answers, new_session()), Ok(7));
+        let answers = vec![answer(0, 5, b""), answer(1, 5, b"")];
+        assert_eq!(sessions.close(Uptime(0), fetch, &answers, new_session()), Ok(7));
     }
 
     #[test]
@@ -548,20 +404,9 @@ mod tests {
             let fetch = sessions.open(Uptime(1), opening(7, 1, &partitions)).unwrap();
             let mut answers = Vec::from_iter(partitions.iter().map(|partition| answer(*partition, -1, b"")));
             answers.iter_mut().for_each(|(_, answer)| answer.error_code = 29);
-            assert_eq!(sessions.close(Uptime(1), fetch, &mut answers, new_session()), Ok(7));
+            assert_eq!(sessions.close(Uptime(1), fetch, &answers, new_session()), Ok(7));
             assert_eq!(sessions.open(Uptime(2), opening(7, 2, &[])).err(), error);
         }
-    }
-
-    #[test]
-    fn an_incremental_fetch_response_contains_only_changed_partitions() {
-        let sessions = Sessions::new(10, 1000);
-        session_over_two(&sessions);
-        let fetch = sessions.open(Uptime(1), opening(7, 1, &[])).unwrap();
-        assert_eq!(fetch.partitions().len(), 2);
-        let mut answers = vec![answer(0, 5, b""), answer(1, 6, b"")];
-        assert_eq!(sessions.close(Uptime(1), fetch, &mut answers, new_session()), Ok(7));
-        assert_eq!(answers.iter().map(|(key, _)| key.partition).collect::<Vec<_>>(), [1]);
     }
 
     #[test]
@@ -569,10 +414,10 @@ mod tests {
         let sessions = Sessions::new(10, 1000);
         session_over_two(&sessions);
         let fetch = sessions.open(Uptime(1), opening(7, 1, &[])).unwrap();
-        let mut answers = vec![answer(0, 6, b"x"), answer(1, 5, b"")];
-        sessions.close(Uptime(1), fetch, &mut answers, new_session()).unwrap();
-        let fetch = sessions.open(Uptime(2), opening(7, 2, &[])).unwrap();
-        let order: Vec<i32> = fetch.partitions().iter().map(|(key, _)| key.partition).collect();
+        let answers = vec![answer(0, 6, b"x"), answer(1, 5, b"")];
+        sessions.close(Uptime(1), fetch, &answers, new_session()).unwrap();
+        let mut fetch = sessions.open(Uptime(2), opening(7, 2, &[])).unwrap();
+        let order: Vec<i32> = fetch.partitions.collect_due().map(|key| key.partition).collect();
         assert_eq!(order, [1, 0]);
     }
 
@@ -619,14 +464,14 @@ mod tests {
         let sessions = Sessions::new(1, 1000);
         session_over_two(&sessions);
         let fetch = sessions.open(Uptime(10), opening(0, 0, &[0, 1])).unwrap();
-        let mut answers = vec![answer(0, 5, b""), answer(1, 5, b"")];
+        let answers = vec![answer(0, 5, b""), answer(1, 5, b"")];
         assert_eq!(
-            sessions.close(Uptime(10), fetch, &mut answers, new_session()),
+            sessions.close(Uptime(10), fetch, &answers, new_session()),
             Ok(NO_SESSION)
         );
         let fetch = sessions.open(Uptime(1001), opening(0, 0, &[0, 1])).unwrap();
         let later = NewSession { id: 9, ..new_session() };
-        assert_eq!(sessions.close(Uptime(1001), fetch, &mut answers, later), Ok(9));
+        assert_eq!(sessions.close(Uptime(1001), fetch, &answers, later), Ok(9));
     }
 
     #[test]
@@ -637,10 +482,10 @@ mod tests {
             forgotten: vec![key(0), key(1)],
             ..opening(7, 1, &[])
         };
-        assert!(matches!(
-            sessions.open(Uptime(1), forgetting),
-            Ok(Fetch::Sessionless(_))
-        ));
+        assert_eq!(
+            sessions.open(Uptime(1), forgetting).unwrap().kind,
+            FetchKind::Sessionless
+        );
         assert_eq!(
             sessions.open(Uptime(2), opening(7, 2, &[])).err(),
             Some(ErrorCode::FetchSessionIdNotFound)
@@ -655,7 +500,7 @@ mod tests {
         let early = sessions.open(Uptime(1), opening(7, 2, &[])).err();
         assert_eq!(early, Some(ErrorCode::InvalidFetchSessionEpoch), "one at a time");
         sessions.open(Uptime(1), opening(7, FINAL_EPOCH, &[])).unwrap();
-        let closed = sessions.close(Uptime(1), fetch, &mut vec![answer(0, 6, b"")], new_session());
+        let closed = sessions.close(Uptime(1), fetch, &[answer(0, 6, b"")], new_session());
         assert_eq!(closed, Err((ErrorCode::InvalidFetchSessionEpoch, 7)));
     }
 
@@ -668,11 +513,14 @@ mod tests {
         };
         let many = || (0..MAX_BYTES as i32 / 60_000).map(named);
         let mut answers: Vec<_> = many().map(|key| (key, answer(0, 5, b"").1)).collect();
-        let wanted = || many().map(|key| (key, wanted(0))).collect();
-        let closed = sessions.close(Uptime(0), Fetch::Full(wanted()), &mut answers, new_session());
+        let full = |count| Fetch {
+            kind: FetchKind::Full,
+            partitions: FetchSet::of(&Vec::from_iter(many().take(count).map(|key| (key, wanted(0))))),
+        };
+        let closed = sessions.close(Uptime(0), full(answers.len()), &answers, new_session());
         assert_eq!(closed, Ok(NO_SESSION));
         answers.truncate(2);
-        let closed = sessions.close(Uptime(0), Fetch::Full(wanted()), &mut answers, new_session());
+        let closed = sessions.close(Uptime(0), full(answers.len()), &answers, new_session());
         assert_eq!(closed, Ok(7));
         assert!(sessions.cache.lock().bytes > 120_000);
         sessions.open(Uptime(1), opening(7, FINAL_EPOCH, &[])).unwrap();

@@ -1,87 +1,115 @@
-//! Requests that wait for new records of a partition. Each waiter is woken at most once, and then checks again.
+//! Lets requests and sessions wait for changes of partitions. This takes the place of Kafka's purgatories.
 //!
-//! This takes the place of Kafka's purgatories. A request has to register before it checks its condition. A wake-up in
-//! between is then remembered and not lost.
+//! A waiter has to register before it checks its condition. A wake-up in between is then remembered and not lost. Each
+//! registration is woken at most once, so a client that has stopped fetching costs producers nothing.
 
 use ottla_base::locks::Mutex;
-use ottla_base::locks::atomic::{AtomicUsize, Ordering};
+use ottla_base::locks::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use tokio::sync::Notify;
 
-/// The requests that wait for a partition.
+trait Waiter: Send + Sync {
+    fn wake(&self);
+}
+
+/// The requests and sessions that wait for the next change of a partition.
 #[derive(Default)]
-pub struct Waiters {
-    list: Mutex<List>,
-    /// Length of the list, so that an append without waiters takes no lock.
-    count: AtomicUsize,
-}
-
-#[derive(Default)]
-struct List {
-    waiting: Vec<Weak<Notify>>,
-    /// Upper limit for the number of dead entries in `waiting`.
-    gone: usize,
-}
-
-/// One waiting request. Dropping it ends the wait.
-pub struct Waiting<'a> {
-    waiters: &'a Waiters,
-    notify: Arc<Notify>,
-}
-
-impl Waiting<'_> {
-    /// Resolves at the first `wake` since the registration, even if that came before this call.
-    pub async fn woken(&self) {
-        self.notify.notified().await;
-    }
-}
-
-impl Drop for Waiting<'_> {
-    fn drop(&mut self) {
-        self.waiters.leave();
-    }
-}
+pub struct Waiters(Mutex<Vec<Weak<dyn Waiter>>>);
 
 impl Waiters {
     /// Registers a request that waits for this partition only.
-    pub fn wait(&self) -> Waiting<'_> {
+    pub fn wait(&self) -> Waiting {
         let notify = Arc::new(Notify::new());
-        self.add(&notify);
-        Waiting { waiters: self, notify }
+        self.add(Arc::<Notify>::downgrade(&notify));
+        Waiting(notify)
     }
 
-    /// Registers a request that waits for several partitions with one `Notify`. The caller has to call `leave` when it
-    /// no longer waits.
-    pub fn add(&self, waiter: &Arc<Notify>) {
-        let mut list = self.list.lock();
-        list.waiting.push(Arc::downgrade(waiter));
-        self.count.store(list.waiting.len(), Ordering::SeqCst);
-    }
-
-    /// Ends one wait. Thousands may end at the same time, so the list is not searched each time. Once half of its
-    /// entries are dead, all dead ones are removed together.
-    pub fn leave(&self) {
-        let mut list = self.list.lock();
-        list.gone += 1;
-        if 2 * list.gone > list.waiting.len() {
-            list.waiting.retain(|waiter| waiter.strong_count() > 0);
-            list.gone = 0;
-            self.count.store(list.waiting.len(), Ordering::SeqCst);
-        }
-    }
-
-    /// Wakes all registered requests and empties the list. A request that wants to go on waiting has to register again.
+    /// Wakes all waiters and empties the list. One that wants to go on waiting has to register again.
     pub fn wake(&self) {
-        if self.count.load(Ordering::SeqCst) == 0 {
-            return;
+        let woken = std::mem::take(&mut *self.0.lock());
+        woken.iter().filter_map(Weak::upgrade).for_each(|waiter| waiter.wake());
+    }
+
+    fn add(&self, waiter: Weak<dyn Waiter>) {
+        let mut list = self.0.lock();
+        // Waiters leave without notice. They are removed when the list is full, which is rare with this much room.
+        if list.len() == list.capacity() {
+            list.retain(|waiter| waiter.strong_count() > 0);
+            let room = list.len() + 1;
+            list.reserve_exact(room);
         }
-        let woken = {
-            let mut list = self.list.lock();
-            self.count.store(0, Ordering::SeqCst);
-            std::mem::take(&mut *list)
-        };
-        let waiting = woken.waiting.iter().filter_map(Weak::upgrade);
-        waiting.for_each(|waiter| waiter.notify_one());
+        list.push(waiter);
+    }
+}
+
+/// One waiting request. Dropping it ends the wait.
+pub struct Waiting(Arc<Notify>);
+
+impl Waiting {
+    /// Resolves at the first `wake` since the registration, even if that came before this call.
+    pub async fn woken(&self) {
+        self.0.notified().await;
+    }
+}
+
+impl Waiter for Notify {
+    fn wake(&self) {
+        self.notify_one();
+    }
+}
+
+/// Collects the keys of changed partitions for a session, also between its requests.
+#[derive(Default)]
+pub struct Inbox<K> {
+    changed: Mutex<Vec<K>>,
+    notify: Notify,
+}
+
+impl<K: Copy + Send + Sync + 'static> Inbox<K> {
+    /// `key` arrives when one of the lists is woken, unless the subscription is dropped before.
+    pub fn subscribe(self: &Arc<Self>, key: K, lists: &[&Waiters]) -> Arc<Subscription<K>> {
+        let subscription = Arc::new(Subscription {
+            key,
+            inbox: self.clone(),
+            was_woken: AtomicBool::new(false),
+        });
+        for list in lists {
+            list.add(Arc::<Subscription<K>>::downgrade(&subscription));
+        }
+        subscription
+    }
+
+    /// Whether the key of this subscription has yet to arrive here.
+    pub fn expects(self: &Arc<Self>, subscription: &Subscription<K>) -> bool {
+        Arc::ptr_eq(self, &subscription.inbox) && !subscription.was_woken.load(Ordering::Acquire)
+    }
+
+    /// Returns the keys that have arrived, and empties the inbox.
+    pub fn take(&self) -> Vec<K> {
+        std::mem::take(&mut self.changed.lock())
+    }
+
+    /// Resolves once the inbox has a key.
+    pub async fn filled(&self) {
+        while self.changed.lock().is_empty() {
+            self.notify.notified().await;
+        }
+    }
+}
+
+/// A session's interest in the next change of one partition.
+pub struct Subscription<K> {
+    key: K,
+    inbox: Arc<Inbox<K>>,
+    was_woken: AtomicBool,
+}
+
+impl<K: Copy + Send + Sync> Waiter for Subscription<K> {
+    fn wake(&self) {
+        if !self.was_woken.swap(true, Ordering::AcqRel) {
+            self.inbox.changed.lock().push(self.key);
+            self.inbox.notify.notify_one();
+        }
     }
 }
 
@@ -89,19 +117,25 @@ impl Waiters {
 mod tests {
     use super::*;
 
-    #[test]
-    fn waiters_that_are_gone_are_removed() {
+    #[tokio::test]
+    async fn waiters_that_are_gone_are_removed() {
         let waiters = Waiters::default();
-        let stays = Arc::new(Notify::new());
-        waiters.add(&stays);
-        for _ in 0..1_000 {
-            waiters.add(&Arc::new(Notify::new()));
-            waiters.leave();
-        }
-        assert!(waiters.count.load(Ordering::SeqCst) <= 4);
+        let stays = waiters.wait();
+        (0..1_000).for_each(|_| drop(waiters.wait()));
+        assert!(waiters.0.lock().len() <= 4);
         waiters.wake();
-        assert_eq!(waiters.count.load(Ordering::SeqCst), 0);
-        let woken = tokio::runtime::Builder::new_current_thread().build().unwrap();
-        woken.block_on(stays.notified());
+        assert!(waiters.0.lock().is_empty());
+        stays.woken().await;
+    }
+
+    #[test]
+    fn a_subscription_delivers_its_key_once_and_only_while_it_lives() {
+        let (inbox, one, other) = (Arc::new(Inbox::default()), Waiters::default(), Waiters::default());
+        let kept = inbox.subscribe(1, &[&one, &other]);
+        drop(inbox.subscribe(2, &[&one]));
+        assert!(inbox.expects(&kept));
+        [&one, &other, &one].into_iter().for_each(Waiters::wake);
+        assert_eq!(inbox.take(), [1]);
+        assert!(!inbox.expects(&kept));
     }
 }

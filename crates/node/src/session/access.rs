@@ -10,7 +10,7 @@ use crate::quorum::observer::Published;
 use crate::session::context::Context;
 use crate::session::peer::Peer;
 use ottla_base::system::standard_error::caused_by;
-use ottla_decisions::auth::authorizer::{Authorizer, Requester};
+use ottla_decisions::auth::authorizer::{Authorizer, Permissions, Requester};
 use ottla_decisions::auth::resource::{Operation, Resource, ResourceType};
 use ottla_decisions::controller::{Action, Rights};
 use ottla_decisions::metadata::{ConfigResource, Image, ResourceKind};
@@ -130,6 +130,14 @@ impl Context {
         Some(Context {
             access: Some(Arc::new(access)),
             ..self.clone()
+        })
+    }
+
+    /// Lets a session notice that its idle partitions have to be authorized again. `None` without an authorizer.
+    pub fn permissions(&self) -> Option<Permissions> {
+        self.access.as_ref().map(|access| Permissions {
+            requester: access.requester.clone(),
+            acls: access.image.acls().clone(),
         })
     }
 

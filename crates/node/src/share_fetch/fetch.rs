@@ -3,19 +3,18 @@
 //! The broker reads only the headers of the batches. The records are sent as ranges of the log's files, as for a Fetch.
 
 use crate::replication::partition::FetchIsolation;
-use crate::replication::waiters::Waiters;
-use crate::share_fetch::{Lease, SharePartitionManager, TopicPartition};
+use crate::replication::waiters::{Inbox, Subscription};
+use crate::share_fetch::{DuePartitions, Lease, MemberKey, SharePartitionManager, TopicPartition};
 use ottla_base::record::header::BatchHeader;
 use ottla_base::system::Instant;
-use ottla_base::types::Offset;
+use ottla_base::types::{ErrorCode, Offset};
 use ottla_decisions::share::{AcquireLimits, Acquired, BatchSpan, ShareError, ShareSettings};
 use ottla_disk::log::{Log, LogSlice, ReadError};
 use ottla_messages::file_range::FileRange;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::Notify;
 use tokio::time::timeout_at;
 
 /// The limits of a ShareFetch, for all partitions together.
@@ -34,6 +33,9 @@ pub struct Source {
     /// An error replaces the lease.
     pub lease: Result<Lease, ShareError>,
     pub delivery: Option<Delivery>,
+    pub(super) subscription: Option<Arc<Subscription<TopicPartition>>>,
+    /// Whether it had nothing to deliver when the subscription began.
+    was_drained: bool,
 }
 
 /// Acquired records, and the batches that contain them.
@@ -51,6 +53,38 @@ enum Attempt {
 }
 
 impl Source {
+    fn new(at: TopicPartition, lease: Result<Lease, ErrorCode>, is_new: bool) -> Source {
+        if is_new && let Ok(lease) = &lease {
+            lease.check_again();
+        }
+        Source {
+            at,
+            lease: lease.map_err(ShareError::from),
+            delivery: None,
+            subscription: None,
+            was_drained: false,
+        }
+    }
+
+    /// Whether the partition has nothing to deliver until its key arrives in this inbox.
+    pub(super) fn is_idle(&self, inbox: &Arc<Inbox<TopicPartition>>) -> bool {
+        self.was_drained && self.subscription.as_ref().is_some_and(|own| inbox.expects(own))
+    }
+
+    /// Call this before reading, so that a change in between is not missed.
+    fn subscribe(&mut self, inbox: &Arc<Inbox<TopicPartition>>, limits: &FetchLimits<'_>) {
+        if let Ok(lease) = &self.lease {
+            let lists = [&lease.waiters, lease.replica.waiters(limits.upto())];
+            self.subscription = Some(inbox.subscribe(self.at, &lists));
+            self.was_drained = is_drained(lease, limits);
+        }
+    }
+
+    /// The share partition, if it may have records to deliver.
+    fn readable(&self) -> Option<&Lease> {
+        self.lease.as_ref().ok().filter(|_| !self.was_drained)
+    }
+
     /// Makes the acquired records available again, because they are not sent.
     pub fn give_back(&mut self, member: &str) {
         if let (Ok(lease), Some(delivery)) = (&self.lease, self.delivery.take()) {
@@ -71,37 +105,61 @@ impl FetchLimits<'_> {
     }
 }
 
-/// Returns when records were acquired, when all partitions have errors, or when the time is over.
-pub async fn fetch(sharing: &SharePartitionManager, sources: &mut [Source], mut limits: FetchLimits<'_>) {
-    let deadline = Instant::now() + limits.max_wait;
-    let mut waiting = None::<Waiting>;
+/// Returns the visited partitions when records were acquired, when all partitions have errors, or when the time is
+/// over. `open` authorizes and finds a share partition.
+pub async fn fetch(
+    sharing: &SharePartitionManager,
+    member: &MemberKey,
+    DuePartitions { due, idle, inbox }: DuePartitions,
+    mut open: impl FnMut(TopicPartition) -> Result<Lease, ErrorCode>,
+    mut limits: FetchLimits<'_>,
+) -> Vec<Source> {
+    let (deadline, all) = (Instant::now() + limits.max_wait, due.len() + idle);
+    let mut visited = BTreeSet::from_iter(due.iter().map(|(at, _)| *at));
+    let mut sources = Vec::from_iter(due.into_iter().map(|(at, is_new)| Source::new(at, open(at), is_new)));
     loop {
         let is_over = Instant::now() >= deadline;
         limits.records.now = sharing.host.clock.uptime();
+        for source in sources.iter_mut().filter(|source| !source.is_idle(&inbox)) {
+            source.subscribe(&inbox, &limits);
+        }
         let may_acquire =
-            is_over || limits.min_bytes <= 1 || readable_bytes(sources, &limits) >= limits.min_bytes.into();
-        let has_more = may_acquire && acquire_all(sources, limits);
+            is_over || limits.min_bytes <= 1 || readable_bytes(&sources, &limits) >= limits.min_bytes.into();
+        let has_more = may_acquire && acquire_all(&mut sources, limits);
         let has_records = sources.iter().any(|source| source.delivery.is_some());
-        if is_over || has_records || sources.iter().all(|source| source.lease.is_err()) {
-            return;
+        if is_over || has_records || sources.iter().filter(|source| source.lease.is_err()).count() >= all {
+            return sources;
         }
         if has_more {
             tokio::task::yield_now().await;
-            continue;
+        } else {
+            // The inbox of a busy partition may never be empty, and other clients need this thread, too.
+            tokio::task::coop::consume_budget().await;
+            let _ = timeout_at(deadline, inbox.filled()).await;
         }
-        // After registering, the partitions are read once more, so that a change in between is not missed.
-        match waiting.take() {
-            Some(waiting) => drop(timeout_at(deadline, waiting.notify.notified()).await),
-            None => waiting = Some(Waiting::register(sources, limits.upto())),
-        }
+        let woken = sharing.take_woken(member, &inbox).into_iter();
+        let added = woken.filter(|at| visited.insert(*at));
+        sources.extend(added.map(|at| Source::new(at, open(at), false)));
     }
+}
+
+/// Whether a share partition has neither records nor an error for a fetch, and wakes its waiters when that changes.
+fn is_drained(lease: &Lease, limits: &FetchLimits<'_>) -> bool {
+    let is_at_end = |next: Range<Offset>| next.start >= lease.replica.upto(limits.upto());
+    let has_nothing = match lease.change(|state| state.wanted(1, &limits.settings)) {
+        Ok(Some(next)) => next.is_some_and(is_at_end),
+        // It is still loading.
+        Ok(None) => true,
+        Err(_) => false,
+    };
+    has_nothing && lease.check_leadership().is_ok() && !lease.replica.is_closed()
 }
 
 /// Looks at each partition once. Returns whether another look may find records at once.
 fn acquire_all(sources: &mut [Source], mut limits: FetchLimits<'_>) -> bool {
     let (mut has_more, mut is_first) = (false, true);
     for source in sources {
-        let Ok(lease) = &source.lease else { continue };
+        let Some(lease) = source.readable() else { continue };
         match acquire(lease, &limits, is_first) {
             Ok(Attempt::Delivered(delivery)) => {
                 let counts = delivery
@@ -228,7 +286,7 @@ fn readable_bytes(sources: &[Source], limits: &FetchLimits<'_>) -> u64 {
                 .length(),
         )
     };
-    let leases = sources.iter().filter_map(|source| source.lease.as_ref().ok());
+    let leases = sources.iter().filter_map(Source::readable);
     leases.map(|lease| u64::from(bytes(lease).unwrap_or(u32::MAX))).sum()
 }
 
@@ -276,37 +334,5 @@ fn covering(range: &FileRange, headers: &[(u64, BatchHeader)], offsets: Range<Of
         position: headers.get(first).map_or(range.position, |(position, _)| *position),
         length: sizes.sum::<usize>() as u32,
         ..range.clone()
-    }
-}
-
-/// A fetch that waits for new records, or for records that become available again. Dropping it ends the wait.
-struct Waiting {
-    leases: Vec<Lease>,
-    upto: FetchIsolation,
-    notify: Arc<Notify>,
-}
-
-impl Waiting {
-    fn register(sources: &[Source], upto: FetchIsolation) -> Waiting {
-        let leases = sources.iter().filter_map(|source| source.lease.as_ref().ok().cloned());
-        let waiting = Waiting {
-            leases: leases.collect(),
-            upto,
-            notify: Arc::default(),
-        };
-        waiting.lists().for_each(|list| list.add(&waiting.notify));
-        waiting
-    }
-
-    fn lists(&self) -> impl Iterator<Item = &Waiters> {
-        self.leases
-            .iter()
-            .flat_map(|lease| [&lease.waiters, lease.replica.waiters(self.upto)])
-    }
-}
-
-impl Drop for Waiting {
-    fn drop(&mut self) {
-        self.lists().for_each(Waiters::leave);
     }
 }

@@ -2,12 +2,17 @@
 //!
 //! Each request raises the epoch of its session, and names only the partitions that it adds or removes. A session ends
 //! with a request that says so, or with its connection. The member's records are then released.
+//!
+//! A fetch visits only the partitions that are due. The others have no records to deliver, and wake the session when
+//! that may have changed.
 
+use crate::replication::waiters::{Inbox, Subscription};
 use crate::share_fetch::{Lease, SharePartitionManager, Source, TopicPartition};
 use compact_str::CompactString;
 use ottla_base::types::ErrorCode;
+use ottla_decisions::auth::authorizer::Permissions;
 use ottla_decisions::metadata::Image;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Weak};
 
 // Session epochs with a special meaning.
@@ -31,6 +36,24 @@ pub struct SessionUpdate {
     pub acquires: bool,
     pub added: Vec<TopicPartition>,
     pub forgotten: Vec<TopicPartition>,
+    pub conditions: Conditions,
+}
+
+/// Everything outside of a share partition that decides whether it has something for a member.
+#[derive(Default, PartialEq)]
+pub struct Conditions {
+    pub permissions: Option<Permissions>,
+    pub reads_committed: bool,
+}
+
+/// What a fetch has to read.
+#[derive(Default)]
+pub struct DuePartitions {
+    /// Each with whether the session begins to read it now.
+    pub(super) due: Vec<(TopicPartition, bool)>,
+    /// The number of other partitions in the session.
+    pub(super) idle: usize,
+    pub(super) inbox: Arc<Inbox<TopicPartition>>,
 }
 
 /// All share sessions of this broker.
@@ -41,20 +64,66 @@ pub(super) struct Sessions {
     connections: u64,
 }
 
+#[derive(Default)]
 struct Session {
     /// The epoch that the next request must have.
     epoch: i32,
-    /// Number of its fetches. The epoch also counts acknowledgements, so fetches might see only every second one.
-    fetches: usize,
+    /// The partition that came first in the last fetch.
+    first: Option<TopicPartition>,
     connection: u64,
     partitions: BTreeMap<TopicPartition, Entry>,
+    due: BTreeSet<TopicPartition>,
+    inbox: Arc<Inbox<TopicPartition>>,
+    conditions: Conditions,
 }
 
 #[derive(Default)]
 struct Entry {
     lease: Option<Lease>,
+    subscription: Option<Arc<Subscription<TopicPartition>>>,
     /// Whether the client knows that the partition has no error. Then responses without its records leave it out.
     is_told: bool,
+}
+
+impl Session {
+    fn update(&mut self, update: SessionUpdate, image: &Image) -> DuePartitions {
+        if self.conditions != update.conditions {
+            (self.conditions, self.inbox) = (update.conditions, Arc::default());
+            self.due.extend(self.partitions.keys());
+        }
+        for at in update.added {
+            self.partitions.entry(at).or_default();
+            self.due.insert(at);
+        }
+        update.forgotten.iter().for_each(|at| self.remove(at));
+        self.make_due(self.inbox.take());
+        let is_new = |at| self.partitions.get(at).is_none_or(|entry| entry.lease.is_none());
+        let mut due = Vec::from_iter(self.due.iter().map(|at| (*at, is_new(at))));
+        let idle = self.partitions.len() - due.len();
+        let unknown = due.iter().filter(|(at, _)| image.partition(at.0, at.1).is_none());
+        unknown.skip(MAX_UNKNOWN).for_each(|(at, _)| self.remove(at));
+        if !update.acquires {
+            return DuePartitions::default();
+        }
+        // Each partition gets its turn to come first.
+        let turn = due.partition_point(|(at, _)| Some(*at) <= self.first);
+        due.rotate_left(turn);
+        self.first = due.first().map(|(at, _)| *at);
+        let inbox = self.inbox.clone();
+        DuePartitions { due, idle, inbox }
+    }
+
+    /// Returns those of the partitions that are still in the session.
+    fn make_due(&mut self, mut woken: Vec<TopicPartition>) -> Vec<TopicPartition> {
+        woken.retain(|at| self.partitions.contains_key(at));
+        self.due.extend(&woken);
+        woken
+    }
+
+    fn remove(&mut self, at: &TopicPartition) {
+        self.partitions.remove(at);
+        self.due.remove(at);
+    }
 }
 
 impl Sessions {
@@ -97,15 +166,14 @@ impl SharePartitionManager {
         }
     }
 
-    /// Opens or continues the session of a ShareFetch, and returns the partitions to read, each with whether the session
-    /// begins to read it now. They are rotated from request to request, so that each gets its turn to come first.
+    /// Opens or continues the session of a ShareFetch.
     pub fn update_session(
         &self,
         key: &MemberKey,
-        update: &SessionUpdate,
+        update: SessionUpdate,
         connection: &SessionsOfConnection,
         image: &Image,
-    ) -> Result<Vec<(TopicPartition, bool)>, ErrorCode> {
+    ) -> Result<DuePartitions, ErrorCode> {
         let max = (self.host.config)().values().int("group.share.max.share.sessions");
         let mut sessions = self.sessions.lock();
         if update.epoch == OPEN {
@@ -115,37 +183,23 @@ impl SharePartitionManager {
             }
             let session = Session {
                 epoch: OPEN,
-                fetches: 0,
                 connection: connection.number,
-                partitions: BTreeMap::new(),
+                ..Session::default()
             };
             sessions.by_member.insert(key.clone(), session);
         }
-        let Session {
-            partitions, fetches, ..
-        } = sessions.continued(key, update.epoch)?;
+        let session = sessions.continued(key, update.epoch)?;
         if update.epoch == CLOSE {
-            return Ok(Vec::new());
+            return Ok(DuePartitions::default());
         }
-        update
-            .added
-            .iter()
-            .for_each(|at| _ = partitions.entry(*at).or_default());
-        update.forgotten.iter().for_each(|at| _ = partitions.remove(at));
-        let mut all: Vec<_> = partitions
-            .iter()
-            .map(|(at, entry)| (*at, entry.lease.is_none()))
-            .collect();
-        let mut unknown = 0;
-        partitions.retain(|(topic_id, index), _| {
-            let exists = image.partition(*topic_id, *index).is_some();
-            unknown += usize::from(!exists);
-            exists || unknown <= MAX_UNKNOWN
-        });
-        let turn = fetches.checked_rem(all.len()).unwrap_or(0);
-        all.rotate_left(turn);
-        *fetches = fetches.wrapping_add(update.acquires.into());
-        Ok(all)
+        Ok(session.update(update, image))
+    }
+
+    /// The partitions that were woken while a fetch waited. They stay due even if that fetch is dropped.
+    pub(super) fn take_woken(&self, key: &MemberKey, inbox: &Inbox<TopicPartition>) -> Vec<TopicPartition> {
+        let (woken, mut sessions) = (inbox.take(), self.sessions.lock());
+        let session = sessions.by_member.get_mut(key);
+        session.map_or_else(Vec::new, |session| session.make_due(woken))
     }
 
     /// Continues the session of a ShareAcknowledge.
@@ -168,6 +222,12 @@ impl SharePartitionManager {
                 return true;
             };
             entry.lease = source.lease.as_ref().ok().cloned();
+            entry.subscription.clone_from(&source.subscription);
+            if source.is_idle(&session.inbox) {
+                session.due.remove(&source.at);
+            } else {
+                session.due.insert(source.at);
+            }
             let was_told = std::mem::replace(&mut entry.is_told, source.lease.is_ok());
             !was_told || source.lease.is_err() || source.delivery.is_some()
         });

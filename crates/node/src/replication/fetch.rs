@@ -1,0 +1,265 @@
+//! Reads the partitions of a fetch that are due (`fetch_set.rs`), and waits while they have too few records.
+
+use crate::replication::brokers::Brokers;
+use crate::replication::fetch_set::{Conditions, FetchSet, ReadMode};
+use crate::replication::partition::{FetchIsolation, Partition, ReadRequest};
+use crate::replication::replicas::{Plan, Replicas};
+use crate::replication::session::Key;
+use crate::replication::waiters::Waiters;
+use bytes::Bytes;
+use ottla_base::clock::Uptime;
+use ottla_base::system::Instant;
+use ottla_base::types::{ErrorCode, NodeId, Uuid};
+use ottla_decisions::auth::authorizer::Permissions;
+use ottla_messages::fetch_response::PartitionData;
+use ottla_messages::writer::Records;
+use std::time::Duration;
+use tokio::time::{sleep_until, timeout_at};
+
+/// If a waiting fetch takes longer than this to find that it still has too little, it pauses for a multiple of that time.
+const QUICK_READ: Duration = Duration::from_millis(1);
+const PAUSE_PER_READ: u32 = 4;
+
+/// Wakes a fetch without making a partition due.
+const NO_SLOT: usize = usize::MAX;
+
+/// The cluster as the client of a fetch may see it. By default, the client names topic ids and may read everything.
+pub trait ClusterView: Send + Sync {
+    /// Takes the latest metadata and ACLs, before each read.
+    fn refresh(&mut self) -> Option<Permissions> {
+        None
+    }
+
+    /// Applies the ACLs to the partitions that are about to be read.
+    fn authorize(&mut self, _keys: &mut dyn Iterator<Item = &Key>) {}
+
+    /// The id of the partition's topic, if the client may read it and the partition exists anywhere in the cluster.
+    fn topic_id(&self, key: &Key) -> Result<Uuid, ErrorCode> {
+        Ok(key.topic_id)
+    }
+
+    /// Whether the client can reach this broker, and it is in this rack.
+    fn is_in_rack(&self, _broker: NodeId, _rack: &str) -> bool {
+        false
+    }
+}
+
+/// Serves one Fetch request.
+pub struct FetchReader<'a> {
+    pub replicas: &'a Replicas,
+    pub brokers: &'a Brokers,
+    pub view: &'a mut dyn ClusterView,
+    pub mode: ReadMode,
+    /// Size limit for the records of all partitions.
+    pub max_bytes: u32,
+    /// The request waits until there are this many bytes.
+    pub min_bytes: usize,
+    pub max_wait: Duration,
+}
+
+/// The result of reading the due partitions once.
+#[derive(Default)]
+pub struct Read {
+    /// The partitions that have news for the client, in the order of the response.
+    pub answers: Vec<(Key, PartitionData)>,
+    pub bytes: usize,
+    /// The part of `bytes` that counts towards the leader's replication throttle.
+    pub throttled: usize,
+    /// Whether the response is sent without waiting any longer.
+    is_final: bool,
+    /// See `ReadRequest::reports`.
+    reports: bool,
+}
+
+impl FetchReader<'_> {
+    /// Reads until there are at least `min_bytes`, an urgent result, or the maximum wait time has passed.
+    pub async fn read_or_wait(&mut self, set: &mut FetchSet) -> Read {
+        let (arrived, mut began) = (self.brokers.now(), Instant::now());
+        let (mut deadline, mut is_first) = (began + self.max_wait, true);
+        let mut is_over = self.max_wait.is_zero() || self.min_bytes == 0;
+        loop {
+            self.prepare(set, arrived);
+            let read = self.read(set, is_first, is_over);
+            if read.is_final {
+                return read;
+            }
+            // Results take far more memory than the request, so none is kept during the wait.
+            drop(read);
+            if !is_first {
+                rest(began.elapsed(), deadline).await;
+            }
+            let (awaited, follower) = (&self.brokers.awaited_followers, self.mode.follower);
+            let _subscription = follower.map(|_| set.inbox.subscribe(NO_SLOT, &[&awaited.waiters]));
+            if let Some(max_wait) = follower.and_then(|follower| awaited.max_wait(follower.id, self.brokers.now())) {
+                deadline = deadline.min(began + max_wait);
+            }
+            let has_timed_out = timeout_at(deadline, set.inbox.filled()).await.is_err();
+            (began, is_first) = (Instant::now(), false);
+            is_over = has_timed_out || began >= deadline;
+        }
+    }
+
+    /// Finds the partitions that are due.
+    fn prepare(&mut self, set: &mut FetchSet, arrived: Uptime) {
+        set.set_conditions(Conditions {
+            mode: self.mode.clone(),
+            permissions: self.view.refresh(),
+            broker_changes: self.brokers.changes(),
+        });
+        set.activity.note_fetch(arrived);
+        self.view.authorize(&mut set.collect_due());
+    }
+
+    /// Reads the due partitions once, without waiting. Earlier partitions use up the size limit first.
+    fn read(&self, set: &mut FetchSet, reports: bool, is_final: bool) -> Read {
+        let mut due = std::mem::take(&mut set.due);
+        let mut read = Read {
+            answers: Vec::with_capacity(due.len()),
+            reports,
+            is_final,
+            ..Read::default()
+        };
+        // Unknown partitions come last in the response, as in Kafka.
+        let mut unknown = Vec::new();
+        due.retain(|slot| {
+            let key = &set.entries[*slot].key;
+            match self.view.topic_id(key) {
+                Ok(topic_id) => !self.read_entry(set, *slot, topic_id, &mut read),
+                Err(error) => {
+                    unknown.push((key.clone(), failed(error)));
+                    true
+                }
+            }
+        });
+        set.due = due;
+        // Respond at once if a follower asks for unknown partitions: it may have learned of a new topic before this
+        // leader, and soon retries.
+        read.is_final |= unknown.len() == set.entries.len() || (self.mode.follower.is_some() && !unknown.is_empty());
+        read.answers.append(&mut unknown);
+        read
+    }
+
+    /// Adds the news of one partition to `read`. Returns whether the partition is idle.
+    fn read_entry(&self, set: &mut FetchSet, slot: usize, topic_id: Uuid, read: &mut Read) -> bool {
+        let entry = &mut set.entries[slot];
+        let (index, wanted) = (entry.key.partition, entry.wanted);
+        let left = self.max_bytes.saturating_sub(read.bytes.try_into().unwrap_or(u32::MAX));
+        let request = ReadRequest {
+            wanted,
+            max_bytes: left.min(wanted.max_bytes.max(0) as u32),
+            // The first batch is returned whole even if it exceeds all limits. Otherwise the client could never get
+            // past it.
+            at_least_one: read.bytes == 0,
+            upto: self.mode.upto,
+            any_replica: self.mode.any_replica,
+            follower: self.mode.follower,
+            reports: read.reports,
+        };
+        // A partition that is certain to be in the response stays due, and needs no subscription.
+        let may_wait = !read.is_final || entry.told.is_some();
+        let subscribe = |waiters: &Waiters| may_wait.then(|| set.inbox.subscribe(slot, &[waiters]));
+        entry.subscription = None;
+        let planned = (wanted.offset == 0).then(|| self.replicas.get_planned(topic_id, index));
+        let (answer, partition) = match planned.flatten() {
+            Some(planned) if self.is_known_empty(&planned.plan, &request) => {
+                entry.subscription = subscribe(&planned.waiters);
+                (Ok(empty_log(request.upto)), None)
+            }
+            _ => match self.replicas.find_existing(topic_id, index) {
+                Ok(partition) => {
+                    // Subscribe before reading, so that a change in between is not missed.
+                    entry.subscription = subscribe(partition.waiters(request.upto));
+                    (self.read_partition(&partition, &request, read), Some(partition))
+                }
+                Err(error) => (Err(error), None),
+            },
+        };
+        // As in Kafka, `aborted_transactions` is null if reading failed, and empty if the request failed before that.
+        let answer = answer.unwrap_or_else(|error| PartitionData {
+            aborted_transactions: None,
+            ..failed(error)
+        });
+        if !entry.is_news(&answer) {
+            return partition.is_none_or(|partition| partition.try_idle(&request, &answer, &set.activity));
+        }
+        read.is_final |= answer.error_code != 0 || answer.diverging_epoch.end_offset >= 0;
+        read.is_final |= answer.preferred_read_replica >= 0 || read.bytes >= self.min_bytes;
+        read.answers.push((entry.key.clone(), answer));
+        false
+    }
+
+    /// Whether a fetch from offset 0 of a log that is only planned would succeed. It then need not wait for the log's
+    /// folder, which would hold up its other partitions.
+    fn is_known_empty(&self, Plan { known, .. }: &Plan, request: &ReadRequest) -> bool {
+        let is_follower = |id| id != known.leader && known.replicas.contains(&id);
+        (known.leader, known.leader_epoch) == (self.brokers.own, 0)
+            && request.wanted.current_leader_epoch <= 0
+            && request.wanted.last_fetched_epoch < 0
+            && request.follower.is_none_or(|follower| is_follower(follower.id))
+    }
+
+    /// Reads one partition, and counts its bytes in `read`.
+    fn read_partition(
+        &self,
+        partition: &Partition,
+        request: &ReadRequest,
+        read: &mut Read,
+    ) -> Result<PartitionData, ErrorCode> {
+        if partition.is_closed() {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
+        let offset = request.wanted.offset;
+        // A consumer that should read from a closer replica gets its id and no records (KIP-392).
+        if let Some(rack) = &self.mode.rack
+            && let Some(closer) = partition.preferred_replica(offset, |broker| self.view.is_in_rack(broker, rack))
+        {
+            return Ok(PartitionData {
+                preferred_read_replica: closer,
+                ..partition.offsets()
+            });
+        }
+        let answer = partition.read(request)?;
+        let bytes = answer.records.as_ref().map_or(0, Records::len);
+        if bytes > 0 {
+            read.bytes += bytes;
+            if request.follower.is_some() && partition.is_throttled() {
+                read.throttled += bytes;
+            }
+            // A read ends with its segment, so waiting would not bring more.
+            read.is_final |= read.bytes < self.min_bytes && partition.is_in_older_segment(offset, request.upto);
+        }
+        Ok(answer)
+    }
+}
+
+/// Lets other requests run after a fetch was woken in vain. Each append wakes it, so it could keep its thread busy for good.
+async fn rest(read_took: Duration, deadline: Instant) {
+    if read_took > QUICK_READ {
+        sleep_until(deadline.min(Instant::now() + read_took * PAUSE_PER_READ)).await;
+    } else {
+        tokio::task::yield_now().await;
+    }
+}
+
+fn empty_log(upto: FetchIsolation) -> PartitionData {
+    PartitionData {
+        high_watermark: 0,
+        last_stable_offset: 0,
+        log_start_offset: 0,
+        records: Some(Records::default()),
+        aborted_transactions: (upto == FetchIsolation::LastStableOffset).then(Vec::new),
+        ..PartitionData::default()
+    }
+}
+
+fn failed(error: ErrorCode) -> PartitionData {
+    PartitionData {
+        error_code: error.code(),
+        high_watermark: -1,
+        records: Some(Records::Bytes(Bytes::new())),
+        ..PartitionData::default()
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,177 @@
+//! The ISR of a partition that is idle in the session of its follower.
+
+use super::*;
+use crate::replication::partition::Follower;
+use crate::replication::session::FetchPartition;
+use ottla_base::clock::ManualClock;
+use ottla_base::record::build::{BatchBuilder, BatchSpec};
+use ottla_base::record::compress::Compression;
+use ottla_base::system::Scratch;
+use ottla_decisions::metadata::{self, Replay};
+use ottla_disk::log::{Choice, Log, LogLocation, Proof};
+use ottla_messages::register_broker_record::RegisterBrokerRecord;
+use std::sync::Arc;
+
+const MAX_LAG_MS: i64 = 30_000;
+
+/// Counts the partitions that are read.
+struct Visits(usize);
+
+impl ClusterView for Visits {
+    fn authorize(&mut self, keys: &mut dyn Iterator<Item = &Key>) {
+        self.0 += keys.count();
+    }
+}
+
+/// Broker 1 leads one partition, and broker 2 fetches it from offset 0.
+struct World {
+    clock: Arc<ManualClock>,
+    partition: Arc<Partition>,
+    replicas: Replicas,
+    set: FetchSet,
+    _folder: Scratch,
+}
+
+impl World {
+    async fn idle(isr: &[NodeId]) -> World {
+        let (folder, clock) = (Scratch::make().unwrap(), Arc::new(ManualClock::at(0)));
+        let location = LogLocation::alone(folder.path().join("t-0"), "t", 0, Uuid::ONE);
+        let log = Arc::new(Log::create(location, Arc::default(), 0).unwrap());
+        let brokers = Arc::new(Brokers::new(1, clock.clone()));
+        brokers.set_max_lag(MAX_LAG_MS);
+        let partition = Arc::new(Partition::new("t".into(), Uuid::ONE, 0, log, brokers));
+        let known = Arc::new(metadata::Partition::new(
+            0,
+            vec![1, 2],
+            vec![Uuid::ONE; 2],
+            isr.to_vec(),
+        ));
+        partition.follow_metadata(&known);
+        let replicas = Replicas::new(Box::new(move |_| Ok(partition.clone())));
+        replicas.plan(Plan {
+            topic: "t".into(),
+            topic_id: Uuid::ONE,
+            index: 0,
+            choice: Choice::FewestLogs,
+            settings: Arc::default(),
+            known,
+        });
+        let key = Key {
+            topic: "t".into(),
+            topic_id: Uuid::ONE,
+            partition: 0,
+        };
+        let wanted = FetchPartition {
+            offset: 0,
+            log_start_offset: 0,
+            max_bytes: 1,
+            current_leader_epoch: 0,
+            last_fetched_epoch: -1,
+        };
+        let mut world = World {
+            clock,
+            partition: replicas.get(Uuid::ONE, 0).unwrap(),
+            replicas,
+            set: FetchSet::of(&[(key, wanted)]),
+            _folder: folder,
+        };
+        assert_eq!(
+            [world.fetch().await, world.fetch().await, world.fetch().await],
+            [1, 1, 0]
+        );
+        assert_eq!(world.proposed_isr(), None);
+        assert!(world.partition.brokers.take_to_check().is_empty());
+        world
+    }
+
+    /// Returns the number of partitions that were read.
+    async fn fetch(&mut self) -> usize {
+        let mut visits = Visits(0);
+        let mut reader = FetchReader {
+            replicas: &self.replicas,
+            brokers: &self.partition.brokers,
+            view: &mut visits,
+            mode: ReadMode {
+                follower: Some(Follower {
+                    id: 2,
+                    broker_epoch: -1,
+                }),
+                upto: FetchIsolation::LogEnd,
+                any_replica: false,
+                rack: None,
+            },
+            max_bytes: 1,
+            min_bytes: 1,
+            max_wait: Duration::ZERO,
+        };
+        let read = reader.read_or_wait(&mut self.set).await;
+        self.set.note_response(&read.answers, true);
+        visits.0
+    }
+
+    fn append(&self) {
+        let mut batch = BatchBuilder::new(BatchSpec::default());
+        batch.push(0, None, None, &[]);
+        let appended = self
+            .partition
+            .append(&batch.finish(Compression::NONE), false, Proof::default(), 0);
+        appended.unwrap().done().unwrap();
+    }
+
+    /// Runs the periodic check first.
+    fn proposed_isr(&self) -> Option<Vec<NodeId>> {
+        if !self.partition.brokers.take_to_check().is_empty() {
+            self.partition.look_after_followers();
+        }
+        Some(self.partition.isr_proposal(0)?.isr.iter().map(|(id, _)| *id).collect())
+    }
+}
+
+#[tokio::test]
+async fn an_idle_follower_stays_in_the_isr_and_leaves_on_time_once_it_is_stuck() {
+    let mut world = World::idle(&[1, 2]).await;
+    world.clock.advance(10 * MAX_LAG_MS);
+    assert_eq!(world.fetch().await, 0);
+    world.append();
+    for (ms, expected) in [(0, None), (MAX_LAG_MS, None), (1, Some(vec![1]))] {
+        world.clock.advance(ms);
+        assert_eq!(world.fetch().await, 1);
+        assert_eq!(world.proposed_isr(), expected, "{ms}");
+    }
+}
+
+#[tokio::test]
+async fn a_follower_that_stopped_fetching_long_ago_leaves_the_isr_after_the_next_append() {
+    for session_goes_on in [false, true] {
+        let mut world = World::idle(&[1, 2]).await;
+        if session_goes_on {
+            world.set.remove(&world.set.entries[0].key.clone());
+            world.partition.end_idle(2);
+        }
+        world.clock.advance(MAX_LAG_MS + 1);
+        if session_goes_on {
+            world.fetch().await;
+        }
+        world.append();
+        assert_eq!(world.proposed_isr(), Some(vec![1]), "{session_goes_on}");
+    }
+}
+
+#[tokio::test]
+async fn an_idle_follower_is_proposed_when_its_broker_is_unfenced_and_again_after_a_refusal() {
+    let (mut world, mut replay) = (World::idle(&[1]).await, Replay::default());
+    let unfenced = RegisterBrokerRecord {
+        broker_id: 2,
+        fenced: false,
+        ..Default::default()
+    };
+    replay.apply(0, 1, &unfenced.into()).unwrap();
+    world.partition.brokers.follow(replay.image());
+    for _ in 0..2 {
+        world.fetch().await;
+        world.fetch().await;
+        assert_eq!(world.proposed_isr(), Some(vec![1, 2]));
+        let proposal = world.partition.isr_proposal(0).unwrap();
+        world.partition.isr_refused(&proposal, ErrorCode::IneligibleReplica);
+    }
+}
