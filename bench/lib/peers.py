@@ -33,8 +33,19 @@ def ready(addr, brokers):
         return False
 
 
+def build_kbench():
+    subprocess.run(["cargo", "build", "-q", "--release", "--manifest-path", HERE / "kbench/Cargo.toml"],
+                   check=True, env=os.environ | {"CARGO_TARGET_DIR": str(HOME / "target")})
+
+
+def machine():
+    cpu = next((x.split(":")[1].strip() for x in open("/proc/cpuinfo") if x.startswith("model name")), "?")
+    return f"{os.cpu_count()} cores ({cpu})"
+
+
 class Peer:
-    def __init__(self, spec, port, data):
+    def __init__(self, spec, port, data, settings=(), ottla=None):
+        self.settings, self.env = settings, os.environ | ({"OTTLA": str(ottla)} if ottla else {})
         self.name, _, addr = spec.partition("=")
         self.proc, self.port, self.dir, self.failed = None, port, data / self.name, {}
         self.run = HERE / "peers" / self.name / "run"
@@ -44,15 +55,20 @@ class Peer:
             parts = addr.split(":")
             self.addr, self.pid = ":".join(parts[:2]), int(parts[2]) if parts[2:] else None
         elif not self.run.exists():
-            sys.exit(f"compare: no {self.run}")
+            sys.exit(f"bench: no {self.run}")
+
+    def install(self):
+        """Downloads or builds the broker if necessary, so that this is not a part of its first start."""
+        if self.managed:
+            subprocess.run([self.run, "size"], check=True, stdout=subprocess.DEVNULL, env=self.env)
 
     def start(self):
         """Starts the broker. Returns the milliseconds until its metadata lists a broker."""
         self.dir.mkdir(parents=True, exist_ok=True)
         t = time.monotonic()
         log = open(self.dir / "log", "ab")
-        self.proc = subprocess.Popen([self.run, str(self.port), str(self.dir)], stdout=log, stderr=log,
-                                     stdin=subprocess.DEVNULL, start_new_session=True,
+        self.proc = subprocess.Popen([self.run, str(self.port), str(self.dir), *self.settings], stdout=log, stderr=log,
+                                     stdin=subprocess.DEVNULL, start_new_session=True, env=self.env,
                                      preexec_fn=lambda: LIBC.prctl(1, signal.SIGTERM))  # the broker ends if this process is killed
         self.pid, self.addr, there = self.proc.pid, f"127.0.0.1:{self.port}", self.dir / "bootstrap"
         while True:
@@ -63,7 +79,7 @@ class Peer:
             if self.proc.poll() is not None or time.monotonic() - t > 90:
                 tail = (self.dir / "log").read_text(errors="replace")[-800:]
                 self.stop()
-                sys.exit(f"compare: {self.name} did not start:\n{tail}")
+                sys.exit(f"bench: {self.name} did not start:\n{tail}")
             time.sleep(0.002)
 
     def stop(self):
@@ -122,7 +138,7 @@ class Peer:
     def tell(self, what):
         if not self.managed:
             return ""
-        return subprocess.run([self.run, what], capture_output=True, text=True).stdout.strip()
+        return subprocess.run([self.run, what], env=self.env, capture_output=True, text=True).stdout.strip()
 
 
 def kbench(peer, command, **opts):
