@@ -1,5 +1,6 @@
 //! The consumers of a share group, over plain sockets. They accept every record without looking at it.
 
+use crate::tail::Consumer;
 use crate::wire::{Answer, Body, Connection, TIMEOUT};
 use crate::{Args, cpu, report};
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -30,6 +31,38 @@ pub fn share(a: &Args) {
     });
     let msgs = done.into_inner() as f64;
     report(&[("msgs", msgs), ("bytes", msgs * a.num("size", 1024.0)), ("secs", began.elapsed().as_secs_f64()), ("client_cpu", cpu() - before)]);
+}
+
+/// The only consumer of its share group.
+pub struct ShareConsumer<'a> {
+    args: &'a Args,
+    connection: Connection,
+    topic_id: Vec<u8>,
+    epoch: i32,
+    acquired: Vec<Acquired>,
+}
+
+impl ShareConsumer<'_> {
+    pub fn join(args: &Args) -> ShareConsumer<'_> {
+        let (topic_id, partitions) = join(args);
+        let acquired = (0..partitions).map(|index| (index, Vec::new())).collect();
+        ShareConsumer { args, connection: Connection::open(args), topic_id, epoch: 0, acquired }
+    }
+}
+
+impl Consumer for ShareConsumer<'_> {
+    fn send(&mut self) {
+        let body = fetch(self.args, 0, self.epoch, &self.topic_id, &self.acquired);
+        let frame = self.connection.frame(78, 1, true, &body);
+        self.connection.send(&frame);
+        self.epoch += 1;
+    }
+
+    fn receive(&mut self) -> Option<i64> {
+        self.acquired = read(self.connection.receive(true));
+        self.acquired.retain(|(_, ranges)| !ranges.is_empty());
+        self.acquired.iter().flat_map(|(_, ranges)| ranges).map(|(_, last)| *last).max()
+    }
 }
 
 /// Lets a group with the name of the topic begin at its first record. Returns the topic id and the number of partitions.

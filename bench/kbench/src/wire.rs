@@ -1,7 +1,7 @@
-//! Encodes requests of consumer groups by hand. This costs so little that the broker is the bottleneck.
+//! Encodes requests by hand. This costs so little that the broker is the bottleneck.
 
 use crate::Args;
-use std::io::{BufReader, Read, Write};
+use std::io::{self, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::os::fd::AsRawFd;
 use std::time::{Duration, Instant};
@@ -92,6 +92,12 @@ impl Answer {
         let n = self.i32().max(0) as usize;
         self.raw(n).to_vec()
     }
+    /// Skips an array whose elements have `size` bytes, and returns their number.
+    pub fn skip_array(&mut self, size: usize) -> usize {
+        let n = self.i32().max(0) as usize;
+        self.raw(n * size);
+        n
+    }
     pub fn compact(&mut self) -> u32 {
         let (mut n, mut shift) = (0, 0);
         loop {
@@ -121,16 +127,19 @@ impl Connection {
     pub fn open(a: &Args) -> Connection {
         let until = Instant::now() + TIMEOUT;
         loop {
-            match TcpStream::connect(&a.broker) {
-                Ok(stream) => {
-                    stream.set_nodelay(true).unwrap();
-                    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
-                    return Connection { stream: BufReader::new(stream), sent: 0, read: 0 };
-                }
+            match Connection::to(&a.broker) {
+                Ok(connection) => return connection,
                 Err(why) if Instant::now() > until => panic!("connect: {why}"),
                 Err(_) => std::thread::sleep(Duration::from_millis(1)),
             }
         }
+    }
+
+    pub fn to(address: &str) -> io::Result<Connection> {
+        let stream = TcpStream::connect(address)?;
+        stream.set_nodelay(true)?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
+        Ok(Connection { stream: BufReader::new(stream), sent: 0, read: 0 })
     }
 
     /// Encodes a request that is sent later. Frames must be sent in the order in which they were made. Flexible
@@ -153,17 +162,28 @@ impl Connection {
 
     /// Reads the next response and skips its header.
     pub fn receive(&mut self, flexible: bool) -> Answer {
+        self.try_receive(flexible).expect("answer")
+    }
+
+    fn try_receive(&mut self, flexible: bool) -> io::Result<Answer> {
         let mut size = [0; 4];
-        self.stream.read_exact(&mut size).expect("answer");
+        self.stream.read_exact(&mut size)?;
         let mut bytes = vec![0; u32::from_be_bytes(size) as usize];
-        self.stream.read_exact(&mut bytes).expect("answer");
+        self.stream.read_exact(&mut bytes)?;
         self.read += 1;
         let mut answer = Answer { bytes, at: 0 };
         assert_eq!(answer.i32(), self.read, "an answer to another request");
         if flexible {
             answer.i8();
         }
-        answer
+        Ok(answer)
+    }
+
+    /// Like `ask`, for a broker that may stop, and a version that is not flexible.
+    pub fn try_ask(&mut self, key: i16, version: i16, body: &Body) -> io::Result<Answer> {
+        let frame = self.frame(key, version, false, body);
+        self.stream.get_mut().write_all(&frame)?;
+        self.try_receive(false)
     }
 
     pub fn ask(&mut self, key: i16, version: i16, flexible: bool, body: &Body) -> Answer {
