@@ -6,13 +6,12 @@ HERE = Path(__file__).resolve().parent.parent
 HOME = Path(os.environ.get("PEERS_HOME") or Path.home() / ".cache/kafka-peers")
 KBENCH = HOME / "target/release/kbench"
 LIBC = ctypes.CDLL(None)
-TICK = os.sysconf("SC_CLK_TCK")
 
 
-def ask(addr, key, version, body=b""):
+def ask(addr, key, version, body=b"", timeout=5):
     """Sends one request. Returns the response without its length and correlation id."""
     host, port = addr.rsplit(":", 1)
-    with socket.create_connection((host, int(port)), timeout=5) as s:
+    with socket.create_connection((host, int(port)), timeout=timeout) as s:
         msg = struct.pack(">hhih", key, version, 1, 7) + b"compare" + body
         s.sendall(struct.pack(">i", len(msg)) + msg)
         f = s.makefile("rb")
@@ -77,18 +76,18 @@ class Peer:
             if ready(self.addr, self.brokers):
                 return (time.monotonic() - t) * 1e3
             if self.proc.poll() is not None or time.monotonic() - t > 90:
-                tail = (self.dir / "log").read_text(errors="replace")[-800:]
+                tail = "".join(file.read_text(errors="replace")[-800:] for file in self.logs())
                 self.stop()
                 sys.exit(f"bench: {self.name} did not start:\n{tail}")
             time.sleep(0.002)
 
-    def stop(self):
+    def stop(self, timeout=20):
         if not self.managed or not self.proc:
             return
         tree = self.tree()
         self.proc.terminate()
         try:
-            self.proc.wait(20)
+            self.proc.wait(timeout)
         except subprocess.TimeoutExpired:
             pass
         for pid in tree:  # kill the remaining processes by pid
@@ -99,6 +98,15 @@ class Peer:
         self.proc.wait()
         self.proc = None
         (self.dir / "bootstrap").unlink(missing_ok=True)
+
+    def logs(self):
+        return [self.dir / "log", *self.dir.glob("*/log")]
+
+    def addresses(self):
+        return [f"127.0.0.1:{self.port + number}" for number in range(self.brokers)]
+
+    def pids(self):
+        return ",".join(map(str, self.tree()))
 
     def tree(self):
         if not self.pid:
@@ -115,22 +123,22 @@ class Peer:
         return found
 
     def cpu(self):
-        """CPU seconds of the broker's processes, including child processes that have ended."""
+        """CPU seconds of the broker's processes, with nanosecond resolution."""
         total = 0
         for pid in self.tree():
             try:
-                total += sum(map(int, Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[11:15]))
+                total += time.clock_gettime(~pid << 3 | 2)  # The id that clock_getcpuclockid(3) returns.
             except OSError:
                 pass
-        return total / TICK
+        return total
 
-    def memory(self):
-        """Memory in MB. Pages that are shared between processes count once."""
+    def memory(self, field="Pss"):
+        """Memory in MB. Pages that are shared between processes count once. "Anonymous" is the heap and stacks."""
         kb = 0
         for pid in self.tree():
             try:
                 lines = Path(f"/proc/{pid}/smaps_rollup").read_text().splitlines()
-                kb += next(int(x.split()[1]) for x in lines if x.startswith("Pss:"))
+                kb += next(int(x.split()[1]) for x in lines if x.startswith(f"{field}:"))
             except (OSError, StopIteration):
                 pass
         return kb / 1e3
@@ -141,18 +149,22 @@ class Peer:
         return subprocess.run([self.run, what], env=self.env, capture_output=True, text=True).stdout.strip()
 
 
+def kbench_line(command, address, **opts):
+    return [KBENCH, command, address, *(f"{k}={v}" for k, v in opts.items())]
+
+
 def kbench(peer, command, **opts):
     """Runs the load generator. Returns its figures, the broker's CPU time, and figures derived from both."""
     cpu0 = peer.cpu()
-    p = subprocess.run([KBENCH, command, peer.addr] + [f"{k}={v}" for k, v in opts.items()],
+    p = subprocess.run(kbench_line(command, peer.addr, pids=peer.pids(), **opts),
                        capture_output=True, text=True, timeout=150)
     if p.returncode:
-        raise RuntimeError((p.stderr.strip().splitlines() or [f"kbench {command}: exit {p.returncode}"])[-1])
-    m = json.loads(p.stdout)
+        why = " ".join(p.stderr.partition("note: run with")[0].split())[-250:]
+        raise RuntimeError(f"kbench {command}: {why or p.returncode}")
+    m = json.loads(p.stdout.splitlines()[-1]) | {"cpu": peer.cpu() - cpu0}
     if "bytes" in m:
         if not m["msgs"]:
             raise RuntimeError("nothing went through: " + p.stderr.strip()[-200:])
-        m["cpu"] = peer.cpu() - cpu0
         m["MB/s"], m["cpu/GB"] = m["bytes"] / 1e6 / m["secs"], m["cpu"] / m["bytes"] * 1e9
         m["cores"] = (m["cpu"] + m["client_cpu"]) / m["secs"]
     return m
