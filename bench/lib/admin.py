@@ -85,7 +85,7 @@ def wait_for_isrs(peer, topics):
 
 
 def count_folders(peer, topics):
-    log_dirs = peer.dir.glob("data" if peer.brokers == 1 else "*/data")
+    log_dirs = [*peer.dir.glob("data"), *peer.dir.glob("*/data")]
     return sum(name.rpartition("-")[0] in topics for log_dir in log_dirs for name in os.listdir(log_dir))
 
 

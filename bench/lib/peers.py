@@ -1,5 +1,5 @@
 """Starts the brokers in peers/, reads their CPU time and memory, and runs the load generator against them."""
-import ctypes, json, os, signal, socket, struct, subprocess, sys, time
+import ctypes, json, os, re, signal, socket, struct, subprocess, sys, time
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent.parent
@@ -159,7 +159,7 @@ def kbench(peer, command, **opts):
     p = subprocess.run(kbench_line(command, peer.addr, pids=peer.pids(), **opts),
                        capture_output=True, text=True, timeout=150)
     if p.returncode:
-        why = " ".join(p.stderr.partition("note: run with")[0].split())[-250:]
+        why = " ".join(re.split("note: run with|stack backtrace", p.stderr)[0].split())[-250:]
         raise RuntimeError(f"kbench {command}: {why or p.returncode}")
     m = json.loads(p.stdout.splitlines()[-1]) | {"cpu": peer.cpu() - cpu0}
     if "bytes" in m:

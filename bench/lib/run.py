@@ -1,5 +1,5 @@
 """What a workload needs: brokers, alternating rounds, a profiler, and a place for its results."""
-import contextlib, os, shutil, signal, subprocess, tempfile, time
+import contextlib, os, subprocess, tempfile, time
 from pathlib import Path
 
 from . import results
@@ -8,22 +8,15 @@ from .peers import Peer, machine
 
 
 class Run:
-    """One run of a workload. Its rows share the brokers, which end with the `with` block."""
+    """One run of a workload. Its rows share the brokers, which end with `cleanup`.
+
+    The first peer is the measured one, to which `compare` attaches the profiler.
+    """
 
     def __init__(self, options, rows):
         self.options, self.pending = options, dict(rows)
         self.peers, self.cleanup = [], contextlib.ExitStack()
         self.folder = Path(tempfile.mkdtemp(prefix="performance-", dir=options.data))
-
-    def __enter__(self):
-        return self
-
-    def __exit__(self, failure, *_):
-        self.cleanup.close()
-        if failure or self.options.keep:
-            progress(f"logs and data are kept in {self.folder}")
-        else:
-            shutil.rmtree(self.folder)
 
     def peer(self, name, settings=(), ottla=None):
         number = len(self.peers)
@@ -73,7 +66,8 @@ class Run:
             if self.options.perf and peer.proc:
                 self.options.perf.mkdir(parents=True, exist_ok=True)
                 file = self.options.perf / f"{name.replace(' ', '-')}.data"
-                perf = subprocess.Popen(["perf", "record", "-q", "-g", "-o", file, "-p", peer.pids()])
-                stack.callback(perf.wait)
-                stack.callback(perf.send_signal, signal.SIGINT)
+                # perf runs the command once it records, and ends with it.
+                line = ["perf", "record", "-q", "-g", "-o", file, "-p", peer.pids(), "--", "sh", "-c", "echo; cat"]
+                perf = stack.enter_context(subprocess.Popen(line, stdin=subprocess.PIPE, stdout=subprocess.PIPE))
+                perf.stdout.readline()
             yield
