@@ -78,6 +78,8 @@ use tracing::{error, warn};
 const STALE_SESSION_MS: i64 = 120_000;
 /// How long a stopping broker waits for the controller to complete the controlled shutdown.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
+/// Additional time for each replica of the broker, because each takes a record that all brokers must apply first.
+const SHUTDOWN_TIMEOUT_PER_REPLICA: Duration = Duration::from_micros(250);
 
 /// Threads that a node starts besides its workers, including some that wait for disks.
 const OTHER_THREADS: usize = 8;
@@ -269,8 +271,11 @@ impl Node {
     async fn stop(mut self) {
         let config = self.services.metadata.config();
         self.http_listener.iter().for_each(|listener| listener.is_open(false));
+        let replicas = u32::try_from(self.services.partitions.replicas.count()).unwrap_or(u32::MAX);
+        let timeout = SHUTDOWN_TIMEOUT + SHUTDOWN_TIMEOUT_PER_REPLICA * replicas;
+        let handover = config.controlled_shutdown_enable().then_some(timeout);
         let stopped = match self.broker {
-            Some(broker) => Some(broker.stop(config.controlled_shutdown_enable(), &self.listening).await),
+            Some(broker) => Some(broker.stop(handover, &self.listening).await),
             None => None,
         };
         self.registering.iter().for_each(JoinHandle::abort);
@@ -359,15 +364,16 @@ impl Broker {
         })
     }
 
-    /// Stops the broker. If `hands_over`, a controlled shutdown first moves its leaderships to other brokers. Returns
-    /// the broker epoch for the clean shutdown file, and the tasks that must run on until the listeners are closed.
-    async fn stop(mut self, hands_over: bool, listening: &ListenerTask) -> (i64, Tasks<()>) {
+    /// Stops the broker. With a time limit in `handover`, a controlled shutdown first moves its leaderships to other
+    /// brokers. Returns the broker epoch for the clean shutdown file, and the tasks that must run on until the
+    /// listeners are closed.
+    async fn stop(mut self, handover: Option<Duration>, listening: &ListenerTask) -> (i64, Tasks<()>) {
         self.stop_background.send_replace(true);
         while self.background.reporting.join_next().await.is_some() {}
         let epoch = self.lifecycle.broker_epoch();
         if let Some(lifecycle) = Arc::into_inner(self.lifecycle) {
-            if hands_over {
-                lifecycle.shut_down(SHUTDOWN_TIMEOUT).await
+            if let Some(timeout) = handover {
+                lifecycle.shut_down(timeout).await
             } else {
                 lifecycle.fall_silent().await
             }

@@ -323,15 +323,14 @@ impl Controller {
             BrokerControlState::Unfenced if !request.want_shut_down => BrokerControlState::Unfenced,
             BrokerControlState::Unfenced if leads() => BrokerControlState::ControlledShutdown,
             BrokerControlState::Unfenced => BrokerControlState::ShutdownNow,
-            BrokerControlState::ControlledShutdown if leads() => BrokerControlState::ControlledShutdown,
             BrokerControlState::ControlledShutdown => {
                 // Wait until all active brokers have read the new leaders. Otherwise they would send clients to a
-                // broker that has stopped.
+                // broker that has stopped. `leads` comes last, because it visits all partitions.
                 let began = self
                     .heartbeats
                     .broker(request.broker_id)
                     .and_then(|known| known.shutdown_at);
-                if began.unwrap_or(-1) <= self.heartbeats.lowest_read() {
+                if began.unwrap_or(-1) <= self.heartbeats.lowest_read() && !leads() {
                     BrokerControlState::ShutdownNow
                 } else {
                     BrokerControlState::ControlledShutdown
