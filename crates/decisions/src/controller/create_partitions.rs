@@ -106,7 +106,7 @@ impl Controller {
         topic: &Topic,
         assignments: &[CreatePartitionsAssignment],
     ) -> Result<Vec<Partition>, Refusal> {
-        let factor = topic.partitions().first().map(|partition| partition.replicas.len());
+        let factor = topic.partitions().front().map(|partition| partition.replicas.len());
         let mut partitions = Vec::with_capacity(assignments.len());
         for (index, assignment) in (next_index(topic)..).zip(assignments) {
             self.check_assignment(&assignment.broker_ids, factor)?;
@@ -125,7 +125,7 @@ impl Controller {
         let refuse = |message: String| Refusal::new(ErrorCode::InvalidReplicationFactor, message);
         let factor = topic
             .partitions()
-            .first()
+            .front()
             .map_or(0, |partition| partition.replicas.len());
         let factor = i16::try_from(factor).unwrap_or(i16::MAX);
         let placed = place(additional, factor, self.usable_brokers(), moment.random).map_err(refuse)?;

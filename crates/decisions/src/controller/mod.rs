@@ -297,6 +297,11 @@ impl Controller {
         }
     }
 
+    /// Saves memory by sharing the topics with the committed image, if that has caught up.
+    pub fn share_topics(&mut self, committed: &Image) {
+        self.replay.share_topics(committed);
+    }
+
     /// Applies a note. The records of the same outcome must have been applied before.
     pub fn remember(&mut self, note: &Note) {
         self.heartbeats.remember(note, self.end - 1);

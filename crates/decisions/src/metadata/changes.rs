@@ -79,6 +79,9 @@ impl Changes {
     fn topics_between(&mut self, old: &Image, new: &Image) {
         for topic in new.topics() {
             let before = old.topic_by_id(topic.id);
+            if before.is_some_and(|before| Arc::ptr_eq(before, topic)) {
+                continue;
+            }
             if before.is_none() {
                 self.topics_created.insert(topic.id);
             }

@@ -9,7 +9,7 @@ use crate::metadata::{
     ScramCredential, feature,
 };
 use compact_str::CompactString;
-use imbl::{HashMap, OrdMap};
+use imbl::{HashMap, OrdMap, Vector};
 use ottla_base::config::value::trim;
 use ottla_base::types::{LeaderEpoch, NodeId, Offset, PartitionId, Uuid};
 use std::collections::BTreeMap;
@@ -22,29 +22,36 @@ pub struct Topic {
     /// A random id (KIP-516). A topic that is deleted and created again has the same name but a new id.
     pub id: Uuid,
     /// Sorted by partition index. There are no gaps once all partition records have been applied.
-    pub(super) partitions: Vec<Arc<Partition>>,
+    pub(super) partitions: Vector<Arc<Partition>>,
 }
 
 impl Topic {
     pub fn partition(&self, index: PartitionId) -> Option<&Arc<Partition>> {
-        self.partitions.get(self.find(index).ok()?)
+        let usual = usize::try_from(index).ok().and_then(|place| self.partitions.get(place));
+        usual
+            .filter(|partition| partition.index == index)
+            .or_else(|| self.partitions.get(self.find(index).ok()?))
     }
 
-    pub fn partitions(&self) -> &[Arc<Partition>] {
+    pub fn partitions(&self) -> &Vector<Arc<Partition>> {
         &self.partitions
     }
 
-    /// Finds the position of a partition in the list, or the position to insert it at. Normally the position equals the
-    /// partition index.
-    pub(super) fn find(&self, index: PartitionId) -> Result<usize, usize> {
-        if let Ok(place) = usize::try_from(index)
-            && self
-                .partitions
-                .get(place)
-                .is_some_and(|partition| partition.index == index)
-        {
-            return Ok(place);
+    /// Adds a partition, or replaces the one with its index.
+    pub(super) fn put(&mut self, partition: Arc<Partition>) {
+        match self.find(partition.index) {
+            Ok(place) => self.partitions[place] = partition,
+            // Records rarely come out of order. `Vector::insert` would fragment the tree and slow down reads.
+            Err(place) => {
+                let later = Vec::from_iter((place..self.partitions.len()).map_while(|_| self.partitions.pop_back()));
+                self.partitions.push_back(partition);
+                self.partitions.extend(later.into_iter().rev());
+            }
         }
+    }
+
+    /// Finds the position of a partition in the list, or the position to insert it at.
+    pub(super) fn find(&self, index: PartitionId) -> Result<usize, usize> {
         self.partitions
             .binary_search_by_key(&index, |partition| partition.index)
     }
@@ -60,6 +67,8 @@ pub struct Image {
     /// Topic ids by topic name. The map is ordered, so that topics can be listed by name.
     pub(super) names: OrdMap<CompactString, Uuid>,
     pub(super) topics: HashMap<Uuid, Arc<Topic>>,
+    /// The hashes of all topic ids, combined with XOR.
+    pub(super) topic_ids_hash: u64,
     pub(super) brokers: OrdMap<NodeId, Arc<Broker>>,
     pub(super) controllers: OrdMap<NodeId, Arc<Controller>>,
     /// Dynamic configs. A resource without any values has no entry.
@@ -84,6 +93,7 @@ impl Default for Image {
             epoch: 0,
             names: OrdMap::new(),
             topics: HashMap::new(),
+            topic_ids_hash: 0,
             brokers: OrdMap::new(),
             controllers: OrdMap::new(),
             configs: HashMap::new(),
@@ -116,6 +126,11 @@ impl Image {
 
     pub fn topic_count(&self) -> usize {
         self.topics.len()
+    }
+
+    /// A number that changes when a topic is created or deleted.
+    pub fn topic_ids_hash(&self) -> u64 {
+        self.topic_ids_hash
     }
 
     /// All topics, sorted by name.

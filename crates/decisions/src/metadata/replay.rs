@@ -6,6 +6,7 @@ use crate::metadata::{
     Acl, Broker, Changes, ConfigResource, Controller, Image, MetadataRecord, Partition, QuotaEntity, ResourceKind,
     ScramCredential, Topic,
 };
+use imbl::Vector;
 use ottla_base::types::{LeaderEpoch, NodeId, Offset, Uuid};
 use ottla_messages::broker_registration_change_record::BrokerRegistrationChangeRecord;
 use ottla_messages::client_quota_record::ClientQuotaRecord;
@@ -14,6 +15,7 @@ use ottla_messages::partition_change_record::PartitionChangeRecord;
 use ottla_messages::partition_record::PartitionRecord;
 use ottla_messages::topic_record::TopicRecord;
 use std::sync::Arc;
+use twox_hash::XxHash3_64;
 
 /// A record does not fit the state before it, so the metadata log is inconsistent.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -64,6 +66,14 @@ impl Replay {
     /// Returns the image with all records applied so far, and the changes since the last call.
     pub fn publish(&mut self) -> (Arc<Image>, Changes) {
         (Arc::new(self.image.clone()), std::mem::take(&mut self.changes))
+    }
+
+    /// Saves memory by using the topics of `other`, an image of the same log without an open metadata transaction. Does
+    /// nothing unless both end with the same record.
+    pub fn share_topics(&mut self, other: &Image) {
+        if (other.offset, other.epoch) == (self.image.offset, self.image.epoch) {
+            self.image.topics = other.topics.clone();
+        }
     }
 
     /// Offset where the open metadata transaction began.
@@ -212,10 +222,11 @@ impl Replay {
         let topic = Topic {
             name: record.name.clone(),
             id: record.topic_id,
-            partitions: Vec::new(),
+            partitions: Vector::new(),
         };
         self.image.names.insert(record.name.clone(), record.topic_id);
         self.image.topics.insert(record.topic_id, Arc::new(topic));
+        self.image.topic_ids_hash ^= XxHash3_64::oneshot(&record.topic_id.0);
         self.changes.topics_created.insert(record.topic_id);
         Ok(())
     }
@@ -228,11 +239,7 @@ impl Replay {
 
     fn partition(&mut self, record: &PartitionRecord) -> Result<(), ReplayError> {
         let partition = Arc::new(Partition::from_record(record));
-        let topic = self.topic_mut(record.topic_id)?;
-        match topic.find(record.partition_id) {
-            Ok(place) => topic.partitions[place] = partition,
-            Err(place) => topic.partitions.insert(place, partition),
-        }
+        self.topic_mut(record.topic_id)?.put(partition);
         self.changes.partitions.insert((record.topic_id, record.partition_id));
         Ok(())
     }
@@ -250,6 +257,7 @@ impl Replay {
     fn remove_topic(&mut self, id: Uuid) -> Result<(), ReplayError> {
         let topic = self.image.topics.remove(&id).ok_or(ReplayError::UnknownTopic(id))?;
         self.image.names.remove(&topic.name);
+        self.image.topic_ids_hash ^= XxHash3_64::oneshot(&id.0);
         let resource = ConfigResource::topic(&topic.name);
         if self.image.configs.remove(&resource).is_some() {
             self.changes.configs.insert(resource);
@@ -600,6 +608,56 @@ mod tests {
             copy.passed(replay.image().offset, replay.image().epoch);
             assert_eq!(copy.image(), replay.image(), "seed {seed}");
             assert!(Changes::between(replay.image(), copy.image()).is_empty());
+        }
+    }
+
+    fn with_partitions(indexes: impl Iterator<Item = i32>) -> Replay {
+        let (mut replay, topic_id) = (Replay::default(), Uuid::ONE);
+        let name = "t".into();
+        replay.apply(0, 1, &TopicRecord { name, topic_id }.into()).unwrap();
+        for (offset, partition_id) in (1..).zip(indexes) {
+            let record = PartitionRecord {
+                topic_id,
+                partition_id,
+                ..Default::default()
+            };
+            replay.apply(offset, 1, &record.into()).unwrap();
+        }
+        replay
+    }
+
+    #[test]
+    fn the_partitions_of_a_large_topic_may_come_out_of_order() {
+        let replay = with_partitions((0..5_120).map(|index| index ^ 0b100_0101));
+        let topic = replay.image().topic("t").unwrap();
+        assert!(topic.partitions().iter().map(|partition| partition.index).eq(0..5_120));
+        assert!((0..5_120).all(|index| topic.partition(index).unwrap().index == index));
+    }
+
+    #[test]
+    fn a_change_of_one_partition_does_not_copy_the_list_of_all() {
+        let mut replay = with_partitions(0..10_000);
+        let before = replay.publish().0;
+        let change = PartitionChangeRecord {
+            topic_id: Uuid::ONE,
+            partition_id: 5_000,
+            ..Default::default()
+        };
+        replay.apply(10_001, 1, &change.into()).unwrap();
+        let partitions = before.topic("t").unwrap().partitions().iter();
+        assert!(partitions.filter(|partition| Arc::strong_count(partition) > 1).count() < 100);
+        let changed = Changes::between(&before, replay.image()).partitions;
+        assert_eq!(Vec::from_iter(changed), [(Uuid::ONE, 5_000)]);
+    }
+
+    #[test]
+    fn topics_are_shared_only_with_an_image_that_ends_with_the_same_record() {
+        for (offset, epoch, is_shared) in [(3, 1, true), (2, 1, false), (4, 1, false), (3, 2, false)] {
+            let (mut own, mut other) = (with_partitions(0..3), with_partitions(0..3));
+            other.passed(offset, epoch);
+            own.share_topics(other.image());
+            let [own, other] = [&own, &other].map(|replay| replay.image().topic("t").unwrap());
+            assert_eq!(Arc::ptr_eq(own, other), is_shared);
         }
     }
 }

@@ -141,8 +141,8 @@ fn describe(
 ) -> (DescribeTopicPartitionsResponseTopic, Option<i32>) {
     let listener = &cx.peer.listener;
     let end = topic.partitions().len().min(from.saturating_add(max));
-    let page = topic.partitions().get(from..end).unwrap_or_default();
-    let partitions = page.iter().map(|partition| DescribeTopicPartitionsResponsePartition {
+    let page = (from..end).filter_map(|place| topic.partitions().get(place));
+    let partitions = page.map(|partition| DescribeTopicPartitionsResponsePartition {
         partition_index: partition.index,
         leader_id: image
             .reachable(partition.leader, listener)

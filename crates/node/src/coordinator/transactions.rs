@@ -206,7 +206,7 @@ impl TransactionCoordinators {
             }
         }
         let topic = image.topic(TRANSACTION_STATE);
-        let partitions = topic.map_or(&[][..], |known| known.partitions());
+        let partitions = topic.map(|known| known.partitions().clone()).unwrap_or_default();
         let own = self.node_id();
         // After a power failure, any replica may be elected, even one that is not eligible any more.
         let may_come = |known: &&Arc<metadata::Partition>| {

@@ -131,6 +131,7 @@ impl Shared {
     /// command that cannot be written changes nothing.
     fn carry_out(&self, active: &mut Active, decide: Decide<'_>) -> Result<(), Failure> {
         self.follow_quorum(active)?;
+        active.controller.share_topics(&self.store.image());
         let mut moment = Moment {
             now: self.clock.uptime(),
             date: self.clock.now(),

@@ -30,6 +30,9 @@ pub trait MetadataLog: Send + Sync {
     /// Committed batches from `from` on; an empty list if there are none yet.
     fn read(&self, from: Offset) -> MetadataRead;
 
+    /// The latest committed image without an open metadata transaction.
+    fn image(&self) -> Arc<Image>;
+
     /// The kraft.version: 1 if the voters are in the log, 0 if they are in the configuration.
     fn kraft_version(&self) -> i16;
 

@@ -318,6 +318,11 @@ impl MetadataStore {
         self.tail.lock().read(from)
     }
 
+    /// The latest committed image without an open metadata transaction.
+    pub fn image(&self) -> Arc<Image> {
+        self.tail.lock().image()
+    }
+
     /// A copy of the committed metadata, from which a new controller goes on. It may end in an open transaction.
     pub fn committed(&self) -> Replay {
         let mut replay = self.progress.lock().cluster.replay.clone();

@@ -176,6 +176,7 @@ impl Observer {
                     }
                     self.replay.passed(batch.last_offset, batch.epoch);
                 }
+                self.replay.share_topics(&self.log.image());
                 Some(self.replay.publish())
             }
             MetadataRead::Snapshot(image) => {

@@ -19,7 +19,7 @@ use ottla_base::locks::Mutex;
 use ottla_base::system;
 use ottla_base::system::JoinHandle;
 use ottla_base::types::{Offset, Uuid};
-use ottla_decisions::metadata::{Endpoint, VersionRange};
+use ottla_decisions::metadata::{Endpoint, Image, VersionRange};
 use ottla_decisions::raft::replica::{Action, Event, Now, Replica, Request, Response, Settings, Status, Ticket};
 use ottla_decisions::raft::requests::Requester;
 use ottla_messages::voters_record;
@@ -428,6 +428,10 @@ impl QuorumHandle {
 impl MetadataLog for QuorumHandle {
     fn read(&self, from: Offset) -> MetadataRead {
         self.0.store.read(from)
+    }
+
+    fn image(&self) -> Arc<Image> {
+        self.0.store.image()
     }
 
     fn kraft_version(&self) -> i16 {

@@ -47,6 +47,10 @@ impl Tail {
         }
     }
 
+    pub fn image(&self) -> Arc<Image> {
+        self.image.clone()
+    }
+
     /// The batches from the one that contains `from` on. If that one has been dropped, the reader gets the image
     /// instead, and continues after it with its next read.
     pub fn read(&self, from: Offset) -> MetadataRead {

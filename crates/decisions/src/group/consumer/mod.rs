@@ -173,8 +173,6 @@ struct Soft {
     in_vain_at: Option<Timestamp>,
     /// Hash of all topic names when the patterns were last matched.
     resolved_topics: Option<u64>,
-    /// The same hash for the image at this offset.
-    all_topics: Option<(Offset, u64)>,
 }
 
 impl ConsumerGroup {

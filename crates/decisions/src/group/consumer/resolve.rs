@@ -13,7 +13,6 @@ use crate::group::sorted::SortedMap;
 use crate::metadata::{CoordinatorInputs, Image};
 use compact_str::CompactString;
 use ottla_base::types::{ErrorCode, Offset};
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
 /// Minimum time between two rounds of matching for one group.
@@ -97,21 +96,8 @@ impl ConsumerGroup {
     }
 
     /// Whether topics were created or deleted since the patterns were last matched.
-    fn topics_differ(&mut self, image: &Image) -> bool {
-        let now = self.all_topics(image);
-        self.soft.resolved_topics != Some(now)
-    }
-
-    /// `topics_as_number` of this image, computed only once per image.
-    fn all_topics(&mut self, image: &Image) -> u64 {
-        match self.soft.all_topics {
-            Some((offset, known)) if offset == image.offset => known,
-            _ => {
-                let known = topics_as_number(image);
-                self.soft.all_topics = Some((image.offset, known));
-                known
-            }
-        }
+    fn topics_differ(&self, image: &Image) -> bool {
+        self.soft.resolved_topics != Some(image.topic_ids_hash())
     }
 
     /// Starts a background task that matches all patterns of the group against all topics.
@@ -167,7 +153,7 @@ impl ConsumerGroup {
     /// Called when all matches are stored. Increases the group epoch if anything has changed.
     pub fn finish_resolving(&mut self, world: &CoordinatorInputs, image: &Image) -> Changes {
         (self.soft.is_resolving, self.soft.visible) = (false, None);
-        self.soft.resolved_topics = Some(topics_as_number(image));
+        self.soft.resolved_topics = Some(image.topic_ids_hash());
         let mut changes = Changes::default();
         let hash = self.soft.hashes.group_hash(&world.image, self.index.topics.keys());
         if hash != self.membership.metadata_hash {
@@ -192,13 +178,6 @@ impl ConsumerGroup {
         now.topics.iter().for_each(|topic| increase(&mut topics, topic));
         topics
     }
-}
-
-/// A hash of the ids of all topics. It changes when a topic is created or deleted.
-fn topics_as_number(image: &Image) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    image.topics().for_each(|topic| topic.id.hash(&mut hasher));
-    hasher.finish()
 }
 
 fn invalid(regex: &str, why: &str) -> Refusal {

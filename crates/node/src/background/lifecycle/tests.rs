@@ -1,5 +1,6 @@
 use super::*;
 use crate::quorum::controller_channel::{LocalChannel, ResponseFuture, Unreachable};
+use crate::quorum::metadata_log::MetadataLog;
 use crate::quorum::observer::Observer;
 use crate::quorum::replica::Quorum;
 use crate::quorum::testing::{Folder, RecordingListener, committed_image, registration};
@@ -143,6 +144,9 @@ async fn a_topic_is_available_again_after_a_broker_restart() {
             .iter()
             .all(|partition| partition.leader == 1)
     );
+    let is_shared = |image: &Image| Arc::ptr_eq(image.topic("a")?, handle.image().topic("a")?).then_some(());
+    let shared = tokio::time::timeout(Duration::from_secs(60), node.published.wait_until(is_shared));
+    assert!(shared.await.is_ok(), "the node keeps one copy of the topic");
     let told = node
         .heard
         .0
