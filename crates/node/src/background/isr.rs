@@ -21,6 +21,10 @@ use tokio::sync::watch;
 use tokio::time::{sleep, sleep_until};
 use tracing::{debug, info};
 
+/// The controller handles no heartbeat while it decides on a request, so a request must not take long.
+const MAX_PARTITIONS_PER_REQUEST: usize = 5_000;
+/// Number of ISR changes in one response that are logged one by one at the level INFO.
+const MAX_LOGGED: usize = 20;
 /// Pause before a failed request is repeated.
 const PAUSE: Duration = Duration::from_millis(50);
 /// Limits for the interval between two checks, which is half of `replica.lag.time.max.ms`.
@@ -65,17 +69,26 @@ fn check_followers(replica_manager: &ReplicaManager) {
 /// The proposals in one request. They are kept, so that each partition can tell whether the response is still current.
 type SentProposals = BTreeMap<(Uuid, PartitionId), (Arc<Partition>, IsrProposal)>;
 
-/// Sends all pending ISR changes in one request. Changes that arrive meanwhile are part of the next one.
+/// Sends all pending ISR changes. Changes that arrive meanwhile are left for the next call.
 async fn ask(replica_manager: &ReplicaManager, broker_epoch: i64, channel: &dyn ControllerChannel) {
-    let wanted = replica_manager
-        .brokers
-        .take_to_alter()
-        .into_iter()
-        .filter_map(|(topic_id, index)| {
-            let partition = replica_manager.replicas.get(topic_id, index)?;
-            let proposal = partition.isr_proposal(broker_epoch)?;
-            Some(((topic_id, index), (partition, proposal)))
-        });
+    let pending = Vec::from_iter(replica_manager.brokers.take_to_alter());
+    for partitions in pending.chunks(MAX_PARTITIONS_PER_REQUEST) {
+        send(replica_manager, broker_epoch, channel, partitions).await;
+    }
+}
+
+/// Sends the ISR changes of these partitions in one request.
+async fn send(
+    replica_manager: &ReplicaManager,
+    broker_epoch: i64,
+    channel: &dyn ControllerChannel,
+    partitions: &[(Uuid, PartitionId)],
+) {
+    let wanted = partitions.iter().filter_map(|&(topic_id, index)| {
+        let partition = replica_manager.replicas.get(topic_id, index)?;
+        let proposal = partition.isr_proposal(broker_epoch)?;
+        Some(((topic_id, index), (partition, proposal)))
+    });
     let asked: SentProposals = wanted.collect_btree();
     if asked.is_empty() {
         return;
@@ -133,7 +146,7 @@ fn topics(asked: &SentProposals) -> Vec<TopicData> {
 
 /// Processes the response. Returns the partitions whose request should be repeated.
 fn take_in(asked: &SentProposals, response: AlterPartitionResponse) -> Vec<(Uuid, PartitionId)> {
-    let mut again = Vec::new();
+    let (mut again, mut updated) = (Vec::new(), 0);
     for topic in response.topics {
         for answer in topic.partitions {
             let key = (topic.topic_id, answer.partition_index);
@@ -143,7 +156,12 @@ fn take_in(asked: &SentProposals, response: AlterPartitionResponse) -> Vec<(Uuid
             let name = format!("{}-{}", partition.topic, partition.index);
             match ErrorCode::from_code(answer.error_code) {
                 ErrorCode::None => {
-                    info!("ISR of {name} updated to {:?}", answer.isr);
+                    updated += 1;
+                    if updated <= MAX_LOGGED {
+                        info!("ISR of {name} updated to {:?}", answer.isr);
+                    } else {
+                        debug!("ISR of {name} updated to {:?}", answer.isr);
+                    }
                     partition.isr_agreed(proposal, answer.partition_epoch, answer.isr);
                 }
                 error => {
@@ -154,6 +172,9 @@ fn take_in(asked: &SentProposals, response: AlterPartitionResponse) -> Vec<(Uuid
                 }
             }
         }
+    }
+    if updated > MAX_LOGGED {
+        info!("ISR of {} more partitions updated", updated - MAX_LOGGED);
     }
     again
 }
