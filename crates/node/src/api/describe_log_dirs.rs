@@ -27,11 +27,22 @@ pub async fn handle(
     if !cx.allows(Operation::Describe, Resource::Cluster) {
         return DescribeLogDirsResponse::failed(ErrorCode::ClusterAuthorizationFailed.code());
     }
-    let replica_manager = partitions.replica_manager.clone();
+    let (replica_manager, image) = (partitions.replica_manager.clone(), metadata.image());
+    let named = request.topics.clone();
     // Runs on a blocking thread, because it asks the file systems for their free space. Before that, it creates logs
     // that are only planned so far, so that the response can say in which log dir they are.
     let described = spawn_blocking(move || {
-        replica_manager.replicas.make_planned(|| true);
+        if named.is_none() {
+            replica_manager.replicas.make_planned(|| true);
+        }
+        for topic in named.into_iter().flatten() {
+            let Some(id) = image.topic_id(&topic.topic) else {
+                continue;
+            };
+            for index in topic.partitions {
+                replica_manager.replicas.get(id, index);
+            }
+        }
         replica_manager.dirs.describe()
     });
     let dirs = described.await.unwrap_or_default();

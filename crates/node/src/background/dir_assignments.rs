@@ -25,6 +25,8 @@ use tracing::warn;
 
 /// Maximum number of replicas in one AssignReplicasToDirs request, as in Kafka.
 const PLACED_AT_ONCE: usize = 2250;
+/// Number of logs that are created between two reports. The report of a damaged log must not wait for thousands.
+const CREATED_AT_ONCE: usize = 250;
 
 /// Pause after the first failed request. It doubles with each further failure.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
@@ -53,8 +55,13 @@ pub async fn run(
             _ = stop.wait_for(|stopping| *stopping) => break,
         }
         let (replicas, stopping) = (replica_manager.replicas.clone(), stop.clone());
-        let make = spawn_blocking(move || replicas.make_planned(|| !*stopping.borrow()));
-        let failed = make.await.unwrap_or_else(|_| {
+        let mut turns = 0..CREATED_AT_ONCE;
+        let make = spawn_blocking(move || replicas.make_planned(|| turns.next().is_some() && !*stopping.borrow()));
+        let made = make.await;
+        if matches!(made, Ok(0)) && replica_manager.replicas.next_planned().is_some() && !*stop.borrow() {
+            replica_manager.planned.notify_one();
+        }
+        let failed = made.unwrap_or_else(|_| {
             warn!("logs could not be made in the background; they are made when they are used");
             0
         });

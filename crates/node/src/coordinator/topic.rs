@@ -161,7 +161,8 @@ impl<M: Machine<Record: Written>> Topic<M> {
                 continue;
             };
             let led = (partition.leader == self.node_id).then_some(partition.leader_epoch);
-            match led.zip(self.replicas.get(topic.id, *index)) {
+            // `get` may create the log, and the new image waits for that. Followers can do without it for now.
+            match led.and_then(|epoch| Some((epoch, self.replicas.get(topic.id, *index)?))) {
                 Some((epoch, replica)) => self.coordinators.elected(replica, epoch),
                 None => self.coordinators.resigned(*index),
             }

@@ -190,6 +190,11 @@ impl Placements {
         gone
     }
 
+    /// Forgets a replica that was removed from this broker. Returns whether it lacked records.
+    pub fn forget_one(&self, replica: &Replica) -> bool {
+        self.state.lock().lacking.remove(replica).is_some()
+    }
+
     /// The reports that are still due. They stay due until the caller passes them to `told`.
     pub fn untold(&self) -> Vec<Placed> {
         let state = self.state.lock();

@@ -10,7 +10,7 @@
 use crate::replication::brokers::Brokers;
 use crate::replication::partition::Partition;
 use crate::replication::placements::OwnLog;
-use crate::replication::replicas::{CreateLogError, Plan, Replicas};
+use crate::replication::replicas::{CreateLogError, Plan, Priority, Replicas};
 use crate::replication::settings::log_settings;
 use ottla_base::clock::SharedClock;
 use ottla_base::collections::CollectBTree;
@@ -512,7 +512,8 @@ impl ReplicaManager {
         };
         // Deleting the logs takes long. Meanwhile they must not accept records, which may be meant for a new topic of that name.
         deleted().for_each(|(topic, index)| self.stop_replica(topic.id, index));
-        deleted().for_each(|(topic, index)| self.drop_replica(topic, index, now));
+        let mut settled = Vec::new();
+        deleted().for_each(|(topic, index)| self.drop_replica(topic, index, &mut settled, now));
         let broker = live.current();
         self.brokers.set_max_lag(broker.replica_lag_time_max_ms());
         self.brokers.set_metadata_version(image.metadata_version());
@@ -528,13 +529,18 @@ impl ReplicaManager {
         self.apply_configs(image, changes, &mut settings, |old, new| {
             Some(without_lower_min_isr(old, new))
         });
-        let (mut to_make, mut settled) = (false, Vec::new());
-        for (id, index) in &changes.partitions {
-            if let Some(topic) = image.topic_by_id(*id) {
-                to_make |= self.apply_partition(topic, *index, &mut settings, now);
-                if self.follow_loss(image, (*id, *index)) {
-                    settled.push((*id, *index));
-                }
+        let mut to_make = false;
+        for &(id, index) in &changes.partitions {
+            let Some((topic, partition)) = image.topic_by_id(id).zip(image.partition(id, index)) else {
+                continue;
+            };
+            if partition.replicas.contains(&self.node_id) {
+                to_make |= self.apply_partition(topic, partition, &mut settings);
+            } else if self.replicas.knows(id, index) {
+                self.drop_replica(topic, index, &mut settled, now);
+            }
+            if self.follow_loss(image, (id, index)) {
+                settled.push((id, index));
             }
         }
         self.settle_losses(&settled);
@@ -551,23 +557,14 @@ impl ReplicaManager {
         self.apply_configs(image, changes, &mut settings, if_lower);
     }
 
-    /// Applies the metadata of one partition. Returns `true` if its log must still be created.
+    /// Applies the metadata of a partition on this broker. Returns `true` if its log must still be created.
     fn apply_partition(
         &self,
         topic: &Topic,
-        index: PartitionId,
+        partition: &Arc<metadata::Partition>,
         settings: &mut SettingsOf<'_>,
-        now: Timestamp,
     ) -> bool {
-        let Some(partition) = topic.partition(index) else {
-            return false;
-        };
-        if !partition.replicas.contains(&self.node_id) {
-            if self.replicas.knows(topic.id, index) {
-                self.drop_replica(topic, index, now);
-            }
-            return false;
-        }
+        let index = partition.index;
         if self.replicas.follow_metadata(topic.id, partition) {
             self.correct_dir(topic, partition);
             return false;
@@ -580,6 +577,7 @@ impl ReplicaManager {
             choice: self.choice(partition),
             settings: settings.of(topic),
             known: partition.clone(),
+            priority: Priority::new(topic, settings.image.offset),
         });
         if there {
             // The log was opened at the start, or is broken. In both cases nothing has to be created, so `get` is fast.
@@ -612,10 +610,12 @@ impl ReplicaManager {
         }
     }
 
-    /// Ends a replica that was deleted or reassigned, and deletes its log.
-    fn drop_replica(&self, topic: &Topic, index: PartitionId, now: Timestamp) {
+    /// Ends a replica that was deleted or reassigned, and deletes its log. Adds it to `settled` if it lacked records.
+    fn drop_replica(&self, topic: &Topic, index: PartitionId, settled: &mut Vec<(Uuid, PartitionId)>, now: Timestamp) {
         self.stop_replica(topic.id, index);
-        self.settle_losses(&self.brokers.placements.forget(|replica| *replica != (topic.id, index)));
+        if self.brokers.placements.forget_one(&(topic.id, index)) {
+            settled.push((topic.id, index));
+        }
         if let Err(rejection) = self.dirs.delete(&topic.name, index, now) {
             error!("{}-{index} was not deleted: {}", topic.name, rejection.message);
         }
@@ -764,22 +764,17 @@ impl ReplicaManager {
         choose: impl Fn(&LogSettings, Arc<LogSettings>) -> Option<Arc<LogSettings>>,
     ) {
         let kinds = |kind| changes.configs.iter().filter(move |resource| resource.kind == kind);
-        let all = kinds(ResourceKind::Broker).next().is_some();
-        let named: BTreeSet<&str> = kinds(ResourceKind::Topic)
-            .map(|resource| resource.name.as_str())
-            .collect_btree();
-        if !all && named.is_empty() {
-            return;
-        }
-        let concerns = |topic: &Topic| all || named.contains(&topic.name.as_str());
-        let changed = |id| image.topic_by_id(id).filter(|topic| concerns(topic));
-        self.replicas
-            .configure_planned(|id| Some(settings.compute(&changed(id)?.name)), &choose);
-        for partition in self.replicas.all() {
-            if let Some(new) = changed(partition.topic_id).map(|topic| settings.of(topic))
-                && let Some(chosen) = choose(&partition.log().settings(), new)
-            {
-                partition.set_settings(chosen);
+        let topics: Vec<_> = if kinds(ResourceKind::Broker).next().is_some() {
+            image.topics().collect()
+        } else {
+            kinds(ResourceKind::Topic)
+                .filter_map(|resource| image.topic(&resource.name))
+                .collect()
+        };
+        for topic in topics {
+            for partition in topic.partitions() {
+                self.replicas
+                    .configure(topic.id, partition.index, |old| choose(old, settings.of(topic)));
             }
         }
     }

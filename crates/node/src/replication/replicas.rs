@@ -9,13 +9,17 @@ use compact_str::CompactString;
 use ottla_base::blocking::may_take_long;
 use ottla_base::locks::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use ottla_base::system::rules::{Rule, holds};
-use ottla_base::types::{ErrorCode, PartitionId, Uuid};
+use ottla_base::types::{ErrorCode, Offset, PartitionId, Uuid};
 use ottla_decisions::metadata;
 use ottla_decisions::metadata::Image;
 use ottla_disk::log::{Choice, LogSettings};
-use std::collections::HashMap;
+use std::cmp::Reverse;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+
+/// Topics with up to this many partitions count as equally small. That includes the internal topics by default.
+const SMALL_TOPIC: usize = 64;
 
 /// A partition whose log must still be created.
 #[derive(Clone)]
@@ -28,6 +32,19 @@ pub struct Plan {
     pub settings: Arc<LogSettings>,
     /// Metadata of the partition.
     pub known: Arc<metadata::Partition>,
+    pub priority: Priority,
+}
+
+/// The order in which logs are created in the background: small topics first, and of those the newest. So a new topic
+/// waits neither for a large one nor for thousands of small ones.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Priority(Reverse<usize>, Offset);
+
+impl Priority {
+    /// `planned_at` is the offset of the image that brings the replica to this broker.
+    pub fn new(topic: &metadata::Topic, planned_at: Offset) -> Priority {
+        Priority(Reverse(topic.partitions().len().max(SMALL_TOPIC)), planned_at)
+    }
 }
 
 /// Creates the log of a plan.
@@ -72,9 +89,41 @@ impl Drop for Planned {
 
 type Key = (Uuid, PartitionId);
 
+/// The state of each replica, and an index of the planned ones.
+#[derive(Default)]
+struct Table {
+    all: HashMap<Key, Held>,
+    /// The last one is created next. Metadata changes and requests visit partitions in ascending order, and would wait
+    /// for one log after the other if the creation went the same way.
+    planned: BTreeSet<(Priority, Key)>,
+}
+
+impl Table {
+    fn get(&self, key: &Key) -> Option<&Held> {
+        self.all.get(key)
+    }
+
+    fn insert(&mut self, key: Key, held: Held) -> Option<Held> {
+        let previous = self.remove(&key);
+        if let Held::Planned(planned) = &held {
+            self.planned.insert((planned.plan.priority, key));
+        }
+        self.all.insert(key, held);
+        previous
+    }
+
+    fn remove(&mut self, key: &Key) -> Option<Held> {
+        let previous = self.all.remove(key);
+        if let Some(Held::Planned(planned)) = &previous {
+            self.planned.remove(&(planned.plan.priority, *key));
+        }
+        previous
+    }
+}
+
 /// The partitions on this broker, with their logs or plans.
 pub struct Replicas {
-    held: RwLock<HashMap<Key, Held>>,
+    held: RwLock<Table>,
     make: CreateLog,
     /// How many partitions were taken offline so far.
     failures: AtomicUsize,
@@ -124,7 +173,7 @@ impl Replicas {
 
     /// Like `has`, but an offline replica counts, too.
     pub fn knows(&self, topic_id: Uuid, index: PartitionId) -> bool {
-        self.held().contains_key(&(topic_id, index))
+        self.held().all.contains_key(&(topic_id, index))
     }
 
     /// Looks up a partition, and creates its log if it is only planned. `Ok(None)` means that it is not on this broker.
@@ -217,20 +266,29 @@ impl Replicas {
     /// All partitions whose logs exist.
     pub fn all(&self) -> Vec<Arc<Partition>> {
         let held = self.held();
-        held.values().filter_map(|held| here(Some(held.clone()))).collect()
+        held.all.values().filter_map(|held| here(Some(held.clone()))).collect()
     }
 
-    /// Creates all planned logs, as long as `go_on` returns `true`. Returns how many of them must be tried again later.
-    pub fn make_planned(&self, go_on: impl Fn() -> bool) -> usize {
-        let planned = self.planned().into_iter().take_while(|_| go_on());
-        let failed = planned.filter(|key| self.made(*key).is_err());
-        failed.filter(|(topic_id, index)| self.has(*topic_id, *index)).count()
+    /// Number of replicas, including planned and offline ones.
+    pub fn count(&self) -> usize {
+        self.held().all.len()
+    }
+
+    /// Creates planned logs by their priority, as long as `go_on` returns `true`. If the broker runs out of file
+    /// descriptors, returns how many must be tried again later, and otherwise 0.
+    pub fn make_planned(&self, mut go_on: impl FnMut() -> bool) -> usize {
+        while let Some(key) = self.next_planned().filter(|_| go_on()) {
+            if self.made(key).is_err() && self.has(key.0, key.1) {
+                return self.held().planned.len();
+            }
+        }
+        0
     }
 
     /// Forgets all plans, and waits for the logs that are being created. After a clean stop, a folder that is half made would count
     /// as damaged.
     pub fn drop_plans(&self) {
-        for key in self.planned() {
+        while let Some(key) = self.next_planned() {
             self.settled(key, |found| {
                 if let Some(Held::Planned(_)) = found {
                     self.held_mut().remove(&key);
@@ -239,30 +297,32 @@ impl Replicas {
         }
     }
 
-    fn planned(&self) -> Vec<Key> {
-        let held = self.held();
-        let planned = held.iter().filter(|(_, held)| matches!(held, Held::Planned(_)));
-        planned.map(|(key, _)| *key).collect()
+    /// The partition whose log should be created next.
+    pub fn next_planned(&self) -> Option<(Uuid, PartitionId)> {
+        self.held().planned.last().map(|(_, key)| *key)
     }
 
-    /// Changes the settings of logs that are not created yet. `choose` is that of `ReplicaManager::apply_configs`.
-    pub fn configure_planned(
+    /// Changes the settings of a log or a plan. `choose` gets the old ones, and returns `None` to keep them.
+    pub fn configure(
         &self,
-        settings: impl Fn(Uuid) -> Option<Arc<LogSettings>>,
-        choose: impl Fn(&LogSettings, Arc<LogSettings>) -> Option<Arc<LogSettings>>,
+        topic_id: Uuid,
+        index: PartitionId,
+        choose: impl FnOnce(&LogSettings) -> Option<Arc<LogSettings>>,
     ) {
-        for key in self.planned() {
-            let Some(settings) = settings(key.0) else { continue };
-            self.settled(key, |found| {
-                // If its log was created meanwhile, the caller configures it next.
-                if let Some(Held::Planned(planned)) = found
-                    && let Some(settings) = choose(&planned.plan.settings, settings)
-                {
+        self.settled((topic_id, index), |found| match found {
+            Some(Held::Here(partition)) => {
+                if let Some(settings) = choose(&partition.log().settings()) {
+                    partition.set_settings(settings);
+                }
+            }
+            Some(Held::Planned(planned)) => {
+                if let Some(settings) = choose(&planned.plan.settings) {
                     let plan = planned.plan.clone();
                     self.plan(Plan { settings, ..plan });
                 }
-            });
-        }
+            }
+            Some(Held::Offline) | None => {}
+        });
     }
 
     /// Sets the entry of a partition, and returns the previous one.
@@ -270,11 +330,11 @@ impl Replicas {
         self.held_mut().insert(key, held)
     }
 
-    fn held(&self) -> RwLockReadGuard<'_, HashMap<Key, Held>> {
+    fn held(&self) -> RwLockReadGuard<'_, Table> {
         self.held.read()
     }
 
-    fn held_mut(&self) -> RwLockWriteGuard<'_, HashMap<Key, Held>> {
+    fn held_mut(&self) -> RwLockWriteGuard<'_, Table> {
         self.held.write()
     }
 }
