@@ -51,7 +51,7 @@ fn skip_turns(max: u32) {
 /// A topic is deleted and created again while its log is flushed and compacted. No file of that work may end up in the new folder.
 pub fn create_again(scene: &Scene) {
     let (dirs, old) = log_dirs(scene);
-    let dirty = dirs.grab_dirtiest(&dirs.cleanable(), NOW).expect("a dirty log");
+    let dirty = dirs.grab_dirtiest(&dirs.cleanable(NOW), NOW).expect("a dirty log");
     let folder = old.path();
     // The round may fail, because its log is deleted.
     let cleaner = shuttle::thread::spawn(move || drop(dirty.clean(&LIMITS, &Free, NOW)));

@@ -133,7 +133,7 @@ pub fn at_the_tail(scene: &Scene) {
         })
     });
     partition.log().roll(NOW).expect("a log that works");
-    let dirty = dirs.grab_dirtiest(&dirs.cleanable(), NOW).expect("a dirty log");
+    let dirty = dirs.grab_dirtiest(&dirs.cleanable(NOW), NOW).expect("a dirty log");
     dirty.clean(&LIMITS, &Free, NOW).expect("a log that works");
     for reader in readers {
         reader.join().expect("the reader ends");
@@ -237,7 +237,7 @@ fn follow(partition: &Partition) {
 fn clean(dirs: &LogDirs, partition: &Partition, ended: &AtomicBool) {
     for now in NOW + 1.. {
         let is_last = ended.load(Ordering::Relaxed);
-        if let Some(dirty) = dirs.grab_dirtiest(&dirs.cleanable(), now) {
+        if let Some(dirty) = dirs.grab_dirtiest(&dirs.cleanable(now), now) {
             // Fails if the log was truncated during the compaction.
             let _ = dirty.clean(&LIMITS, &Free, now);
         }

@@ -120,7 +120,7 @@ fn use_log(dirs: &LogDirs) {
         (0..6).for_each(|key| append(&log, if value.is_some() { key / 3 } else { key + 2 }, value));
         log.advance_high_watermark(log.end_offset());
         log.flush(log.end_offset(), NOW).expect("a log that works");
-        let dirty = dirs.grab_dirtiest(&dirs.cleanable(), NOW).expect("a dirty log");
+        let dirty = dirs.grab_dirtiest(&dirs.cleanable(NOW), NOW).expect("a dirty log");
         dirty.clean(&LIMITS, &NoBrake, NOW).expect("a log that works");
     }
     log.delete_records(6).expect("a log that works");

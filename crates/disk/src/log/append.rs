@@ -397,6 +397,7 @@ impl Log {
         if let Some(own) = &self.extent {
             own.grow(bytes, header.next_offset());
         }
+        self.note_change();
         Ok(())
     }
 

@@ -3,6 +3,7 @@
 use crate::log::extents::Extents;
 use crate::log::last_stop;
 use crate::log::last_stop::{LOCK, LastStop};
+use crate::log::schedule::{NEXT_RUN, Schedule, Task};
 use crate::log::{losses, old_format};
 use crate::storage::checkpoint::{Offsets, TopicPartition};
 use crate::storage::directory_hints::spread_folders;
@@ -54,6 +55,7 @@ pub struct Dir {
     pub(crate) last_stop: LastStop,
     is_backup: AtomicBool,
     pub(crate) extents: Extents,
+    pub(super) schedule: Schedule,
     /// Held while the offsets of its logs are collected for a checkpoint and written. Each dir has its own lock, so that a disk that
     /// hangs does not block the logs of the others.
     pub(crate) keeping: Mutex<()>,
@@ -105,6 +107,7 @@ impl Dir {
             last_stop,
             extents,
             keeping: Mutex::default(),
+            schedule: Schedule::default(),
             probing: Mutex::default(),
             checkpoints: Mutex::default(),
             logs: AtomicUsize::new(0),
@@ -131,6 +134,7 @@ impl Dir {
             is_backup: AtomicBool::new(false),
             extents: Extents::none(),
             keeping: Mutex::default(),
+            schedule: Schedule::default(),
             probing: Mutex::default(),
             checkpoints: Mutex::default(),
             logs: AtomicUsize::new(0),
@@ -188,6 +192,15 @@ impl Dir {
     /// Whether it has no logs, and nothing shows that a broker has used it before.
     pub fn is_new(&self) -> bool {
         !self.last_stop.known_here && !self.last_stop.clean && self.logs.load(Ordering::Acquire) == 0
+    }
+
+    /// Whether other brokers rely on a log in this dir. Only one thread at a time may ask.
+    pub fn has_replicated_log(&self) -> bool {
+        let mut due = self.schedule.take_due(Task::DiskProbe, NEXT_RUN);
+        let found = due.find(|log| log.is_replicated.load(Ordering::Relaxed));
+        found
+            .inspect(|log| self.schedule.set_due(Task::DiskProbe, log, NEXT_RUN))
+            .is_some()
     }
 
     pub fn meta(&self) -> Option<&MetaProperties> {
@@ -283,6 +296,35 @@ impl Dir {
         Ok(())
     }
 
+    /// Like `write_checkpoint`, but changes only these entries. `None` removes one.
+    pub(super) fn update_checkpoint(
+        &self,
+        name: &'static str,
+        changes: Vec<(TopicPartition, Option<Offset>)>,
+    ) -> io::Result<()> {
+        let set = |offsets: &mut Offsets, log, offset| match offset {
+            Some(offset) => offsets.insert(log, offset),
+            None => offsets.remove(&log),
+        };
+        let mut checkpoints = self.checkpoints.lock();
+        let (offsets, file) = (checkpoints.entry(name).or_default(), self.path.join(name));
+        let mut previous = Vec::new();
+        for (log, offset) in changes {
+            if offsets.get(&log) != offset.as_ref() {
+                previous.push((log.clone(), set(offsets, log, offset)));
+            }
+        }
+        if previous.is_empty() && file.exists() {
+            return Ok(());
+        }
+        // After an error, the next attempt must not take these entries for written.
+        checkpoint::write(&file, offsets).inspect_err(|_| {
+            for (log, offset) in previous.into_iter().rev() {
+                set(offsets, log, offset);
+            }
+        })
+    }
+
     /// Lowers the recovery point of a log, and the offset up to which it was compacted. Must be called before records
     /// are removed. Otherwise a start after a crash would report them as lost, or take those in their place for
     /// compacted.
@@ -316,17 +358,10 @@ impl Dir {
         to: Offset,
         is_due: impl FnOnce(Offset) -> bool,
     ) -> io::Result<()> {
-        let mut told = {
-            let checkpoints = self.checkpoints.lock();
-            let offsets = checkpoints.get(name);
-            let known = offsets.and_then(|offsets| offsets.get(log)).copied();
-            if !is_due(known.unwrap_or(0)) {
-                return Ok(());
-            }
-            offsets.cloned().unwrap_or_default()
-        };
-        told.insert(log.clone(), to);
-        self.write_checkpoint(name, told)
+        if !is_due(self.in_checkpoint(name, log).unwrap_or(0)) {
+            return Ok(());
+        }
+        self.update_checkpoint(name, vec![(log.clone(), Some(to))])
     }
 
     /// Removes a new log from all checkpoints. They may still hold the offsets of a deleted log of the same name, and

@@ -133,7 +133,9 @@ impl LogDirs {
         if self.give_final_name(orphan)? {
             let mut table = self.table_mut();
             table.copies.remove(topic, partition);
-            table.broken.remove(&(topic.to_string(), partition));
+            if let Some(broken) = table.broken.remove(&(topic.to_string(), partition)) {
+                broken.dir.schedule.invalidate_checkpoints();
+            }
             table.logs.insert(orphan.clone());
         }
         Ok(())

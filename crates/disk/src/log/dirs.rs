@@ -360,6 +360,9 @@ impl LogDirs {
                 table.logs.remove(topic, partition),
             )
         };
+        if let Some(broken) = &broken {
+            broken.dir.schedule.invalidate_checkpoints();
+        }
         // Each folder is tried, even after an error. One that keeps its name would block the next log of that name.
         let mut deleted = copy.map_or(Ok(()), |copy| self.doom(&copy, now));
         for log in replaced.iter().chain(&log) {

@@ -2,6 +2,7 @@
 //! a clean shutdown.
 
 use crate::log::replica::{Log, Writer, half_done, segment_of};
+use crate::log::schedule::NEVER;
 use crate::log::start;
 use crate::storage::segment::Segment;
 use crate::storage::{folder, limits, producer_snapshot, replace};
@@ -52,6 +53,7 @@ impl Log {
         writer.active_since = now;
         writer.folder_changed = true;
         self.tail().reset(base, segment, 0);
+        self.note_change();
         if let Some(kept) = &self.place.kept {
             kept.sealed.notify_one();
         }
@@ -112,6 +114,7 @@ impl Log {
             self.recovery_point.fetch_max(writer.flushing_to, Ordering::AcqRel);
         }
         self.last_flush.store(now, Ordering::Relaxed);
+        self.note_change();
         Ok(())
     }
 
@@ -172,6 +175,16 @@ impl Log {
 
     pub(super) fn flush_if_due(&self, now: Timestamp) -> Result<(), Rejection> {
         self.flush_due(now).map_or(Ok(()), |up_to| self.flush(up_to, now))
+    }
+
+    /// When `flush.ms` demands the next flush.
+    pub(super) fn next_flush(&self) -> Timestamp {
+        if self.end_offset() <= self.recovery_point() {
+            return NEVER;
+        }
+        self.last_flush
+            .load(Ordering::Relaxed)
+            .saturating_add(self.settings().flush_ms)
     }
 
     /// Whether `flush.ms` has passed since the last flush.

@@ -1,8 +1,10 @@
-//! Periodic work on all logs: retention, flushes and checkpoints. These are plain functions; `background/log_maintenance.rs`
-//! decides when they run, and on which thread.
+//! Periodic work on logs: retention, flushes and checkpoints. These are plain functions; `background/log_maintenance.rs`
+//! decides when they run, and on which thread. They visit only the logs that are due (`schedule.rs`).
 
 use crate::log::dir::{Dir, METADATA_TOPIC};
 use crate::log::dirs::{HostedLog, LogDirs};
+use crate::log::replica::Log;
+use crate::log::schedule::{NEVER, NEXT_RUN, Task};
 use crate::storage::checkpoint::{Offsets, TopicPartition};
 use crate::storage::replace::replace;
 use crate::storage::{checkpoint, limits, meta_properties};
@@ -22,18 +24,48 @@ const PROBE: &str = ".ottla_probe";
 pub struct FailedDir {
     pub dir: Arc<Dir>,
     pub reason: String,
-    pub lost: Vec<Arc<crate::log::Log>>,
+    pub lost: Vec<Arc<Log>>,
 }
 
 /// Reads the number of a log that goes into a checkpoint file. `None` if the log needs no entry.
 type OffsetOf = fn(&HostedLog) -> Option<Offset>;
 
-/// Checkpoint files that are also written while the broker runs.
-const KEPT: [(&str, OffsetOf); 3] = [
-    (checkpoint::RECOVERY_POINTS, |hosted| Some(hosted.log.recovery_point())),
-    (checkpoint::HIGH_WATERMARKS, |hosted| Some(hosted.log.high_watermark())),
-    (checkpoint::LOG_STARTS, |hosted| hosted.log.start_within_segment()),
-];
+/// A checkpoint file that is also written while the broker runs.
+struct Checkpoint {
+    name: &'static str,
+    task: Task,
+    offset: OffsetOf,
+}
+
+const RECOVERY_POINTS: Checkpoint = Checkpoint {
+    name: checkpoint::RECOVERY_POINTS,
+    task: Task::RecoveryPoints,
+    offset: |hosted| Some(hosted.log.recovery_point()),
+};
+const HIGH_WATERMARKS: Checkpoint = Checkpoint {
+    name: checkpoint::HIGH_WATERMARKS,
+    task: Task::HighWatermarks,
+    offset: |hosted| Some(hosted.log.high_watermark()),
+};
+const LOG_STARTS: Checkpoint = Checkpoint {
+    name: checkpoint::LOG_STARTS,
+    task: Task::LogStarts,
+    offset: |hosted| hosted.log.start_within_segment(),
+};
+const CLEANER_OFFSETS: Checkpoint = Checkpoint {
+    name: checkpoint::CLEANER_OFFSETS,
+    task: Task::CleanerOffsets,
+    offset: |hosted| hosted.log.cleaned_to(),
+};
+const TOPIC_IDS: Checkpoint = Checkpoint {
+    name: checkpoint::TOPIC_IDS,
+    task: Task::TopicIds,
+    offset: |hosted| Some(short_id(hosted.log.topic_id())),
+};
+
+fn key_of(log: &Log) -> TopicPartition {
+    (log.topic().to_string(), log.partition())
+}
 
 /// Key of the extra entry in the files of `CLOSED` that holds the broker epoch of the shutdown. If Kafka
 /// has used the dir since, the epoch does not match, and the numbers are ignored.
@@ -50,11 +82,9 @@ pub(super) fn short_id(Uuid(id): Uuid) -> i64 {
     (u128::from_be_bytes(id) >> 65) as i64
 }
 
-const TOPIC_IDS: (&str, OffsetOf) = (checkpoint::TOPIC_IDS, |hosted| Some(short_id(hosted.log.topic_id())));
-
 /// Numbers that are saved for each log at a clean shutdown, so that the next start can detect missing data.
 const CLOSED: [(&str, OffsetOf); 4] = [
-    TOPIC_IDS,
+    (TOPIC_IDS.name, TOPIC_IDS.offset),
     (checkpoint::CLOSED_ENDS, |hosted| Some(hosted.log.end_offset())),
     (checkpoint::CLOSED_SIZES, |hosted| {
         Offset::try_from(hosted.log.size()).ok()
@@ -66,34 +96,43 @@ const CLOSED: [(&str, OffsetOf); 4] = [
     }),
 ];
 
-const CLEANED: (&str, OffsetOf) = (checkpoint::CLEANER_OFFSETS, |hosted| hosted.log.cleaned_to());
-
 impl LogDirs {
-    /// Deletes old segments of all logs.
-    pub fn apply_retention(&self, now: Timestamp) {
-        self.each(|hosted| {
-            if hosted.log.cleaning.defer_retention() {
-                return Ok(());
+    /// Deletes old segments. Returns the logs whose log start offset has moved.
+    pub fn apply_retention(&self, now: Timestamp) -> Vec<Arc<Log>> {
+        let mut moved = Vec::new();
+        self.each_due(&self.dirs, Task::Retention, now, |log| {
+            if log.cleaning.defer_retention() {
+                return Ok(NEXT_RUN);
             }
-            hosted.log.apply_retention(now).map(|_| ())
-        })
+            let start = log.log_start();
+            let applied = log.apply_retention(now);
+            moved.extend((log.log_start() != start).then(|| log.clone()));
+            applied.map(|_| log.next_retention())
+        });
+        moved
     }
 
     /// Flushes closed segments, and the active ones if `flush.ms` has passed.
     pub fn flush(&self, now: Timestamp) {
-        self.each(|hosted| hosted.log.flush_if_due(now))
+        self.each_due(&self.dirs, Task::FlushOfSegments, now, |log| {
+            log.flush_if_due(now).map(|()| log.next_flush())
+        })
     }
 
     /// Flushes the logs in this dir whose `flush.ms` has passed. It does not wait for the full segments of other logs.
     pub fn flush_by_time(&self, dir: &Arc<Dir>, now: Timestamp) {
-        self.each(|HostedLog { log, dir: own, .. }| {
-            let is_due = Arc::ptr_eq(own, dir) && log.has_waited_for_flush(now);
-            if is_due { log.flush_if_due(now) } else { Ok(()) }
+        self.each_due(std::slice::from_ref(dir), Task::FlushByTime, now, |log| {
+            if log.has_waited_for_flush(now) {
+                log.flush_if_due(now)?;
+            }
+            Ok(log.next_flush())
         })
     }
 
     pub fn expire_producers(&self, now: Timestamp) {
-        self.all().iter().for_each(|hosted| hosted.log.expire_producers(now));
+        self.each_due(&self.dirs, Task::ProducerExpiry, now, |log| {
+            Ok(log.expire_producers(now))
+        })
     }
 
     /// Flushes all logs in which transactions have ended, so that their markers survive a power failure.
@@ -110,12 +149,12 @@ impl LogDirs {
 
     /// Called every 60 s and at shutdown.
     pub fn checkpoint_recovery_points(&self) {
-        self.checkpoint(&KEPT[0])
+        self.checkpoint(&RECOVERY_POINTS)
     }
 
     /// Called every 5 s and at shutdown. This also stores the topic ids of new logs.
     pub fn checkpoint_high_watermarks(&self) {
-        self.checkpoint(&KEPT[1]);
+        self.checkpoint(&HIGH_WATERMARKS);
         self.checkpoint(&TOPIC_IDS);
     }
 
@@ -146,33 +185,30 @@ impl LogDirs {
 
     /// Called every 60 s and at shutdown.
     pub fn checkpoint_log_starts(&self) {
-        self.checkpoint(&KEPT[2])
+        self.checkpoint(&LOG_STARTS)
     }
 
     /// Writes the checkpoint of log start offsets immediately, so that deleted records do not reappear after a crash.
     /// If a dir cannot be written to, the next round of housekeeping takes it offline.
     pub fn keep_log_starts(&self) -> io::Result<()> {
-        self.write_offsets(KEPT[2].1, |dir, offsets| self.write_checkpoint(dir, KEPT[2].0, offsets))
-            .into_iter()
-            .try_for_each(|(_, written)| written)
+        let written = self.online_dirs().map(|dir| self.update_checkpoint(dir, &LOG_STARTS));
+        // An error in one dir must not keep the others from being written.
+        Vec::from_iter(written).into_iter().collect()
     }
 
     /// Removes files and folders whose deletion delay has passed.
     pub fn delete_expired(&self, now: Timestamp) {
         self.dirs.iter().for_each(|dir| self.forget_cleaned_of_removed(dir));
-        let due: Vec<_> = {
-            let mut table = self.table_mut();
-            let doomed = std::mem::take(&mut table.doomed).into_iter();
-            let (due, later) = doomed.partition(|(at, _)| *at <= now);
-            table.doomed = later;
-            due
-        };
+        let due = Vec::from_iter(self.table_mut().doomed.extract_if(.., |(at, _)| *at <= now));
         for (_, path) in due {
             // If a folder cannot be removed now, the next start tries again.
             crash_point::reached();
             let _ = std::fs::remove_dir_all(path);
         }
-        self.each(|hosted| hosted.log.guarded(hosted.log.delete_expired_files(now).map(|_| ())))
+        self.each_due(&self.dirs, Task::FileDeletion, now, |log| {
+            log.guarded(log.delete_expired_files(now))?;
+            Ok(log.next_deletion())
+        })
     }
 
     /// Removes deleted and moved logs from the cleaner's checkpoint of this dir, because Kafka's cleaner stops for good if two log dirs
@@ -181,9 +217,8 @@ impl LogDirs {
         if !dir.is_online() || !dir.has_removed_log.swap(false, Ordering::Relaxed) {
             return;
         }
-        let write = |dir: &Dir, offsets| self.write_checkpoint(dir, CLEANED.0, offsets);
         // The disk may be full until the deleted folders are removed, so an error only means that this is tried again.
-        if self.write_offsets_of(dir, CLEANED.1, write).is_err() {
+        if self.update_checkpoint(dir, &CLEANER_OFFSETS).is_err() {
             dir.has_removed_log.store(true, Ordering::Relaxed);
         }
     }
@@ -199,7 +234,15 @@ impl LogDirs {
 
     /// Whether files or folders are waiting for their deletion delay.
     pub fn awaits_deletion(&self) -> bool {
-        !self.table().doomed.is_empty() || self.all().iter().any(|hosted| hosted.log.awaits_deletion())
+        let has_files = |dir: &Arc<Dir>| {
+            self.take_due(dir, Task::FileDeletion, NEVER)
+                .any(|HostedLog { log, .. }| {
+                    let due = log.next_deletion();
+                    dir.schedule.set_due(Task::FileDeletion, &log, due);
+                    due != NEVER
+                })
+        };
+        !self.table().doomed.is_empty() || self.dirs.iter().any(has_files)
     }
 
     /// Takes the log dirs offline in which a write has failed, or the creation of a log. Returns all that have gone offline since
@@ -230,17 +273,21 @@ impl LogDirs {
                 Ok(())
             }
         });
-        KEPT.iter().chain([&CLEANED]).for_each(|kept| self.checkpoint(kept));
+        for file in [RECOVERY_POINTS, HIGH_WATERMARKS, LOG_STARTS, CLEANER_OFFSETS] {
+            self.checkpoint(&file);
+        }
         for (name, number) in CLOSED {
-            let written = self.write_offsets(number, |dir, mut numbers| {
+            for dir in self.online_dirs() {
+                let writing = dir.keeping.lock();
+                let mut numbers = self.offsets_in(dir, number);
                 numbers.insert(stop_key(), broker_epoch);
                 numbers.extend(self.broken_in(dir).into_iter().map(|log| (log, NOT_OPENED)));
-                dir.write_checkpoint(name, numbers)
-            });
-            // Even a lack of file descriptors counts. With a clean mark, the next start would take an old file for a restored one.
-            for (dir, written) in written {
+                let written = dir.write_checkpoint(name, numbers);
+                drop(writing);
+                // Even a lack of file descriptors counts. With a clean mark, the next start would take an old file for a
+                // restored one.
                 if let Err(error) = written {
-                    self.take_offline(&dir, error.to_string());
+                    self.take_offline(dir, error.to_string());
                 }
             }
         }
@@ -255,16 +302,33 @@ impl LogDirs {
 
     /// Writes up to which offset each log was compacted. If nothing has changed, the file is not written.
     pub fn checkpoint_cleaned(&self) {
-        self.checkpoint(&CLEANED)
+        self.checkpoint(&CLEANER_OFFSETS)
     }
 
     /// Writes one number per log to each log dir. A dir that cannot be written to goes offline.
-    fn checkpoint(&self, (name, offset): &(&'static str, OffsetOf)) {
-        for (dir, written) in self.write_offsets(*offset, |dir, offsets| self.write_checkpoint(dir, name, offsets)) {
-            if let Some(error) = written.err().filter(|error| !limits::is_out_of_files(error)) {
-                self.take_offline(&dir, error.to_string());
+    fn checkpoint(&self, file: &Checkpoint) {
+        for dir in self.online_dirs() {
+            if let Err(error) = self.update_checkpoint(dir, file)
+                && !limits::is_out_of_files(&error)
+            {
+                self.take_offline(dir, error.to_string());
             }
         }
+    }
+
+    /// Only one thread at a time does this for a dir, so that old numbers never overwrite newer ones.
+    fn update_checkpoint(&self, dir: &Arc<Dir>, file: &Checkpoint) -> io::Result<()> {
+        let _writing = dir.keeping.lock();
+        let changed = self.take_due(dir, file.task, NEXT_RUN);
+        let changes = changed
+            .map(|hosted| (key_of(&hosted.log), (file.offset)(&hosted)))
+            .collect();
+        let written = if dir.schedule.begin_checkpoint(file.task) {
+            dir.update_checkpoint(file.name, changes)
+        } else {
+            self.write_checkpoint(dir, file.name, self.offsets_in(dir, file.offset))
+        };
+        written.inspect_err(|_| dir.schedule.invalidate_checkpoints())
     }
 
     /// Logs that could not be opened keep their entries, because the next start may be able to open them.
@@ -295,45 +359,53 @@ impl LogDirs {
         dir.forget_namesake(log, is_gone)
     }
 
-    /// Collects one number of each log and calls `write` for each log dir. Only one thread at a time does this for a dir, so that
-    /// old numbers never overwrite newer ones.
-    fn write_offsets(
-        &self,
-        offset: OffsetOf,
-        write: impl Fn(&Dir, Offsets) -> io::Result<()>,
-    ) -> Vec<(Arc<Dir>, io::Result<()>)> {
-        let write_dir = |dir: &Arc<Dir>| (dir.clone(), self.write_offsets_of(dir, offset, &write));
-        self.dirs.iter().filter(|dir| dir.is_online()).map(write_dir).collect()
+    /// Collects one number of each log in this dir.
+    fn offsets_in(&self, dir: &Arc<Dir>, offset: OffsetOf) -> Offsets {
+        let here = self.all().into_iter().filter(|hosted| Arc::ptr_eq(&hosted.dir, dir));
+        here.filter_map(|hosted| offset(&hosted).map(|offset| (key_of(&hosted.log), offset)))
+            .collect()
     }
 
-    fn write_offsets_of(
+    fn online_dirs(&self) -> impl Iterator<Item = &Arc<Dir>> {
+        self.dirs.iter().filter(|dir| dir.is_online())
+    }
+
+    /// Like `each`, for the logs in these dirs that are due. `act` returns when its log is due again.
+    pub(super) fn each_due(
         &self,
-        dir: &Arc<Dir>,
-        offset: OffsetOf,
-        write: impl Fn(&Dir, Offsets) -> io::Result<()>,
-    ) -> io::Result<()> {
-        let _writing = dir.keeping.lock();
-        let here = self.all().into_iter().filter(|hosted| Arc::ptr_eq(&hosted.dir, dir));
-        let entry = |hosted: HostedLog| {
-            let key = (hosted.log.topic().to_string(), hosted.log.partition());
-            Some((key, offset(&hosted)?))
-        };
-        write(dir, here.filter_map(entry).collect())
+        dirs: &[Arc<Dir>],
+        task: Task,
+        now: Timestamp,
+        mut act: impl FnMut(&Arc<Log>) -> Result<Timestamp, Rejection>,
+    ) {
+        for hosted in dirs.iter().flat_map(|dir| self.take_due(dir, task, now)) {
+            let due = act(&hosted.log).map_err(|rejection| self.check_failure(&hosted, rejection));
+            hosted.dir.schedule.set_due(task, &hosted.log, due.unwrap_or(NEXT_RUN));
+        }
+    }
+
+    /// Skips the copies and the old logs of moves. A copy becomes due again when it replaces its log.
+    fn take_due(&self, dir: &Arc<Dir>, task: Task, now: Timestamp) -> impl Iterator<Item = HostedLog> {
+        let due = dir
+            .schedule
+            .take_due(task, now)
+            .map(|log| HostedLog { log, dir: dir.clone() });
+        due.filter(|hosted| hosted.dir.is_online() && self.is_hosted(hosted))
     }
 
     /// Calls `act` for each log. If a log fails, its log dir goes offline.
     pub(super) fn each(&self, act: impl Fn(&HostedLog) -> Result<(), Rejection>) {
-        for hosted in self.all() {
-            if !hosted.dir.is_online() {
-                continue;
+        for hosted in self.all().iter().filter(|hosted| hosted.dir.is_online()) {
+            if let Err(rejection) = act(hosted) {
+                self.check_failure(hosted, rejection);
             }
-            if let Err(rejection) = act(&hosted)
-                && hosted.log.is_failed()
-                // A log that was deleted or moved meanwhile fails because its files are gone. Its log dir is fine.
-                && self.is_hosted(&hosted)
-            {
-                self.take_offline(&hosted.dir, rejection.message);
-            }
+        }
+    }
+
+    fn check_failure(&self, hosted: &HostedLog, rejection: Rejection) {
+        // A log that was deleted or moved meanwhile fails because its files are gone. Its log dir is fine.
+        if hosted.log.is_failed() && self.is_hosted(hosted) {
+            self.take_offline(&hosted.dir, rejection.message);
         }
     }
 

@@ -12,6 +12,7 @@
 //! - `doubt` and `spares` are for a log that has lost records and copies them again.
 //!
 //! `dirs` defines `LogDirs`, which has all logs of a broker. `loader`, `maintenance` and `dir_move` add to that.
+//! `schedule` tells the periodic tasks which logs they must visit.
 
 mod append;
 mod cleaner;
@@ -36,6 +37,7 @@ mod read;
 mod recover;
 pub(crate) mod replica;
 mod retention;
+mod schedule;
 mod segment_list;
 pub(crate) mod settings;
 mod spares;

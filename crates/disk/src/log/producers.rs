@@ -291,6 +291,18 @@ impl Producers {
         });
     }
 
+    /// Since when the producer or verification that expires next has been silent.
+    pub fn oldest_activity(&self) -> Option<Timestamp> {
+        let expiring = self
+            .known
+            .values()
+            .filter(|producer| producer.txn_first_offset.is_none());
+        expiring
+            .map(|producer| producer.last_append)
+            .chain(self.verifications.oldest())
+            .min()
+    }
+
     /// Forgets the producer of a batch that skips sequence numbers, if an earlier leader may have let it expire and then compacted the
     /// batches with these numbers away. Returns whether it did.
     pub fn forget_outdated(&mut self, header: &BatchHeader, expired_at: Timestamp) -> bool {

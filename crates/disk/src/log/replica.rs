@@ -9,6 +9,7 @@ use crate::log::epochs::Epochs;
 use crate::log::extents::{Extent, OwnExtent};
 use crate::log::last_stop;
 use crate::log::producers::{Producer, Producers};
+use crate::log::schedule::{NEVER, ScheduleRow};
 use crate::log::settings::LogSettings;
 use crate::log::spares::Spares;
 use crate::log::start;
@@ -79,6 +80,10 @@ impl LogLocation {
             attention: Arc::default(),
             kept: None,
         }
+    }
+
+    pub(super) fn dir(&self) -> Option<Arc<Dir>> {
+        self.kept.as_ref()?.dir.upgrade()
     }
 }
 
@@ -155,6 +160,8 @@ pub struct Log {
     pub(super) missing_segments: Mutex<BTreeSet<Offset>>,
     /// See `set_follower`.
     pub(super) is_follower: AtomicBool,
+    /// See `set_replicated`.
+    pub(super) is_replicated: AtomicBool,
     /// See `power_failed_at`.
     pub(super) power_failed_at: AtomicI64,
     /// Whether missing or damaged records were found, at the start or since.
@@ -175,6 +182,7 @@ pub struct Log {
     /// Set by a clean shutdown and when the replica is deleted. Appends fail from then on.
     pub(super) closed: AtomicBool,
     pub(super) cleaning: CleanerState,
+    pub(super) scheduled: ScheduleRow,
 }
 
 /// State that is protected by the writer's lock.
@@ -310,7 +318,7 @@ impl Log {
             flushing_to: from.recovery_point,
             spares: Spares::default(),
         };
-        let dir = place.kept.as_ref().and_then(|kept| kept.dir.upgrade());
+        let dir = place.dir();
         let extent = dir.and_then(|dir| dir.extents.claim(place.topic_id, place.partition));
         let log = Log {
             extent,
@@ -335,6 +343,7 @@ impl Log {
             missing_until: AtomicI64::new(0),
             missing_segments: Mutex::default(),
             is_follower: AtomicBool::new(false),
+            is_replicated: AtomicBool::new(false),
             power_failed_at: AtomicI64::new(NO_TIMESTAMP),
             has_lost_records: AtomicBool::new(false),
             has_segment_list: AtomicBool::new(false),
@@ -345,6 +354,7 @@ impl Log {
             failure: OnceLock::new(),
             closed: AtomicBool::new(false),
             cleaning: CleanerState::default(),
+            scheduled: ScheduleRow::default(),
         };
         log.tell_extent();
         log
@@ -372,6 +382,14 @@ impl Log {
 
     pub fn set_settings(&self, settings: Arc<LogSettings>) {
         *self.settings.write() = settings;
+        self.note_change();
+    }
+
+    /// Tells whether other brokers have replicas of this partition, for `Dir::has_replicated_log`.
+    pub fn set_replicated(&self, is_replicated: bool) {
+        if self.is_replicated.swap(is_replicated, Ordering::Relaxed) != is_replicated {
+            self.note_change();
+        }
     }
 
     /// The lowest offset that may be read. After DeleteRecords it can lie inside the first segment.
@@ -467,6 +485,8 @@ impl Log {
             let mut writer = self.writer();
             writer.producers.on_high_watermark(to);
             self.publish_unstable(&writer);
+        } else if to > before {
+            self.note_change();
         }
         before.max(to)
     }
@@ -479,6 +499,7 @@ impl Log {
             .first_unstable_offset()
             .map(|first| first.max(self.log_start()));
         self.first_unstable.store(first.unwrap_or(i64::MAX), Ordering::Release);
+        self.note_change();
     }
 
     /// Moves all offsets into `start..=end` after a truncation. The high watermark may go back.
@@ -488,6 +509,7 @@ impl Log {
             .store(self.high_watermark().clamp(start, end), Ordering::Release);
         self.recovery_point.fetch_min(end, Ordering::AcqRel);
         self.note_cut(end);
+        self.note_change();
     }
 
     /// Makes a copy of this log in another log dir drop its records from this offset on.
@@ -511,6 +533,7 @@ impl Log {
     pub(crate) fn set_log_start(&self, start: Offset) {
         self.log_start.fetch_max(start, Ordering::AcqRel);
         self.high_watermark.fetch_max(start, Ordering::AcqRel);
+        self.note_change();
     }
 
     pub fn latest_epoch(&self) -> Option<LeaderEpoch> {
@@ -711,9 +734,14 @@ impl Log {
         aborted_between(&self.segments(), from, until)
     }
 
-    pub fn expire_producers(&self, now: Timestamp) {
+    /// Returns when the next producer expires.
+    pub fn expire_producers(&self, now: Timestamp) -> Timestamp {
         let silent_ms = self.settings().producer_id_expiration_ms;
-        self.writer().producers.expire(now, silent_ms);
+        let producers = &mut self.writer().producers;
+        producers.expire(now, silent_ms);
+        producers
+            .oldest_activity()
+            .map_or(NEVER, |since| since.saturating_add(silent_ms))
     }
 
     pub(crate) fn clock_was_set(&self, step: ClockStep) {
@@ -724,6 +752,7 @@ impl Log {
         let last_flush = self.last_flush.load(Ordering::Relaxed);
         self.last_flush.store(step.since(last_flush), Ordering::Relaxed);
         self.cleaning.clock_was_set(step);
+        self.note_change();
     }
 
     /// Closes all open files. They are opened again when needed.
@@ -852,6 +881,7 @@ impl Log {
 
     pub(crate) fn set_segments(&self, segments: Vec<Arc<Segment>>) {
         *self.segments.write() = Arc::from(segments);
+        self.note_change();
     }
 
     pub(crate) fn epochs(&self) -> RwLockReadGuard<'_, Epochs> {

@@ -1,6 +1,7 @@
 //! Deletes old segments by age and size. Their files are removed some time after the records became invisible.
 
 use crate::log::replica::{Log, Writer, bytes_of, segment_of};
+use crate::log::schedule::{NEVER, NEXT_RUN};
 use crate::log::settings::LogSettings;
 use crate::log::start;
 use crate::storage::limits;
@@ -17,7 +18,9 @@ impl Log {
     /// A follower deletes only what its leader has deleted. With a wrong clock or outdated configs it would otherwise delete too
     /// much and stay in the ISR, and after its election the other replicas would do the same.
     pub fn set_follower(&self, is_follower: bool) {
-        self.is_follower.store(is_follower, Ordering::Relaxed);
+        if self.is_follower.swap(is_follower, Ordering::Relaxed) != is_follower {
+            self.note_change();
+        }
     }
 
     /// Deletes the oldest segments, as the topic's retention settings demand, but never above the high watermark.
@@ -146,6 +149,27 @@ impl Log {
         Ok(count - usize::from(self.would_pass_hole(segments, count)))
     }
 
+    /// The earliest time at which the first segment may be `expendable`, unless the log changes.
+    pub(super) fn next_retention(&self) -> Timestamp {
+        let (settings, segments, start) = (self.settings(), self.segments(), self.log_start());
+        let (first, end) = match &*segments {
+            [_, second, ..] if second.base_offset <= start => return NEXT_RUN,
+            [first, second, ..] => (first, second.base_offset),
+            [only] if only.size() > 0 => (only, self.end_offset()),
+            _ => return NEVER,
+        };
+        let waits_for_leader = self.is_follower.load(Ordering::Relaxed) && end > start;
+        if !settings.delete || end > self.high_watermark() || waits_for_leader {
+            NEVER
+        } else if (0..=bytes_of(&segments[1..]) as i64).contains(&settings.retention_bytes) {
+            NEXT_RUN
+        } else if settings.retention_ms < 0 {
+            NEVER
+        } else {
+            latest_time(first).map_or(NEXT_RUN, |time| time.saturating_add(settings.retention_ms))
+        }
+    }
+
     /// Whether records may be missing right after the first `count` segments. They may not have expired, and the replica that
     /// has them would delete them if the log start offset moved past them.
     fn would_pass_hole(&self, segments: &[Arc<Segment>], count: usize) -> bool {
@@ -174,13 +198,17 @@ impl Log {
     pub(crate) fn remove_later(&self, writer: &mut Writer, files: Vec<PathBuf>, now: Timestamp) {
         let due = now.saturating_add(self.settings().file_delete_delay_ms);
         writer.set_aside.extend(files.into_iter().map(|path| (due, path)));
+        self.note_change();
         self.place.attention.notify_one();
     }
 
-    /// Whether files are waiting for their deletion delay.
-    pub(crate) fn awaits_deletion(&self) -> bool {
+    /// When `delete_expired_files` has something to do.
+    pub(super) fn next_deletion(&self) -> Timestamp {
         let writer = self.writer();
-        !writer.set_aside.is_empty() || !writer.spares.passed.is_empty()
+        if !writer.spares.passed.is_empty() {
+            return NEXT_RUN;
+        }
+        writer.set_aside.iter().map(|(due, _)| *due).min().unwrap_or(NEVER)
     }
 
     /// Removes files whose deletion delay has passed.

@@ -581,6 +581,7 @@ impl Log {
         let is_copied = |offsets: &mut Range<Offset>| offsets.end <= self.end_offset();
         for offsets in writer.spares.files.extract_if(.., is_copied) {
             writer.spares.passed.push(offsets);
+            self.note_change();
             self.place.attention.notify_one();
         }
     }

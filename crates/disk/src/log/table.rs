@@ -93,7 +93,9 @@ impl Logs {
         hosted.dir.logs.fetch_add(1, Ordering::Relaxed);
         let partition = hosted.log.partition();
         let partitions = self.0.entry(hosted.log.topic().clone()).or_default();
-        partitions.insert(partition, hosted).inspect(uncount)
+        let replaced = partitions.insert(partition, hosted.clone()).inspect(leave_dir);
+        hosted.dir.schedule.add(&hosted.log);
+        replaced
     }
 
     pub fn remove(&mut self, topic: &str, partition: PartitionId) -> Option<HostedLog> {
@@ -102,7 +104,7 @@ impl Logs {
         if partitions.is_empty() {
             self.0.remove(topic);
         }
-        removed.inspect(uncount)
+        removed.inspect(leave_dir)
     }
 
     /// Removes and returns all logs of this dir.
@@ -110,13 +112,18 @@ impl Logs {
         let mut taken = Vec::new();
         for partitions in self.0.values_mut() {
             let gone = partitions.extract_if(|_, hosted| Arc::ptr_eq(&hosted.dir, dir));
-            taken.extend(gone.map(|(_, hosted)| hosted).inspect(uncount).map(|hosted| hosted.log));
+            taken.extend(
+                gone.map(|(_, hosted)| hosted)
+                    .inspect(leave_dir)
+                    .map(|hosted| hosted.log),
+            );
         }
         self.0.retain(|_, partitions| !partitions.is_empty());
         taken
     }
 }
 
-fn uncount(hosted: &HostedLog) {
+fn leave_dir(hosted: &HostedLog) {
     hosted.dir.logs.fetch_sub(1, Ordering::Relaxed);
+    hosted.dir.schedule.remove(&hosted.log);
 }

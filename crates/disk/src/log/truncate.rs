@@ -145,11 +145,12 @@ impl Log {
 
     /// Changes this log's entry in the checkpoints of its log dir. Does nothing if no checkpoint covers the log.
     fn in_checkpoint(&self, change: impl FnOnce(&Dir, &TopicPartition) -> io::Result<()>) -> io::Result<()> {
-        let Some(dir) = self.place.kept.as_ref().and_then(|kept| kept.dir.upgrade()) else {
+        let Some(dir) = self.place.dir() else {
             return Ok(());
         };
         // Another thread may be collecting recovery points for the checkpoint, and would write the old one afterwards.
         let _writing = dir.keeping.lock();
+        self.note_change();
         change(&dir, &(self.place.topic.to_string(), self.place.partition))
     }
 

@@ -134,6 +134,11 @@ impl Verifications {
             .retain(|_, known| now.saturating_sub(known.since) < silent_ms);
     }
 
+    /// When the oldest verification began.
+    pub fn oldest(&self) -> Option<Timestamp> {
+        self.by_producer.values().map(|known| known.since).min()
+    }
+
     pub fn clock_was_set(&mut self, step: ClockStep) {
         for known in self.by_producer.values_mut() {
             known.since = step.since(known.since);
@@ -219,6 +224,7 @@ impl Log {
     pub fn begin_verification(&self, beginner: &TxnProducer, now: Timestamp) -> Result<Option<Proof>, Rejection> {
         let mut writer = self.writer();
         let guard = writer.producers.begin_verification(beginner, now)?;
+        self.note_change();
         if self.holds_transaction_of(&writer.producers, beginner.id) {
             let message = "It is not known yet whether the transaction is still open";
             return Err(Rejection::new(ErrorCode::CoordinatorLoadInProgress, message));

@@ -28,11 +28,11 @@ pub async fn run(
             _ = stop.wait_for(|stopping| *stopping) => return,
         }
         if dir.is_online() {
-            let writes = holds(Rule::ProbeIdleDisks) && has_replicated_partition(&replica_manager, &dir);
+            let writes = holds(Rule::ProbeIdleDisks);
             let (dirs, dir) = (replica_manager.dirs.clone(), dir.clone());
             let probe = move || {
                 dirs.check_identity(&dir);
-                if writes && dir.is_online() {
+                if writes && dir.is_online() && dir.has_replicated_log() {
                     dirs.probe(&dir);
                 }
             };
@@ -43,12 +43,4 @@ pub async fn run(
             }
         }
     }
-}
-
-/// Whether other brokers rely on a log in this dir.
-fn has_replicated_partition(replica_manager: &ReplicaManager, dir: &Arc<Dir>) -> bool {
-    replica_manager.replicas.all().iter().any(|partition| {
-        let hosted = || replica_manager.dirs.hosted(&partition.topic, partition.index);
-        partition.has_other_replicas() && hosted().is_some_and(|hosted| Arc::ptr_eq(&hosted.dir, dir))
-    })
 }

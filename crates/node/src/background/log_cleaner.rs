@@ -4,6 +4,7 @@
 //!
 //! This file only schedules the work and limits its rate. Compaction itself is in `ottla_disk::log::cleaner`.
 
+use crate::background::log_maintenance::wake_readers;
 use crate::background::throttle::Throttle;
 use crate::quorum::observer::Published;
 use crate::quorum::replica::QuorumHandle;
@@ -112,7 +113,8 @@ impl<C: Fn() -> Arc<BrokerConfig> + Send + Sync + 'static> Cleaners<C> {
     /// but would not learn that compaction was turned off. So it has to know all configs that are older than these records.
     async fn confirm(&self, metadata: &CurrentMetadata, pause: Duration) -> Cleanable {
         sleep(pause).await;
-        let cleanable = self.replica_manager.dirs.cleanable();
+        let (dirs, now) = (self.replica_manager.dirs.clone(), self.clock.now());
+        let cleanable = spawn_blocking(move || dirs.cleanable(now)).await.unwrap_or_default();
         if holds(Rule::PauseCompaction) {
             metadata.catch_up_with(self.clock.uptime()).await;
         }
@@ -133,6 +135,7 @@ impl<C: Fn() -> Arc<BrokerConfig> + Send + Sync + 'static> Cleaners<C> {
             // after that, it could not be written again. So all markers are flushed first.
             self.replica_manager.dirs.flush_markers(began);
         }
+        let start = dirty.log().log_start();
         match dirty.clean(&limits(&(self.config)()), self, began) {
             Ok(done) => info!(
                 "compacted {name} from {} to {}: {} keys, {} bytes read, {} written, in {} ms",
@@ -145,6 +148,10 @@ impl<C: Fn() -> Arc<BrokerConfig> + Send + Sync + 'static> Cleaners<C> {
             ),
             Err(CleanError::Stopped) => {}
             Err(error) => warn!("{name} cannot be compacted: {error}"),
+        }
+        // Retention may have waited for the end of the round.
+        if dirty.log().log_start() != start {
+            wake_readers(&self.replica_manager, dirty.log());
         }
     }
 }

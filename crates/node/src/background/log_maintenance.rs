@@ -8,7 +8,7 @@ use ottla_base::clock::{SharedClock, Uptime, WallWatch};
 use ottla_base::config::BrokerConfig;
 use ottla_base::system::spawn_blocking;
 use ottla_base::types::Timestamp;
-use ottla_disk::log::LogDirs;
+use ottla_disk::log::Log;
 use std::sync::Arc;
 use tokio::sync::watch;
 use tokio::time::sleep;
@@ -17,7 +17,7 @@ use tokio::time::sleep;
 struct PeriodicTask {
     /// The interval. It is read anew after each run, so that a changed configuration takes effect.
     every_ms: fn(&BrokerConfig) -> i64,
-    run: fn(&LogDirs, Timestamp),
+    run: fn(&ReplicaManager, Timestamp),
     due: Uptime,
 }
 
@@ -34,30 +34,43 @@ fn tasks(now: Uptime, config: &BrokerConfig) -> Vec<PeriodicTask> {
     vec![
         PeriodicTask {
             every_ms: |config| config.log_retention_check_interval_ms(),
-            run: |dirs, now| dirs.apply_retention(now),
+            run: apply_retention,
             due: later,
         },
         PeriodicTask {
             every_ms: |config| config.log_flush_offset_checkpoint_interval_ms().into(),
-            run: |dirs, _| dirs.checkpoint_recovery_points(),
+            run: |manager, _| manager.dirs.checkpoint_recovery_points(),
             due: later,
         },
         PeriodicTask {
             every_ms: |config| config.log_flush_start_offset_checkpoint_interval_ms().into(),
-            run: |dirs, _| dirs.checkpoint_log_starts(),
+            run: |manager, _| manager.dirs.checkpoint_log_starts(),
             due: later,
         },
         PeriodicTask {
             every_ms: |config| config.replica_high_watermark_checkpoint_interval_ms(),
-            run: |dirs, _| dirs.checkpoint_high_watermarks(),
+            run: |manager, _| manager.dirs.checkpoint_high_watermarks(),
             due: now + config.replica_high_watermark_checkpoint_interval_ms(),
         },
         PeriodicTask {
             every_ms: |config| config.producer_id_expiration_check_interval_ms().into(),
-            run: |dirs, now| dirs.expire_producers(now),
+            run: |manager, now| manager.dirs.expire_producers(now),
             due: now + i64::from(config.producer_id_expiration_check_interval_ms()),
         },
     ]
+}
+
+fn apply_retention(replica_manager: &ReplicaManager, now: Timestamp) {
+    for log in replica_manager.dirs.apply_retention(now) {
+        wake_readers(replica_manager, &log);
+    }
+}
+
+/// Lets followers and consumers learn that the log start offset has moved.
+pub(super) fn wake_readers(replica_manager: &ReplicaManager, log: &Log) {
+    if let Some(partition) = replica_manager.replicas.get(log.topic_id(), log.partition()) {
+        partition.wake_all();
+    }
 }
 
 /// Rate limit for moves between log dirs.
@@ -126,14 +139,14 @@ pub async fn run(
         if due.is_empty() && !looks {
             continue;
         }
-        let dirs = replica_manager.dirs.clone();
+        let manager = replica_manager.clone();
         // All tasks that are due run on one thread.
         let done = spawn_blocking(move || {
-            due.into_iter().for_each(|run| run(&dirs, now));
+            due.into_iter().for_each(|run| run(&manager, now));
             if looks {
-                dirs.delete_expired(now);
+                manager.dirs.delete_expired(now);
             }
-            looks && dirs.awaits_deletion()
+            looks && manager.dirs.awaits_deletion()
         });
         let awaits_deletion = done.await.unwrap_or_default();
         if looks {
@@ -148,7 +161,7 @@ mod tests {
     use ottla_base::clock::ManualClock;
     use ottla_base::system::{Instant, Scratch};
     use ottla_base::types::Uuid;
-    use ottla_disk::log::{Choice, FilePool};
+    use ottla_disk::log::{Choice, FilePool, LogDirs};
     use std::sync::atomic::{AtomicUsize, Ordering};
 
     #[tokio::test]

@@ -39,7 +39,12 @@ pub async fn run(
     if bytes_per_second == 0 || !holds(Rule::VerifyAfterStart) {
         return;
     }
-    let logs = Vec::from_iter(replica_manager.dirs.all().into_iter().map(|hosted| Unverified {
+    let with_records = replica_manager
+        .dirs
+        .all()
+        .into_iter()
+        .filter(|hosted| hosted.log.size() > 0);
+    let logs = Vec::from_iter(with_records.map(|hosted| Unverified {
         topic_id: hosted.log.topic_id(),
         index: hosted.log.partition(),
         offsets: hosted.log.log_start()..hosted.log.end_offset(),

@@ -271,6 +271,7 @@ impl Partition {
         held.directory = known
             .directory_of(self.brokers.own)
             .filter(|_| known.replicas.len() > 1);
+        held.log.set_replicated(held.directory.is_some());
         held.leader = match held.leader.take() {
             _ if !is_elected || known.replicas.len() == 1 => None,
             Some(leader) if !is_new => {
@@ -340,10 +341,6 @@ impl Partition {
         self.held().directory
     }
 
-    pub(crate) fn has_other_replicas(&self) -> bool {
-        self.held().directory.is_some()
-    }
-
     /// Whether the controller has another log dir on record for this replica.
     pub(crate) fn is_expected_elsewhere(&self, directory: Uuid) -> bool {
         let expected = self.held().directory;
@@ -368,6 +365,7 @@ impl Partition {
         let replaced = log.is_some();
         if let Some(log) = log {
             log.set_follower(!held.is_elected());
+            log.set_replicated(held.directory.is_some());
             held.log = log;
             self.wake_all();
         }

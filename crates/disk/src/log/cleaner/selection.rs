@@ -5,9 +5,11 @@ use crate::log::cleaner::{CleanError, CleanReport, CleanerLimits, CleanerThrottl
 use crate::log::dirs::LogDirs;
 use crate::log::replica::Log;
 use crate::log::retention::latest_time;
+use crate::log::schedule::{NEVER, NEXT_RUN, Task};
 use crate::log::settings::LogSettings;
 use ottla_base::topics::TRANSACTION_STATE;
 use ottla_base::types::{Offset, Timestamp};
+use std::cell::LazyCell;
 use std::io;
 use std::sync::{Arc, Weak};
 
@@ -27,6 +29,10 @@ impl Drop for Dirty {
 const RETRY_MS: i64 = 60_000;
 
 impl Dirty {
+    pub fn log(&self) -> &Log {
+        &self.log
+    }
+
     pub fn name(&self) -> &Arc<str> {
         &self.log.name
     }
@@ -53,30 +59,30 @@ impl Dirty {
     }
 }
 
-/// The compacted logs with their last stable offsets at one moment. Later records may have been written under configs that this
+/// The dirty logs with their last stable offsets at one moment. Later records may have been written under configs that this
 /// broker does not know yet.
 #[derive(Default)]
 pub struct Cleanable(Vec<(Weak<Log>, Offset)>);
 
 impl LogDirs {
-    pub fn cleanable(&self) -> Cleanable {
-        let logs = self.all().into_iter().map(|hosted| hosted.log);
-        let compacted = logs.filter(|log| log.settings().batches.compacted);
-        Cleanable(
-            compacted
-                .map(|log| (Arc::downgrade(&log), log.last_stable_offset()))
-                .collect(),
-        )
+    /// Finds the logs that are dirty enough for a round of compaction. This may read from the disk.
+    pub fn cleanable(&self, now: Timestamp) -> Cleanable {
+        let mut dirty = Vec::new();
+        self.each_due(&self.dirs, Task::Compaction, now, |log| {
+            let due = log.next_compaction(now);
+            dirty.extend((due == NEXT_RUN).then(|| (Arc::downgrade(log), log.last_stable_offset())));
+            Ok(due)
+        });
+        Cleanable(dirty)
     }
 
     /// Selects the log with the highest dirty ratio, if any of these is dirty enough.
     pub fn grab_dirtiest(&self, among: &Cleanable, now: Timestamp) -> Option<Dirty> {
-        let logs = self.all();
         // Lost markers are written again from the outcomes in `__transaction_state`. Compaction would remove those, and
         // another power failure would then leave the transactions open for good.
-        let are_outcomes_needed = logs.iter().any(|hosted| hosted.log.holds_transactions());
+        let are_outcomes_needed = LazyCell::new(|| self.all().iter().any(|hosted| hosted.log.holds_transactions()));
         let must_wait =
-            |log: &Log| log.holds_transactions() || (are_outcomes_needed && &**log.topic() == TRANSACTION_STATE);
+            |log: &Log| log.holds_transactions() || (&**log.topic() == TRANSACTION_STATE && *are_outcomes_needed);
         let mut dirtiest: Option<(f64, Dirty)> = None;
         for (log, end) in &among.0 {
             let log = log.upgrade().filter(|log| !must_wait(log));
@@ -113,6 +119,30 @@ fn grab(log: &Arc<Log>, end: Offset, now: Timestamp) -> Option<(f64, Dirty)> {
 }
 
 impl Log {
+    /// `NEXT_RUN` if the log is dirty enough. Otherwise, when the next dirty segment reaches a compaction lag.
+    fn next_compaction(&self, now: Timestamp) -> Timestamp {
+        let settings = self.settings();
+        if !settings.batches.compacted {
+            return NEVER;
+        }
+        let Ok(facts) = self.facts(&settings) else {
+            return NEXT_RUN;
+        };
+        if DirtyRange::of(&facts, now).is_some_and(|dirt| dirt.is_enough(settings.min_cleanable_dirty_ratio)) {
+            return NEXT_RUN;
+        }
+        let times = facts.segments.iter().flat_map(|segment| {
+            let old_enough = segment
+                .largest_timestamp
+                .map(|time| time.saturating_add(facts.min_lag_ms));
+            let overdue = segment
+                .first_timestamp
+                .map(|time| time.saturating_add(facts.max_lag_ms));
+            old_enough.into_iter().chain(overdue)
+        });
+        times.filter(|time| *time >= now).min().unwrap_or(NEVER)
+    }
+
     /// Where the dirty part begins, if the log is dirty enough for a round of compaction. That includes a log whose rounds fail,
     /// because its followers would delete whatever it deletes.
     pub(crate) fn awaits_compaction_from(&self, now: Timestamp) -> Option<Offset> {

@@ -118,6 +118,7 @@ impl Log {
         self.cleaning
             .cleaned_to
             .store(offset.unwrap_or(NEVER).max(NEVER), Ordering::Release);
+        self.note_change();
     }
 
     /// Stores the end offset of a finished round, unless the log was truncated meanwhile.

@@ -7,6 +7,7 @@ mod doubts;
 mod folders;
 mod golden;
 mod histories;
+mod idle;
 mod noise;
 mod producing;
 mod retaining;

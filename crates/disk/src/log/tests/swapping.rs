@@ -158,7 +158,7 @@ fn written(broker: &Broker, dir: &str, partition: PartitionId) -> Option<Offset>
 
 fn clean_all(broker: &Broker) -> Vec<String> {
     let mut names = Vec::new();
-    while let Some(dirty) = broker.dirs.grab_dirtiest(&broker.dirs.cleanable(), NOW) {
+    while let Some(dirty) = broker.dirs.grab_dirtiest(&broker.dirs.cleanable(NOW), NOW) {
         names.push(dirty.name().to_string());
         let _ = dirty.clean(&LIMITS, &Free, NOW);
     }
@@ -171,11 +171,11 @@ fn the_dirtiest_log_is_compacted_first_and_never_twice_at_the_same_time() {
     let broker = tables();
     let half_clean = broker.dirs.get("t", 0).unwrap();
     half_clean.set_cleaned_to(Some(10));
-    let first = broker.dirs.grab_dirtiest(&broker.dirs.cleanable(), NOW).unwrap();
-    let second = broker.dirs.grab_dirtiest(&broker.dirs.cleanable(), NOW).unwrap();
+    let first = broker.dirs.grab_dirtiest(&broker.dirs.cleanable(NOW), NOW).unwrap();
+    let second = broker.dirs.grab_dirtiest(&broker.dirs.cleanable(NOW), NOW).unwrap();
     assert_eq!((&**first.name(), &**second.name()), ("t-1", "t-0"));
     assert!(
-        broker.dirs.grab_dirtiest(&broker.dirs.cleanable(), NOW).is_none(),
+        broker.dirs.grab_dirtiest(&broker.dirs.cleanable(NOW), NOW).is_none(),
         "both are being cleaned"
     );
     drop((first, second));
@@ -207,7 +207,7 @@ fn a_log_that_cannot_be_cleaned_does_not_hold_up_the_others() {
     bytes[100] ^= 1;
     std::fs::write(&path, bytes).unwrap();
     broker.dirs.get("t", 1).unwrap().set_cleaned_to(Some(10));
-    let damaged = broker.dirs.grab_dirtiest(&broker.dirs.cleanable(), NOW).unwrap();
+    let damaged = broker.dirs.grab_dirtiest(&broker.dirs.cleanable(NOW), NOW).unwrap();
     assert!(matches!(
         damaged.clean(&LIMITS, &Free, NOW),
         Err(CleanError::Damaged { .. })
@@ -267,12 +267,13 @@ fn a_log_is_not_compacted_while_it_moves_to_another_log_dir() {
     let log = broker.dirs.get("t", 0).unwrap();
     log.set_cleaned_to(Some(0));
     let names = |broker: &Broker| {
-        let dirty: Vec<_> = std::iter::from_fn(|| broker.dirs.grab_dirtiest(&broker.dirs.cleanable(), NOW)).collect();
+        let dirty: Vec<_> =
+            std::iter::from_fn(|| broker.dirs.grab_dirtiest(&broker.dirs.cleanable(NOW), NOW)).collect();
         let mut names: Vec<String> = dirty.iter().map(|dirty| dirty.name().to_string()).collect();
         names.sort();
         names
     };
-    let begun: Vec<_> = std::iter::from_fn(|| broker.dirs.grab_dirtiest(&broker.dirs.cleanable(), NOW)).collect();
+    let begun: Vec<_> = std::iter::from_fn(|| broker.dirs.grab_dirtiest(&broker.dirs.cleanable(NOW), NOW)).collect();
     let before = log.segments().len();
     broker.dirs.begin_move(("t", 0), &broker.path("two"), NOW).unwrap();
     for dirty in &begun {
@@ -307,10 +308,10 @@ fn a_move_to_another_log_dir_fails_at_a_wrong_base_offset() {
 #[test]
 fn retention_waits_for_the_end_of_a_round() {
     let broker = tables();
-    let dirty = broker.dirs.grab_dirtiest(&broker.dirs.cleanable(), NOW).unwrap();
+    let dirty = broker.dirs.grab_dirtiest(&broker.dirs.cleanable(NOW), NOW).unwrap();
     let log = broker.dirs.get("t", i32::from(&**dirty.name() == "t-1")).unwrap();
     log.delete_records(20).unwrap();
-    broker.without_failure(|dirs| dirs.apply_retention(NOW));
+    broker.without_failure(|dirs| drop(dirs.apply_retention(NOW)));
     assert!(log.size() > 0);
     dirty.clean(&LIMITS, &Free, NOW).unwrap();
     assert_eq!(log.size(), 0);

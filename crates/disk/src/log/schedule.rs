@@ -1,0 +1,142 @@
+//! When each periodic task must next visit each log of a log dir, so that idle logs are not visited.
+//!
+//! A log that changes becomes due for all tasks (`Log::note_change`). A task takes the logs that are due, does its
+//! work, and says when each is due again if it does not change. A visit that comes too early does no harm.
+//!
+//! The times of a task are a plain array. That needs less memory than a priority queue, and is searched quickly.
+
+use crate::log::replica::Log;
+use ottla_base::locks::Mutex;
+use ottla_base::types::Timestamp;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+
+/// The log is due whenever the task runs next.
+pub(super) const NEXT_RUN: Timestamp = Timestamp::MIN;
+/// The log is not due until it changes.
+pub(super) const NEVER: Timestamp = Timestamp::MAX;
+
+/// A periodic task that visits logs. The first five write a checkpoint file each.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Task {
+    RecoveryPoints,
+    HighWatermarks,
+    LogStarts,
+    CleanerOffsets,
+    TopicIds,
+    Retention,
+    ProducerExpiry,
+    FileDeletion,
+    FlushOfSegments,
+    FlushByTime,
+    Compaction,
+    DiskProbe,
+}
+
+const TASKS: usize = Task::DiskProbe as usize + 1;
+
+/// The logs of one log dir, with the times at which they are due. No other lock is taken under this one.
+#[derive(Default)]
+pub(super) struct Schedule(Mutex<Rows>);
+
+#[derive(Default)]
+struct Rows {
+    logs: Vec<Option<Arc<Log>>>,
+    /// For each task, one time per entry of `logs`.
+    due: [Vec<Timestamp>; TASKS],
+    free: Vec<usize>,
+    /// See `Schedule::begin_checkpoint`.
+    is_complete: [bool; TASKS],
+}
+
+/// What a log knows about its row in the schedule. It changes only under the schedule's lock.
+#[derive(Default)]
+pub(super) struct ScheduleRow {
+    index: AtomicU32,
+    is_due_for_all: AtomicBool,
+}
+
+impl Log {
+    /// Call this after each change that a periodic task may have to act on.
+    pub(super) fn note_change(&self) {
+        // Unlike a plain load, this makes the change visible to the task that clears the flag next.
+        if !self.scheduled.is_due_for_all.fetch_or(false, Ordering::AcqRel)
+            && let Some(dir) = self.place.dir()
+        {
+            dir.schedule.0.lock().make_due(self);
+        }
+    }
+}
+
+impl Schedule {
+    /// Adds a log that is due for all tasks.
+    pub fn add(&self, log: &Arc<Log>) {
+        let mut rows = self.0.lock();
+        let index = rows.free.pop().unwrap_or(rows.logs.len());
+        if index == rows.logs.len() {
+            rows.logs.push(None);
+            rows.due.iter_mut().for_each(|times| times.push(NEVER));
+        }
+        rows.logs[index] = Some(log.clone());
+        log.scheduled.index.store(index as u32, Ordering::Relaxed);
+        rows.make_due(log);
+    }
+
+    pub fn remove(&self, log: &Log) {
+        let mut rows = self.0.lock();
+        if let Some(index) = rows.index_of(log) {
+            rows.logs[index] = None;
+            rows.due.iter_mut().for_each(|times| times[index] = NEVER);
+            rows.free.push(index);
+            rows.is_complete.fill(false);
+        }
+    }
+
+    /// The logs that are due at `now`. Each that the iterator returns is no longer due for this task.
+    pub fn take_due(&self, task: Task, now: Timestamp) -> impl Iterator<Item = Arc<Log>> {
+        let (mut next, now) = (0, now.min(NEVER - 1));
+        std::iter::from_fn(move || {
+            let mut rows = self.0.lock();
+            let times = &mut rows.due[task as usize];
+            let index = next + times[next..].iter().position(|due| *due <= now)?;
+            (times[index], next) = (NEVER, index + 1);
+            let log = rows.logs[index].clone()?;
+            log.scheduled.is_due_for_all.swap(false, Ordering::AcqRel);
+            Some(log)
+        })
+    }
+
+    /// Makes a log due at this time, unless it is due earlier because it has changed during the visit.
+    pub fn set_due(&self, task: Task, log: &Log, at: Timestamp) {
+        let mut rows = self.0.lock();
+        if let Some(index) = rows.index_of(log) {
+            let due = &mut rows.due[task as usize][index];
+            *due = at.min(*due);
+        }
+    }
+
+    /// Returns whether the logs that are due are all that has changed since the last call. That is not so at the first
+    /// call, and after `remove` or `invalidate_checkpoints`.
+    pub fn begin_checkpoint(&self, task: Task) -> bool {
+        std::mem::replace(&mut self.0.lock().is_complete[task as usize], true)
+    }
+
+    pub fn invalidate_checkpoints(&self) {
+        self.0.lock().is_complete.fill(false);
+    }
+}
+
+impl Rows {
+    /// `None` if the log was not added yet, or was removed.
+    fn index_of(&self, log: &Log) -> Option<usize> {
+        let index = log.scheduled.index.load(Ordering::Relaxed) as usize;
+        std::ptr::eq(self.logs.get(index)?.as_deref()?, log).then_some(index)
+    }
+
+    fn make_due(&mut self, log: &Log) {
+        if let Some(index) = self.index_of(log) {
+            self.due.iter_mut().for_each(|times| times[index] = NEXT_RUN);
+            log.scheduled.is_due_for_all.swap(true, Ordering::AcqRel);
+        }
+    }
+}
