@@ -108,7 +108,7 @@ pub async fn handle(
     // The records are released before any waiting, so that their receive buffer can be used again.
     drop(request.topic_data);
     if !to_flush.is_empty() {
-        flush(partitions, to_flush, &mut response).await;
+        Box::pin(flush(partitions, to_flush, &mut response)).await;
     }
     if request.acks == 0 {
         // Without a response the client would not learn of a throttle time, so the request quota does not count this
@@ -246,28 +246,15 @@ fn answer_at(
     response.responses.get_mut(topic)?.partition_responses.get_mut(index)
 }
 
-/// Maximum number of requests that flush at the same time. Each uses a blocking thread, and some must remain for other
-/// work such as the controller's.
-static FLUSHING: Semaphore = Semaphore::const_new(128);
-
 /// Flushes the logs of these batches before they are acknowledged, as `flush.messages` requires.
 async fn flush(partitions: &Partitions, to_flush: Vec<ToFlush>, response: &mut ProduceResponse) {
     let now = partitions.clock.now();
-    let places: Vec<_> = to_flush.iter().map(|appended| appended.place).collect();
-    // The semaphore is never closed.
-    let _turn = FLUSHING.acquire().await;
-    let flushed = spawn_blocking(move || -> Vec<_> {
-        let flush = |partition: &Partition| match partition.flush(now) {
+    for ToFlush { partition, place } in to_flush {
+        let result = match partition.flush_together(now).await {
             // With `acks=1`, nothing else would tell the client that the new leader may lack its batch.
             Ok(()) if !partition.role().leads => Err(ErrorCode::NotLeaderOrFollower),
-            // The log itself reports the failure and goes offline, so it is not logged here.
-            flushed => flushed.or(Err(ErrorCode::KafkaStorageError)),
+            flushed => flushed,
         };
-        to_flush.iter().map(|appended| flush(&appended.partition)).collect()
-    });
-    let mut flushed = flushed.await.unwrap_or_default().into_iter();
-    for place in places {
-        let result = flushed.next().unwrap_or(Err(ErrorCode::KafkaStorageError));
         if let (Some(answer), Err(code)) = (answer_at(response, place), result) {
             *answer = encode(answer.index, Err(code.into()));
         }

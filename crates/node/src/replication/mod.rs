@@ -22,6 +22,7 @@ pub(crate) mod replica_manager;
 pub mod replicas;
 pub mod session;
 pub(crate) mod settings;
+mod shared_flush;
 pub(crate) mod throttles;
 pub(crate) mod traffic;
 pub(crate) mod transactions;

@@ -51,6 +51,8 @@ pub struct Partition {
     is_closed: AtomicBool,
     pub(super) as_follower: FollowerMemory,
     pub(super) last_fetched: LastFetched,
+    /// See `flush_together`.
+    pub(super) flush_queue: tokio::sync::Mutex<()>,
 }
 
 /// State under one lock. Appends wait while the leadership or the log changes.
@@ -184,6 +186,7 @@ impl Partition {
             is_closed: AtomicBool::new(false),
             as_follower: FollowerMemory::new(),
             last_fetched: LastFetched::new(),
+            flush_queue: tokio::sync::Mutex::default(),
         }
     }
 
@@ -503,6 +506,12 @@ impl Partition {
         };
         let end = log.end_offset();
         log.flush(end, now)?;
+        self.commit_flushed(epoch, end);
+        Ok(())
+    }
+
+    /// Makes the flushed records below `end` visible to readers.
+    pub(super) fn commit_flushed(&self, epoch: LeaderEpoch, end: Offset) {
         let held = self.held();
         // In a newer leader epoch, other records may have these offsets, and they are not flushed yet.
         let committed = held.role.leads && held.role.leader_epoch == epoch && self.commit(&held, end);
@@ -510,7 +519,6 @@ impl Partition {
         if committed {
             self.waiters.wake();
         }
-        Ok(())
     }
 
     /// Reads one partition for a fetch, without waiting. The records are ranges of files, which are read only when the
