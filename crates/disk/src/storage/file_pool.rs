@@ -55,7 +55,8 @@ impl FilePool {
     fn close_oldest(&self, queue: &mut VecDeque<Weak<Slot>>, max: usize, kept: Option<&Arc<Slot>>) {
         // Two rounds are enough, because each file loses its second chance in the first one.
         for _ in 0..2 * queue.len() {
-            if self.open_files() <= max {
+            // Files that their owners have closed or dropped are still queued, and must not pile up.
+            if self.open_files() <= max && queue.len() <= 2 * self.limit + 64 {
                 break;
             }
             let Some(oldest) = queue.pop_front().map(|weak| weak.upgrade()) else {
@@ -73,9 +74,6 @@ impl FilePool {
             };
             oldest.queued.store(false, Ordering::Relaxed);
             oldest.forget(&mut handle);
-        }
-        if queue.len() > 2 * self.limit + 64 {
-            queue.retain(|weak| weak.strong_count() > 0);
         }
     }
 }
@@ -195,6 +193,18 @@ mod tests {
         }
         drop(files);
         assert_eq!(pool.open_files(), 0);
+    }
+
+    #[test]
+    fn files_that_their_owners_have_closed_do_not_pile_up() {
+        let folder = TempDir::new().unwrap();
+        let pool = FilePool::new(3);
+        let files = Vec::from_iter((0..500).map(|_| PooledFile::new(&pool)));
+        for file in &files {
+            file.get_or_create(|| folder.path().join("file")).unwrap();
+            file.close();
+        }
+        assert!(pool.queue.lock().len() < 100);
     }
 
     #[test]
