@@ -8,7 +8,7 @@ use crate::log::{losses, old_format};
 use crate::storage::checkpoint::{Offsets, TopicPartition};
 use crate::storage::directory_hints::spread_folders;
 use crate::storage::meta_properties::MetaProperties;
-use crate::storage::replace::{remove_if_there, replace};
+use crate::storage::replace::{remove_if_there, replace, sync_folder};
 use crate::storage::{checkpoint, limits, meta_properties};
 use ottla_base::locks::Mutex;
 use ottla_base::system::crash_point;
@@ -18,7 +18,7 @@ use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use tracing::warn;
 
 /// An empty file that exists while `Dir::is_backup` holds.
@@ -67,6 +67,9 @@ pub struct Dir {
     pub(crate) logs: AtomicUsize,
     /// Set while the cleaner's checkpoint may still name a log that was deleted or moved away.
     pub(crate) has_removed_log: AtomicBool,
+    /// How often a log has got a folder name in this dir, and how many of these names are flushed.
+    names: AtomicU64,
+    flushed_names: AtomicU64,
 }
 
 impl Dir {
@@ -112,6 +115,8 @@ impl Dir {
             checkpoints: Mutex::default(),
             logs: AtomicUsize::new(0),
             has_removed_log: AtomicBool::new(false),
+            names: AtomicU64::new(0),
+            flushed_names: AtomicU64::new(0),
             failure: OnceLock::new(),
         };
         if dir.last_stop.is_copy {
@@ -139,6 +144,8 @@ impl Dir {
             checkpoints: Mutex::default(),
             logs: AtomicUsize::new(0),
             has_removed_log: AtomicBool::new(false),
+            names: AtomicU64::new(0),
+            flushed_names: AtomicU64::new(0),
             failure: OnceLock::new(),
         }
     }
@@ -250,6 +257,21 @@ impl Dir {
             // If the lock file stays, the next start can still lock it.
             let _ = remove_if_there(&self.path.join(LOCK));
         }
+    }
+
+    /// Call this after the folder of a log was created, found or renamed.
+    pub(super) fn note_new_name(&self) {
+        self.names.fetch_add(1, Ordering::AcqRel);
+    }
+
+    /// Flushes the folder names of all logs, unless the flush of another log has done that.
+    pub(super) fn flush_names(&self) -> io::Result<()> {
+        let names = self.names.load(Ordering::Acquire);
+        if self.flushed_names.load(Ordering::Acquire) < names {
+            sync_folder(&self.path)?;
+            self.flushed_names.fetch_max(names, Ordering::AcqRel);
+        }
+        Ok(())
     }
 
     /// Reads a checkpoint file. An unreadable one counts as missing and adds a warning.

@@ -157,7 +157,10 @@ impl Log {
         if folder_changed {
             let path = self.folder.path();
             replace::sync_folder(&path)?;
-            path.parent().map_or(Ok(()), replace::sync_folder)?;
+            match self.place.dir() {
+                Some(dir) => dir.flush_names()?,
+                None => path.parent().map_or(Ok(()), replace::sync_folder)?,
+            }
         }
         Ok(())
     }

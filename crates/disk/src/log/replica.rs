@@ -318,7 +318,7 @@ impl Log {
             flushing_to: from.recovery_point,
             spares: Spares::default(),
         };
-        let dir = place.dir();
+        let dir = place.dir().inspect(|dir| dir.note_new_name());
         let extent = dir.and_then(|dir| dir.extents.claim(place.topic_id, place.partition));
         let log = Log {
             extent,
@@ -776,7 +776,9 @@ impl Log {
     /// Renames the folder. Files that are open stay open.
     pub(crate) fn rename_folder(&self, to: PathBuf) -> io::Result<()> {
         let _writer = self.writer();
-        self.folder.rename(to)
+        self.folder.rename(to)?;
+        self.place.dir().inspect(|dir| dir.note_new_name());
+        Ok(())
     }
 
     /// Gives a finished copy the folder name of the log that it replaces. Returns `false` if the copy was given up
@@ -787,6 +789,7 @@ impl Log {
             return Ok(false);
         }
         self.folder.rename(to)?;
+        self.place.dir().inspect(|dir| dir.note_new_name());
         writer.folder_changed = true;
         Ok(true)
     }
