@@ -299,7 +299,7 @@ impl LogDirs {
     ) -> LogLocation {
         LogLocation {
             folder: dir.path().join(folder),
-            topic: topic.into(),
+            topic: self.table().logs.shared_name(topic),
             partition,
             topic_id,
             pool: self.pool.clone(),

@@ -42,6 +42,8 @@ impl Epochs {
                 entry.start < start && entry.epoch <= epoch || entry.start == start && entry.epoch == epoch
             });
             if self.latest() != Some(epoch) {
+                // Most logs have few epochs, so the list begins with room for one.
+                self.0.reserve_exact(usize::from(self.0.is_empty()));
                 self.0.push(EpochEntry { epoch, start });
             }
         }

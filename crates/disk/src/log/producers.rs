@@ -158,7 +158,8 @@ pub struct ValidationRules<'a> {
 /// All producers that the partition remembers, with their transactions.
 #[derive(Clone, Debug, Default)]
 pub struct Producers {
-    known: HashMap<ProducerId, Producer>,
+    /// Boxed, because even a map with one entry has room for four.
+    known: HashMap<ProducerId, Box<Producer>>,
     /// Producer ids of the open transactions, by first offset.
     ongoing: BTreeMap<Offset, ProducerId>,
     /// Transactions that have ended, but whose marker is not below the high watermark yet. First offset to marker
@@ -172,17 +173,17 @@ pub struct Producers {
 
 impl Producers {
     pub fn get(&self, id: ProducerId) -> Option<&Producer> {
-        self.known.get(&id)
+        self.known.get(&id).map(Box::as_ref)
     }
 
     pub fn iter(&self) -> impl Iterator<Item = (ProducerId, &Producer)> {
-        self.known.iter().map(|(id, producer)| (*id, producer))
+        self.known.iter().map(|(id, producer)| (*id, &**producer))
     }
 
     /// Checks a batch that has a producer id, without changing any state.
     pub fn check(&self, batch: &Batch<'_>, judge: &ValidationRules<'_>) -> Result<Verdict, Rejection> {
         let header = &batch.header;
-        let known = self.known.get(&header.producer_id);
+        let known = self.get(header.producer_id);
         if judge.origin == Some(Origin::Client)
             && let Some(duplicate) = known.and_then(|producer| duplicate(producer, header))
         {
@@ -221,7 +222,8 @@ impl Producers {
         if let Some(first) = change.started {
             self.ongoing.insert(first, change.producer_id);
         }
-        self.known.insert(change.producer_id, change.producer);
+        let known = self.known.entry(change.producer_id);
+        **known.or_insert_with(|| Box::new(Producer::unknown())) = change.producer;
         let ended = change.ended?;
         // The earliest open transaction of another producer becomes the last stable offset.
         let next_open = self
@@ -336,7 +338,7 @@ impl Producers {
             if let Some(first) = producer.txn_first_offset {
                 producers.ongoing.insert(first, id);
             }
-            producers.known.insert(id, producer);
+            producers.known.insert(id, Box::new(producer));
         }
         producers
     }

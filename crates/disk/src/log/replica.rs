@@ -125,6 +125,7 @@ pub(super) fn bytes_of(segments: &[Arc<Segment>]) -> u64 {
 
 /// The log of one replica on this broker.
 pub struct Log {
+    /// Its path is empty, because `folder` has the current one.
     pub(crate) place: LogLocation,
     pub(crate) folder: Arc<Folder>,
     /// `<topic>-<partition>`, for error and log messages.
@@ -297,7 +298,8 @@ impl Log {
     }
 
     /// Builds the log from files that are already in order, and registers it in the extents file of its log dir.
-    pub(crate) fn begin(place: LogLocation, folder: Arc<Folder>, from: InitialState) -> Log {
+    pub(crate) fn begin(mut place: LogLocation, folder: Arc<Folder>, from: InitialState) -> Log {
+        place.folder = PathBuf::new();
         let name = format!("{}-{}", place.topic, place.partition);
         let empty = || Arc::new(Segment::new(&folder, from.end_offset, 0, &place.pool));
         let active = from.segments.last().cloned().unwrap_or_else(empty);

@@ -78,6 +78,13 @@ impl Logs {
         self.0.get(topic)?.get(&partition)
     }
 
+    /// The name of a topic, shared with its other logs.
+    pub fn shared_name(&self, topic: &str) -> Arc<str> {
+        self.0
+            .get_key_value(topic)
+            .map_or_else(|| topic.into(), |(name, _)| name.clone())
+    }
+
     /// Whether the table has this very log, and not another one of the same name.
     pub fn holds(&self, log: &Arc<Log>) -> bool {
         let found = self.get(log.topic(), log.partition());

@@ -9,7 +9,7 @@ use std::fs::{File, OpenOptions};
 use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 /// Limits the number of open files.
 pub struct FilePool {
@@ -80,7 +80,9 @@ impl FilePool {
 
 /// A file that is opened on first use.
 pub struct PooledFile {
-    slot: Arc<Slot>,
+    pool: Arc<FilePool>,
+    /// Allocated on first use, because most indexes of idle logs are never opened.
+    slot: OnceLock<Arc<Slot>>,
 }
 
 /// The state of one file, shared between its owner and the pool's queue.
@@ -112,13 +114,21 @@ impl Drop for Slot {
 
 impl PooledFile {
     pub fn new(pool: &Arc<FilePool>) -> PooledFile {
-        let slot = Slot {
+        PooledFile {
             pool: pool.clone(),
-            handle: Mutex::new(None),
-            used: AtomicBool::new(false),
-            queued: AtomicBool::new(false),
-        };
-        PooledFile { slot: Arc::new(slot) }
+            slot: OnceLock::new(),
+        }
+    }
+
+    fn slot(&self) -> &Arc<Slot> {
+        self.slot.get_or_init(|| {
+            Arc::new(Slot {
+                pool: self.pool.clone(),
+                handle: Mutex::new(None),
+                used: AtomicBool::new(false),
+                queued: AtomicBool::new(false),
+            })
+        })
     }
 
     /// Returns the open file. It stays open as long as the caller holds it, even if the pool drops it.
@@ -137,7 +147,7 @@ impl PooledFile {
     }
 
     fn open_with(&self, path: impl Fn() -> PathBuf, how: &OpenOptions) -> io::Result<Arc<File>> {
-        let slot = &self.slot;
+        let slot = self.slot();
         slot.used.store(true, Ordering::Relaxed);
         let file = loop {
             let mut handle = slot.handle.lock();
@@ -161,13 +171,14 @@ impl PooledFile {
 
     /// Renames or removes the file while the pool cannot open it. Readers that have it open keep it.
     pub(crate) fn while_unopened<T>(&self, act: impl FnOnce() -> T) -> T {
-        let _handle = self.slot.handle.lock();
+        let _handle = self.slot().handle.lock();
         act()
     }
 
     pub fn close(&self) {
-        let slot = &self.slot;
-        slot.forget(&mut slot.handle.lock());
+        if let Some(slot) = self.slot.get() {
+            slot.forget(&mut slot.handle.lock());
+        }
     }
 }
 
