@@ -273,6 +273,8 @@ impl LogDirs {
                 Ok(())
             }
         });
+        // The next start trusts these files, so they are made from all logs and not only from the changes.
+        self.dirs.iter().for_each(|dir| dir.schedule.invalidate_checkpoints());
         for file in [RECOVERY_POINTS, HIGH_WATERMARKS, LOG_STARTS, CLEANER_OFFSETS] {
             self.checkpoint(&file);
         }
