@@ -143,6 +143,7 @@ fn replication_of_a_new_topic_does_not_wait_for_a_pending_fetch() {
     // Longer than a producer waits for all replicas.
     let cluster = Cluster::start(&[("replica.fetch.wait.max.ms", "30000")]);
     let mut client = cluster.client(1);
+    let mut sockets = Vec::new();
     for (count, topic) in [(1, "quiet"), (2, "new"), (3, "newer")] {
         cluster.create_topic(topic, &[1, 2]);
         let is_led = |metadata: &MetadataResponse| {
@@ -154,6 +155,13 @@ fn replication_of_a_new_topic_does_not_wait_for_a_pending_fetch() {
             .produce(topic, 0, batch("first", 1, 10, BatchSpec::default()))
             .unwrap();
         assert_eq!(produced.error_code, 0, "{topic}");
+        let mut open = cluster.broker(2).open_files();
+        open.retain(|file| file.to_string_lossy().starts_with("socket:"));
+        assert!(
+            sockets.iter().all(|socket| open.contains(socket)),
+            "the follower has closed a connection"
+        );
+        sockets = open;
     }
 }
 

@@ -49,6 +49,7 @@ impl Leader {
                 index,
                 choice: Choice::FewestLogs,
                 settings: Arc::default(),
+                priority: Default::default(),
                 known: Arc::new(known),
             });
         }

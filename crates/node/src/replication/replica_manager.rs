@@ -514,6 +514,9 @@ impl ReplicaManager {
         deleted().for_each(|(topic, index)| self.stop_replica(topic.id, index));
         let mut settled = Vec::new();
         deleted().for_each(|(topic, index)| self.drop_replica(topic, index, &mut settled, now));
+        for topic in &changes.topics_deleted {
+            self.brokers.topics.forget(&topic.name);
+        }
         let broker = live.current();
         self.brokers.set_max_lag(broker.replica_lag_time_max_ms());
         self.brokers.set_metadata_version(image.metadata_version());

@@ -37,7 +37,7 @@ pub struct Plan {
 
 /// The order in which logs are created in the background: small topics first, and of those the newest. So a new topic
 /// waits neither for a large one nor for thousands of small ones.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Priority(Reverse<usize>, Offset);
 
 impl Priority {

@@ -50,6 +50,11 @@ impl Topics {
         }
     }
 
+    /// Drops the counters of a deleted topic.
+    pub fn forget(&self, topic: &str) {
+        self.0.lock().remove(topic);
+    }
+
     /// Counters of all topics that still have partitions on this broker.
     pub fn all(&self) -> Vec<(CompactString, Arc<Traffic>)> {
         let mut topics = self.0.lock();

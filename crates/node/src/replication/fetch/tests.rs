@@ -54,6 +54,7 @@ impl World {
             index: 0,
             choice: Choice::FewestLogs,
             settings: Arc::default(),
+            priority: Default::default(),
             known,
         });
         let key = Key {
