@@ -155,13 +155,11 @@ fn replication_of_a_new_topic_does_not_wait_for_a_pending_fetch() {
             .produce(topic, 0, batch("first", 1, 10, BatchSpec::default()))
             .unwrap();
         assert_eq!(produced.error_code, 0, "{topic}");
-        let mut open = cluster.broker(2).open_files();
-        open.retain(|file| file.to_string_lossy().starts_with("socket:"));
-        assert!(
-            sockets.iter().all(|socket| open.contains(socket)),
-            "the follower has closed a connection"
-        );
-        sockets = open;
+        if cfg!(target_os = "linux") {
+            let before = std::mem::replace(&mut sockets, cluster.broker(2).sockets());
+            let has_closed_none = before.iter().all(|socket| sockets.contains(socket));
+            assert!(has_closed_none && !sockets.is_empty(), "{before:?} {sockets:?}");
+        }
     }
 }
 

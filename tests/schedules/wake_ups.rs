@@ -41,7 +41,10 @@ pub fn run(scene: &Scene) {
 
     let fenced = spawn(move || wait(&mut follower).error_code);
     leader.partition(0).follow_metadata(&led_by(1, 1));
-    assert_eq!(join(fenced), ErrorCode::FencedLeaderEpoch.code());
+    // The second error is that of a read during which the epoch changes.
+    assert!(
+        [ErrorCode::FencedLeaderEpoch, ErrorCode::NotLeaderOrFollower].contains(&ErrorCode::from_code(join(fenced)))
+    );
 
     let sent_away = spawn(move || wait(&mut consumer).error_code);
     leader.replicas.remove(TOPIC_ID, 0).expect("an open log").leave();

@@ -204,9 +204,18 @@ impl Broker {
 
     /// Paths of all open files of the process. Files without a name are left out.
     pub fn open_files(&self) -> Vec<PathBuf> {
+        self.descriptors().filter(|path| path.is_absolute()).collect()
+    }
+
+    /// A name for each open socket of the process.
+    pub fn sockets(&self) -> Vec<PathBuf> {
+        let is_socket = |name: &PathBuf| name.to_string_lossy().starts_with("socket:");
+        self.descriptors().filter(is_socket).collect()
+    }
+
+    fn descriptors(&self) -> impl Iterator<Item = PathBuf> {
         let files = std::fs::read_dir(format!("/proc/{}/fd", self.child.id())).expect("it runs");
-        let named = files.filter_map(|file| std::fs::read_link(file.ok()?.path()).ok());
-        named.filter(|path| path.is_absolute()).collect()
+        files.filter_map(|file| std::fs::read_link(file.ok()?.path()).ok())
     }
 
     /// Memory in use now, and the maximum so far. Returns `None` if the system does not report it.
