@@ -49,7 +49,6 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "metadata",
             "protocol",
             "quorum",
-            "quota",
             "replication",
             "services",
             "session",

@@ -5,6 +5,8 @@ use crate::support::client::{Client, fetch_request, produce_request};
 use crate::support::cluster::{Cluster, LONG_TIMEOUTS, TIMEOUT, led_by, reassign};
 use crate::support::log::{batch, read_all};
 use ottla_base::record::build::BatchSpec;
+use ottla_messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreateTopicsRequest};
+use ottla_messages::create_topics_response::CreateTopicsResponse;
 use ottla_messages::describe_producers_request::{DescribeProducersRequest, TopicRequest};
 use ottla_messages::describe_producers_response::DescribeProducersResponse;
 use ottla_messages::elect_leaders_request as elect;
@@ -160,6 +162,33 @@ fn replication_of_a_new_topic_does_not_wait_for_a_pending_fetch() {
             let has_closed_none = before.iter().all(|socket| sockets.contains(socket));
             assert!(has_closed_none && !sockets.is_empty(), "{before:?} {sockets:?}");
         }
+    }
+}
+
+#[test]
+fn followers_add_the_partitions_of_a_large_topic_when_the_background_has_created_them() {
+    let cluster = Cluster::start(&[("replica.fetch.wait.max.ms", "30000")]);
+    let mut client = cluster.client(1);
+    let topic = CreatableTopic {
+        name: "t".into(),
+        num_partitions: -1,
+        replication_factor: -1,
+        assignments: Vec::from_iter((0..100).map(|partition_index| CreatableReplicaAssignment {
+            partition_index,
+            broker_ids: vec![1, 2],
+        })),
+        ..Default::default()
+    };
+    let request = CreateTopicsRequest {
+        topics: vec![topic],
+        timeout_ms: 60_000,
+        ..Default::default()
+    };
+    let _: CreateTopicsResponse = client.call(6, &request).unwrap();
+    client.metadata_when(led_by(1)).unwrap();
+    for partition in [99, 50, 0] {
+        let produced = client.produce("t", partition, batch("first", 1, 10, BatchSpec::default()));
+        assert_eq!(produced.unwrap().error_code, 0, "{partition}");
     }
 }
 

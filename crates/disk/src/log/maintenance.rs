@@ -1,5 +1,5 @@
-//! Periodic work on logs: retention, flushes and checkpoints. These are plain functions; `background/log_maintenance.rs`
-//! decides when they run, and on which thread. They visit only the logs that are due (`schedule.rs`).
+//! Periodic work on the logs that are due (`schedule.rs`): retention, flushes and checkpoints. These are plain
+//! functions; `background/log_maintenance.rs` decides when they run, and on which thread.
 
 use crate::log::dir::{Dir, METADATA_TOPIC};
 use crate::log::dirs::{HostedLog, LogDirs};
@@ -286,8 +286,8 @@ impl LogDirs {
                 numbers.extend(self.broken_in(dir).into_iter().map(|log| (log, NOT_OPENED)));
                 let written = dir.write_checkpoint(name, numbers);
                 drop(writing);
-                // Even a lack of file descriptors counts. With a clean mark, the next start would take an old file for a
-                // restored one.
+                // Even a lack of file descriptors counts. With a clean mark, the next start would take an old file for
+                // a restored one.
                 if let Err(error) = written {
                     self.take_offline(dir, error.to_string());
                 }

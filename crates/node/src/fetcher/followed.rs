@@ -176,6 +176,13 @@ impl Followed {
         all.into_iter().for_each(|(key, due)| self.look_up_at(&key, due));
     }
 
+    /// Changes when a log is looked up, unless its state is known.
+    pub fn reschedule(&mut self, key: &Key, due: Uptime) {
+        if self.partitions.get(key).is_some_and(|one| one.standing.is_none()) {
+            self.look_up_at(key, due);
+        }
+    }
+
     /// Drops the state of a log.
     fn look_up_at(&mut self, key: &Key, due: Uptime) {
         let Some(one) = self.partitions.get_mut(key) else {

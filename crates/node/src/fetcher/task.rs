@@ -10,6 +10,7 @@ use crate::fetcher::session::{FetchContent, Session};
 use crate::fetcher::{FetcherKey, Post, Surroundings, requests};
 use crate::replication::follower::FollowerProgress;
 use crate::replication::partition::Partition;
+use crate::replication::waiters::{Inbox, Subscription};
 use compact_str::CompactString;
 use ottla_base::blocking::may_take_long;
 use ottla_base::clock::{Uptime, milliseconds};
@@ -20,7 +21,7 @@ use ottla_client::peers::broker::RemoteBroker;
 use ottla_decisions::metadata::{Image, MetadataVersion};
 use ottla_messages::fetch_response::{FetchResponse, PartitionData};
 use ottla_messages::list_offsets_response::ListOffsetsResponse;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -33,6 +34,10 @@ use tracing::{info, warn};
 const MUCH: usize = 64 << 10;
 /// If more logs than this wait to be looked up, a fetcher creates none of them. It would hold up its other partitions.
 const MAX_CREATED: usize = 32;
+/// Maximum wait of a fetch while logs are created in the background, because they are added between two requests.
+const CREATION_WAIT_MS: i64 = 20;
+/// Such a log is looked up after this time even without a wake-up, which a panic of the fetcher would lose.
+const CREATION_TIMEOUT_MS: i64 = 60_000;
 /// Time limit for looking up logs between two requests.
 const MAX_CHECK_INTERVAL_MS: i64 = 50;
 /// Number of failures before a problem is logged. A few are normal, because brokers learn of a metadata change at
@@ -48,6 +53,9 @@ pub struct Fetcher {
     broker_epoch: Arc<AtomicI64>,
     /// How many requests to the leader have failed in a row.
     failures: u32,
+    /// The partitions whose logs are left to the background. Each arrives in `created` when its log exists.
+    planned: BTreeMap<Key, Arc<Subscription<Key>>>,
+    created: Arc<Inbox<Key>>,
     /// Value of `Replicas::failures` when the logs were looked up.
     failed_logs: usize,
     /// Value of `Brokers::repair_events` when repairs were last begun.
@@ -76,6 +84,8 @@ impl Fetcher {
             session: Session::default(),
             broker_epoch,
             failures: 0,
+            planned: BTreeMap::new(),
+            created: Arc::default(),
             failed_logs: 0,
             repair_events: 0,
         }
@@ -107,11 +117,17 @@ impl Fetcher {
             self.post.followed.lock().forget_logs();
         }
         let began = self.now();
+        for key in self.created.take() {
+            self.planned.remove(&key);
+            self.post.followed.lock().reschedule(&key, began);
+        }
         let unknown = self.post.followed.lock().unknown(began);
         let may_create = self.post.followed.lock().backlog() <= MAX_CREATED;
         for (key, epoch) in unknown {
-            if !may_create && self.around.replicas.get_planned(key.0, key.1).is_some() {
-                self.pause_partition(&key, epoch);
+            if !may_create && let Some(planned) = self.around.replicas.get_planned(key.0, key.1) {
+                self.planned
+                    .insert(key, self.created.subscribe(key, &[&planned.waiters]));
+                self.post.followed.lock().reschedule(&key, began + CREATION_TIMEOUT_MS);
                 continue;
             }
             match self.act(&key, |partition| partition.standing(epoch)) {
@@ -129,7 +145,8 @@ impl Fetcher {
         let throttle = &self.around.brokers.throttles.follower;
         let free_at = throttle.free_at(now);
         let mut followed = self.post.followed.lock();
-        let mut until = followed.until(now);
+        let for_new_logs = (!self.planned.is_empty()).then(|| now + CREATION_WAIT_MS);
+        let mut until = followed.until(now).into_iter().chain(for_new_logs).min();
         if free_at == now {
             followed.hold_back_none();
         } else if followed.hold_back(|(topic_id, index)| throttle.concerns(*topic_id, *index)) {
@@ -334,18 +351,13 @@ impl Fetcher {
             Ok(standing) => return self.post.followed.lock().done(key, epoch, standing),
             Err(rejection) => rejection,
         };
-        let failures = self.pause_partition(key, epoch);
+        let longest = (self.around.config)().replica_fetch_backoff_ms().into();
+        let failures = self.post.followed.lock().failed(key, epoch, self.now(), longest);
         let told_at = if passes(rejection.code) { PASSING } else { 1 };
         if failures == told_at {
             let (name, leader) = (self.name(key), self.leader.id);
             warn!("{name} does not follow broker {leader}: {}", rejection.message);
         }
-    }
-
-    /// Returns the number of pauses in a row.
-    fn pause_partition(&self, key: &Key, epoch: LeaderEpoch) -> u32 {
-        let longest = (self.around.config)().replica_fetch_backoff_ms().into();
-        self.post.followed.lock().failed(key, epoch, self.now(), longest)
     }
 
     fn name(&self, key: &Key) -> String {

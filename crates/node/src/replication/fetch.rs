@@ -104,7 +104,7 @@ impl FetchReader<'_> {
         set.set_conditions(Conditions {
             mode: self.mode.clone(),
             permissions: self.view.refresh(),
-            broker_changes: self.brokers.changes(),
+            broker_changes: (self.mode.follower.is_some() || self.mode.rack.is_some()).then(|| self.brokers.changes()),
         });
         set.activity.note_fetch(arrived);
         self.view.authorize(&mut set.collect_due());

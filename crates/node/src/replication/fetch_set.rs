@@ -58,8 +58,8 @@ pub struct ReadMode {
 pub(super) struct Conditions {
     pub mode: ReadMode,
     pub permissions: Option<Permissions>,
-    /// See `Brokers::changes`.
-    pub broker_changes: usize,
+    /// See `Brokers::changes`. It matters only for followers, and for consumers that choose a replica by its rack.
+    pub broker_changes: Option<usize>,
 }
 
 impl FetchSet {

@@ -59,8 +59,8 @@ impl Dirty {
     }
 }
 
-/// The dirty logs with their last stable offsets at one moment. Later records may have been written under configs that this
-/// broker does not know yet.
+/// The dirty logs with their last stable offsets at one moment. Later records may have been written under configs
+/// that this broker does not know yet.
 #[derive(Default)]
 pub struct Cleanable(Vec<(Weak<Log>, Offset)>);
 
