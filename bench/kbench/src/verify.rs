@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 /// With several writers, the load goes on while one of them waits for a broker.
 const WRITERS: usize = 4;
 const PARTITIONS_PER_WRITE: i32 = 100;
+const SLOW_WRITE: Duration = Duration::from_secs(3);
 /// Position of the CRC in a batch. The broker changes only bytes before it.
 const CRC_AT: usize = 17;
 
@@ -102,6 +103,9 @@ impl Writer<'_> {
             let began = Instant::now();
             self.write(chunk);
             self.longest_write = self.longest_write.max(began.elapsed());
+            if began.elapsed() > SLOW_WRITE {
+                eprintln!("a write took {:.1?}", began.elapsed());
+            }
             let interval = Duration::from_secs_f64(self.chunks[chunk].partitions.len() as f64 / rate);
             std::thread::sleep(interval.saturating_sub(began.elapsed()));
         }

@@ -294,7 +294,9 @@ impl Log {
             may_lack_markers: false,
             now,
         };
-        Ok(Log::begin(place, folder, beginning))
+        let log = Log::begin(place, folder, beginning);
+        log.scheduled.is_blank.store(start == 0, Ordering::Relaxed);
+        Ok(log)
     }
 
     /// Builds the log from files that are already in order, and registers it in the extents file of its log dir.
@@ -384,13 +386,13 @@ impl Log {
 
     pub fn set_settings(&self, settings: Arc<LogSettings>) {
         *self.settings.write() = settings;
-        self.note_change();
+        self.note_new_setting();
     }
 
     /// Tells whether other brokers have replicas of this partition, for `Dir::has_replicated_log`.
     pub fn set_replicated(&self, is_replicated: bool) {
         if self.is_replicated.swap(is_replicated, Ordering::Relaxed) != is_replicated {
-            self.note_change();
+            self.note_new_setting();
         }
     }
 

@@ -19,7 +19,7 @@ impl Log {
     /// much and stay in the ISR, and after its election the other replicas would do the same.
     pub fn set_follower(&self, is_follower: bool) {
         if self.is_follower.swap(is_follower, Ordering::Relaxed) != is_follower {
-            self.note_change();
+            self.note_new_setting();
         }
     }
 

@@ -35,6 +35,14 @@ pub(super) enum Task {
 
 const TASKS: usize = Task::DiskProbe as usize + 1;
 
+/// The only tasks that have work with a log which was created and never changed.
+const FOR_BLANK_LOGS: [Task; 4] = [
+    Task::RecoveryPoints,
+    Task::HighWatermarks,
+    Task::TopicIds,
+    Task::DiskProbe,
+];
+
 /// The logs of one log dir, with the times at which they are due. No other lock is taken under this one.
 #[derive(Default)]
 pub(super) struct Schedule(Mutex<Rows>);
@@ -49,16 +57,25 @@ struct Rows {
     is_complete: [bool; TASKS],
 }
 
-/// What a log knows about its row in the schedule. It changes only under the schedule's lock.
+/// What a log knows about its row in the schedule.
 #[derive(Default)]
 pub(super) struct ScheduleRow {
+    /// This and `is_due_for_all` change only under the schedule's lock.
     index: AtomicU32,
     is_due_for_all: AtomicBool,
+    /// Whether nothing but its settings has changed since the log was created at offset 0.
+    pub is_blank: AtomicBool,
 }
 
 impl Log {
     /// Call this after each change that a periodic task may have to act on.
     pub(super) fn note_change(&self) {
+        self.scheduled.is_blank.store(false, Ordering::Relaxed);
+        self.note_new_setting();
+    }
+
+    /// The same for a change of the log's configuration or role.
+    pub(super) fn note_new_setting(&self) {
         // Unlike a plain load, this makes the change visible to the task that clears the flag next.
         if !self.scheduled.is_due_for_all.fetch_or(false, Ordering::AcqRel)
             && let Some(dir) = self.place.dir()
@@ -69,7 +86,7 @@ impl Log {
 }
 
 impl Schedule {
-    /// Adds a log that is due for all tasks.
+    /// Adds a log, and makes it due.
     pub fn add(&self, log: &Arc<Log>) {
         let mut rows = self.0.lock();
         let index = rows.free.pop().unwrap_or(rows.logs.len());
@@ -134,7 +151,12 @@ impl Rows {
     }
 
     fn make_due(&mut self, log: &Log) {
-        if let Some(index) = self.index_of(log) {
+        let Some(index) = self.index_of(log) else { return };
+        if log.scheduled.is_blank.load(Ordering::Relaxed) {
+            FOR_BLANK_LOGS
+                .iter()
+                .for_each(|task| self.due[*task as usize][index] = NEXT_RUN);
+        } else {
             self.due.iter_mut().for_each(|times| times[index] = NEXT_RUN);
             log.scheduled.is_due_for_all.swap(true, Ordering::AcqRel);
         }

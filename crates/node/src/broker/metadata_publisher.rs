@@ -166,6 +166,6 @@ async fn open_logs(services: &Arc<Services>, image: &Arc<Image>) -> Result<(), N
             return fatal.map_or(Ok(()), |reason| Err(NodeError::Storage(reason.into())));
         }
         let (opened, found) = services.partitions.replica_manager.dirs.opened();
-        warn!("The logs are recovered after a crash: {opened} of {found} are open.");
+        warn!("The logs are being opened or recovered: {opened} of {found} are open.");
     }
 }

@@ -69,9 +69,15 @@ fn periodic_tasks_do_not_visit_idle_logs() {
     configure(&compacted, |settings| settings.batches.compacted = true);
     run_tasks(&broker, NOW);
     append(&busy);
+    let first = Choice::Dir(Uuid([1; 16]));
+    let new = broker
+        .dirs
+        .get_or_create(("t", 3), TOPIC_ID, first, Arc::default(), NOW)
+        .unwrap();
+    new.set_follower(true);
     let (done, is_done) = mpsc::channel();
     std::thread::scope(|scope| {
-        let _locked = [&plain, &compacted].map(|log| (log.writer(), log.tail()));
+        let _locked = [&plain, &compacted, &new].map(|log| (log.writer(), log.tail()));
         scope.spawn(|| {
             run_tasks(&broker, NOW + 1_000);
             done.send(()).unwrap();
@@ -80,7 +86,7 @@ fn periodic_tasks_do_not_visit_idle_logs() {
             .recv_timeout(Duration::from_secs(60))
             .expect("no task waits for an idle log");
     });
-    assert_eq!(entries(&broker, HIGH_WATERMARKS), ["t 0 2", "t 1 2", "t 2 3"]);
+    assert_eq!(entries(&broker, HIGH_WATERMARKS), ["t 0 2", "t 1 2", "t 2 3", "t 3 0"]);
 }
 
 #[test]
