@@ -166,7 +166,7 @@ fn replication_of_a_new_topic_does_not_wait_for_a_pending_fetch() {
 }
 
 #[test]
-fn followers_add_the_partitions_of_a_large_topic_when_the_background_has_created_them() {
+fn a_large_topic_takes_writes_with_acks_all_while_its_folders_are_created() {
     let cluster = Cluster::start(&[("replica.fetch.wait.max.ms", "30000")]);
     let mut client = cluster.client(1);
     let topic = CreatableTopic {
@@ -186,7 +186,7 @@ fn followers_add_the_partitions_of_a_large_topic_when_the_background_has_created
     };
     let _: CreateTopicsResponse = client.call(6, &request).unwrap();
     client.metadata_when(led_by(1)).unwrap();
-    for partition in [99, 50, 0] {
+    for partition in [0, 50, 99] {
         let produced = client.produce("t", partition, batch("first", 1, 10, BatchSpec::default()));
         assert_eq!(produced.unwrap().error_code, 0, "{partition}");
     }

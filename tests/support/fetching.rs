@@ -49,7 +49,6 @@ impl Leader {
                 index,
                 choice: Choice::FewestLogs,
                 settings: Arc::default(),
-                priority: Default::default(),
                 known: Arc::new(known),
             });
         }

@@ -522,6 +522,8 @@ async fn retention_reaches_hole(stage: &Stage) {
     set_config(TOPIC, NUMBERS.name, "retention.bytes", &after_hole).await;
     sleep(Duration::from_secs(10)).await;
     set_config(TOPIC, NUMBERS.name, "retention.bytes", "-1").await;
+    // Otherwise the broker that happens to start first would be elected.
+    set_config(TOPIC, NUMBERS.name, "unclean.leader.election.enable", "false").await;
     stage.cluster.stop(3).await;
     start_and_expect(stage, partition, &[2, 3, 4, 5, 6, 7, 8]).await;
 }

@@ -8,7 +8,6 @@ use crate::quorum::controller_channel::ControllerChannel;
 use crate::quorum::observer::Published;
 use crate::replication::placements::Placed;
 use crate::replication::replica_manager::ReplicaManager;
-use crate::replication::replicas::Replicas;
 use ottla_base::blocking::may_take_long;
 use ottla_base::system::spawn_blocking;
 use ottla_base::types::{ErrorCode, Uuid};
@@ -20,13 +19,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
-use tokio::sync::{Notify, watch};
+use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tracing::warn;
 
 /// Maximum number of replicas in one AssignReplicasToDirs request, as in Kafka.
 const PLACED_AT_ONCE: usize = 2250;
-/// Number of logs that are created between two reports.
+/// Number of logs that are created between two reports. The report of a damaged log must not wait for thousands.
 const CREATED_AT_ONCE: usize = 250;
 
 /// Pause after the first failed request. It doubles with each further failure.
@@ -47,57 +46,41 @@ pub async fn run(
     channel: Arc<dyn ControllerChannel>,
     mut stop: watch::Receiver<bool>,
 ) {
-    let (wanted, created) = (Notify::new(), Notify::new());
-    // Followers wait for these logs, so their creation goes on while no controller answers.
-    let creating = create_logs(&replica_manager.replicas, &wanted, &created, stop.clone());
-    let reporting = async {
-        let damage_found = &replica_manager.brokers.damage_found;
-        loop {
-            tokio::select! {
-                () = replica_manager.planned.notified() => wanted.notify_one(),
-                () = created.notified() => {}
-                () = damage_found.notified() => may_take_long(|| replica_manager.note_damage()),
-                _ = stop.wait_for(|stopping| *stopping) => break,
-            }
-            // The partitions may have their roles from an image that is not published yet.
-            tokio::select! {
-                biased;
-                _ = published.wait_for(published.newest().offset) => {}
-                _ = stop.wait_for(|stopping| *stopping) => break,
-            }
-            replica_manager.follow_losses(&published.image());
-            tell_all(&replica_manager, &published, &broker_epoch, &*channel, &mut stop).await;
-        }
-    };
-    tokio::join!(creating, reporting);
-    // Reported even at the end. If the controller does not know a replica's log dir and that dir fails, the replica
-    // would be created again in another one.
-    tell_all(&replica_manager, &published, &broker_epoch, &*channel, &mut stop).await;
-}
-
-/// Creates the planned logs whenever `wanted` is notified, and notifies `created` on the way.
-async fn create_logs(replicas: &Arc<Replicas>, wanted: &Notify, created: &Notify, mut stop: watch::Receiver<bool>) {
     let mut postponed = 0;
     loop {
         tokio::select! {
-            biased;
-            _ = stop.wait_for(|stopping| *stopping) => return,
-            () = wanted.notified() => {}
+            () = replica_manager.planned.notified() => {}
             () = sleep(CREATION_PAUSE), if postponed > 0 => {}
+            () = replica_manager.brokers.damage_found.notified() => may_take_long(|| replica_manager.note_damage()),
+            _ = stop.wait_for(|stopping| *stopping) => break,
         }
-        let (own, stopping, mut turns) = (replicas.clone(), stop.clone(), 0..CREATED_AT_ONCE);
-        let made = spawn_blocking(move || own.make_planned(|| turns.next().is_some() && !*stopping.borrow())).await;
-        match made {
-            Ok(0) if replicas.next_planned().is_some() => wanted.notify_one(),
-            Ok(failed @ 1..) if postponed == 0 => {
-                warn!("{failed} new logs cannot be created yet, because too many files are open");
-            }
-            Ok(_) => {}
-            Err(_) => warn!("logs could not be made in the background; they are made when they are used"),
+        let (replicas, stopping) = (replica_manager.replicas.clone(), stop.clone());
+        let mut turns = 0..CREATED_AT_ONCE;
+        let make = spawn_blocking(move || replicas.make_planned(|| turns.next().is_some() && !*stopping.borrow()));
+        let made = make.await;
+        if matches!(made, Ok(0)) && replica_manager.replicas.next_planned().is_some() && !*stop.borrow() {
+            replica_manager.planned.notify_one();
         }
-        postponed = made.unwrap_or(0);
-        created.notify_one();
+        let failed = made.unwrap_or_else(|_| {
+            warn!("logs could not be made in the background; they are made when they are used");
+            0
+        });
+        if failed > 0 && postponed == 0 {
+            warn!("{failed} new logs cannot be created yet, because too many files are open");
+        }
+        postponed = failed;
+        // The partitions may have their roles from an image that is not published yet.
+        tokio::select! {
+            biased;
+            _ = published.wait_for(published.newest().offset) => {}
+            _ = stop.wait_for(|stopping| *stopping) => break,
+        }
+        replica_manager.follow_losses(&published.image());
+        tell_all(&replica_manager, &published, &broker_epoch, &*channel, &mut stop).await;
     }
+    // Reported even at the end. If the controller does not know a replica's log dir and that dir fails, the replica
+    // would be created again in another one.
+    tell_all(&replica_manager, &published, &broker_epoch, &*channel, &mut stop).await;
 }
 
 /// Reports the log dirs that the start has found, before the controller lets this broker lead. Apache Kafka's

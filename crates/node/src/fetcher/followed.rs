@@ -19,7 +19,7 @@ pub type Key = (Uuid, PartitionId);
 const FIRST_PAUSE_MS: i64 = 25;
 
 /// Maximum number of partitions that one request adds to a session, so that they do not delay the others for long.
-const MAX_ADDED: usize = 1_000;
+const MAX_ADDED: usize = 250;
 
 const AT_ONCE: Uptime = Uptime(i64::MIN);
 
@@ -176,13 +176,6 @@ impl Followed {
         all.into_iter().for_each(|(key, due)| self.look_up_at(&key, due));
     }
 
-    /// Changes when a log is looked up, unless its state is known.
-    pub fn reschedule(&mut self, key: &Key, due: Uptime) {
-        if self.partitions.get(key).is_some_and(|one| one.standing.is_none()) {
-            self.look_up_at(key, due);
-        }
-    }
-
     /// Drops the state of a log.
     fn look_up_at(&mut self, key: &Key, due: Uptime) {
         let Some(one) = self.partitions.get_mut(key) else {
@@ -193,11 +186,6 @@ impl Followed {
         self.waiting.insert((due, *key));
         self.behind.insert(*key);
         self.touched.insert(*key);
-    }
-
-    /// The number of logs that must be looked up, now or after a pause.
-    pub fn backlog(&self) -> usize {
-        self.waiting.len()
     }
 
     pub fn is_empty(&self) -> bool {

@@ -10,7 +10,6 @@ use crate::fetcher::session::{FetchContent, Session};
 use crate::fetcher::{FetcherKey, Post, Surroundings, requests};
 use crate::replication::follower::FollowerProgress;
 use crate::replication::partition::Partition;
-use crate::replication::waiters::{Inbox, Subscription};
 use compact_str::CompactString;
 use ottla_base::blocking::may_take_long;
 use ottla_base::clock::{Uptime, milliseconds};
@@ -21,7 +20,7 @@ use ottla_client::peers::broker::RemoteBroker;
 use ottla_decisions::metadata::{Image, MetadataVersion};
 use ottla_messages::fetch_response::{FetchResponse, PartitionData};
 use ottla_messages::list_offsets_response::ListOffsetsResponse;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -32,14 +31,8 @@ use tracing::{info, warn};
 /// If a response has more bytes of records, it is processed as blocking work, so that the other tasks of this thread
 /// move to another thread.
 const MUCH: usize = 64 << 10;
-/// If more logs than this wait to be looked up, a fetcher creates none of them. It would hold up its other partitions.
-const MAX_CREATED: usize = 32;
-/// Maximum wait of a fetch while logs are created in the background, because they are added between two requests.
-const CREATION_WAIT_MS: i64 = 20;
-/// Such a log is looked up after this time even without a wake-up, which a panic of the fetcher would lose.
-const CREATION_TIMEOUT_MS: i64 = 60_000;
-/// Time limit for looking up logs between two requests.
-const MAX_CHECK_INTERVAL_MS: i64 = 50;
+/// Time limit for looking up or creating logs between two requests. Thousands would stop the replication of the others.
+const MAX_SETUP_MS: i64 = 10;
 /// Number of failures before a problem is logged. A few are normal, because brokers learn of a metadata change at
 /// different times.
 const PASSING: u32 = 10;
@@ -53,9 +46,6 @@ pub struct Fetcher {
     broker_epoch: Arc<AtomicI64>,
     /// How many requests to the leader have failed in a row.
     failures: u32,
-    /// The partitions whose logs are left to the background. Each arrives in `created` when its log exists.
-    planned: BTreeMap<Key, Arc<Subscription<Key>>>,
-    created: Arc<Inbox<Key>>,
     /// Value of `Replicas::failures` when the logs were looked up.
     failed_logs: usize,
     /// Value of `Brokers::repair_events` when repairs were last begun.
@@ -84,8 +74,6 @@ impl Fetcher {
             session: Session::default(),
             broker_epoch,
             failures: 0,
-            planned: BTreeMap::new(),
-            created: Arc::default(),
             failed_logs: 0,
             repair_events: 0,
         }
@@ -117,27 +105,27 @@ impl Fetcher {
             self.post.followed.lock().forget_logs();
         }
         let began = self.now();
-        for key in self.created.take() {
-            self.planned.remove(&key);
-            self.post.followed.lock().reschedule(&key, began);
-        }
         let unknown = self.post.followed.lock().unknown(began);
-        let may_create = self.post.followed.lock().backlog() <= MAX_CREATED;
         for (key, epoch) in unknown {
-            if !may_create && let Some(planned) = self.around.replicas.get_planned(key.0, key.1) {
-                self.planned
-                    .insert(key, self.created.subscribe(key, &[&planned.waiters]));
-                self.post.followed.lock().reschedule(&key, began + CREATION_TIMEOUT_MS);
+            if self.is_only_planned(&key) {
+                self.post.followed.lock().found(&key, epoch, FollowerProgress::EMPTY);
                 continue;
             }
             match self.act(&key, |partition| partition.standing(epoch)) {
                 Ok(standing) => self.post.followed.lock().found(&key, epoch, standing),
                 failed => self.settle(&key, epoch, failed),
             }
-            if self.now() - began > MAX_CHECK_INTERVAL_MS {
+            if self.now() - began > MAX_SETUP_MS {
                 break;
             }
         }
+    }
+
+    /// Whether this is a new partition without a log. It is fetched like an empty log, and needs none until records come.
+    fn is_only_planned(&self, key: &Key) -> bool {
+        let planned = self.around.replicas.get_planned(key.0, key.1);
+        let known = planned.as_ref().map(|planned| &planned.plan.known);
+        known.is_some_and(|known| known.leader_epoch == 0 && known.isr.contains(&self.around.node_id))
     }
 
     /// The next request, if there is one, and the time at which the one after that is due.
@@ -145,8 +133,7 @@ impl Fetcher {
         let throttle = &self.around.brokers.throttles.follower;
         let free_at = throttle.free_at(now);
         let mut followed = self.post.followed.lock();
-        let for_new_logs = (!self.planned.is_empty()).then(|| now + CREATION_WAIT_MS);
-        let mut until = followed.until(now).into_iter().chain(for_new_logs).min();
+        let mut until = followed.until(now);
         if free_at == now {
             followed.hold_back_none();
         } else if followed.hold_back(|(topic_id, index)| throttle.concerns(*topic_id, *index)) {
@@ -203,7 +190,7 @@ impl Fetcher {
         }
         self.session.begin_anew();
         let fetched = self.post.followed.lock().fetched();
-        for (key, epoch) in fetched {
+        for (key, epoch) in fetched.into_iter().filter(|(key, _)| !self.is_only_planned(key)) {
             self.settle(&key, epoch, self.act(&key, |partition| partition.begin_repair(epoch)));
         }
     }
@@ -232,12 +219,22 @@ impl Fetcher {
             }
         }
         let (mut lost, mut outdated) = (Vec::new(), false);
+        let mut first_creation = None;
+        let mut may_create = || self.now() - *first_creation.get_or_insert(self.now()) <= MAX_SETUP_MS;
         let act = || {
             for PartitionAnswer { key, asked, data } in answers {
                 // After an error, the leader sends the offsets again anyway.
                 let has_offsets = data.error_code == 0;
                 let meaning = self.post.followed.lock().read(&key, &asked, data);
+                let is_planned = asked.standing.end == 0 && self.is_only_planned(&key);
                 match meaning {
+                    NextAction::Refused(error) if is_planned => {
+                        self.settle(&key, asked.leader_epoch, Err(Rejection::new(error, error.name())));
+                    }
+                    // The leader sends records again that were not appended.
+                    NextAction::Append(fetched) if is_planned && (fetched.records.is_empty() || !may_create()) => {
+                        self.settle(&key, asked.leader_epoch, Ok(asked.standing));
+                    }
                     NextAction::Outdated => outdated |= has_offsets,
                     NextAction::OutOfRange => lost.push((key, asked)),
                     meaning => outdated |= !self.obey(&key, &asked, meaning),

@@ -131,6 +131,18 @@ pub struct FollowerProgress {
     pub high_watermark: Offset,
 }
 
+impl FollowerProgress {
+    /// The state of a new log.
+    pub(crate) const EMPTY: FollowerProgress = FollowerProgress {
+        end: 0,
+        is_to_be_cut: false,
+        is_start_unchecked: false,
+        last_epoch: -1,
+        log_start: 0,
+        high_watermark: 0,
+    };
+}
+
 /// What the leader's fetch response contains for one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fetched {

@@ -222,7 +222,7 @@ impl Partition {
                     .arrived(fetch.id, (self.topic_id, self.index));
             }
             // This may be a late request from an old connection. The present session then has to report its offset again.
-            let ends_idle = leader.end_idle(fetch.id);
+            let ends_idle = !leader.knows_position(fetch) && leader.end_idle(fetch.id);
             let cut = leader.fetched(fetch, end, &self.brokers.active(), self.brokers.now())?;
             let high_watermark = held.log.high_watermark();
             // If it were elected before the response has moved its log start offset, deleted records would return. A doubtful

@@ -525,6 +525,12 @@ impl Leader {
         is_idle
     }
 
+    /// Whether the follower's previous fetch has named the same offsets.
+    pub(crate) fn knows_position(&self, fetch: &FollowerFetch) -> bool {
+        let is_same = |known: &Follower| known.id == fetch.id && known.log == Some((fetch.offset, fetch.log_start));
+        self.followers.iter().any(is_same)
+    }
+
     /// Stops counting the fetches of a follower's session. Returns whether they did count.
     pub(crate) fn end_idle(&mut self, id: NodeId) -> bool {
         let is_idle = |follower: &&mut Follower| follower.id == id && follower.idle_in.is_some();

@@ -10,7 +10,7 @@
 use crate::replication::brokers::Brokers;
 use crate::replication::partition::Partition;
 use crate::replication::placements::OwnLog;
-use crate::replication::replicas::{CreateLogError, Plan, Priority, Replicas};
+use crate::replication::replicas::{CreateLogError, Plan, Replicas};
 use crate::replication::settings::log_settings;
 use ottla_base::clock::SharedClock;
 use ottla_base::collections::CollectBTree;
@@ -580,7 +580,6 @@ impl ReplicaManager {
             choice: self.choice(partition),
             settings: settings.of(topic),
             known: partition.clone(),
-            priority: Priority::new(topic, settings.image.offset),
         });
         if there {
             // The log was opened at the start, or is broken. In both cases nothing has to be created, so `get` is fast.

@@ -9,17 +9,13 @@ use compact_str::CompactString;
 use ottla_base::blocking::may_take_long;
 use ottla_base::locks::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use ottla_base::system::rules::{Rule, holds};
-use ottla_base::types::{ErrorCode, Offset, PartitionId, Uuid};
+use ottla_base::types::{ErrorCode, PartitionId, Uuid};
 use ottla_decisions::metadata;
 use ottla_decisions::metadata::Image;
 use ottla_disk::log::{Choice, LogSettings};
-use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-
-/// Topics with up to this many partitions count as equally small. That includes the internal topics by default.
-const SMALL_TOPIC: usize = 64;
 
 /// A partition whose log must still be created.
 #[derive(Clone)]
@@ -32,19 +28,6 @@ pub struct Plan {
     pub settings: Arc<LogSettings>,
     /// Metadata of the partition.
     pub known: Arc<metadata::Partition>,
-    pub priority: Priority,
-}
-
-/// The order in which logs are created in the background: small topics first, and of those the newest. So a new topic
-/// waits neither for a large one nor for thousands of small ones.
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Priority(Reverse<usize>, Offset);
-
-impl Priority {
-    /// `planned_at` is the offset of the image that brings the replica to this broker.
-    pub fn new(topic: &metadata::Topic, planned_at: Offset) -> Priority {
-        Priority(Reverse(topic.partitions().len().max(SMALL_TOPIC)), planned_at)
-    }
 }
 
 /// Creates the log of a plan.
@@ -95,7 +78,7 @@ struct Table {
     all: HashMap<Key, Held>,
     /// The last one is created next. Metadata changes and requests visit partitions in ascending order, and would wait
     /// for one log after the other if the creation went the same way.
-    planned: BTreeSet<(Priority, Key)>,
+    planned: BTreeSet<Key>,
 }
 
 impl Table {
@@ -105,19 +88,16 @@ impl Table {
 
     fn insert(&mut self, key: Key, held: Held) -> Option<Held> {
         let previous = self.remove(&key);
-        if let Held::Planned(planned) = &held {
-            self.planned.insert((planned.plan.priority, key));
+        if let Held::Planned(_) = held {
+            self.planned.insert(key);
         }
         self.all.insert(key, held);
         previous
     }
 
     fn remove(&mut self, key: &Key) -> Option<Held> {
-        let previous = self.all.remove(key);
-        if let Some(Held::Planned(planned)) = &previous {
-            self.planned.remove(&(planned.plan.priority, *key));
-        }
-        previous
+        self.planned.remove(key);
+        self.all.remove(key)
     }
 }
 
@@ -192,10 +172,10 @@ impl Replicas {
                 Some(Held::Planned(planned)) => {
                     let made = (self.make)(&planned.plan);
                     match &made {
-                        Ok(partition) => self.put(key, Held::Here(partition.clone())),
-                        Err(CreateLogError::Offline) => self.put(key, Held::Offline),
-                        Err(CreateLogError::ForNow) => None,
-                    };
+                        Ok(partition) => drop(self.put(key, Held::Here(partition.clone()))),
+                        Err(CreateLogError::Offline) => drop(self.take_offline(key.0, key.1)),
+                        Err(CreateLogError::ForNow) => {}
+                    }
                     made.map(Some).or(Err(ErrorCode::KafkaStorageError))
                 }
             })
@@ -274,7 +254,7 @@ impl Replicas {
         self.held().all.len()
     }
 
-    /// Creates planned logs by their priority, as long as `go_on` returns `true`. If the broker runs out of file
+    /// Creates planned logs, as long as `go_on` returns `true`. If the broker runs out of file
     /// descriptors, returns how many must be tried again later, and otherwise 0.
     pub fn make_planned(&self, mut go_on: impl FnMut() -> bool) -> usize {
         while let Some(key) = self.next_planned().filter(|_| go_on()) {
@@ -299,7 +279,7 @@ impl Replicas {
 
     /// The partition whose log should be created next.
     pub fn next_planned(&self) -> Option<(Uuid, PartitionId)> {
-        self.held().planned.last().map(|(_, key)| *key)
+        self.held().planned.last().copied()
     }
 
     /// Changes the settings of a log or a plan. `choose` gets the old ones, and returns `None` to keep them.

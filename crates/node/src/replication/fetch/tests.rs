@@ -54,7 +54,6 @@ impl World {
             index: 0,
             choice: Choice::FewestLogs,
             settings: Arc::default(),
-            priority: Default::default(),
             known,
         });
         let key = Key {
@@ -175,4 +174,11 @@ async fn an_idle_follower_is_proposed_when_its_broker_is_unfenced_and_again_afte
         let proposal = world.partition.isr_proposal(0).unwrap();
         world.partition.isr_refused(&proposal, ErrorCode::IneligibleReplica);
     }
+}
+
+#[tokio::test]
+async fn a_partition_that_was_woken_in_vain_is_idle_again_after_one_fetch() {
+    let mut world = World::idle(&[1, 2]).await;
+    world.partition.wake_all();
+    assert_eq!([world.fetch().await, world.fetch().await], [1, 0]);
 }

@@ -127,41 +127,6 @@ async fn the_controller_is_told_of_a_log_that_was_moved_while_the_broker_was_sto
     assert_eq!(broker.placed().await, [], "the controller knows");
 }
 
-#[test]
-fn the_logs_of_a_small_topic_wait_neither_for_large_topics_nor_for_older_ones() {
-    let folder = Scratch::make().unwrap();
-    let dirs = Arc::new(open(&folder, &[("one", ONE)]));
-    let replica_manager = ReplicaManager::new(NODE, dirs.clone(), Arc::new(ManualClock::at(0)));
-    let live = LiveConfig::new(BrokerConfig::from_properties(&Properties::new()).unwrap());
-    let mut replay = Replay::default();
-    let mut create = |name: &str, id: u8, partitions: PartitionId| {
-        let (name, topic_id) = (name.into(), Uuid([id; 16]));
-        let partition = |index| PartitionRecord {
-            topic_id,
-            ..replicated(index, ONE, vec![NODE, OTHER])
-        };
-        let partitions = (0..partitions).map(partition).map(MetadataRecord::from);
-        for record in [TopicRecord { name, topic_id }.into()].into_iter().chain(partitions) {
-            replay.apply(replay.image().offset + 1, 1, &record).unwrap();
-        }
-        let (image, changes) = replay.publish();
-        replica_manager.apply(&image, &changes, &live, 0);
-    };
-    create("large", 20, 500);
-    (100..200).for_each(|id| create(&format!("old{id}"), id, 1));
-    let mut begun = 0;
-    replica_manager.replicas.make_planned(|| {
-        begun += 1;
-        if begun == 1 {
-            create("small", 21, 3);
-            create("later", 22, 500);
-        }
-        begun <= 4
-    });
-    assert_eq!(dirs.all().len(), 4);
-    assert!((0..3).all(|index| dirs.get("small", index).is_some()));
-}
-
 #[tokio::test]
 async fn no_log_is_created_once_the_broker_stops() {
     let folder = Scratch::make().unwrap();
