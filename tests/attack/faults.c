@@ -22,6 +22,8 @@ struct faults {
     int64_t reads;
     int64_t rename_errno;  /* error of rename */
     char path[208]; /* only files whose path contains this are affected */
+    int64_t writes_stall;  /* while this is set, writes and syncs wait */
+    int64_t stalled;       /* number of calls that had to wait; written by this library */
 };
 
 static volatile struct faults *faults;
@@ -64,7 +66,26 @@ int clock_gettime(clockid_t clock, struct timespec *time) {
     return result;
 }
 
+static void stall(int file) {
+    if (!faults || !faults->writes_stall || !meant(file)) return;
+    __sync_fetch_and_add(&faults->stalled, 1);
+    while (faults->writes_stall) pause_ms(20);
+}
+
+/* Appends come here only in a debug build with OTTLA_PORTABLE_IO=1; otherwise they bypass the C library. To stall a
+ * release build, give it a file system of its own on a loop device, and use fsfreeze on that mount point. */
+ssize_t pwrite64(int file, const void *bytes, size_t size, off64_t at) {
+    stall(file);
+    return syscall(SYS_pwrite64, file, bytes, size, at);
+}
+
+ssize_t write(int file, const void *bytes, size_t size) {
+    stall(file);
+    return syscall(SYS_write, file, bytes, size);
+}
+
 static int sync_with(long call, int file) {
+    stall(file);
     if (faults && (faults->sync_errno || faults->sync_delay_ms) && meant(file)) {
         int error = faults->sync_errno;
         int64_t delay_ms = faults->sync_delay_ms;

@@ -25,7 +25,9 @@ const SYNCS: u64 = 32;
 const READS: u64 = 40;
 const RENAME_ERROR: u64 = 48;
 const PATH: u64 = 56;
-const SIZE: u64 = 264;
+const WRITES_STALL: u64 = 264;
+const STALLED: u64 = 272;
+const SIZE: u64 = 280;
 const IO_ERROR: i64 = 5;
 
 impl Faults {
@@ -72,9 +74,19 @@ impl Faults {
         self.set(READ_DELAY, time.as_millis() as i64);
     }
 
+    /// Makes writes and syncs wait, or lets them go on. Appends are affected only with `OTTLA_PORTABLE_IO=1`.
+    pub fn writes_stall(&self, stall: bool) {
+        self.set(WRITES_STALL, stall.into());
+    }
+
+    /// Number of writes and syncs that had to wait so far.
+    pub fn stalled(&self) -> i64 {
+        self.get(STALLED)
+    }
+
     /// Limits disk faults to files whose path contains this text.
     pub fn only_in(&self, part: &str) {
-        let mut path = [0; (SIZE - PATH) as usize];
+        let mut path = [0; (WRITES_STALL - PATH) as usize];
         path[..part.len()].copy_from_slice(part.as_bytes());
         self.file.write_all_at(&path, PATH).unwrap();
     }

@@ -19,6 +19,7 @@ mod groups;
 mod logins;
 mod logs;
 mod noise;
+mod outages;
 mod pipelines;
 mod requests;
 mod rights;

@@ -8,25 +8,26 @@ use crate::support::{Start, TestFolder, roles};
 use ottla_messages::describe_quorum_request::DescribeQuorumRequest;
 use ottla_messages::describe_quorum_response::DescribeQuorumResponse;
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
-use std::sync::Arc;
+use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicU16, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-/// A proxy for one port that can make all of its current connections silent.
-struct Wire {
-    port: u16,
+/// A proxy for one port that can make all of its current connections silent, or close them.
+pub struct Wire {
+    pub port: u16,
     target: Arc<AtomicU16>,
     /// Connections with a lower number are silent.
     silent: Arc<AtomicUsize>,
-    opened: Arc<AtomicUsize>,
+    /// Both sides of each connection.
+    opened: Arc<Mutex<Vec<[TcpStream; 2]>>>,
 }
 
 impl Wire {
-    fn new() -> Wire {
+    pub fn new() -> Wire {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port();
-        let (silent, opened) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
+        let (silent, opened) = (Arc::new(AtomicUsize::new(0)), Arc::new(Mutex::new(Vec::new())));
         let target = Arc::new(AtomicU16::new(0));
         let wire = Wire {
             port,
@@ -39,23 +40,31 @@ impl Wire {
                 let Ok(far) = TcpStream::connect(("127.0.0.1", target.load(Ordering::SeqCst))) else {
                     continue;
                 };
-                let number = opened.fetch_add(1, Ordering::SeqCst);
+                let mut opened = opened.lock().unwrap();
+                let number = opened.len();
                 for (from, to) in [(&near, &far), (&far, &near)] {
                     let (from, to) = (from.try_clone().unwrap(), to.try_clone().unwrap());
                     let silent = silent.clone();
                     std::thread::spawn(move || pass(from, to, || number < silent.load(Ordering::SeqCst)));
                 }
+                opened.push([near, far]);
             }
         });
         wire
     }
 
-    fn leads_to(&self, port: u16) {
+    pub fn leads_to(&self, port: u16) {
         self.target.store(port, Ordering::SeqCst);
     }
 
     fn falls_silent(&self) {
-        self.silent.store(self.opened.load(Ordering::SeqCst), Ordering::SeqCst);
+        self.silent.store(self.opened.lock().unwrap().len(), Ordering::SeqCst);
+    }
+
+    pub fn close_all(&self) {
+        for stream in self.opened.lock().unwrap().iter().flatten() {
+            let _ = stream.shutdown(Shutdown::Both);
+        }
     }
 }
 

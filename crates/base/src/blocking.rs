@@ -1,7 +1,7 @@
 //! Handles steps that are usually quick but may take long, for example because a disk is slow or a batch decompresses
 //! to gigabytes.
 
-pub use crate::system::may_take_long;
+pub use crate::system::{may_block, may_take_long};
 
 /// The result of work that was only tried as far as it is quick.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,9 +7,10 @@
 //! With the feature `schedules`, a test decides at each lock which task continues (`system/scheduled.rs`).
 
 use crate::system::pauses::maybe_pause;
+use crate::system::wait_for_lock;
 #[cfg(feature = "schedules")]
 use shuttle::sync as stdsync;
-use std::sync::{PoisonError, TryLockError};
+use std::sync::{LockResult, PoisonError, TryLockError, TryLockResult};
 #[cfg(not(feature = "schedules"))]
 use tracing_mutex::stdsync;
 
@@ -43,17 +44,12 @@ impl<T> Mutex<T> {
     }
 
     pub fn lock(&self) -> MutexGuard<'_, T> {
-        maybe_pause();
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        acquire(|| self.0.try_lock(), || self.0.lock())
     }
 
     /// Returns `None` if the lock is held.
     pub fn try_lock(&self) -> Option<MutexGuard<'_, T>> {
-        match self.0.try_lock() {
-            Ok(guard) => Some(guard),
-            Err(TryLockError::Poisoned(poisoned)) => Some(poisoned.into_inner()),
-            Err(TryLockError::WouldBlock) => None,
-        }
+        unless_held(self.0.try_lock())
     }
 
     pub fn get_mut(&mut self) -> &mut T {
@@ -75,22 +71,41 @@ impl<T> RwLock<T> {
     }
 
     pub fn read(&self) -> RwLockReadGuard<'_, T> {
-        maybe_pause();
-        self.0.read().unwrap_or_else(PoisonError::into_inner)
+        acquire(|| self.0.try_read(), || self.0.read())
     }
 
     /// Returns `None` if a writer holds the lock or waits for it.
     pub fn try_read(&self) -> Option<RwLockReadGuard<'_, T>> {
         maybe_pause();
-        match self.0.try_read() {
-            Ok(guard) => Some(guard),
-            Err(TryLockError::Poisoned(poisoned)) => Some(poisoned.into_inner()),
-            Err(TryLockError::WouldBlock) => None,
-        }
+        unless_held(self.0.try_read())
+    }
+
+    /// Whether any reader or writer holds the lock.
+    pub fn is_locked(&self) -> bool {
+        unless_held(self.0.try_write()).is_none()
     }
 
     pub fn write(&self) -> RwLockWriteGuard<'_, T> {
-        maybe_pause();
-        self.0.write().unwrap_or_else(PoisonError::into_inner)
+        acquire(|| self.0.try_write(), || self.0.write())
+    }
+}
+
+/// The holder of a lock may wait for a stalled disk, so not all worker threads may wait for locks (`system/workers.rs`).
+#[inline]
+fn acquire<G>(try_lock: impl Fn() -> TryLockResult<G>, lock: impl FnOnce() -> LockResult<G>) -> G {
+    maybe_pause();
+    let try_lock = || unless_held(try_lock());
+    let lock = || lock().unwrap_or_else(PoisonError::into_inner);
+    if cfg!(feature = "schedules") {
+        return lock();
+    }
+    try_lock().unwrap_or_else(|| wait_for_lock(try_lock, lock))
+}
+
+fn unless_held<G>(tried: TryLockResult<G>) -> Option<G> {
+    match tried {
+        Ok(guard) => Some(guard),
+        Err(TryLockError::Poisoned(poisoned)) => Some(poisoned.into_inner()),
+        Err(TryLockError::WouldBlock) => None,
     }
 }

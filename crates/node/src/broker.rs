@@ -20,6 +20,7 @@ mod monitoring_listener;
 mod ready_lines;
 mod registration;
 mod sockets;
+mod stalled_disks;
 pub mod startup_lines;
 
 pub use error::NodeError;
@@ -90,10 +91,7 @@ pub fn run(config: BrokerConfig, logging: Logging, startup_lines: StartupLines) 
     let threads = std::thread::available_parallelism().map_or(1, |cores| cores.get());
     let workers = workers(&config, threads);
     system::check_threads(workers + OTHER_THREADS).map_err(NodeError::System)?;
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(workers)
-        .enable_all()
-        .build()
+    let runtime = system::runtime("worker", workers)
         .map_err(|error| NodeError::System(format!("no threads to work with: {error}")))?;
     // Signals are handled from the beginning, because a program that waits for the line "listens" may stop this node
     // right after it.
@@ -291,8 +289,8 @@ impl Node {
         if let Err(failure) = self.quorum.stop().await {
             error!("the metadata log was not closed: {failure}");
         }
-        let Some((epoch, flush_timers)) = stopped else { return };
-        drop(flush_timers);
+        let Some((epoch, while_serving)) = stopped else { return };
+        drop(while_serving);
         let (replica_manager, now) = (
             self.services.partitions.replica_manager.clone(),
             self.services.process.clock.now(),
@@ -320,7 +318,7 @@ impl Broker {
         timing: Timing,
         services: &Arc<Services>,
         publisher: &mut MetadataPublisher,
-        fetchers: &Fetchers,
+        fetchers: &Arc<Fetchers>,
     ) -> Result<Broker, NodeError> {
         let config = services.metadata.config();
         let lifecycle = Lifecycle::start(
@@ -345,14 +343,7 @@ impl Broker {
         }
         let (stop_background, ending) = watch::channel(false);
         let cut_off = Arc::new(Notify::new());
-        let background = background_tasks::start(
-            &services.partitions.replica_manager,
-            services,
-            &lifecycle,
-            ending,
-            cut_off.clone(),
-            hanging,
-        );
+        let background = background_tasks::start(services, fetchers, &lifecycle, ending, cut_off.clone(), hanging);
         Ok(Broker {
             lifecycle,
             stop_background,
@@ -386,7 +377,7 @@ impl Broker {
         self.groups.stop();
         self.transactions.stop();
         self.shares.stop();
-        (epoch, self.background.flush_timers)
+        (epoch, self.background.while_serving)
     }
 }
 
@@ -554,6 +545,7 @@ fn process(config: &BrokerConfig, clock: SharedClock, logging: Logging) -> Proce
         loggers: Box::new(logging),
         request_times: config.http_listener().map(|_| RequestTimes::new(api::name_of)),
         client_metrics: ClientMetrics::new(config),
+        connections: Default::default(),
     }
 }
 

@@ -11,6 +11,7 @@ use crate::oauth::token_cache::TokenCaches;
 use crate::tls::Stores;
 use crate::types::NodeId;
 use std::path::Path;
+use std::str::FromStr;
 use std::sync::Arc;
 
 /// Listener for metrics and health checks. This key and the next four are the only ones that Apache Kafka does not have.
@@ -21,16 +22,23 @@ pub const HTTP_CLIENT_LISTENER: &str = "ottla.http.client.listener.name";
 pub const HTTP_WRITES: &str = "ottla.http.writes";
 /// URL of the collector to which the metrics of clients are sent.
 const OTLP_ENDPOINT: &str = "ottla.telemetry.otlp.endpoint";
+/// Whether a controller fences a broker as soon as its process has ended.
+const FAST_FAILOVER: &str = "ottla.fast.failover.enable";
+/// How long a disk may complete no write before other brokers take over its partitions.
+const STALL_TIMEOUT: &str = "ottla.log.dir.stall.timeout.ms";
+const DEFAULT_STALL_TIMEOUT_MS: u32 = 1_500;
 /// How fast a broker reads its replicated logs after a start, to find damage.
 const VERIFY_RATE: &str = "ottla.log.verify.bytes.per.second";
 const DEFAULT_VERIFY_RATE: u64 = 8 << 20;
 /// Keys that are not in Kafka's table of broker configs but are read by Ottla or by the authorizer.
-const OF_OTHERS: [&str; 7] = [
+const OF_OTHERS: [&str; 9] = [
     VERIFY_RATE,
     OTLP_ENDPOINT,
     HTTP_LISTENER,
     HTTP_CLIENT_LISTENER,
     HTTP_WRITES,
+    FAST_FAILOVER,
+    STALL_TIMEOUT,
     "super.users",
     "allow.everyone.if.no.acl.found",
 ];
@@ -72,6 +80,10 @@ pub struct BrokerConfig {
     pub voters: Vec<(NodeId, Address)>,
     /// `controller.quorum.bootstrap.servers`.
     pub bootstrap_servers: Vec<Address>,
+    /// `ottla.fast.failover.enable`.
+    pub fast_failover: bool,
+    /// `ottla.log.dir.stall.timeout.ms`; 0 if stalls are ignored.
+    pub log_dir_stall_timeout_ms: u32,
     /// `ottla.log.verify.bytes.per.second`; 0 if logs are not verified.
     pub verified_bytes_per_second: u64,
     /// Keys and certificates for TLS. Empty until they are read.
@@ -137,7 +149,11 @@ impl BrokerConfig {
             bootstrap_servers: servers
                 .map(|entry| voters::parse_server(entry))
                 .collect::<Result<_, _>>()?,
-            verified_bytes_per_second: verify_rate(&given)?,
+            fast_failover: parsed(&given, FAST_FAILOVER, "true or false")?.unwrap_or(true),
+            log_dir_stall_timeout_ms: parsed(&given, STALL_TIMEOUT, "milliseconds, or 0")?
+                .unwrap_or(DEFAULT_STALL_TIMEOUT_MS),
+            verified_bytes_per_second: parsed(&given, VERIFY_RATE, "a number of bytes, or 0")?
+                .unwrap_or(DEFAULT_VERIFY_RATE),
             warnings: Vec::new(),
             tls: Arc::default(),
             issuers: Arc::default(),
@@ -387,10 +403,11 @@ fn is_prefixed(name: &str) -> bool {
         .any(|prefix| name.starts_with(prefix))
 }
 
-fn verify_rate(given: &Properties) -> Result<u64, ConfigError> {
-    given.get(VERIFY_RATE).map_or(Ok(DEFAULT_VERIFY_RATE), |rate| {
-        let wrong = |_| ConfigError::value(VERIFY_RATE, rate, "Expected a number of bytes, or 0");
-        rate.trim().parse().map_err(wrong)
+/// The value of one of Ottla's own keys, if it is set.
+fn parsed<T: FromStr>(given: &Properties, key: &str, expected: &str) -> Result<Option<T>, ConfigError> {
+    given.get(key).map_or(Ok(None), |text| {
+        let wrong = |_| ConfigError::value(key, text, &format!("Expected {expected}"));
+        text.trim().to_lowercase().parse().map(Some).map_err(wrong)
     })
 }
 

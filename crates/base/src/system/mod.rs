@@ -35,6 +35,7 @@ pub mod standard_error;
 #[cfg(not(feature = "simulation"))]
 mod tasks;
 mod turns;
+mod workers;
 
 pub use container::Container;
 pub use enough_threads::check_threads;
@@ -56,6 +57,8 @@ pub use signals::{asked_to_stop, stop_signal, stop_when_input_ends};
 pub use simulated::machine::*;
 pub use socket_options::SocketOptions;
 pub use turns::Turns;
+pub(crate) use workers::wait_for_lock;
+pub use workers::{are_threads_scarce, may_block, runtime, yield_briefly};
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! The real operating system. `simulated/machine.rs` has the same functions for a simulation.
 
 use crate::system::Lane;
-use crate::system::{Container, Next, SocketOptions, finish};
+use crate::system::{Container, Next, SocketOptions, finish, workers};
 use std::fs::File;
 use std::io;
 use std::io::IoSlice;
@@ -14,7 +14,7 @@ use std::thread;
 use std::thread::Thread;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::net::TcpSocket;
-use tokio::runtime::{Builder, Handle, Runtime, RuntimeFlavor};
+use tokio::runtime::{Handle, Runtime, RuntimeFlavor};
 use tokio::sync::watch;
 use tokio::task::block_in_place;
 
@@ -91,7 +91,10 @@ pub fn may_take_long<T>(act: impl FnOnce() -> T) -> T {
 
 fn run_in_place(act: &mut dyn FnMut()) {
     match Handle::try_current() {
-        Ok(runtime) if runtime.runtime_flavor() == RuntimeFlavor::MultiThread => block_in_place(act),
+        Ok(runtime) if runtime.runtime_flavor() == RuntimeFlavor::MultiThread => {
+            let _handoff = workers::note_handoff();
+            block_in_place(act)
+        }
         _ => act(),
     }
 }
@@ -117,13 +120,8 @@ pub async fn aside<T: Send + 'static>(lane: Lane, work: impl Future<Output = T> 
         Lane::HugeRequests => (&HUGE_REQUESTS, "huge-requests", 2),
         Lane::Page => (&PAGE, "page", 1),
     };
-    let start = || {
-        let mut threads = Builder::new_multi_thread();
-        threads.worker_threads(count).thread_name(name).enable_all();
-        threads.build().ok()
-    };
     // If the extra threads cannot be started, do the work here.
-    let Some(runtime) = runtime.get_or_init(start) else {
+    let Some(runtime) = runtime.get_or_init(|| workers::runtime(name, count).ok()) else {
         return Some(work.await);
     };
     let mut tasks = Tasks::new();
@@ -256,6 +254,12 @@ pub fn has_peer_just_closed(stream: &TcpStream) -> bool {
 pub fn forget_unsent(stream: &TcpStream) {
     // The call fails only if the connection is already closed. Then there is nothing to drop.
     let _ = stream.set_zero_linger();
+}
+
+/// Closes a connection that another task is using.
+pub fn shut_down(stream: &TcpStream) {
+    // The call fails only if the connection is already closed.
+    let _ = rustix::net::shutdown(stream, rustix::net::Shutdown::Both);
 }
 
 /// Writes both parts in order, as far as the socket accepts them now.

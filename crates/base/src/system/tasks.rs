@@ -122,7 +122,10 @@ async fn erase_result<T: Send + 'static>(task: Pin<Box<dyn Future<Output = T> + 
 fn erase_function<T: Send + 'static>(
     act: impl FnOnce() -> T + Send + 'static,
 ) -> Box<dyn FnOnce() -> AnyResult + Send> {
-    Box::new(|| Box::new(act()))
+    Box::new(|| {
+        let _waiting = super::workers::allow_waiting();
+        Box::new(act())
+    })
 }
 
 fn downcast<T: 'static>(result: AnyResult) -> T {

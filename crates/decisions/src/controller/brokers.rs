@@ -456,6 +456,18 @@ impl Controller {
         }
     }
 
+    /// Fences a broker whose process seems to have ended by the time `since`, unless it has sent a heartbeat after
+    /// that. Its session ends, too, so that the next process can register at once. Returns whether it was fenced.
+    pub fn fence_dead(&self, id: NodeId, epoch: i64, since: Uptime) -> Outcome<bool> {
+        match self.checked_broker(id, epoch) {
+            Ok(broker) if !broker.fenced && !self.heartbeats.has_heard_since(id, epoch, since) => Outcome {
+                notes: vec![Note::Silent { broker: id, epoch }],
+                ..Outcome::of(self.broker_fenced(broker), true)
+            },
+            _ => Outcome::reply(false),
+        }
+    }
+
     /// When to call `fence_one_silent` again.
     pub fn next_session_end(&self) -> Option<Uptime> {
         self.heartbeats

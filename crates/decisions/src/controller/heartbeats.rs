@@ -75,6 +75,12 @@ impl Heartbeats {
             .is_some_and(|at| now - *at <= timeout_ms)
     }
 
+    /// Whether a heartbeat has arrived after this time. The session that a new controller grants does not count.
+    pub fn has_heard_since(&self, broker: NodeId, epoch: i64, since: Uptime) -> bool {
+        let is_later = self.contacts.get(&(broker, epoch)).is_some_and(|at| *at > since);
+        is_later && self.broker(broker).is_some_and(|state| state.read >= 0)
+    }
+
     /// Id and epoch of one broker whose session has timed out, if there is any.
     pub fn expired(&self, now: Uptime, timeout_ms: i64) -> Option<(NodeId, i64)> {
         let late = self.contacts.iter().find(|(_, at)| now - **at > timeout_ms);

@@ -3,6 +3,7 @@
 //! Duplicates are detected under the same lock that protects the write, so that two retries of one request are never
 //! both written.
 
+use crate::log::activity::{Access, Activity};
 use crate::log::extents::OwnExtent;
 use crate::log::producers::{Change, ValidationRules, Verdict};
 use crate::log::replica::{Log, Writer, half_done};
@@ -10,7 +11,8 @@ use crate::log::settings::LogSettings;
 use crate::log::verification::Proof;
 use crate::storage::segment::RollLimits;
 use bytes::Bytes;
-use ottla_base::blocking::Attempt;
+use ottla_base::blocking::{Attempt, may_block, may_take_long};
+use ottla_base::locks::MutexGuard;
 use ottla_base::record::batch::{Batch, batches};
 use ottla_base::record::header::{BatchHeader, HEADER_SIZE, MAGIC};
 use ottla_base::record::validate;
@@ -85,9 +87,7 @@ impl Log {
         self.usable()?;
         let settings = self.settings();
         let accepted = validate::validate(records, &settings.batches, how.origin, &self.name, now)?;
-        let mut writer = self.writer();
-        self.usable()?;
-        self.append_accepted(&mut writer, accepted, how, &settings, now)
+        self.lock_and_append(accepted, how, &settings, now)
     }
 
     /// Like `append`, but appends nothing if the validation of the batch takes long.
@@ -104,10 +104,7 @@ impl Log {
         else {
             return Ok(Attempt::TakesLong);
         };
-        let mut writer = self.writer();
-        self.usable()?;
-        self.append_accepted(&mut writer, accepted, how, &settings, now)
-            .map(Attempt::Done)
+        self.lock_and_append(accepted, how, &settings, now).map(Attempt::Done)
     }
 
     /// Validates a client's batch for `append_validated`. Returns `None` once that turns out to need more work than
@@ -124,9 +121,34 @@ impl Log {
         how: &AppendOptions,
         now: Timestamp,
     ) -> Result<Appended, Rejection> {
-        let mut writer = self.writer();
-        self.usable()?;
-        self.append_accepted(&mut writer, accepted, how, &self.settings(), now)
+        self.lock_and_append(accepted, how, &self.settings(), now)
+    }
+
+    fn lock_and_append(
+        &self,
+        accepted: Accepted,
+        how: &AppendOptions,
+        settings: &LogSettings,
+        now: Timestamp,
+    ) -> Result<Appended, Rejection> {
+        let append = || {
+            let mut writer = self.writer_for_append();
+            self.usable()?;
+            self.append_accepted(&mut writer, accepted, how, settings, now)
+        };
+        if self.disk_activity().is_some_and(Activity::is_stalled) {
+            may_take_long(append)
+        } else {
+            may_block(append)
+        }
+    }
+
+    /// Retention or compaction may hold the lock while their disk has stalled, so the wait counts as a disk access.
+    fn writer_for_append(&self) -> MutexGuard<'_, Writer> {
+        self.writer.try_lock().unwrap_or_else(|| {
+            let _access = self.begin_access(Access::Flush);
+            self.writer()
+        })
     }
 
     /// Assigns the offsets, checks producer epoch and sequence number, and writes the batch unless it is a duplicate.
@@ -214,7 +236,7 @@ impl Log {
         leader_epoch: LeaderEpoch,
         now: Timestamp,
     ) -> Result<Option<Offset>, Rejection> {
-        let mut writer = self.writer();
+        let mut writer = self.writer_for_append();
         self.make_room(|| self.room_after(records.len() as u64), &mut writer)?;
         let last = self.append_copied(&mut writer, records, leader_epoch, now)?;
         self.release_spares(&mut writer);
@@ -374,7 +396,7 @@ impl Log {
         settings: &LogSettings,
         now: Timestamp,
     ) -> std::io::Result<()> {
-        let header = &batch.header;
+        let (header, _access) = (&batch.header, self.begin_access(Access::Write));
         self.note_epoch(header.leader_epoch, header.base_offset)?;
         self.roll_if_full(writer, header, settings, now)?;
         let segments = self.segments();

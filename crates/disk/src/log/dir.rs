@@ -1,5 +1,6 @@
 //! One entry of `log.dirs`: its lock file, its identity, its checkpoints, and the names of its folders.
 
+use crate::log::activity::Activity;
 use crate::log::extents::Extents;
 use crate::log::last_stop;
 use crate::log::last_stop::{LOCK, LastStop};
@@ -17,8 +18,8 @@ use std::collections::{HashMap, HashSet};
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use tracing::warn;
 
 /// An empty file that exists while `Dir::is_backup` holds.
@@ -49,6 +50,7 @@ pub struct Dir {
     /// The locked `.lock` file. `None` if the dir could not be opened, or was closed.
     lock: Mutex<Option<File>>,
     offline: AtomicBool,
+    pub activity: Arc<Activity>,
     why_unusable: Option<String>,
     /// Set if the disk has refused to create or delete a log. Housekeeping then takes the dir offline.
     pub(crate) failure: OnceLock<String>,
@@ -107,6 +109,7 @@ impl Dir {
             meta,
             lock: Mutex::new(Some(lock)),
             offline: AtomicBool::new(false),
+            activity: Arc::default(),
             last_stop,
             extents,
             keeping: Mutex::default(),
@@ -135,6 +138,7 @@ impl Dir {
             meta: None,
             lock: Mutex::new(None),
             offline: AtomicBool::new(true),
+            activity: Arc::default(),
             last_stop: LastStop::default(),
             is_backup: AtomicBool::new(false),
             extents: Extents::none(),

@@ -1,5 +1,6 @@
 //! All logs of a broker, in the folders of `log.dirs`. A folder that fails takes only its own partitions offline.
 
+use crate::log::activity::Access;
 use crate::log::dir::{DELETE, Dir, DirError, FolderName};
 use crate::log::replica::{CheckpointDir, Log, LogLocation};
 use crate::log::settings::LogSettings;
@@ -236,6 +237,7 @@ impl LogDirs {
         };
         let place = self.place(&dir, format!("{topic}-{partition}"), (topic, partition), topic_id);
         let make = || {
+            let _access = dir.activity.begin(Access::Flush);
             self.forget_namesake(&dir, &(topic.to_string(), partition))?;
             Log::create(place.clone(), settings.clone(), now)
         };
@@ -308,6 +310,7 @@ impl LogDirs {
                 dir: Arc::downgrade(dir),
                 sealed: self.sealed.clone(),
                 failure: self.failure.clone(),
+                activity: dir.activity.clone(),
             }),
         }
     }
@@ -327,7 +330,7 @@ impl LogDirs {
             }
         }
         let free = online().filter(|dir| !table.cordoned.contains(dir.path()) && dir.failure.get().is_none());
-        let fewest = free.min_by_key(|dir| dir.logs.load(Ordering::Relaxed));
+        let fewest = free.min_by_key(|dir| (dir.activity.is_stalled(), dir.logs.load(Ordering::Relaxed)));
         // The controller may have assigned this replica just before all dirs were cordoned, so a cordoned dir is used
         // then.
         let chosen = fewest.or_else(|| online().next());

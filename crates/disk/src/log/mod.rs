@@ -14,6 +14,7 @@
 //! `dirs` defines `LogDirs`, which has all logs of a broker. `loader`, `maintenance` and `dir_move` add to that.
 //! `schedule` tells the periodic tasks which logs they must visit.
 
+mod activity;
 mod append;
 mod cleaner;
 pub(crate) mod dir;
@@ -54,6 +55,7 @@ mod voter_mark;
 
 /// The pool of open files that all logs share. `LogDirs::lock` takes it.
 pub use crate::storage::file_pool::FilePool;
+pub use activity::{Access, Activity};
 pub use append::{AppendOptions, Appended};
 pub use cleaner::{CleanError, CleanReport, Cleanable, CleanerLimits, CleanerThrottle, Dirty};
 pub use dir::{Dir, DirError};

@@ -3,6 +3,7 @@
 //! Readers take a snapshot of the list of segments and of the log end. Writers hold the lock `writer`, and publish a
 //! batch only once all of it is in the page cache.
 
+use crate::log::activity::Activity;
 use crate::log::cleaner::CleanerState;
 use crate::log::dir::Dir;
 use crate::log::epochs::Epochs;
@@ -66,6 +67,7 @@ pub struct CheckpointDir {
     pub sealed: Arc<Notify>,
     /// Notified when the log has failed.
     pub failure: Arc<Notify>,
+    pub activity: Arc<Activity>,
 }
 
 impl LogLocation {
@@ -131,7 +133,7 @@ pub struct Log {
     /// `<topic>-<partition>`, for error and log messages.
     pub(crate) name: Arc<str>,
     settings: RwLock<Arc<LogSettings>>,
-    writer: Mutex<Writer>,
+    pub(super) writer: Mutex<Writer>,
     /// Never empty.
     segments: RwLock<Segments>,
     tail: Mutex<Tail>,

@@ -2,6 +2,7 @@
 //! tens of thousands of partitions without reaching the limit of open files.
 
 use crate::storage::limits;
+use ottla_base::blocking::may_block;
 use ottla_base::locks::Mutex;
 use ottla_base::system::crash_point;
 use std::collections::VecDeque;
@@ -155,7 +156,7 @@ impl PooledFile {
                 return Ok(file.clone());
             }
             crash_point::reached();
-            match crash_point::before_opening().and_then(|()| how.open(path())) {
+            match crash_point::before_opening().and_then(|()| may_block(|| how.open(path()))) {
                 Ok(file) => break handle.insert(Arc::new(file)).clone(),
                 Err(error) => {
                     drop(handle);

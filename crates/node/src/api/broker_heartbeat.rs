@@ -11,12 +11,13 @@ use ottla_messages::broker_heartbeat_request::BrokerHeartbeatRequest;
 use ottla_messages::broker_heartbeat_response::BrokerHeartbeatResponse;
 
 pub async fn handle(
-    _: &Context,
+    cx: &Context,
     controller: &ControllerAccess,
     request: BrokerHeartbeatRequest,
 ) -> Result<BrokerHeartbeatResponse, Stopped> {
     let quorum = &controller.quorum;
     let broker = request.broker_id;
+    cx.peer.kept(|| quorum.disconnect_guard(broker));
     let heard = quorum.heartbeat(request).await?;
     Ok(heard.unwrap_or_else(|refusal| {
         quorum_requests::note_refusal("a heartbeat", broker, &refusal);

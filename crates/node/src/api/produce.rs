@@ -453,7 +453,7 @@ impl Appender<'_> {
         {
             return Err(error.into());
         }
-        let attempt = if now - *self.began.get_or_insert(now) > MAX_TURN_MS {
+        let attempt = if now - *self.began.get_or_insert(now) > MAX_TURN_MS || partition.must_wait_for_disk() {
             Ok(Attempt::TakesLong)
         } else {
             partition.append(records, self.acks == ALL, proof, now)
@@ -479,6 +479,7 @@ impl Appender<'_> {
     async fn append_large(&mut self, large: &ToAppend) -> Result<Appended, Refusal> {
         let now = self.partitions.clock.now();
         let accepted = validate_aside(&large.partition, &large.records, now).await;
+        large.partition.wait_for_disk().await;
         let append = |accepted| {
             let partition = &large.partition;
             partition.append_validated(accepted, self.acks == ALL, large.proof, now)

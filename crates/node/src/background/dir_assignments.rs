@@ -24,7 +24,7 @@ use tokio::time::{sleep, timeout};
 use tracing::warn;
 
 /// Maximum number of replicas in one AssignReplicasToDirs request, as in Kafka.
-const PLACED_AT_ONCE: usize = 2250;
+pub const PLACED_AT_ONCE: usize = 2250;
 /// Number of logs that are created between two reports. The report of a damaged log must not wait for thousands.
 const CREATED_AT_ONCE: usize = 250;
 
@@ -152,7 +152,7 @@ fn without_leader(image: &Image, placed: &[Placed]) -> Vec<Placed> {
 }
 
 /// Retries until a controller has accepted the report. Otherwise the replicas would have no log dir in the metadata.
-async fn tell(
+pub async fn tell(
     replica_manager: &ReplicaManager,
     broker_epoch: &AtomicI64,
     channel: &dyn ControllerChannel,

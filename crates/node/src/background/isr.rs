@@ -4,6 +4,8 @@
 //! This is Kafka's AlterPartitionManager (KIP-497). Only one AlterPartition request is under way at a time.
 
 use crate::quorum::controller_channel::ControllerChannel;
+use crate::quorum::metadata_log::MetadataLog;
+use crate::quorum::observer::Published;
 use crate::replication::leader::IsrProposal;
 use crate::replication::partition::Partition;
 use crate::replication::replica_manager::ReplicaManager;
@@ -18,7 +20,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 use tokio::sync::watch;
-use tokio::time::{sleep, sleep_until};
+use tokio::time::{sleep, sleep_until, timeout};
 use tracing::{debug, info};
 
 /// The controller handles no heartbeat while it decides on a request, so a request must not take long.
@@ -30,6 +32,8 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// Limits for the interval between two checks, which is half of `replica.lag.time.max.ms`.
 const MIN_CHECK_INTERVAL_MS: i64 = 10;
 const MAX_CHECK_INTERVAL_MS: i64 = 60_000;
+/// Metadata that takes longer than this to apply is overtaken by `shrink_early`.
+const MAX_METADATA_DELAY: Duration = Duration::from_millis(250);
 
 /// Runs until `stop` changes.
 pub async fn run(
@@ -58,9 +62,28 @@ pub async fn run(
     }
 }
 
+/// While this broker is busy with older metadata, such as deletions on a slow disk, tells its leaders of the followers
+/// that have left their ISR since. Otherwise `acks=all` would wait for these. Runs until it is dropped.
+pub async fn shrink_early(replica_manager: Arc<ReplicaManager>, log: Arc<dyn MetadataLog>, published: Arc<Published>) {
+    let mut news = log.news();
+    while news.changed().await.is_ok() {
+        let offset = log.image().offset;
+        while timeout(MAX_METADATA_DELAY, published.wait_for(offset)).await.is_err() {
+            let image = log.image();
+            for (topic_id, index) in replica_manager.brokers.may_have_lagging_followers() {
+                if let Some(known) = image.partition(topic_id, index)
+                    && let Ok(partition) = replica_manager.replicas.find_existing(topic_id, index)
+                {
+                    partition.take_smaller_isr(known);
+                }
+            }
+        }
+    }
+}
+
 fn check_followers(replica_manager: &ReplicaManager) {
     for (topic_id, index) in replica_manager.brokers.take_to_check() {
-        if let Some(partition) = replica_manager.replicas.get(topic_id, index) {
+        if let Ok(partition) = replica_manager.replicas.find_existing(topic_id, index) {
             partition.look_after_followers();
         }
     }
@@ -85,7 +108,7 @@ async fn send(
     partitions: &[(Uuid, PartitionId)],
 ) {
     let wanted = partitions.iter().filter_map(|&(topic_id, index)| {
-        let partition = replica_manager.replicas.get(topic_id, index)?;
+        let partition = replica_manager.replicas.find_existing(topic_id, index).ok()?;
         let proposal = partition.isr_proposal(broker_epoch)?;
         Some(((topic_id, index), (partition, proposal)))
     });

@@ -5,8 +5,10 @@ use crate::background::{
     dir_assignments, disk_probe, failures, isr, log_cleaner, log_flusher, log_maintenance, memory, scrubber,
 };
 use crate::broker::absolute;
+use crate::broker::stalled_disks::StallMonitor;
 use crate::coordinator::hanging::{Hanging, OpenTransactions};
 use crate::coordinator::markers::Markers;
+use crate::fetcher::Fetchers;
 use crate::replication::replica_manager::ReplicaManager;
 use crate::services::Services;
 use ottla_base::clock::milliseconds;
@@ -22,22 +24,22 @@ pub struct BackgroundTasks {
     /// These may wait for a disk. They must have ended before the logs are closed.
     pub working: Tasks<()>,
     /// These run until they are dropped, which must not happen while clients can still write.
-    pub flush_timers: Tasks<()>,
+    pub while_serving: Tasks<()>,
 }
 
 /// Starts all background tasks. `cut_off` is notified if a failed log dir could not be reported to any controller in
 /// time. The caller ends the tasks through `stop` and then joins them. If a task that is wrapped in
 /// `critical_task::watch` panics, the node ends.
 pub fn start(
-    replica_manager: &Arc<ReplicaManager>,
     services: &Arc<Services>,
+    fetchers: &Arc<Fetchers>,
     lifecycle: &Arc<Lifecycle>,
     mut stop: watch::Receiver<bool>,
     cut_off: Arc<Notify>,
     hanging: OpenTransactions,
 ) -> BackgroundTasks {
-    let mut background = Tasks::new();
-    let flush_timers = flush_timers(replica_manager, services);
+    let (replica_manager, mut background) = (&services.partitions.replica_manager, Tasks::new());
+    let while_serving = while_serving(services, fetchers, lifecycle);
     maintain_logs(&mut background, replica_manager, services, &stop);
     let (published, channel) = (services.metadata.published.clone(), services.controller.channel.clone());
     let epoch = lifecycle.shared_epoch();
@@ -91,18 +93,32 @@ pub fn start(
     BackgroundTasks {
         reporting,
         working: background,
-        flush_timers,
+        while_serving,
     }
 }
 
-fn flush_timers(replica_manager: &Arc<ReplicaManager>, services: &Services) -> Tasks<()> {
-    let mut timers = Tasks::new();
+fn while_serving(services: &Arc<Services>, fetchers: &Arc<Fetchers>, lifecycle: &Lifecycle) -> Tasks<()> {
+    let (replica_manager, metadata) = (&services.partitions.replica_manager, &services.metadata);
+    let mut tasks = Tasks::new();
+    let shrinking = isr::shrink_early(
+        replica_manager.clone(),
+        metadata.log.clone(),
+        metadata.published.clone(),
+    );
+    tasks.spawn(critical_task::watch("shrinking ISRs early", shrinking));
     for dir in replica_manager.dirs.dirs() {
         let (config, clock) = (services.metadata.config(), services.process.clock.clone());
         let timer = log_flusher::by_time(replica_manager.clone(), dir.clone(), config, clock);
-        timers.spawn(critical_task::watch("the flushing of logs by time", timer));
+        tasks.spawn(critical_task::watch("the flushing of logs by time", timer));
+        let monitor = StallMonitor {
+            dir: dir.clone(),
+            services: services.clone(),
+            fetchers: fetchers.clone(),
+            broker_epoch: lifecycle.shared_epoch(),
+        };
+        tasks.spawn(critical_task::watch("watching for a stalled disk", monitor.run()));
     }
-    timers
+    tasks
 }
 
 /// Starts the tasks that work on logs.

@@ -113,6 +113,10 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
     }
 
     async fn run_in(self: &Arc<Self>, shard: Arc<Shard<M>>, command: M::Command) -> Result<M::Reply, ErrorCode> {
+        shard.partition.wait_for_disk().await;
+        if shard.partition.is_suspended() {
+            return Err(ErrorCode::NotCoordinator);
+        }
         let can_commit = shard.partition.has_enough_in_sync();
         // Refused before the decision: if its records could not be appended, the coordinator would have to be loaded
         // again.
@@ -272,7 +276,7 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
         loop {
             shard.batch_begun.notified().await;
             match self.maker.linger {
-                Linger::WhileBusy => tokio::task::yield_now().await,
+                Linger::WhileBusy => system::yield_briefly().await,
                 Linger::For(time) => tokio::time::sleep(time).await,
             }
             let mut state = shard.lock();
@@ -525,7 +529,7 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
     }
 
     /// Sends the replies that wait for records to be committed, batch by batch, until none is left.
-    async fn watch_commits(&self, shard: &Shard<M>) {
+    async fn watch_commits(self: &Arc<Self>, shard: &Arc<Shard<M>>) {
         let next = || shard.lock().next_to_watch();
         while let Some(end) = next() {
             let mut committed = pin!(shard.partition.committed(end));
@@ -540,6 +544,8 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
             match outcome {
                 // The ISR has shrunk since the append, but the records are committed.
                 Ok(()) | Err(ErrorCode::NotEnoughReplicasAfterAppend) => shard.lock().is_committed(end),
+                // Its disk has stalled, and this broker may still lead afterwards.
+                Err(ErrorCode::KafkaStorageError) => return self.begin_anew(shard, shard.early_successor()),
                 Err(_) => return shard.lock().give_up(),
             }
         }

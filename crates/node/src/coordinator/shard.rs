@@ -11,6 +11,7 @@ use ottla_base::locks::{Mutex, MutexGuard};
 use ottla_base::machine::{Machine, Ticket, Written};
 use ottla_base::record::build::{BatchBuilder, BatchSpec};
 use ottla_base::system::Instant;
+use ottla_base::system::spawn_blocking;
 use ottla_base::types::{ErrorCode, LeaderEpoch, Timestamp};
 use ottla_messages::writer::{TooLong, Writer};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -79,10 +80,19 @@ impl<M: Machine> Shard<M> {
     }
 
     /// Discards the coordinator: waiting clients get NOT_COORDINATOR, and its tasks end.
-    pub fn give_up(&self) {
-        self.lock().give_up();
-        self.timers_changed.notify_one();
-        self.batch_begun.notify_one();
+    pub fn give_up(self: &Arc<Self>) {
+        let this = self.clone();
+        let give_up = move || {
+            this.lock().give_up();
+            this.timers_changed.notify_one();
+            this.batch_begun.notify_one();
+        };
+        // A thread that waits for the stalled disk may hold the lock.
+        if self.partition.is_suspended() {
+            drop(spawn_blocking(give_up))
+        } else {
+            give_up()
+        }
     }
 
     /// Locks the state. Spins for a moment first. If another thread holds the lock for longer, the other tasks of this

@@ -131,9 +131,7 @@ impl Fetchers {
             .max(1);
         // `num.replica.fetchers` can change while the broker runs. Then all partitions are distributed anew.
         if std::mem::replace(&mut running.each, each) != each {
-            for key in running.retire_all() {
-                self.place(&mut running, image, &key);
-            }
+            self.reassign(&mut running, image);
         }
         changes
             .partitions
@@ -150,6 +148,17 @@ impl Fetchers {
         if !changes.configs.is_empty() {
             // Wakes throttled fetchers, because the limit may have changed.
             running.posts.values().for_each(|(post, _)| post.changed.notify_one());
+        }
+    }
+
+    /// Starts new fetchers for all partitions, because the present ones may be blocked.
+    pub fn replace_all(&self) {
+        self.reassign(&mut self.running.lock(), &self.around.image());
+    }
+
+    fn reassign(&self, running: &mut Running, image: &Image) {
+        for key in running.retire_all() {
+            self.place(running, image, &key);
         }
     }
 

@@ -11,7 +11,7 @@ use crate::fetcher::{FetcherKey, Post, Surroundings, requests};
 use crate::replication::follower::FollowerProgress;
 use crate::replication::partition::Partition;
 use compact_str::CompactString;
-use ottla_base::blocking::may_take_long;
+use ottla_base::blocking::{may_block, may_take_long};
 use ottla_base::clock::{Uptime, milliseconds};
 use ottla_base::config::BrokerConfig;
 use ottla_base::record::validate::Rejection;
@@ -124,8 +124,7 @@ impl Fetcher {
     /// Whether this is a new partition without a log. It is fetched like an empty log, and needs none until records come.
     fn is_only_planned(&self, key: &Key) -> bool {
         let planned = self.around.replicas.get_planned(key.0, key.1);
-        let known = planned.as_ref().map(|planned| &planned.plan.known);
-        known.is_some_and(|known| known.leader_epoch == 0 && known.isr.contains(&self.around.node_id))
+        planned.is_some_and(|planned| planned.plan.is_new_on(self.around.node_id))
     }
 
     /// The next request, if there is one, and the time at which the one after that is due.
@@ -331,7 +330,7 @@ impl Fetcher {
                 )),
             }
         };
-        catch_unwind(AssertUnwindSafe(act_alone))
+        catch_unwind(AssertUnwindSafe(|| may_block(act_alone)))
             .unwrap_or_else(|_| Err(Rejection::new(ErrorCode::UnknownServerError, "it broke off")))
     }
 
@@ -351,7 +350,8 @@ impl Fetcher {
         let longest = (self.around.config)().replica_fetch_backoff_ms().into();
         let failures = self.post.followed.lock().failed(key, epoch, self.now(), longest);
         let told_at = if passes(rejection.code) { PASSING } else { 1 };
-        if failures == told_at {
+        // A stalled disk is logged once for all its partitions.
+        if failures == told_at && !self.around.replicas.is_suspended(*key) {
             let (name, leader) = (self.name(key), self.leader.id);
             warn!("{name} does not follow broker {leader}: {}", rejection.message);
         }

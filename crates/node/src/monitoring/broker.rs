@@ -45,12 +45,13 @@ impl Hosted {
     }
 }
 
-/// Writes all metrics of the broker role. Partitions whose logs are offline or not created yet are left out.
+/// Writes all metrics of the broker role. Partitions whose logs are offline, stalled or not created yet are left out.
 pub fn write(watched: &MonitoredNode, exposition: &mut Exposition) {
     let services = &watched.services;
     let image = services.metadata.image();
     let hosted = services.partitions.replicas.all().into_iter().filter_map(|partition| {
-        let known = image.partition(partition.topic_id, partition.index)?.clone();
+        let known = image.partition(partition.topic_id, partition.index);
+        let known = known.filter(|_| !partition.is_suspended())?.clone();
         let min_in_sync = partition.log().settings().min_insync_replicas.min(known.replicas.len());
         Some(Hosted {
             // A leader that waits for its followers before it serves must show as under-replicated.
@@ -63,6 +64,13 @@ pub fn write(watched: &MonitoredNode, exposition: &mut Exposition) {
     let mut hosted: Vec<Hosted> = hosted.collect();
     hosted.dyn_sort_by(|a, b| (&a.partition.topic, a.partition.index).cmp(&(&b.partition.topic, b.partition.index)));
     write_totals(&hosted, exposition);
+    let mut stalled = exposition.family("ottla_log_dir_stalled", Gauge, "1 while the disk completes no writes.");
+    for dir in services.partitions.replica_manager.dirs.dirs() {
+        stalled.is(
+            &[("logDirectory", &dir.path().display())],
+            u64::from(dir.activity.is_stalled()),
+        );
+    }
     write_partitions(&hosted, exposition);
     write_traffic(&services.partitions.replica_manager.brokers.topics.all(), exposition);
     let mut acknowledged = exposition.family(

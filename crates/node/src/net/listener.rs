@@ -12,11 +12,12 @@ use crate::services::Services;
 use crate::session::logins::Outcome;
 use crate::session::peer::Peer;
 use ottla_base::locks::Mutex;
-use ottla_base::system::{Container, Instant, Tasks, TcpListener, TcpStream, Turns};
+use ottla_base::system::{Container, Instant, Tasks, TcpListener, TcpStream, Turns, yield_briefly};
 use ottla_base::tls::Stream;
 use std::collections::VecDeque;
 use std::io;
 use std::net::IpAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -95,7 +96,7 @@ async fn serve_connection(
     let connection = Connection {
         stream: Arc::new(stream),
         peer: Arc::new(peer),
-        services,
+        services: services.clone(),
         buffers,
         budget: listener.budget.clone(),
         limits: listener.limits,
@@ -104,7 +105,8 @@ async fn serve_connection(
         refused: listener.refused.clone(),
         turns: listener.turns.clone(),
     };
-    connection.serve().await;
+    let (open, stream) = (&services.process.connections, Arc::downgrade(&connection.stream));
+    open.track(stream, pin!(connection.serve())).await;
 }
 
 /// Accepts until `stop` changes, then ends all connections.
@@ -172,7 +174,7 @@ pub async fn serve(
             continue;
         }
         let others = Instant::now();
-        tokio::task::yield_now().await;
+        yield_briefly().await;
         if others.elapsed() > BUSY {
             at_once = MAX_AT_ONCE;
         }

@@ -296,7 +296,8 @@ mod linux {
         let end = range.position + u64::from(range.length);
         let write = || {
             let left = (end - position) as usize;
-            if sendfile(socket, &*range.open()?, Some(&mut position), left)? == 0 {
+            let file = range.open()?;
+            if system::may_block(|| sendfile(socket, &*file, Some(&mut position), left))? == 0 {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
             Ok(Progress::of(position < end))

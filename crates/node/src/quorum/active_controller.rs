@@ -7,6 +7,7 @@
 //! next leader removes leave no trace. The steps of a decision are in `decision_queue.rs`.
 
 use crate::quorum::controller_tasks;
+use crate::quorum::remote_controller::is_replaced;
 use crate::quorum::replica::{QuorumHandle, Shared};
 use crate::quorum::store_error::StoreError;
 use ottla_base::locks::Mutex;
@@ -179,7 +180,13 @@ impl QuorumHandle {
             end,
             mut committed,
         } = decided?;
-        if committed.wait_for(|committed| *committed >= end).await.is_err() {
+        let is_committed = tokio::select! {
+            biased;
+            committed = committed.wait_for(|committed| *committed >= end) => committed.is_ok(),
+            // If the disk has stalled, the term ends only when it works again.
+            () = is_replaced(self.leader(), self.0.config.node_id) => false,
+        };
+        if !is_committed {
             return Err(self.0.why_not_active());
         }
         Ok(Done { reply, offset: end - 1 })

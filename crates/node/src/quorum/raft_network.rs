@@ -26,6 +26,13 @@ const TIMEOUTS_WITHOUT_LEADER: i64 = 3;
 /// A request ends after this many request timeouts. That is more than one, so that a slow login can succeed, and the
 /// next request finds an open connection.
 const TIMEOUTS_OF_A_CALL: u32 = 3;
+/// The errors of a connection that the other side has closed.
+const CLOSED: [io::ErrorKind; 4] = [
+    io::ErrorKind::UnexpectedEof,
+    io::ErrorKind::ConnectionReset,
+    io::ErrorKind::BrokenPipe,
+    io::ErrorKind::ConnectionRefused,
+];
 
 /// Work for the task.
 pub(super) enum Outgoing {
@@ -118,6 +125,17 @@ impl Network {
         let longest = TIMEOUTS_OF_A_CALL * milliseconds(self.shared.config.controller_quorum_request_timeout_ms());
         let answered = timeout(longest, exchange(&mut peer, &to, &request)).await;
         let answered = answered.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
+        if answered.as_ref().is_err_and(|error| CLOSED.contains(&error.kind()))
+            && let Some(leader) = self
+                .shared
+                .leader
+                .borrow()
+                .as_ref()
+                .filter(|leader| leader.address == to)
+        {
+            // There is no receiver if no broker is watched.
+            let _ = self.shared.disconnects.send(leader.id);
+        }
         let result = self.note(to, peer, answered);
         self.shared.step_in_turn(Event::Response(call, result)).await;
     }

@@ -1,7 +1,7 @@
 //! The task that carries out the state machine's actions on the files, in their order.
 //!
-//! Small appends and commits are done on the task itself. They only reach the page cache, which costs less than waking
-//! a blocking thread. Flushes, snapshots and retention run in the background.
+//! Each access runs on a blocking thread, because the disk may stall. Flushes, snapshots and retention run in the
+//! background.
 
 use crate::quorum::active_controller::Term;
 use crate::quorum::leader::Leader;
@@ -12,7 +12,7 @@ use ottla_base::config::voters::Address;
 use ottla_base::system;
 use ottla_base::system::{Instant, JoinHandle};
 use ottla_base::types::{Offset, Timestamp};
-use ottla_decisions::raft::replica::{Event, Leadership, Response, Source, Unfilled, Write};
+use ottla_decisions::raft::replica::{Event, Leadership, Response, Unfilled, Write};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -23,8 +23,6 @@ use tokio::time::timeout_at;
 const CLEAN_INTERVAL: Duration = Duration::from_secs(60);
 /// How often a cleaning that is due looks whether the previous job has ended.
 const UPKEEP_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Up to this number of bytes is written or applied without a blocking thread.
-const SMALL: usize = 4096;
 
 /// An action of the state machine that must keep its place among the writes.
 pub(super) enum OrderedAction {
@@ -42,10 +40,6 @@ pub(super) struct RaftWriter {
     shared: Arc<Shared>,
     /// Set while the controller of this node is the active one.
     term: Option<Term>,
-    /// At least the number of bytes that are appended but not applied.
-    unapplied: usize,
-    /// The first offset and the size of the latest append. Followers usually fetch just that.
-    last_append: (Offset, usize),
     flushing: Option<JoinHandle<()>>,
     /// The job that writes a snapshot or removes old ones.
     upkeep: Option<JoinHandle<()>>,
@@ -57,8 +51,6 @@ impl RaftWriter {
         RaftWriter {
             shared,
             term: None,
-            unapplied: usize::MAX,
-            last_append: (Offset::MAX, 0),
             flushing: None,
             upkeep: None,
             next_clean: Instant::now() + CLEAN_INTERVAL,
@@ -68,7 +60,7 @@ impl RaftWriter {
     /// Runs until the state machine has stopped, or the files fail.
     pub async fn run(mut self, mut ordered_actions: mpsc::UnboundedReceiver<OrderedAction>) -> Result<(), StoreError> {
         if self.shared.core.lock().replica.voters().iter().len() > 1 {
-            self.access(true, |store, _| store.flush_folder()).await?;
+            self.access(|store, _| store.flush_folder()).await?;
         }
         loop {
             // A cleaning that is due stays so while a snapshot is being written. Appends must not wait for that job.
@@ -94,9 +86,8 @@ impl RaftWriter {
             OrderedAction::Write(write) => self.write(write).await?,
             OrderedAction::Flush => self.flush(),
             OrderedAction::Fill(unfilled, requester) => {
-                let (source, (first, size)) = (unfilled.source, self.last_append);
-                let is_small = matches!(source, Source::Log { from, .. } if from >= first && size <= SMALL);
-                match self.access(!is_small, move |store, _| store.bytes(source)).await {
+                let source = unfilled.source;
+                match self.access(move |store, _| store.bytes(source)).await {
                     // The connection may be closed by now.
                     Ok(bytes) => drop(requester.send(unfilled.fill(bytes))),
                     // The follower's connection is closed, and it asks again.
@@ -111,22 +102,11 @@ impl RaftWriter {
     }
 
     async fn write(&mut self, write: Write) -> Result<(), StoreError> {
-        let size = match &write {
-            Write::Append(batches) => {
-                self.unapplied = self.unapplied.saturating_add(batches.len());
-                self.last_append = (self.shared.store.end_offset(), batches.len());
-                batches.len()
-            }
+        if let Write::InstallSnapshot(..) = write {
             // A running job could otherwise write or delete snapshots while this one replaces them all.
-            Write::InstallSnapshot(..) => {
-                finish(&mut self.upkeep).await;
-                usize::MAX
-            }
-            Write::QuorumState(_) | Write::Truncate(_) => usize::MAX,
-        };
-        let takes_long = size > SMALL || self.upkeep.is_some();
-        self.access(takes_long, move |store, now| store.write(&write, now))
-            .await
+            finish(&mut self.upkeep).await;
+        }
+        self.access(move |store, now| store.write(&write, now)).await
     }
 
     /// Starts a flush of everything that was written. Later actions do not wait for it.
@@ -149,13 +129,8 @@ impl RaftWriter {
     }
 
     async fn commit(&mut self, end: Offset) -> Result<(), StoreError> {
-        let takes_long = self.unapplied > SMALL;
-        self.access(takes_long, move |store, _| store.commit(end)).await?;
-        let shared = &self.shared;
-        if end >= shared.store.end_offset() {
-            self.unapplied = 0;
-        }
-        shared.committed.send_replace(end);
+        self.access(move |store, _| store.commit(end)).await?;
+        self.shared.committed.send_replace(end);
         self.term.iter().for_each(|term| term.committed(end));
         Ok(())
     }
@@ -163,8 +138,9 @@ impl RaftWriter {
     /// Ends this node's controller or starts it, and tells the rest of the node who leads.
     async fn announce(&mut self, leadership: Leadership) -> Result<(), StoreError> {
         let shared = self.shared.clone();
+        let (Leadership::Unknown(epoch) | Leadership::Remote(epoch, _) | Leadership::Local(epoch)) = leadership;
         if self.term.take().is_some() {
-            shared.leader.send_replace(None);
+            shared.set_leader(epoch, None);
             shared.controller_slot.vacate().await;
         }
         let leader = match leadership {
@@ -189,21 +165,17 @@ impl RaftWriter {
             let Address { host, port } = address;
             tracing::info!("Controller {id} at {host}:{port} leads epoch {epoch}.");
         }
-        shared.leader.send_replace(leader);
+        shared.set_leader(epoch, leader);
         Ok(())
     }
 
-    /// Runs `act` and waits for it, on a blocking thread if it takes long.
+    /// Runs `act` on a blocking thread, and waits for it.
     async fn access<T: Send + 'static>(
         &self,
-        takes_long: bool,
         act: impl FnOnce(&MetadataStore, Timestamp) -> Result<T, StoreError> + Send + 'static,
     ) -> Result<T, StoreError> {
         let shared = self.shared.clone();
         let act = move || act(&shared.store, shared.clock.now());
-        if !takes_long {
-            return act();
-        }
         let done = system::spawn_blocking(act).await;
         done.unwrap_or_else(|error| Err(StoreError::new("work on the metadata log broke off", error)))
     }

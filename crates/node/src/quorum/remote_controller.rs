@@ -285,7 +285,7 @@ impl Lane {
 }
 
 /// Waits until another node than `id` leads.
-async fn is_replaced(mut leader: watch::Receiver<Option<Leader>>, id: NodeId) {
+pub(super) async fn is_replaced(mut leader: watch::Receiver<Option<Leader>>, id: NodeId) {
     let is_other = |leader: &Option<Leader>| leader.as_ref().is_some_and(|leader| leader.id != id);
     if leader.wait_for(is_other).await.is_err() {
         std::future::pending().await

@@ -5,6 +5,7 @@
 //! the files, and `raft_network.rs` for the network and the timer.
 
 use crate::quorum::active_controller::{ControllerSlot, Stopped};
+use crate::quorum::fast_failover;
 use crate::quorum::leader::Leader;
 use crate::quorum::metadata_log::{MetadataLog, MetadataRead};
 use crate::quorum::metadata_store::{MetadataStore, Opened};
@@ -18,7 +19,7 @@ use ottla_base::critical_task;
 use ottla_base::locks::Mutex;
 use ottla_base::system;
 use ottla_base::system::JoinHandle;
-use ottla_base::types::{Offset, Uuid};
+use ottla_base::types::{LeaderEpoch, NodeId, Offset, Uuid};
 use ottla_decisions::metadata::{Endpoint, Image, VersionRange};
 use ottla_decisions::raft::replica::{Action, Event, Now, Replica, Request, Response, Settings, Status, Ticket};
 use ottla_decisions::raft::requests::Requester;
@@ -27,7 +28,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
 use std::time::Duration;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{broadcast, mpsc, oneshot, watch};
 
 /// How long a stopping voter stays for the election of the next leader.
 const HANDOVER_MS: i64 = 2_000;
@@ -82,6 +83,8 @@ pub(super) struct Shared {
     pub first_end: watch::Sender<Option<Offset>>,
     /// The leader. If it is this node, its controller is ready to decide.
     pub leader: watch::Sender<Option<Leader>>,
+    /// Gets the id of a node whenever a connection to it closes.
+    pub disconnects: broadcast::Sender<NodeId>,
     pub failure: watch::Sender<Option<Arc<StoreError>>>,
     /// Milliseconds that the latest flush took.
     pub flush_ms: AtomicI64,
@@ -97,6 +100,7 @@ pub struct Quorum {
     /// `None` once it has ended.
     writing: Option<JoinHandle<()>>,
     calling: JoinHandle<()>,
+    fast_failover: Option<JoinHandle<()>>,
 }
 
 /// The settings of the state machine.
@@ -170,11 +174,14 @@ impl Quorum {
             committed: watch::Sender::new(-1),
             first_end: watch::Sender::new(None),
             leader: watch::Sender::new(None),
+            disconnects: broadcast::Sender::new(fast_failover::MAX_PENDING_DISCONNECTS),
             failure: watch::Sender::new(None),
             flush_ms: AtomicI64::new(0),
         });
         shared.step(Event::Timer);
+        let watch_brokers = || critical_task::spawn("fast failover", fast_failover::run(QuorumHandle(shared.clone())));
         Quorum {
+            fast_failover: (config.roles.controller && config.fast_failover).then(watch_brokers),
             writing: Some(shared.spawn(RaftWriter::new(shared.clone()).run(to_write))),
             calling: shared.spawn(RaftNetwork::new(shared.clone()).run(to_send)),
             handle: QuorumHandle(shared),
@@ -215,6 +222,7 @@ impl Drop for Quorum {
         self.handle.0.end();
         self.writing.iter().for_each(JoinHandle::abort);
         self.calling.abort();
+        self.fast_failover.iter().for_each(JoinHandle::abort);
     }
 }
 
@@ -299,7 +307,18 @@ impl Shared {
                 }
             }
         }
-        let told = core.replica.status().first_told;
+        let Status {
+            epoch,
+            leader,
+            first_told: told,
+            ..
+        } = core.replica.status();
+        // The announcement waits for the disk. If that has stalled, the broker must reach the new controller all the same.
+        if self.leader.borrow().as_ref().is_none_or(|known| known.epoch < epoch)
+            && let Some((id, address)) = leader.zip(core.replica.leader_address())
+        {
+            self.set_leader(epoch, Some(Leader { id, epoch, address }));
+        }
         self.first_end
             .send_if_modified(|known| std::mem::replace(known, told) != told);
         // Most steps move the deadline further away. Then the timer may as well fire early.
@@ -308,6 +327,17 @@ impl Shared {
             core.timer = deadline;
             drop(self.outgoing.send(Outgoing::TimerChanged));
         }
+    }
+
+    /// Tells the rest of the node who leads this epoch, unless it knows the leader of a later one.
+    pub fn set_leader(&self, epoch: LeaderEpoch, leader: Option<Leader>) {
+        self.leader.send_if_modified(|known| {
+            let is_news = *known != leader && known.as_ref().is_none_or(|known| known.epoch <= epoch);
+            if is_news {
+                *known = leader;
+            }
+            is_news
+        });
     }
 
     /// Takes no more events. Requests that wait get no response.

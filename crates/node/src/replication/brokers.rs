@@ -156,6 +156,11 @@ impl Brokers {
         std::mem::take(&mut self.to_check.lock())
     }
 
+    /// The same partitions, without emptying the list.
+    pub(crate) fn may_have_lagging_followers(&self) -> BTreeSet<(Uuid, PartitionId)> {
+        self.to_check.lock().clone()
+    }
+
     /// Notes that a partition has an ISR proposal, and wakes the task that sends it (`background/isr.rs`).
     pub(crate) fn want_isr(&self, topic_id: Uuid, partition: PartitionId) {
         self.to_alter.lock().insert((topic_id, partition));

@@ -190,9 +190,10 @@ impl FetchReader<'_> {
 
     /// Whether a fetch from offset 0 of a log that is only planned would succeed. It then need not wait for the log's
     /// folder, which would hold up its other partitions.
-    fn is_known_empty(&self, Plan { known, .. }: &Plan, request: &ReadRequest) -> bool {
+    fn is_known_empty(&self, plan @ Plan { known, .. }: &Plan, request: &ReadRequest) -> bool {
         let is_follower = |id| id != known.leader && known.replicas.contains(&id);
-        (known.leader, known.leader_epoch) == (self.brokers.own, 0)
+        plan.is_new_on(self.brokers.own)
+            && known.leader == self.brokers.own
             && request.wanted.current_leader_epoch <= 0
             && request.wanted.last_fetched_epoch < 0
             && request.follower.is_none_or(|follower| is_follower(follower.id))

@@ -16,7 +16,7 @@ use ottla_base::system::rules::{Rule, holds};
 use ottla_base::topics::SHARE_GROUP_STATE;
 use ottla_base::types::{ErrorCode, LeaderEpoch, NodeId, Offset, Timestamp};
 use ottla_decisions::metadata::directory;
-use ottla_disk::log::{Log, Missed, Undelivered};
+use ottla_disk::log::{Access, Log, Missed, Undelivered};
 use ottla_messages::fetch_response::AbortedTransaction;
 use std::io;
 use std::ops::Range;
@@ -645,6 +645,7 @@ fn obey_flush_messages(log: &Log, now: Timestamp) -> Result<(), Rejection> {
     if !log.has_reached_flush_messages() {
         return Ok(());
     }
+    let _access = log.begin_access(Access::Flush);
     may_take_long(|| log.flush(log.end_offset(), now))
 }
 

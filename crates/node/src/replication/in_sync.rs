@@ -9,6 +9,7 @@ use ottla_base::locks::Mutex;
 use ottla_base::record::validate::Rejection;
 use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::{ErrorCode, LeaderEpoch, NodeId, Offset};
+use ottla_decisions::metadata;
 use ottla_disk::log::LogSettings;
 use ottla_messages::fetch_response::PartitionData;
 use std::sync::atomic::Ordering;
@@ -312,6 +313,26 @@ impl Partition {
         self.followers_waiting.wake();
     }
 
+    /// Takes only the ISR from metadata that this broker has not applied yet, if followers have left it. That is safe
+    /// unless they are still eligible, because of a `min.insync.replicas` that this leader may not know yet.
+    pub(crate) fn take_smaller_isr(&self, known: &metadata::Partition) {
+        // The call fails if this broker does not lead the partition.
+        let _ = self.learn(|held, leader| {
+            let has_left = |id| leader.is_in_sync(id) && !known.isr.contains(&id);
+            let shrinks = held.role.leads
+                && held.role.leader_epoch == known.leader_epoch
+                && known.eligible_leaders.is_empty()
+                && leader.follower_ids().any(has_left);
+            if shrinks {
+                leader.update(known, self.brokers.now());
+            }
+            Ok(Notifications {
+                ends_idle: shrinks,
+                ..Notifications::default()
+            })
+        });
+    }
+
     /// The controller has refused the proposal. Returns whether to ask again.
     pub(crate) fn isr_refused(&self, asked: &IsrProposal, why: ErrorCode) -> bool {
         let held = self.held();
@@ -331,6 +352,9 @@ impl Partition {
 
     /// Whether the records are committed. Returns an error if they can no longer be.
     pub fn is_committed(&self, uncommitted: Uncommitted) -> Result<bool, ErrorCode> {
+        if self.is_suspended() {
+            return Err(ErrorCode::KafkaStorageError);
+        }
         let held = self.held();
         // If another broker has led meanwhile, other records may have taken these offsets.
         if !held.role.leads || held.leads_since != uncommitted.leads_since {

@@ -478,7 +478,7 @@ impl Partition {
     pub(crate) async fn compared(&self) {
         loop {
             let waiting = self.waiters.wait();
-            if self.held().comparison.is_none() {
+            if !self.is_suspended() && self.held().comparison.is_none() {
                 return;
             }
             waiting.woken().await;

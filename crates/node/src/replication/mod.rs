@@ -23,6 +23,7 @@ pub mod replicas;
 pub mod session;
 pub(crate) mod settings;
 mod shared_flush;
+mod suspension;
 pub(crate) mod throttles;
 pub(crate) mod traffic;
 pub(crate) mod transactions;

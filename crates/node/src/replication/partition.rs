@@ -15,6 +15,7 @@ use crate::replication::in_sync::Uncommitted;
 use crate::replication::leader::{FollowerFetch, Leader};
 use crate::replication::log_comparison::Comparison;
 use crate::replication::session::FetchPartition;
+use crate::replication::suspension::Suspension;
 use crate::replication::traffic::Traffic;
 use crate::replication::waiters::Waiters;
 use bytes::Bytes;
@@ -27,7 +28,7 @@ use ottla_base::types::{ErrorCode, LeaderEpoch, NO_TIMESTAMP, NodeId, Offset, Pa
 use ottla_decisions::metadata;
 use ottla_decisions::metadata::directory;
 pub use ottla_disk::log::Appended;
-use ottla_disk::log::{AppendOptions, Log, LogSettings, LogSlice, Proof, ReadError, TimedOffset};
+use ottla_disk::log::{Access, AppendOptions, Log, LogSettings, LogSlice, Proof, ReadError, TimedOffset};
 use ottla_messages::fetch_response::{AbortedTransaction, EpochEndOffset, PartitionData};
 use ottla_messages::writer::Records;
 use std::sync::Arc;
@@ -49,6 +50,7 @@ pub struct Partition {
     /// Whether this partition is in `Brokers::to_check`.
     pub(super) awaits_check: AtomicBool,
     is_closed: AtomicBool,
+    pub(super) suspension: Suspension,
     pub(super) as_follower: FollowerMemory,
     pub(super) last_fetched: LastFetched,
     /// See `flush_together`.
@@ -184,6 +186,7 @@ impl Partition {
             followers_waiting: Waiters::default(),
             awaits_check: AtomicBool::new(false),
             is_closed: AtomicBool::new(false),
+            suspension: Suspension::default(),
             as_follower: FollowerMemory::new(),
             last_fetched: LastFetched::new(),
             flush_queue: tokio::sync::Mutex::default(),
@@ -235,7 +238,7 @@ impl Partition {
 
     /// Applies the metadata of this partition. All waiters are woken, because their clients may have to ask another
     /// broker, or to join the ISR again.
-    pub fn follow_metadata(&self, known: &metadata::Partition) {
+    pub(super) fn apply_metadata(&self, known: &metadata::Partition) {
         let is_elected = known.leader == self.brokers.own;
         let repair = &self.as_follower.repair;
         let lacks = is_elected && (repair.is_copying() || self.brokers.placements.still_lacks(self.topic_id, known));
@@ -432,7 +435,7 @@ impl Partition {
     fn admit(&self, wants_all: bool, proof: Proof) -> Result<(RwLockReadGuard<'_, Held>, AppendOptions), Rejection> {
         // Held until the batch is written, so that the leadership cannot change during an append.
         let held = self.held();
-        if !held.accepts_writes(&self.brokers) {
+        if self.is_suspended() || !held.accepts_writes(&self.brokers) {
             return Err(Rejection::new(
                 ErrorCode::NotLeaderOrFollower,
                 "this broker does not lead the partition",
@@ -504,7 +507,7 @@ impl Partition {
             let held = self.held();
             (held.log.clone(), held.role.leader_epoch)
         };
-        let end = log.end_offset();
+        let (end, _access) = (log.end_offset(), log.begin_access(Access::Flush));
         log.flush(end, now)?;
         self.commit_flushed(epoch, end);
         Ok(())

@@ -450,7 +450,7 @@ impl ReplicaManager {
 
     /// Checks whether a replica that lacks records may be elected, or has copied them meanwhile. Returns `true` in the latter case.
     fn follow_loss(&self, image: &Image, replica: (Uuid, PartitionId)) -> bool {
-        if !self.brokers.placements.lacks(&replica) {
+        if !self.brokers.placements.lacks(&replica) || self.replicas.is_suspended(replica) {
             return false;
         }
         let Some((topic, known)) = image.topic_by_id(replica.0).zip(image.partition(replica.0, replica.1)) else {
@@ -600,9 +600,10 @@ impl ReplicaManager {
         let is_lost_no_more = on_record == directory::LOST && !self.brokers.placements.lacks(&(topic.id, known.index));
         if (is_own || is_lost_no_more || on_record == directory::UNASSIGNED)
             && hosted.is_some_and(|hosted| hosted.dir.id() != Some(on_record))
+            && !self.replicas.is_suspended((topic.id, known.index))
             && self.dirs.target_of(&topic.name, known.index) != Some(on_record)
         {
-            self.withdraw_move(&topic.name, known.index);
+            self.report_current_dir(&topic.name, known.index);
         }
     }
 
@@ -639,9 +640,15 @@ impl ReplicaManager {
         // The failed dir may have been the target of a move that the controller already knows of.
         for partition in self.replicas.all() {
             if partition.directory_on_record() == failed.dir.id() {
-                self.withdraw_move(&partition.topic, partition.index);
+                self.report_current_dir(&partition.topic, partition.index);
             }
         }
+    }
+
+    /// Resumes a replica whose disk had stalled. The controller may have it on record as lost.
+    pub fn resume(&self, partition: &Partition) {
+        partition.resume();
+        self.report_current_dir(&partition.topic, partition.index);
     }
 
     /// Starts to move a log to another log dir of this broker. A refusal has the same error code as in Kafka.
@@ -649,14 +656,14 @@ impl ReplicaManager {
         let before = self.dirs.target_of(topic, partition);
         let begun = self.dirs.begin_move((topic, partition), to, now);
         if before.is_some() && before != self.dirs.target_of(topic, partition) {
-            self.withdraw_move(topic, partition);
+            self.report_current_dir(topic, partition);
         }
         begun
     }
 
     /// Tells the controller that a log stays where it is. The log dir of its copy may have been reported already, even
     /// if the metadata does not show that yet.
-    fn withdraw_move(&self, topic: &str, partition: PartitionId) {
+    fn report_current_dir(&self, topic: &str, partition: PartitionId) {
         if let Some((topic_id, directory)) = self.dirs.location_of(topic, partition) {
             self.report_dir((topic_id, partition), directory);
         }
@@ -684,7 +691,7 @@ impl ReplicaManager {
                 Err(rejection) => match self.dirs.abandon_move(&moving, now) {
                     Ok(true) => {
                         error!("{} is not moved: {}", name(), rejection.message);
-                        self.withdraw_move(moving.log.log.topic(), moving.log.log.partition());
+                        self.report_current_dir(moving.log.log.topic(), moving.log.log.partition());
                     }
                     // The copy failed because the move was cancelled.
                     Ok(false) => {}
@@ -731,7 +738,7 @@ impl ReplicaManager {
             self.report_dir(replica, directory);
             // If the log's dir has failed meanwhile, that report has replaced the one of `lose`, and the controller would elect this replica.
             if !moving.log.dir.is_online() {
-                self.withdraw_move(log.topic(), log.partition());
+                self.report_current_dir(log.topic(), log.partition());
             }
             return Ok(0);
         }

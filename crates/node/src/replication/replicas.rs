@@ -9,7 +9,7 @@ use compact_str::CompactString;
 use ottla_base::blocking::may_take_long;
 use ottla_base::locks::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use ottla_base::system::rules::{Rule, holds};
-use ottla_base::types::{ErrorCode, PartitionId, Uuid};
+use ottla_base::types::{ErrorCode, NodeId, PartitionId, Uuid};
 use ottla_decisions::metadata;
 use ottla_decisions::metadata::Image;
 use ottla_disk::log::{Choice, LogSettings};
@@ -28,6 +28,13 @@ pub struct Plan {
     pub settings: Arc<LogSettings>,
     /// Metadata of the partition.
     pub known: Arc<metadata::Partition>,
+}
+
+impl Plan {
+    /// Whether the partition is new and this broker was in sync from the start, so that its log would be empty.
+    pub fn is_new_on(&self, broker: NodeId) -> bool {
+        self.known.leader_epoch == 0 && self.known.isr.contains(&broker)
+    }
 }
 
 /// Creates the log of a plan.
@@ -123,9 +130,9 @@ impl Replicas {
         self.made((topic_id, index)).ok().flatten()
     }
 
-    /// Like `get`, but returns Kafka's error if the partition is not on this broker.
+    /// Like `get`, but returns Kafka's error if the partition is not on this broker, or is suspended.
     pub fn find(&self, image: &Image, topic_id: Uuid, index: PartitionId) -> Result<Arc<Partition>, ErrorCode> {
-        match self.made((topic_id, index))? {
+        match self.usable((topic_id, index))? {
             Some(partition) => Ok(partition),
             None if image.partition(topic_id, index).is_some() => Err(ErrorCode::NotLeaderOrFollower),
             None => Err(ErrorCode::UnknownTopicOrPartition),
@@ -134,7 +141,16 @@ impl Replicas {
 
     /// Like `find`, for a partition that is known to exist in the cluster.
     pub(crate) fn find_existing(&self, topic_id: Uuid, index: PartitionId) -> Result<Arc<Partition>, ErrorCode> {
-        self.made((topic_id, index))?.ok_or(ErrorCode::NotLeaderOrFollower)
+        self.usable((topic_id, index))?.ok_or(ErrorCode::NotLeaderOrFollower)
+    }
+
+    fn usable(&self, key: Key) -> Result<Option<Arc<Partition>>, ErrorCode> {
+        Ok(self.made(key)?.filter(|partition| !partition.is_suspended()))
+    }
+
+    /// Whether the disk of this replica has stalled. This does not create its log.
+    pub(crate) fn is_suspended(&self, key: Key) -> bool {
+        matches!(self.held().get(&key), Some(Held::Here(partition)) if partition.is_suspended())
     }
 
     /// The plan of a partition whose log does not exist yet.

@@ -28,11 +28,14 @@ impl Partition {
         // The semaphore is never closed.
         let _thread = FLUSHING.acquire().await;
         let partition = self.clone();
-        match spawn_blocking(move || partition.flush(now)).await {
-            Ok(Ok(())) => Ok(()),
-            // The log itself reports the failure and goes offline, so it is not logged here.
-            _ => Err(ErrorCode::KafkaStorageError),
-        }
+        let flush = async { spawn_blocking(move || partition.flush(now)).await };
+        let is_flushed = tokio::select! {
+            biased;
+            () = self.until_suspended() => false,
+            flushed = flush => matches!(flushed, Ok(Ok(()))),
+        };
+        // The log itself reports a failure and goes offline, so it is not logged here.
+        is_flushed.then_some(()).ok_or(ErrorCode::KafkaStorageError)
     }
 }
 

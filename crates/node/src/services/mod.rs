@@ -13,6 +13,7 @@ pub(crate) use coordinators::only;
 pub use metadata::Metadata;
 pub use partitions::Partitions;
 
+use crate::session::connections::OpenConnections;
 use crate::session::logins::Logins;
 use crate::session::request_times::RequestTimes;
 use crate::session::throttle::Usage;
@@ -43,6 +44,7 @@ pub struct Process {
     /// `None` if there is no HTTP listener that could report them.
     pub request_times: Option<RequestTimes>,
     pub client_metrics: ClientMetrics,
+    pub connections: OpenConnections,
 }
 
 /// Decides which clients may log in, what they may do, and how much of this node they may use.

@@ -5,6 +5,7 @@
 
 pub(crate) mod access;
 pub(crate) mod authentication;
+pub(crate) mod connections;
 pub(crate) mod context;
 pub(crate) mod logins;
 pub(crate) mod memory;

@@ -214,6 +214,9 @@ pub fn memory_of_all_sockets() -> usize {
 
 pub fn forget_unsent(_: &TcpStream) {}
 
+/// Only blocked tasks need this, and no simulated task blocks.
+pub fn shut_down(_: &TcpStream) {}
+
 pub fn write_parts(stream: &TcpStream, parts: &[IoSlice<'_>]) -> io::Result<usize> {
     let part = parts.iter().find(|part| !part.is_empty());
     part.map_or(Ok(0), |part| stream.try_write(part))

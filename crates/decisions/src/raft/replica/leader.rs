@@ -259,10 +259,11 @@ impl Replica {
         if self.timer.is_due(last_majority + timeout) {
             return Some("a majority of the voters has stopped fetching");
         }
-        // The followers go on fetching while the leader's disk hangs, so they would never start an election.
+        // The followers go on fetching while the leader's disk hangs, so they would never start an election. Kafka's
+        // leader answers no fetch during a flush, and so is replaced after the same time.
         let since = self.outbox.flushing_since(now)?;
         self.timer
-            .is_due(since + timeout)
+            .is_due(since + self.settings.fetch_timeout_ms.max(1))
             .then_some("its disk does not complete a flush")
     }
 

@@ -238,7 +238,7 @@ impl Replica {
     }
 
     /// The address of the leader, if that is another node.
-    pub(super) fn leader_address(&self) -> Option<Address> {
+    pub fn leader_address(&self) -> Option<Address> {
         self.election.leader.filter(|id| *id != self.id())?;
         let listener = &self.settings.listener;
         address_on(std::slice::from_ref(self.leader_endpoint(listener)?), listener)

@@ -1,0 +1,201 @@
+//! Keeps a runtime going while some of its worker threads wait for a disk that has stalled.
+//!
+//! An append only reaches the page cache, so it runs on the worker that has read the request. Handing each one to
+//! another thread would cost more than the append. But it may block for as long as its disk does, and so may each wait
+//! for a lock that it holds. Such steps therefore need a permit, and there are fewer permits than workers. If all
+//! permits stay in use, the other workers move their tasks to a new thread before they take such a step.
+
+use super::may_take_long;
+use std::cell::Cell;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::time::{Duration, Instant};
+use std::{io, thread};
+use tokio::runtime::{Builder, Handle, Runtime};
+
+/// How long a worker waits for a permit. Without this wait, a busy lock would give each of its clients a thread.
+const PERMIT_TIMEOUT: Duration = Duration::from_millis(10);
+const PERMIT_POLL_INTERVAL: Duration = Duration::from_micros(20);
+const WATCHDOG_INTERVAL: Duration = Duration::from_millis(100);
+/// The watchdog ends after this many intervals unless a permit is in use, so that an idle node can sleep.
+const WATCHDOG_ROUNDS: usize = 10;
+/// A quarter of tokio's limit for blocking threads. Without a free one, tasks could not move to another thread.
+const MANY_THREADS: usize = 128;
+
+/// Number of threads that are in `may_take_long`.
+static HANDED_OFF: AtomicUsize = AtomicUsize::new(0);
+
+thread_local! {
+    static ROLE: Cell<Role> = const { Cell::new(Role::MayWait) };
+}
+
+#[derive(Clone, Copy)]
+enum Role {
+    /// No task depends on this thread.
+    MayWait,
+    Worker(&'static Permits),
+    WorkerWithPermit(&'static Permits),
+}
+
+/// The permits of one runtime.
+#[derive(Default)]
+struct Permits {
+    max: usize,
+    used: AtomicUsize,
+    /// Set from a timeout until the next permit is taken. Meanwhile workers do not wait for one.
+    are_stuck: AtomicBool,
+    has_watchdog: AtomicBool,
+}
+
+/// Builds a runtime that lasts as long as the process.
+pub fn runtime(name: &str, workers: usize) -> io::Result<Runtime> {
+    let permits: &Permits = Box::leak(Box::new(Permits {
+        max: (workers * 3 / 4).max(1),
+        ..Permits::default()
+    }));
+    let mut builder = Builder::new_multi_thread();
+    builder.worker_threads(workers).thread_name(name).enable_all();
+    builder.on_thread_start(move || ROLE.set(Role::Worker(permits))).build()
+}
+
+/// Runs a step that is quick unless a disk stalls. Call this before taking the locks that the step needs.
+pub fn may_block<T>(act: impl FnOnce() -> T) -> T {
+    match take_permit(&mut || false) {
+        Some(_permit) => act(),
+        None => may_take_long(act),
+    }
+}
+
+/// Waits for a lock that another thread holds. That thread may wait for a disk.
+#[cold]
+pub(crate) fn wait_for_lock<G>(try_lock: impl Fn() -> Option<G>, lock: impl FnOnce() -> G) -> G {
+    // The lock is tried meanwhile, because the workers with permits may wait for another lock that this one holds.
+    let mut guard = None;
+    let permit = take_permit(&mut || {
+        guard = try_lock();
+        guard.is_some()
+    });
+    guard.unwrap_or_else(|| if permit.is_some() { lock() } else { may_take_long(lock) })
+}
+
+/// Like tokio's `yield_now`, for tasks that many clients depend on. That one continues only when its own thread gets
+/// round to it, which the next task may block.
+pub async fn yield_briefly() {
+    let _ = tokio::time::timeout(WATCHDOG_INTERVAL, tokio::task::yield_now()).await;
+}
+
+/// Whether so many threads are blocked that further requests for a slow disk must wait without one.
+pub fn are_threads_scarce() -> bool {
+    HANDED_OFF.load(Relaxed) >= MANY_THREADS
+}
+
+/// Lets this thread wait without a permit, until the result is dropped.
+#[cfg(not(feature = "simulation"))]
+pub(super) fn allow_waiting() -> impl Sized {
+    RestoreRole(set_role(Role::MayWait))
+}
+
+/// The same for a worker whose tasks move to another thread.
+#[cfg(not(feature = "simulation"))]
+pub(super) fn note_handoff() -> impl Sized {
+    struct Counted;
+    impl Drop for Counted {
+        fn drop(&mut self) {
+            HANDED_OFF.fetch_sub(1, Relaxed);
+        }
+    }
+    HANDED_OFF.fetch_add(1, Relaxed);
+    (Counted, allow_waiting())
+}
+
+/// Returns `None` if this thread needs a permit, and none becomes free in time or before `is_done` returns `true`.
+fn take_permit(is_done: &mut dyn FnMut() -> bool) -> Option<RestoreRole> {
+    let role = ROLE.get();
+    let Role::Worker(permits) = role else {
+        return Some(RestoreRole(role));
+    };
+    let (add_one, mut began) = (|used| (used < permits.max).then_some(used + 1), None);
+    while permits.used.fetch_update(Relaxed, Relaxed, add_one).is_err() {
+        if began.get_or_insert_with(Instant::now).elapsed() > PERMIT_TIMEOUT {
+            permits.are_stuck.store(true, Relaxed);
+        }
+        if is_done() || permits.are_stuck.load(Relaxed) {
+            return None;
+        }
+        thread::sleep(PERMIT_POLL_INTERVAL);
+    }
+    permits.are_stuck.store(false, Relaxed);
+    ROLE.set(Role::WorkerWithPermit(permits));
+    if !permits.has_watchdog.load(Relaxed) {
+        permits.start_watchdog();
+    }
+    Some(RestoreRole(role))
+}
+
+/// Returns the previous role of this thread.
+fn set_role(new: Role) -> Role {
+    let old = ROLE.replace(new);
+    match (old, new) {
+        (Role::WorkerWithPermit(_), Role::WorkerWithPermit(_)) => {}
+        (Role::WorkerWithPermit(permits), _) => _ = permits.used.fetch_sub(1, Relaxed),
+        (_, Role::WorkerWithPermit(permits)) => _ = permits.used.fetch_add(1, Relaxed),
+        _ => {}
+    }
+    old
+}
+
+struct RestoreRole(Role);
+
+impl Drop for RestoreRole {
+    fn drop(&mut self) {
+        set_role(self.0);
+    }
+}
+
+impl Permits {
+    /// Only one of tokio's workers watches sockets and timers. If that one blocks, the others sleep on until a task
+    /// is started. So the watchdog starts an empty one whenever it finds a permit in use.
+    #[cold]
+    fn start_watchdog(&'static self) {
+        let Ok(runtime) = Handle::try_current() else { return };
+        if self.has_watchdog.swap(true, Relaxed) {
+            return;
+        }
+        runtime.spawn_blocking(move || {
+            for round in 1..=WATCHDOG_ROUNDS {
+                // One round early, so that no permit is taken unseen in between.
+                if round == WATCHDOG_ROUNDS {
+                    self.has_watchdog.store(false, Relaxed);
+                }
+                thread::sleep(WATCHDOG_INTERVAL);
+                if self.used.load(Relaxed) > 0 {
+                    tokio::spawn(async {});
+                    self.start_watchdog();
+                }
+            }
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::locks::Mutex;
+    use std::sync::{Arc, mpsc};
+
+    #[test]
+    fn timers_fire_however_many_tasks_wait_for_a_lock() {
+        let (runtime, lock) = (runtime("test", 4).unwrap(), Arc::new(Mutex::new(())));
+        let held = lock.lock();
+        let (fired, timers) = mpsc::channel();
+        for task in 1..=10 {
+            let (lock, fired) = (lock.clone(), fired.clone());
+            runtime.spawn(async move {
+                tokio::time::sleep(Duration::from_millis(20 * task)).await;
+                fired.send(()).unwrap();
+                drop(lock.lock());
+            });
+        }
+        (1..=10).for_each(|_| timers.recv_timeout(Duration::from_secs(60)).unwrap());
+        drop(held);
+    }
+}

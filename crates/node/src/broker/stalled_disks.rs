@@ -1,0 +1,180 @@
+//! Notices a log dir whose disk has stalled, and lets other brokers take over its partitions until it works again.
+//!
+//! A disk has stalled if clients wait for it, and no access at all ends for `ottla.log.dir.stall.timeout.ms`. Its
+//! replicas are then suspended (`replication/suspension.rs`), and reported as lost, which takes them out of the ISR.
+//! Afterwards their real log dir is reported, and they catch up. Clients of a partition without other replicas wait.
+
+use crate::background::dir_assignments;
+use crate::fetcher::Fetchers;
+use crate::replication::partition::Partition;
+use crate::replication::placements::Placed;
+use crate::services::Services;
+use ottla_base::clock::milliseconds;
+use ottla_base::system::{Instant, spawn_blocking};
+use ottla_decisions::metadata::{Image, directory};
+use ottla_disk::log::{Access, Activity, Dir, Log};
+use std::sync::Arc;
+use std::sync::atomic::AtomicI64;
+use std::time::Duration;
+use tokio::time::sleep;
+use tracing::warn;
+
+/// The timeout is counted in checks, so that it does not pass while the whole process is paused.
+const CHECKS_PER_TIMEOUT: u32 = 3;
+/// A flush gets this many timeouts.
+const TIMEOUTS_PER_FLUSH: u32 = 4;
+/// Interval of the checks and reports during a stall.
+const STALL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Watches one log dir.
+pub struct StallMonitor {
+    pub dir: Arc<Dir>,
+    pub services: Arc<Services>,
+    pub fetchers: Arc<Fetchers>,
+    pub broker_epoch: Arc<AtomicI64>,
+}
+
+/// A replica with its log, because asking the partition for that takes a lock.
+struct Suspended {
+    partition: Arc<Partition>,
+    log: Arc<Log>,
+}
+
+impl StallMonitor {
+    /// Runs until it is dropped, unless it is turned off.
+    pub async fn run(self) {
+        let timeout = milliseconds(self.services.metadata.config().log_dir_stall_timeout_ms);
+        while !timeout.is_zero() {
+            let progress = next_stall(&self.dir.activity, timeout).await;
+            let (began, path, suspended) = (Instant::now(), self.dir.path().display(), self.suspend());
+            let count = suspended.len();
+            warn!("Log dir {path} has stalled. Other brokers take over its {count} replicated partitions if they can.");
+            let recovery = async {
+                while self.dir.activity.progress() == progress {
+                    sleep(STALL_INTERVAL).await;
+                }
+            };
+            tokio::select! {
+                biased;
+                () = recovery => {}
+                _ = async { tokio::join!(self.keep_reporting(&suspended), self.free_blocked_tasks(count > 0)) } => {}
+            }
+            self.resume(suspended).await;
+            warn!("Log dir {path} works again after {:.1?}.", began.elapsed());
+        }
+    }
+
+    fn suspend(&self) -> Vec<Suspended> {
+        self.dir.activity.set_stalled(true);
+        let (manager, image) = (
+            &self.services.partitions.replica_manager,
+            self.services.metadata.image(),
+        );
+        let suspend = |partition: Arc<Partition>| {
+            let hosted = manager.dirs.hosted(&partition.topic, partition.index)?;
+            let known = image.partition(partition.topic_id, partition.index)?;
+            (Arc::ptr_eq(&hosted.dir, &self.dir) && known.replicas.len() > 1).then(|| {
+                partition.suspend();
+                Suspended {
+                    partition,
+                    log: hosted.log,
+                }
+            })
+        };
+        manager.replicas.all().into_iter().filter_map(suspend).collect()
+    }
+
+    /// Fetchers and connections also serve the other disks.
+    async fn free_blocked_tasks(&self, has_other_replicas: bool) {
+        self.fetchers.replace_all();
+        let connections = &self.services.process.connections;
+        connections.close_blocked(STALL_INTERVAL, has_other_replicas).await;
+    }
+
+    /// Never ends, because an ISR may grow later. The usual task for these reports may itself wait for the disk.
+    async fn keep_reporting(&self, suspended: &[Suspended]) {
+        let (manager, channel) = (
+            &self.services.partitions.replica_manager,
+            &*self.services.controller.channel,
+        );
+        let mut reported_at = None;
+        loop {
+            let image = self.services.metadata.log.image();
+            if manager.brokers.can_report_log_dirs() && reported_at.replace(image.offset) != Some(image.offset) {
+                let leaving = suspended.iter().filter(|replica| self.may_leave_isr(replica, &image));
+                let lost = leaving.map(|replica| Placed {
+                    topic_id: replica.partition.topic_id,
+                    partition: replica.partition.index,
+                    directory: directory::LOST,
+                });
+                for some in Vec::from_iter(lost).chunks(dir_assignments::PLACED_AT_ONCE) {
+                    dir_assignments::tell(manager, &self.broker_epoch, channel, some).await;
+                }
+            }
+            sleep(STALL_INTERVAL).await;
+        }
+    }
+
+    /// Below `min.insync.replicas` the others could commit nothing, and would not wait for this replica if they crashed.
+    fn may_leave_isr(&self, Suspended { partition, log }: &Suspended, image: &Image) -> bool {
+        let known = image.partition(partition.topic_id, partition.index);
+        let isr = known.map_or(&[][..], |known| &known.isr);
+        isr.contains(&self.services.metadata.node_id) && isr.len() > log.settings().min_insync_replicas
+    }
+
+    async fn resume(&self, suspended: Vec<Suspended>) {
+        self.dir.activity.set_stalled(false);
+        let manager = self.services.partitions.replica_manager.clone();
+        let resume = move || suspended.iter().for_each(|replica| manager.resume(&replica.partition));
+        // A panic is logged, and leaves the remaining partitions to the other brokers.
+        let _ = spawn_blocking(resume).await;
+    }
+}
+
+/// Waits until the disk has stalled, and returns its `Activity::progress`.
+async fn next_stall(activity: &Activity, timeout: Duration) -> usize {
+    let (mut previous, mut unchanged) = ((0, None), 0);
+    loop {
+        sleep(timeout / CHECKS_PER_TIMEOUT).await;
+        let (progress, pending) = (activity.progress(), activity.pending());
+        let is_same = std::mem::replace(&mut previous, (progress, pending)) == (progress, pending);
+        unchanged = if is_same && pending.is_some() { unchanged + 1 } else { 0 };
+        let timeouts = if pending == Some(Access::Write) {
+            1
+        } else {
+            TIMEOUTS_PER_FLUSH
+        };
+        if unchanged >= timeouts * CHECKS_PER_TIMEOUT {
+            return progress;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_disk_has_stalled_only_if_no_access_ends_in_time() {
+        for (access, seconds, is_stall) in [
+            (Access::Write, 2, false),
+            (Access::Write, 5, true),
+            (Access::Flush, 11, false),
+            (Access::Flush, 14, true),
+        ] {
+            let activity = Activity::default();
+            let accesses = async {
+                sleep(Duration::from_secs(60)).await;
+                for _ in 0..10 {
+                    let _pending = activity.begin(access);
+                    sleep(Duration::from_secs(seconds)).await;
+                }
+            };
+            let has_stalled = tokio::select! {
+                _ = next_stall(&activity, Duration::from_secs(3)) => true,
+                () = accesses => false,
+            };
+            assert_eq!(has_stalled, is_stall, "{access:?} for {seconds} s");
+        }
+    }
+}

@@ -1,0 +1,334 @@
+//! A process dies or a disk stalls, and the rest of the cluster goes on. Sessions and lag times are ten minutes here, so
+//! a test fails if the cluster waits for one of them.
+
+use crate::faults::Faults;
+use crate::silence::Wire;
+use crate::support::client::{Client, produce_request};
+use crate::support::cluster::{Cluster, LONG_TIMEOUTS, TIMEOUT, reassign};
+use crate::support::log::batch;
+use crate::support::roles::CLUSTER;
+use crate::support::{Broker, Start, TestFolder, roles, tool};
+use bytes::Bytes;
+use ottla_base::record::build::BatchSpec;
+use ottla_messages::describe_quorum_request::{DescribeQuorumRequest, PartitionData, TopicData};
+use ottla_messages::describe_quorum_response::DescribeQuorumResponse;
+use ottla_messages::metadata_response::{MetadataResponse, MetadataResponsePartition};
+use std::io::ErrorKind;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::{Duration, Instant};
+
+fn records() -> Bytes {
+    batch("r", 1, 100, BatchSpec::default())
+}
+
+fn write(client: &mut Client, topic: &str) -> i16 {
+    client.produce(topic, 0, records()).unwrap().error_code
+}
+
+fn until(what: &str, mut is_done: impl FnMut() -> bool) {
+    let deadline = Instant::now() + TIMEOUT;
+    while !is_done() {
+        assert!(Instant::now() < deadline, "never: {what}");
+        std::thread::sleep(Duration::from_millis(10));
+    }
+}
+
+/// Waits until all partitions of the topic are as expected.
+fn await_topic(
+    client: &mut Client,
+    name: &str,
+    expected: impl Fn(&MetadataResponsePartition) -> bool,
+) -> MetadataResponse {
+    let is_expected = |metadata: &MetadataResponse| {
+        let topic = metadata.topics.iter().find(|topic| topic.name.as_deref() == Some(name));
+        topic.is_some_and(|topic| topic.partitions.iter().all(&expected))
+    };
+    client.metadata_when(is_expected).unwrap()
+}
+
+fn with_stalls(faults: &Faults, start: Start) -> Start {
+    faults.under(start).environment("OTTLA_PORTABLE_IO", "1")
+}
+
+/// A cluster whose broker 1 is subject to the faults.
+fn cluster_with_faults(settings: &[(&str, &str)]) -> (Cluster, Faults) {
+    let mut cluster = Cluster::start(&[&LONG_TIMEOUTS, settings].concat());
+    let faults = Faults::new(&cluster.home(1));
+    cluster.take(1).stop();
+    cluster.start_broker_with(1, |start| with_stalls(&faults, start));
+    (cluster, faults)
+}
+
+#[test]
+fn leaders_leave_a_stalled_disk_while_the_other_disk_goes_on() {
+    let (cluster, faults) = cluster_with_faults(&[]);
+    // New logs take turns between the two log dirs.
+    let topics = [
+        ("led", [1, 2]),
+        ("led-stalled", [1, 2]),
+        ("copy", [2, 1]),
+        ("copy-stalled", [2, 1]),
+    ];
+    for (topic, replicas) in topics {
+        cluster.create_topic(topic, &replicas);
+        assert_eq!(write(&mut cluster.client(replicas[0]), topic), 0);
+        assert_eq!(cluster.dirs(1, topic)[0].ends_with("more"), topic.ends_with("stalled"));
+    }
+    let (mut one, mut two) = (cluster.client(1), cluster.client(2));
+    let mut blocked = Vec::from_iter((0..20).map(|_| cluster.client(1)));
+    faults.only_in("/more/");
+    faults.writes_stall(true);
+    for client in &mut blocked {
+        client.ask(9, &produce_request(1, "led-stalled", 0, records())).unwrap();
+    }
+    // This change arrives before the stall is noticed.
+    until("an append waits", || faults.stalled() > 0);
+    reassign(&mut two, "led-stalled", &[2, 1]);
+    assert_eq!(write(&mut two, "copy-stalled"), 0);
+    assert_eq!((write(&mut one, "led"), write(&mut two, "copy")), (0, 0));
+    for client in [&mut one, &mut two] {
+        await_topic(client, "led-stalled", |partition| partition.leader_id == 2);
+    }
+    assert_eq!(write(&mut two, "led-stalled"), 0);
+    for client in &mut blocked {
+        let ended = client.read_frame().map_err(|error| error.kind());
+        assert_ne!(
+            ended,
+            Err(ErrorKind::WouldBlock),
+            "it gets an error, or its connection is closed"
+        );
+    }
+    for topic in ["new", "newer"] {
+        cluster.create_topic(topic, &[1, 2]);
+        assert_eq!(write(&mut one, topic), 0);
+    }
+
+    faults.writes_stall(false);
+    for (topic, _) in topics {
+        await_topic(&mut one, topic, |partition| {
+            partition.isr_nodes.len() == 2 && partition.offline_replicas.is_empty()
+        });
+        cluster.until_same(2, 1, topic);
+    }
+}
+
+#[test]
+fn more_clients_than_threads_can_wait_for_the_stalled_disk_of_a_single_node() {
+    let folder = TestFolder::make();
+    let (faults, home) = (Faults::new(folder.path()), folder.path().display());
+    let start = Start::on(folder.path()).set("log.dirs", &format!("{home}/data,{home}/more"));
+    let broker = with_stalls(&faults, start).start();
+    let connect = || Client::connect(broker.address()).unwrap();
+    for topic in ["working", "stalled"] {
+        assert_eq!(connect().create_topic(topic, 1, &[]).unwrap(), 0);
+        assert_eq!(write(&mut connect(), topic), 0);
+    }
+    faults.only_in("/more/");
+    faults.writes_stall(true);
+    let mut blocked = Vec::from_iter((0..600).map(|_| connect()));
+    for client in &mut blocked {
+        client.metadata().unwrap();
+        client.ask(9, &produce_request(1, "stalled", 0, records())).unwrap();
+    }
+    assert_eq!(write(&mut connect(), "working"), 0);
+    assert!(faults.stalled() > 0);
+    faults.writes_stall(false);
+    blocked.iter_mut().for_each(|client| drop(client.read_frame().unwrap()));
+    assert_eq!(connect().offset_for("stalled", 0, -1).unwrap(), (0, 601));
+}
+
+#[test]
+fn a_leader_that_is_busy_with_older_metadata_does_not_wait_for_a_follower_that_has_left() {
+    let (cluster, faults) = cluster_with_faults(&[("replica.lag.time.max.ms", "2000")]);
+    let (mut client, mut blocked) = (cluster.client(1), cluster.client(1));
+    for (topic, replicas) in [("t", &[1, 2][..]), ("deleted", &[1])] {
+        cluster.create_topic(topic, replicas);
+        assert_eq!(write(&mut client, topic), 0);
+    }
+    // The deletion waits for this append.
+    faults.only_in("/deleted-0/");
+    faults.writes_stall(true);
+    blocked.ask(9, &produce_request(1, "deleted", 0, records())).unwrap();
+    until("the append waits", || faults.stalled() > 0);
+    assert_eq!(cluster.client(3).delete_topic("deleted").unwrap(), 0);
+    cluster.broker(2).suspended(|| assert_eq!(write(&mut client, "t"), 0));
+}
+
+#[test]
+fn a_killed_broker_is_replaced_and_can_return_before_its_session_ends() {
+    let mut cluster = Cluster::start(&LONG_TIMEOUTS);
+    cluster.create_topic("t", &[1, 2]);
+    assert_eq!(write(&mut cluster.client(1), "t"), 0);
+    cluster.take(1).kill();
+    let mut client = cluster.client(2);
+    await_topic(&mut client, "t", |partition| partition.leader_id == 2);
+    assert_eq!(write(&mut client, "t"), 0);
+    cluster.start_broker(1);
+    await_topic(&mut client, "t", |partition| partition.isr_nodes.len() == 2);
+}
+
+#[test]
+fn a_killed_broker_keeps_its_session_if_fast_failover_is_off() {
+    let mut cluster = Cluster::start(&[
+        ("ottla.fast.failover.enable", "false"),
+        ("broker.session.timeout.ms", "2000"),
+        ("broker.heartbeat.interval.ms", "100"),
+    ]);
+    cluster.take(1).kill();
+    let is_gone = |metadata: &MetadataResponse| metadata.brokers.iter().all(|broker| broker.node_id != 1);
+    cluster.client(2).metadata_when(is_gone).unwrap();
+    let (_, log) = cluster.controller.stop();
+    assert!(log.contains("Broker 1 is fenced: it was silent"), "{log}");
+}
+
+#[test]
+fn closed_connections_fence_neither_a_paused_broker_nor_one_whose_address_the_controller_cannot_reach() {
+    let (folder, wire) = (TestFolder::make(), Wire::new());
+    roles::format(folder.path(), 100, CLUSTER, &["controller"]);
+    let controller = roles::controller(folder.path())
+        .set("broker.session.timeout.ms", "600000")
+        .set("advertised.listeners", &format!("CONTROLLER://127.0.0.1:{}", wire.port))
+        .start();
+    wire.leads_to(controller.port);
+    let [killed, paused, hidden, witness] = [(1, 0), (2, 0), (3, 1), (4, 0)].map(|(node, port)| {
+        roles::format(folder.path(), node, CLUSTER, &[&node.to_string()]);
+        let start = roles::broker(Start::on(&folder.join(&node.to_string())), node, wire.port);
+        start
+            .set("advertised.listeners", &format!("PLAINTEXT://127.0.0.1:{port}"))
+            .start()
+    });
+    let mut client = Client::connect(witness.address()).unwrap();
+    paused.suspended(|| {
+        hidden.suspended(|| {
+            killed.kill();
+            wire.close_all();
+            client.metadata_when(|metadata| metadata.brokers.len() < 4).unwrap();
+            // Longer than the controller checks a port.
+            let deadline = Instant::now() + Duration::from_secs(2);
+            until("the time has passed", || {
+                assert_eq!(client.metadata().unwrap().brokers.len(), 3);
+                Instant::now() > deadline
+            });
+        })
+    });
+}
+
+/// Three nodes that are both brokers and controllers, with the ids 0 to 2. Each leads a partition of the topic "t".
+struct Combined {
+    nodes: Vec<(Broker, Faults)>,
+    _folder: TestFolder,
+}
+
+impl Combined {
+    fn start() -> Combined {
+        // Voters need fixed ports, so each cluster has loopback addresses of its own.
+        static CLUSTERS: AtomicU32 = AtomicU32::new(1);
+        let (first, [.., high, low]) = (
+            3 * CLUSTERS.fetch_add(1, Ordering::Relaxed),
+            std::process::id().to_be_bytes(),
+        );
+        let address = |node| format!("127.{high}.{low}.{}:19093", first + node);
+        let voters = [0, 1, 2].map(|node| format!("{node}@{}", address(node))).join(",");
+        let folder = TestFolder::make();
+        let start = |node: u32| {
+            let home = folder.join(&node.to_string());
+            std::fs::create_dir(&home).unwrap();
+            let (faults, home, address) = (Faults::new(&home), home.display(), address(node));
+            let file = format!("{home}/server.properties");
+            let properties = format!(
+                "process.roles=broker,controller\nnode.id={node}\nlog.dirs={home}/data\nlog.retention.ms=-1\n\
+                 listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://{address}\ncontroller.listener.names=CONTROLLER\n\
+                 controller.quorum.voters={voters}\ndefault.replication.factor=3\nmin.insync.replicas=2\n\
+                 broker.session.timeout.ms=600000\nreplica.lag.time.max.ms=600000\n"
+            );
+            std::fs::write(&file, properties).unwrap();
+            let format = ["storage", "format", "-t", CLUSTER, "-c", &file];
+            assert!(
+                format
+                    .into_iter()
+                    .fold(Start::bare(), Start::argument)
+                    .run()
+                    .status
+                    .success()
+            );
+            (with_stalls(&faults, Start::bare().argument(&file)).start(), faults)
+        };
+        let nodes = std::thread::scope(|scope| {
+            let threads = [0, 1, 2].map(|node| scope.spawn(move || start(node)));
+            threads.map(|thread| thread.join().unwrap()).into()
+        });
+        let cluster = Combined { nodes, _folder: folder };
+        tool::ask(cluster.nodes[0].0.port, "topics --create --topic t --partitions 3");
+        cluster.write_to_all(0, 3);
+        cluster
+    }
+
+    fn client(&self, node: usize) -> Client {
+        Client::connect(self.nodes[node % 3].0.address()).unwrap()
+    }
+
+    fn active_controller(&self, asked: usize) -> usize {
+        let topics = vec![TopicData {
+            topic_name: "__cluster_metadata".into(),
+            partitions: vec![PartitionData::default()],
+        }];
+        let (request, mut leader) = (DescribeQuorumRequest { topics }, None);
+        until("a controller is active", || {
+            let response: DescribeQuorumResponse = self.client(asked).call(2, &request).unwrap();
+            let partition = response.topics.first().map(|topic| &topic.partitions[0]);
+            leader = partition
+                .filter(|partition| partition.error_code == 0)
+                .map(|partition| partition.leader_id);
+            leader.is_some()
+        });
+        leader.unwrap() as usize
+    }
+
+    /// Writes to each partition once it has this many replicas in sync.
+    fn write_to_all(&self, asked: usize, in_sync: usize) {
+        let metadata = await_topic(&mut self.client(asked), "t", |partition| {
+            partition.isr_nodes.len() == in_sync
+        });
+        for partition in &metadata.topics[0].partitions {
+            let (mut leader, index) = (self.client(partition.leader_id as usize), partition.partition_index);
+            until("the leader accepts records", || {
+                leader.produce("t", index, records()).unwrap().error_code == 0
+            });
+        }
+    }
+}
+
+#[test]
+fn a_killed_node_is_replaced_before_its_session_ends_even_if_it_was_the_active_controller() {
+    let cluster = Combined::start();
+    let active = cluster.active_controller(0);
+    cluster.nodes[active].0.signal(rustix::process::Signal::KILL);
+    cluster.write_to_all(active + 1, 2);
+}
+
+#[test]
+fn the_active_controller_and_its_leaders_leave_their_only_disk_when_it_stalls() {
+    let cluster = Combined::start();
+    let active = cluster.active_controller(0);
+    let (faults, mut blocked) = (&cluster.nodes[active].1, cluster.client(active));
+    faults.only_in("/data/");
+    faults.writes_stall(true);
+    for index in 0..3 {
+        blocked.ask(9, &produce_request(-1, "t", index, records())).unwrap();
+    }
+    cluster.write_to_all(active + 1, 2);
+    faults.writes_stall(false);
+    cluster.write_to_all(active + 1, 3);
+}
+
+#[test]
+fn an_active_controller_whose_flushes_outlast_the_fetch_timeout_is_replaced() {
+    let cluster = Combined::start();
+    let active = cluster.active_controller(0);
+    let faults = &cluster.nodes[active].1;
+    faults.only_in("__cluster_metadata-0/00000000000000000000.log");
+    faults.syncs_take(Duration::from_millis(2_300));
+    until("another controller is active", || {
+        cluster.active_controller(active + 1) != active
+    });
+}
