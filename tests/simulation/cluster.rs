@@ -60,6 +60,9 @@ pub fn is_alone() -> bool {
     Shape::of_this_run() == Shape::Alone
 }
 
+/// The value of `ottla.fast.failover.enable`.
+pub static HAS_FAST_FAILOVER: AtomicBool = AtomicBool::new(false);
+
 /// How often records without another copy may have been lost.
 pub fn losses() -> u64 {
     if is_alone() { disk::losses(1) } else { 0 }
@@ -192,6 +195,10 @@ fn arguments(node: HostId, dirs: &[PathBuf]) -> Vec<(String, String)> {
         ("node.id", node.to_string()),
         ("listeners", listeners),
         ("log.dirs", dirs.join(",")),
+        (
+            "ottla.fast.failover.enable",
+            HAS_FAST_FAILOVER.load(Ordering::Relaxed).to_string(),
+        ),
     ];
     let of_shape = if is_alone() { OF_ONE } else { OF_CLUSTERS };
     let shared = SETTINGS

@@ -13,6 +13,7 @@
 
 mod admins;
 mod again;
+mod availability;
 mod client;
 mod cluster;
 mod committers;

@@ -2,7 +2,10 @@
 
 use crate::admins::Admin;
 use crate::again::Recreator;
-use crate::cluster::{CLIENTS, Cluster, HAS_SMALL_RESPONSES, Shape, brokers, is_alone, losses, nodes};
+use crate::availability;
+use crate::cluster::{
+    CLIENTS, Cluster, HAS_FAST_FAILOVER, HAS_SMALL_RESPONSES, Shape, brokers, is_alone, losses, nodes,
+};
 use crate::committers::Committer;
 use crate::configs::{keep_switching_compaction, keep_switching_fetchers, keep_switching_min_isr};
 use crate::controllers;
@@ -117,6 +120,8 @@ pub fn run(seed: u64, loud: bool, scenario: Option<&'static Scenario>) -> ExitCo
     log_dirs::choose(layout.log_dirs);
     layout.voters.choose();
     HAS_SMALL_RESPONSES.store(layout.has_small_responses, Ordering::Relaxed);
+    // Some seeds wait for the session timeout, as after a silent failure, so that a broker can return before it is fenced.
+    HAS_FAST_FAILOVER.store(seed % 13 >= 4, Ordering::Relaxed);
     std::thread::spawn(|| {
         std::thread::sleep(WALL_TIMEOUT);
         println!("it does not come to an end");
@@ -264,6 +269,7 @@ async fn live(cluster: Arc<Cluster>, history: Arc<History>, scenario: Option<&Sc
     faults.rage(Focus::of_this_run().time_of_faults()).await;
     history.note("all is well again");
     stop.send_replace(true);
+    availability::check(&history).await;
     let Ok(transactions) = timeout(TIMEOUT, clients.end()).await else {
         while let Some(Ok((name, _))) = clients.transactional.try_join_next() {
             clients.busy.remove(&name);

@@ -7,11 +7,12 @@
 //! A transaction may be open when the power fails. It may hang then, as in Kafka, but those of the next producer must be exact.
 
 use crate::admins::Admin;
+use crate::availability;
 use crate::cluster::{brokers, nodes};
 use crate::readers::read_all;
 use crate::replicas::flushed_end;
 use crate::scenarios::{CLUSTER, Scenario, Stage, TIMEOUT, scenario};
-use crate::topics::{BRIEF, LATEST, LONG, NUMBERS, PARTS, Partition};
+use crate::topics::{BRIEF, LATEST, LONG, NUMBERS, PARTS, Partition, all_partitions};
 use crate::transactions::{Epochs, Transactional, Written};
 use ottla_base::system::simulated::{disk, random};
 use std::collections::BTreeMap;
@@ -33,7 +34,8 @@ async fn site_loses_power(stage: &Stage) {
         }
         let time = Duration::from_millis(random::below(4_000));
         let _ = timeout(time, producer.write(Epochs::OnePerTransaction, &mut written, |_| true)).await;
-        lose_power(stage, &partitions).await;
+        lose_power(stage).await;
+        availability::check(&stage.history).await;
         stage.let_lead(brokers()[random::below(3) as usize]).await;
         judge_transactions(stage, &producer, &mut written).await;
         for partition in partitions {
@@ -96,11 +98,11 @@ async fn work(stage: &Stage, partitions: &[Partition]) {
 }
 
 /// The nodes return in any order, within two seconds.
-async fn lose_power(stage: &Stage, partitions: &[Partition]) {
+async fn lose_power(stage: &Stage) {
     for node in nodes() {
         stage.cluster.kill(*node).await;
     }
-    for partition in partitions.iter().copied().chain(PARTS.all_partitions()) {
+    for partition in all_partitions().chain([LONG.partition(0)]) {
         let folders = brokers()
             .iter()
             .map(|node| stage.cluster.folder(*node).join(partition.to_string()));
