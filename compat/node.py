@@ -194,7 +194,7 @@ class Node:
 
     def start_ottla(self, *options):
         with open(self.folder / "ottla.log", "w") as log:
-            self.process = subprocess.Popen([self.ottla, *(options or ["--config", self.file])], stdout=log, stderr=log)
+            self.process = subprocess.Popen([self.ottla, *(options or ["--format", "--config", self.file])], stdout=log, stderr=log)
         wait("Ottla starts", lambda: self.process.poll() is not None or not free(self.port))
         assert self.process.poll() is None, f"Ottla does not start: {(self.folder / 'ottla.log').read_text()[-1500:]}"
 

@@ -1,14 +1,17 @@
 //! Starting a broker: its configuration file, and values from the command line, which win over the file.
 
-use crate::cli::providers;
+use crate::cli::{image, providers};
 use crate::containers::logging::ImageLogging;
+use crate::tools::shell_word;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use ottla_base::config::broker::HTTP_LISTENER;
 use ottla_base::config::providers::expand;
 use ottla_base::config::{BrokerConfig, ConfigError, Properties, jaas_file, properties};
 use ottla_base::system;
 use ottla_base::system::Scratch;
-use std::path::Path;
+use ottla_node::format::World;
+use ottla_node::format::start::{all_dirs, would_create_cluster};
+use std::path::{Path, PathBuf};
 
 /// The text at the top of `ottla --help`.
 const ABOUT: &str = "A broker that speaks Apache Kafka's protocol and keeps Apache Kafka's files.
@@ -20,7 +23,7 @@ const LITTLE: u64 = 256 << 20;
 
 /// Declares the options for starting a broker. `kafka-server-start` accepts the same ones.
 pub fn command() -> Command {
-    let path = clap::value_parser!(std::path::PathBuf);
+    let path = clap::value_parser!(PathBuf);
     Command::new("ottla")
         .version(env!("CARGO_PKG_VERSION"))
         .about(ABOUT)
@@ -40,6 +43,12 @@ pub fn command() -> Command {
                 .help("Broker configuration file, like Kafka's server.properties"),
         )
         .arg(overrides())
+        .arg(
+            Arg::new("format")
+                .long("format")
+                .action(ArgAction::SetTrue)
+                .help("Format the log dirs of a single node if they are empty. The default without a file"),
+        )
         .arg(
             Arg::new("port")
                 .long("port")
@@ -101,19 +110,56 @@ pub struct StartOptions {
 pub fn wanted(matches: &ArgMatches) -> Result<StartOptions, String> {
     let (mut given, scratch) = unchecked_properties(matches)?;
     jaas_file::add_to(&mut given)?;
+    let config = checked(&given)?;
+    require_formatted(matches, &config)?;
     Ok(StartOptions {
-        config: checked(&given)?,
+        config,
         scratch,
         image_logging: ImageLogging::default(),
     })
 }
 
+/// Refuses to create a new cluster from a configuration file, because an empty log dir may be a disk that is not
+/// mounted. The images are exempt: those that they replace format at each start, too.
+pub fn require_formatted(matches: &ArgMatches, config: &BrokerConfig) -> Result<(), String> {
+    let Some(file) = file(matches) else { return Ok(()) };
+    if matches.get_flag("format") || matches.get_flag("memory") || image::is_inside() || !would_create_cluster(config) {
+        return Ok(());
+    }
+    let remedy = match format_command(file, config) {
+        Some(command) => format!("start once with --format, or run `{command}`"),
+        None => "start once with --format (ottla storage format would see only what is in the file)".to_owned(),
+    };
+    Err(format!(
+        "No readable meta.properties files found. {} is not formatted. If its disk is not mounted, mount it. To create \
+         a new, empty cluster, {remedy}",
+        all_dirs(config).join(", ")
+    ))
+}
+
+/// The command that formats a single node. `None` if the file alone describes another node, as with overrides.
+fn format_command(file: &Path, config: &BrokerConfig) -> Option<String> {
+    let given = expand(&read(file).ok()?, providers::open).ok()?;
+    let in_file = BrokerConfig::from_properties(&given).ok()?;
+    let is_same = in_file.node_id == config.node_id
+        && in_file.log_dirs() == config.log_dirs()
+        && in_file.metadata_log_dir() == config.metadata_log_dir()
+        && in_file.voters == config.voters
+        && in_file.advertised_controller_listeners() == config.advertised_controller_listeners();
+    let file = shell_word(file.to_str()?);
+    let id = World::with(|world| world.fresh_id());
+    let voters = if config.voters.is_empty() { " --standalone" } else { "" };
+    is_same.then(|| format!("ottla storage format --config {file} --cluster-id {id}{voters}"))
+}
+
+fn file(matches: &ArgMatches) -> Option<&PathBuf> {
+    matches.get_one("config").or_else(|| matches.get_one("file"))
+}
+
 /// Returns the configuration from the file and the command line, not yet checked, and the temporary folder if the data
 /// is kept in memory. With `--until-input-ends`, this also begins to watch standard input.
 pub fn unchecked_properties(matches: &ArgMatches) -> Result<(Properties, Option<Scratch>), String> {
-    let file = matches
-        .get_one::<std::path::PathBuf>("config")
-        .or_else(|| matches.get_one("file"));
+    let file = file(matches);
     let mut given = match file {
         Some(file) => read(file)?,
         None => Properties::new(),

@@ -142,6 +142,18 @@ pub fn plain(name: &str) -> &str {
     name.strip_suffix(".sh").unwrap_or(name)
 }
 
+/// Quotes a word if necessary, for a command that the user is to paste into a shell.
+pub fn shell_word(word: &str) -> String {
+    if word
+        .chars()
+        .all(|letter| letter.is_alphanumeric() || "-_.,:/".contains(letter))
+    {
+        word.to_owned()
+    } else {
+        format!("'{}'", word.replace('\'', r"'\''"))
+    }
+}
+
 impl Tool {
     /// Finds a tool by any of its names.
     pub fn find(name: &str) -> Option<&'static Tool> {

@@ -115,7 +115,7 @@ fn new_groups_wait_for_more_members_only_with_a_file_and_data_on_disk() {
     let (empty, set) = (empty.to_str().unwrap(), set.to_str().unwrap());
     for (arguments, expected) in [
         (vec![], 0),
-        (vec![empty], 3000),
+        (vec![empty, "--format"], 3000),
         (vec![empty, "--memory"], 0),
         (vec![set, "--memory"], 7),
     ] {

@@ -6,7 +6,7 @@ use crate::support::{Start, TestFolder};
 use std::fs;
 use std::net::TcpListener;
 use std::path::Path;
-use std::process::Output;
+use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
 /// Checks that a start was refused, and returns the error message.
@@ -25,6 +25,45 @@ fn refusal(case: &str, output: &Output) -> String {
 fn names(case: &str, line: &str, words: &[&str]) {
     for word in words {
         assert!(line.contains(word), "{case}: {word:?} is not in {line:?}");
+    }
+}
+
+#[test]
+fn a_node_with_a_file_refuses_an_empty_log_dir_and_names_a_command_that_formats_it() {
+    let roles = "listeners=PLAINTEXT://127.0.0.1:0,C://127.0.0.1:0\nprocess.roles=broker,controller\nnode.id=1\n\
+                 controller.listener.names=C\ncontroller.quorum.voters=1@127.0.0.1:1";
+    for (program, settings) in [
+        ("ottla", "listeners=PLAINTEXT://127.0.0.1:0"),
+        ("kafka-server-start.sh", roles),
+    ] {
+        let folder = TestFolder::make();
+        let (file, data) = (folder.join("the node's file"), folder.join("data"));
+        fs::write(&file, format!("{settings}\nlog.dirs={}", data.display())).unwrap();
+        let start = || Start::named(program).argument(file.to_str().unwrap());
+        let said = start().try_start().err().expect("the start is refused");
+        names(program, &said, &[data.to_str().unwrap(), "mounted", "--format"]);
+        assert!(!data.exists());
+        let script = format!("ottla() {{ \"$0\" \"$@\"; }}; {}", said.split('`').nth(1).unwrap());
+        let pasted = Command::new("sh")
+            .args(["-c", &script, env!("CARGO_BIN_EXE_ottla")])
+            .output()
+            .unwrap();
+        assert!(pasted.status.success(), "{pasted:?}");
+        let cluster_id = |start: Start| {
+            let broker = start.start();
+            Client::connect(broker.address())
+                .unwrap()
+                .metadata()
+                .unwrap()
+                .cluster_id
+        };
+        let first = cluster_id(start());
+        assert_eq!(cluster_id(start().argument("--format")), first, "the data is kept");
+
+        let elsewhere = || start().set("log.dirs", folder.join("other").to_str().unwrap());
+        let said = elsewhere().try_start().err().expect("the start is refused");
+        assert!(said.contains("--format") && !said.contains("--config"), "{said}");
+        assert_ne!(cluster_id(elsewhere().argument("--format")), first);
     }
 }
 

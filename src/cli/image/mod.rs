@@ -60,6 +60,11 @@ pub fn answer(arguments: &[OsString]) -> Option<Action> {
     }))
 }
 
+/// Whether this program runs in one of its container images. Only `image/lay-out` makes this link.
+pub fn is_inside() -> bool {
+    fs::read_link("/opt/kafka/kafka.Kafka").is_ok_and(|target| target.ends_with("ottla"))
+}
+
 /// `ottla image …`: tasks that the scripts of the image leave to this program.
 /// - `confluent FILE` and `bitnami FILE` write the broker's configuration from the variables of that image.
 /// - `bitnami-users` prints the SCRAM users with which the script formats the log dir.

@@ -39,7 +39,12 @@ pub fn start(words: &[String]) -> Result<Action, String> {
         Err(error) => return Ok(Action::Done(explain(&error))),
     };
     let (given, scratch) = start::unchecked_properties(&matches)?;
-    as_kafka(given, scratch, StartupLines::Kafka)
+    let action = as_kafka(given, scratch, StartupLines::Kafka)?;
+    // The packages have this command, too.
+    if let Action::Start(options) = &action {
+        start::require_formatted(&matches, &options.config)?;
+    }
+    Ok(action)
 }
 
 /// Returns the broker for a command like `/work/kafka -Dkafka.num.partitions=3`. Each JVM property that starts with

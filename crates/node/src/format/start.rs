@@ -1,5 +1,6 @@
 //! Prepares the log dirs when a node starts. A node that is a cluster by itself formats empty log dirs, and any node
-//! accepts an additional empty one.
+//! accepts an additional empty one. With a configuration file, the command line has refused the former unless it has
+//! `--format`.
 //!
 //! An empty log dir may also be a disk that is not mounted. So it is refused if it was in use at the last start, if Kafka has
 //! used the others until now, or if it should hold the metadata log while other log dirs are formatted.
@@ -31,10 +32,7 @@ pub fn prepare_with(
     users: Vec<UserScramCredentialRecord>,
     world: &mut World<'_>,
 ) -> Result<Option<String>, FormatError> {
-    let mut folders: Vec<String> = config.log_dirs().to_vec();
-    folders.push(config.metadata_log_dir().to_owned());
-    folders.sort();
-    folders.dedup();
+    let folders = all_dirs(config);
     let found = folders::look(folders.iter());
     found.verify(None, Some(config.node_id))?;
     check_not_from_zookeeper(config, &found)?;
@@ -48,6 +46,27 @@ pub fn prepare_with(
     add_missing_ids(&found, world);
     remember_dirs(config, &folders);
     Ok(done)
+}
+
+/// Whether `prepare` would create a new cluster. This changes nothing on disk.
+pub fn would_create_cluster(config: &BrokerConfig) -> bool {
+    let found = folders::look(all_dirs(config).iter());
+    found.formatted.is_empty() && found.broken.is_empty() && is_alone(config) && check_empty(&found).is_ok()
+}
+
+/// The log dirs and the metadata dir, sorted.
+pub fn all_dirs(config: &BrokerConfig) -> Vec<String> {
+    let mut folders: Vec<String> = config.log_dirs().to_vec();
+    folders.push(config.metadata_log_dir().to_owned());
+    folders.sort();
+    folders.dedup();
+    folders
+}
+
+/// Whether the node is a cluster by itself. Only such a node may choose the cluster id.
+fn is_alone(config: &BrokerConfig) -> bool {
+    let has_other_controllers = config.voters.len() > 1 || config.bootstrap_servers.len() > 1 || joins(config);
+    config.roles.broker && config.roles.controller && !has_other_controllers
 }
 
 /// Fails if Kafka has used a log dir without a metadata log. Once its `meta.properties` is written again, Kafka with ZooKeeper refuses it.
@@ -104,9 +123,7 @@ fn format_all(
     world: &mut World<'_>,
 ) -> Result<String, FormatError> {
     let names = found.empty.join(", ");
-    // Only a node that is a cluster by itself may choose the cluster id.
-    let has_other_controllers = config.voters.len() > 1 || config.bootstrap_servers.len() > 1 || joins(config);
-    if !(config.roles.broker && config.roles.controller) || has_other_controllers {
+    if !is_alone(config) {
         if let [only] = &config.bootstrap_servers[..]
             && config.roles.broker
             && config.roles.controller
