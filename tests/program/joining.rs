@@ -58,9 +58,12 @@ fn a_broker_that_cannot_register_exits_after_the_timeout_and_logs_the_reason() {
                 let expected = "ottla: Shutting down because we were unable to register with the controller quorum.";
                 assert_eq!((output.status.code(), last), (Some(1), expected), "{case}: {said}");
                 assert!(said.contains(reason), "{case}: {said}");
+                assert!(said.matches("Unable to register").count() <= 1, "{case}: {said}");
             });
         }
     });
+    let log = controller.kill();
+    assert_eq!(log.matches("DuplicateBrokerRegistration").count(), 1, "{log}");
 }
 
 #[test]

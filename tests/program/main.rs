@@ -48,6 +48,7 @@ mod tokens;
 mod tool_connections;
 mod tool_output;
 mod transactions;
+mod unsupported_versions;
 
 #[allow(dead_code, reason = "other tests need more of it")]
 #[path = "../support/mod.rs"]

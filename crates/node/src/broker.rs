@@ -543,6 +543,7 @@ fn process(config: &BrokerConfig, clock: SharedClock, logging: Logging) -> Proce
         clock,
         fresh_id: || Uuid::from_random(random()),
         loggers: Box::new(logging),
+        warnings: Default::default(),
         request_times: config.http_listener().map(|_| RequestTimes::new(api::name_of)),
         client_metrics: ClientMetrics::new(config),
         connections: Default::default(),

@@ -114,7 +114,7 @@ use crate::session::peer::Peer;
 use bytes::Bytes;
 use ottla_base::protocol::header;
 use ottla_base::protocol::header::Prefix;
-use ottla_base::system::{Lane, aside};
+use ottla_base::system::{Instant, Lane, aside};
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_messages::envelope_request::EnvelopeRequest;
@@ -294,7 +294,7 @@ apis! {
     Controller alter_partition(controller) alter_partition_request::AlterPartitionRequest 2..=3;
     Controller envelope(services) envelope_request::EnvelopeRequest 0..=0;
     Controller fetch_snapshot(controller) fetch_snapshot_request::FetchSnapshotRequest 0..=1;
-    Controller broker_registration(controller) broker_registration_request::BrokerRegistrationRequest 0..=4;
+    Controller broker_registration(process, controller) broker_registration_request::BrokerRegistrationRequest 0..=4;
     Controller broker_heartbeat(controller) broker_heartbeat_request::BrokerHeartbeatRequest 0..=2;
     Controller allocate_producer_ids(controller) allocate_producer_ids_request::AllocateProducerIdsRequest 0..=0;
     Controller controller_registration(controller) controller_registration_request::ControllerRegistrationRequest 0..=0;
@@ -533,7 +533,10 @@ fn begin_within<'a>(
     if !api.serves(version, &services.metadata) {
         return Err(match key {
             header::API_VERSIONS => Refused::Outcome(api_versions::refuse(prefix)),
-            _ => close(format!("version {version} of API key {key} is not served")),
+            _ => {
+                warn_of_version(services, peer, api, version, &frame);
+                close(format!("version {version} of API key {key} is not served"))
+            }
         });
     }
     let size = frame.len();
@@ -572,4 +575,28 @@ fn begin_within<'a>(
         size,
     };
     (api.run)(services, cx, reader).map_err(malformed)
+}
+
+/// Longer client ids are cut off in the log.
+const MAX_LOGGED_ID: usize = 100;
+
+/// Tells the operator about an unsupported version, because the client sees only a closed connection.
+fn warn_of_version(services: &Services, peer: &Peer, api: &Api, version: i16, frame: &Bytes) {
+    let client_id = header::client_id(&mut Reader::new(frame.clone()), false).ok().flatten();
+    let client_id: String = client_id.unwrap_or_default().chars().take(MAX_LOGGED_ID).collect();
+    let (warnings, address) = (&services.process.warnings, peer.address);
+    if !warnings.admit(Instant::now(), (address.ip(), api.key), (&client_id, version)) {
+        return;
+    }
+    let (name, first, last) = (name_of(api.key), api.first_served, api.versions(&services.metadata).1);
+    let remedy = if version < first {
+        "Kafka 4.0 removed the older ones. Upgrade the client, or set the Kafka version in its configuration to 2.1.0 \
+         or later (kafka_version in Telegraf's consumer, Version in Sarama)."
+    } else {
+        "Let the client negotiate versions, set an older Kafka version in its configuration, or upgrade this broker."
+    };
+    tracing::warn!(
+        "Closing the connection of client {client_id:?} at {address}: {name} version {version} is not supported, only \
+         versions {first} to {last}. {remedy}"
+    );
 }

@@ -6,12 +6,14 @@ mod controller;
 mod coordinators;
 mod metadata;
 mod partitions;
+mod recent_warnings;
 
 pub use controller::{ControllerAccess, ControllerRequest};
 pub use coordinators::Coordination;
 pub(crate) use coordinators::only;
 pub use metadata::Metadata;
 pub use partitions::Partitions;
+pub use recent_warnings::RecentWarnings;
 
 use crate::session::connections::OpenConnections;
 use crate::session::logins::Logins;
@@ -43,6 +45,7 @@ pub struct Process {
     pub loggers: Box<dyn Loggers + Send + Sync>,
     /// `None` if there is no HTTP listener that could report them.
     pub request_times: Option<RequestTimes>,
+    pub warnings: RecentWarnings,
     pub client_metrics: ClientMetrics,
     pub connections: OpenConnections,
 }
