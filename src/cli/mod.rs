@@ -19,7 +19,7 @@ mod storage;
 pub use crate::cli::start::StartOptions;
 use crate::local_cluster::ClusterOptions;
 use crate::tools;
-use crate::tools::{TOOLS, Tool};
+use crate::tools::{TOOLS, Tool, doctor};
 use clap::Command;
 use clap::error::ErrorKind;
 use std::ffi::OsString;
@@ -49,6 +49,9 @@ pub fn parse(arguments: impl Iterator<Item = OsString>) -> Action {
             None => storage::run(&rest),
         });
     }
+    if arguments.get(1).is_some_and(|first| first == doctor::NAME) {
+        return Action::Done(doctor::run(&arguments[1..]));
+    }
     if let Some(code) = help::answer(&arguments) {
         return Action::Done(code);
     }
@@ -61,6 +64,7 @@ pub fn parse(arguments: impl Iterator<Item = OsString>) -> Action {
         .subcommand(Command::new(storage::NAME))
         .subcommand(cluster::command())
         .subcommand(completions::command())
+        .subcommand(doctor::command())
         .subcommands(tools)
         .try_get_matches_from(arguments)
     {

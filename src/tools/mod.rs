@@ -6,6 +6,8 @@
 //! early, it returns a `ToolExit` with the last message and the exit code.
 //! `log_dirs.rs` is a short example to begin with.
 //!
+//! `doctor/` is not among `TOOLS`, because Kafka has no such tool.
+//!
 //! The other modules are shared:
 //! - `options.rs` and `commands.rs` parse the two styles of command line that Kafka's tools have. Both read the
 //!   accepted options from the help texts in `help/`.
@@ -32,6 +34,7 @@ mod date;
 mod declared;
 mod delegation_tokens;
 mod delete_records;
+pub mod doctor;
 mod dump_log;
 mod e2e_latency;
 pub mod exit;

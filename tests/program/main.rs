@@ -12,6 +12,7 @@ mod consumer;
 mod controller;
 mod coordinator_of_transactions;
 mod damage;
+mod doctor;
 mod dynamic;
 mod extreme_limits;
 mod failover;

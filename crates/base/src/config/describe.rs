@@ -6,6 +6,7 @@
 
 use crate::config::error::ConfigError;
 use crate::config::key::{Key, ValueType};
+use crate::config::reserve::RESERVED_BYTES;
 use crate::config::values::Values;
 use crate::config::{LiveConfig, Properties, group, keys, live, topic};
 use std::collections::HashSet;
@@ -63,7 +64,7 @@ impl Entry {
     }
 
     fn new(name: &str, key: Option<&'static Key>, value: Option<String>, synonyms: Vec<Synonym>) -> Entry {
-        let sensitive = key.is_none_or(Key::is_sensitive);
+        let sensitive = is_sensitive(name, key);
         Entry {
             name: name.to_owned(),
             value: value.filter(|_| !sensitive),
@@ -75,6 +76,11 @@ impl Entry {
             documentation: key.map(|key| key.documentation),
         }
     }
+}
+
+/// A key that is not in Kafka's tables might be a password. The reserve is none, and `ottla doctor` needs it.
+fn is_sensitive(name: &str, key: Option<&Key>) -> bool {
+    key.map_or(name != RESERVED_BYTES, Key::is_sensitive)
 }
 
 /// Keeps only the requested entries. Without any names, all are kept.
@@ -121,7 +127,7 @@ fn broker_entry(live: &LiveConfig, name: &str, value: Option<String>, one_broker
     let known = keys::broker(name).or_else(|| keys::dynamic_broker(name));
     // The key of a listener has the same type as the general key.
     let typed = known.or_else(|| names.iter().find_map(|synonym| keys::broker(synonym)));
-    let sensitive = typed.is_none_or(Key::is_sensitive);
+    let sensitive = is_sensitive(name, typed);
     let mut synonyms = synonyms(live, name, &names, sensitive);
     synonyms.retain(|synonym| one_broker || synonym.source == Source::DynamicDefaultBroker);
     let mut entry = Entry::new(name, typed, value, synonyms);

@@ -77,7 +77,7 @@ pub(super) async fn watch<T>(
 }
 
 /// Explains an error, and names the setting that most often causes it.
-fn reason(step: Step, error: &io::Error, settings: &ClientSettings) -> String {
+pub(super) fn reason(step: Step, error: &io::Error, settings: &ClientSettings) -> String {
     let uses_tls = !matches!(settings.security, Security::None);
     let is_closed = matches!(
         error.kind(),

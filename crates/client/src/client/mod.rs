@@ -26,16 +26,16 @@ use ottla_base::protocol::any_request::{AnyAnswer, AnyRequest};
 use ottla_base::system::Instant;
 use ottla_base::tls;
 use ottla_base::types::NodeId;
-use ottla_messages::Message;
 use ottla_messages::api_versions_request::ApiVersionsRequest;
 use ottla_messages::api_versions_response::{ApiVersion, ApiVersionsResponse};
 use ottla_messages::describe_cluster_request::DescribeClusterRequest;
 use ottla_messages::describe_cluster_response::DescribeClusterResponse;
 use ottla_messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
 use ottla_messages::metadata_response::MetadataResponse;
+use ottla_messages::{Message, Request};
 use std::io;
 use std::time::Duration;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tracing::warn;
 
 /// Delay between two attempts to reach a broker.
@@ -368,6 +368,32 @@ impl Client {
         let address = addresses.first().ok_or_else(|| Failure::timeout(call))?;
         let link = Link::open(address, &self.settings).await;
         link.map_err(|_| Failure::timeout(call))
+    }
+}
+
+/// Sends one request on a new connection, without retrying. The failure explains why the address cannot be used.
+pub async fn ask_once<Q: Request>(
+    address: &Address,
+    settings: &ClientSettings,
+    request: &Q,
+) -> Result<Q::Answer, Failure> {
+    read::<Q, _>(exchange_once(address, settings, request).await?)
+}
+
+async fn exchange_once(
+    address: &Address,
+    settings: &ClientSettings,
+    request: &dyn AnyRequest,
+) -> Result<Option<AnyAnswer>, Failure> {
+    let mut step = Step::Connect;
+    let asking = async {
+        let mut link = Link::open(address, settings).await?;
+        step = Step::FirstRequest;
+        link.ask_up_to(request.versions().1, request).await.transpose()
+    };
+    match timeout(settings.timeout, asking).await {
+        Ok(answer) => answer.map_err(|error| Failure::general(&diagnostics::reason(step, &error, settings))),
+        Err(_) => Err(Failure::general(&format!("no answer within {:?}", settings.timeout))),
     }
 }
 
