@@ -6,7 +6,7 @@ use ottla_base::types::ErrorCode;
 use ottla_client::client::failure::Failure;
 
 /// The text names further affected things only while their list is shorter than this.
-const LIST_WIDTH: usize = 60;
+const LIST_WIDTH: usize = 45;
 
 /// How bad a finding is, the worst first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
