@@ -39,14 +39,14 @@ class Process:
         """Brokers reach the controller through a link that can be cut."""
         return [f"advertised.listeners=CONTROLLER://{self.cluster.link_address}"] if self.role == "controller" else []
 
-    def start(self):
-        """Starts the process without waiting until it serves."""
+    def start(self, *wrapper):
+        """Starts the process without waiting until it serves. `wrapper` is a command that runs it."""
         words = [self.cluster.ottla, "--config", self.file] if self.kind == "ottla" else [KAFKA, "run", "kafka.Kafka", self.file]
         environment = os.environ | {"KAFKA_HEAP_OPTS": "-Xmx400M", "LOG_LEVEL": "INFO"} | self.cluster.environment
         if self.cluster.release:
             environment["KAFKA_VERSION"] = self.cluster.release
         with open(self.home / "log", "a") as log:
-            self.process = subprocess.Popen(words, stdout=log, stderr=log, env=environment)
+            self.process = subprocess.Popen([*wrapper, *words], stdout=log, stderr=log, env=environment)
 
     def stop(self, how=signal.SIGTERM, seconds=30):
         self.process.send_signal(how)
