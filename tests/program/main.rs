@@ -35,6 +35,7 @@ mod producer;
 mod quotas;
 mod rare_requests;
 mod records;
+mod recovery;
 mod remote_log;
 mod replication;
 mod rpk;

@@ -4,6 +4,7 @@ use crate::log::extents::Extents;
 use crate::log::last_stop;
 use crate::log::last_stop::{LOCK, LastStop};
 use crate::log::schedule::{NEXT_RUN, Schedule, Task};
+use crate::log::seal;
 use crate::log::{losses, old_format};
 use crate::storage::checkpoint::{Offsets, TopicPartition};
 use crate::storage::directory_hints::spread_folders;
@@ -241,6 +242,7 @@ impl Dir {
 
     /// Notes the incarnation id of the broker that writes to this dir from now on.
     pub(crate) fn begin(&self, incarnation: Uuid) -> io::Result<()> {
+        self.lock.lock().iter().for_each(seal::set);
         last_stop::write_running(&self.path, &self.last_stop.intact, incarnation)
     }
 

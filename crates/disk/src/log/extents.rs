@@ -7,6 +7,7 @@
 //!
 //! The file is never flushed. After a reboot or a new mount it is ignored (`last_stop.rs`).
 
+use crate::log::seal;
 use crate::storage::replace::{read_if_small, remove_if_there};
 use ottla_base::collections::CollectBTree;
 use ottla_base::locks::Mutex;
@@ -111,6 +112,7 @@ impl Extents {
             // Even a dir without logs needs the first row. If the disk is full, `claim` tries again.
             let _ = state.grow(&file);
         }
+        seal::set(&file);
         // The sizes were outdated, but the names still tell which topics this dir has held.
         for (topic_id, partition) in once_here {
             let Some(row) = state.take_free(&file) else { break };

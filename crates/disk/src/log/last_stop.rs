@@ -8,9 +8,10 @@
 //!
 //! A folder that was copied from a running broker and restored later must not pass for the original, because its
 //! records are old. So the file also holds the inode and the change time of the lock file, which no copy shares. Tools like
-//! rsync skip that file because it is equal, so the extents file is checked, too.
+//! rsync skip that file because it is equal, so the extents file is checked, too. `chown -R` also changes these times,
+//! so they count only for a file without a seal (`seal.rs`).
 
-use crate::log::extents;
+use crate::log::{extents, seal};
 use crate::storage::replace::{read_small, remove_if_there, replace, sync_folder};
 use ottla_base::system;
 use ottla_base::types::Uuid;
@@ -74,12 +75,19 @@ pub fn read(folder: &Path) -> io::Result<LastStop> {
 }
 
 /// Identifies the mount, the extents file and the lock file of this folder. The lock file is created at the start and never written to,
-/// so its inode and change time differ only if the folder was restored from a copy.
+/// so it loses its inode, or its seal and its change time, only if the folder was restored from a copy.
 fn origin_of(folder: &Path) -> Option<String> {
     let mount = system::mount_id(folder)?;
     let lock = std::fs::metadata(folder.join(LOCK)).ok();
     // The widths are fixed, because the length of the file must be the same in every run of a simulation.
-    let lock = lock.map(|lock| format!("{:020}.{}.{:09}", lock.ino(), lock.ctime(), lock.ctime_nsec()));
+    let lock = lock.map(|lock| {
+        let (seconds, nanos) = if seal::is_intact(&lock) {
+            (0, 0)
+        } else {
+            (lock.ctime(), lock.ctime_nsec())
+        };
+        format!("{:020}.{seconds:010}.{nanos:09}", lock.ino())
+    });
     let extents = extents_inode(folder);
     Some(format!("{mount} {} {extents:020}", lock.unwrap_or_default()))
 }
@@ -126,7 +134,9 @@ fn extents_inode(folder: &Path) -> u64 {
 /// Whether the extents file was overwritten by a tool that preserves times. The broker's own writes set both times alike.
 fn has_copied_extents(folder: &Path) -> bool {
     let file = std::fs::metadata(folder.join(extents::NAME));
-    file.is_ok_and(|file| (file.mtime(), file.mtime_nsec()) != (file.ctime(), file.ctime_nsec()))
+    file.is_ok_and(|file| {
+        !seal::is_intact(&file) && (file.mtime(), file.mtime_nsec()) != (file.ctime(), file.ctime_nsec())
+    })
 }
 
 /// Removes the marker of a clean shutdown, and flushes the removal. If the marker came back after a power failure, the

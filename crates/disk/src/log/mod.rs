@@ -38,6 +38,7 @@ mod recover;
 pub(crate) mod replica;
 mod retention;
 mod schedule;
+mod seal;
 mod segment_list;
 pub(crate) mod settings;
 mod spares;
