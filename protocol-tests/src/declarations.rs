@@ -68,7 +68,9 @@ impl Declarations {
 }
 
 fn parse(block: &str) -> Message {
-    let rows: Vec<&str> = block.lines().filter(|row| !row.trim().is_empty()).collect();
+    // Neither Kafka nor the independent codec knows Ottla's own tagged fields.
+    let is_kafkas = |row: &&str| !row.trim().is_empty() && !row.trim().starts_with("ottla_");
+    let rows: Vec<&str> = block.lines().filter(is_kafkas).collect();
     let head: Vec<&str> = rows[0].split_whitespace().collect();
     let value = |word: &str| head[head.iter().position(|found| *found == word).unwrap() + 1];
     let mut message = Message {

@@ -182,3 +182,27 @@ fn a_new_owner_or_mode_after_a_kill_is_no_restore_but_a_copy_over_the_files_is()
     nodes.run(&[2]);
     assert_eq!(nodes.write(0, &batch("new", 1, 100, BatchSpec::default())), 3);
 }
+
+#[test]
+fn after_a_power_failure_of_three_nodes_the_better_log_of_two_leads() {
+    let mut nodes = Nodes::start("replica.lag.time.max.ms=2000", "");
+    nodes.create("t", "1:2:3,2:3:1,3:1:2,3:2:1");
+    for (partition, sequence) in (0..4).flat_map(|partition| [(partition, 0), (partition, 1)]) {
+        nodes.write(partition, &record(sequence));
+    }
+    nodes.until(1, |partition| partition.isr_nodes.len() == 3);
+    nodes.kill(&[1, 2, 3]);
+    for node in [1, 2] {
+        fs::write(nodes.dir(node).join(".ottla_running"), "another mount\n").unwrap();
+        for partition in [node - 1, node + 1] {
+            let path = nodes.dir(node).join(format!("t-{partition}/{SEGMENT}"));
+            fs::write(&path, &fs::read(&path).unwrap()[..record(0).len() + 70]).unwrap();
+        }
+    }
+    nodes.run(&[1, 2]);
+    for partition in 0..4 {
+        assert_eq!(nodes.write(partition, &record(2)), 2);
+    }
+    nodes.run(&[3]);
+    nodes.until(3, |partition| partition.isr_nodes.len() == 3);
+}

@@ -1,6 +1,7 @@
 //! Scripted scenarios ("scenarios") that random faults would hit only once in thousands of seeds. Each has its own
 //! cluster or single node.
 
+mod absent_replicas;
 mod controllers;
 mod coordinators;
 mod copies;
@@ -94,6 +95,7 @@ const fn scenario(name: &'static str, layout: Layout, tell: Script) -> Scenario 
 pub fn all() -> impl Iterator<Item = &'static Scenario> {
     [
         partitions::ALL,
+        absent_replicas::ALL,
         copies::ALL,
         holes::ALL,
         idle_disks::ALL,

@@ -20,6 +20,8 @@ pub(super) enum Election {
     Online,
     /// Like `Online`, but elects a replica outside the ISR if no other can lead.
     Unclean,
+    /// Like `Unclean`, but only for this replica (`log_offers.rs`).
+    BestLog(NodeId),
 }
 
 /// The broker that joins, leaves or crashes with this change. The metadata image still shows its old state.
@@ -238,7 +240,10 @@ impl PartitionChange<'_> {
         {
             return unclean(*leader);
         }
-        clean(NO_LEADER)
+        match self.election {
+            Election::BestLog(best) if self.acceptable(best) || is_left(&&best) => unclean(best),
+            _ => clean(NO_LEADER),
+        }
     }
 
     /// If no replica is in sync or eligible, the last known leader is the best candidate. Eligible replicas that have

@@ -1,9 +1,10 @@
 //! Broker state that is not in the log: the time of the last heartbeat, and the metadata offset that the broker has
 //! read.
 
+use crate::controller::log_offers::LogOffer;
 use crate::metadata::{Image, MetadataRecord};
 use ottla_base::clock::Uptime;
-use ottla_base::types::{NodeId, Offset};
+use ottla_base::types::{NodeId, Offset, PartitionId, Uuid};
 use std::collections::BTreeMap;
 
 /// A change of the broker state that is not in the log. Commands return notes in their `Outcome`, and
@@ -12,6 +13,12 @@ use std::collections::BTreeMap;
 pub enum Note {
     /// The broker sent a heartbeat.
     Contact { broker: NodeId, epoch: i64, at: Uptime },
+    /// The broker has offered its log for a partition without a leader.
+    Offered {
+        broker: NodeId,
+        partition: (Uuid, PartitionId),
+        offer: LogOffer,
+    },
     /// The broker has read the metadata log up to this offset.
     Read { broker: NodeId, offset: Offset },
     /// The broker is shutting down. It may stop only after all other brokers have read the records of this outcome,
@@ -31,6 +38,8 @@ pub(super) struct BrokerState {
     pub registered_at: Offset,
     /// End of the log when the broker's controlled shutdown began.
     pub shutdown_at: Option<Offset>,
+    /// The latest offer for each of its replicas since it has registered.
+    pub offers: BTreeMap<(Uuid, PartitionId), LogOffer>,
 }
 
 /// The sessions and states of all brokers.
@@ -54,6 +63,7 @@ impl Heartbeats {
                 read: -1,
                 registered_at: image.offset,
                 shutdown_at: None,
+                offers: BTreeMap::new(),
             };
             heartbeats.brokers.insert(broker.id, state);
             if !broker.fenced {
@@ -86,6 +96,11 @@ impl Heartbeats {
         self.contacts.values().min().map(|at| *at + timeout_ms + 1)
     }
 
+    /// Whether the broker sends heartbeats, even if it is fenced.
+    pub fn is_in_contact(&self, broker: NodeId) -> bool {
+        self.contacts.keys().any(|(id, _)| *id == broker)
+    }
+
     /// Lowest metadata offset that any active broker has read. All of them have read at least this far.
     pub fn lowest_read(&self) -> Offset {
         let active = self
@@ -104,6 +119,7 @@ impl Heartbeats {
                     read: -1,
                     registered_at: offset,
                     shutdown_at: None,
+                    offers: BTreeMap::new(),
                 };
                 self.brokers.insert(record.broker_id, state);
             }
@@ -135,6 +151,15 @@ impl Heartbeats {
                 // The session of an earlier registration of this broker ends here.
                 self.contacts.retain(|(id, known), _| *id != broker || *known == epoch);
                 self.contacts.insert((broker, epoch), at);
+            }
+            Note::Offered {
+                broker,
+                partition,
+                offer,
+            } => {
+                if let Some(state) = self.brokers.get_mut(&broker) {
+                    state.offers.insert(partition, offer);
+                }
             }
             Note::Read { broker, offset } => {
                 if let Some(state) = self.brokers.get_mut(&broker) {

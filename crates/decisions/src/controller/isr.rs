@@ -30,12 +30,19 @@ impl Controller {
         if let Err(refusal) = self.checked_broker(request.broker_id, request.broker_epoch) {
             return Outcome::reply(Err(refusal));
         }
-        let mut records = Vec::new();
+        let (mut records, mut notes) = (Vec::new(), Vec::new());
         let mut topics = Vec::with_capacity(request.topics.len());
         for wanted in &request.topics {
             let mut partitions = Vec::with_capacity(wanted.partitions.len());
             for partition in &wanted.partitions {
                 let altered = match self.image().topic_by_id(wanted.topic_id) {
+                    Some(topic) if partition.ottla_log_end >= 0 => {
+                        let taken = self.take_offer(request.broker_id, topic, partition);
+                        records.extend(taken.records);
+                        notes.extend(taken.notes);
+                        // The sender learns of an election from the metadata.
+                        continue;
+                    }
                     Some(topic) => self.alter_one(version, request.broker_id, topic, partition),
                     None => Err(ErrorCode::UnknownTopicId),
                 };
@@ -52,13 +59,14 @@ impl Controller {
                 partitions,
             });
         }
-        Outcome::of(
-            records,
-            Ok(AlterPartitionResponse {
-                topics,
-                ..Default::default()
-            }),
-        )
+        let response = AlterPartitionResponse {
+            topics,
+            ..Default::default()
+        };
+        Outcome {
+            notes,
+            ..Outcome::of(records, Ok(response))
+        }
     }
 
     /// Validates the new ISR of one partition. `leader` is the broker that sent the request.

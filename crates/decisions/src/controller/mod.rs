@@ -21,6 +21,7 @@ mod elections;
 mod features;
 mod heartbeats;
 mod isr;
+mod log_offers;
 mod names;
 mod placement;
 mod producer_ids;

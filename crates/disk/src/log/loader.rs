@@ -63,6 +63,8 @@ pub struct LoadReport {
     pub failed_dirs: Vec<(PathBuf, String)>,
     /// Logs in which records are missing or damaged.
     pub doubtful: Vec<(Uuid, PartitionId)>,
+    /// Those of them whose folder is gone, or that lacked records before this start.
+    pub lost: BTreeSet<(Uuid, PartitionId)>,
     /// Logs that had a second folder, which was set aside.
     pub found_twice: Vec<(Uuid, PartitionId)>,
     /// For each opened folder: from the first offset that was not deleted on purpose to the first missing or damaged record.
@@ -255,7 +257,10 @@ impl LogDirs {
         }
         for dir in self.dirs.iter().filter(|dir| dir.is_online()) {
             match self.lost_folders(dir, &folders, catalogue) {
-                Ok(lost) => report.doubtful.extend(lost),
+                Ok(lost) => {
+                    report.doubtful.extend(&lost);
+                    report.lost.extend(lost);
+                }
                 Err(error) => {
                     self.fail(dir);
                     report.failed_dirs.push((dir.path().to_path_buf(), error.to_string()));

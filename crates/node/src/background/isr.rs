@@ -22,7 +22,7 @@ use tokio::time::{sleep, sleep_until};
 use tracing::{debug, info};
 
 /// The controller handles no heartbeat while it decides on a request, so a request must not take long.
-const MAX_PARTITIONS_PER_REQUEST: usize = 5_000;
+pub(super) const MAX_PARTITIONS_PER_REQUEST: usize = 5_000;
 /// Number of ISR changes in one response that are logged one by one at the level INFO.
 const MAX_LOGGED: usize = 20;
 /// Pause before a failed request is repeated.

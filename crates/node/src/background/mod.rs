@@ -12,6 +12,7 @@ pub mod lifecycle;
 pub mod log_cleaner;
 pub mod log_flusher;
 pub mod log_maintenance;
+pub mod log_offers;
 pub mod memory;
 pub mod scrubber;
 mod throttle;

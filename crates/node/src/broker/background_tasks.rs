@@ -2,7 +2,7 @@
 
 use crate::background::lifecycle::Lifecycle;
 use crate::background::{
-    dir_assignments, disk_probe, failures, isr, log_cleaner, log_flusher, log_maintenance, memory, scrubber,
+    dir_assignments, disk_probe, failures, isr, log_cleaner, log_flusher, log_maintenance, log_offers, memory, scrubber,
 };
 use crate::broker::absolute;
 use crate::coordinator::hanging::{Hanging, OpenTransactions};
@@ -49,6 +49,8 @@ pub fn start(
         stop.clone(),
     );
     background.spawn(critical_task::watch("the making of logs", placing));
+    let offers = log_offers::run(services.clone(), epoch.clone(), stop.clone());
+    background.spawn(critical_task::watch("offering logs after a power failure", offers));
     let isr = isr::run(replica_manager.clone(), epoch, channel, stop.clone());
     background.spawn(critical_task::watch(
         "what the controller is told of replicas in sync",

@@ -20,6 +20,7 @@ use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::{ErrorCode, LeaderEpoch, NodeId, Offset};
 use ottla_decisions::metadata;
 use ottla_disk::log::Log;
+use ottla_messages::alter_partition_request;
 use ottla_messages::fetch_response::{EpochEndOffset, PartitionData};
 use ottla_messages::writer::Records;
 use std::collections::BTreeMap;
@@ -331,7 +332,15 @@ impl Partition {
             |(id, epoch): &(NodeId, i64)| self.brokers.epoch_of(*id) == Some(*epoch) && !known.is_lost(*id);
         let accepts_loss =
             is_unclean && (!was_last_resort || known.is_lost(own) || were_eligible.iter().any(is_passed_over));
-        held.comparison = is_needed.then(|| {
+        // The controller has compared the offers, and the time for the other replicas is over.
+        let is_best = accepts_loss && held.offered_in == Some(known.leader_epoch - 1);
+        if is_best {
+            warn!(
+                "{}-{} goes on without its absent replicas; unflushed records that only they have are lost",
+                self.topic, self.index
+            );
+        }
+        held.comparison = (is_needed && !is_best).then(|| {
             Box::new(Comparison::new(
                 &held.log,
                 known.leader_epoch,
@@ -339,6 +348,24 @@ impl Partition {
                 self.brokers.now(),
             ))
         });
+    }
+
+    /// Describes the log for the controller while there is no leader. `None` if it lacks more than an unflushed end.
+    pub(crate) fn offer_log(&self, leader_epoch: LeaderEpoch) -> Option<alter_partition_request::PartitionData> {
+        let log = self.log();
+        let has_hole = log.doubtful_from().is_some() && log.lost_end().is_none();
+        if has_hole || log.missing_until().is_some() || log.end_of_spares().is_some() {
+            return None;
+        }
+        self.held.write().offered_in = Some(leader_epoch);
+        let end = log.end_as_leader();
+        Some(alter_partition_request::PartitionData {
+            partition_index: self.index,
+            leader_epoch,
+            ottla_log_end: end,
+            ottla_last_epoch: log.epoch_at(end - 1).filter(|_| end > log.log_start()).unwrap_or(-1),
+            ..Default::default()
+        })
     }
 
     /// Notes where a follower's log ends, and returns the response to it. `None` unless this broker compares logs in the

@@ -65,6 +65,8 @@ pub(super) struct Held {
     pub may_be_elected: bool,
     /// Whether the controller would elect this replica, or has elected the leader, only because none is known to be complete.
     pub is_last_resort: bool,
+    /// The leader epoch in which this replica has last offered its log to the controller.
+    pub offered_in: Option<LeaderEpoch>,
     /// The other eligible leader replicas, with the epochs of their brokers.
     pub eligible: Vec<(NodeId, i64)>,
     /// Whether the metadata has this replica in the ISR.
@@ -166,6 +168,7 @@ impl Partition {
             leads_since: -1,
             may_be_elected: false,
             is_last_resort: false,
+            offered_in: None,
             eligible: Vec::new(),
             is_in_isr: false,
             is_being_added: false,

@@ -15,6 +15,7 @@ use crate::replication::settings::log_settings;
 use ottla_base::clock::SharedClock;
 use ottla_base::collections::CollectBTree;
 use ottla_base::config::{BrokerConfig, LiveConfig, Properties, TopicConfig};
+use ottla_base::locks::Mutex;
 use ottla_base::record::validate::Rejection;
 use ottla_base::topics;
 use ottla_base::types::{ErrorCode, NodeId, Offset, PartitionId, Timestamp, Uuid};
@@ -44,6 +45,8 @@ pub struct ReplicaManager {
     /// Notified when logs must be created in the background, or when the controller must learn the log dirs of
     /// replicas.
     pub planned: Notify,
+    /// The replicas for which the start has found a power failure and no other loss. `background/log_offers.rs` takes them.
+    pub(crate) lost_only_power: Mutex<Vec<(Uuid, PartitionId)>>,
 }
 
 /// Log settings by topic. Topics without configs of their own share one object.
@@ -140,6 +143,7 @@ impl ReplicaManager {
             replicas: Arc::new(Replicas::new(Box::new(move |plan| maker.make(plan)))),
             brokers,
             planned: Notify::new(),
+            lost_only_power: Mutex::default(),
         }
     }
 
@@ -176,6 +180,8 @@ impl ReplicaManager {
         self.remember_losses(&report.doubtful);
         let not_created = self.create_missing(&known, &report.doubtful, now);
         report.doubtful.extend(not_created);
+        report.lost.extend(adopted.iter().chain(&outdated));
+        self.note_power_failure(&report.lost);
         self.mark_backups(image, &BTreeSet::from_iter(outdated.iter().copied()));
         for warning in &report.warnings {
             warn!("{warning}");
@@ -198,6 +204,16 @@ impl ReplicaManager {
         self.brokers.placements.lack(report.doubtful.iter().copied());
         self.brokers.placements.note_outdated(&outdated);
         report
+    }
+
+    /// Fills `lost_only_power`. Call it before `mark_backups`, which forgets that a log dir is a backup.
+    fn note_power_failure(&self, lost: &BTreeSet<(Uuid, PartitionId)>) {
+        let logs = self.dirs.all().into_iter().filter(|hosted| {
+            let stop = hosted.dir.last_stop();
+            !(stop.clean || stop.is_same_mount || hosted.dir.is_backup())
+        });
+        let replicas = logs.map(|hosted| (hosted.log.topic_id(), hosted.log.partition()));
+        *self.lost_only_power.lock() = replicas.filter(|replica| !lost.contains(replica)).collect();
     }
 
     /// Creates the logs of replicas that may be elected but have no folder, unless they are known to be `lost`. Usually the folder
