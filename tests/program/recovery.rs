@@ -206,3 +206,18 @@ fn after_a_power_failure_of_three_nodes_the_better_log_of_two_leads() {
     nodes.run(&[3]);
     nodes.until(3, |partition| partition.isr_nodes.len() == 3);
 }
+
+#[test]
+fn a_replica_that_was_away_while_all_records_were_deleted_recognizes_a_retry() {
+    let mut nodes = Nodes::start("replica.high.watermark.checkpoint.interval.ms=600000", "");
+    nodes.create("t", "1:2:3");
+    assert_eq!(nodes.write(0, &record(0)), 0);
+    nodes.kill(&[1]);
+    nodes.until(2, |partition| partition.leader_id == 2);
+    eventually(|| nodes.client(2).delete_records("t", 0, 1).unwrap().ok());
+    nodes.run(&[1]);
+    nodes.until(1, |partition| partition.isr_nodes.len() == 3);
+    reassign(&mut nodes.client(1), "t", &[1, 3]);
+    nodes.client(1).metadata_when(led_by(1)).unwrap();
+    assert_eq!(nodes.write(0, &record(0)), 0);
+}

@@ -6,13 +6,17 @@
 use crate::log::replica::LogLocation;
 use crate::storage::folder::{EPOCHS, Folder, START};
 use crate::storage::replace::{overwrite, read_if_small, sync, sync_file};
-use ottla_base::types::Offset;
+use ottla_base::types::{LeaderEpoch, Offset};
 use std::io;
 
 /// Stores the offset without a flush, and the partition to which it belongs. Both are written twice, because a flipped bit could delete
-/// records otherwise.
-pub(super) fn note(folder: &Folder, place: &LogLocation, start: Offset) -> io::Result<()> {
-    let text = format!("{start:020} {start:020} {0} {0}", owner(place));
+/// records otherwise. `epoch` is the leader epoch of the record before `start`, if that is known.
+pub(super) fn note(folder: &Folder, place: &LogLocation, start: Offset, epoch: Option<LeaderEpoch>) -> io::Result<()> {
+    let text = format!(
+        "{start:020} {start:020} {0} {0} {1:010}",
+        owner(place),
+        epoch.unwrap_or(-1)
+    );
     overwrite(&folder.named(START), text.as_bytes())
 }
 
@@ -28,7 +32,7 @@ pub(super) fn flush(folder: &Folder) -> io::Result<()> {
 
 /// Stores the offset and flushes it.
 pub(super) fn keep(folder: &Folder, place: &LogLocation, start: Offset) -> io::Result<()> {
-    note(folder, place, start).and_then(|()| flush(folder))
+    note(folder, place, start, None).and_then(|()| flush(folder))
 }
 
 /// The stored offset; 0 if the file is missing or damaged, and `None` if it belongs to another partition.
@@ -42,4 +46,11 @@ pub(super) fn read(folder: &Folder, place: &LogLocation) -> io::Result<Option<Of
     let start = start.and_then(|start| start.parse().ok()).unwrap_or(0);
     let is_foreign = named == named_again && named.is_some_and(|named| named != owner(place));
     Ok((start == 0 || !is_foreign).then_some(start))
+}
+
+/// The leader epoch that was stored with this log start offset.
+pub(super) fn epoch_before(folder: &Folder, start: Offset) -> Option<LeaderEpoch> {
+    let text = String::from_utf8(read_if_small(&folder.named(START), 200).ok()??).ok()?;
+    let rest = text.strip_prefix(&format!("{start:020} "))?;
+    rest.split(' ').nth(3)?.parse().ok().filter(|epoch| *epoch >= 0)
 }

@@ -10,7 +10,7 @@ use crate::storage::replace::remove_if_there;
 use crate::storage::segment::{Segment, SegmentError};
 use ottla_base::record::validate::Rejection;
 use ottla_base::system::rules::{Rule, holds};
-use ottla_base::types::{Offset, Timestamp};
+use ottla_base::types::{LeaderEpoch, Offset, Timestamp};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -81,11 +81,16 @@ impl Log {
         self.guarded(self.cut_start(&writer, to).and_then(|()| self.forget_doubt_below(to)))
     }
 
+    /// The leader epoch of the last deleted record, if it is known and the log begins at `start`. This reads a file.
+    pub fn last_deleted_epoch(&self, start: Offset) -> Option<LeaderEpoch> {
+        start::epoch_before(&self.folder, start)
+    }
+
     /// Moves the log start offset, first in the files and then in memory. Retention removes the segments below
     /// it later.
     pub(crate) fn cut_start(&self, writer: &Writer, start: Offset) -> io::Result<()> {
         let mut epochs = self.epochs_mut();
-        start::note(&self.folder, &self.place, start)?;
+        start::note(&self.folder, &self.place, start, epochs.at(start - 1))?;
         // Changed only after the write, so that the next attempt repeats a write that has failed.
         let mut later = epochs.clone();
         if later.truncate_start(start) {

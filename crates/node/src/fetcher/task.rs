@@ -225,6 +225,12 @@ impl Fetcher {
             for PartitionAnswer { key, asked, data } in answers {
                 // After an error, the leader sends the offsets again anyway.
                 let has_offsets = data.error_code == 0;
+                if let (start, deleted @ 0..) = (data.log_start_offset, data.ottla_last_deleted_epoch) {
+                    // After an error, the next step fails, too.
+                    let _ = self.act(&key, |partition| {
+                        partition.confirm_deleted(asked.leader_epoch, start, deleted)
+                    });
+                }
                 let meaning = self.post.followed.lock().read(&key, &asked, data);
                 let is_planned = asked.standing.end == 0 && self.is_only_planned(&key);
                 match meaning {

@@ -222,6 +222,23 @@ impl Partition {
         })
     }
 
+    /// The leader's log begins at `start`, after a record of the epoch `last_deleted`. If this log has the same record, it is
+    /// committed up to there. It then need not begin anew and forget its producers (`is_beyond_comparison`).
+    pub(crate) fn confirm_deleted(
+        &self,
+        epoch: LeaderEpoch,
+        start: Offset,
+        last_deleted: LeaderEpoch,
+    ) -> Result<FollowerProgress, Rejection> {
+        self.follow(epoch, |Held { log, .. }| {
+            let has_record = log.doubtful_from().is_none() && (1..=log.end_offset()).contains(&start);
+            if has_record && log.epoch_at(start - 1) == Some(last_deleted) {
+                log.advance_high_watermark(start);
+            }
+            Ok(())
+        })
+    }
+
     /// Appends new records, then takes over the high watermark and the log start offset.
     pub fn append_fetched(
         &self,

@@ -561,6 +561,7 @@ impl Partition {
         if reading.follower.is_some() {
             from = self.past_hole(&log, from);
             answer.log_start_offset = start_for_followers(&log, answer.log_start_offset);
+            answer.ottla_last_deleted_epoch = last_deleted_epoch(&log, wanted, answer.log_start_offset).unwrap_or(-1);
         }
         let follower_id = reading.follower.map(|follower| follower.id);
         if let Some(diverging) = divergence(&log, wanted)?
@@ -778,6 +779,13 @@ impl FetchIsolation {
             FetchIsolation::LastStableOffset => log.last_stable_offset(),
         }
     }
+}
+
+/// What a follower needs to check records of an earlier leader that were deleted here while it was away (`confirm_deleted`).
+fn last_deleted_epoch(log: &Log, wanted: &FetchPartition, start: Offset) -> Option<LeaderEpoch> {
+    let has_deleted_records = wanted.log_start_offset < start && start <= wanted.offset;
+    let is_needed = has_deleted_records && (0..wanted.current_leader_epoch).contains(&wanted.last_fetched_epoch);
+    is_needed.then(|| may_take_long(|| log.last_deleted_epoch(start)))?
 }
 
 /// Where the follower's log diverges from this one, if it does (KIP-595).
