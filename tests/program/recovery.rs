@@ -25,6 +25,7 @@ struct Nodes {
 }
 
 impl Nodes {
+    /// In `settings`, `$DIR` stands for the node's log dir.
     fn start(settings: &str, format_options: &str) -> Nodes {
         let folder = TestFolder::make();
         // Voters need fixed ports. On an address of their own, no other test takes one while a node is down.
@@ -48,7 +49,7 @@ impl Nodes {
                  controller.quorum.election.timeout.ms=300\ncontroller.quorum.fetch.timeout.ms=1000\n\
                  broker.session.timeout.ms=1500\nbroker.heartbeat.interval.ms=100\nreplica.fetch.backoff.ms=50\n{settings}",
                 nodes.dir(node).display()
-            );
+            ).replace("$DIR", &nodes.dir(node).display().to_string());
             fs::write(nodes.config(node), text).unwrap();
             let line = format!("storage format -t {CLUSTER} -c {} {format_options}", nodes.config(node));
             let ran = tool::run(line.trim());
@@ -220,4 +221,19 @@ fn a_replica_that_was_away_while_all_records_were_deleted_recognizes_a_retry() {
     reassign(&mut nodes.client(1), "t", &[1, 3]);
     nodes.client(1).metadata_when(led_by(1)).unwrap();
     assert_eq!(nodes.write(0, &record(0)), 0);
+}
+
+#[test]
+fn a_log_dir_that_fails_after_an_upgrade_of_the_metadata_version_gets_new_leaders() {
+    let settings = "log.dirs=$DIR,$DIR-more\nreplica.high.watermark.checkpoint.interval.ms=100";
+    let nodes = Nodes::start(settings, "--release-version 3.6");
+    nodes.create("t", "1:2:3,1:2:3");
+    (0..2).for_each(|partition| assert_eq!(nodes.write(partition, &record(0)), 0));
+    tool::ask(nodes.node(1).port, "features upgrade --metadata 3.8");
+    let failing = i32::from(nodes.folder.join("1-more/t-1").exists());
+    nodes.shell("mv 1-more lost; touch 1-more");
+    nodes.until(2, |partition| {
+        partition.partition_index != failing || partition.leader_id > 1
+    });
+    assert_eq!(nodes.write(failing, &record(1)), 1);
 }

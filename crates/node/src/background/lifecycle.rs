@@ -243,6 +243,9 @@ impl Beating {
                 Ok(response) if response.error_code == 0 => {
                     backoff = FIRST_BACKOFF;
                     self.offline_known.send_replace(wanted_state.offline.len());
+                    if !wanted_state.shut_down {
+                        self.register_log_dirs().await;
+                    }
                     self.advance(&wanted_state, &response)
                 }
                 refused => {
@@ -285,6 +288,23 @@ impl Beating {
         {
             warn!("This broker was unregistered while it ran, and has registered again. To remove it, stop it first.");
             self.broker_epoch.store(response.broker_epoch, Ordering::Relaxed);
+        }
+    }
+
+    /// Repeats a registration from before metadata version 3.7-IV2, which has no log dirs. The controller would ignore their
+    /// failures otherwise. The broker keeps its epoch.
+    async fn register_log_dirs(&self) {
+        let image = self.published.image();
+        let are_missing = image
+            .broker(self.registration.broker_id)
+            .is_some_and(|own| own.directories.is_empty());
+        if are_missing
+            && image
+                .metadata_version()
+                .is_some_and(|level| level.directory_assignment())
+        {
+            // After a failure, the next heartbeat tries again.
+            let _ = self.channel.register(self.registration.clone()).await;
         }
     }
 
