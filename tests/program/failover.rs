@@ -2,13 +2,16 @@
 //! replicas.
 
 use crate::support::client::Client;
-use crate::support::cluster::{Cluster, DIRS, LONG_TIMEOUTS, TIMEOUT, led_by};
+use crate::support::cluster::{Cluster, DIRS, LONG_TIMEOUTS, TIMEOUT, led_by, reassign};
 use crate::support::log::batch;
 use crate::support::roles::CLUSTER;
+use crate::support::transactional::until_ready;
 use crate::support::{roles, tool};
 use ottla_base::record::build::BatchSpec;
 use ottla_messages::delete_records_request::DeleteRecordsRequest;
 use ottla_messages::delete_records_response::DeleteRecordsResponse;
+use ottla_messages::describe_groups_request::DescribeGroupsRequest;
+use ottla_messages::describe_groups_response::DescribeGroupsResponse;
 use ottla_messages::join_group_request::{JoinGroupRequest, JoinGroupRequestProtocol};
 use ottla_messages::join_group_response::JoinGroupResponse;
 use ottla_messages::metadata_response::MetadataResponse;
@@ -246,6 +249,24 @@ fn below_min_insync_replicas_writes_are_refused_but_reads_work() {
     assert_eq!(write(&mut client, "t", 1), (0, 1));
     assert_eq!(commit(&mut client, 8), 0);
     assert_eq!(committed(&mut client), (0, Some(8)));
+}
+
+#[test]
+fn a_rebalance_goes_on_if_its_coordinator_stays_the_leader_in_a_new_epoch() {
+    let cluster = Cluster::start(&[("group.initial.rebalance.delay.ms", "0")]);
+    cluster.create_topic("__consumer_offsets", &[1, 2, 3]);
+    cluster.create_topic("t", &[1, 2]);
+    let mut client = cluster.client(1);
+    assert_eq!(until_ready(|| (join(&mut client), ())).0, 0);
+    reassign(&mut client, "__consumer_offsets", &[1, 2]);
+    client.metadata_when(in_sync(2)).unwrap();
+    assert_eq!(until_ready(|| (commit(&mut client, 7), ())).0, 0);
+    let request = DescribeGroupsRequest {
+        groups: vec!["h".into()],
+        ..Default::default()
+    };
+    let answer: DescribeGroupsResponse = client.call(5, &request).unwrap();
+    assert_eq!(answer.groups[0].group_state, "CompletingRebalance");
 }
 
 #[test]

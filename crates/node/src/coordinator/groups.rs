@@ -66,6 +66,8 @@ impl GroupCoordinators {
 
     /// Starts and stops coordinators after a change of the partition leaders, and tells them which topics were deleted.
     pub fn follow(&self, image: &Image, changes: &Changes) {
+        // Loading a coordinator again would undo a rebalance that is under way, because that is not in the log.
+        self.topic.keep_reelected(image, changes);
         self.topic.follow(image, changes);
         if !changes.topics_deleted.is_empty() {
             let deleted = changes.topics_deleted.iter();

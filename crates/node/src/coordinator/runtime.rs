@@ -109,7 +109,7 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
         command: M::Command,
     ) -> Result<(LeaderEpoch, M::Reply), ErrorCode> {
         let shard = self.shard(partition).ok_or(ErrorCode::NotCoordinator)?;
-        Ok((shard.epoch, self.run_in(shard, command).await?))
+        Ok((shard.epoch(), self.run_in(shard, command).await?))
     }
 
     async fn run_in(self: &Arc<Self>, shard: Arc<Shard<M>>, command: M::Command) -> Result<M::Reply, ErrorCode> {
@@ -152,7 +152,7 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
 
     /// The leader epoch in which this broker coordinates the partition.
     pub fn epoch(&self, partition: PartitionId) -> Option<LeaderEpoch> {
-        self.shard(partition).map(|shard| shard.epoch)
+        self.shard(partition).map(|shard| shard.epoch())
     }
 
     /// Passes a command to all coordinators. A coordinator that is not ready returns an error.
@@ -180,7 +180,7 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
     pub fn elected(self: &Arc<Self>, partition: Arc<Partition>, epoch: LeaderEpoch) {
         let mut shards = self.shards.write();
         // Leader epochs are comparable only within one topic id, because a topic that is created again starts over.
-        let is_known = |known: &Arc<Shard<M>>| known.partition.topic_id == partition.topic_id && known.epoch >= epoch;
+        let is_known = |known: &Arc<Shard<M>>| known.partition.topic_id == partition.topic_id && known.epoch() >= epoch;
         if shards.get(&partition.index).is_some_and(is_known) {
             return;
         }
@@ -474,8 +474,8 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
             return true;
         };
         let (partition, bytes) = (&shard.partition, batch.builder.finish(self.maker.compression));
-        let still_leads = || partition.check_leadership(shard.epoch).is_ok();
-        match partition.append_own(&bytes, &AppendOptions::coordinator(shard.epoch), self.clock.now()) {
+        let still_leads = || partition.check_leadership(shard.epoch()).is_ok();
+        match partition.append_own(&bytes, &AppendOptions::coordinator(shard.epoch()), self.clock.now()) {
             Ok(None) => {
                 state.answer(batch.replies);
                 true

@@ -15,14 +15,15 @@ use ottla_base::types::{ErrorCode, LeaderEpoch, Timestamp};
 use ottla_messages::writer::{TooLong, Writer};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 
 /// One partition of an internal topic and its coordinator.
 pub struct Shard<M: Machine> {
     pub partition: Arc<Partition>,
-    /// The leader epoch in which this broker was elected. Appends fail once the partition has another one.
-    pub epoch: LeaderEpoch,
+    /// The leader epoch in which this broker was last elected. Appends fail once the partition has another one.
+    epoch: AtomicI32,
     state: Mutex<State<M>>,
     /// Wakes the task that runs the timers, because one is due earlier than it expects.
     pub timers_changed: Notify,
@@ -38,12 +39,27 @@ impl<M: Machine> Shard<M> {
     pub fn new(partition: Arc<Partition>, epoch: LeaderEpoch) -> Shard<M> {
         Shard {
             partition,
-            epoch,
+            epoch: AtomicI32::new(epoch),
             state: Mutex::new(State::default()),
             timers_changed: Notify::new(),
             batch_begun: Notify::new(),
             failures: 0,
             since: Instant::now(),
+        }
+    }
+
+    pub fn epoch(&self) -> LeaderEpoch {
+        self.epoch.load(Ordering::Relaxed)
+    }
+
+    /// Lets an active coordinator go on in `epoch` if that is the next one, because no other leader can have written then.
+    pub fn continue_in(&self, epoch: LeaderEpoch) {
+        if epoch.checked_sub(1) == Some(self.epoch()) {
+            // Appends run under this lock. One that has failed with the old epoch has discarded the coordinator by now.
+            let mut state = self.lock();
+            if state.machine().is_ok() {
+                self.epoch.store(epoch, Ordering::Relaxed);
+            }
         }
     }
 
@@ -56,7 +72,7 @@ impl<M: Machine> Shard<M> {
         };
         Shard {
             failures,
-            ..Shard::new(self.partition.clone(), self.epoch)
+            ..Shard::new(self.partition.clone(), self.epoch())
         }
     }
 
@@ -65,7 +81,7 @@ impl<M: Machine> Shard<M> {
     pub fn early_successor(&self) -> Shard<M> {
         Shard {
             failures: 2,
-            ..Shard::new(self.partition.clone(), self.epoch)
+            ..Shard::new(self.partition.clone(), self.epoch())
         }
     }
 

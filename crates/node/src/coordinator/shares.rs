@@ -118,7 +118,7 @@ impl ShareCoordinators {
         // The new log start offset is flushed, so the snapshots must be on the disk before it.
         self.topic.flush(index).await?;
         // Under another leader, the log may have been truncated meanwhile.
-        if coordinators.epoch(index) != Some(shard.epoch) {
+        if coordinators.epoch(index) != Some(shard.epoch()) {
             return Err(ErrorCode::NotCoordinator);
         }
         let partition = shard.partition.clone();

@@ -142,6 +142,21 @@ impl<M: Machine<Record: Written>> Topic<M> {
         }
     }
 
+    /// Call this before `follow` to keep the coordinators of partitions that this broker leads in a new epoch, too.
+    pub fn keep_reelected(&self, image: &Image, changes: &Changes) {
+        let Some(topic) = image.topic(self.name) else { return };
+        for (_, index) in changes.partitions.iter().filter(|(id, _)| *id == topic.id) {
+            if let Some(led) = topic.partition(*index).filter(|known| known.leader == self.node_id)
+                && let Some(shard) = self
+                    .coordinators
+                    .shard(*index)
+                    .filter(|shard| shard.partition.topic_id == topic.id)
+            {
+                shard.continue_in(led.leader_epoch);
+            }
+        }
+    }
+
     /// Starts and stops coordinators after a change of the partition leaders.
     pub fn follow(&self, image: &Image, changes: &Changes) {
         // A new topic of the same name may already exist.

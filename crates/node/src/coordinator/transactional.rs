@@ -84,7 +84,7 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
         part.put_into(&mut builder);
         let how = AppendOptions {
             proof: within.proof,
-            ..AppendOptions::coordinator(shard.epoch)
+            ..AppendOptions::coordinator(shard.epoch())
         };
         let appended = shard
             .partition
@@ -106,7 +106,7 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
         if !self.close(&shard, &mut state) {
             return Err(ErrorCode::NotCoordinator);
         }
-        let written = shard.partition.end_transaction(ending, shard.epoch, self.clock.now());
+        let written = shard.partition.end_transaction(ending, shard.epoch(), self.clock.now());
         let uncommitted = written.map_err(|rejection| rejection.code)?;
         self.judge(&shard, &mut state, |machine, _| {
             machine.transaction_ended(ending.producer_id, ending.commit);
