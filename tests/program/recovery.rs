@@ -237,3 +237,23 @@ fn a_log_dir_that_fails_after_an_upgrade_of_the_metadata_version_gets_new_leader
     });
     assert_eq!(nodes.write(failing, &record(1)), 1);
 }
+
+#[test]
+fn a_controller_fetches_a_damaged_metadata_log_again_and_then_votes() {
+    let mut nodes = Nodes::start("", "");
+    nodes.create("t", "1:2:3");
+    assert_eq!(nodes.write(0, &record(0)), 0);
+    nodes.kill(&[1]);
+    let path = nodes.dir(1).join("__cluster_metadata-0").join(SEGMENT);
+    fs::File::options()
+        .write(true)
+        .open(path)
+        .unwrap()
+        .write_all_at(&[0x55; 512], 512)
+        .unwrap();
+    nodes.run(&[1]);
+    nodes.until(1, |partition| partition.isr_nodes.len() == 3);
+    nodes.kill(&[2, 3]);
+    nodes.run(&[2]);
+    assert_eq!(nodes.write(0, &record(1)), 1);
+}

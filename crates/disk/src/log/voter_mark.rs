@@ -5,8 +5,8 @@
 //! the same directory id, because it could elect a controller that lacks these records.
 //!
 //! The first line has the cluster id and the directory id. The second line says how far the log was committed, to notice
-//! a log that has lost its end. That line is not flushed, because an older value is still true. A third line is there
-//! while a snapshot replaces the log.
+//! a log that has lost its end. That line is not flushed, because an older value is still true. The third line says
+//! how far a damaged log reached that was set aside. A fourth line is there while the log is replaced.
 
 use crate::storage::replace::{read_small, replace, sync};
 use ottla_base::types::{LeaderEpoch, Offset, Uuid};
@@ -31,6 +31,8 @@ pub struct VoterMark {
     /// Whether the last process ended while a snapshot replaced the log, which may have left no segment.
     was_replacing: bool,
     committed: Option<Committed>,
+    /// The epoch and the end offset of a log that was set aside, or zeros.
+    held: (LeaderEpoch, Offset),
     /// `None` until `set` was called.
     file: Option<File>,
 }
@@ -46,7 +48,8 @@ impl VoterMark {
         VoterMark {
             is_there: rest.is_some(),
             committed: lines.next().and_then(parse_committed),
-            was_replacing: lines.next() == Some(REPLACING),
+            held: lines.next().and_then(parse_committed).unwrap_or_default(),
+            was_replacing: rest.is_some_and(|rest| rest.ends_with(REPLACING)),
             file: None,
             folder,
             owner,
@@ -60,6 +63,16 @@ impl VoterMark {
     /// The epoch and the end offset of the records that are known to be committed.
     pub fn committed(&self) -> Option<Committed> {
         self.committed
+    }
+
+    pub fn held(&self) -> (LeaderEpoch, Offset) {
+        self.held
+    }
+
+    /// Call this before a damaged log with this end is set aside. Until `set`, the folder may have no segments.
+    pub fn note_held(&mut self, end: (LeaderEpoch, Offset)) -> io::Result<()> {
+        (self.held, self.was_replacing) = (self.held.max(end), true);
+        self.write(REPLACING)
     }
 
     /// Fails if the log was deleted. Call this before the log is opened, which creates a segment.
@@ -125,10 +138,10 @@ impl VoterMark {
     }
 
     /// The folder is flushed first, so that a power failure cannot leave the mark without a segment.
-    fn write(&self, third_line: &str) -> io::Result<()> {
+    fn write(&self, last_line: &str) -> io::Result<()> {
         sync(&self.folder)?;
         let committed = committed_line(self.committed.unwrap_or_default());
-        let content = format!("{}{committed}{third_line}", self.owner);
+        let content = format!("{}{committed}{}{last_line}", self.owner, committed_line(self.held));
         replace(&self.path(), content.as_bytes(), true)
     }
 

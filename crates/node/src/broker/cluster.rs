@@ -5,8 +5,10 @@ use crate::broker::registration::controller_endpoints;
 use crate::broker::sockets::Bound;
 use crate::broker::{NodeError, random};
 use crate::quorum::metadata_files::StoreSettings;
+use crate::quorum::metadata_loader::DamagedLog;
 use crate::quorum::metadata_store::{MetadataStore, Opened};
 use crate::quorum::replica::{Identity, Quorum};
+use crate::quorum::snapshots;
 use crate::quorum::store_error::StoreError;
 use compact_str::CompactString;
 use ottla_base::clock::SharedClock;
@@ -34,7 +36,7 @@ pub fn join(
         NodeError::MetadataLog(format!("the metadata log in {}: {error}", folder.display()))
     };
     let mut identity = identity(config, folders, sockets);
-    let mark = VoterMark::read(
+    let mut mark = VoterMark::read(
         folders.metadata_place().folder,
         &folders.cluster_id,
         folders.metadata_id(),
@@ -42,9 +44,14 @@ pub fn join(
     if config.roles.controller {
         mark.check().map_err(|error| failed(&error))?;
     }
-    let opened = open(config, folders, clock.now());
+    let opened = open(config, folders, clock.now()).or_else(|error| {
+        set_aside(error, config, folders, &mut mark, clock.now())?;
+        open(config, folders, clock.now())
+    });
     let mut opened = opened.map_err(|error| failed(&with_advice(&error, mark.is_there())))?;
     if config.roles.controller {
+        let (epoch, offset) = mark.held();
+        opened.outline.held_earlier = LogEnd { offset, epoch };
         check_voters(&opened, config, folders, &mut identity).map_err(|error| failed(&error))?;
         recall_committed(&mark, &mut opened, config).map_err(|error| failed(&error))?;
         // The only voter may get company before its next start.
@@ -58,7 +65,7 @@ pub fn join(
     Ok(Quorum::start(opened, identity, config, clock.clone()))
 }
 
-/// Opens the metadata log. A broker fetches a damaged one again, but a controller does not start with it.
+/// Opens the metadata log. A broker fetches a damaged one again, but for a controller it is an error.
 fn open(config: &BrokerConfig, folders: &Folders, now: Timestamp) -> Result<Opened, StoreError> {
     let (place, settings) = (folders.metadata_place(), StoreSettings::new(config));
     if config.roles.controller {
@@ -77,6 +84,39 @@ fn open(config: &BrokerConfig, folders: &Folders, now: Timestamp) -> Result<Open
         }
         checked => checked.map(|()| opened),
     }
+}
+
+/// Lets one of several voters fetch a damaged log again. Until it has, it votes as if it still had that log, because the
+/// others count on its records. Returns `error` if that is not possible.
+fn set_aside(
+    error: StoreError,
+    config: &BrokerConfig,
+    folders: &Folders,
+    mark: &mut VoterMark,
+    now: Timestamp,
+) -> Result<(), StoreError> {
+    if !(error.is_damage() && config.roles.controller && mark.is_there()) {
+        return Err(error);
+    }
+    let place = folders.metadata_place();
+    let Some(state) = snapshots::read_quorum_state(&place.folder)? else {
+        return Err(error);
+    };
+    let log = DamagedLog::read(place.clone(), &StoreSettings::new(config), now)?;
+    let has_followed = ![-1, config.node_id].contains(&state.leader_id);
+    if !has_followed
+        && !log
+            .voters
+            .map_or(config.voters.len() > 1, |voters| voters.has_several())
+    {
+        return Err(error);
+    }
+    warn!(
+        "The metadata log is fetched again from the other controllers, and its segments are kept as *.stray: {error}"
+    );
+    // No checksum covers the epochs in the log, but none of them was higher than the one in `quorum-state`.
+    mark.note_held((state.leader_epoch, log.end))?;
+    Ok(snapshots::set_log_aside(&place.folder)?)
 }
 
 /// Tells the replica how far its log was committed before this start.
@@ -123,7 +163,7 @@ fn voters(opened: &Opened, config: &BrokerConfig) -> Vec<NodeId> {
 }
 
 fn is_only_voter(opened: &Opened, config: &BrokerConfig) -> bool {
-    voters(opened, config) == [config.node_id]
+    voters(opened, config) == [config.node_id] && !opened.outline.is_fetched_again()
 }
 
 /// Adds the safe way back for one of several controllers. If the operator only deleted the log, the node would vote as if
@@ -181,7 +221,7 @@ fn check_voters(
         );
     }
     // The log of a lone controller may have been restored to a new disk. It goes on as the voter that it was.
-    if voters == [config.node_id]
+    if is_only_voter(opened, config)
         && knows_no_other
         && let Some(voter) = opened.outline.voters().and_then(|voters| voters.get(config.node_id))
     {
@@ -189,7 +229,7 @@ fn check_voters(
     }
     // The metadata log is empty although there are partitions, so it was probably lost. Starting a new cluster would
     // rename all partition folders as strays.
-    if voters == [config.node_id]
+    if is_only_voter(opened, config)
         && opened.store.end_offset() == 0
         && let Some(partition) = folders.dirs.any_partition()
     {

@@ -11,7 +11,7 @@ use ottla_base::record::batch::{Batch, batches};
 use ottla_base::record::control::ControlType;
 use ottla_base::types::{LeaderEpoch, Offset, Timestamp};
 use ottla_decisions::metadata::{MetadataRecord, Replay};
-use ottla_decisions::raft::entries::Entry;
+use ottla_decisions::raft::entries::{Entry, of_batch};
 use ottla_decisions::raft::epoch::VoterSet;
 use ottla_decisions::raft::replica::LogOutline;
 use ottla_decisions::raft::snapshot::{SnapshotError, SnapshotHead, SnapshotId, read_snapshot};
@@ -163,6 +163,39 @@ impl Loaded {
     }
 }
 
+/// What a log that is too damaged for `Loaded::open` still tells.
+pub struct DamagedLog {
+    pub end: Offset,
+    /// The last voter set that can be read.
+    pub voters: Option<VoterSet>,
+}
+
+impl DamagedLog {
+    pub fn read(place: LogLocation, settings: &StoreSettings, now: Timestamp) -> Result<DamagedLog, StoreError> {
+        let (Cluster { mut voters, .. }, latest) =
+            latest_snapshot(&place.folder, &snapshots::find(&place.folder)?, &mut Vec::new());
+        let from = latest.map_or(0, |id| id.end_offset);
+        let (log, report) = Log::open(place, Arc::new(settings.for_log()), &open_options(0, from, now))?;
+        let (end, from) = (log.end_offset(), from.max(log.log_start()));
+        let after_damage = report.damaged.iter().map(|damaged| damaged.next_offset);
+        for mut next in std::iter::once(from).chain(after_damage.filter(|next| *next > from)) {
+            while let Some(piece) = log
+                .read(next, 1 << 20, true, end)
+                .ok()
+                .and_then(|slice| slice.bytes().ok())
+                && let Some(last) = batches(&piece).last().filter(|last| last.header.next_offset() > next)
+            {
+                next = last.header.next_offset();
+                let control = batches(&piece).filter(|batch| batch.header.is_control());
+                let entries = control.flat_map(|batch| of_batch(&batch).unwrap_or_default());
+                let sets = entries.filter(|entry| entry.control == Some(Some(ControlType::KraftVoters)));
+                voters = sets.last().map(|entry| VoterSet(entry.value)).or(voters);
+            }
+        }
+        Ok(DamagedLog { end, voters })
+    }
+}
+
 /// The records with which a new cluster begins. Formatting has left them in the first snapshot (KIP-1170), or before
 /// Kafka 4.4 in `bootstrap.checkpoint` next to the metadata folder.
 pub fn bootstrap_records(folder: &Path) -> Result<Vec<MetadataRecord>, StoreError> {
@@ -229,21 +262,7 @@ fn open_log(
     warnings: &mut Vec<String>,
 ) -> Result<Log, StoreError> {
     let from = latest.map_or(0, |id| id.end_offset);
-    let how = LogOpenOptions {
-        // The metadata log is always recovered from the snapshot on, whether the last stop was clean or not.
-        clean: false,
-        recovery_point: from,
-        log_start: oldest.map_or(0, |oldest| oldest.end_offset),
-        high_watermark: from,
-        replicated: false,
-        extent_at_stop: None,
-        is_own: false,
-        is_foreign: false,
-        is_backup: false,
-        may_follow_kafka: false,
-        cleaned_to: None,
-        now,
-    };
+    let how = open_options(oldest.map_or(0, |oldest| oldest.end_offset), from, now);
     let (log, report) = Log::open(place, Arc::new(settings.for_log()), &how)?;
     // A folder that was just formatted lacks some files of the log. That is normal and needs no warning.
     if log.end_offset() > 0 {
@@ -271,6 +290,25 @@ fn open_log(
         return Err(StoreError::damage("metadata is missing", why));
     }
     Ok(log)
+}
+
+/// `from` is the end of the latest snapshot.
+fn open_options(log_start: Offset, from: Offset, now: Timestamp) -> LogOpenOptions {
+    LogOpenOptions {
+        // The metadata log is always recovered from the snapshot on, whether the last stop was clean or not.
+        clean: false,
+        recovery_point: from,
+        log_start,
+        high_watermark: from,
+        replicated: false,
+        extent_at_stop: None,
+        is_own: false,
+        is_foreign: false,
+        is_backup: false,
+        may_follow_kafka: false,
+        cleaned_to: None,
+        now,
+    }
 }
 
 /// Whether one of the batches around the end of the snapshot has its epoch. An older epoch beside it is then damage, which no

@@ -17,7 +17,7 @@ mod decision_queue;
 mod drafts;
 pub mod leader;
 pub mod metadata_files;
-mod metadata_loader;
+pub(crate) mod metadata_loader;
 pub mod metadata_log;
 pub mod metadata_store;
 pub mod observer;
@@ -25,7 +25,7 @@ mod raft_network;
 mod raft_writer;
 pub mod remote_controller;
 pub mod replica;
-mod snapshots;
+pub(crate) mod snapshots;
 pub mod store_error;
 mod tail;
 #[cfg(test)]

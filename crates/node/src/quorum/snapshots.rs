@@ -109,6 +109,29 @@ pub fn throw_away_log(folder: &Path) -> io::Result<()> {
     Ok(())
 }
 
+/// Leaves only the snapshots and `quorum-state` in use. The segments are kept as `*.stray`, because the other controllers
+/// may be damaged, too.
+pub fn set_log_aside(folder: &Path) -> io::Result<()> {
+    let mut paths = fs::read_dir(folder)?
+        .map(|entry| Ok(entry?.path()))
+        .collect::<io::Result<Vec<_>>>()?;
+    // The last segment goes first, so that a crash leaves no gap.
+    paths.sort();
+    for path in paths
+        .iter()
+        .rev()
+        .filter(|path| path.is_file() && !path.ends_with(QUORUM_STATE))
+    {
+        crash_point::reached();
+        match path.extension().and_then(|kind| kind.to_str()) {
+            Some("checkpoint" | "stray") => {}
+            Some("log") => fs::rename(path, path.with_extension("stray"))?,
+            _ => fs::remove_file(path)?,
+        }
+    }
+    sync(folder)
+}
+
 pub fn remove(folder: &Path, id: SnapshotId) -> io::Result<()> {
     crash_point::reached();
     fs::remove_file(folder.join(id.file_name()))

@@ -370,7 +370,7 @@ impl Replica {
 
     /// Whether this node is a voter, and there is no other one.
     pub fn is_only_voter(&self) -> bool {
-        self.is_voter() && self.voters().iter().len() == 1
+        self.is_voter() && self.voters().iter().len() == 1 && !self.log.is_fetched_again()
     }
 
     fn is_voter(&self) -> bool {

@@ -31,6 +31,9 @@ pub struct StoredSnapshot {
 pub struct LogOutline {
     /// The end of the records that earlier processes knew to be committed. A damaged log may end before it.
     pub committed_earlier: LogEnd,
+    /// How far a damaged log may have reached before it was set aside. Its last records may have been committed without
+    /// this node knowing, or not at all.
+    pub held_earlier: LogEnd,
     /// The first offset of the log, and the epoch of the record before it.
     start: LogEnd,
     /// The end of each epoch that has records in the log. The last one is the end of the log.
@@ -47,6 +50,7 @@ impl LogOutline {
     pub fn starting_at(start: SnapshotId) -> LogOutline {
         LogOutline {
             committed_earlier: LogEnd { offset: 0, epoch: 0 },
+            held_earlier: LogEnd { offset: 0, epoch: 0 },
             start: end_of(start),
             epoch_ends: Vec::new(),
             snapshots: Vec::new(),
@@ -166,13 +170,16 @@ impl LogOutline {
         (end.epoch, end.offset) < (earlier.epoch, earlier.offset)
     }
 
+    /// Whether the log was set aside, and is not as far as it was yet. Its voter set may be an old one then.
+    pub fn is_fetched_again(&self) -> bool {
+        let (end, earlier) = (self.end(), self.held_earlier);
+        (end.epoch, end.offset) < (earlier.epoch, earlier.offset)
+    }
+
     /// The end that the log of a candidate must reach to get this node's vote.
     pub(super) fn end_for_votes(&self) -> LogEnd {
-        if self.lacks_committed() {
-            self.committed_earlier
-        } else {
-            self.end()
-        }
+        let later = |one, other| std::cmp::max_by_key(one, other, |end: &LogEnd| (end.epoch, end.offset));
+        later(self.end(), later(self.committed_earlier, self.held_earlier))
     }
 
     /// The offset below which no leader may remove records. `committed` is the high watermark of this process.

@@ -100,7 +100,9 @@ impl Replica {
     /// A removed voter may be the only node with the record of its removal. The others then need its vote, and cannot
     /// get it with their shorter logs. So it can be elected until the record is committed (Ongaro's thesis, 4.2.2).
     fn may_be_elected(&self) -> bool {
-        self.is_voter() || (self.settings.is_controller() && self.log.may_be_voter(self.settings.key()))
+        let may_be_voter =
+            self.is_voter() || (self.settings.is_controller() && self.log.may_be_voter(self.settings.key()));
+        may_be_voter && !self.log.is_fetched_again()
     }
 
     /// Changes the role, and starts its timeout. A change of the election must be stored before, because the replies to

@@ -3,7 +3,7 @@
 use super::messages::*;
 use super::node::{Node, disk_with};
 use super::*;
-use crate::raft::replica::{Event, RoleName};
+use crate::raft::replica::{Event, LogEnd, RoleName};
 use ottla_base::types::ErrorCode;
 
 fn resigned() -> Node {
@@ -170,4 +170,15 @@ fn a_request_cannot_use_up_all_epochs() {
     let before = node.status().epoch;
     node.ask(pre_vote(77, i32::MAX, (1, 1)));
     assert_eq!(node.status().epoch, before);
+}
+
+#[test]
+fn a_voter_whose_log_was_set_aside_is_no_candidate_and_votes_as_if_it_still_had_it() {
+    let mut node = Node::with_log(&[1]);
+    node.replica.log.held_earlier = LogEnd { epoch: 1, offset: 9 };
+    node.now += 60_000;
+    node.step(Event::Timer);
+    assert_eq!(node.status().role, RoleName::Unattached);
+    assert!(!is_granted(node.ask(vote(2, 2, (1, 8)))));
+    assert!(is_granted(node.ask(vote(2, 3, (1, 9)))));
 }
