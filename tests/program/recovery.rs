@@ -1,9 +1,10 @@
-//! Three combined nodes come back from everyday faults without an operator.
+//! Combined nodes come back from everyday faults without an operator.
 
 use crate::support::client::Client;
 use crate::support::cluster::{TIMEOUT, led_by, reassign};
 use crate::support::log::{batch, numbered};
 use crate::support::roles::CLUSTER;
+use crate::support::transactional::Producer;
 use crate::support::{Broker, Start, TestFolder, tool};
 use bytes::Bytes;
 use ottla_base::record::BatchSpec;
@@ -256,4 +257,22 @@ fn a_controller_fetches_a_damaged_metadata_log_again_and_then_votes() {
     nodes.kill(&[2, 3]);
     nodes.run(&[2]);
     assert_eq!(nodes.write(0, &record(1)), 1);
+}
+
+#[test]
+fn a_producer_can_abort_a_transaction_that_has_timed_out_after_a_downgrade() {
+    let folder = TestFolder::make();
+    let broker = Start::on(folder.path())
+        .set("transaction.abort.timed.out.transaction.cleanup.interval.ms", "100")
+        .start();
+    let mut client = Client::connect(broker.address()).unwrap();
+    assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
+    client.await_leaders().unwrap();
+    let mut producer = Producer::with_timeout(&mut client, "p", 1_500);
+    assert_eq!(producer.send(&mut client, 12, "t", 0), (0, 0));
+    tool::ask(broker.port, "features downgrade --feature transaction.version=1");
+    eventually(|| (client.stable_offset("t", 0).unwrap() == 2).then_some(()));
+    assert_eq!(producer.end(&mut client, 5, false), 0);
+    assert_eq!(producer.add(&mut client, "t", 0), 0);
+    assert_eq!(producer.send(&mut client, 11, "t", 0), (0, 2));
 }

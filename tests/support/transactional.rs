@@ -66,10 +66,14 @@ pub fn coordinator(client: &mut Client, name: &str) -> i32 {
 impl Producer {
     /// Requests a producer id. `client` must be connected to the coordinator.
     pub fn begin(client: &mut Client, name: &str) -> Producer {
+        Producer::with_timeout(client, name, 60_000)
+    }
+
+    pub fn with_timeout(client: &mut Client, name: &str, transaction_timeout_ms: i32) -> Producer {
         coordinator(client, name);
         let request = InitProducerIdRequest {
             transactional_id: Some(name.into()),
-            transaction_timeout_ms: 60_000,
+            transaction_timeout_ms,
             producer_epoch: -1,
             ..Default::default()
         };
