@@ -353,6 +353,33 @@ mod tests {
     }
 
     #[test]
+    fn compaction_ignores_bytes_after_the_compressed_records() {
+        for codec in [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
+            let bytes = sample(codec, None);
+            let batch = Batch::parse(&bytes).unwrap();
+            let compact = |body: &[u8]| {
+                let mut keeps = [true, false].into_iter().cycle();
+                FILTER
+                    .apply(
+                        &Batch {
+                            header: batch.header,
+                            body,
+                        },
+                        |_| keeps.next().unwrap(),
+                    )
+                    .unwrap()
+            };
+            for zeros in [3, 16] {
+                assert_eq!(
+                    compact(&[batch.body, &vec![0; zeros]].concat()),
+                    compact(batch.body),
+                    "{codec:?}"
+                );
+            }
+        }
+    }
+
+    #[test]
     fn compaction_reports_corrupt_batches() {
         let bytes = sample(Codec::Zstd, None);
         let mut batch = Batch::parse(&bytes).unwrap();
