@@ -155,6 +155,14 @@ fn eventually<T>(mut attempt: impl FnMut() -> Option<T>) -> T {
     }
 }
 
+fn change_features(node: &Broker, command: &str) {
+    let ran = tool::run(&format!(
+        "features --bootstrap-server 127.0.0.1:{} {command}",
+        node.port
+    ));
+    assert_eq!(ran.code, Some(0), "{}", ran.errors);
+}
+
 /// A record of an idempotent producer, so that a retry does not change the offsets.
 fn record(sequence: i32) -> Bytes {
     batch("r", 1, 100, numbered((1_000_000, 0), sequence))
@@ -230,7 +238,7 @@ fn a_log_dir_that_fails_after_an_upgrade_of_the_metadata_version_gets_new_leader
     let nodes = Nodes::start(settings, "--release-version 3.6");
     nodes.create("t", "1:2:3,1:2:3");
     (0..2).for_each(|partition| assert_eq!(nodes.write(partition, &record(0)), 0));
-    tool::ask(nodes.node(1).port, "features upgrade --metadata 3.8");
+    change_features(nodes.node(1), "upgrade --metadata 3.8");
     let failing = i32::from(nodes.folder.join("1-more/t-1").exists());
     nodes.shell("mv 1-more lost; touch 1-more");
     nodes.until(2, |partition| {
@@ -270,7 +278,7 @@ fn a_producer_can_abort_a_transaction_that_has_timed_out_after_a_downgrade() {
     client.await_leaders().unwrap();
     let mut producer = Producer::with_timeout(&mut client, "p", 1_500);
     assert_eq!(producer.send(&mut client, 12, "t", 0), (0, 0));
-    tool::ask(broker.port, "features downgrade --feature transaction.version=1");
+    change_features(&broker, "downgrade --feature transaction.version=1");
     eventually(|| (client.stable_offset("t", 0).unwrap() == 2).then_some(()));
     assert_eq!(producer.end(&mut client, 5, false), 0);
     assert_eq!(producer.add(&mut client, "t", 0), 0);
