@@ -54,7 +54,8 @@ impl Batch<'_> {
         let plain = decompressor(codec, self.body).map_err(|_| RecordFault::Decompression)?;
         let mut stream = Stream::new(BufReader::with_capacity(WINDOW, plain));
         let walked = walk(&mut stream);
-        // A failure after the last record does not count. Kafka stores such batches, for example gzip with trailing zeros.
+        // A failure after the last record does not count. Kafka stores such batches, for example gzip with trailing
+        // zeros.
         walked.ok_or(match stream.failure {
             Some(_) => RecordFault::Decompression,
             None => RecordFault::Malformed,

@@ -4,7 +4,8 @@
 //! (`background/log_offers.rs`). Each acknowledged record was on `min.insync.replicas` replicas. If fewer than that
 //! are away and all others make an offer, the best of these logs has every such record that any of them has kept.
 //!
-//! A replica that has not lost power makes no offer. The absent one may then be intact, too, and is awaited as in Kafka.
+//! A replica that has not lost power makes no offer. The absent one may then be intact, too, and is awaited as in
+//! Kafka.
 
 use crate::controller::change::Election;
 use crate::controller::{Controller, Note, Outcome};

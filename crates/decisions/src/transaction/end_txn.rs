@@ -65,7 +65,8 @@ impl Transactions {
         let Some(known) = self.known.get(id) else {
             return Ok(());
         };
-        // If `transaction.version` was lowered meanwhile, the producer still ends this transaction by the rules of its own.
+        // If `transaction.version` was lowered meanwhile, the producer still ends this transaction by the rules of its
+        // own.
         let aborted = known.aborted(context.version().max(known.version), fresh, context.now());
         self.prepare(context, id, aborted)
     }

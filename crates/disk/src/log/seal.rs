@@ -1,8 +1,8 @@
 //! Tells a file that has only got a new owner, mode or label from one that was overwritten with an older copy.
 //!
 //! Both keep their inode and get a new change time, and `cp -a` restores all else that it can see. So the seal is
-//! something that it cannot see: disk space that is reserved beyond the end of the file. Tools truncate a file when they
-//! overwrite it, and that frees this space.
+//! something that it cannot see: disk space that is reserved beyond the end of the file. Tools truncate a file when
+//! they overwrite it, and that frees this space.
 
 use std::fs::{File, Metadata};
 use std::os::unix::fs::MetadataExt;

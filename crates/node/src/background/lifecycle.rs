@@ -291,8 +291,8 @@ impl Beating {
         }
     }
 
-    /// Repeats a registration from before metadata version 3.7-IV2, which has no log dirs. The controller would ignore their
-    /// failures otherwise. The broker keeps its epoch.
+    /// Repeats a registration from before metadata version 3.7-IV2, which has no log dirs. The controller would ignore
+    /// their failures otherwise. The broker keeps its epoch.
     async fn register_log_dirs(&self) {
         let image = self.published.image();
         let are_missing = image

@@ -1,7 +1,7 @@
 //! After a power failure, tells the controller where the logs of partitions end that get no leader.
 //!
-//! It may then elect the best one (`controller/log_offers.rs`). An offer is an AlterPartition request with tagged fields.
-//! Kafka's controller refuses it, because its sender is not the leader.
+//! It may then elect the best one (`controller/log_offers.rs`). An offer is an AlterPartition request with tagged
+//! fields. Kafka's controller refuses it, because its sender is not the leader.
 
 use crate::background::isr::MAX_PARTITIONS_PER_REQUEST;
 use crate::replication::replica_manager::ReplicaManager;

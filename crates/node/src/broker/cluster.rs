@@ -86,8 +86,8 @@ fn open(config: &BrokerConfig, folders: &Folders, now: Timestamp) -> Result<Open
     }
 }
 
-/// Lets one of several voters fetch a damaged log again. Until it has, it votes as if it still had that log, because the
-/// others count on its records. Returns `error` if that is not possible.
+/// Lets one of several voters fetch a damaged log again. Until it has, it votes as if it still had that log, because
+/// the others count on its records. Returns `error` if that is not possible.
 fn set_aside(
     error: StoreError,
     config: &BrokerConfig,

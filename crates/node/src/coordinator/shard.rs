@@ -52,7 +52,8 @@ impl<M: Machine> Shard<M> {
         self.epoch.load(Ordering::Relaxed)
     }
 
-    /// Lets an active coordinator go on in `epoch` if that is the next one, because no other leader can have written then.
+    /// Lets an active coordinator go on in `epoch` if that is the next one, because no other leader can have written
+    /// then.
     pub fn continue_in(&self, epoch: LeaderEpoch) {
         if epoch.checked_sub(1) == Some(self.epoch()) {
             // Appends run under this lock. One that has failed with the old epoch has discarded the coordinator by now.

@@ -109,8 +109,8 @@ pub fn throw_away_log(folder: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Leaves only the snapshots and `quorum-state` in use. The segments are kept as `*.stray`, because the other controllers
-/// may be damaged, too.
+/// Leaves only the snapshots and `quorum-state` in use. The segments are kept as `*.stray`, because the other
+/// controllers may be damaged, too.
 pub fn set_log_aside(folder: &Path) -> io::Result<()> {
     let mut paths = fs::read_dir(folder)?
         .map(|entry| Ok(entry?.path()))

@@ -222,8 +222,8 @@ impl Partition {
         })
     }
 
-    /// The leader's log begins at `start`, after a record of the epoch `last_deleted`. If this log has the same record, it is
-    /// committed up to there. It then need not begin anew and forget its producers (`is_beyond_comparison`).
+    /// The leader's log begins at `start`, after a record of the epoch `last_deleted`. If this log has the same record,
+    /// it is committed up to there. It then need not begin anew and forget its producers (`is_beyond_comparison`).
     pub(crate) fn confirm_deleted(
         &self,
         epoch: LeaderEpoch,

@@ -781,7 +781,8 @@ impl FetchIsolation {
     }
 }
 
-/// What a follower needs to check records of an earlier leader that were deleted here while it was away (`confirm_deleted`).
+/// What a follower needs to check records of an earlier leader that were deleted here while it was away
+/// (`confirm_deleted`).
 fn last_deleted_epoch(log: &Log, wanted: &FetchPartition, start: Offset) -> Option<LeaderEpoch> {
     let has_deleted_records = wanted.log_start_offset < start && start <= wanted.offset;
     let is_needed = has_deleted_records && (0..wanted.current_leader_epoch).contains(&wanted.last_fetched_epoch);

@@ -45,7 +45,8 @@ pub struct ReplicaManager {
     /// Notified when logs must be created in the background, or when the controller must learn the log dirs of
     /// replicas.
     pub planned: Notify,
-    /// The replicas for which the start has found a power failure and no other loss. `background/log_offers.rs` takes them.
+    /// The replicas for which the start has found a power failure and no other loss. `background/log_offers.rs` takes
+    /// them.
     pub(crate) lost_only_power: Mutex<Vec<(Uuid, PartitionId)>>,
 }
 
