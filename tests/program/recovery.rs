@@ -48,9 +48,11 @@ impl Nodes {
                  listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://{address}\nlog.dirs={}\nlog.retention.ms=-1\n\
                  controller.quorum.voters=1@{one},2@{two},3@{three}\nmin.insync.replicas=2\n\
                  controller.quorum.election.timeout.ms=300\ncontroller.quorum.fetch.timeout.ms=1000\n\
-                 broker.session.timeout.ms=1500\nbroker.heartbeat.interval.ms=100\nreplica.fetch.backoff.ms=50\n{settings}",
+                 broker.session.timeout.ms=1500\nbroker.heartbeat.interval.ms=100\n\
+                 replica.fetch.backoff.ms=50\n{settings}",
                 nodes.dir(node).display()
-            ).replace("$DIR", &nodes.dir(node).display().to_string());
+            )
+            .replace("$DIR", &nodes.dir(node).display().to_string());
             fs::write(nodes.config(node), text).unwrap();
             let line = format!("storage format -t {CLUSTER} -c {} {format_options}", nodes.config(node));
             let ran = tool::run(line.trim());

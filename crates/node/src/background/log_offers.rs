@@ -4,8 +4,9 @@
 //! fields. Kafka's controller refuses it, because its sender is not the leader.
 
 use crate::background::isr::MAX_PARTITIONS_PER_REQUEST;
+use crate::quorum::controller_channel::ControllerChannel;
+use crate::quorum::observer::Published;
 use crate::replication::replica_manager::ReplicaManager;
-use crate::services::Services;
 use ottla_base::blocking::may_take_long;
 use ottla_base::clock::milliseconds;
 use ottla_base::types::{PartitionId, Uuid};
@@ -28,8 +29,13 @@ struct WaitingReplica {
 }
 
 /// Runs until all replicas have led or followed, or until `stop` changes.
-pub async fn run(services: Arc<Services>, broker_epoch: Arc<AtomicI64>, mut stop: watch::Receiver<bool>) {
-    let manager = &services.partitions.replica_manager;
+pub async fn run(
+    manager: Arc<ReplicaManager>,
+    published: Arc<Published>,
+    broker_epoch: Arc<AtomicI64>,
+    channel: Arc<dyn ControllerChannel>,
+    mut stop: watch::Receiver<bool>,
+) {
     let replicas = std::mem::take(&mut *manager.lost_only_power.lock()).into_iter();
     let mut waiting = Vec::from_iter(replicas.map(|(topic_id, index)| WaitingReplica {
         topic_id,
@@ -39,7 +45,7 @@ pub async fn run(services: Arc<Services>, broker_epoch: Arc<AtomicI64>, mut stop
     let work = async {
         while !waiting.is_empty() {
             sleep(milliseconds((manager.brokers.max_lag_ms() / i64::from(ROUNDS)).max(10))).await;
-            let offers = may_take_long(|| next_round(manager, &services.metadata.image(), &mut waiting));
+            let offers = may_take_long(|| next_round(&manager, &published.image(), &mut waiting));
             for some in offers.chunks(MAX_PARTITIONS_PER_REQUEST) {
                 let request = AlterPartitionRequest {
                     broker_id: manager.node_id,
@@ -47,7 +53,7 @@ pub async fn run(services: Arc<Services>, broker_epoch: Arc<AtomicI64>, mut stop
                     topics: some.to_vec(),
                 };
                 // The next round makes up for a failure.
-                let _ = services.controller.channel.alter_partition(request).await;
+                let _ = channel.alter_partition(request).await;
             }
         }
     };

@@ -39,23 +39,7 @@ pub fn start(
     let mut background = Tasks::new();
     let flush_timers = flush_timers(replica_manager, services);
     maintain_logs(&mut background, replica_manager, services, &stop);
-    let (published, channel) = (services.metadata.published.clone(), services.controller.channel.clone());
-    let epoch = lifecycle.shared_epoch();
-    let placing = dir_assignments::run(
-        replica_manager.clone(),
-        published,
-        epoch.clone(),
-        channel.clone(),
-        stop.clone(),
-    );
-    background.spawn(critical_task::watch("the making of logs", placing));
-    let offers = log_offers::run(services.clone(), epoch.clone(), stop.clone());
-    background.spawn(critical_task::watch("offering logs after a power failure", offers));
-    let isr = isr::run(replica_manager.clone(), epoch, channel, stop.clone());
-    background.spawn(critical_task::watch(
-        "what the controller is told of replicas in sync",
-        isr,
-    ));
+    report_replicas(&mut background, replica_manager, services, lifecycle, &stop);
     let markers = markers(services).run(stop.clone());
     background.spawn(critical_task::watch(
         "what partitions are told of transactions",
@@ -95,6 +79,39 @@ pub fn start(
         working: background,
         flush_timers,
     }
+}
+
+/// Starts the tasks that tell the controller about replicas.
+fn report_replicas(
+    background: &mut Tasks<()>,
+    replica_manager: &Arc<ReplicaManager>,
+    services: &Services,
+    lifecycle: &Lifecycle,
+    stop: &watch::Receiver<bool>,
+) {
+    let (published, channel) = (services.metadata.published.clone(), services.controller.channel.clone());
+    let epoch = lifecycle.shared_epoch();
+    let placing = dir_assignments::run(
+        replica_manager.clone(),
+        published.clone(),
+        epoch.clone(),
+        channel.clone(),
+        stop.clone(),
+    );
+    background.spawn(critical_task::watch("the making of logs", placing));
+    let offers = log_offers::run(
+        replica_manager.clone(),
+        published,
+        epoch.clone(),
+        channel.clone(),
+        stop.clone(),
+    );
+    background.spawn(critical_task::watch("offering logs after a power failure", offers));
+    let isr = isr::run(replica_manager.clone(), epoch, channel, stop.clone());
+    background.spawn(critical_task::watch(
+        "what the controller is told of replicas in sync",
+        isr,
+    ));
 }
 
 fn flush_timers(replica_manager: &Arc<ReplicaManager>, services: &Services) -> Tasks<()> {
