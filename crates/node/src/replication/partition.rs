@@ -572,17 +572,15 @@ impl Partition {
         }
         let upto = reading.upto.offset_in(&log);
         let slice = log.read(from, reading.max_bytes, reading.at_least_one, upto);
-        let slice = slice.or_else(|error| {
-            self.check_role(role)?;
-            Err(self.read_failed(error, wanted.offset))
-        })?;
+        let failed = |error| self.read_failed(error, wanted.offset);
+        let slice = slice.or_else(|error| self.check_role(role).and_then(|()| Err(failed(error))))?;
         let is_damaged = |range| match reading.follower {
             // It would take a wrong base offset for a gap.
             Some(_) => slice.has_wrong_offset(),
             None => self.is_stuck_at_damage(&log, wanted.offset, range),
         };
         if reading.reports && slice.range.as_ref().is_some_and(is_damaged) {
-            return Err(self.read_failed(ReadError::Corrupt, wanted.offset));
+            return Err(failed(ReadError::Corrupt));
         }
         if reading.follower.is_some() && holds(Rule::FlagHoles) {
             let hole = log.missing_between(wanted.offset, slice.first_offset);
