@@ -36,6 +36,7 @@ mod producer;
 mod quotas;
 mod rare_requests;
 mod records;
+mod recovery;
 mod remote_log;
 mod replication;
 mod rpk;

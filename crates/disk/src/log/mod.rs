@@ -39,6 +39,7 @@ mod recover;
 pub(crate) mod replica;
 mod retention;
 mod schedule;
+mod seal;
 mod segment_list;
 pub(crate) mod settings;
 mod spares;

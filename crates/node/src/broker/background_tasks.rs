@@ -2,7 +2,7 @@
 
 use crate::background::lifecycle::Lifecycle;
 use crate::background::{
-    dir_assignments, disk_probe, failures, isr, log_cleaner, log_flusher, log_maintenance, memory, scrubber,
+    dir_assignments, disk_probe, failures, isr, log_cleaner, log_flusher, log_maintenance, log_offers, memory, scrubber,
 };
 use crate::broker::absolute;
 use crate::broker::stalled_disks::StallMonitor;
@@ -41,21 +41,7 @@ pub fn start(
     let (replica_manager, mut background) = (&services.partitions.replica_manager, Tasks::new());
     let while_serving = while_serving(services, fetchers, lifecycle);
     maintain_logs(&mut background, replica_manager, services, &stop);
-    let (published, channel) = (services.metadata.published.clone(), services.controller.channel.clone());
-    let epoch = lifecycle.shared_epoch();
-    let placing = dir_assignments::run(
-        replica_manager.clone(),
-        published,
-        epoch.clone(),
-        channel.clone(),
-        stop.clone(),
-    );
-    background.spawn(critical_task::watch("the making of logs", placing));
-    let isr = isr::run(replica_manager.clone(), epoch, channel, stop.clone());
-    background.spawn(critical_task::watch(
-        "what the controller is told of replicas in sync",
-        isr,
-    ));
+    report_replicas(&mut background, replica_manager, services, lifecycle, &stop);
     let markers = markers(services).run(stop.clone());
     background.spawn(critical_task::watch(
         "what partitions are told of transactions",
@@ -95,6 +81,39 @@ pub fn start(
         working: background,
         while_serving,
     }
+}
+
+/// Starts the tasks that tell the controller about replicas.
+fn report_replicas(
+    background: &mut Tasks<()>,
+    replica_manager: &Arc<ReplicaManager>,
+    services: &Services,
+    lifecycle: &Lifecycle,
+    stop: &watch::Receiver<bool>,
+) {
+    let (published, channel) = (services.metadata.published.clone(), services.controller.channel.clone());
+    let epoch = lifecycle.shared_epoch();
+    let placing = dir_assignments::run(
+        replica_manager.clone(),
+        published.clone(),
+        epoch.clone(),
+        channel.clone(),
+        stop.clone(),
+    );
+    background.spawn(critical_task::watch("the making of logs", placing));
+    let offers = log_offers::run(
+        replica_manager.clone(),
+        published,
+        epoch.clone(),
+        channel.clone(),
+        stop.clone(),
+    );
+    background.spawn(critical_task::watch("offering logs after a power failure", offers));
+    let isr = isr::run(replica_manager.clone(), epoch, channel, stop.clone());
+    background.spawn(critical_task::watch(
+        "what the controller is told of replicas in sync",
+        isr,
+    ));
 }
 
 fn while_serving(services: &Arc<Services>, fetchers: &Arc<Fetchers>, lifecycle: &Lifecycle) -> Tasks<()> {

@@ -18,7 +18,7 @@ mod drafts;
 mod fast_failover;
 pub mod leader;
 pub mod metadata_files;
-mod metadata_loader;
+pub(crate) mod metadata_loader;
 pub mod metadata_log;
 pub mod metadata_store;
 pub mod observer;
@@ -26,7 +26,7 @@ mod raft_network;
 mod raft_writer;
 pub mod remote_controller;
 pub mod replica;
-mod snapshots;
+pub(crate) mod snapshots;
 pub mod store_error;
 mod tail;
 #[cfg(test)]

@@ -67,6 +67,8 @@ pub(super) struct Held {
     pub may_be_elected: bool,
     /// Whether the controller would elect this replica, or has elected the leader, only because none is known to be complete.
     pub is_last_resort: bool,
+    /// The leader epoch in which this replica has last offered its log to the controller.
+    pub offered_in: Option<LeaderEpoch>,
     /// The other eligible leader replicas, with the epochs of their brokers.
     pub eligible: Vec<(NodeId, i64)>,
     /// Whether the metadata has this replica in the ISR.
@@ -168,6 +170,7 @@ impl Partition {
             leads_since: -1,
             may_be_elected: false,
             is_last_resort: false,
+            offered_in: None,
             eligible: Vec::new(),
             is_in_isr: false,
             is_being_added: false,
@@ -561,6 +564,7 @@ impl Partition {
         if reading.follower.is_some() {
             from = self.past_hole(&log, from);
             answer.log_start_offset = start_for_followers(&log, answer.log_start_offset);
+            answer.ottla_last_deleted_epoch = last_deleted_epoch(&log, wanted, answer.log_start_offset).unwrap_or(-1);
         }
         let follower_id = reading.follower.map(|follower| follower.id);
         if let Some(diverging) = divergence(&log, wanted)?
@@ -571,17 +575,15 @@ impl Partition {
         }
         let upto = reading.upto.offset_in(&log);
         let slice = log.read(from, reading.max_bytes, reading.at_least_one, upto);
-        let slice = slice.or_else(|error| {
-            self.check_role(role)?;
-            Err(self.read_failed(error, wanted.offset))
-        })?;
+        let failed = |error| self.read_failed(error, wanted.offset);
+        let slice = slice.or_else(|error| self.check_role(role).and_then(|()| Err(failed(error))))?;
         let is_damaged = |range| match reading.follower {
             // It would take a wrong base offset for a gap.
             Some(_) => slice.has_wrong_offset(),
             None => self.is_stuck_at_damage(&log, wanted.offset, range),
         };
         if reading.reports && slice.range.as_ref().is_some_and(is_damaged) {
-            return Err(self.read_failed(ReadError::Corrupt, wanted.offset));
+            return Err(failed(ReadError::Corrupt));
         }
         if reading.follower.is_some() && holds(Rule::FlagHoles) {
             let hole = log.missing_between(wanted.offset, slice.first_offset);
@@ -778,6 +780,14 @@ impl FetchIsolation {
             FetchIsolation::LastStableOffset => log.last_stable_offset(),
         }
     }
+}
+
+/// What a follower needs to check records of an earlier leader that were deleted here while it was away
+/// (`confirm_deleted`).
+fn last_deleted_epoch(log: &Log, wanted: &FetchPartition, start: Offset) -> Option<LeaderEpoch> {
+    let has_deleted_records = wanted.log_start_offset < start && start <= wanted.offset;
+    let is_needed = has_deleted_records && (0..wanted.current_leader_epoch).contains(&wanted.last_fetched_epoch);
+    is_needed.then(|| may_take_long(|| log.last_deleted_epoch(start)))?
 }
 
 /// Where the follower's log diverges from this one, if it does (KIP-595).
