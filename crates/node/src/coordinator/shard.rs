@@ -56,7 +56,7 @@ impl<M: Machine> Shard<M> {
     /// Lets an active coordinator go on in `epoch` if that is the next one, because no other leader can have written
     /// then.
     pub fn continue_in(&self, epoch: LeaderEpoch) {
-        if epoch.checked_sub(1) == Some(self.epoch()) {
+        if epoch.checked_sub(1) == Some(self.epoch()) && !self.partition.is_suspended() {
             // Appends run under this lock. One that has failed with the old epoch has discarded the coordinator by now.
             let mut state = self.lock();
             if state.machine().is_ok() {

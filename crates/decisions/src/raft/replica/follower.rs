@@ -277,9 +277,9 @@ impl Replica {
         let head = read_snapshot(&bytes, |_| {}).map_err(|error| damaged(&error))?;
         let size = bytes.len() as i64;
         let log = LogOutline::starting_at(id).with_snapshot(StoredSnapshot { id, size }, head.voters.as_ref());
-        let earlier = self.log.committed_earlier;
+        let earlier = (self.log.committed_earlier, self.log.held_earlier);
         self.log = log.map_err(|fault| damaged(&fault))?;
-        self.log.committed_earlier = earlier;
+        (self.log.committed_earlier, self.log.held_earlier) = earlier;
         self.outbox
             .write(Write::InstallSnapshot(id, bytes), Durability::BeforeSpeaking);
         self.commit(id.end_offset);

@@ -253,6 +253,16 @@ fn a_snapshot_is_fetched_in_parts_and_replaces_the_log_and_the_voters() {
 }
 
 #[test]
+fn a_snapshot_does_not_make_a_voter_forget_how_far_its_damaged_log_reached() {
+    let mut node = Node::with_log(&[]).following(1, 5);
+    node.replica.log.held_earlier = LogEnd { epoch: 4, offset: 20 };
+    node.answer_fetch(1, snapshot_at((4, 10)));
+    node.answer_fetch(1, part(snapshot(), 0, |_| {}));
+    assert_eq!(node.end(), (4, 10));
+    assert!(!is_granted(node.ask(vote(3, 6, (4, 15)))));
+}
+
+#[test]
 fn a_wrong_part_ends_the_download_of_a_snapshot() {
     let rest = || snapshot().slice(50..);
     for (case, response) in [
