@@ -116,14 +116,15 @@ impl Server {
 /// Accepts connections until this future is dropped. Connections that are open then still get their responses.
 pub async fn serve(listener: Arc<TcpListener>, options: Options, handler: Box<dyn Handler>) {
     let open_files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
-    let max_silent = (open_files / 32).clamp(16, MAX_SILENT) as usize;
+    let max_silent = (open_files / 32).clamp(8, MAX_SILENT) as usize;
+    let max_connections = (open_files / 16).clamp(4, MAX_CONNECTIONS as u64) as usize;
     // With more slots, each connection gets more time, and the backlog still moves just as fast.
     let first_byte_timeout = BUSY_REQUEST_TIMEOUT * max_silent.div_ceil(MAX_CONNECTIONS) as u32;
     let silent = Arc::new(Semaphore::new(max_silent));
     let server = Arc::new(Server {
         options,
         handler,
-        connections: Semaphore::new(MAX_CONNECTIONS),
+        connections: Semaphore::new(max_connections),
     });
     // The semaphores are never closed.
     while let Ok(silent_slot) = silent.clone().acquire_owned().await {

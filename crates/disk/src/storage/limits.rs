@@ -31,8 +31,8 @@ impl OpenFiles {
     pub fn share(allowed: u64) -> OpenFiles {
         let allowed = usize::try_from(allowed).unwrap_or(usize::MAX);
         let logs = (allowed / 4).clamp(16, 4096);
-        // The rest is for checkpoints, snapshots, folders, listening sockets and the metadata log.
-        let others = (allowed / 10).max(24);
+        // The rest is for checkpoints, snapshots, folders, listening sockets, HTTP and connections to other nodes.
+        let others = (allowed / 10).max((allowed / 4).clamp(24, 192));
         OpenFiles {
             logs,
             connections: allowed.saturating_sub(logs + others).max(1),

@@ -186,6 +186,7 @@ impl Listeners {
             quotas: self.quotas[usize::from(bound.controller)].clone(),
             budget: self.budgets[usize::from(bound.controller)].clone(),
         };
+        listener.quotas.add_listener(listener.name.clone());
         let (stop, stopping) = watch::channel(false);
         let (services, buffers) = (self.services.clone(), self.buffers.clone());
         let serving = listener::serve(bound.socket, Arc::new(listener), services, buffers, stopping);
@@ -214,15 +215,16 @@ impl Listeners {
 }
 
 /// Connection limits of the broker and of the controller. A controller in the same process as a broker gets an eighth,
-/// because few nodes connect to it.
+/// because few nodes connect to it, or a sixth of a low limit.
 async fn quotas_of(config: &BrokerConfig, max: usize) -> [Arc<connection_limits::Limits>; 2] {
     let of_controller = match (config.roles.broker, config.roles.controller) {
-        (true, true) => max / 8,
+        (true, true) => (max / 8).max((max / 6).min(32)),
         (true, false) => 0,
         (false, _) => max,
     };
     let limits = connection_limits::Limits::of(config).await;
-    [max - of_controller, of_controller].map(|max| Arc::new(limits.clone().within(max)))
+    let of_broker = limits.clone().with_overflow_within(max - of_controller);
+    [of_broker, limits.within(of_controller)].map(Arc::new)
 }
 
 /// Largest request before authentication, unless `sasl.server.max.receive.size` is set. Kafka's default is half a

@@ -9,6 +9,7 @@ use crate::monitoring::exposition::Kind::{Counter, Gauge};
 use crate::replication::partition::Partition;
 use crate::replication::traffic::{Count, Traffic};
 use crate::session::logins::Counts;
+use crate::session::peer::ListenerCounts;
 use ottla_base::collections::DynSort;
 use ottla_base::types::NodeId;
 use ottla_decisions::metadata;
@@ -81,15 +82,7 @@ pub fn write(watched: &MonitoredNode, exposition: &mut Exposition) {
             services.coordinators.sharing.acknowledged(kind).get(),
         );
     }
-    let mut connections = exposition.family(
-        "kafka_server_socket_server_metrics_connection_count",
-        Gauge,
-        "Open connections of a listener.",
-    );
-    for (listener, count) in (watched.connections)() {
-        // Kafka has one sample for each network thread. Here there is only one, with the label that dashboards expect.
-        connections.is(&[("listener", &listener), ("networkProcessor", &0)], count);
-    }
+    write_connections(&(watched.connections)(), exposition);
     write_logins(&services.security.logins.by_listener(), exposition);
     // Kafka's code for the broker state RUNNING.
     let running = 3;
@@ -134,6 +127,26 @@ fn write_logins(logins: &BTreeMap<Arc<str>, Counts>, exposition: &mut Exposition
         "Connections whose clients did not prove again in time who they are.",
         &|counts| counts.expired,
     );
+}
+
+fn write_connections(counts: &[ListenerCounts], exposition: &mut Exposition) {
+    let mut connections = exposition.family(
+        "kafka_server_socket_server_metrics_connection_count",
+        Gauge,
+        "Open connections of a listener.",
+    );
+    for count in counts {
+        // Kafka has one sample for each network thread. Here there is only one, with the label that dashboards expect.
+        connections.is(&[("listener", &count.listener), ("networkProcessor", &0)], count.open);
+    }
+    let mut over_limit = exposition.family(
+        "ottla_connections_over_limit_total",
+        Counter,
+        "Connections that arrived at max.connections or at the limit of open files.",
+    );
+    for count in counts {
+        over_limit.is(&[("listener", &count.listener)], count.over_limit);
+    }
 }
 
 /// Numbers of partitions on this broker, as Kafka's ReplicaManager reports them.

@@ -25,6 +25,7 @@ pub use page::{OwnListener, Page, Writes};
 use crate::monitoring::exposition::Exposition;
 use crate::monitoring::http::{HEALTH, METRICS, Request, Response, Site};
 use crate::services::Services;
+use crate::session::peer::ListenerCounts;
 use ottla_base::locks::Mutex;
 use ottla_base::system;
 use ottla_base::system::{Instant, TcpListener};
@@ -34,7 +35,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 /// Returns the number of connections of each listener.
-pub type Connections = Box<dyn Fn() -> Vec<(Arc<str>, usize)> + Send + Sync>;
+pub type Connections = Box<dyn Fn() -> Vec<ListenerCounts> + Send + Sync>;
 
 /// What monitoring needs to know about this node.
 pub struct MonitoredNode {

@@ -8,13 +8,14 @@
 use crate::api;
 use crate::net::budget::Budget;
 use crate::net::buffers::{Buffers, SMALL};
-use crate::net::connection_limits::ConnectionSlot;
+use crate::net::connection_limits::{Admission, Quotas};
 use crate::net::disconnect::Departure;
 use crate::net::listener::Refused;
 use crate::net::pending_responses::PendingResponses;
 use crate::net::responses::Responses;
-use crate::net::{send, unread};
+use crate::net::{overflow, send, unread};
 use crate::services::Services;
+use crate::session::access::Access;
 use crate::session::authentication::{Authentication, LoginStep, Session};
 use crate::session::memory::LARGE_FRAME;
 use crate::session::outcome::Outcome;
@@ -65,7 +66,7 @@ pub struct Connection {
     pub budget: Option<Budget>,
     pub limits: Limits,
     /// Counts this connection towards the connection limits, and tells when it has to make room for another one.
-    pub place: ConnectionSlot,
+    pub place: Admission,
     /// Whether the client has to authenticate with SASL.
     pub authenticates: bool,
     /// Recently refused clients of the listener, so that each failure is logged only once.
@@ -101,6 +102,15 @@ struct Incoming {
 }
 
 impl Incoming {
+    /// Makes a frame that was read the next one again.
+    fn put_back(&mut self, frame: Bytes) {
+        let mut buffer = BytesMut::with_capacity(SMALL);
+        buffer.extend_from_slice(&(frame.len() as u32).to_be_bytes());
+        buffer.extend_from_slice(&frame);
+        buffer.extend_from_slice(self.buffer.as_deref().unwrap_or_default());
+        self.buffer = Some(buffer);
+    }
+
     /// Lets other clients run once this one has used up its turn. The runtime does not do that by itself, because
     /// reading bytes that have arrived never waits.
     async fn give_way(&mut self, turns: &Turns) {
@@ -134,7 +144,7 @@ impl From<io::Error> for Failure {
 
 impl Connection {
     /// Serves until either side closes.
-    pub async fn serve(mut self) {
+    pub async fn serve(mut self, quotas: &Arc<Quotas>) {
         let (mut incoming, mut session) = (Incoming::default(), None);
         if self.authenticates {
             let entering = tokio::select! {
@@ -150,11 +160,52 @@ impl Connection {
                 Err(failure) => return self.tell(Err(failure)),
             }
         }
+        if let Admission::Over(_) = self.place
+            && let Err(failure) = Box::pin(self.leave_overflow(&mut incoming, quotas)).await
+        {
+            return self.tell(Err(failure));
+        }
         let served = tokio::select! {
             served = self.serve_frames(incoming, session) => served,
             () = self.place.taken_back() => return,
         };
         self.tell(served);
+    }
+
+    /// Waits for a slot within the connection limits, unless the first request shows that the client is a broker.
+    async fn leave_overflow(&mut self, incoming: &mut Incoming, quotas: &Arc<Quotas>) -> Result<(), Failure> {
+        let Admission::Over(slot) = &self.place else {
+            return Ok(());
+        };
+        let no_room = || Failure::Io(io::Error::other("there are too many connections"));
+        let waiting = async {
+            let frame = self.next_frame(incoming, self.limits.largest_frame).await?;
+            let frame = frame.ok_or(Failure::Io(io::ErrorKind::UnexpectedEof.into()))?;
+            let is_broker = overflow::claims_to_be_broker(&frame) && self.may_be_broker();
+            incoming.put_back(frame);
+            slot.keep_for((!is_broker).then_some(Duration::ZERO));
+            if is_broker {
+                return Ok(None);
+            }
+            let placing = quotas.place(&self.peer.listener, self.peer.address.ip());
+            self.with_timeout(placing).await?.map(Some).ok_or_else(no_room)
+        };
+        let within = tokio::select! {
+            within = waiting => within?,
+            () = slot.taken_back() => return Err(no_room()),
+        };
+        if let Some(within) = within {
+            self.place = Admission::Within(within);
+        }
+        Ok(())
+    }
+
+    fn may_be_broker(&self) -> bool {
+        let (authorizer, image) = (
+            self.services.security.authorizer.as_ref(),
+            self.services.metadata.image(),
+        );
+        authorizer.is_none_or(|authorizer| Access::of(authorizer, image, &self.peer, "").may_act_as_broker())
     }
 
     /// Logs why the connection was closed.

@@ -4,8 +4,12 @@
 //! At `max.connections`, no connection is accepted until another one closes. Only the listener between brokers may
 //! exceed this limit, up to the system's limit of open files. To make room again, the connections on other listeners
 //! that were idle for longest are closed.
+//!
+//! Clients may use the listener between brokers, too, and fill it. It then goes on accepting into `overflow.rs`.
 
 use crate::net::connection_rate::{ConnectionRate, Window};
+use crate::net::overflow::{Overflow, OverflowSlot};
+use crate::session::peer::ListenerCounts;
 use ottla_base::config::BrokerConfig;
 use ottla_base::config::value::Value;
 use ottla_base::locks::{Mutex, MutexGuard};
@@ -18,7 +22,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::net::lookup_host;
 use tokio::sync::Notify;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
 /// Kafka's default for `max.connection.creation.rate`, which means no limit.
@@ -27,6 +31,19 @@ const UNLIMITED: usize = i32::MAX as usize;
 /// Time limit for authentication while more than half of the connections of the node or the listener are in use.
 const HURRY: Duration = Duration::from_secs(5);
 
+/// Maximum size of the overflow. Each other broker needs about four connections.
+const MAX_OVERFLOW: usize = 512;
+/// How often a full listener checks whether the overflow has room.
+const OVERFLOW_CHECK: Duration = Duration::from_millis(20);
+/// Minimum time between two warnings about a full listener.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+
+/// How a new connection was let in.
+pub enum Admission {
+    Within(ConnectionSlot),
+    Over(OverflowSlot),
+}
+
 /// Counts and limits connections. The listeners of a broker share one instance, and those of a controller share
 /// another.
 pub struct Quotas {
@@ -34,6 +51,7 @@ pub struct Quotas {
     state: Mutex<State>,
     /// Notified when a connection closes or the limits change.
     changed: Notify,
+    overflow: Arc<Overflow>,
 }
 
 /// The current connections, counted in each way for which there is a limit.
@@ -52,6 +70,9 @@ struct State {
     /// The rate of new connections on all listeners except the protected one.
     pace: ConnectionRate,
     pace_by_listener: HashMap<Arc<str>, ConnectionRate>,
+    /// See `ListenerCounts::over_limit`.
+    over_limit: HashMap<Arc<str>, u64>,
+    warned_at: Option<Instant>,
 }
 
 /// Limits from the configuration.
@@ -61,6 +82,8 @@ pub struct Limits {
     all: usize,
     /// Maximum number of connections including those of the listener between brokers.
     max: usize,
+    /// Maximum number of connections in the overflow, in addition to `max`.
+    overflow: usize,
     by_listener: HashMap<Arc<str>, usize>,
     /// New connections per second.
     rate: usize,
@@ -80,6 +103,7 @@ impl Default for Limits {
         Limits {
             all: usize::MAX,
             max: usize::MAX,
+            overflow: 0,
             by_listener: HashMap::new(),
             rate: usize::MAX,
             rate_by_listener: HashMap::new(),
@@ -126,10 +150,12 @@ impl Limits {
                 .map(|name: Arc<str>| (name.clone(), of_listener(&name, key)))
                 .collect()
         };
+        let has_several = config.broker_listeners().count() > 1;
         let step = Duration::from_secs(u64::try_from(config.quota_window_size_seconds()).unwrap_or(0));
         Limits {
             all: count(config.max_connections()),
             max: usize::MAX,
+            overflow: 0,
             by_listener: by_listener("max.connections"),
             rate: count(config.max_connection_creation_rate()),
             rate_by_listener: by_listener("max.connection.creation.rate"),
@@ -139,7 +165,7 @@ impl Limits {
             },
             default_per_address: count(config.max_connections_per_ip()),
             by_address,
-            protected: names().find(|name| config.listeners.len() > 1 && **name == *config.inter_broker_listener),
+            protected: names().find(|name| has_several && **name == *config.inter_broker_listener),
         }
     }
 
@@ -150,6 +176,12 @@ impl Limits {
         let kept = self.protected.as_ref().map_or(0, |_| max / 8);
         let all = self.all.min(max - kept);
         Limits { all, max, ..self }
+    }
+
+    /// Like `within`, but a part of `max` is set aside for the overflow.
+    pub fn with_overflow_within(self, max: usize) -> Limits {
+        let overflow = (max / 8).min(MAX_OVERFLOW);
+        Limits { overflow, ..self }.within(max - overflow)
     }
 }
 
@@ -177,6 +209,32 @@ impl State {
             self.limits.all
         };
         held < max && self.total < all
+    }
+
+    /// Whether this address may have one more connection. A refusal is logged.
+    fn admits(&self, address: IpAddr) -> bool {
+        let own = self.limits.by_address.get(&address);
+        let allowed = own.copied().unwrap_or(self.limits.default_per_address);
+        let held = self.by_address.get(&address).copied().unwrap_or(0);
+        if held >= allowed {
+            warn!(%address, "too many connections: {held}, allowed are {allowed}");
+        }
+        held < allowed
+    }
+
+    /// Counts a connection for which there is no room.
+    fn note_over_limit(&mut self, listener: &Arc<str>) {
+        *self.over_limit.entry(listener.clone()).or_default() += 1;
+        if self.warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
+            self.warned_at = Some(Instant::now());
+            warn!(
+                "Listener {listener} has reached the connection limit with {} connections, so new clients have to \
+                 wait. Close idle clients, or raise max.connections or the limit of open files (ulimit -n), which \
+                 has room for {}.",
+                self.of_listener(listener).0,
+                self.limits.max
+            );
+        }
     }
 
     /// Whether more than half of the connections that this listener may have are in use.
@@ -211,14 +269,24 @@ impl Quotas {
             began: Instant::now(),
             state: Mutex::new(state),
             changed: Notify::new(),
+            overflow: Arc::default(),
         })
     }
 
     /// How many connections each listener has.
-    pub fn by_listener(&self) -> Vec<(Arc<str>, usize)> {
+    pub fn by_listener(&self) -> Vec<ListenerCounts> {
         let state = self.lock();
-        let listeners = state.by_listener.iter();
-        listeners.map(|(listener, count)| (listener.clone(), *count)).collect()
+        let counts = state.over_limit.iter().map(|(listener, over_limit)| ListenerCounts {
+            listener: listener.clone(),
+            open: state.of_listener(listener).0,
+            over_limit: *over_limit,
+        });
+        counts.collect()
+    }
+
+    /// Makes a listener appear in the metrics.
+    pub fn add_listener(&self, listener: Arc<str>) {
+        self.lock().over_limit.entry(listener).or_default();
     }
 
     /// Applies new limits, and closes connections beyond them.
@@ -236,12 +304,38 @@ impl Quotas {
         self.lock().limits.max / 16
     }
 
-    /// Waits until there is room for another connection. Returns `None` if this address has too many.
-    pub async fn place(self: &Arc<Quotas>, listener: &Arc<str>, address: IpAddr) -> Option<ConnectionSlot> {
+    /// Waits until there is room for a new connection, which may be in the overflow if it `may_be_broker`. Returns
+    /// `None` if this address has too many.
+    pub async fn admit(
+        self: &Arc<Quotas>,
+        listener: &Arc<str>,
+        address: IpAddr,
+        may_be_broker: impl Fn() -> bool,
+    ) -> Option<Admission> {
         let pause = self.lock().pause(listener, self.began.elapsed());
         if !pause.is_zero() {
             sleep(pause).await;
         }
+        if let Some(place) = self.place_now(listener, address) {
+            return place.map(Admission::Within);
+        }
+        self.lock().note_over_limit(listener);
+        loop {
+            if may_be_broker() {
+                let capacity = self.lock().limits.overflow;
+                self.lock().admits(address).then_some(())?;
+                if let Some(slot) = self.overflow.enter(capacity).await {
+                    return Some(Admission::Over(slot));
+                }
+            }
+            if let Ok(place) = timeout(OVERFLOW_CHECK, self.place(listener, address)).await {
+                return place.map(Admission::Within);
+            }
+        }
+    }
+
+    /// Waits until there is room within the limits. Returns `None` if this address has too many connections.
+    pub async fn place(self: &Arc<Quotas>, listener: &Arc<str>, address: IpAddr) -> Option<ConnectionSlot> {
         loop {
             // Created before the check, so that a connection that closes in between is not missed.
             let changed = self.changed.notified();
@@ -259,15 +353,7 @@ impl Quotas {
         if !state.has_room(listener) {
             return None;
         }
-        let Limits {
-            by_address,
-            default_per_address,
-            ..
-        } = &*state.limits;
-        let allowed = by_address.get(&address).copied().unwrap_or(*default_per_address);
-        let held = state.by_address.get(&address).copied().unwrap_or(0);
-        if held >= allowed {
-            warn!(%address, "too many connections: {held}, allowed are {allowed}");
+        if !state.admits(address) {
             return Some(None);
         }
         state.total += 1;
@@ -337,25 +423,29 @@ pub struct ConnectionSlot {
     guest: Arc<OpenConnection>,
 }
 
-impl ConnectionSlot {
+impl Admission {
     /// Records that a request has arrived. Connections that were idle for longest are closed first.
     pub fn used(&self) {
-        self.guest.last_used.store(self.quotas.now(), Ordering::Relaxed);
+        if let Admission::Within(slot) = self {
+            slot.guest.last_used.store(slot.quotas.now(), Ordering::Relaxed);
+        }
     }
 
     /// Time limit for authentication; shorter than `usually` if many connections are in use, so that strangers do not
     /// keep others out.
     pub fn timeout(&self, usually: Duration) -> Duration {
-        if self.quotas.lock().fills(&self.guest.listener) {
-            usually.min(HURRY)
-        } else {
-            usually
+        match self {
+            Admission::Within(slot) if !slot.quotas.lock().fills(&slot.guest.listener) => usually,
+            _ => usually.min(HURRY),
         }
     }
 
     /// Resolves if the connection has to close to make room for others.
     pub async fn taken_back(&self) {
-        self.guest.leave.notified().await;
+        match self {
+            Admission::Within(slot) => slot.guest.leave.notified().await,
+            Admission::Over(slot) => slot.taken_back().await,
+        }
     }
 }
 

@@ -2,12 +2,14 @@
 //!
 //! `serve` is the task of one listener. It checks each new connection against the rate limit of its address and then
 //! against the connection limits, and starts a task for it. While the listener is full, no further connections are
-//! accepted, and clients wait in the kernel's queue.
+//! accepted, and clients wait in the kernel's queue, unless other brokers may be among them (`overflow.rs`). The socket
+//! stays open in any case, because other nodes take a refused connection for the end of this process.
 
 use crate::net::budget::Budget;
 use crate::net::buffers::Buffers;
 use crate::net::connection::{Connection, Limits};
-use crate::net::connection_limits::{ConnectionSlot, Quotas};
+use crate::net::connection_limits::{Admission, Quotas};
+use crate::net::overflow;
 use crate::services::Services;
 use crate::session::logins::Outcome;
 use crate::session::peer::Peer;
@@ -68,7 +70,7 @@ pub struct Listener {
 struct AcceptedClient {
     stream: TcpStream,
     peer: Peer,
-    place: ConnectionSlot,
+    place: Admission,
 }
 
 /// The task of one connection: the TLS handshake if there is one, then requests until either side closes.
@@ -83,6 +85,14 @@ async fn serve_connection(
         mut peer,
         place,
     } = accepted;
+    if let Admission::Over(slot) = &place {
+        let mut first_byte = [0];
+        tokio::select! {
+            _ = timeout(listener.limits.idle, stream.peek(&mut first_byte)) => {}
+            () = slot.taken_back() => return,
+        }
+        slot.keep_for(Some(overflow::FIRST_REQUEST));
+    }
     let entered = tokio::select! {
         biased;
         entered = enter(stream, &mut peer, &listener, &services, place.timeout(HANDSHAKE)) => entered,
@@ -104,7 +114,7 @@ async fn serve_connection(
         refused: listener.refused.clone(),
         turns: listener.turns.clone(),
     };
-    connection.serve().await;
+    connection.serve(&listener.quotas).await;
 }
 
 /// Accepts until `stop` changes, then ends all connections.
@@ -118,6 +128,7 @@ pub async fn serve(
     // `told` is when a failed accept was last logged. `at_once` counts the connections that are still accepted without
     // yielding.
     let (mut connections, mut told, mut at_once) = (Tasks::new(), None, 0);
+    let may_be_broker = || serves_brokers(&listener, &services);
     loop {
         let accepted = tokio::select! {
             accepted = socket.accept() => accepted,
@@ -150,7 +161,7 @@ pub async fn serve(
             continue;
         }
         let place = tokio::select! {
-            place = listener.quotas.place(&listener.name, peer.address.ip()) => place,
+            place = listener.quotas.admit(&listener.name, peer.address.ip(), may_be_broker) => place,
             _ = stop.wait_for(|stopping| *stopping) => break,
         };
         let Some(place) = place else {
@@ -179,6 +190,12 @@ pub async fn serve(
     }
     drop(socket); // Clients that are disconnected now must not be able to connect again.
     connections.shutdown().await;
+}
+
+/// Whether other brokers connect to this listener.
+fn serves_brokers(listener: &Listener, services: &Services) -> bool {
+    let metadata = &services.metadata;
+    *listener.name == *metadata.config().inter_broker_listener && metadata.image().brokers().nth(1).is_some()
 }
 
 /// Performs the TLS handshake, if the listener uses TLS. The certificate of the client may determine its principal.

@@ -12,6 +12,7 @@ pub mod connection_limits;
 mod connection_rate;
 mod disconnect;
 pub mod listener;
+mod overflow;
 mod pending_responses;
 mod responses;
 pub mod send;

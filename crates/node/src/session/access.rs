@@ -187,6 +187,11 @@ impl Access {
         self.looks(Operation::Describe, Resource::Topic(topic))
     }
 
+    /// Whether the client may send the requests of a broker.
+    pub fn may_act_as_broker(&self) -> bool {
+        self.looks(Operation::ClusterAction, Resource::Cluster)
+    }
+
     /// Checks an operation that the client has asked for. A refusal is logged.
     fn uses(&self, operation: Operation, resource: Resource<'_>) -> bool {
         self.judge(operation, resource, AccessKind::Use, 1)

@@ -142,6 +142,14 @@ impl Peer {
     }
 }
 
+/// The connections of one listener, for metrics.
+pub struct ListenerCounts {
+    pub listener: Arc<str>,
+    pub open: usize,
+    /// How many have arrived while the listener or the node was full.
+    pub over_limit: u64,
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
