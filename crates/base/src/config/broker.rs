@@ -24,8 +24,11 @@ const OTLP_ENDPOINT: &str = "ottla.telemetry.otlp.endpoint";
 /// How fast a broker reads its replicated logs after a start, to find damage.
 const VERIFY_RATE: &str = "ottla.log.verify.bytes.per.second";
 const DEFAULT_VERIFY_RATE: u64 = 8 << 20;
+/// Free space of a log dir below which producers are refused.
+const RESERVED_BYTES: &str = "ottla.log.dir.reserved.bytes";
 /// Keys that are not in Kafka's table of broker configs but are read by Ottla or by the authorizer.
-const OF_OTHERS: [&str; 7] = [
+const OF_OTHERS: [&str; 8] = [
+    RESERVED_BYTES,
     VERIFY_RATE,
     OTLP_ENDPOINT,
     HTTP_LISTENER,
@@ -74,6 +77,8 @@ pub struct BrokerConfig {
     pub bootstrap_servers: Vec<Address>,
     /// `ottla.log.verify.bytes.per.second`; 0 if logs are not verified.
     pub verified_bytes_per_second: u64,
+    /// `ottla.log.dir.reserved.bytes`; `None` if it depends on the size of the disk.
+    pub log_dir_reserved_bytes: Option<u64>,
     /// Keys and certificates for TLS. Empty until they are read.
     pub(super) tls: Arc<Stores>,
     /// Cached public keys of OAuth identity providers, for checking the tokens of clients.
@@ -137,7 +142,8 @@ impl BrokerConfig {
             bootstrap_servers: servers
                 .map(|entry| voters::parse_server(entry))
                 .collect::<Result<_, _>>()?,
-            verified_bytes_per_second: verify_rate(&given)?,
+            verified_bytes_per_second: bytes(&given, VERIFY_RATE)?.unwrap_or(DEFAULT_VERIFY_RATE),
+            log_dir_reserved_bytes: bytes(&given, RESERVED_BYTES)?,
             warnings: Vec::new(),
             tls: Arc::default(),
             issuers: Arc::default(),
@@ -387,10 +393,10 @@ fn is_prefixed(name: &str) -> bool {
         .any(|prefix| name.starts_with(prefix))
 }
 
-fn verify_rate(given: &Properties) -> Result<u64, ConfigError> {
-    given.get(VERIFY_RATE).map_or(Ok(DEFAULT_VERIFY_RATE), |rate| {
-        let wrong = |_| ConfigError::value(VERIFY_RATE, rate, "Expected a number of bytes, or 0");
-        rate.trim().parse().map_err(wrong)
+fn bytes(given: &Properties, key: &str) -> Result<Option<u64>, ConfigError> {
+    given.get(key).map_or(Ok(None), |text| {
+        let wrong = |_| ConfigError::value(key, text, "Expected a number of bytes, or 0");
+        text.trim().parse().map(Some).map_err(wrong)
     })
 }
 

@@ -49,6 +49,29 @@ pub fn mount_id(_folder: &Path) -> Option<String> {
     None
 }
 
+/// Total and available bytes of the file system that holds this folder.
+pub fn disk_space(folder: &Path) -> io::Result<(u64, u64)> {
+    let found = rustix::fs::statvfs(folder)?;
+    let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);
+    Ok((bytes(found.f_blocks), bytes(found.f_bavail)))
+}
+
+/// Takes space on the disk for later writes to this range, if the file system can. The file keeps its length, and
+/// setting that length again frees the space.
+#[cfg(target_os = "linux")]
+pub fn allocate(file: &std::fs::File, position: u64, bytes: u64) -> io::Result<()> {
+    use rustix::io::Errno;
+    match rustix::fs::fallocate(file, rustix::fs::FallocateFlags::KEEP_SIZE, position, bytes) {
+        Err(full @ (Errno::NOSPC | Errno::DQUOT)) => Err(full.into()),
+        _ => Ok(()),
+    }
+}
+
+#[cfg(not(target_os = "linux"))]
+pub fn allocate(_file: &std::fs::File, _position: u64, _bytes: u64) -> io::Result<()> {
+    Ok(())
+}
+
 /// The networks of the Docker or Podman container in which this process runs, if any.
 pub fn container() -> Option<Container> {
     let marks = ["/.dockerenv", "/run/.containerenv"];

@@ -7,6 +7,7 @@ use crate::log::extents::OwnExtent;
 use crate::log::producers::{Change, ValidationRules, Verdict};
 use crate::log::replica::{Log, Writer, half_done};
 use crate::log::settings::LogSettings;
+use crate::log::space::SpaceUse;
 use crate::log::verification::Proof;
 use crate::storage::segment::RollLimits;
 use bytes::Bytes;
@@ -180,7 +181,11 @@ impl Log {
             Some(Verdict::Fresh(change)) => Some(change),
             None => None,
         };
-        self.guarded(self.write(writer, &batch, change, settings, now))?;
+        // Only now, because the retry of a batch that is in the log must be acknowledged on a full disk, too.
+        if how.origin == Origin::Client {
+            self.check_room(SpaceUse::NewRecords)?;
+        }
+        self.guarded_unless_full(self.write(writer, &batch, change, settings, now))?;
         if header.is_control() && (how.transaction_version < 2 || header.producer_epoch == i16::MAX) {
             writer.producers.verifications.withdraw(header.producer_id);
         }
@@ -339,7 +344,7 @@ impl Log {
             // A request from when this replica was the leader may still be under way.
             writer.producers.verifications.withdraw(batch.header.producer_id);
         }
-        self.guarded(self.write(writer, batch, change, settings, now))
+        self.guarded_unless_full(self.write(writer, batch, change, settings, now))
     }
 
     /// A follower checks only the format and the checksum. The leader has validated the records.
@@ -381,6 +386,10 @@ impl Log {
         let active = segments
             .last()
             .ok_or_else(|| std::io::Error::other("a log has a segment"))?;
+        if change.as_ref().is_some_and(Change::aborts) {
+            // Once the marker is written, its index entry must not fail.
+            active.txn_index.file.allocate_next()?;
+        }
         active.append(header, batch.body, &settings.layout())?;
         if let Some(change) = change {
             if let Some(aborted) = writer.producers.apply(change) {
@@ -393,6 +402,7 @@ impl Log {
             self.publish_unstable(writer);
         }
         let bytes = (HEADER_SIZE + batch.body.len()) as u64;
+        self.count_written(bytes);
         self.tail().advance(header.base_offset, header.next_offset(), bytes);
         if let Some(own) = &self.extent {
             own.grow(bytes, header.next_offset());

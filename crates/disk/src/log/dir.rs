@@ -4,6 +4,7 @@ use crate::log::extents::Extents;
 use crate::log::last_stop;
 use crate::log::last_stop::{LOCK, LastStop};
 use crate::log::schedule::{NEXT_RUN, Schedule, Task};
+use crate::log::space::Space;
 use crate::log::{losses, old_format};
 use crate::storage::checkpoint::{Offsets, TopicPartition};
 use crate::storage::directory_hints::spread_folders;
@@ -17,8 +18,8 @@ use std::collections::{HashMap, HashSet};
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use tracing::warn;
 
 /// An empty file that exists while `Dir::is_backup` holds.
@@ -55,6 +56,7 @@ pub struct Dir {
     pub(crate) last_stop: LastStop,
     is_backup: AtomicBool,
     pub(crate) extents: Extents,
+    pub space: Arc<Space>,
     pub(super) schedule: Schedule,
     /// Held while the offsets of its logs are collected for a checkpoint and written. Each dir has its own lock, so that a disk that
     /// hangs does not block the logs of the others.
@@ -109,6 +111,7 @@ impl Dir {
             offline: AtomicBool::new(false),
             last_stop,
             extents,
+            space: Arc::default(),
             keeping: Mutex::default(),
             schedule: Schedule::default(),
             probing: Mutex::default(),
@@ -138,6 +141,7 @@ impl Dir {
             last_stop: LastStop::default(),
             is_backup: AtomicBool::new(false),
             extents: Extents::none(),
+            space: Arc::default(),
             keeping: Mutex::default(),
             schedule: Schedule::default(),
             probing: Mutex::default(),

@@ -11,6 +11,7 @@ use crate::log::dir::{Dir, FUTURE, FolderName};
 use crate::log::dirs::{HostedLog, LogDirs};
 use crate::log::read::ReadError;
 use crate::log::replica::Log;
+use crate::log::space::SpaceUse;
 use crate::storage::{folder, replace};
 use ottla_base::record::validate::Rejection;
 use ottla_base::system::rules::{Rule, holds};
@@ -325,6 +326,12 @@ fn copy_piece(log: &Log, copy: &Log, max_bytes: u32, upto: Offset, now: Timestam
         .bytes()
         .map_err(|error| refuse(ErrorCode::KafkaStorageError, &error.to_string()))?;
     if !bytes.is_empty() {
+        if !copy.has_room(SpaceUse::NewRecords) {
+            return Err(refuse(
+                ErrorCode::KafkaStorageError,
+                "the disk of the new log dir is full",
+            ));
+        }
         if slice.has_wrong_offset() || copy.append_as_follower(&bytes, LeaderEpoch::MAX, now)?.is_none() {
             return Err(refuse(ErrorCode::CorruptMessage, "a batch has a wrong offset"));
         }

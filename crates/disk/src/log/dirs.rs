@@ -71,7 +71,7 @@ pub struct ReplicaInfo {
 /// Which log dir a new log goes to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Choice {
-    /// The dir with the fewest logs.
+    /// The dir with the fewest logs, of those that are not full.
     FewestLogs,
     /// The dir with this directory id.
     Dir(Uuid),
@@ -163,7 +163,7 @@ impl LogDirs {
         broken.topic_id.zip(broken.dir.id())
     }
 
-    /// The id of the log dir in which this log could not be created because the disk is full or broken.
+    /// The id of the log dir in which this log could not be created because the disk is broken.
     pub fn failed_dir_of(&self, topic: &str, partition: PartitionId) -> Option<Uuid> {
         let table = self.table();
         let dir = &table.broken.get(&(topic.to_string(), partition))?.dir;
@@ -208,7 +208,7 @@ impl LogDirs {
     }
 
     /// Returns the log of a replica, and creates it if there is none. Callers must not create the same log at the same
-    /// time. REPLICA_NOT_AVAILABLE means that the process is short of file descriptors, so a later call may succeed.
+    /// time. REPLICA_NOT_AVAILABLE means a lack of space or file descriptors, so a later call may succeed.
     pub fn get_or_create(
         &self,
         (topic, partition): (&str, PartitionId),
@@ -244,7 +244,7 @@ impl LogDirs {
             made => made,
         };
         let path = dir.path().display().to_string();
-        if made.as_ref().is_err_and(|error| !limits::is_out_of_files(error)) {
+        if made.as_ref().is_err_and(|error| !limits::is_shortage(error)) {
             // An error such as EACCES does not tell whether it concerns this name or the whole dir.
             self.probe(&dir);
         }
@@ -258,7 +258,7 @@ impl LogDirs {
             }
             Err(error) => {
                 let reason = format!("{topic}-{partition} cannot be created in {path}: {error}");
-                if limits::is_out_of_files(&error) {
+                if dir.space.is_shortage(&error) {
                     return Err(Rejection::new(ErrorCode::ReplicaNotAvailable, reason));
                 }
                 // Otherwise this dir would keep the fewest logs, and all later logs would fail in it, too.
@@ -306,6 +306,7 @@ impl LogDirs {
             attention: self.attention.clone(),
             kept: Some(CheckpointDir {
                 dir: Arc::downgrade(dir),
+                space: dir.space.clone(),
                 sealed: self.sealed.clone(),
                 failure: self.failure.clone(),
             }),
@@ -327,7 +328,7 @@ impl LogDirs {
             }
         }
         let free = online().filter(|dir| !table.cordoned.contains(dir.path()) && dir.failure.get().is_none());
-        let fewest = free.min_by_key(|dir| dir.logs.load(Ordering::Relaxed));
+        let fewest = free.min_by_key(|dir| (dir.space.is_low(), dir.logs.load(Ordering::Relaxed)));
         // The controller may have assigned this replica just before all dirs were cordoned, so a cordoned dir is used
         // then.
         let chosen = fewest.or_else(|| online().next());
@@ -492,7 +493,9 @@ impl LogDirs {
         };
         let dirs = self.dirs.iter();
         dirs.map(|dir| {
-            let space = limits::disk_space(dir.path()).ok().filter(|_| dir.is_online());
+            let space = ottla_base::system::disk_space(dir.path())
+                .ok()
+                .filter(|_| dir.is_online());
             DirInfo {
                 path: dir.path().to_path_buf(),
                 id: dir.id(),

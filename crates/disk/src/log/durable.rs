@@ -78,7 +78,7 @@ impl Log {
         let flushed = self.flush_files(up_to, now);
         // The lock is held until the log is marked as failed, so that the next flush sees that.
         flushing.take_if(|_| !holds(Rule::FailBeforeNextFlush));
-        self.guarded(flushed)
+        self.guarded_unless_full(flushed)
     }
 
     /// The caller holds `flushing`.
@@ -95,7 +95,8 @@ impl Log {
             writer.flushing_to = up_to;
             drop(writer);
             let segments = self.segments();
-            let mut flushed = self.flush_segments(&segments, (from, up_to), folder_changed);
+            let flushed = self.flush_segments(&segments, (from, up_to), folder_changed);
+            let mut flushed = flushed.map_err(limits::final_if_full);
             // A file that could not be opened has lost nothing.
             if let Err(error) = &flushed
                 && !limits::is_out_of_files(error)

@@ -7,13 +7,14 @@ use crate::log::replica::Log;
 use crate::log::schedule::{NEVER, NEXT_RUN, Task};
 use crate::storage::checkpoint::{Offsets, TopicPartition};
 use crate::storage::replace::replace;
-use crate::storage::{checkpoint, limits, meta_properties};
+use crate::storage::{checkpoint, meta_properties};
 use ottla_base::clock::ClockStep;
 use ottla_base::collections::DynSort;
 use ottla_base::record::validate::Rejection;
 use ottla_base::system::crash_point;
 use ottla_base::types::{Offset, Timestamp, Uuid};
 use std::io;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -99,8 +100,20 @@ const CLOSED: [(&str, OffsetOf); 4] = [
 impl LogDirs {
     /// Deletes old segments. Returns the logs whose log start offset has moved.
     pub fn apply_retention(&self, now: Timestamp) -> Vec<Arc<Log>> {
+        self.apply_retention_in(&self.dirs, now)
+    }
+
+    /// Like `apply_retention`, for a dir that is full. It also removes deleted files without the usual delay.
+    pub fn reclaim_space(&self, dir: &Arc<Dir>, now: Timestamp) -> Vec<Arc<Log>> {
+        let dirs = std::slice::from_ref(dir);
+        let moved = self.apply_retention_in(dirs, now);
+        self.delete_expired_in(dirs, NEVER);
+        moved
+    }
+
+    fn apply_retention_in(&self, dirs: &[Arc<Dir>], now: Timestamp) -> Vec<Arc<Log>> {
         let mut moved = Vec::new();
-        self.each_due(&self.dirs, Task::Retention, now, |log| {
+        self.each_due(dirs, Task::Retention, now, |log| {
             if log.cleaning.defer_retention() {
                 return Ok(NEXT_RUN);
             }
@@ -164,7 +177,7 @@ impl LogDirs {
         let written = replace(&dir.path().join(PROBE), b"\n", true);
         drop(probing);
         if let Err(error) = written
-            && !limits::is_out_of_files(&error)
+            && !dir.space.is_shortage(&error)
             && dir.is_online()
         {
             self.take_offline(dir, error.to_string());
@@ -198,14 +211,23 @@ impl LogDirs {
 
     /// Removes files and folders whose deletion delay has passed.
     pub fn delete_expired(&self, now: Timestamp) {
-        self.dirs.iter().for_each(|dir| self.forget_cleaned_of_removed(dir));
-        let due = Vec::from_iter(self.table_mut().doomed.extract_if(.., |(at, _)| *at <= now));
+        self.delete_expired_in(&self.dirs, now)
+    }
+
+    fn delete_expired_in(&self, dirs: &[Arc<Dir>], now: Timestamp) {
+        dirs.iter().for_each(|dir| self.forget_cleaned_of_removed(dir));
+        let is_here = |folder: &Path| dirs.iter().any(|dir| folder.starts_with(dir.path()));
+        let due = Vec::from_iter(
+            self.table_mut()
+                .doomed
+                .extract_if(.., |(at, path)| *at <= now && is_here(path)),
+        );
         for (_, path) in due {
             // If a folder cannot be removed now, the next start tries again.
             crash_point::reached();
             let _ = std::fs::remove_dir_all(path);
         }
-        self.each_due(&self.dirs, Task::FileDeletion, now, |log| {
+        self.each_due(dirs, Task::FileDeletion, now, |log| {
             log.guarded(log.delete_expired_files(now))?;
             Ok(log.next_deletion())
         })
@@ -311,7 +333,7 @@ impl LogDirs {
     fn checkpoint(&self, file: &Checkpoint) {
         for dir in self.online_dirs() {
             if let Err(error) = self.update_checkpoint(dir, file)
-                && !limits::is_out_of_files(&error)
+                && !dir.space.is_shortage(&error)
             {
                 self.take_offline(dir, error.to_string());
             }

@@ -12,7 +12,7 @@
 //! - `doubt` and `spares` are for a log that has lost records and copies them again.
 //!
 //! `dirs` defines `LogDirs`, which has all logs of a broker. `loader`, `maintenance` and `dir_move` add to that.
-//! `schedule` tells the periodic tasks which logs they must visit.
+//! `schedule` tells the periodic tasks which logs they must visit. `space` keeps a reserve on each disk.
 
 mod append;
 mod cleaner;
@@ -40,6 +40,7 @@ mod retention;
 mod schedule;
 mod segment_list;
 pub(crate) mod settings;
+mod space;
 mod spares;
 mod start;
 mod table;
@@ -54,6 +55,7 @@ mod voter_mark;
 
 /// The pool of open files that all logs share. `LogDirs::lock` takes it.
 pub use crate::storage::file_pool::FilePool;
+pub use crate::storage::limits::is_shortage;
 pub use append::{AppendOptions, Appended};
 pub use cleaner::{CleanError, CleanReport, Cleanable, CleanerLimits, CleanerThrottle, Dirty};
 pub use dir::{Dir, DirError};
@@ -66,6 +68,7 @@ pub use open::{Damaged, LogOpenOptions, OpenReport};
 pub use read::{LogSlice, ReadError};
 pub use replica::{ActiveProducer, Log, LogLocation};
 pub use settings::LogSettings;
+pub use space::{Space, SpaceUse};
 pub use spares::Undelivered;
 pub use times::TimedOffset;
 pub use verification::{Proof, TxnProducer};

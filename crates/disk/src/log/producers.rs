@@ -132,6 +132,13 @@ pub struct Change {
     ended: Option<CompletedTxn>,
 }
 
+impl Change {
+    /// Whether the batch aborts a transaction.
+    pub fn aborts(&self) -> bool {
+        self.ended.is_some_and(|ended| ended.aborted)
+    }
+}
+
 /// A transaction that the batch ends.
 #[derive(Clone, Copy, Debug)]
 struct CompletedTxn {

@@ -11,6 +11,7 @@ use crate::log::last_stop;
 use crate::log::producers::{Producer, Producers};
 use crate::log::schedule::{NEVER, ScheduleRow};
 use crate::log::settings::LogSettings;
+use crate::log::space::Space;
 use crate::log::spares::Spares;
 use crate::log::start;
 use crate::log::tail::Tail;
@@ -62,6 +63,7 @@ pub struct LogLocation {
 pub struct CheckpointDir {
     /// Weak, so that the log dir is released when the broker stops, even if a fetch still reads from one of its logs.
     pub dir: Weak<Dir>,
+    pub space: Arc<Space>,
     /// Notified when a segment is full and should be flushed soon.
     pub sealed: Arc<Notify>,
     /// Notified when the log has failed.
@@ -900,13 +902,13 @@ impl Log {
     }
 }
 
-/// Wraps an error in the middle of a step that cannot be repeated. Running out of file descriptors then counts like a
-/// full disk: it takes the log offline, but nothing that was written is lost.
+/// Wraps an error in the middle of a step that cannot be repeated. Running out of space or file descriptors then
+/// takes the log offline, but nothing that was written is lost.
 pub(crate) fn half_done(error: io::Error) -> io::Error {
     if limits::is_out_of_files(&error) {
         io::Error::new(io::ErrorKind::QuotaExceeded, error.to_string())
     } else {
-        error
+        limits::final_if_full(error)
     }
 }
 

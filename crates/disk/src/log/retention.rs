@@ -3,6 +3,7 @@
 use crate::log::replica::{Log, Writer, bytes_of, segment_of};
 use crate::log::schedule::{NEVER, NEXT_RUN};
 use crate::log::settings::LogSettings;
+use crate::log::space::Space;
 use crate::log::start;
 use crate::storage::limits;
 use crate::storage::replace::remove_if_there;
@@ -52,17 +53,16 @@ impl Log {
         {
             self.flush(self.end_offset(), now)?;
         }
-        let delete = || {
-            let Some(start) = self.pass_expendable(&mut self.writer(), counted_below, now)? else {
-                return Ok(0);
-            };
-            match start::flush(&self.folder) {
-                // The folder was just renamed, because the log is deleted or replaced.
-                Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(0),
-                flushed => flushed.and_then(|()| self.delete_below(&mut self.writer(), start, now)),
-            }
+        let passed = self.pass_expendable(&mut self.writer(), counted_below, now);
+        let Some(start) = self.guarded_unless_full(passed)? else {
+            return Ok(0);
         };
-        self.guarded(delete())
+        let deleted = match start::flush(&self.folder) {
+            // The folder was just renamed, because the log is deleted or replaced.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(0),
+            flushed => flushed.and_then(|()| self.delete_below(&mut self.writer(), start, now)),
+        };
+        self.guarded(deleted)
     }
 
     /// Moves the log start offset past the expendable segments, and returns where the others begin. If all are expendable, a new
@@ -137,7 +137,8 @@ impl Log {
             if end > high_watermark || (is_follower && end > start) || (next.is_none() && segment.size() == 0) {
                 break;
             }
-            let below_start = next.is_some_and(|next| next <= start);
+            // As in Kafka, DeleteRecords leaves the active segment in place, unless its space is needed.
+            let below_start = end <= start && (next.is_some() || self.space().is_some_and(Space::is_low));
             let size = segment.size() as i64;
             let too_much = surplus >= size && surplus > 0;
             if !(below_start || too_much || (settings.delete && is_too_old(segment, settings, now)?)) {
@@ -155,6 +156,7 @@ impl Log {
         let (first, end) = match &*segments {
             [_, second, ..] if second.base_offset <= start => return NEXT_RUN,
             [first, second, ..] => (first, second.base_offset),
+            [only] if only.size() > 0 && self.end_offset() <= start => return NEXT_RUN,
             [only] if only.size() > 0 => (only, self.end_offset()),
             _ => return NEVER,
         };

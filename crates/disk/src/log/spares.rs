@@ -6,7 +6,6 @@
 
 use crate::log::replica::{ActiveProducer, Log, Writer, segment_of};
 use crate::storage::folder::{DELETED, SPARE, TXN_INDEX, file_name};
-use crate::storage::limits::disk_space;
 use crate::storage::replace::{remove_if_there, sync_file, sync_folder, with_suffix};
 use crate::storage::scan::{Scan, Scanned};
 use crate::storage::segment::Segment;
@@ -19,6 +18,7 @@ use ottla_base::record::control::EndMarker;
 use ottla_base::record::header::BatchHeader;
 use ottla_base::record::validate::Rejection;
 use ottla_base::system::crash_point;
+use ottla_base::system::disk_space;
 use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::{ErrorCode, LeaderEpoch, Offset, ProducerId, Timestamp};
 use std::collections::BTreeMap;

@@ -78,7 +78,8 @@ impl Log {
         if to <= self.log_start() || to > self.end_offset() {
             return Ok(());
         }
-        self.guarded(self.cut_start(&writer, to).and_then(|()| self.forget_doubt_below(to)))
+        self.guarded_unless_full(self.cut_start(&writer, to))?;
+        self.guarded(self.forget_doubt_below(to))
     }
 
     /// Moves the log start offset, first in the files and then in memory. Retention removes the segments below
@@ -135,7 +136,7 @@ impl Log {
         &self,
         raise: impl FnOnce(&Dir, &TopicPartition) -> io::Result<()>,
     ) -> Result<(), Rejection> {
-        self.guarded(self.in_checkpoint(|dir, log| {
+        self.guarded_unless_full(self.in_checkpoint(|dir, log| {
             if self.closed.load(Ordering::Acquire) {
                 return Ok(());
             }

@@ -202,6 +202,12 @@ impl<const N: usize> EntryFile<N> {
         Ok(())
     }
 
+    /// Takes the space on the disk that the next `push` needs.
+    pub fn allocate_next(&self) -> io::Result<()> {
+        let file = self.file.get_or_create(|| self.path())?;
+        ottla_base::system::allocate(&file, self.bytes(), N as u64)
+    }
+
     /// Replaces all entries of the file.
     pub fn rewrite(&self, entries: &[[u8; N]]) -> io::Result<()> {
         self.flushed.store(REPLACED, Ordering::Release);

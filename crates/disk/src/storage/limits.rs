@@ -49,6 +49,26 @@ pub(crate) fn is_out_of_files(error: &io::Error) -> bool {
         .any(|errno| error.raw_os_error() == Some(errno.raw_os_error()))
 }
 
+/// Whether the disk or the quota is full.
+pub(crate) fn is_disk_full(error: &io::Error) -> bool {
+    let is_final = error.get_ref().is_some();
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) && !is_final
+}
+
+/// Whether space or file descriptors were lacking, so that the same step may succeed later.
+pub fn is_shortage(error: &io::Error) -> bool {
+    is_out_of_files(error) || is_disk_full(error)
+}
+
+/// Keeps a full disk from counting as a shortage. This is for steps that must not be repeated, such as a flush.
+pub(crate) fn final_if_full(error: io::Error) -> io::Error {
+    if is_disk_full(&error) {
+        io::Error::new(error.kind(), error.to_string())
+    } else {
+        error
+    }
+}
+
 /// Whether a read has failed because the disk cannot deliver these bytes.
 pub(crate) fn is_bad_sector(error: &io::Error) -> bool {
     error.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error())
@@ -61,15 +81,6 @@ pub(crate) fn is_of_disk(error: &io::Error) -> bool {
         .into_iter()
         .any(|errno| error.raw_os_error() == Some(errno.raw_os_error()))
         || error.kind() == io::ErrorKind::StorageFull
-}
-
-/// Total and available bytes of the file system that holds this folder.
-pub(crate) fn disk_space(path: &Path) -> io::Result<(u64, u64)> {
-    let found = rustix::fs::statvfs(path)?;
-    Ok((
-        found.f_blocks.saturating_mul(found.f_frsize),
-        found.f_bavail.saturating_mul(found.f_frsize),
-    ))
 }
 
 /// Locks a file as Kafka does; `None` if it is already locked by another process or by this one.

@@ -36,7 +36,8 @@ pub fn write(path: &Path, entries: &[ProducerEntry]) -> io::Result<()> {
     let bytes = encode(entries);
     crash_point::before_opening()?;
     crash_point::reached_before_writing(|| std::fs::write(path, half(&bytes)))?;
-    std::fs::write(path, bytes)
+    // On a full disk the log goes on, and may never write this snapshot again.
+    std::fs::write(path, bytes).inspect_err(|_| drop(std::fs::remove_file(path)))
 }
 
 pub fn encode(entries: &[ProducerEntry]) -> Vec<u8> {

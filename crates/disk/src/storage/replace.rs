@@ -72,7 +72,7 @@ pub(crate) fn sync_folder(path: &Path) -> io::Result<()> {
 /// Like `sync_folder`, for a folder that is open.
 pub(crate) fn flush_folder(folder: &File) -> io::Result<()> {
     crash_point::reached();
-    system::sync_all(folder)
+    system::sync_all(folder).map_err(super::limits::final_if_full)
 }
 
 /// Opens a file or folder for reading.

@@ -198,7 +198,13 @@ impl Segment {
         let position = self.size();
         let largest = self.largest()?;
         let file = self.file()?;
-        write_pair_at(&file, &header.to_bytes(), body, position)?;
+        if let Err(error) = write_pair_at(&file, &header.to_bytes(), body, position) {
+            if limits::is_disk_full(&error) {
+                // The log stays online, and a shorter batch would not overwrite all that was written of this one.
+                file.set_len(position).map_err(limits::final_if_full)?;
+            }
+            return Err(error);
+        }
         let mut state = self.state();
         state.dirty = true;
         state.first_timestamp.get_or_insert(header.max_timestamp);
@@ -214,7 +220,7 @@ impl Segment {
         state.largest = Some(largest);
         match self.index_batch(&mut state, header, position, layout) {
             // A missing index entry does no harm, and the next batch tries again.
-            Err(error) if limits::is_out_of_files(&error) => {}
+            Err(error) if limits::is_shortage(&error) => {}
             indexed => indexed?,
         }
         self.size
@@ -677,7 +683,7 @@ impl Segment {
     /// Flushes the batches to disk. The indexes need no flush, because recovery rebuilds them.
     pub fn flush(&self) -> io::Result<()> {
         crash_point::reached();
-        system::sync_data(&*self.file()?)
+        system::sync_data(&*self.file()?).map_err(limits::final_if_full)
     }
 
     pub fn flush_indexes(&self) -> io::Result<()> {

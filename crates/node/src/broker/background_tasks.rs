@@ -2,7 +2,7 @@
 
 use crate::background::lifecycle::Lifecycle;
 use crate::background::{
-    dir_assignments, disk_probe, failures, isr, log_cleaner, log_flusher, log_maintenance, memory, scrubber,
+    dir_assignments, disk_probe, disk_space, failures, isr, log_cleaner, log_flusher, log_maintenance, memory, scrubber,
 };
 use crate::broker::absolute;
 use crate::coordinator::hanging::{Hanging, OpenTransactions};
@@ -128,6 +128,9 @@ fn maintain_logs(
     for dir in replica_manager.dirs.dirs() {
         let probing = disk_probe::run(replica_manager.clone(), dir.clone(), config.clone(), stop.clone());
         background.spawn(critical_task::watch("the probing of a log dir", probing));
+        let reserve = config().log_dir_reserved_bytes;
+        let measuring = disk_space::run(replica_manager.clone(), dir.clone(), reserve, stop.clone());
+        background.spawn(critical_task::watch("the measuring of free space", measuring));
     }
     let published = services.metadata.published.clone();
     let verifying = scrubber::run(replica_manager.clone(), published.clone(), config(), stop.clone());

@@ -7,6 +7,7 @@ use crate::monitoring::MonitoredNode;
 use crate::monitoring::exposition::Exposition;
 use crate::monitoring::exposition::Kind::{Counter, Gauge};
 use crate::replication::partition::Partition;
+use crate::replication::replica_manager::ReplicaManager;
 use crate::replication::traffic::{Count, Traffic};
 use crate::session::logins::Counts;
 use crate::session::peer::ListenerCounts;
@@ -83,6 +84,7 @@ pub fn write(watched: &MonitoredNode, exposition: &mut Exposition) {
         );
     }
     write_connections(&(watched.connections)(), exposition);
+    write_space(&services.partitions.replica_manager, exposition);
     write_logins(&services.security.logins.by_listener(), exposition);
     // Kafka's code for the broker state RUNNING.
     let running = 3;
@@ -127,6 +129,22 @@ fn write_logins(logins: &BTreeMap<Arc<str>, Counts>, exposition: &mut Exposition
         "Connections whose clients did not prove again in time who they are.",
         &|counts| counts.expired,
     );
+}
+
+/// Uses the latest measurements, because a disk may hang.
+fn write_space(replica_manager: &ReplicaManager, exposition: &mut Exposition) {
+    let families = [
+        ("ottla_log_dir_full", "1 while the free space is down to the reserve."),
+        ("ottla_log_dir_free_bytes", "Free space, including the reserve."),
+        ("ottla_log_dir_reserved_bytes", "Space that producers cannot use."),
+    ];
+    for (index, (name, about)) in families.into_iter().enumerate() {
+        let mut family = exposition.family(name, Gauge, about);
+        for dir in replica_manager.dirs.dirs().iter().filter(|dir| dir.is_online()) {
+            let values = [dir.space.is_low().into(), dir.space.free().max(0), dir.space.reserve()];
+            family.is(&[("dir", &dir.path().display())], values[index]);
+        }
+    }
 }
 
 fn write_connections(counts: &[ListenerCounts], exposition: &mut Exposition) {

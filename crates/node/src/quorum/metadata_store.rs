@@ -8,20 +8,20 @@
 use crate::quorum::metadata_files::{MetadataFiles, StoreSettings};
 use crate::quorum::metadata_loader::{Cluster, Loaded, bootstrap_records};
 use crate::quorum::metadata_log::{MetadataBatch, MetadataRead};
-use crate::quorum::snapshots;
 use crate::quorum::store_error::StoreError;
 use crate::quorum::tail::Tail;
+use crate::quorum::{headroom, snapshots};
 use ottla_base::locks::Mutex;
 use ottla_base::record::batch::{Batch, batches};
 use ottla_base::system::rules::{Rule, holds};
-use ottla_base::types::{LeaderEpoch, Offset, Timestamp};
+use ottla_base::types::{ErrorCode, LeaderEpoch, Offset, Timestamp};
 use ottla_decisions::metadata::{Image, MetadataRecord, Replay};
 use ottla_decisions::raft::entries;
 use ottla_decisions::raft::epoch::VoterSet;
 use ottla_decisions::raft::quorum_state::QuorumState;
 use ottla_decisions::raft::replica::{LogOutline, Source, StoredSnapshot, Write};
 use ottla_decisions::raft::snapshot::{SnapshotHead, SnapshotId};
-use ottla_disk::log::{LogLocation, ReadError, VoterMark};
+use ottla_disk::log::{LogLocation, ReadError, VoterMark, is_shortage};
 use ottla_messages::file_range::FileRange;
 use ottla_messages::writer::Records;
 use std::sync::Arc;
@@ -132,7 +132,9 @@ impl MetadataStore {
         if let Ok(reason) = std::fs::read_to_string(&conflict) {
             return Err(StoreError::of(format!("{reason}; then delete {}", conflict.display())));
         }
+        headroom::release_if_needed(&place.folder);
         let loaded = Loaded::open(place, settings, now)?;
+        headroom::allocate(loaded.files.folder());
         let state = snapshots::read_quorum_state(loaded.files.folder())?;
         // A node stores an epoch before it appends records of it.
         let highest_epoch = state.as_ref().map_or(LeaderEpoch::MAX, |state| state.leader_epoch);
@@ -195,21 +197,41 @@ impl MetadataStore {
     pub fn write(&self, write: &Write, now: Timestamp) -> Result<(), StoreError> {
         let log = &self.files.log;
         match write {
-            Write::QuorumState(state) => snapshots::write_quorum_state(self.files.folder(), state)
-                .map_err(|error| StoreError::new("cannot write the quorum-state of the metadata log", error)),
+            Write::QuorumState(state) => snapshots::write_quorum_state(self.files.folder(), state).map_err(|error| {
+                StoreError::new("cannot write the quorum-state of the metadata log", &error)
+                    .with_shortage(is_shortage(&error))
+            }),
             Write::Append(batches) => {
                 let appended = log.append_as_follower(batches, LeaderEpoch::MAX, now);
-                appended
-                    .map(drop)
-                    .map_err(|error| StoreError::new("cannot write metadata", error.message))
+                appended.map(drop).map_err(|error| {
+                    let is_shortage = error.code == ErrorCode::KafkaStorageError && log.usable().is_ok();
+                    StoreError::new("cannot write metadata", error.message).with_shortage(is_shortage)
+                })
             }
             Write::Truncate(to) => {
                 tracing::info!("The metadata log is cut at offset {to}, from where on its leader has another.");
+                headroom::release_if_needed(self.files.folder());
                 let cut = log.truncate_to(*to, now);
                 cut.map_err(|error| StoreError::new("cannot cut the metadata log", error.message))
             }
             Write::InstallSnapshot(id, bytes) => self.install_snapshot(*id, bytes, now),
         }
+    }
+
+    /// Does the rest of a write that has failed because of a shortage.
+    pub(super) fn write_again(&self, write: &Write, now: Timestamp) -> Result<(), StoreError> {
+        headroom::release_if_needed(self.files.folder());
+        let Write::Append(all) = write else {
+            return self.write(write, now);
+        };
+        let written = batches(all).take_while(|batch| batch.header.base_offset < self.end_offset());
+        let bytes: usize = written.map(|batch| batch.size()).sum();
+        self.write(&Write::Append(all.slice(bytes..)), now)
+    }
+
+    /// Call this regularly, because appends use up the space.
+    pub(super) fn allocate_headroom(&self) {
+        headroom::allocate(self.files.folder());
     }
 
     /// Stores a snapshot of the leader. It replaces the log and everything known so far.
@@ -394,6 +416,7 @@ impl MetadataStore {
     }
 
     pub fn close(&self, now: Timestamp) -> Result<(), StoreError> {
+        headroom::release_if_needed(self.files.folder());
         self.files.close(now)
     }
 }

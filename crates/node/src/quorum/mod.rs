@@ -15,6 +15,7 @@ mod controller_peer;
 mod controller_tasks;
 mod decision_queue;
 mod drafts;
+mod headroom;
 pub mod leader;
 pub mod metadata_files;
 mod metadata_loader;

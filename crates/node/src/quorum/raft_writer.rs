@@ -17,12 +17,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::timeout_at;
+use tokio::time::{sleep, timeout_at};
 
 /// How often old snapshots are searched and deleted.
 const CLEAN_INTERVAL: Duration = Duration::from_secs(60);
 /// How often a cleaning that is due looks whether the previous job has ended.
 const UPKEEP_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Pause before a write is repeated that lacked space or a file descriptor.
+const SHORTAGE_PAUSE: Duration = Duration::from_millis(100);
 /// Up to this number of bytes is written or applied without a blocking thread.
 const SMALL: usize = 4096;
 
@@ -125,8 +127,32 @@ impl RaftWriter {
             Write::QuorumState(_) | Write::Truncate(_) => usize::MAX,
         };
         let takes_long = size > SMALL || self.upkeep.is_some();
-        self.access(takes_long, move |store, now| store.write(&write, now))
+        let write = Arc::new(write);
+        let first = write.clone();
+        match self
+            .access(takes_long, move |store, now| store.write(&first, now))
             .await
+        {
+            Err(error) if error.is_shortage => {
+                tracing::warn!("The metadata log waits until it can be written again: {error}");
+                self.repeat(write).await
+            }
+            written => written,
+        }
+    }
+
+    /// Repeats a write until the shortage is over or the node stops. Later actions wait, as they do for a slow disk.
+    async fn repeat(&self, write: Arc<Write>) -> Result<(), StoreError> {
+        loop {
+            let write = write.clone();
+            let written = self
+                .access(true, move |store, now| store.write_again(&write, now))
+                .await;
+            if !written.as_ref().is_err_and(|error| error.is_shortage) || self.shared.core.lock().is_leaving {
+                return written;
+            }
+            sleep(SHORTAGE_PAUSE).await;
+        }
     }
 
     /// Starts a flush of everything that was written. Later actions do not wait for it.
@@ -220,6 +246,7 @@ impl RaftWriter {
             self.next_clean = Instant::now() + CLEAN_INTERVAL;
         }
         self.upkeep = Some(system::spawn_blocking(move || {
+            shared.store.allocate_headroom();
             // Without the snapshot, the next start takes longer and the log uses more space. Nothing else depends on it.
             match shared.store.snapshot_if_due(shared.clock.now()) {
                 Ok(Some(snapshot)) => shared.step(Event::SnapshotWritten(snapshot)),

@@ -9,6 +9,8 @@ pub struct StoreError {
     text: String,
     /// Whether the cause is damaged files. See `is_damage`.
     damage: bool,
+    /// Whether only space or a file descriptor was lacking, so that the write can be repeated.
+    pub(super) is_shortage: bool,
 }
 
 impl StoreError {
@@ -17,7 +19,15 @@ impl StoreError {
     }
 
     pub(super) fn of(text: String) -> StoreError {
-        StoreError { text, damage: false }
+        StoreError {
+            text,
+            damage: false,
+            is_shortage: false,
+        }
+    }
+
+    pub(super) fn with_shortage(self, is_shortage: bool) -> StoreError {
+        StoreError { is_shortage, ..self }
     }
 
     /// An error for damaged files.

@@ -16,7 +16,7 @@ use ottla_base::system::rules::{Rule, holds};
 use ottla_base::topics::SHARE_GROUP_STATE;
 use ottla_base::types::{ErrorCode, LeaderEpoch, NodeId, Offset, Timestamp};
 use ottla_decisions::metadata::directory;
-use ottla_disk::log::{Log, Missed, Undelivered};
+use ottla_disk::log::{Log, Missed, SpaceUse, Undelivered};
 use ottla_messages::fetch_response::AbortedTransaction;
 use std::io;
 use std::ops::Range;
@@ -232,6 +232,15 @@ impl Partition {
         let mut must_flush = false;
         let standing = self.change(epoch, now, |held| {
             let log = &held.log;
+            // Markers may use the whole reserve, and a repair makes room by deleting its spares.
+            if let Err(full) = log.check_room(SpaceUse::Copy)
+                && batches(&fetched.records).any(|batch| !batch.header.is_control())
+                && log.end_of_spares().is_none()
+            {
+                // Only the leader's deletions can make room here.
+                log.advance_log_start(leaders_start(fetched.log_start).min(log.high_watermark()))?;
+                return Err(full);
+            }
             if self.drop_outdated(held, fetched, now)? {
                 return Ok(());
             }
@@ -413,6 +422,7 @@ impl Partition {
             // The end of the log is the upper limit, because a truncation cannot add records.
             let at = parting(own, theirs).min(log.end_offset());
             check_cut(held, at)?;
+            log.check_room(SpaceUse::Truncation)?;
             if is_beyond_comparison(log, at, leaders_start(theirs.log_start)) {
                 return self.begin_anew(log, epoch, at, now);
             }
@@ -457,7 +467,13 @@ impl Partition {
         offset: Offset,
         now: Timestamp,
     ) -> Result<FollowerProgress, Rejection> {
-        self.change(epoch, now, |held| self.begin_anew(&held.log, epoch, offset, now))
+        self.change(epoch, now, |Held { log, .. }| {
+            // A larger log makes room for the new files by itself.
+            if log.size() < 1 << 20 {
+                log.check_room(SpaceUse::Truncation)?;
+            }
+            self.begin_anew(log, epoch, offset, now)
+        })
     }
 
     /// Removes all records and all state of producers. `start` is the leader's log start offset.

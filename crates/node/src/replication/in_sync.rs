@@ -231,7 +231,10 @@ impl Partition {
                 || (0..held.log.log_start()).contains(&fetch.log_start) && held.log.doubtful_from().is_none();
             let is_too_new = || leader.is_too_new(fetch.id, self.terms(&held.log.settings()), self.brokers.now());
             let may_join = !leader.is_in_sync(fetch.id) && !has_deleted_records() && !is_too_new();
+            // If this log is damaged, the follower is not to blame, and has to take over.
+            let may_be_stuck = is_repeated && held.log.doubtful_from().is_none();
             let isr_wanted = (is_first && leader.expel(fetch, high_watermark))
+                || (may_be_stuck && leader.expel_stuck(fetch, self.terms(&held.log.settings()), self.brokers.now()))
                 || (may_join && leader.expand(fetch.id, high_watermark, &self.brokers.active()));
             Ok(Notifications {
                 isr_wanted,

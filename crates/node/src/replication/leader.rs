@@ -54,6 +54,10 @@ const CLOSE_BEHIND_MS: i64 = 500;
 /// restarted before it could look into its spares.
 const STUCK_AFTER: u32 = 3;
 
+/// A follower cannot append if it has fetched the same records this often again, and has been behind for this long.
+const MAX_REFETCHES: u8 = 6;
+const MAX_REFETCH_LAG_MS: i64 = 1_500;
+
 /// The lowest offset that followers may fetch while the leader's log has a hole.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Floor {
@@ -101,6 +105,8 @@ struct Follower {
     last_fetch: Option<LastFetch>,
     /// The offset of its latest fetch that found records at once.
     served_from: Option<Offset>,
+    /// How often in a row it has got those records again.
+    refetches: u8,
 }
 
 /// The time of the latest fetch of a session, shared with its idle partitions.
@@ -240,6 +246,7 @@ impl Leader {
                 progress: None,
                 last_fetch: None,
                 served_from: None,
+                refetches: 0,
             });
         }
         for follower in &mut self.followers {
@@ -404,7 +411,14 @@ impl Leader {
     /// Notes that a follower gets records from this offset on. Returns whether it has got them before.
     pub(crate) fn serves_again(&mut self, id: NodeId, offset: Offset) -> bool {
         let follower = self.followers.iter_mut().find(|follower| follower.id == id);
-        follower.is_some_and(|follower| follower.served_from.replace(offset) == Some(offset))
+        let Some(follower) = follower else { return false };
+        let is_same = follower.served_from.replace(offset) == Some(offset);
+        follower.refetches = if is_same {
+            follower.refetches.saturating_add(1)
+        } else {
+            0
+        };
+        is_same
     }
 
     /// Whether this follower has got records from this leader, so that their logs matched then.
@@ -689,6 +703,32 @@ impl Leader {
         if !has_lost || self.proposed.is_some() {
             return false;
         }
+        self.propose(&Vec::from_iter(self.isr.iter().copied().filter(|id| *id != fetch.id)));
+        true
+    }
+
+    /// Proposes to remove a follower that cannot append, for example because its disk is full, if only it keeps records
+    /// from being committed. Producers would otherwise wait for `replica.lag.time.max.ms`.
+    pub(crate) fn expel_stuck(&mut self, fetch: &FollowerFetch, terms: IsrSettings, now: Uptime) -> bool {
+        let holds_back = |follower: &&Follower| self.is_in_sync(follower.id) && follower.end() <= Some(fetch.offset);
+        let is_only_one = self
+            .followers
+            .iter()
+            .filter(holds_back)
+            .map(|follower| follower.id)
+            .eq([fetch.id]);
+        if !is_only_one || self.proposed.is_some() || self.isr.len() <= self.needed(terms) {
+            return false;
+        }
+        let is_stuck = |follower: &&mut Follower| {
+            let is_behind = follower.caught_up.is_none_or(|at| now - at > MAX_REFETCH_LAG_MS);
+            follower.id == fetch.id && follower.refetches >= MAX_REFETCHES && is_behind
+        };
+        let Some(stuck) = self.followers.iter_mut().find(is_stuck) else {
+            return false;
+        };
+        // Commits also wait for a follower outside the ISR that was caught up recently.
+        stuck.caught_up = None;
         self.propose(&Vec::from_iter(self.isr.iter().copied().filter(|id| *id != fetch.id)));
         true
     }

@@ -152,6 +152,9 @@ impl ReplicaManager {
         };
         self.look_for_old_stops(image);
         let mut report = self.dirs.load(&known, config.recovery_threads(), now);
+        for dir in self.dirs.dirs().iter().filter(|dir| dir.is_online()) {
+            dir.space.measure(dir.path(), config.log_dir_reserved_bytes);
+        }
         let adopted = self.adopt_orphans(image);
         self.await_offline_dirs(image);
         let outdated = self.maybe_outdated(image, &report.found_twice);
@@ -839,7 +842,7 @@ impl LogFactory {
         let seems_online =
             plan.choice == Choice::FewestLogs || online.any(|dir| dir.id().map(Choice::Dir) == Some(plan.choice));
         let is_lost = seems_online || self.dirs.is_broken(&plan.topic, plan.index);
-        // The disks of all replicas may be full at once. If all were reported as lost, they would wait for each other for good.
+        // The disks of all replicas may fail at once. If all were reported as lost, they would wait for each other for good.
         let failed = self.dirs.failed_dir_of(&plan.topic, plan.index);
         failed.or(is_lost.then_some(directory::LOST))
     }

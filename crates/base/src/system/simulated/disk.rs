@@ -95,6 +95,17 @@ pub fn reached_before_writing(write_half: impl FnOnce() -> io::Result<()>) -> io
     }
 }
 
+/// Total and available bytes. The real disk must have no influence on a run.
+pub fn disk_space(_folder: &Path) -> io::Result<(u64, u64)> {
+    let is_full = hosts::current().is_some_and(|life| DISKS.lock().full.contains(&life.host));
+    Ok((1 << 40, if is_full { 0 } else { 1 << 39 }))
+}
+
+/// The simulated file system cannot allocate space in advance.
+pub fn allocate(_file: &File, _position: u64, _bytes: u64) -> io::Result<()> {
+    Ok(())
+}
+
 /// Called before a file is opened. Fails now and then on a host that is short of file descriptors.
 pub fn before_opening() -> io::Result<()> {
     let is_short = hosts::current().is_some_and(|life| DISKS.lock().short_of_files.contains(&life.host));

@@ -25,6 +25,7 @@ use crate::log::cleaner::offset_map::OffsetMap;
 use crate::log::cleaner::transactions::Transactions;
 use crate::log::replica::{Log, segment_of};
 use crate::log::settings::LogSettings;
+use crate::log::space::SpaceUse;
 use crate::storage::cleaned::CleanedSegment;
 use crate::storage::positioned::will_read_sequentially;
 use crate::storage::scan::{Scan, Scanned};
@@ -276,6 +277,10 @@ impl Work<'_> {
             self.each_batch(segment, 0, |work, batch| {
                 let before = cleaned.size();
                 write_batch(batch, round, horizon, transactions, cleaned)?;
+                work.log.count_written(cleaned.size() - before);
+                if cleaned.size() > before && !work.log.has_room(SpaceUse::Copy) {
+                    return Err(io::Error::from(io::ErrorKind::StorageFull).into());
+                }
                 work.pay(cleaned.size() - before)?;
                 Ok(true)
             })?;

@@ -34,7 +34,7 @@ impl Log {
             };
             let folder = match self.prepare_swap(&mut writer, old, &cleaned) {
                 Ok(folder) => folder,
-                Err(error) => return self.guarded(cleaned.discard().and(Err(error))),
+                Err(error) => return self.guarded_unless_full(cleaned.discard().and(Err(error))),
             };
             self.guarded(self.swap(&mut writer, &folder, place, cleaned, now))?;
             drop(writer);
