@@ -9,7 +9,7 @@ use crate::quorum::observer::Published;
 use crate::replication::placements::Placed;
 use crate::replication::replica_manager::ReplicaManager;
 use ottla_base::blocking::may_take_long;
-use ottla_base::system::spawn_blocking;
+use ottla_base::system::{Instant, spawn_blocking};
 use ottla_base::types::{ErrorCode, Uuid};
 use ottla_decisions::metadata::{Image, NO_LEADER, directory};
 use ottla_messages::assign_replicas_to_dirs_request::{
@@ -35,7 +35,7 @@ const MAX_PAUSE: Duration = Duration::from_secs(10);
 const MAX_DELAY: Duration = Duration::from_secs(5);
 /// How long a stopping broker continues to report log dirs.
 const LAST_WORD: Duration = Duration::from_secs(1);
-/// Pause before logs are tried again that could not be created for lack of file descriptors.
+/// Pause before logs are tried again that could not be created for lack of file descriptors or disk space.
 const CREATION_PAUSE: Duration = Duration::from_secs(1);
 
 /// Runs until `stop` changes.
@@ -46,11 +46,12 @@ pub async fn run(
     channel: Arc<dyn ControllerChannel>,
     mut stop: watch::Receiver<bool>,
 ) {
-    let mut postponed = 0;
+    // Since when the creation of each log has been failing.
+    let mut postponed = BTreeMap::new();
     loop {
         tokio::select! {
             () = replica_manager.planned.notified() => {}
-            () = sleep(CREATION_PAUSE), if postponed > 0 => {}
+            () = sleep(CREATION_PAUSE), if !postponed.is_empty() => {}
             () = replica_manager.brokers.damage_found.notified() => may_take_long(|| replica_manager.note_damage()),
             _ = stop.wait_for(|stopping| *stopping) => break,
         }
@@ -65,10 +66,17 @@ pub async fn run(
             warn!("logs could not be made in the background; they are made when they are used");
             0
         });
-        if failed > 0 && postponed == 0 {
-            warn!("{failed} new logs cannot be created yet, because too many files are open");
+        if failed > 0 && postponed.is_empty() {
+            warn!("{failed} new logs cannot be created yet, because too many files are open or a disk is full");
         }
-        postponed = failed;
+        let before = std::mem::take(&mut postponed);
+        if failed > 0 {
+            for replica in replica_manager.replicas.all_planned() {
+                let since = before.get(&replica).copied().unwrap_or_else(Instant::now);
+                replica_manager.step_aside_without_log(replica, since.elapsed());
+                postponed.insert(replica, since);
+            }
+        }
         // The partitions may have their roles from an image that is not published yet.
         tokio::select! {
             biased;

@@ -70,7 +70,7 @@ pub struct Coordinators<M: Machine> {
     pub(super) maker: CoordinatorFactory<M>,
     pub(super) clock: SharedClock,
     /// The runtime on which background tasks are started, even if a request is handled on another one.
-    runtime: RuntimeHandle,
+    pub(super) runtime: RuntimeHandle,
     /// Limits how many background tasks run at once, for all coordinators of the topic together.
     jobs: Semaphore,
     shards: RwLock<HashMap<PartitionId, Arc<Shard<M>>>>,

@@ -7,16 +7,20 @@ use crate::replication::partition::Partition;
 use crate::replication::replicas::Replicas;
 use ottla_base::clock::SharedClock;
 use ottla_base::config::BrokerConfig;
+use ottla_base::locks::Mutex;
 use ottla_base::machine::{Machine, Written};
 use ottla_base::record::compress::Compression;
 use ottla_base::system;
 use ottla_base::system::rules::{Rule, holds};
-use ottla_base::types::{ErrorCode, NodeId, PartitionId};
+use ottla_base::types::{ErrorCode, LeaderEpoch, NodeId, PartitionId, Uuid};
 use ottla_decisions::group::hash;
 use ottla_decisions::metadata::{Changes, CoordinatorInputs, Image};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
+
+/// Pause before a leader looks again for a log that could not be created.
+const LOG_RETRY: Duration = Duration::from_millis(500);
 
 /// The parts of a broker that every kind of coordinator works with.
 #[derive(Clone)]
@@ -66,6 +70,8 @@ pub struct Topic<M: Machine> {
     /// Number of partitions when this broker first saw the topic; 0 if there is no topic. As in Kafka, partitions that
     /// are added later count only after a restart. Otherwise existing groups would move.
     partitions: AtomicI32,
+    /// Held while a coordinator is started or stopped, so that a late start cannot undo a later change.
+    electing: Arc<Mutex<()>>,
 }
 
 impl<M: Machine<Record: Written>> Topic<M> {
@@ -96,6 +102,7 @@ impl<M: Machine<Record: Written>> Topic<M> {
             published: host.published.clone(),
             clock: host.clock.clone(),
             partitions: AtomicI32::new(0),
+            electing: Arc::default(),
         }
     }
 
@@ -162,11 +169,40 @@ impl<M: Machine<Record: Written>> Topic<M> {
             };
             let led = (partition.leader == self.node_id).then_some(partition.leader_epoch);
             // `get` may create the log, and the new image waits for that. Followers can do without it for now.
-            match led.and_then(|epoch| Some((epoch, self.replicas.get(topic.id, *index)?))) {
-                Some((epoch, replica)) => self.coordinators.elected(replica, epoch),
+            let led = led.map(|epoch| (epoch, self.replicas.get(topic.id, *index)));
+            let _electing = self.electing.lock();
+            match led {
+                Some((epoch, Some(replica))) => self.coordinators.elected(replica, epoch),
+                Some((epoch, None)) => {
+                    self.coordinators.resigned(*index);
+                    self.start_once_created(topic.id, *index, epoch);
+                }
                 None => self.coordinators.resigned(*index),
             }
         }
+    }
+
+    /// Starts a coordinator whose log cannot be created yet, if this broker still leads when that succeeds.
+    fn start_once_created(&self, topic_id: Uuid, index: PartitionId, epoch: LeaderEpoch) {
+        let (replicas, coordinators) = (self.replicas.clone(), self.coordinators.clone());
+        let (published, electing) = (self.published.clone(), self.electing.clone());
+        let leads = move || {
+            published
+                .newest()
+                .partition(topic_id, index)
+                .map(|known| known.leader_epoch)
+                == Some(epoch)
+        };
+        self.coordinators.runtime.spawn(async move {
+            while replicas.get_planned(topic_id, index).is_some() && leads() {
+                tokio::time::sleep(LOG_RETRY).await;
+            }
+            let replica = replicas.get(topic_id, index);
+            let _electing = electing.lock();
+            if let Some(replica) = replica.filter(|_| leads()) {
+                coordinators.elected(replica, epoch);
+            }
+        });
     }
 }
 

@@ -22,6 +22,7 @@ use ottla_base::system::Instant;
 use ottla_base::types::{ErrorCode, NodeId};
 use ottla_client::peers::security::ConnectionSecurity;
 use ottla_decisions::raft::requests::highest_common;
+use ottla_disk::log::is_shortage;
 use ottla_messages::Message;
 use ottla_messages::allocate_producer_ids_request::AllocateProducerIdsRequest;
 use ottla_messages::allocate_producer_ids_response::AllocateProducerIdsResponse;
@@ -331,7 +332,13 @@ impl ControllerChannel for RemoteController {
         &self,
         request: AssignReplicasToDirsRequest,
     ) -> ResponseFuture<'_, AssignReplicasToDirsResponse> {
-        Box::pin(self.ask(&self.partitions, request))
+        Box::pin(async move {
+            match self.partitions.call(&request).await {
+                // A broker without file descriptors hands over partitions this way, and that connection is open.
+                Err(error) if is_shortage(&error) => self.ask(&self.life, request).await,
+                answer => answer.map_err(|_| Unreachable),
+            }
+        })
     }
 
     fn allocate_producer_ids(

@@ -25,6 +25,7 @@ use std::collections::BTreeSet;
 use std::collections::HashMap;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::Notify;
 use tracing::{error, warn};
 
@@ -34,6 +35,8 @@ pub use ottla_disk::log::DirInfo;
 const MOVED_AT_ONCE: u32 = 4 << 20;
 /// A copy that is larger than this is flushed before it replaces its log.
 const FLUSHED_FIRST: u64 = 64 << 20;
+/// How long a replica stays in the ISR while its log cannot be created.
+const CREATION_PATIENCE: Duration = Duration::from_secs(1);
 
 /// All replicas on this broker.
 pub struct ReplicaManager {
@@ -671,6 +674,25 @@ impl ReplicaManager {
         self.planned.notify_one();
     }
 
+    /// Reports a replica as lost whose log could not be created for this long. The controller then takes it out of the
+    /// ISR, and elects another leader. Its log dir is reported once the log exists.
+    ///
+    /// All replicas may have the same problem. The last one in the ISR waits longer, so that it finds itself alone and
+    /// stays: replicas that are all lost would wait for each other after a restart.
+    pub fn step_aside_without_log(&self, replica: (Uuid, PartitionId), failed_for: Duration) {
+        let Some(planned) = self.replicas.get_planned(replica.0, replica.1) else {
+            return;
+        };
+        let patience = match planned.plan.known.isr.split_last() {
+            Some((_, others)) if others.contains(&self.node_id) => CREATION_PATIENCE,
+            Some((last, [_, ..])) if *last == self.node_id => 3 * CREATION_PATIENCE,
+            _ => return,
+        };
+        if failed_for >= patience && !self.brokers.placements.lacks(&replica) {
+            self.brokers.placements.place(replica, directory::LOST);
+        }
+    }
+
     /// Whether any log is being moved to another log dir, so that `move_on` has work to do.
     pub fn is_moving(&self) -> bool {
         self.dirs.is_moving()
@@ -807,11 +829,9 @@ impl LogFactory {
                 "its log dir has just failed",
             )),
         });
-        // A coordinator asks for its log only when it is elected, so another replica has to take over.
-        let can_wait = plan.known.leader != self.brokers.own || !topics::is_internal(&plan.topic);
         let (log, directory) = match made {
             Ok(made) => made,
-            Err(rejection) if rejection.code == ErrorCode::ReplicaNotAvailable && can_wait => {
+            Err(rejection) if rejection.code == ErrorCode::ReplicaNotAvailable => {
                 return Err(CreateLogError::ForNow);
             }
             Err(rejection) => {
@@ -826,7 +846,8 @@ impl LogFactory {
         log.set_settings(plan.settings.clone());
         let partition = Partition::new(plan.topic.clone(), plan.topic_id, plan.index, log, self.brokers.clone());
         partition.follow_metadata(&plan.known);
-        if let Some(directory) = directory.filter(|directory| plan.choice != Choice::Dir(*directory)) {
+        let is_lost = plan.known.is_lost(self.brokers.own);
+        if let Some(directory) = directory.filter(|directory| is_lost || plan.choice != Choice::Dir(*directory)) {
             self.brokers.placements.place((plan.topic_id, plan.index), directory);
         }
         Ok(Arc::new(partition))

@@ -35,7 +35,7 @@ pub type CreateLog = Box<dyn Fn(&Plan) -> Result<Arc<Partition>, CreateLogError>
 
 /// Why the log of a plan was not created.
 pub enum CreateLogError {
-    /// The broker is short of file descriptors. The plan stays.
+    /// The broker is short of file descriptors or disk space. The plan stays.
     ForNow,
     /// The partition is offline until the broker restarts. The error was logged.
     Offline,
@@ -254,8 +254,8 @@ impl Replicas {
         self.held().all.len()
     }
 
-    /// Creates planned logs, as long as `go_on` returns `true`. If the broker runs out of file
-    /// descriptors, returns how many must be tried again later, and otherwise 0.
+    /// Creates planned logs, as long as `go_on` returns `true`. If the broker runs out of file descriptors or disk
+    /// space, returns how many must be tried again later, and otherwise 0.
     pub fn make_planned(&self, mut go_on: impl FnMut() -> bool) -> usize {
         while let Some(key) = self.next_planned().filter(|_| go_on()) {
             if self.made(key).is_err() && self.has(key.0, key.1) {
@@ -275,6 +275,11 @@ impl Replicas {
                 }
             });
         }
+    }
+
+    /// All partitions whose logs must still be created.
+    pub fn all_planned(&self) -> Vec<(Uuid, PartitionId)> {
+        self.held().planned.iter().copied().collect()
     }
 
     /// The partition whose log should be created next.
