@@ -22,6 +22,7 @@ mod noise;
 mod pipelines;
 mod requests;
 mod rights;
+mod shortages;
 mod silence;
 mod starts;
 mod stranger;

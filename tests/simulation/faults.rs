@@ -561,7 +561,7 @@ impl Faults {
         sleep(up_to(3_000)).await;
         disk::fill(node, false);
         self.history.note(format_args!("the disk of {node} has room again"));
-        // A broker with one log dir has ended by itself. One with several may still run with some of them offline.
+        // A truncation that found no room has ended a broker with one log dir, or taken one of several offline.
         if log_dirs::are_several() {
             self.halt(node).await;
             self.back(node).await;

@@ -100,6 +100,11 @@ impl Cluster {
 
     /// Creates a topic with one partition on these replicas, and waits until the first one knows that it leads.
     pub fn create_topic(&self, name: &str, replicas: &[i32]) {
+        self.create_topic_at(replicas[0], name, replicas);
+    }
+
+    /// Like `create_topic`, but asks this broker, and waits until it knows the topic.
+    pub fn create_topic_at(&self, node: i32, name: &str, replicas: &[i32]) {
         let assignment = create::CreatableReplicaAssignment {
             partition_index: 0,
             broker_ids: replicas.to_vec(),
@@ -116,12 +121,12 @@ impl Cluster {
             timeout_ms: 60_000,
             ..Default::default()
         };
-        let mut leader = self.client(replicas[0]);
-        let answer: CreateTopicsResponse = leader.call(6, &request).unwrap();
+        let mut client = self.client(node);
+        let answer: CreateTopicsResponse = client.call(6, &request).unwrap();
         assert_eq!(answer.topics[0].error_code, 0, "{answer:?}");
         let is_known =
             |metadata: &MetadataResponse| metadata.topics.iter().any(|topic| topic.name.as_deref() == Some(name));
-        leader.metadata_when(is_known).unwrap();
+        client.metadata_when(is_known).unwrap();
     }
 
     /// The log dir that has a replica, followed by the other one.

@@ -202,6 +202,18 @@ impl Broker {
         ("127.0.0.1", self.port)
     }
 
+    /// Changes the limit of open files while the process runs. `None` lifts it.
+    #[cfg(target_os = "linux")]
+    pub fn limit_open_files(&self, most: Option<u64>) {
+        use rustix::process::{Pid, getrlimit, prlimit};
+        let maximum = getrlimit(Resource::Nofile).maximum;
+        let limit = Rlimit {
+            current: most.or(maximum),
+            maximum,
+        };
+        prlimit(Some(Pid::from_child(&self.child)), Resource::Nofile, limit).unwrap();
+    }
+
     /// Paths of all open files of the process. Files without a name are left out.
     pub fn open_files(&self) -> Vec<PathBuf> {
         self.descriptors().filter(|path| path.is_absolute()).collect()

@@ -7,7 +7,7 @@ use crate::log::extents::OwnExtent;
 use crate::log::producers::{Change, ValidationRules, Verdict};
 use crate::log::replica::{Log, Writer, half_done};
 use crate::log::settings::LogSettings;
-use crate::log::space::SpaceUse;
+use crate::log::space::{Space, SpaceUse};
 use crate::log::verification::Proof;
 use crate::storage::segment::RollLimits;
 use bytes::Bytes;
@@ -430,7 +430,10 @@ impl Log {
         };
         let bytes = header.size().unwrap_or(HEADER_SIZE) as u64;
         let full = active.is_full(header, bytes, &limits);
-        if full {
+        // New records would keep the deleted ones on the disk, because only whole segments are removed.
+        let is_in_the_way =
+            |space: &Space| active.size() as i64 > (space.free() - space.reserve()).max(0) && space.reserve() > 0;
+        if full || (self.log_start() >= header.base_offset && self.space().is_some_and(is_in_the_way)) {
             self.roll_at(writer, header.base_offset, now)
         } else {
             Ok(())

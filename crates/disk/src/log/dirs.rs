@@ -114,10 +114,6 @@ impl LogDirs {
         &self.dirs
     }
 
-    pub fn pool(&self) -> &Arc<FilePool> {
-        &self.pool
-    }
-
     /// How many logs the start has opened so far, and how many it has found.
     pub fn opened(&self) -> (usize, usize) {
         (self.opened.load(Ordering::Relaxed), self.found.load(Ordering::Relaxed))

@@ -107,7 +107,7 @@ impl LogDirs {
     pub fn reclaim_space(&self, dir: &Arc<Dir>, now: Timestamp) -> Vec<Arc<Log>> {
         let dirs = std::slice::from_ref(dir);
         let moved = self.apply_retention_in(dirs, now);
-        self.delete_expired_in(dirs, NEVER);
+        self.delete_expired_in(dirs, NEVER, now);
         moved
     }
 
@@ -211,24 +211,24 @@ impl LogDirs {
 
     /// Removes files and folders whose deletion delay has passed.
     pub fn delete_expired(&self, now: Timestamp) {
-        self.delete_expired_in(&self.dirs, now)
+        self.delete_expired_in(&self.dirs, now, now)
     }
 
-    fn delete_expired_in(&self, dirs: &[Arc<Dir>], now: Timestamp) {
+    fn delete_expired_in(&self, dirs: &[Arc<Dir>], due_by: Timestamp, now: Timestamp) {
         dirs.iter().for_each(|dir| self.forget_cleaned_of_removed(dir));
         let is_here = |folder: &Path| dirs.iter().any(|dir| folder.starts_with(dir.path()));
         let due = Vec::from_iter(
             self.table_mut()
                 .doomed
-                .extract_if(.., |(at, path)| *at <= now && is_here(path)),
+                .extract_if(.., |(at, path)| *at <= due_by && is_here(path)),
         );
         for (_, path) in due {
             // If a folder cannot be removed now, the next start tries again.
             crash_point::reached();
             let _ = std::fs::remove_dir_all(path);
         }
-        self.each_due(dirs, Task::FileDeletion, now, |log| {
-            log.guarded(log.delete_expired_files(now))?;
+        self.each_due(dirs, Task::FileDeletion, due_by, |log| {
+            log.guarded(log.delete_files_due_by(due_by, now))?;
             Ok(log.next_deletion())
         })
     }

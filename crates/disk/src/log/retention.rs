@@ -215,12 +215,16 @@ impl Log {
 
     /// Removes files whose deletion delay has passed.
     pub fn delete_expired_files(&self, now: Timestamp) -> io::Result<usize> {
+        self.delete_files_due_by(now, now)
+    }
+
+    pub(super) fn delete_files_due_by(&self, time: Timestamp, now: Timestamp) -> io::Result<usize> {
         self.delete_passed_spares(now);
         let due: Vec<_> = {
             let mut writer = self.writer();
             let (due, later) = std::mem::take(&mut writer.set_aside)
                 .into_iter()
-                .partition(|(at, _)| *at <= now);
+                .partition(|(at, _)| *at <= time);
             writer.set_aside = later;
             due
         };

@@ -47,7 +47,9 @@ impl FilePool {
     /// closed.
     pub(crate) fn make_room(&self) -> bool {
         let open = self.open_files();
-        self.close_oldest(&mut self.queue.lock(), open / 2, None);
+        // A few stay open, because the metadata log has to go on if no file can be opened any more.
+        let kept = (open / 2).max((self.limit / 4).min(4));
+        self.close_oldest(&mut self.queue.lock(), kept, None);
         self.open_files() < open
     }
 

@@ -15,6 +15,8 @@ use tracing::error;
 
 /// The metadata log is stored like partition 0 of a topic with this name.
 const METADATA_TOPIC: &str = "__cluster_metadata";
+/// The metadata log has its own pool, so that other logs cannot close its files.
+const METADATA_FILES: usize = 16;
 
 /// The log dirs of this node, after the checks.
 pub struct Folders {
@@ -85,7 +87,7 @@ impl Folders {
             partition: 0,
             // Kafka reserves this topic id for the metadata log.
             topic_id: Uuid::ONE,
-            pool: self.dirs.pool().clone(),
+            pool: FilePool::new(METADATA_FILES),
             attention: self.dirs.attention().clone(),
             kept: None,
         }

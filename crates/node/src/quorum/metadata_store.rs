@@ -229,6 +229,10 @@ impl MetadataStore {
         self.write(&Write::Append(all.slice(bytes..)), now)
     }
 
+    pub(super) fn can_open_files(&self) -> bool {
+        std::fs::File::open(self.files.folder()).is_ok()
+    }
+
     /// Call this regularly, because appends use up the space.
     pub(super) fn allocate_headroom(&self) {
         headroom::allocate(self.files.folder());

@@ -25,6 +25,8 @@ const CLEAN_INTERVAL: Duration = Duration::from_secs(60);
 const UPKEEP_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Pause before a write is repeated that lacked space or a file descriptor.
 const SHORTAGE_PAUSE: Duration = Duration::from_millis(100);
+/// A node that has no file descriptor for this long ends, because it would be given partitions and not know it.
+const MAX_WAIT_FOR_FILES: Duration = Duration::from_secs(5);
 /// Up to this number of bytes is written or applied without a blocking thread.
 const SMALL: usize = 4096;
 
@@ -143,12 +145,17 @@ impl RaftWriter {
 
     /// Repeats a write until the shortage is over or the node stops. Later actions wait, as they do for a slow disk.
     async fn repeat(&self, write: Arc<Write>) -> Result<(), StoreError> {
+        let began = Instant::now();
         loop {
             let write = write.clone();
             let written = self
                 .access(true, move |store, now| store.write_again(&write, now))
                 .await;
             if !written.as_ref().is_err_and(|error| error.is_shortage) || self.shared.core.lock().is_leaving {
+                return written;
+            }
+            if began.elapsed() > MAX_WAIT_FOR_FILES && !self.access(true, |store, _| Ok(store.can_open_files())).await?
+            {
                 return written;
             }
             sleep(SHORTAGE_PAUSE).await;

@@ -232,17 +232,18 @@ impl Partition {
         let mut must_flush = false;
         let standing = self.change(epoch, now, |held| {
             let log = &held.log;
+            if self.drop_outdated(held, fetched, now)? {
+                return Ok(());
+            }
             // Markers may use the whole reserve, and a repair makes room by deleting its spares.
             if let Err(full) = log.check_room(SpaceUse::Copy)
                 && batches(&fetched.records).any(|batch| !batch.header.is_control())
                 && log.end_of_spares().is_none()
             {
                 // Only the leader's deletions can make room here.
-                log.advance_log_start(leaders_start(fetched.log_start).min(log.high_watermark()))?;
+                log.advance_high_watermark(fetched.high_watermark);
+                log.advance_log_start(leaders_start(fetched.log_start))?;
                 return Err(full);
-            }
-            if self.drop_outdated(held, fetched, now)? {
-                return Ok(());
             }
             self.check_epochs(held, &fetched.records)?;
             if let Some(hole) = fetched.hole_after(log.end_offset())
