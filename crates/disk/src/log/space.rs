@@ -7,8 +7,9 @@
 use crate::log::replica::Log;
 use crate::storage::limits;
 use ottla_base::record::validate::Rejection;
+use ottla_base::system;
+use ottla_base::topics;
 use ottla_base::types::ErrorCode;
-use ottla_base::{system, topics};
 use std::io;
 use std::path::Path;
 use std::sync::atomic::Ordering::Relaxed;
