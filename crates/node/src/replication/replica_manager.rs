@@ -863,7 +863,7 @@ impl LogFactory {
         let seems_online =
             plan.choice == Choice::FewestLogs || online.any(|dir| dir.id().map(Choice::Dir) == Some(plan.choice));
         let is_lost = seems_online || self.dirs.is_broken(&plan.topic, plan.index);
-        // The disks of all replicas may fail at once. If all were reported as lost, they would wait for each other for good.
+        // The disks of all replicas may fail at once. If all were reported as lost, they would wait for each other.
         let failed = self.dirs.failed_dir_of(&plan.topic, plan.index);
         failed.or(is_lost.then_some(directory::LOST))
     }
