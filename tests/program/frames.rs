@@ -373,7 +373,12 @@ fn ten_thousand_idle_connections_are_held_beside_a_busy_one() {
     /// Maximum memory per idle connection.
     const EACH: usize = 20 << 10;
     let allowed = ottla_disk::storage::limits::raise_open_files();
-    let wanted = 10_000.min(allowed / 2) as usize;
+    // Clients get less than half of a low limit.
+    let wanted = if allowed >= 20_000 {
+        10_000
+    } else {
+        allowed as usize * 2 / 5
+    };
     let mut world = World::new();
     let mut idle = Vec::new();
     for index in 0..wanted {
