@@ -23,6 +23,7 @@ mod outages;
 mod pipelines;
 mod requests;
 mod rights;
+mod shortages;
 mod silence;
 mod starts;
 mod stranger;

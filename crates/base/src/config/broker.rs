@@ -2,6 +2,7 @@
 
 use crate::config::error::ConfigError;
 use crate::config::listener::{Endpoint, ProtocolMap, SecurityProtocol, listener_key, mechanism_key};
+use crate::config::reserve::RESERVED_BYTES;
 use crate::config::value::Value;
 use crate::config::values::Values;
 use crate::config::voters::Address;
@@ -31,7 +32,8 @@ const DEFAULT_STALL_TIMEOUT_MS: u32 = 1_500;
 const VERIFY_RATE: &str = "ottla.log.verify.bytes.per.second";
 const DEFAULT_VERIFY_RATE: u64 = 8 << 20;
 /// Keys that are not in Kafka's table of broker configs but are read by Ottla or by the authorizer.
-const OF_OTHERS: [&str; 9] = [
+const OF_OTHERS: [&str; 10] = [
+    RESERVED_BYTES,
     VERIFY_RATE,
     OTLP_ENDPOINT,
     HTTP_LISTENER,
@@ -86,6 +88,8 @@ pub struct BrokerConfig {
     pub log_dir_stall_timeout_ms: u32,
     /// `ottla.log.verify.bytes.per.second`; 0 if logs are not verified.
     pub verified_bytes_per_second: u64,
+    /// `ottla.log.dir.reserved.bytes`; `None` if it depends on the size of the disk.
+    pub log_dir_reserved_bytes: Option<u64>,
     /// Keys and certificates for TLS. Empty until they are read.
     pub(super) tls: Arc<Stores>,
     /// Cached public keys of OAuth identity providers, for checking the tokens of clients.
@@ -154,6 +158,7 @@ impl BrokerConfig {
                 .unwrap_or(DEFAULT_STALL_TIMEOUT_MS),
             verified_bytes_per_second: parsed(&given, VERIFY_RATE, "a number of bytes, or 0")?
                 .unwrap_or(DEFAULT_VERIFY_RATE),
+            log_dir_reserved_bytes: parsed(&given, RESERVED_BYTES, "a number of bytes, or 0")?,
             warnings: Vec::new(),
             tls: Arc::default(),
             issuers: Arc::default(),

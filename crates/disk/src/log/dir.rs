@@ -6,6 +6,7 @@ use crate::log::last_stop;
 use crate::log::last_stop::{LOCK, LastStop};
 use crate::log::schedule::{NEXT_RUN, Schedule, Task};
 use crate::log::seal;
+use crate::log::space::Space;
 use crate::log::{losses, old_format};
 use crate::storage::checkpoint::{Offsets, TopicPartition};
 use crate::storage::directory_hints::spread_folders;
@@ -58,6 +59,7 @@ pub struct Dir {
     pub(crate) last_stop: LastStop,
     is_backup: AtomicBool,
     pub(crate) extents: Extents,
+    pub space: Arc<Space>,
     pub(super) schedule: Schedule,
     /// Held while the offsets of its logs are collected for a checkpoint and written. Each dir has its own lock, so that a disk that
     /// hangs does not block the logs of the others.
@@ -113,6 +115,7 @@ impl Dir {
             activity: Arc::default(),
             last_stop,
             extents,
+            space: Arc::default(),
             keeping: Mutex::default(),
             schedule: Schedule::default(),
             probing: Mutex::default(),
@@ -143,6 +146,7 @@ impl Dir {
             last_stop: LastStop::default(),
             is_backup: AtomicBool::new(false),
             extents: Extents::none(),
+            space: Arc::default(),
             keeping: Mutex::default(),
             schedule: Schedule::default(),
             probing: Mutex::default(),

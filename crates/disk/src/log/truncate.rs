@@ -78,7 +78,8 @@ impl Log {
         if to <= self.log_start() || to > self.end_offset() {
             return Ok(());
         }
-        self.guarded(self.cut_start(&writer, to).and_then(|()| self.forget_doubt_below(to)))
+        self.guarded_unless_full(self.cut_start(&writer, to))?;
+        self.guarded(self.forget_doubt_below(to))
     }
 
     /// The leader epoch of the last deleted record, if it is known and the log begins at `start`. This reads a file.
@@ -140,7 +141,7 @@ impl Log {
         &self,
         raise: impl FnOnce(&Dir, &TopicPartition) -> io::Result<()>,
     ) -> Result<(), Rejection> {
-        self.guarded(self.in_checkpoint(|dir, log| {
+        self.guarded_unless_full(self.in_checkpoint(|dir, log| {
             if self.closed.load(Ordering::Acquire) {
                 return Ok(());
             }

@@ -16,6 +16,7 @@ mod controller_tasks;
 mod decision_queue;
 mod drafts;
 mod fast_failover;
+mod headroom;
 pub mod leader;
 pub mod metadata_files;
 pub(crate) mod metadata_loader;

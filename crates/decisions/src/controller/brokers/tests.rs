@@ -1,4 +1,3 @@
-
 use super::*;
 use crate::controller::testing::World;
 use crate::metadata::{NO_LEADER, Partition};
