@@ -47,9 +47,13 @@ impl Faults {
 
     /// Makes a process subject to these faults.
     pub fn under(&self, start: Start) -> Start {
-        start
-            .environment("LD_PRELOAD", library().to_str().unwrap())
-            .environment("OTTLA_FAULTS", self.path.to_str().unwrap())
+        self.variables()
+            .iter()
+            .fold(start, |start, (name, value)| start.environment(name, value))
+    }
+
+    pub fn variables(&self) -> [(&'static str, String); 2] {
+        [("LD_PRELOAD", library()), ("OTTLA_FAULTS", &self.path)].map(|(name, path)| (name, path.display().to_string()))
     }
 
     /// Shifts the wall clock by this time.

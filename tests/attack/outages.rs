@@ -4,17 +4,17 @@
 use crate::faults::Faults;
 use crate::silence::Wire;
 use crate::support::client::{Client, produce_request};
-use crate::support::cluster::{Cluster, LONG_TIMEOUTS, TIMEOUT, reassign};
+use crate::support::cluster::{Cluster, LONG_TIMEOUTS, reassign};
+use crate::support::combined::{Nodes, eventually};
 use crate::support::log::batch;
 use crate::support::roles::CLUSTER;
-use crate::support::{Broker, Start, TestFolder, roles, tool};
+use crate::support::{Start, TestFolder, roles};
 use bytes::Bytes;
 use ottla_base::record::build::BatchSpec;
 use ottla_messages::describe_quorum_request::{DescribeQuorumRequest, PartitionData, TopicData};
 use ottla_messages::describe_quorum_response::DescribeQuorumResponse;
 use ottla_messages::metadata_response::{MetadataResponse, MetadataResponsePartition};
 use std::io::ErrorKind;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 fn records() -> Bytes {
@@ -25,12 +25,9 @@ fn write(client: &mut Client, topic: &str) -> i16 {
     client.produce(topic, 0, records()).unwrap().error_code
 }
 
-fn until(what: &str, mut is_done: impl FnMut() -> bool) {
-    let deadline = Instant::now() + TIMEOUT;
-    while !is_done() {
-        assert!(Instant::now() < deadline, "never: {what}");
-        std::thread::sleep(Duration::from_millis(10));
-    }
+#[track_caller]
+fn until(mut is_done: impl FnMut() -> bool) {
+    eventually(|| is_done().then_some(()));
 }
 
 /// Waits until all partitions of the topic are as expected.
@@ -82,7 +79,7 @@ fn leaders_leave_a_stalled_disk_while_the_other_disk_goes_on() {
         client.ask(9, &produce_request(1, "led-stalled", 0, records())).unwrap();
     }
     // This change arrives before the stall is noticed.
-    until("an append waits", || faults.stalled() > 0);
+    until(|| faults.stalled() > 0);
     reassign(&mut two, "led-stalled", &[2, 1]);
     assert_eq!(write(&mut two, "copy-stalled"), 0);
     assert_eq!((write(&mut one, "led"), write(&mut two, "copy")), (0, 0));
@@ -149,7 +146,7 @@ fn a_leader_that_is_busy_with_older_metadata_does_not_wait_for_a_follower_that_h
     faults.only_in("/deleted-0/");
     faults.writes_stall(true);
     blocked.ask(9, &produce_request(1, "deleted", 0, records())).unwrap();
-    until("the append waits", || faults.stalled() > 0);
+    until(|| faults.stalled() > 0);
     assert_eq!(cluster.client(3).delete_topic("deleted").unwrap(), 0);
     cluster.broker(2).suspended(|| assert_eq!(write(&mut client, "t"), 0));
 }
@@ -205,7 +202,7 @@ fn closed_connections_fence_neither_a_paused_broker_nor_one_whose_address_the_co
             client.metadata_when(|metadata| metadata.brokers.len() < 4).unwrap();
             // Longer than the controller checks a port.
             let deadline = Instant::now() + Duration::from_secs(2);
-            until("the time has passed", || {
+            until(|| {
                 assert_eq!(client.metadata().unwrap().brokers.len(), 3);
                 Instant::now() > deadline
             });
@@ -213,122 +210,97 @@ fn closed_connections_fence_neither_a_paused_broker_nor_one_whose_address_the_co
     });
 }
 
-/// Three nodes that are both brokers and controllers, with the ids 0 to 2. Each leads a partition of the topic "t".
+/// Combined nodes, each of which leads a partition of the topic "t".
 struct Combined {
-    nodes: Vec<(Broker, Faults)>,
-    _folder: TestFolder,
+    nodes: Nodes,
+    /// The active controller at the start, and another node.
+    active: i32,
+    other: i32,
+    /// The faults of the former.
+    faults: Faults,
 }
 
 impl Combined {
     fn start() -> Combined {
-        // Voters need fixed ports, so each cluster has loopback addresses of its own.
-        static CLUSTERS: AtomicU32 = AtomicU32::new(1);
-        let (first, [.., high, low]) = (
-            3 * CLUSTERS.fetch_add(1, Ordering::Relaxed),
-            std::process::id().to_be_bytes(),
-        );
-        let address = |node| format!("127.{high}.{low}.{}:19093", first + node);
-        let voters = [0, 1, 2].map(|node| format!("{node}@{}", address(node))).join(",");
-        let folder = TestFolder::make();
-        let start = |node: u32| {
-            let home = folder.join(&node.to_string());
-            std::fs::create_dir(&home).unwrap();
-            let (faults, home, address) = (Faults::new(&home), home.display(), address(node));
-            let file = format!("{home}/server.properties");
-            let properties = format!(
-                "process.roles=broker,controller\nnode.id={node}\nlog.dirs={home}/data\nlog.retention.ms=-1\n\
-                 listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://{address}\ncontroller.listener.names=CONTROLLER\n\
-                 controller.quorum.voters={voters}\ndefault.replication.factor=3\nmin.insync.replicas=2\n\
-                 broker.session.timeout.ms=600000\nreplica.lag.time.max.ms=600000\n"
-            );
-            std::fs::write(&file, properties).unwrap();
-            let format = ["storage", "format", "-t", CLUSTER, "-c", &file];
-            assert!(
-                format
-                    .into_iter()
-                    .fold(Start::bare(), Start::argument)
-                    .run()
-                    .status
-                    .success()
-            );
-            (with_stalls(&faults, Start::bare().argument(&file)).start(), faults)
-        };
-        let nodes = std::thread::scope(|scope| {
-            let threads = [0, 1, 2].map(|node| scope.spawn(move || start(node)));
-            threads.map(|thread| thread.join().unwrap()).into()
+        let folders = [(); 3].map(|()| TestFolder::make());
+        let mut faults = Vec::from_iter(folders.iter().map(|folder| Faults::new(folder.path())));
+        let environment = (1..).zip(&faults).flat_map(|(node, faults)| {
+            let variables = faults
+                .variables()
+                .into_iter()
+                .chain([("OTTLA_PORTABLE_IO", "1".into())]);
+            variables.map(move |(name, value)| (node, name, value))
         });
-        let cluster = Combined { nodes, _folder: folder };
-        tool::ask(cluster.nodes[0].0.port, "topics --create --topic t --partitions 3");
-        cluster.write_to_all(0, 3);
+        let settings = "broker.session.timeout.ms=600000\nreplica.lag.time.max.ms=600000\n\
+                        controller.quorum.fetch.timeout.ms=2000";
+        let nodes = Nodes::start_with(settings, "", environment.collect());
+        nodes.create("t", "1:2:3,2:3:1,3:1:2");
+        let active = active_controller(&nodes, 1);
+        let (other, faults) = (active % 3 + 1, faults.remove(active as usize - 1));
+        let cluster = Combined {
+            nodes,
+            active,
+            other,
+            faults,
+        };
+        cluster.write_to_all(3);
         cluster
     }
 
-    fn client(&self, node: usize) -> Client {
-        Client::connect(self.nodes[node % 3].0.address()).unwrap()
-    }
-
-    fn active_controller(&self, asked: usize) -> usize {
-        let topics = vec![TopicData {
-            topic_name: "__cluster_metadata".into(),
-            partitions: vec![PartitionData::default()],
-        }];
-        let (request, mut leader) = (DescribeQuorumRequest { topics }, None);
-        until("a controller is active", || {
-            let response: DescribeQuorumResponse = self.client(asked).call(2, &request).unwrap();
-            let partition = response.topics.first().map(|topic| &topic.partitions[0]);
-            leader = partition
-                .filter(|partition| partition.error_code == 0)
-                .map(|partition| partition.leader_id);
-            leader.is_some()
-        });
-        leader.unwrap() as usize
-    }
-
     /// Writes to each partition once it has this many replicas in sync.
-    fn write_to_all(&self, asked: usize, in_sync: usize) {
-        let metadata = await_topic(&mut self.client(asked), "t", |partition| {
-            partition.isr_nodes.len() == in_sync
-        });
-        for partition in &metadata.topics[0].partitions {
-            let (mut leader, index) = (self.client(partition.leader_id as usize), partition.partition_index);
-            until("the leader accepts records", || {
-                leader.produce("t", index, records()).unwrap().error_code == 0
-            });
-        }
+    fn write_to_all(&self, in_sync: usize) {
+        self.nodes
+            .until(self.other, |partition| partition.isr_nodes.len() == in_sync);
+        (0..3).for_each(|index| _ = self.nodes.write(index, &records()));
     }
+}
+
+fn active_controller(nodes: &Nodes, asked: i32) -> i32 {
+    let topics = vec![TopicData {
+        topic_name: "__cluster_metadata".into(),
+        partitions: vec![PartitionData::default()],
+    }];
+    let request = DescribeQuorumRequest { topics };
+    eventually(|| {
+        let response: DescribeQuorumResponse = nodes.client(asked).call(2, &request).unwrap();
+        let partition = &response.topics.first()?.partitions[0];
+        (partition.error_code == 0).then_some(partition.leader_id)
+    })
 }
 
 #[test]
 fn a_killed_node_is_replaced_before_its_session_ends_even_if_it_was_the_active_controller() {
-    let cluster = Combined::start();
-    let active = cluster.active_controller(0);
-    cluster.nodes[active].0.signal(rustix::process::Signal::KILL);
-    cluster.write_to_all(active + 1, 2);
+    let mut cluster = Combined::start();
+    cluster.nodes.kill(&[cluster.active]);
+    cluster.write_to_all(2);
 }
 
 #[test]
 fn the_active_controller_and_its_leaders_leave_their_only_disk_when_it_stalls() {
     let cluster = Combined::start();
-    let active = cluster.active_controller(0);
-    let (faults, mut blocked) = (&cluster.nodes[active].1, cluster.client(active));
-    faults.only_in("/data/");
+    let Combined {
+        nodes, active, faults, ..
+    } = &cluster;
+    faults.only_in(nodes.dir(*active).to_str().unwrap());
     faults.writes_stall(true);
-    for index in 0..3 {
-        blocked.ask(9, &produce_request(-1, "t", index, records())).unwrap();
-    }
-    cluster.write_to_all(active + 1, 2);
+    let mut blocked = nodes.client(*active);
+    blocked
+        .ask(9, &produce_request(-1, "t", active - 1, records()))
+        .unwrap();
+    cluster.write_to_all(2);
     faults.writes_stall(false);
-    cluster.write_to_all(active + 1, 3);
+    cluster.write_to_all(3);
 }
 
 #[test]
 fn an_active_controller_whose_flushes_outlast_the_fetch_timeout_is_replaced() {
-    let cluster = Combined::start();
-    let active = cluster.active_controller(0);
-    let faults = &cluster.nodes[active].1;
+    let Combined {
+        nodes,
+        active,
+        other,
+        faults,
+    } = Combined::start();
     faults.only_in("__cluster_metadata-0/00000000000000000000.log");
     faults.syncs_take(Duration::from_millis(2_300));
-    until("another controller is active", || {
-        cluster.active_controller(active + 1) != active
-    });
+    until(|| active_controller(&nodes, other) != active);
 }

@@ -3,6 +3,7 @@
 pub mod certificates;
 pub mod client;
 pub mod cluster;
+pub mod combined;
 pub mod log;
 pub mod provider;
 pub mod random;

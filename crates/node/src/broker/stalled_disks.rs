@@ -45,12 +45,15 @@ impl StallMonitor {
     pub async fn run(self) {
         let timeout = milliseconds(self.services.metadata.config().log_dir_stall_timeout_ms);
         while !timeout.is_zero() {
-            let progress = next_stall(&self.dir.activity, timeout).await;
+            let mut detector = StallDetector::default();
+            while !detector.check(&self.dir.activity) {
+                sleep(timeout / CHECKS_PER_TIMEOUT).await;
+            }
             let (began, path, suspended) = (Instant::now(), self.dir.path().display(), self.suspend());
             let count = suspended.len();
             warn!("Log dir {path} has stalled. Other brokers take over its {count} replicated partitions if they can.");
             let recovery = async {
-                while self.dir.activity.progress() == progress {
+                while self.dir.activity.progress() == detector.progress {
                     sleep(STALL_INTERVAL).await;
                 }
             };
@@ -131,22 +134,31 @@ impl StallMonitor {
     }
 }
 
-/// Waits until the disk has stalled, and returns its `Activity::progress`.
-async fn next_stall(activity: &Activity, timeout: Duration) -> usize {
-    let (mut previous, mut unchanged) = ((0, None), 0);
-    loop {
-        sleep(timeout / CHECKS_PER_TIMEOUT).await;
+/// The state of a disk at the previous check.
+#[derive(Default)]
+struct StallDetector {
+    progress: usize,
+    pending: Option<Access>,
+    unchanged_checks: u32,
+}
+
+impl StallDetector {
+    /// Returns whether the disk has stalled.
+    fn check(&mut self, activity: &Activity) -> bool {
         let (progress, pending) = (activity.progress(), activity.pending());
-        let is_same = std::mem::replace(&mut previous, (progress, pending)) == (progress, pending);
-        unchanged = if is_same && pending.is_some() { unchanged + 1 } else { 0 };
+        let is_stuck = pending.is_some() && (progress, pending) == (self.progress, self.pending);
+        let unchanged_checks = if is_stuck { self.unchanged_checks + 1 } else { 0 };
+        *self = StallDetector {
+            progress,
+            pending,
+            unchanged_checks,
+        };
         let timeouts = if pending == Some(Access::Write) {
             1
         } else {
             TIMEOUTS_PER_FLUSH
         };
-        if unchanged >= timeouts * CHECKS_PER_TIMEOUT {
-            return progress;
-        }
+        unchanged_checks >= timeouts * CHECKS_PER_TIMEOUT
     }
 }
 
@@ -154,27 +166,21 @@ async fn next_stall(activity: &Activity, timeout: Duration) -> usize {
 mod tests {
     use super::*;
 
-    #[tokio::test(start_paused = true)]
-    async fn a_disk_has_stalled_only_if_no_access_ends_in_time() {
-        for (access, seconds, is_stall) in [
-            (Access::Write, 2, false),
-            (Access::Write, 5, true),
-            (Access::Flush, 11, false),
-            (Access::Flush, 14, true),
+    #[test]
+    fn a_disk_has_stalled_only_if_no_access_ends_in_time() {
+        for (access, checks, expected) in [
+            (None, 100, false),
+            (Some(Access::Write), 3, false),
+            (Some(Access::Write), 4, true),
+            (Some(Access::Flush), 12, false),
+            (Some(Access::Flush), 13, true),
         ] {
-            let activity = Activity::default();
-            let accesses = async {
-                sleep(Duration::from_secs(60)).await;
-                for _ in 0..10 {
-                    let _pending = activity.begin(access);
-                    sleep(Duration::from_secs(seconds)).await;
-                }
-            };
-            let has_stalled = tokio::select! {
-                _ = next_stall(&activity, Duration::from_secs(3)) => true,
-                () = accesses => false,
-            };
-            assert_eq!(has_stalled, is_stall, "{access:?} for {seconds} s");
+            let (activity, mut detector) = (Activity::default(), StallDetector::default());
+            let has_stalled = (0..10).any(|_| {
+                let _pending = access.map(|access| activity.begin(access));
+                (0..checks).any(|_| detector.check(&activity))
+            });
+            assert_eq!(has_stalled, expected, "{access:?} for {checks} checks");
         }
     }
 }

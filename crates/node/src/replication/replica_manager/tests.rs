@@ -348,7 +348,7 @@ async fn a_move_can_be_withdrawn_after_the_dir_of_its_log_has_failed() {
         .replica_manager
         .dirs
         .fail(&broker.replica_manager.dirs.dirs()[0].clone());
-    broker.replica_manager.withdraw_move("t", 0);
+    broker.replica_manager.report_current_dir("t", 0);
     assert_eq!(broker.placed().await, [ONE]);
 }
 
