@@ -165,10 +165,11 @@ run_telemetry() { compat telemetry; }
 part page default "the web page in a browser" ottla python3 kcat chromium
 run_page() { compat page; }
 
-part namespaces default "Rust tests that need a network of their own" ottla ip user-namespaces
+part namespaces default "Rust tests that need a network or a disk of their own" ottla ip user-namespaces
 run_namespaces() {
   unshare --map-root-user --net sh -ec 'ip link set lo up; ip address add 192.0.2.2/24 dev lo
     cargo test --offline --test program -- --ignored addresses:: monitoring::'
+  cargo test --offline --test attack -- --ignored shortages::
 }
 
 part disk --all "the tests of the log on a real file system" ottla ext4-or-xfs

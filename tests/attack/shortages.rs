@@ -106,8 +106,9 @@ fn a_full_broker_refuses_producers_and_does_not_hold_up_its_leaders() {
 }
 
 #[test]
+#[ignore = "needs user namespaces: scripts/test --only namespaces"]
 fn producers_stop_at_the_reserve_and_resume_after_each_kind_of_deletion() {
-    let Some(disk) = SmallDisk::mount() else { return };
+    let disk = SmallDisk::mount();
     let http = free_address();
     let broker = disk.broker().set("ottla.http.listener", &http).start();
     let mut client = Client::connect(broker.address()).unwrap();
@@ -134,8 +135,9 @@ fn producers_stop_at_the_reserve_and_resume_after_each_kind_of_deletion() {
 }
 
 #[test]
+#[ignore = "needs user namespaces: scripts/test --only namespaces"]
 fn new_records_do_not_keep_deleted_ones_on_a_nearly_full_disk() {
-    let Some(disk) = SmallDisk::mount() else { return };
+    let disk = SmallDisk::mount();
     let broker = disk.broker().start();
     let mut client = Client::connect(broker.address()).unwrap();
     create_topics(&mut client, &["t"]);
@@ -147,8 +149,9 @@ fn new_records_do_not_keep_deleted_ones_on_a_nearly_full_disk() {
 }
 
 #[test]
+#[ignore = "needs user namespaces: scripts/test --only namespaces"]
 fn a_broker_survives_and_restarts_on_a_disk_without_a_free_byte() {
-    let Some(disk) = SmallDisk::mount() else { return };
+    let disk = SmallDisk::mount();
     // Without a reserve, the writes reach the disk.
     let start = || disk.broker().set("ottla.log.dir.reserved.bytes", "0").start();
     let mut broker = start();
@@ -183,8 +186,7 @@ fn a_broker_survives_and_restarts_on_a_disk_without_a_free_byte() {
 struct SmallDisk(Child);
 
 impl SmallDisk {
-    /// `None` if this system does not allow user namespaces.
-    fn mount() -> Option<SmallDisk> {
+    fn mount() -> SmallDisk {
         let script = "mount -t tmpfs -o size=16m none /tmp && cd /tmp && echo && exec cat";
         let mut command = Command::new("unshare");
         command
@@ -193,10 +195,8 @@ impl SmallDisk {
             .stdout(Stdio::piped());
         let mut disk = SmallDisk(command.spawn().unwrap());
         let mounted = disk.0.stdout.as_mut().unwrap().read_exact(&mut [0]);
-        mounted
-            .inspect_err(|_| eprintln!("skipped: no tmpfs can be mounted"))
-            .ok()
-            .map(|()| disk)
+        mounted.expect("a tmpfs is mounted");
+        disk
     }
 
     fn path(&self, name: &str) -> PathBuf {
