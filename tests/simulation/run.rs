@@ -114,14 +114,14 @@ static PANICKED: AtomicBool = AtomicBool::new(false);
 pub fn run(seed: u64, loud: bool, scenario: Option<&'static Scenario>) -> ExitCode {
     random::begin(seed);
     let name = scenario.map_or_else(|| format!("seed {seed}"), |scenario| scenario.name.to_owned());
+    // Scripts count on the length of a session. Some seeds do, too, so that a broker can return before it is fenced.
+    HAS_FAST_FAILOVER.store(scenario.is_none() && seed % 13 >= 4, Ordering::Relaxed);
     let scenario = scenario.or_else(|| scenario_of(seed));
     let layout = scenario.map_or_else(|| layout_of(seed), |scenario| scenario.layout);
     layout.shape.choose();
     log_dirs::choose(layout.log_dirs);
     layout.voters.choose();
     HAS_SMALL_RESPONSES.store(layout.has_small_responses, Ordering::Relaxed);
-    // Some seeds wait for the session timeout, as after a silent failure, so that a broker can return before it is fenced.
-    HAS_FAST_FAILOVER.store(seed % 13 >= 4, Ordering::Relaxed);
     std::thread::spawn(|| {
         std::thread::sleep(WALL_TIMEOUT);
         println!("it does not come to an end");

@@ -144,7 +144,7 @@ impl Controller {
         let listens_at = |host: &str, port| request.listeners.iter().any(|new| new.host == host && new.port == port);
         let has_same_place = broker.directories.iter().any(|dir| request.log_dirs.contains(dir))
             && broker.endpoints.iter().all(|old| listens_at(&old.host, old.port));
-        (knows_epoch && broker.fenced) || (is_unheard && (knows_epoch || has_same_place))
+        (knows_epoch && broker.fenced) || (self.config().fast_failover && is_unheard && (knows_epoch || has_same_place))
     }
 
     /// A broker needs at least one log dir, and each id must be unique in the cluster.
