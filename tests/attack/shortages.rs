@@ -18,6 +18,20 @@ use std::time::{Duration, Instant};
 const STORAGE_ERROR: i16 = 56;
 
 #[test]
+fn a_leader_whose_disk_is_full_makes_way_for_a_replica_with_room() {
+    let mut cluster = Cluster::start(&LONG_TIMEOUTS);
+    cluster.take(1).stop();
+    cluster.start_broker_with(1, |start| {
+        start.set("ottla.log.dir.reserved.bytes", &u64::MAX.to_string())
+    });
+    cluster.create_topic("t", &[1, 2, 3]);
+    assert_eq!(produce(&mut cluster.client(1), "t"), STORAGE_ERROR);
+    let mut client = cluster.client(2);
+    client.metadata_when(led_by(2)).unwrap();
+    assert_eq!(produce(&mut client, "t"), 0);
+}
+
+#[test]
 fn followers_can_connect_while_idle_clients_fill_the_limits() {
     let limits: [fn(Start) -> Start; 3] = [
         |start| start.set("max.connections", "10"),

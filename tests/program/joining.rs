@@ -109,7 +109,7 @@ fn controlled_shutdown_can_be_disabled() {
     let folder = TestFolder::make();
     roles::format(folder.path(), 100, CLUSTER, &["controller"]);
     let controller = roles::controller(folder.path()).set("broker.session.timeout.ms", "600000");
-    let controller = controller.start();
+    let controller = controller.set("ottla.fast.failover.enable", "false").start();
     let start = |node: i32, hands_over| {
         let home = folder.join(&node.to_string());
         std::fs::create_dir(&home).unwrap();

@@ -473,6 +473,7 @@ fn a_restarted_broker_is_unhealthy_until_its_old_session_expires() {
     roles::format(folder.path(), 100, roles::CLUSTER, &["controller"]);
     let controller = roles::controller(folder.path())
         .set("broker.session.timeout.ms", "3000")
+        .set("ottla.fast.failover.enable", "false")
         .start();
     let home = folder.join("broker");
     std::fs::create_dir(&home).unwrap();

@@ -3,6 +3,7 @@
 use crate::share_groups::coordinator;
 use crate::support::client::Client;
 use crate::support::cluster::{Cluster, TIMEOUT};
+use crate::support::combined::eventually;
 use crate::support::{Start, TestFolder, tool};
 use ottla_base::types::ErrorCode;
 use ottla_messages::streams_group_heartbeat_request::{
@@ -81,8 +82,9 @@ fn a_broker_has_the_controller_create_internal_topics_and_tells_why_one_failed()
             .flatten()
             .any(|status| status.status_detail.starts_with(expected))
     });
-    let policy = client.topic_config("g-good-changelog", "cleanup.policy").unwrap();
-    assert_eq!(policy.as_deref(), Some("compact"));
+    // The coordinator sees new metadata a moment before requests do.
+    let policy = eventually(|| client.topic_config("g-good-changelog", "cleanup.policy").unwrap());
+    assert_eq!(policy, "compact");
     cluster.create_topic("g-bad-changelog", &[1]);
     repeat(&mut client, &request, has_tasks);
 }

@@ -19,7 +19,7 @@ pub async fn check(cluster: &Cluster) -> (Brokers, Vec<Finding>) {
     );
     let mut unreachable = Finding::error(
         "unreachable advertised addresses",
-        "Start the broker. If it runs, set its advertised.listeners to an address that clients reach. Test with:",
+        "Start the broker. If it runs, check its advertised.listeners, and its log for a connection limit. Test with:",
         cluster.command("broker-api-versions", ""),
     );
     let mut reachable = cluster.brokers.clone();

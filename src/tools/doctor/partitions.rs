@@ -30,7 +30,7 @@ pub async fn check(cluster: &Cluster) -> Vec<Finding> {
     );
     let mut under_replicated = Finding::warning(
         "under-replicated partitions",
-        "Start the brokers that are missing from the ISR, or let them catch up. Stop no other broker meanwhile.",
+        "Start the brokers that are missing from the ISR. If they run, check their logs for a stalled or full disk.",
         cluster.command("topics", "--describe --under-replicated-partitions"),
     );
     for (topic, partition) in suspects {

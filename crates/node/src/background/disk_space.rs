@@ -1,9 +1,13 @@
-//! Measures the free space of a log dir (`log/space.rs`), and frees what it can while that is full.
+//! Measures the free space of a log dir (`log/space.rs`), and frees what it can while that is full. Partitions
+//! that refuse producers get another leader.
 
 use crate::background::log_maintenance::wake_readers;
 use crate::replication::replica_manager::ReplicaManager;
 use ottla_base::system::{Instant, spawn_blocking};
+use ottla_base::types::{PartitionId, Uuid};
+use ottla_decisions::metadata::directory;
 use ottla_disk::log::Dir;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -13,6 +17,8 @@ use tracing::warn;
 const INTERVAL: Duration = Duration::from_secs(1);
 /// How long a disk counts as full that has refused a write although it reports free space.
 const AFTER_REFUSAL: Duration = Duration::from_secs(15);
+/// Minimum time between two handovers of a partition. The disks of its other replicas may be full, too.
+const HANDOVER_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Runs until `stop` changes. Each log dir has its own task, because a disk that hangs must not delay the others.
 pub async fn run(
@@ -21,7 +27,7 @@ pub async fn run(
     reserve: Option<u64>,
     mut stop: watch::Receiver<bool>,
 ) {
-    let (mut was_full, mut refused_at) = (false, None);
+    let (mut was_full, mut refused_at, mut handed_over) = (false, None, BTreeMap::new());
     while dir.is_online() {
         let (measured, was_low) = (dir.clone(), dir.space.is_low());
         let measuring = async {
@@ -44,6 +50,7 @@ pub async fn run(
         if std::mem::replace(&mut was_full, is_full) != is_full {
             report(&dir, is_full);
         }
+        hand_over(&replica_manager, &dir, is_full, &mut handed_over);
         if is_full {
             let (manager, dir) = (replica_manager.clone(), dir.clone());
             let reclaim = move || {
@@ -52,6 +59,33 @@ pub async fn run(
             };
             // If this panics, the periodic retention fails at the same log and reports it.
             let _ = spawn_blocking(reclaim).await;
+        }
+    }
+}
+
+/// Reports the leaders as lost that have refused producers, so that the controller elects others. Their real log dir is
+/// reported again when the metadata shows that.
+fn hand_over(
+    manager: &ReplicaManager,
+    dir: &Arc<Dir>,
+    is_full: bool,
+    recent: &mut BTreeMap<(Uuid, PartitionId), Instant>,
+) {
+    recent.retain(|_, at| at.elapsed() < HANDOVER_INTERVAL);
+    let refused = manager.brokers.refused_by_disk.lock().clone();
+    for replica in refused {
+        let partition = manager.replicas.find_existing(replica.0, replica.1).ok();
+        let hosted = partition
+            .as_ref()
+            .and_then(|found| manager.dirs.hosted(&found.topic, found.index));
+        if hosted.is_some_and(|hosted| !Arc::ptr_eq(&hosted.dir, dir)) {
+            continue;
+        }
+        manager.brokers.refused_by_disk.lock().remove(&replica);
+        let is_due = is_full && manager.brokers.can_report_log_dirs() && !recent.contains_key(&replica);
+        if is_due && partition.is_some_and(|found| found.is_replaceable()) {
+            recent.insert(replica, Instant::now());
+            manager.report_dir(replica, directory::LOST);
         }
     }
 }

@@ -98,7 +98,10 @@ pub async fn run<C: Fn() -> Arc<BrokerConfig> + Send + Sync + 'static>(
                 let pause_ms = (cleaners.config)().log_cleaner_backoff_ms().clamp(1, MAX_PAUSE_MS);
                 next_round.set(cleaners.confirm(&metadata, milliseconds(pause_ms)));
             }
-            Some(_) = busy.join_next() => {}
+            // On a full disk, the same log would be chosen again at once. So the others wait for the next round.
+            Some(cleaned) = busy.join_next() => if matches!(cleaned, Ok(false)) {
+                cleanable = Arc::default();
+            },
         }
         let dirs = cleaners.replica_manager.dirs.clone();
         // If this panics, the next round writes the checkpoint.
@@ -127,8 +130,8 @@ impl<C: Fn() -> Arc<BrokerConfig> + Send + Sync + 'static> Cleaners<C> {
         found.unwrap_or_default()
     }
 
-    /// Compacts one log. This blocks the thread until it is done or the broker stops.
-    fn clean(&self, dirty: &Dirty) {
+    /// Compacts one log. This blocks the thread until it is done or the broker stops. Returns `false` after an error.
+    fn clean(&self, dirty: &Dirty) -> bool {
         let (name, began) = (dirty.name(), self.clock.now());
         if name.starts_with(TRANSACTIONS) {
             // Compaction removes the outcome of earlier transactions. If a power failure destroyed one of their markers
@@ -136,7 +139,8 @@ impl<C: Fn() -> Arc<BrokerConfig> + Send + Sync + 'static> Cleaners<C> {
             self.replica_manager.dirs.flush_markers(began);
         }
         let start = dirty.log().log_start();
-        match dirty.clean(&limits(&(self.config)()), self, began) {
+        let cleaned = dirty.clean(&limits(&(self.config)()), self, began);
+        match &cleaned {
             Ok(done) => info!(
                 "compacted {name} from {} to {}: {} keys, {} bytes read, {} written, in {} ms",
                 done.first_dirty,
@@ -153,6 +157,7 @@ impl<C: Fn() -> Arc<BrokerConfig> + Send + Sync + 'static> Cleaners<C> {
         if dirty.log().log_start() != start {
             wake_readers(&self.replica_manager, dirty.log());
         }
+        matches!(cleaned, Ok(_) | Err(CleanError::Stopped))
     }
 }
 

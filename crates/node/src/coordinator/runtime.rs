@@ -143,8 +143,13 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
                 _ => shard.batch_begun.notify_one(),
             }
         }
-        // The sender is dropped when the coordinator is discarded.
-        answer.await.unwrap_or(Err(ErrorCode::NotCoordinator))
+        tokio::select! {
+            biased;
+            // The sender is dropped when the coordinator is discarded.
+            answer = answer => answer.unwrap_or(Err(ErrorCode::NotCoordinator)),
+            // A thread that waits for the disk may hold the sender.
+            () = shard.partition.until_suspended() => Err(ErrorCode::NotCoordinator),
+        }
     }
 
     /// The partitions that have a coordinator on this broker.

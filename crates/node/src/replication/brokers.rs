@@ -37,6 +37,8 @@ pub struct Brokers {
     pub(super) to_check: Mutex<BTreeSet<(Uuid, PartitionId)>>,
     /// Partitions that this broker leads and whose ISR it wants to change.
     to_alter: Mutex<BTreeSet<(Uuid, PartitionId)>>,
+    /// Partitions whose disks have refused producers (`background/disk_space.rs`).
+    pub(crate) refused_by_disk: Mutex<BTreeSet<(Uuid, PartitionId)>>,
     /// Notified when `to_alter` gets an entry.
     pub isr_wanted: Notify,
     /// Notified when a log has become doubtful while the broker runs, or is no longer.
@@ -67,6 +69,7 @@ impl Brokers {
             awaited_followers: AwaitedFollowers::default(),
             to_check: Mutex::default(),
             to_alter: Mutex::default(),
+            refused_by_disk: Mutex::default(),
             isr_wanted: Notify::new(),
             damage_found: Notify::new(),
             repair_events: AtomicUsize::new(0),

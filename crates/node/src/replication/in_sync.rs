@@ -76,6 +76,16 @@ impl Partition {
         self.check_enough_in_sync(&self.held()).is_ok()
     }
 
+    /// Whether this broker leads, and the ISR would be large enough without it.
+    pub(crate) fn is_replaceable(&self) -> bool {
+        let held = self.held();
+        held.role.leads
+            && held.leader.as_ref().map(Mutex::lock).is_some_and(|leader| {
+                let in_sync = leader.follower_ids().filter(|id| leader.is_in_sync(*id));
+                in_sync.count() >= held.log.settings().min_insync_replicas.max(1)
+            })
+    }
+
     /// Marks records up to `end` as written on this broker. Returns whether the high watermark may have moved.
     pub(super) fn commit(&self, held: &Held, end: Offset) -> bool {
         match &held.leader {

@@ -345,9 +345,21 @@ impl Partition {
                 &held.log,
                 known.leader_epoch,
                 accepts_loss,
-                self.brokers.now(),
+                self.comparison_start(),
             ))
         });
+    }
+
+    /// From when on the time limit runs. A leader that has made way for this one has already waited for absent replicas,
+    /// so they get only a sixth of it again, unless this broker has just started.
+    fn comparison_start(&self) -> Uptime {
+        let is_successor = self.as_follower.ahead_of.load(Ordering::Relaxed) >= 0;
+        let waited = if is_successor {
+            self.brokers.max_lag_ms() / 6 * 5
+        } else {
+            0
+        };
+        (self.brokers.now() + -waited).max(Uptime(0))
     }
 
     /// Describes the log for the controller while there is no leader. `None` if it lacks more than an unflushed end.

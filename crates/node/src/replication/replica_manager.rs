@@ -693,7 +693,7 @@ impl ReplicaManager {
     }
 
     /// Notes the log dir of a replica, and wakes the task that tells the controller (`background/dir_assignments.rs`).
-    fn report_dir(&self, replica: (Uuid, PartitionId), directory: Uuid) {
+    pub fn report_dir(&self, replica: (Uuid, PartitionId), directory: Uuid) {
         self.brokers.placements.place(replica, directory);
         self.planned.notify_one();
     }

@@ -9,6 +9,7 @@ use ottla_base::system::{are_threads_scarce, pause};
 use ottla_decisions::metadata;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+use tokio::sync::Notify;
 
 /// Pause of a request that waits for its disk without a thread.
 const DISK_POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -18,6 +19,7 @@ const LOCK_POLL_INTERVAL: Duration = Duration::from_micros(200);
 #[derive(Default)]
 pub(super) struct Suspension {
     is_suspended: AtomicBool,
+    began: Notify,
     /// The latest metadata that was not applied. The lock is taken before the partition's.
     deferred: Mutex<Option<Box<metadata::Partition>>>,
 }
@@ -53,19 +55,17 @@ impl Partition {
         self.suspension.is_suspended.load(Ordering::Acquire)
     }
 
-    pub(super) async fn until_suspended(&self) {
-        loop {
-            let waiting = self.waiters.wait();
-            if self.is_suspended() {
-                return;
-            }
-            waiting.woken().await;
+    pub(crate) async fn until_suspended(&self) {
+        let began = self.suspension.began.notified();
+        if !self.is_suspended() {
+            began.await;
         }
     }
 
     /// Ends the requests that wait for this partition, and refuses new ones. This takes none of its locks.
     pub(crate) fn suspend(&self) {
         self.suspension.is_suspended.store(true, Ordering::Release);
+        self.suspension.began.notify_waiters();
         self.wake_all();
     }
 
