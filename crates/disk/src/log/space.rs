@@ -34,7 +34,7 @@ pub enum SpaceUse {
     Truncation,
 }
 
-/// What is known about the disk of one log dir. Nothing is refused before the first measurement.
+/// The free space and the reserve of one log dir. Nothing is refused before the first measurement.
 #[derive(Default)]
 pub struct Space {
     /// The available bytes at the latest measurement, less those that were written since.

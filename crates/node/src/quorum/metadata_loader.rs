@@ -163,7 +163,7 @@ impl Loaded {
     }
 }
 
-/// What a log that is too damaged for `Loaded::open` still tells.
+/// The end and the voters of a log that is too damaged for `Loaded::open`.
 pub struct DamagedLog {
     pub end: Offset,
     /// The last voter set that can be read.

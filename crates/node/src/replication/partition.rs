@@ -782,7 +782,7 @@ impl FetchIsolation {
     }
 }
 
-/// What a follower needs to check records of an earlier leader that were deleted here while it was away
+/// The epoch by which a follower checks records of an earlier leader that were deleted here while it was away
 /// (`confirm_deleted`).
 fn last_deleted_epoch(log: &Log, wanted: &FetchPartition, start: Offset) -> Option<LeaderEpoch> {
     let has_deleted_records = wanted.log_start_offset < start && start <= wanted.offset;
