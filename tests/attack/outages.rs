@@ -8,9 +8,13 @@ use crate::support::cluster::{Cluster, LONG_TIMEOUTS, reassign};
 use crate::support::combined::{Nodes, eventually};
 use crate::support::log::batch;
 use crate::support::roles::CLUSTER;
-use crate::support::{Start, TestFolder, roles};
+use crate::support::transactional::{Producer, coordinator, until_ready};
+use crate::support::{Start, TestFolder, roles, tool};
 use bytes::Bytes;
 use ottla_base::record::build::BatchSpec;
+use ottla_messages::add_partitions_to_txn_request::{
+    AddPartitionsToTxnRequest, AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
+};
 use ottla_messages::describe_quorum_request::{DescribeQuorumRequest, PartitionData, TopicData};
 use ottla_messages::describe_quorum_response::DescribeQuorumResponse;
 use ottla_messages::metadata_response::{MetadataResponse, MetadataResponsePartition};
@@ -95,6 +99,11 @@ fn leaders_leave_a_stalled_disk_while_the_other_disk_goes_on() {
             "it gets an error, or its connection is closed"
         );
     }
+    let doctor = tool::run(&format!(
+        "doctor --bootstrap-server 127.0.0.1:{}",
+        cluster.broker(2).port
+    ));
+    assert!(doctor.output.contains("stalled disks"), "{}", doctor.output);
     for topic in ["new", "newer"] {
         cluster.create_topic(topic, &[1, 2]);
         assert_eq!(write(&mut one, topic), 0);
@@ -107,6 +116,127 @@ fn leaders_leave_a_stalled_disk_while_the_other_disk_goes_on() {
         });
         cluster.until_same(2, 1, topic);
     }
+}
+
+/// Broker 1 leads "working" from the disk that has its metadata log, and "stalled" from the other one.
+fn cluster_with_two_topics(settings: &[(&str, &str)]) -> (Cluster, Faults) {
+    let (cluster, faults) = cluster_with_faults(settings);
+    for topic in ["working", "stalled"] {
+        cluster.create_topic(topic, &[1, 2]);
+        assert_eq!(write(&mut cluster.client(1), topic), 0);
+    }
+    faults.only_in("/more/");
+    (cluster, faults)
+}
+
+/// Makes an append of broker 1 to this topic wait.
+fn block_append(cluster: &Cluster, faults: &Faults, topic: &str) -> Client {
+    let mut blocked = cluster.client(1);
+    faults.writes_stall(true);
+    blocked.ask(9, &produce_request(1, topic, 0, records())).unwrap();
+    until(|| faults.stalled() > 0);
+    blocked
+}
+
+fn expect_withdrawal_until_the_stall_ends(cluster: &Cluster, faults: &Faults) {
+    let mut two = cluster.client(2);
+    two.metadata_when(|metadata| metadata.brokers.len() == 2).unwrap();
+    until(|| cluster.client(1).metadata().is_err());
+    until(|| write(&mut two, "working") == 0);
+    faults.writes_stall(false);
+    await_topic(&mut two, "working", |partition| partition.isr_nodes.len() == 2);
+    cluster.client(1).metadata().unwrap();
+}
+
+#[test]
+fn a_broker_withdraws_while_the_disk_of_its_metadata_log_stalls() {
+    let (cluster, faults) = cluster_with_two_topics(&[]);
+    faults.only_in("/data/");
+    let _blocked = block_append(&cluster, &faults, "working");
+    expect_withdrawal_until_the_stall_ends(&cluster, &faults);
+}
+
+#[test]
+fn a_broker_withdraws_while_the_deletion_of_a_topic_waits_for_a_stalled_disk() {
+    let (cluster, faults) = cluster_with_two_topics(&[]);
+    let _blocked = block_append(&cluster, &faults, "stalled");
+    await_topic(&mut cluster.client(1), "stalled", |partition| partition.leader_id == 2);
+    assert_eq!(cluster.client(2).delete_topic("stalled").unwrap(), 0);
+    expect_withdrawal_until_the_stall_ends(&cluster, &faults);
+}
+
+#[test]
+fn a_broker_withdraws_while_the_creation_of_a_log_waits_for_a_stalled_disk() {
+    let (cluster, faults) = cluster_with_two_topics(&[]);
+    cluster.create_topic("third", &[1, 2]);
+    assert_eq!(write(&mut cluster.client(1), "third"), 0);
+    faults.writes_stall(true);
+    cluster.create_topic("new", &[2, 1]);
+    until(|| faults.stalled() > 0);
+    let _blocked = block_append(&cluster, &faults, "stalled");
+    assert_eq!(write(&mut cluster.client(2), "new"), 0);
+    expect_withdrawal_until_the_stall_ends(&cluster, &faults);
+}
+
+const TRANSACTIONS: [(&str, &str); 3] = [
+    ("transaction.state.log.num.partitions", "1"),
+    ("transaction.state.log.min.isr", "1"),
+    ("request.timeout.ms", "600000"),
+];
+
+/// A producer whose coordinator is broker 1. Its state is in the next log that this broker creates.
+fn producer_of_broker_one(cluster: &Cluster) -> Producer {
+    cluster.create_topic("__transaction_state", &[1, 2]);
+    Producer::begin(&mut cluster.client(1), "p")
+}
+
+#[test]
+fn a_marker_that_waits_for_the_stalled_disk_of_its_coordinator_goes_to_the_next_leader() {
+    let (cluster, faults) = cluster_with_two_topics(&TRANSACTIONS);
+    let (mut producer, mut one) = (producer_of_broker_one(&cluster), cluster.client(1));
+    assert_eq!(producer.send(&mut one, 12, "stalled", 0), (0, 1));
+    faults.writes_stall(true);
+    assert_eq!(producer.end(&mut one, 5, true), 0);
+    assert_eq!(
+        until_ready(|| producer.send(&mut cluster.client(2), 12, "stalled", 0)),
+        (0, 3)
+    );
+}
+
+#[test]
+fn a_transaction_goes_on_when_the_disk_of_its_coordinator_stalls() {
+    let (cluster, faults) = cluster_with_two_topics(&TRANSACTIONS);
+    let mut two = cluster.client(2);
+    cluster.create_topic("t", &[2, 1]);
+    assert_eq!(write(&mut two, "t"), 0);
+    let mut producer = producer_of_broker_one(&cluster);
+    // Another broker would send this, and would hold back its next request until it has the response.
+    let transactions = vec![AddPartitionsToTxnTransaction {
+        transactional_id: "p".into(),
+        producer_id: producer.identity.0,
+        producer_epoch: producer.identity.1,
+        verify_only: false,
+        topics: vec![AddPartitionsToTxnTopic {
+            name: "t".into(),
+            partitions: vec![0],
+        }],
+    }];
+    let (mut one, request) = (
+        cluster.client(1),
+        AddPartitionsToTxnRequest {
+            transactions,
+            ..Default::default()
+        },
+    );
+    faults.writes_stall(true);
+    one.ask(5, &request).unwrap();
+    assert_ne!(
+        one.read_frame().map_err(|error| error.kind()),
+        Err(ErrorKind::WouldBlock)
+    );
+    assert_eq!(until_ready(|| producer.send(&mut two, 12, "t", 0)), (0, 1));
+    assert_eq!(coordinator(&mut two, "p"), 2);
+    assert_eq!(producer.end(&mut two, 5, true), 0);
 }
 
 #[test]

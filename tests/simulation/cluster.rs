@@ -35,6 +35,8 @@ pub static HAS_SMALL_RESPONSES: AtomicBool = AtomicBool::new(false);
 
 /// Whether brokers that start from now on verify their logs in the background.
 pub static VERIFIES_LOGS: AtomicBool = AtomicBool::new(true);
+/// Whether brokers start with the default of `replica.lag.time.max.ms`.
+pub static HAS_DEFAULT_LAG: AtomicBool = AtomicBool::new(false);
 
 /// Layout of the simulated cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -211,6 +213,11 @@ fn arguments(node: HostId, dirs: &[PathBuf]) -> Vec<(String, String)> {
                 .filter(|_| HAS_SMALL_RESPONSES.load(Ordering::Relaxed)),
         )
         .chain((!VERIFIES_LOGS.load(Ordering::Relaxed)).then_some(&("ottla.log.verify.bytes.per.second", "0")))
+        .chain(
+            HAS_DEFAULT_LAG
+                .load(Ordering::Relaxed)
+                .then_some(&("replica.lag.time.max.ms", "30000")),
+        )
         .map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
     own.into_iter()
         .chain(controllers::settings(node))

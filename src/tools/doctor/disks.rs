@@ -23,6 +23,8 @@ pub async fn check(cluster: &Cluster, brokers: &Brokers, min_free_percent: u32) 
     let mut nearly_full = Finding::warning("nearly full disks", advice, command());
     let advice = "Ottla refuses writes to them; Kafka soon fails. Enlarge the disk, or delete topics or records:";
     let mut full = Finding::error("full disks", advice, command());
+    let advice = "They complete no writes. Check the disk and the kernel's log. The broker recovers by itself.";
+    let mut stalled = Finding::error("stalled disks", advice, command());
     let mut skipped = None;
     for ((id, answer), (_, config)) in answers.into_iter().zip(configs) {
         let dirs = answer.and_then(|answer| Failure::check(answer.error_code, None).map(|()| answer.results));
@@ -41,6 +43,8 @@ pub async fn check(cluster: &Cluster, brokers: &Brokers, min_free_percent: u32) 
             let with_space = format!("{name} ({} of {} MiB free)", free >> 20, total >> 20);
             if dir.error_code != 0 {
                 offline.affected.push(name);
+            } else if dir.ottla_is_stalled {
+                stalled.affected.push(name);
             } else if total > 0 && (0..reserve.saturating_add(MARGIN)).contains(&free) {
                 full.affected.push(with_space);
             } else if (0..total / 100 * i64::from(min_free_percent)).contains(&free) {
@@ -48,5 +52,8 @@ pub async fn check(cluster: &Cluster, brokers: &Brokers, min_free_percent: u32) 
             }
         }
     }
-    [offline, full, nearly_full].into_iter().chain(skipped).collect()
+    [offline, stalled, full, nearly_full]
+        .into_iter()
+        .chain(skipped)
+        .collect()
 }

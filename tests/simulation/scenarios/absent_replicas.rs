@@ -1,10 +1,12 @@
 //! A replica stays away after a power failure. The others go on only if that gives up nothing but unflushed records.
 
+use crate::cluster::HAS_DEFAULT_LAG;
 use crate::configs::{TOPIC, set_config};
 use crate::damage::{Damage, FIRST_SEGMENT, take_copy};
 use crate::scenarios::{CLUSTER, Scenario, Stage, scenario};
 use crate::topics::{LONG, Partition};
 use std::fs;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -26,6 +28,7 @@ pub const ALL: &[Scenario] = &[
 /// The absent broker is the last leader, then the other eligible replica, then neither.
 async fn two_return(stage: &Stage) {
     let partition = prepare(stage).await;
+    HAS_DEFAULT_LAG.store(true, Ordering::Relaxed);
     for (round, [shorter, longer, absent]) in (1..).zip([[1, 2, 3], [3, 1, 2], [3, 2, 1]]) {
         stage.commit(round).await;
         let segment = stage
@@ -39,7 +42,11 @@ async fn two_return(stage: &Stage) {
         fs::write(&segment, flushed).expect("the folder of a node that does not run");
         stage.cluster.start(shorter);
         stage.cluster.start(longer);
-        stage.write(partition, 1).await;
+        if !stage.write_sized(partition, 1, 200, Duration::from_secs(45)).await {
+            stage
+                .history
+                .wrong(format_args!("without broker {absent}, no log leads within 45 s"));
+        }
         stage.judge(partition).await;
         stage.expect_commit(round).await;
         stage.cluster.start(absent);

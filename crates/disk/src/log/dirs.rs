@@ -50,6 +50,7 @@ pub struct DirInfo {
     pub path: PathBuf,
     pub id: Option<Uuid>,
     pub online: bool,
+    pub stalled: bool,
     pub cordoned: bool,
     /// This and `usable_bytes` describe the file system. They are `None` if the dir is offline or its space cannot be
     /// read.
@@ -498,13 +499,15 @@ impl LogDirs {
         };
         let dirs = self.dirs.iter();
         dirs.map(|dir| {
-            let space = ottla_base::system::disk_space(dir.path())
-                .ok()
-                .filter(|_| dir.is_online());
+            let stalled = dir.activity.is_stalled();
+            let space = (dir.is_online() && !stalled)
+                .then(|| ottla_base::system::disk_space(dir.path()).ok())
+                .flatten();
             DirInfo {
                 path: dir.path().to_path_buf(),
                 id: dir.id(),
                 online: dir.is_online(),
+                stalled,
                 cordoned: cordoned.contains(dir.path()),
                 total_bytes: space.map(|(total, _)| total),
                 usable_bytes: space.map(|(_, usable)| usable),

@@ -43,8 +43,13 @@ pub async fn handle(
             return AddPartitionsToTxnResponse::failed(ErrorCode::ClusterAuthorizationFailed.code());
         }
         cx.peer.exempt();
+        // The other broker sends one request at a time, so all its transactions would wait for a stalled disk.
+        let adding = add_all(coordinators, &image, request.transactions);
+        let Some(results_by_transaction) = coordinators.markers.host.replicas.unless_stalled(adding).await else {
+            return AddPartitionsToTxnResponse::failed(ErrorCode::CoordinatorNotAvailable.code());
+        };
         return AddPartitionsToTxnResponse {
-            results_by_transaction: add_all(coordinators, &image, request.transactions).await,
+            results_by_transaction,
             ..AddPartitionsToTxnResponse::default()
         };
     }

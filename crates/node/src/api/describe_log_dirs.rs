@@ -104,6 +104,7 @@ fn describe(
         total_bytes: bytes(dir.total_bytes),
         usable_bytes: bytes(dir.usable_bytes),
         is_cordoned: dir.cordoned && cordons(metadata),
+        ottla_is_stalled: dir.stalled,
     }
 }
 

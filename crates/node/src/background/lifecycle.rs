@@ -37,6 +37,8 @@ pub enum BrokerState {
     Recovery,
     /// The broker is unfenced.
     Running,
+    /// The broker was running, and is fenced at its own request.
+    Withdrawn,
     /// The broker has asked to shut down, and waits until other brokers lead its partitions.
     PendingControlledShutdown,
     /// The controller has allowed the shutdown.
@@ -67,6 +69,8 @@ pub struct Timing {
 struct HeartbeatState {
     /// Whether the broker wants to stay fenced, because it is not ready yet.
     fence: bool,
+    /// The number of `FenceRequest`s.
+    fence_requests: usize,
     shut_down: bool,
     /// All log dirs that have failed since the start. Each heartbeat repeats them.
     offline: Vec<Uuid>,
@@ -108,6 +112,7 @@ impl Lifecycle {
         let broker_epoch = Arc::new(AtomicI64::new(broker_epoch));
         let (wanted_state, heard) = watch::channel(HeartbeatState {
             fence: true,
+            fence_requests: 0,
             shut_down: false,
             offline: Vec::new(),
             cordoned: Vec::new(),
@@ -144,6 +149,13 @@ impl Lifecycle {
     /// They must not take it from the metadata, where it may belong to a process that has replaced this one.
     pub fn shared_epoch(&self) -> Arc<AtomicI64> {
         self.broker_epoch.clone()
+    }
+
+    pub fn fencing(&self) -> Fencing {
+        Fencing {
+            wanted_state: self.wanted_state.clone(),
+            state: self.state.clone(),
+        }
     }
 
     /// Call this when logs and listeners are ready. Waits until the broker is unfenced. Returns `false` if heartbeats
@@ -199,6 +211,35 @@ impl Lifecycle {
         self.beating.abort();
         // The error only says that the task was aborted. No heartbeat is sent any more.
         let _ = self.beating.await;
+    }
+}
+
+/// Lets a running broker have itself fenced.
+pub struct Fencing {
+    wanted_state: watch::Sender<HeartbeatState>,
+    state: watch::Receiver<BrokerState>,
+}
+
+/// Keeps the broker fenced until it is dropped.
+pub struct FenceRequest<'a>(&'a Fencing);
+
+impl Fencing {
+    /// Returns once the controller has fenced this broker, or heartbeats have stopped.
+    pub async fn fence(&self) -> FenceRequest<'_> {
+        self.wanted_state.send_modify(|wanted| wanted.fence_requests += 1);
+        let request = FenceRequest(self);
+        let _ = self
+            .state
+            .clone()
+            .wait_for(|state| *state == BrokerState::Withdrawn)
+            .await;
+        request
+    }
+}
+
+impl Drop for FenceRequest<'_> {
+    fn drop(&mut self) {
+        self.0.wanted_state.send_modify(|wanted| wanted.fence_requests -= 1);
     }
 }
 
@@ -322,7 +363,7 @@ impl Beating {
             broker_id: self.registration.broker_id,
             broker_epoch: self.broker_epoch.load(Ordering::Relaxed),
             current_metadata_offset: applied,
-            want_fence: wanted_state.fence || has_failed_dir,
+            want_fence: wanted_state.fence || wanted_state.fence_requests > 0 || has_failed_dir,
             want_shut_down: wanted_state.shut_down,
             offline_log_dirs: wanted_state.offline.clone(),
             cordoned_log_dirs: (!starting || !wanted_state.fence).then(|| wanted_state.cordoned.clone()),
@@ -335,7 +376,10 @@ impl Beating {
         let after = match before {
             _ if response.should_shut_down => BrokerState::ShuttingDown,
             _ if wanted_state.shut_down => BrokerState::PendingControlledShutdown,
-            BrokerState::Starting | BrokerState::Recovery if !response.is_fenced => BrokerState::Running,
+            BrokerState::Starting | BrokerState::Recovery | BrokerState::Withdrawn if !response.is_fenced => {
+                BrokerState::Running
+            }
+            BrokerState::Running if response.is_fenced && wanted_state.fence_requests > 0 => BrokerState::Withdrawn,
             BrokerState::Starting if response.is_caught_up => BrokerState::Recovery,
             same => same,
         };

@@ -6,10 +6,9 @@
 
 use crate::background::log_maintenance::wake_readers;
 use crate::background::throttle::Throttle;
-use crate::quorum::observer::Published;
-use crate::quorum::replica::QuorumHandle;
+use crate::quorum::current::CurrentMetadata;
 use crate::replication::replica_manager::ReplicaManager;
-use ottla_base::clock::{SharedClock, Uptime, milliseconds};
+use ottla_base::clock::{SharedClock, milliseconds};
 use ottla_base::config::BrokerConfig;
 use ottla_base::locks::Mutex;
 use ottla_base::system;
@@ -31,24 +30,6 @@ const STOP_CHECK: Duration = Duration::from_millis(50);
 const TRANSACTIONS: &str = "__transaction_state-";
 /// Minimum read buffer. A smaller one would only make compaction slower.
 const MIN_BUFFER: usize = 4096;
-/// How often the cleaners check whether the active controller has answered.
-const METADATA_CHECK: Duration = Duration::from_millis(200);
-
-/// Tells whether this broker's metadata is current.
-pub struct CurrentMetadata {
-    pub quorum: QuorumHandle,
-    pub published: Arc<Published>,
-}
-
-impl CurrentMetadata {
-    /// Waits until this broker has applied all metadata that was committed at this time.
-    async fn catch_up_with(&self, time: Uptime) {
-        while self.quorum.status().current_as_of <= Some(time) {
-            sleep(METADATA_CHECK).await;
-        }
-        self.published.wait_for(self.quorum.status().committed - 1).await;
-    }
-}
 
 /// State that all cleaner threads share.
 struct Cleaners<C> {
@@ -89,7 +70,7 @@ pub async fn run<C: Fn() -> Arc<BrokerConfig> + Send + Sync + 'static>(
                 break;
             };
             let cleaners = cleaners.clone();
-            busy.spawn_blocking(move || cleaners.clean(&dirty));
+            busy.spawn_blocking(move || (!cleaners.clean(&dirty)).then_some(dirty));
         }
         tokio::select! {
             _ = stop.wait_for(|stopping| *stopping) => break,
@@ -98,9 +79,9 @@ pub async fn run<C: Fn() -> Arc<BrokerConfig> + Send + Sync + 'static>(
                 let pause_ms = (cleaners.config)().log_cleaner_backoff_ms().clamp(1, MAX_PAUSE_MS);
                 next_round.set(cleaners.confirm(&metadata, milliseconds(pause_ms)));
             }
-            // On a full disk, the same log would be chosen again at once. So the others wait for the next round.
-            Some(cleaned) = busy.join_next() => if matches!(cleaned, Ok(false)) {
-                cleanable = Arc::default();
+            // On a full disk, a log that has failed would be chosen again at once.
+            Some(cleaned) = busy.join_next() => if let Ok(Some(failed)) = cleaned {
+                Arc::make_mut(&mut cleanable).remove(failed.log());
             },
         }
         let dirs = cleaners.replica_manager.dirs.clone();

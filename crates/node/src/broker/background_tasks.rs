@@ -10,6 +10,7 @@ use crate::broker::stalled_disks::StallMonitor;
 use crate::coordinator::hanging::{Hanging, OpenTransactions};
 use crate::coordinator::markers::Markers;
 use crate::fetcher::Fetchers;
+use crate::quorum::current::CurrentMetadata;
 use crate::replication::replica_manager::ReplicaManager;
 use crate::services::Services;
 use ottla_base::clock::milliseconds;
@@ -135,6 +136,8 @@ fn while_serving(services: &Arc<Services>, fetchers: &Arc<Fetchers>, lifecycle: 
             services: services.clone(),
             fetchers: fetchers.clone(),
             broker_epoch: lifecycle.shared_epoch(),
+            fencing: lifecycle.fencing(),
+            metadata: current_metadata(services),
         };
         tasks.spawn(critical_task::watch("watching for a stalled disk", monitor.run()));
     }
@@ -169,19 +172,23 @@ fn maintain_logs(
         background.spawn(critical_task::watch("the measuring of free space", measuring));
     }
     let published = services.metadata.published.clone();
-    let verifying = scrubber::run(replica_manager.clone(), published.clone(), config(), stop.clone());
+    let verifying = scrubber::run(replica_manager.clone(), published, config(), stop.clone());
     background.spawn(verifying);
     let cleaning = log_cleaner::run(
         replica_manager.clone(),
-        log_cleaner::CurrentMetadata {
-            quorum: services.controller.quorum.clone(),
-            published,
-        },
+        current_metadata(services),
         config,
         services.process.clock.clone(),
         stop.clone(),
     );
     background.spawn(critical_task::watch("compaction", cleaning));
+}
+
+fn current_metadata(services: &Services) -> CurrentMetadata {
+    CurrentMetadata {
+        quorum: services.controller.quorum.clone(),
+        published: services.metadata.published.clone(),
+    }
 }
 
 /// The task that sends transaction markers to partitions on this and other brokers.

@@ -3,9 +3,14 @@
 //! A disk has stalled if clients wait for it, and no access at all ends for `ottla.log.dir.stall.timeout.ms`. Its
 //! replicas are then suspended (`replication/suspension.rs`), and reported as lost, which takes them out of the ISR.
 //! Afterwards their real log dir is reported, and they catch up. Clients of a partition without other replicas wait.
+//!
+//! The disk may also hold up work that all partitions depend on, such as applying metadata. Then the whole broker
+//! withdraws: it has itself fenced, and closes the connections of its clients, whom it could only mislead.
 
 use crate::background::dir_assignments;
+use crate::background::lifecycle::Fencing;
 use crate::fetcher::Fetchers;
+use crate::quorum::current::CurrentMetadata;
 use crate::replication::partition::Partition;
 use crate::replication::placements::Placed;
 use crate::services::Services;
@@ -16,7 +21,7 @@ use ottla_disk::log::{Access, Activity, Dir, Log};
 use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
 use std::time::Duration;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tracing::warn;
 
 /// The timeout is counted in checks, so that it does not pass while the whole process is paused.
@@ -25,6 +30,8 @@ const CHECKS_PER_TIMEOUT: u32 = 3;
 const TIMEOUTS_PER_FLUSH: u32 = 4;
 /// Interval of the checks and reports during a stall.
 const STALL_INTERVAL: Duration = Duration::from_millis(250);
+/// During a stall, the broker withdraws if it takes longer than this to apply the metadata or to create a log.
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Watches one log dir.
 pub struct StallMonitor {
@@ -32,6 +39,8 @@ pub struct StallMonitor {
     pub services: Arc<Services>,
     pub fetchers: Arc<Fetchers>,
     pub broker_epoch: Arc<AtomicI64>,
+    pub fencing: Fencing,
+    pub metadata: CurrentMetadata,
 }
 
 /// A replica with its log, because asking the partition for that takes a lock.
@@ -60,7 +69,7 @@ impl StallMonitor {
             tokio::select! {
                 biased;
                 () = recovery => {}
-                _ = async { tokio::join!(self.keep_reporting(&suspended), self.free_blocked_tasks(count > 0)) } => {}
+                _ = async { tokio::join!(self.keep_reporting(&suspended), self.protect_other_disks(count > 0)) } => {}
             }
             self.resume(suspended).await;
             warn!("Log dir {path} works again after {:.1?}.", began.elapsed());
@@ -87,11 +96,36 @@ impl StallMonitor {
         manager.replicas.all().into_iter().filter_map(suspend).collect()
     }
 
-    /// Fetchers and connections also serve the other disks.
-    async fn free_blocked_tasks(&self, has_other_replicas: bool) {
+    /// Gives up the blocked tasks that also serve other disks. If that is not enough, the broker withdraws until this
+    /// future is dropped.
+    async fn protect_other_disks(&self, has_other_replicas: bool) {
         self.fetchers.replace_all();
         let connections = &self.services.process.connections;
         connections.close_blocked(STALL_INTERVAL, has_other_replicas).await;
+        if !has_other_replicas {
+            return;
+        }
+        self.services.partitions.replicas.note_stall();
+        while timeout(PROGRESS_TIMEOUT, self.until_progress()).await.is_ok() {
+            sleep(STALL_INTERVAL).await;
+        }
+        let _fenced = self.fencing.fence().await;
+        let path = self.dir.path().display();
+        warn!(
+            "Log dir {path} holds up the whole broker. It is fenced, and refuses clients until that disk works again."
+        );
+        let _refusing = connections.refuse_clients();
+        std::future::pending().await
+    }
+
+    /// Returns when the present metadata is applied, and the next planned log is created.
+    async fn until_progress(&self) {
+        let replicas = &self.services.partitions.replicas;
+        let next = replicas.next_planned();
+        self.metadata.catch_up_with(self.services.process.clock.uptime()).await;
+        while next.is_some() && replicas.next_planned() == next {
+            sleep(STALL_INTERVAL).await;
+        }
     }
 
     /// Never ends, because an ISR may grow later. The usual task for these reports may itself wait for the disk.

@@ -16,6 +16,7 @@ use ottla_client::peers::broker::RemoteBroker;
 use ottla_decisions::metadata::{Image, MetadataVersion};
 use ottla_decisions::transaction::delivery::{Delivery, MarkerDelivery, Source};
 use ottla_decisions::transaction::{Command, Marker, MarkersWritten, Reply, delivery};
+use ottla_messages::write_txn_markers_request::WriteTxnMarkersRequest;
 use ottla_messages::write_txn_markers_response::WriteTxnMarkersResponse;
 use std::collections::{HashMap, HashSet};
 use std::io;
@@ -189,8 +190,7 @@ impl Markers {
     ) -> Done {
         let request = delivery::request(&deliveries);
         if broker == self.node_id {
-            let answer = self.here.write(request, Proof::Missing).await;
-            return Done::Asked(broker, deliveries, Ok(answer), None);
+            return Done::Asked(broker, deliveries, self.write_here(request).await, None);
         }
         let client_id = || format!("broker-{}-txn-marker-sender", self.node_id);
         let mut connection = connection.unwrap_or_else(|| RemoteBroker::new(broker, client_id()));
@@ -199,6 +199,27 @@ impl Markers {
         let asking = connection.ask(&image, &config, version, &request);
         let answer = self.published.unless_fenced(broker, asking).await;
         Done::Asked(broker, deliveries, answer, Some(connection))
+    }
+
+    /// Writes in a task of its own, which can be given up like the connection to another broker.
+    async fn write_here(&self, request: WriteTxnMarkersRequest) -> io::Result<WriteTxnMarkersResponse> {
+        let (here, mut writing) = (self.here.clone(), Tasks::new());
+        writing.spawn(async move { here.write(request, Proof::Missing).await });
+        match self
+            .here
+            .host
+            .replicas
+            .unless_stalled(writing.join_next())
+            .await
+            .flatten()
+        {
+            Some(Ok(response)) => Ok(response),
+            Some(Err(error)) => match error.try_into_panic() {
+                Ok(panic) => resume_unwind(panic),
+                Err(_) => Err(io::ErrorKind::Interrupted.into()),
+            },
+            None => Err(io::Error::other("one of its disks has stalled")),
+        }
     }
 
     /// Tells a coordinator which of its markers are written.

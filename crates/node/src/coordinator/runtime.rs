@@ -143,13 +143,7 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
                 _ => shard.batch_begun.notify_one(),
             }
         }
-        tokio::select! {
-            biased;
-            // The sender is dropped when the coordinator is discarded.
-            answer = answer => answer.unwrap_or(Err(ErrorCode::NotCoordinator)),
-            // A thread that waits for the disk may hold the sender.
-            () = shard.partition.until_suspended() => Err(ErrorCode::NotCoordinator),
-        }
+        shard.reply(answer).await
     }
 
     /// The partitions that have a coordinator on this broker.

@@ -112,6 +112,17 @@ impl<M: Machine> Shard<M> {
         }
     }
 
+    /// Waits for the reply to a command.
+    pub async fn reply(&self, pending: PendingReply<M>) -> Result<M::Reply, ErrorCode> {
+        tokio::select! {
+            biased;
+            // The sender is dropped when the coordinator is discarded.
+            reply = pending => reply.unwrap_or(Err(ErrorCode::NotCoordinator)),
+            // A thread that waits for the disk may hold the sender.
+            () = self.partition.until_suspended() => Err(ErrorCode::NotCoordinator),
+        }
+    }
+
     /// Locks the state. Spins for a moment first. If another thread holds the lock for longer, the other tasks of this
     /// thread move to another thread.
     pub fn lock(&self) -> MutexGuard<'_, State<M>> {

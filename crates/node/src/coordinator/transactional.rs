@@ -58,7 +58,7 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
             }
             answer
         };
-        answer.await.unwrap_or(Err(ErrorCode::NotCoordinator))
+        shard.reply(answer).await
     }
 
     /// Appends the records as one transactional batch of the producer. Returns what to wait for, or `None` if there are
@@ -115,6 +115,9 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
         if let Some(end) = uncommitted {
             // Later commands get their replies only after the marker is committed.
             self.answer_once_committed(&shard, &mut state, end, Vec::new());
+            // The caller's next marker may be for a stalled disk. Tokio reserves the task that was started last for
+            // this thread, and that must not be the one which sends this coordinator's replies.
+            self.runtime.spawn(async {});
         }
         Ok(uncommitted)
     }

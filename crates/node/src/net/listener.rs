@@ -116,7 +116,8 @@ async fn serve_connection(
         turns: listener.turns.clone(),
     };
     let (open, stream) = (&services.process.connections, Arc::downgrade(&connection.stream));
-    open.track(stream, pin!(connection.serve(&listener.quotas))).await;
+    open.track(stream, !listener.controller, pin!(connection.serve(&listener.quotas)))
+        .await;
 }
 
 /// Accepts until `stop` changes, then ends all connections.

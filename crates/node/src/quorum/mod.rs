@@ -13,6 +13,7 @@ pub mod active_controller;
 pub(crate) mod controller_channel;
 mod controller_peer;
 mod controller_tasks;
+pub(crate) mod current;
 mod decision_queue;
 mod drafts;
 mod fast_failover;

@@ -16,6 +16,7 @@ use ottla_disk::log::{Choice, LogSettings};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use tokio::sync::Notify;
 
 /// A partition whose log must still be created.
 #[derive(Clone)]
@@ -114,6 +115,7 @@ pub struct Replicas {
     make: CreateLog,
     /// How many partitions were taken offline so far.
     failures: AtomicUsize,
+    stall: Notify,
 }
 
 impl Replicas {
@@ -122,6 +124,7 @@ impl Replicas {
             held: RwLock::default(),
             make,
             failures: AtomicUsize::new(0),
+            stall: Notify::new(),
         }
     }
 
@@ -151,6 +154,22 @@ impl Replicas {
     /// Whether the disk of this replica has stalled. This does not create its log.
     pub(crate) fn is_suspended(&self, key: Key) -> bool {
         matches!(self.held().get(&key), Some(Held::Here(partition)) if partition.is_suspended())
+    }
+
+    /// Waits for other tasks that append, but returns `None` once a disk turns out to have stalled. They may be
+    /// blocked, whereas a new attempt is refused by the suspended replicas.
+    pub(crate) async fn unless_stalled<T>(&self, waiting: impl Future<Output = T>) -> Option<T> {
+        let stall = self.stall.notified();
+        tokio::select! {
+            biased;
+            done = waiting => Some(done),
+            () = stall => None,
+        }
+    }
+
+    /// Call this after the replicas of a stalled disk were suspended.
+    pub(crate) fn note_stall(&self) {
+        self.stall.notify_waiters();
     }
 
     /// The plan of a partition whose log does not exist yet.

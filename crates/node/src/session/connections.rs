@@ -20,10 +20,13 @@ use std::time::Duration;
 pub struct OpenConnections {
     all: Mutex<BTreeMap<u64, Arc<Entry>>>,
     last_key: AtomicU64,
+    /// The number of `Refusal`s.
+    refusals: AtomicU64,
 }
 
 struct Entry {
     stream: Weak<Stream>,
+    is_to_broker: bool,
     waker: Waker,
     has_run: AtomicBool,
     is_running: AtomicBool,
@@ -38,19 +41,45 @@ impl Drop for Registration<'_> {
     }
 }
 
+/// See `OpenConnections::refuse_clients`.
+pub struct Refusal<'a>(&'a OpenConnections);
+
+impl Drop for Refusal<'_> {
+    fn drop(&mut self) {
+        self.0.refusals.fetch_sub(1, Relaxed);
+    }
+}
+
+impl Entry {
+    fn close(&self) {
+        if let Some(stream) = self.stream.upgrade() {
+            system::shut_down(stream.socket());
+        }
+    }
+}
+
 impl OpenConnections {
     /// Runs the future that serves a connection.
-    pub async fn track(&self, stream: Weak<Stream>, mut serving: Pin<&mut impl Future<Output = ()>>) {
+    pub async fn track(
+        &self,
+        stream: Weak<Stream>,
+        is_to_broker: bool,
+        mut serving: Pin<&mut impl Future<Output = ()>>,
+    ) {
         let waker = poll_fn(|task| Poll::Ready(task.waker().clone())).await;
         let (has_run, is_running) = Default::default();
         let entry = Arc::new(Entry {
             stream,
+            is_to_broker,
             waker,
             has_run,
             is_running,
         });
         let registration = Registration(self, self.last_key.fetch_add(1, Relaxed));
         self.all.lock().insert(registration.1, entry.clone());
+        if is_to_broker && self.refusals.load(Relaxed) > 0 {
+            return;
+        }
         poll_fn(|task| {
             entry.has_run.store(true, Relaxed);
             entry.is_running.store(true, Relaxed);
@@ -72,8 +101,14 @@ impl OpenConnections {
         tokio::time::sleep(time).await;
         let blocked = entries.iter().filter(|entry| !entry.has_run.load(Relaxed));
         let blocked = blocked.filter(|entry| can_go_elsewhere || !entry.is_running.load(Relaxed));
-        for stream in blocked.filter_map(|entry| entry.stream.upgrade()) {
-            system::shut_down(stream.socket());
-        }
+        blocked.for_each(|entry| entry.close());
+    }
+
+    /// Closes all connections except the controller's, and new ones until the result is dropped.
+    pub fn refuse_clients(&self) -> Refusal<'_> {
+        self.refusals.fetch_add(1, Relaxed);
+        let entries = Vec::from_iter(self.all.lock().values().filter(|entry| entry.is_to_broker).cloned());
+        entries.iter().for_each(|entry| entry.close());
+        Refusal(self)
     }
 }

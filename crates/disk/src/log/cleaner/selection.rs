@@ -61,8 +61,14 @@ impl Dirty {
 
 /// The dirty logs with their last stable offsets at one moment. Later records may have been written under configs
 /// that this broker does not know yet.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Cleanable(Vec<(Weak<Log>, Offset)>);
+
+impl Cleanable {
+    pub fn remove(&mut self, log: &Log) {
+        self.0.retain(|(other, _)| !std::ptr::eq(other.as_ptr(), log));
+    }
+}
 
 impl LogDirs {
     /// Finds the logs that are dirty enough for a round of compaction. This may read from the disk.
