@@ -128,13 +128,9 @@ pub fn partition(data: &[u8]) {
             log_start: 0,
             high_watermark: known,
             replicated: false,
-            extent_at_stop: None,
             is_own: true,
-            is_foreign: false,
-            is_backup: false,
-            may_follow_kafka: false,
-            cleaned_to: None,
             now: NOW,
+            ..LogOpenOptions::default()
         };
         let opened = Log::open(place(&folder), settings(), &how);
         if damaged == "partition.metadata" && opened.is_err() {

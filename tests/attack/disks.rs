@@ -34,7 +34,7 @@ fn a_replica_leaves_the_isr_if_its_disk_dies_while_nothing_is_written() {
     // Once the topic is in a checkpoint, an idle broker has no reason to write that again.
     let dirs = DIRS.map(|dir| cluster.home(2).join(dir));
     let has_topic = |dir: &&PathBuf| {
-        let ids = std::fs::read_to_string(dir.join(".ottla_ids"));
+        let ids = std::fs::read_to_string(dir.join(".ottla_roster"));
         ids.is_ok_and(|text| text.contains("t 0 "))
     };
     let until = Instant::now() + TIMEOUT;

@@ -81,13 +81,9 @@ fn reopen(scene: &Scene, settings: LogSettings) -> Arc<Log> {
         log_start: 0,
         high_watermark: END,
         replicated: false,
-        extent_at_stop: None,
         is_own: true,
-        is_foreign: false,
-        is_backup: false,
-        may_follow_kafka: false,
-        cleaned_to: None,
         now: NOW,
+        ..LogOpenOptions::default()
     };
     let place = LogLocation::alone(scene.folder.join("1-t-0"), "t", 0, TOPIC_ID);
     Arc::new(Log::open(place, Arc::new(settings), &how).expect("a log that works").0)

@@ -9,6 +9,8 @@ use ottla_base::record::batch::batches;
 use ottla_base::record::header::HEADER_SIZE;
 use ottla_base::system::simulated::hosts::HostId;
 use ottla_base::system::simulated::{disk, random};
+use ottla_disk::storage::checksummed;
+use ottla_disk::storage::folder::MANIFEST;
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::os::unix::fs::FileExt;
@@ -285,6 +287,21 @@ pub fn append_torn_batch(folder: &Path) -> io::Result<()> {
     fs::write(file, bytes)
 }
 
+/// Notes in the manifest that the log must be copied again from this offset on.
+pub fn mark_doubtful(partition: &Path, from: i64) -> io::Result<()> {
+    let (path, metadata) = (
+        partition.join(MANIFEST),
+        fs::read_to_string(partition.join("partition.metadata"))?,
+    );
+    let topic_id = metadata.split_whitespace().next_back().unwrap_or_default();
+    let index = partition
+        .to_str()
+        .and_then(|name| name.rsplit('-').next())
+        .unwrap_or_default();
+    let lines = checksummed::read(&path)?.unwrap_or(format!("partition {topic_id} {index}\n"));
+    fs::write(path, checksummed::encode(&format!("{lines}doubtful {from}\n")))
+}
+
 /// Gives each file of a folder the content with which it was last flushed.
 pub fn lose_unflushed_changes(folder: &Path) -> io::Result<()> {
     let mut flushed = disk::flushed_files(folder)?.into_iter();
@@ -294,8 +311,8 @@ pub fn lose_unflushed_changes(folder: &Path) -> io::Result<()> {
 /// Gives the file with the log start offset its flushed content, and empties the leader epochs. That happens if they were
 /// just replaced when the power failed.
 pub fn lose_start_of_log(folder: &Path) -> io::Result<()> {
-    let start = disk::flushed_files(folder)?.remove(OsStr::new(".ottla_start"));
-    fs::write(folder.join(".ottla_start"), start.unwrap_or_default())?;
+    let start = disk::flushed_files(folder)?.remove(OsStr::new(".ottla_start.deleted"));
+    fs::write(folder.join(".ottla_start.deleted"), start.unwrap_or_default())?;
     fs::write(folder.join("leader-epoch-checkpoint"), "")
 }
 

@@ -237,6 +237,9 @@ pub fn compare_metadata(history: &History) {
 
 /// The log start offset in a partition's folder, or 0 if none is stored.
 pub fn stored_start(folder: &Path) -> i64 {
-    let text = std::fs::read_to_string(folder.join(".ottla_start")).unwrap_or_default();
-    text.get(..20).and_then(|number| number.parse().ok()).unwrap_or(0)
+    let text = std::fs::read_to_string(folder.join(".ottla_start.deleted")).unwrap_or_default();
+    text.lines()
+        .nth(2)
+        .and_then(|line| line.get(..20)?.parse().ok())
+        .unwrap_or(0)
 }

@@ -5,7 +5,7 @@ use crate::client::{Client, TRANSACTION};
 use crate::cluster::CONTROLLER;
 use crate::committers::{Committer, commit_request, send_commit};
 use crate::configs::{TOPIC, set_config};
-use crate::damage::{Damage, lose_unflushed_changes, take_copy};
+use crate::damage::{Damage, lose_unflushed_changes, mark_doubtful, take_copy};
 use crate::members::scenes::come_and_go_without_followers;
 use crate::queues::{self, Queue};
 use crate::readers::read_all;
@@ -427,7 +427,7 @@ async fn emptied_index_returns(stage: &Stage) {
         sleep(Duration::from_secs(2)).await;
     }
     let folder = stage.cluster.folder(3).join(partition.to_string());
-    std::fs::write(folder.join(".ottla_doubtful"), "0").expect("the folder of a node that does not run");
+    mark_doubtful(&folder, 0).expect("the folder of a node that does not run");
     // Compaction would replace the index.
     set_config(TOPIC, PARTS.name, "min.compaction.lag.ms", "600000").await;
     stage.cluster.start(3);
@@ -435,7 +435,7 @@ async fn emptied_index_returns(stage: &Stage) {
     stage.cluster.stop(3).await;
     lose_unflushed_changes(&folder).expect("the folder of a node that does not run");
     // As after a power failure, the start must not know how many aborted transactions the log had.
-    std::fs::remove_file(folder.with_file_name(".ottla_closed")).expect("the sizes of a clean stop");
+    std::fs::remove_file(folder.with_file_name(".ottla_roster")).expect("the sizes of a clean stop");
     stage.cluster.start(3);
     stage.let_lead(3).await;
     let read = timeout(TIMEOUT, read_all(partition, &stage.history)).await;

@@ -456,7 +456,10 @@ async fn repaired_log_stays_trusted(stage: &Stage) {
     stage.cluster.start(2);
     stage.let_lead(2).await;
     let flushed = disk::flushed_files(&stage.cluster.folder(2).join(partition.to_string())).expect("a folder");
-    if flushed.keys().any(|name| name == ".ottla_doubtful") {
+    if flushed
+        .values()
+        .any(|content| String::from_utf8_lossy(content).contains("\ndoubtful "))
+    {
         stage.history.wrong("the disk still has the doubtful offset");
     }
 }

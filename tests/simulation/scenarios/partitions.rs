@@ -8,7 +8,7 @@ use crate::cluster::{CONTROLLER, VERIFIES_LOGS, brokers};
 use crate::configs::{TOPIC, set_config};
 use crate::damage::{
     Damage, FIRST_SEGMENT, PAGE, append_torn_batch, lose_changed_page, lose_page_within_tail, lose_start_of_log,
-    lose_unflushed_changes, segments, take_copy,
+    lose_unflushed_changes, mark_doubtful, segments, take_copy,
 };
 use crate::log_dirs;
 use crate::movers::Mover;
@@ -445,8 +445,7 @@ async fn last_leader_lost_power(stage: &Stage, is_harder: bool) {
         for broker in [1, 2] {
             let folder = stage.cluster.folder(broker).join(partition.to_string());
             let doubted = stage.history.last_acknowledged(partition).unwrap_or(0) + 1;
-            let damaged = append_torn_batch(&folder)
-                .and_then(|()| std::fs::write(folder.join(".ottla_doubtful"), doubted.to_string()));
+            let damaged = append_torn_batch(&folder).and_then(|()| mark_doubtful(&folder, doubted));
             damaged.expect("the folder of a node that does not run");
         }
         stage.cluster.start(3);

@@ -270,7 +270,7 @@ impl Log {
                 if !rest.confirms_gap(end, &batch.header, last.is_none()) {
                     break;
                 }
-                self.guarded(self.allow_gaps(writer))?;
+                self.allow_gaps()?;
                 writer.producers.last_gap = Some(end);
             }
             if batch.header.base_offset < end {

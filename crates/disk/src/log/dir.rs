@@ -4,28 +4,26 @@ use crate::log::activity::Activity;
 use crate::log::extents::Extents;
 use crate::log::last_stop;
 use crate::log::last_stop::{LOCK, LastStop};
+use crate::log::old_format;
+use crate::log::roster::{DirState, Roster};
 use crate::log::schedule::{NEXT_RUN, Schedule, Task};
 use crate::log::seal;
 use crate::log::space::Space;
-use crate::log::{losses, old_format};
 use crate::storage::checkpoint::{Offsets, TopicPartition};
 use crate::storage::directory_hints::spread_folders;
 use crate::storage::meta_properties::MetaProperties;
-use crate::storage::replace::{remove_if_there, replace, sync_folder};
+use crate::storage::replace::{remove_if_there, sync_folder};
 use crate::storage::{checkpoint, limits, meta_properties};
 use ottla_base::locks::Mutex;
 use ottla_base::system::crash_point;
 use ottla_base::types::{Offset, PartitionId, Uuid};
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use tracing::warn;
-
-/// An empty file that exists while `Dir::is_backup` holds.
-const BACKUP: &str = ".ottla_backup";
 
 /// Why a log dir cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -57,7 +55,8 @@ pub struct Dir {
     /// Set if the disk has refused to create or delete a log. Housekeeping then takes the dir offline.
     pub(crate) failure: OnceLock<String>,
     pub(crate) last_stop: LastStop,
-    is_backup: AtomicBool,
+    /// Locked while its file is written.
+    pub(super) roster: Mutex<Roster>,
     pub(crate) extents: Extents,
     pub space: Arc<Space>,
     pub(super) schedule: Schedule,
@@ -100,31 +99,29 @@ impl Dir {
         spread_folders(path);
         let meta = meta_properties::read(path)?;
         let mut last_stop = last_stop::read(path)?;
+        let roster = Roster::read(path)?;
+        if last_stop.clean && roster.state == DirState::Running && last_stop::has_restored_files(path)? {
+            // The files of a running broker were copied over those of a clean stop.
+            last_stop = LastStop {
+                is_copy: true,
+                known_here: true,
+                ..LastStop::default()
+            };
+        }
         let extents = Extents::open(path, last_stop.is_same_mount)?;
-        if !last_stop.clean && !extents.is_intact() {
-            // Without the extents, missing records would go unnoticed.
+        if !last_stop.clean && (!extents.is_intact() || roster.state == DirState::Unknown) {
+            // Without these files, missing records would go unnoticed.
             last_stop.intact.clear();
         }
         let dir = Dir {
-            is_backup: AtomicBool::new(path.join(BACKUP).exists()),
+            roster: Mutex::new(roster),
             why_unusable: None,
-            path: path.to_path_buf(),
             meta,
             lock: Mutex::new(Some(lock)),
             offline: AtomicBool::new(false),
-            activity: Arc::default(),
             last_stop,
             extents,
-            space: Arc::default(),
-            keeping: Mutex::default(),
-            schedule: Schedule::default(),
-            probing: Mutex::default(),
-            checkpoints: Mutex::default(),
-            logs: AtomicUsize::new(0),
-            has_removed_log: AtomicBool::new(false),
-            names: AtomicU64::new(0),
-            flushed_names: AtomicU64::new(0),
-            failure: OnceLock::new(),
+            ..Dir::broken(path, String::new())
         };
         if dir.last_stop.is_copy {
             dir.note_backup();
@@ -144,7 +141,7 @@ impl Dir {
             offline: AtomicBool::new(true),
             activity: Arc::default(),
             last_stop: LastStop::default(),
-            is_backup: AtomicBool::new(false),
+            roster: Mutex::default(),
             extents: Extents::none(),
             space: Arc::default(),
             keeping: Mutex::default(),
@@ -183,13 +180,12 @@ impl Dir {
 
     /// Whether the files seem to come from a backup, and the logs were not marked for that yet.
     pub fn is_backup(&self) -> bool {
-        self.is_backup.load(Ordering::Relaxed)
+        self.roster.lock().is_restored
     }
 
     /// Sets `is_backup`, also for the next start: this one removes the signs of the restore long before it has opened all logs.
     pub fn note_backup(&self) {
-        self.is_backup.store(true, Ordering::Relaxed);
-        if let Err(error) = replace(&self.path.join(BACKUP), &[], true) {
+        if let Err(error) = self.update_roster(|roster| !std::mem::replace(&mut roster.is_restored, true)) {
             warn!(
                 "The next start will not know that {} is a backup: {error}",
                 self.path.display()
@@ -199,10 +195,8 @@ impl Dir {
 
     /// Call this once the logs are marked.
     pub fn forget_backup(&self) {
-        if self.is_backup.swap(false, Ordering::Relaxed) {
-            // If the file stays, the logs are only compared once more.
-            let _ = remove_if_there(&self.path.join(BACKUP));
-        }
+        // After an error, the logs are only compared once more.
+        let _ = self.update_roster(|roster| std::mem::take(&mut roster.is_restored));
     }
 
     /// Whether it has no logs, and nothing shows that a broker has used it before.
@@ -233,21 +227,6 @@ impl Dir {
         last_stop::forget_clean(&self.path)
     }
 
-    /// Removes what the last clean shutdown has noted about the logs. In a backup of the running broker, these files could later
-    /// replace those of a newer shutdown, and hide that the logs are old.
-    pub(crate) fn forget_closed_logs(&self) -> io::Result<()> {
-        for name in [
-            checkpoint::CLOSED_SIZES,
-            checkpoint::CLOSED_ENDS,
-            checkpoint::CLOSED_LISTS,
-        ] {
-            if self.checkpoints.lock().remove(name).is_some() {
-                remove_if_there(&self.path.join(name))?;
-            }
-        }
-        Ok(())
-    }
-
     /// Notes the incarnation id of the broker that writes to this dir from now on.
     pub(crate) fn begin(&self, incarnation: Uuid) -> io::Result<()> {
         self.lock.lock().iter().for_each(seal::set);
@@ -256,7 +235,8 @@ impl Dir {
 
     /// Marks a clean shutdown. This must be the last write to the dir.
     pub(crate) fn write_clean_stop(&self, broker_epoch: i64) -> io::Result<()> {
-        last_stop::write_clean(&self.path, broker_epoch, losses::exist(&self.path))
+        let has_losses = !self.roster.lock().lost.is_empty();
+        last_stop::write_clean(&self.path, broker_epoch, has_losses)
     }
 
     /// Removes the lock file after a clean shutdown. A dir that has failed keeps it.
@@ -305,15 +285,6 @@ impl Dir {
     /// The entry of a log in a checkpoint file.
     pub(crate) fn in_checkpoint(&self, name: &str, log: &TopicPartition) -> Option<Offset> {
         self.checkpoints.lock().get(name)?.get(log).copied()
-    }
-
-    /// Logs that had records when the checkpoints were last written.
-    pub(crate) fn known_logs(&self) -> HashSet<TopicPartition> {
-        let checkpoints = self.checkpoints.lock();
-        let told = [checkpoint::RECOVERY_POINTS, checkpoint::CLOSED_SIZES].map(|name| checkpoints.get(name));
-        let told = told.into_iter().flatten().flatten();
-        let known = told.filter(|((topic, _), number)| **number > 0 && topic != METADATA_TOPIC);
-        known.map(|(log, _)| log.clone()).collect()
     }
 
     /// Writes a checkpoint file, unless it already has this content: an idle broker must not keep the disk awake.
@@ -412,7 +383,13 @@ impl Dir {
             offsets.retain(|other, _| other != log && !is_gone(other));
             self.write_checkpoint(name, offsets)?;
         }
-        Ok(())
+        self.update_roster(|roster| {
+            let was_listed = roster.replicas.remove(log).is_some();
+            if was_listed {
+                roster.replicas.retain(|other, _| !is_gone(other));
+            }
+            was_listed
+        })
     }
 }
 
@@ -434,7 +411,6 @@ pub enum FolderName {
 
 /// Maximum length of a file name on common file systems.
 const MAX_NAME_LENGTH: usize = 255;
-pub const METADATA_TOPIC: &str = "__cluster_metadata";
 pub const CLUSTER_METADATA: &str = "__cluster_metadata-0";
 // Suffixes of folder names, the same as in Kafka.
 pub const FUTURE: &str = "-future";

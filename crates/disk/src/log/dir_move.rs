@@ -187,7 +187,10 @@ impl LogDirs {
         }
         let doubtful = log.doubtful_from();
         if copy.doubtful_from() != doubtful {
-            copy.guarded(doubtful.map_or_else(|| copy.trust_all(), |from| copy.doubt(from)))?;
+            copy.guarded(
+                copy.trust_all()
+                    .and_then(|()| doubtful.map_or(Ok(()), |from| copy.doubt(from))),
+            )?;
         }
         Ok(Copied::CaughtUp)
     }

@@ -8,7 +8,7 @@ use crate::log::table::{Broken, Table};
 use crate::storage::file_pool::FilePool;
 use crate::storage::limits;
 use crate::storage::replace::rename_if_there;
-use ottla_base::locks::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use ottla_base::locks::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use ottla_base::record::validate::Rejection;
 use ottla_base::types::{ErrorCode, Offset, PartitionId, Timestamp, Uuid};
 use std::io;
@@ -36,8 +36,6 @@ pub struct LogDirs {
     sealed: Arc<Notify>,
     failure: Arc<Notify>,
     table: RwLock<Table>,
-    /// Held while the lists of lost replicas are read and written again.
-    pub(crate) listing_losses: Mutex<()>,
     pub(crate) random: Random,
     /// Progress of the start: how many logs were found in the log dirs, and how many of them are open.
     pub(crate) found: AtomicUsize,
@@ -105,7 +103,6 @@ impl LogDirs {
             failure: Arc::default(),
             sealed: Arc::default(),
             table: RwLock::default(),
-            listing_losses: Mutex::default(),
             random,
             found: AtomicUsize::new(0),
             opened: AtomicUsize::new(0),

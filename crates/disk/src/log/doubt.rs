@@ -1,14 +1,14 @@
 //! A log that may lack records is doubtful from the first of them on, until it has copied them from another replica.
 
+use crate::log::health::{Event, Health};
 use crate::log::replica::{Log, segment_of};
-use crate::storage::folder::Folder;
-use crate::storage::{folder, replace};
 use ottla_base::blocking::may_take_long;
 use ottla_base::locks::atomic::Ordering;
 use ottla_base::record::validate::Rejection;
-use ottla_base::types::{NO_TIMESTAMP, Offset, Timestamp};
+use ottla_base::types::{Offset, Timestamp};
 use std::fs::File;
 use std::io;
+use std::ops::Range;
 use tracing::{error, warn};
 
 impl Log {
@@ -25,45 +25,40 @@ impl Log {
     }
 
     /// When this log was last opened after a power failure, in which all replicas may have lost the same unflushed records.
-    /// Known only for compacted logs.
+    /// Known only for the logs of transaction coordinators.
     pub fn power_failed_at(&self) -> Option<Timestamp> {
-        Some(self.power_failed_at.load(Ordering::Relaxed)).filter(|time| *time != NO_TIMESTAMP)
+        self.manifest.lock().power_failed_at
     }
 
-    /// The file needs no flush, because it is written again after the next power failure.
-    pub(super) fn note_power_failure(&self, time: Timestamp) {
-        self.power_failed_at.store(time, Ordering::Relaxed);
-        let path = self.folder.named(folder::POWER_FAILURE);
-        // A log on a full disk must still be readable.
-        if let Err(error) = replace::replace(&path, time.to_string().as_bytes(), false) {
-            warn!(
-                "{}: the next start will not know of the power failure: {error}",
-                self.name
-            );
-        }
+    pub fn health(&self) -> Health {
+        self.manifest.lock().integrity.health
     }
 
-    pub(super) fn recall_power_failure(&self) -> io::Result<()> {
-        let time = replace::read_number(&self.folder.named(folder::POWER_FAILURE), NO_TIMESTAMP)?;
-        self.power_failed_at
-            .store(time.unwrap_or(NO_TIMESTAMP), Ordering::Relaxed);
-        Ok(())
+    /// The offsets at which a start has found records missing or damaged, until they are cut off to be copied again.
+    pub fn damaged_ranges(&self) -> Vec<Range<Offset>> {
+        self.manifest.lock().integrity.damaged.clone()
     }
 
-    /// Whether the log has neither led nor followed since a power failure, or since `missing_until` was set.
+    /// Whether the log is not `Health::Whole`. This takes no lock.
     pub fn is_end_unproven(&self) -> bool {
         self.is_end_unproven.load(Ordering::Relaxed)
     }
 
-    /// Call this at the start if the log may have taken the place of a longer one.
-    pub fn note_unproven_end(&self) {
-        self.is_end_unproven.store(true, Ordering::Relaxed);
+    /// Makes the health no better than this. After an error, that holds only until the next start.
+    pub fn degrade(&self, health: Health) -> io::Result<()> {
+        self.change_health(&Event::Degraded(health))
     }
 
-    /// The offset after the last record that the log is known to have lost, until it has given up or copied these records. Unflushed
-    /// records that a power failure has taken do not count. `Offset::MAX` if the log is an old copy.
+    /// Call this at the start if the log may have taken the place of a longer one.
+    pub fn note_unproven_end(&self) {
+        // This changes nothing in the manifest's file.
+        let _ = self.degrade(Health::Unproven);
+    }
+
+    /// The offset after the last record that the log is known to have lost, until it has given up or copied these
+    /// records. Unflushed records that a power failure has taken do not count. `Offset::MAX` if the log is an old copy.
     pub fn missing_until(&self) -> Option<Offset> {
-        Some(self.missing_until.load(Ordering::Relaxed)).filter(|until| *until > 0)
+        self.manifest.lock().integrity.missing_until()
     }
 
     /// Like `missing_until`, but only until the log has been compared with the other replicas.
@@ -71,34 +66,51 @@ impl Log {
         self.missing_until().filter(|_| self.is_end_unproven())
     }
 
-    /// Sets `missing_until`. After an error it is set only until the next start.
-    pub fn note_missing_until(&self, until: Offset) -> io::Result<()> {
-        self.missing_until.store(until, Ordering::Relaxed);
-        self.note_unproven_end();
-        store_missing_until(&self.folder, until)
+    /// The offsets that a compacted log has lost between `offset` and the next batch, which begins at `next`. All other
+    /// gaps come from compaction.
+    pub fn missing_between(&self, offset: Offset, next: Offset) -> Option<Range<Offset>> {
+        if next <= offset || !self.has_lost_records() || !self.was_compacted() {
+            return None;
+        }
+        let holes = self
+            .damaged_ranges()
+            .into_iter()
+            .filter(|hole| hole.end > offset && hole.start < next);
+        let hole = holes.reduce(|first, last| first.start..last.end)?;
+        Some(hole.start..hole.end.min(next))
     }
 
     /// Clears `missing_until` until the next start, because an administrator has given these records up.
     pub fn give_up_missing(&self) {
-        self.missing_until.store(0, Ordering::Relaxed);
+        // This changes nothing in the manifest's file.
+        let _ = self.change_health(&Event::GivenUp);
     }
 
     /// Call this when the log leads or follows. It need not be compared with the other replicas any more.
     fn accept_end(&self) {
-        self.is_end_unproven.store(false, Ordering::Relaxed);
-        // A leader with a hole needs the offset again if it is elected once more before a follower has taken over.
-        if self.doubtful_from().is_none() && self.missing_until.swap(0, Ordering::Relaxed) > 0 {
-            // If the file stays, the logs are only compared once more.
-            let _ = replace::remove_if_there(&self.folder.named(folder::MISSING_UNTIL));
+        if self.is_end_unproven() {
+            // After an error, the logs are only compared once more.
+            let _ = self.change_health(&Event::Compared);
         }
+    }
+
+    /// Applies an event even if it cannot be stored.
+    fn change_health(&self, event: &Event) -> io::Result<()> {
+        let stored = self.force_manifest(|manifest| {
+            manifest.integrity.apply(event.clone());
+            self.is_end_unproven
+                .store(manifest.integrity.health != Health::Whole, Ordering::Relaxed);
+        });
+        // The roster has the health, too.
+        self.note_new_setting();
+        stored
     }
 
     /// Marks the log as doubtful from an offset on, while it is open.
     pub fn doubt(&self, from: Offset) -> io::Result<()> {
-        note_doubt(&self.folder, from)?;
+        self.update_manifest(|manifest| manifest.integrity.apply(Event::Doubted(from)))?;
         self.has_lost_records.store(true, Ordering::Release);
-        self.first_lost.store(from, Ordering::Release);
-        self.doubtful.store(from, Ordering::Release);
+        self.doubtful.fetch_min(from, Ordering::AcqRel);
         Ok(())
     }
 
@@ -110,8 +122,6 @@ impl Log {
         } else {
             self.segment_start(damaged)
         };
-        // Several readers may find the damage at once, and would write the same temporary file.
-        let _doubting = self.doubting.lock();
         if self.doubtful_from().is_some_and(|known| known <= from) {
             return Ok(false);
         }
@@ -170,7 +180,7 @@ impl Log {
     /// Call this when the records below `start` were deleted on purpose. They are no longer missing, and must not be copied again.
     pub(crate) fn forget_doubt_below(&self, start: Offset) -> io::Result<()> {
         if self.doubtful_from().is_some_and(|from| from < start) {
-            note_doubt(&self.folder, start.max(self.first_lost.load(Ordering::Acquire)))?;
+            self.update_manifest(|manifest| manifest.integrity.apply(Event::Deleted(start)))?;
             self.doubtful.store(start, Ordering::Release);
         }
         Ok(())
@@ -179,9 +189,7 @@ impl Log {
     /// Truncates the doubtful part of the log, so that it is fetched again. Call this only when another replica leads
     /// and has answered.
     pub fn copy_again(&self, now: Timestamp) -> Result<(), Rejection> {
-        if self.is_end_unproven() {
-            self.accept_end();
-        }
+        self.accept_end();
         let Some(from) = self.doubtful_from() else {
             return Ok(());
         };
@@ -230,7 +238,9 @@ impl Log {
 
     /// The first record that may be missing or damaged. A compacted log is doubtful from an earlier offset on.
     pub fn first_lost(&self) -> Option<Offset> {
-        Some(self.doubtful_from()?.max(self.first_lost.load(Ordering::Acquire)))
+        let from = self.doubtful_from()?;
+        let first = self.manifest.lock().integrity.doubtful_from.unwrap_or(from);
+        Some(first.min(self.end_offset()).max(from))
     }
 
     /// The first missing or damaged record, if no records are left after it.
@@ -247,25 +257,9 @@ impl Log {
     /// Marks the log as complete again, because the doubtful records were truncated.
     pub(crate) fn trust_all(&self) -> io::Result<()> {
         if self.doubtful_from().is_some() {
-            for name in [folder::MISSING_SEGMENTS, folder::MISSING_UNTIL, folder::DOUBTFUL] {
-                replace::remove_if_there(&self.folder.named(name))?;
-            }
-            self.missing_segments.lock().clear();
-            self.missing_until.store(0, Ordering::Relaxed);
-            // If a power failure brought the file back, the replica would disown all records that it has got since.
-            may_take_long(|| replace::sync_folder(&self.path()))?;
+            self.update_manifest(|manifest| manifest.integrity.apply(Event::Truncated))?;
             self.doubtful.store(i64::MAX, Ordering::Release);
         }
         Ok(())
     }
-}
-
-/// Stores the doubtful offset in the folder and flushes it. The next start may not detect the loss by itself, and the
-/// records may not be copied by then.
-pub(crate) fn note_doubt(folder: &Folder, from: Offset) -> io::Result<()> {
-    folder.store(folder::DOUBTFUL, from.to_string().as_bytes())
-}
-
-pub(super) fn store_missing_until(folder: &Folder, until: Offset) -> io::Result<()> {
-    folder.store(folder::MISSING_UNTIL, until.to_string().as_bytes())
 }

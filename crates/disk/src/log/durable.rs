@@ -32,7 +32,7 @@ impl Log {
         else {
             return Ok(());
         };
-        seal(active, writer)?;
+        active.seal()?;
         if self.settings().is_metadata_log {
             active.flush()?;
             replace::sync_folder(&self.path())?;
@@ -96,18 +96,14 @@ impl Log {
             drop(writer);
             let segments = self.segments();
             let flushed = self.flush_segments(&segments, (from, up_to), folder_changed);
-            let mut flushed = flushed.map_err(limits::final_if_full);
+            let flushed = flushed.map_err(limits::final_if_full);
             // A file that could not be opened has lost nothing.
             if let Err(error) = &flushed
                 && !limits::is_out_of_files(error)
             {
                 self.may_have_lost_records(error);
             }
-            if folder_changed {
-                flushed = flushed.and_then(|()| self.list_segments(&segments));
-                self.store_txn_checksums();
-            }
-            if let Err(error) = flushed {
+            if let Err(error) = flushed.and_then(|()| self.list_flushed(self.writer())) {
                 self.writer().folder_changed |= folder_changed;
                 return Err(error);
             }
@@ -211,20 +207,15 @@ impl Log {
         let end = self.end_offset();
         let segments = self.segments();
         if let Some(active) = segments.last() {
-            seal(active, &writer)?;
+            active.seal()?;
         }
         self.snapshot_producers(&mut writer, end)?;
         drop(writer);
         let flushing = self.flushing.lock();
         self.flush_files(end, now)?;
+        // A segment may have been closed after its last flush.
+        self.list_flushed(self.writer())?;
         drop(flushing);
-        // The folder of an idle log was not flushed above. Segments that return would look as if an administrator had restored them.
-        let writer = self.writer();
-        let has_unflushed_deletions = writer.folder_changed && writer.has_deleted_segments;
-        drop(writer);
-        if has_unflushed_deletions {
-            replace::sync_folder(&self.folder.path())?;
-        }
         // A follower has not flushed its log start offset, and the folder overrules the checkpoint.
         if segments
             .first()
@@ -236,18 +227,7 @@ impl Log {
         if let Some(active) = segments.last() {
             active.txn_index.file.flush()?;
         }
-        let _flushing = self.flushing.lock();
-        self.store_txn_checksums();
         self.close_idle_files();
         Ok(())
     }
-}
-
-/// Closes a segment. If the log has transactions, the transaction index is created even if it is empty, so that a
-/// missing one is recognized as lost.
-fn seal(active: &Segment, writer: &Writer) -> io::Result<()> {
-    if writer.producers.saw_transactions() {
-        active.txn_index.file.create()?;
-    }
-    active.seal()
 }

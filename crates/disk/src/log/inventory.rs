@@ -33,15 +33,10 @@ pub struct Inventory {
     pub spares: Vec<Range<Offset>>,
     /// Whether `leader-epoch-checkpoint` exists.
     pub has_epochs: bool,
-    pub has_segment_list: bool,
-    /// Whether an earlier start ended before it had checked the open transactions.
-    pub is_unchecked: bool,
-    pub has_power_failure: bool,
-    pub has_missing_until: bool,
-    pub has_txn_checksums: bool,
+    pub has_manifest: bool,
     /// Base offsets of segments whose `.log` file is missing although other files of the segment exist, and no deletion
     /// was under way.
-    missing: Vec<Offset>,
+    pub missing: Vec<Offset>,
     /// Files with names that neither Kafka nor Ottla uses.
     pub strange: Vec<String>,
 }
@@ -86,17 +81,6 @@ impl Inventory {
     pub fn listed_aborted(&self) -> u64 {
         let lists = self.segments.values().filter_map(|files| files.txn_index);
         lists.map(|length| length / txn_index::ENTRY as u64).sum()
-    }
-
-    /// Base offset of the first segment at or after `from` whose `.log` file is missing.
-    pub fn first_missing(&self, from: Offset) -> Option<Offset> {
-        self.missing.iter().copied().filter(|base| *base >= from).min()
-    }
-
-    /// The offsets from `from` up to the next segment that exists.
-    pub fn gap_at(&self, from: Offset) -> Range<Offset> {
-        let next = self.segments.keys().find(|base| **base > from);
-        from..next.copied().unwrap_or(Offset::MAX)
     }
 
     fn list(path: &Path, leftovers: &mut Leftovers) -> io::Result<Inventory> {
@@ -150,19 +134,9 @@ impl Inventory {
     fn note_other(&mut self, name: String) {
         if name == folder::EPOCHS {
             self.has_epochs = true;
-        } else if name == folder::SEGMENTS {
-            self.has_segment_list = true;
-        } else if name == folder::UNCHECKED {
-            self.is_unchecked = true;
-        } else if name == folder::POWER_FAILURE {
-            self.has_power_failure = true;
-        } else if name == folder::MISSING_UNTIL {
-            self.has_missing_until = true;
-        } else if name == folder::TXN_CHECKSUMS {
-            self.has_txn_checksums = true;
+        } else if name == folder::MANIFEST {
+            self.has_manifest = true;
         } else if name != folder::METADATA
-            && name != folder::DOUBTFUL
-            && name != folder::MISSING_SEGMENTS
             && name != folder::START
             && name != "quorum-state"
             && !is_raft_snapshot(&name)

@@ -127,6 +127,11 @@ fn was_restored(folder: &Path, running: &str) -> bool {
     created != now[0] || (is_still_mounted && (changed != now[1] || has_copied_extents(folder)))
 }
 
+/// Like `LastStop::is_copy`, even if there is a marker of a clean shutdown.
+pub fn has_restored_files(folder: &Path) -> io::Result<bool> {
+    Ok(text_of(&folder.join(RUNNING))?.is_some_and(|running| was_restored(folder, &running)))
+}
+
 fn extents_inode(folder: &Path) -> u64 {
     std::fs::metadata(folder.join(extents::NAME)).map_or(0, |file| file.ino())
 }

@@ -4,12 +4,12 @@ use crate::log::dir::{DELETE, Dir, FolderName, STRAY};
 use crate::log::dir_move::mark_as_replaced;
 use crate::log::dirs::{HostedLog, LogDirs};
 use crate::log::extents::Extent;
+use crate::log::health::Health;
 use crate::log::inventory::Inventory;
-use crate::log::losses;
-use crate::log::maintenance::{NOT_OPENED, short_id, stop_key};
 use crate::log::open::{LogOpenOptions, OpenReport};
 use crate::log::read::ReadError;
 use crate::log::replica::Log;
+use crate::log::roster::{ClosedLog, DirState, Roster};
 use crate::log::settings::LogSettings;
 use crate::log::table::Broken;
 use crate::storage::checkpoint::{Offsets, TopicPartition};
@@ -92,16 +92,16 @@ struct FoundFolder {
 
 impl FoundFolder {
     /// If the folder was moved here by hand after a clean shutdown, the checkpoints of its former log dir tell what it should contain.
-    fn follow_manual_move(&mut self, of_dirs: &[(&Path, Arc<Checkpoints>)]) {
+    fn follow_manual_move(&mut self, of_dirs: &[(&Arc<Dir>, Arc<Checkpoints>)]) {
         let (key, own) = ((self.topic.clone(), self.partition), &self.dir.last_stop);
         let mut closed_in = of_dirs
             .iter()
-            .filter(|(_, checkpoints)| checkpoints.closed_sizes.contains_key(&key));
+            .filter(|(_, checkpoints)| checkpoints.closed(&key).is_some());
         if let (Some((dir, checkpoints)), None) = (closed_in.next(), closed_in.next())
-            && *dir != self.dir.path()
-            && !(self.is_future || self.was_replaced || dir.join(&self.name).exists())
+            && !Arc::ptr_eq(dir, &self.dir)
+            && !(self.is_future || self.was_replaced || dir.path().join(&self.name).exists())
             // That log dir may have been out of use since an earlier shutdown.
-            && (!own.known_here || checkpoints.closed_sizes.get(&stop_key()) == own.broker_epoch.as_ref())
+            && (!own.known_here || checkpoints.roster.is_current(own))
         {
             self.checkpoints = checkpoints.clone();
         }
@@ -110,12 +110,24 @@ impl FoundFolder {
     fn how_to_open(&self, topic_id: Uuid, replicated: bool, now: Timestamp) -> LogOpenOptions {
         let (key, checkpoints) = ((self.topic.clone(), self.partition), &self.checkpoints);
         let offset = |offsets: &Offsets| offsets.get(&key).copied().filter(|_| !self.is_future);
-        let closed_size = checkpoints.closed_sizes.get(&key);
-        // The clean shutdown proves nothing about a folder that was put here afterwards.
-        let is_foreign = replicated && closed_size.is_none() && !checkpoints.closed_sizes.is_empty();
+        let (entry, closed) = (checkpoints.roster.replicas.get(&key), checkpoints.closed(&key));
+        // The clean shutdown proves nothing about a folder that was put here afterwards, or that it had not opened.
+        let is_foreign = replicated && entry.is_none() && checkpoints.is_own_stop;
+        let was_broken = entry.is_some() && closed.is_none() && checkpoints.is_own_stop;
+        let entry = entry.filter(|entry| entry.topic_id == topic_id && !self.is_future);
+        // Kafka's checkpoint has no checksum. With too high a number, an only replica would fence off offsets for good.
+        let max_flushed = entry
+            .filter(|_| !replicated && !checkpoints.may_be_from_kafka)
+            .map_or(Offset::MAX, |entry| entry.flushed_to);
         LogOpenOptions {
-            clean: self.dir.last_stop.clean && closed_size != Some(&NOT_OPENED) && !is_foreign,
-            recovery_point: offset(&checkpoints.recovery_points).unwrap_or(0),
+            clean: self.dir.last_stop.clean && !was_broken && !is_foreign,
+            recovery_point: offset(&checkpoints.recovery_points).unwrap_or(0).min(max_flushed),
+            txn_checksum_at_stop: closed.map(|(_, closed)| closed.txn_checksum),
+            health: if entry.is_none_or(|entry| entry.is_whole) {
+                Health::Whole
+            } else {
+                Health::Unproven
+            },
             log_start: offset(&checkpoints.log_starts).unwrap_or(0),
             high_watermark: offset(&checkpoints.high_watermarks).unwrap_or(0),
             replicated,
@@ -123,9 +135,7 @@ impl FoundFolder {
             is_own: self.dir.last_stop.known_here,
             is_foreign,
             is_backup: self.dir.is_backup(),
-            // With intact extents, the power has not failed since a start has opened all logs. If the extent of a log is unknown
-            // then, another program has created it.
-            may_follow_kafka: checkpoints.may_be_from_kafka || self.dir.extents.is_intact(),
+            may_follow_kafka: checkpoints.may_be_from_kafka,
             cleaned_to: offset(&checkpoints.cleaned),
             now,
         }
@@ -136,12 +146,8 @@ impl FoundFolder {
         if !self.dir.last_stop.clean {
             return self.dir.extents.of(topic_id, self.partition);
         }
-        let aborted = self.checkpoints.closed_lists.get(key).copied().unwrap_or(0);
-        Some(Extent {
-            bytes: u64::try_from(*self.checkpoints.closed_sizes.get(key)?).ok()?,
-            end: self.checkpoints.recovery_points.get(key).copied()?,
-            aborted: u64::try_from(aborted).ok()?,
-        })
+        let (end, ClosedLog { bytes, aborted, .. }) = self.checkpoints.closed(key)?;
+        Some(Extent { bytes, end, aborted })
     }
 
     /// Whether the last process was killed while it created this log. The folder would otherwise seem to have lost its segments.
@@ -162,8 +168,8 @@ impl FoundFolder {
         if was_killed && self.dir.extents.of(topic_id, self.partition).is_some() {
             return false;
         }
-        match self.checkpoints.topic_ids.get(key) {
-            Some(id) => ![NOT_OPENED, short_id(topic_id)].contains(id),
+        match self.checkpoints.roster.replicas.get(key) {
+            Some(entry) => entry.topic_id != topic_id,
             None => was_killed && self.dir.extents.excludes(topic_id, self.partition),
         }
     }
@@ -174,7 +180,7 @@ impl FoundFolder {
         let bytes = Inventory::take(&Folder::new(self.dir.path().join(&self.name)))?.bytes();
         let Some(had) = self.extent_at_stop(key, topic_id) else {
             let is_unknown = self.dir.extents.lacks_trace_of(topic_id, self.partition);
-            return Ok(bytes > 0 && is_unknown && !self.checkpoints.topic_ids.contains_key(key));
+            return Ok(bytes > 0 && is_unknown && !self.checkpoints.roster.replicas.contains_key(key));
         };
         // After a kill, the stored size may lack the last write. A log that was empty before it has nothing to lose.
         let has_last_write = bytes > had.bytes && !self.dir.last_stop.clean && had.end > 0;
@@ -196,10 +202,63 @@ struct Checkpoints {
     high_watermarks: Offsets,
     log_starts: Offsets,
     cleaned: Offsets,
-    closed_sizes: Offsets,
-    closed_lists: Offsets,
-    topic_ids: Offsets,
+    roster: Roster,
+    /// Whether the last process has stopped cleanly, and has written the roster.
+    is_own_stop: bool,
     may_be_from_kafka: bool,
+}
+
+impl Checkpoints {
+    fn read(dir: &Dir, warnings: &mut Vec<String>) -> io::Result<Checkpoints> {
+        let roster = dir.roster.lock().clone();
+        let (stop, is_current) = (&dir.last_stop, roster.is_current(&dir.last_stop));
+        let cleaned = dir.checkpoint(checkpoint::CLEANER_OFFSETS, warnings)?;
+        // If both Ottla and then Kafka were killed, the only sign is that all manifests are gone. A power failure may
+        // take them, too, but not those of compacted logs.
+        let may_be_removed = !stop.clean && (dir.extents.is_intact() || !cleaned.is_empty());
+        let mut checkpoints = Checkpoints {
+            recovery_points: dir.checkpoint(checkpoint::RECOVERY_POINTS, warnings)?,
+            high_watermarks: dir.checkpoint(checkpoint::HIGH_WATERMARKS, warnings)?,
+            log_starts: dir.checkpoint(checkpoint::LOG_STARTS, warnings)?,
+            cleaned,
+            is_own_stop: is_current && stop.clean,
+            may_be_from_kafka: !is_current || (may_be_removed && !has_manifests(dir)?),
+            roster,
+        };
+        if stop.clean && checkpoints.roster.state == DirState::Running && has_manifests(dir)? {
+            // The marker is not Kafka's, so the files of a running broker were copied over those of a clean stop.
+            dir.note_backup();
+        }
+        checkpoints.repair_recovery_points(dir, warnings);
+        Ok(checkpoints)
+    }
+
+    /// Their file may be lost or damaged, so the end offsets of a clean stop replace it. These would not count any more
+    /// if this start is interrupted.
+    fn repair_recovery_points(&mut self, dir: &Dir, warnings: &mut Vec<String>) {
+        let closed = self
+            .roster
+            .replicas
+            .iter()
+            .filter(|(_, entry)| self.is_own_stop && entry.closed.is_some());
+        let wrong = closed.filter(|(log, entry)| self.recovery_points.get(log) != Some(&entry.flushed_to));
+        let ends = Vec::from_iter(wrong.map(|(log, entry)| (log.clone(), entry.flushed_to)));
+        if !ends.is_empty() {
+            self.recovery_points.extend(ends);
+            if let Err(error) = dir.write_checkpoint(checkpoint::RECOVERY_POINTS, self.recovery_points.clone()) {
+                warnings.push(format!(
+                    "{}: the recovery points cannot be repaired: {error}",
+                    dir.path().display()
+                ));
+            }
+        }
+    }
+
+    /// The end offset and the sizes of a log that the last process has closed.
+    fn closed(&self, log: &TopicPartition) -> Option<(Offset, ClosedLog)> {
+        let entry = self.roster.replicas.get(log).filter(|_| self.is_own_stop)?;
+        Some((entry.flushed_to, entry.closed?))
+    }
 }
 
 impl LogDirs {
@@ -211,7 +270,7 @@ impl LogDirs {
             match self.list(dir, &mut report.warnings) {
                 Ok((folders, checkpoints)) => {
                     found.extend(folders);
-                    of_dirs.push((dir.path(), checkpoints));
+                    of_dirs.push((dir, checkpoints));
                 }
                 Err(error) => {
                     dir.set_offline();
@@ -238,10 +297,10 @@ impl LogDirs {
         let (mut replaced, mut current): (Vec<_>, Vec<_>) = logs.into_iter().partition(|folder| folder.was_replaced);
         // A folder that has appeared since a clean stop may be half a copy of another one, and must not win a tie.
         let is_new = |folder: &FoundFolder| {
-            !folder
+            folder
                 .checkpoints
-                .closed_sizes
-                .contains_key(&(folder.topic.clone(), folder.partition))
+                .closed(&(folder.topic.clone(), folder.partition))
+                .is_none()
         };
         current.sort_by_cached_key(is_new);
         let (closed, new) = current.split_at(current.partition_point(|folder| !is_new(folder)));
@@ -255,8 +314,8 @@ impl LogDirs {
             // Some logs of this dir may have been opened before it failed.
             self.fail(dir);
         }
-        for dir in self.dirs.iter().filter(|dir| dir.is_online()) {
-            match self.lost_folders(dir, &folders, catalogue) {
+        for (dir, checkpoints) in of_dirs.iter().filter(|(dir, _)| dir.is_online()) {
+            match self.lost_folders(dir, checkpoints, &folders, catalogue) {
                 Ok(lost) => {
                     report.doubtful.extend(&lost);
                     report.lost.extend(lost);
@@ -310,7 +369,11 @@ impl LogDirs {
         let lost = id.filter(|_| is_outdated).map(|id| (id, old.partition));
         // `lost_folders` reads the list of losses, so the folder's own mark is not needed after that.
         let mark = old.dir.path().join(&old.name).join(folder::REPLACED);
-        if let Err(error) = losses::add(old.dir.path(), lost).and_then(|_| remove_if_there(&mark)) {
+        if let Err(error) = old
+            .dir
+            .set_lost(lost.as_slice(), true)
+            .and_then(|()| remove_if_there(&mark))
+        {
             report.warnings.push(format!("{}: {error}", mark.display()));
             report.doubtful.extend(lost);
         }
@@ -322,7 +385,8 @@ impl LogDirs {
     /// the same name.
     fn lost_folders(
         &self,
-        dir: &Dir,
+        dir: &Arc<Dir>,
+        checkpoints: &Checkpoints,
         folders: &HashSet<TopicPartition>,
         catalogue: &dyn Catalogue,
     ) -> io::Result<BTreeSet<(Uuid, PartitionId)>> {
@@ -330,47 +394,53 @@ impl LogDirs {
         // After a kill, the checkpoints may still name a deleted topic. If a new topic of that name has no folder yet,
         // it would wrongly count as lost.
         let checkpoints_tell = dir.last_stop.clean || !dir.extents.is_intact();
-        let known = if checkpoints_tell {
-            dir.known_logs()
-        } else {
-            HashSet::new()
-        };
-        let closed_ids = at_clean_stop(dir, checkpoint::TOPIC_IDS)?;
-        for key @ (topic, partition) in &known {
+        let listed = checkpoints
+            .roster
+            .replicas
+            .iter()
+            .filter(|_| !checkpoints.may_be_from_kafka);
+        let flushed = listed
+            .map(|(key, entry)| (key, &entry.flushed_to))
+            .chain(&checkpoints.recovery_points);
+        for (key @ (topic, partition), _) in flushed.filter(|(_, end)| **end > 0 && checkpoints_tell) {
             let Some(id) = catalogue.topic_id(topic, *partition, None) else {
                 continue;
             };
             let table = self.table();
             // The log may have moved to another log dir.
             let is_here = table.logs.get(topic, *partition).is_some() || table.broken.contains_key(key);
-            // A folder with another topic id was set aside. That is a loss if the last shutdown saw the current topic here.
-            let is_gone = !folders.contains(key) || closed_ids.get(key) == Some(&short_id(id));
+            // A folder with another topic id was set aside. That is a loss if the roster has the current topic.
+            let was_listed = checkpoints
+                .roster
+                .replicas
+                .get(key)
+                .is_some_and(|entry| entry.topic_id == id);
+            let is_gone = !folders.contains(key) || was_listed;
             if is_gone && !is_here {
                 lost.push((id, *partition));
             }
         }
-        let lost = losses::add(dir.path(), lost)?;
+        dir.set_lost(&lost, true)?;
+        match self.write_roster(dir, DirState::Running) {
+            // The logs on a full disk must still be readable. The next checkpoint tries again.
+            Err(error) if dir.space.is_shortage(&error) => {}
+            written => written?,
+        }
         dir.extents.finish_loading();
-        dir.forget_closed_logs()?;
-        Ok(lost)
+        Ok(dir.roster.lock().lost.clone())
     }
 
     /// Adds partitions to the list of lost replicas. They stay on it, even after a restart, until `settle_losses`.
     pub fn remember_losses(&self, lost: &[(Uuid, PartitionId)]) -> io::Result<()> {
-        let _listing = self.listing_losses.lock();
         // Written to every dir, because any of them may be missing at the next start.
         let mut online = self.dirs.iter().filter(|dir| dir.is_online());
-        online.try_for_each(|dir| losses::add(dir.path(), lost.iter().copied()).map(drop))
+        online.try_for_each(|dir| dir.set_lost(lost, true))
     }
 
     /// Removes partitions from the list of lost replicas.
     pub fn settle_losses(&self, settled: &[(Uuid, PartitionId)]) -> io::Result<()> {
-        if settled.is_empty() {
-            return Ok(());
-        }
-        let _listing = self.listing_losses.lock();
         let mut online = self.dirs.iter().filter(|dir| dir.is_online());
-        online.try_for_each(|dir| losses::settle(dir.path(), settled))
+        online.try_for_each(|dir| dir.set_lost(settled, false))
     }
 
     /// Calls `act` for each item, on several threads. Returns when all items are done.
@@ -397,23 +467,7 @@ impl LogDirs {
 
     /// Reads the checkpoints of a dir, removes its marker of a clean shutdown, and returns the folders to open.
     fn list(&self, dir: &Arc<Dir>, warnings: &mut Vec<String>) -> io::Result<(Vec<FoundFolder>, Arc<Checkpoints>)> {
-        let checkpoints = Arc::new(Checkpoints {
-            recovery_points: recovery_points(dir, warnings)?,
-            high_watermarks: dir.checkpoint(checkpoint::HIGH_WATERMARKS, warnings)?,
-            log_starts: dir.checkpoint(checkpoint::LOG_STARTS, warnings)?,
-            cleaned: dir.checkpoint(checkpoint::CLEANER_OFFSETS, warnings)?,
-            closed_sizes: at_clean_stop(dir, checkpoint::CLOSED_SIZES)?,
-            closed_lists: at_clean_stop(dir, checkpoint::CLOSED_LISTS)?,
-            topic_ids: dir.checkpoint(checkpoint::TOPIC_IDS, &mut Vec::new())?,
-            // Our own start removes the sizes of a clean shutdown soon after its marker. Kafka's removes only the marker.
-            may_be_from_kafka: checkpoint::are_from_kafka(dir.path())
-                || (!dir.last_stop.clean && dir.path().join(checkpoint::CLOSED_SIZES).exists()),
-        });
-        let stop_of_sizes = checkpoints.closed_sizes.get(&stop_key());
-        if stop_of_sizes.is_some() && checkpoints.topic_ids.get(&stop_key()) != stop_of_sizes {
-            // The files of a running broker were copied over those of a clean shutdown.
-            dir.note_backup();
-        }
+        let checkpoints = Arc::new(Checkpoints::read(dir, warnings)?);
         dir.forget_clean_stop()?;
         let mut found = Vec::new();
         let mut strange = Vec::new();
@@ -695,33 +749,15 @@ fn shares_all_gaps(log: &Log, rival: &Log) -> bool {
         && segments.iter().zip(segments.iter().skip(1)).all(is_shared)
 }
 
-/// Reads the recovery points. Their file may be lost, or come from the same backup as the logs, so the end offsets of a clean shutdown
-/// replace it. They would not count any more if this start is interrupted.
-fn recovery_points(dir: &Dir, warnings: &mut Vec<String>) -> io::Result<Offsets> {
-    let mut points = dir.checkpoint(checkpoint::RECOVERY_POINTS, warnings)?;
-    let mut ends = at_clean_stop(dir, checkpoint::CLOSED_ENDS)?;
-    ends.remove(&stop_key());
-    ends.retain(|log, end| *end != NOT_OPENED && points.get(log) != Some(end));
-    if !ends.is_empty() {
-        points.extend(ends);
-        if let Err(error) = dir.write_checkpoint(checkpoint::RECOVERY_POINTS, points.clone()) {
-            warnings.push(format!(
-                "{}: the recovery points cannot be repaired: {error}",
-                dir.path().display()
-            ));
-        }
-    }
-    Ok(points)
-}
-
-/// Reads a checkpoint that is written at a clean shutdown. Empty if the last stop was not clean, or if it was a
-/// shutdown of Kafka.
-fn at_clean_stop(dir: &Dir, name: &'static str) -> io::Result<Offsets> {
-    // An unreadable file counts as a missing one, without a warning, because the file only saves work.
-    let sizes = dir.checkpoint(name, &mut Vec::new())?;
-    let epoch = dir.last_stop.broker_epoch.filter(|_| dir.last_stop.clean);
-    let is_of_last_stop = epoch.is_some() && sizes.get(&stop_key()).copied() == epoch;
-    Ok(if is_of_last_stop { sizes } else { Offsets::new() })
+/// Whether any partition in this dir has a manifest. Kafka would have removed it.
+fn has_manifests(dir: &Dir) -> io::Result<bool> {
+    Ok(std::fs::read_dir(dir.path())?.flatten().any(|entry| {
+        let is_partition = matches!(
+            FolderName::parse(&entry.file_name().to_string_lossy()),
+            FolderName::Partition(..)
+        );
+        is_partition && entry.path().join(folder::MANIFEST).exists()
+    }))
 }
 
 /// Whether the path is a folder or a symbolic link to one. A link whose target is gone is neither.

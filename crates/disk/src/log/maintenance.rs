@@ -1,18 +1,20 @@
 //! Periodic work on the logs that are due (`schedule.rs`): retention, flushes and checkpoints. These are plain
 //! functions; `background/log_maintenance.rs` decides when they run, and on which thread.
 
-use crate::log::dir::{Dir, METADATA_TOPIC};
+use crate::log::dir::Dir;
 use crate::log::dirs::{HostedLog, LogDirs};
 use crate::log::replica::Log;
+use crate::log::roster::{DirState, RosterEntry};
 use crate::log::schedule::{NEVER, NEXT_RUN, Task};
 use crate::storage::checkpoint::{Offsets, TopicPartition};
 use crate::storage::replace::replace;
 use crate::storage::{checkpoint, meta_properties};
 use ottla_base::clock::ClockStep;
+use ottla_base::collections::CollectBTree;
 use ottla_base::collections::DynSort;
 use ottla_base::record::validate::Rejection;
 use ottla_base::system::crash_point;
-use ottla_base::types::{Offset, Timestamp, Uuid};
+use ottla_base::types::{Offset, Timestamp};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -58,44 +60,10 @@ const CLEANER_OFFSETS: Checkpoint = Checkpoint {
     task: Task::CleanerOffsets,
     offset: |hosted| hosted.log.cleaned_to(),
 };
-const TOPIC_IDS: Checkpoint = Checkpoint {
-    name: checkpoint::TOPIC_IDS,
-    task: Task::TopicIds,
-    offset: |hosted| Some(short_id(hosted.log.topic_id())),
-};
 
 fn key_of(log: &Log) -> TopicPartition {
     (log.topic().to_string(), log.partition())
 }
-
-/// Key of the extra entry in the files of `CLOSED` that holds the broker epoch of the shutdown. If Kafka
-/// has used the dir since, the epoch does not match, and the numbers are ignored.
-pub(super) fn stop_key() -> TopicPartition {
-    (METADATA_TOPIC.to_string(), 0)
-}
-
-/// The entry in the files of `CLOSED` for a log that could not be opened. It was not checked, so the clean shutdown proves
-/// nothing about it.
-pub(super) const NOT_OPENED: Offset = -1;
-
-/// The first 63 bits of a topic id, which fit into a checkpoint file.
-pub(super) fn short_id(Uuid(id): Uuid) -> i64 {
-    (u128::from_be_bytes(id) >> 65) as i64
-}
-
-/// Numbers that are saved for each log at a clean shutdown, so that the next start can detect missing data.
-const CLOSED: [(&str, OffsetOf); 4] = [
-    (TOPIC_IDS.name, TOPIC_IDS.offset),
-    (checkpoint::CLOSED_ENDS, |hosted| Some(hosted.log.end_offset())),
-    (checkpoint::CLOSED_SIZES, |hosted| {
-        Offset::try_from(hosted.log.size()).ok()
-    }),
-    (checkpoint::CLOSED_LISTS, |hosted| {
-        Offset::try_from(hosted.log.listed_aborted())
-            .ok()
-            .filter(|count| *count > 0)
-    }),
-];
 
 impl LogDirs {
     /// Deletes old segments. Returns the logs whose log start offset has moved.
@@ -162,13 +130,14 @@ impl LogDirs {
 
     /// Called every 60 s and at shutdown.
     pub fn checkpoint_recovery_points(&self) {
+        self.in_each_dir(|dir| self.refresh_roster(dir, true));
         self.checkpoint(&RECOVERY_POINTS)
     }
 
-    /// Called every 5 s and at shutdown. This also stores the topic ids of new logs.
+    /// Called every 5 s and at shutdown. This also adds new logs to the roster.
     pub fn checkpoint_high_watermarks(&self) {
         self.checkpoint(&HIGH_WATERMARKS);
-        self.checkpoint(&TOPIC_IDS);
+        self.in_each_dir(|dir| self.refresh_roster(dir, false));
     }
 
     /// Writes and flushes a small file, and takes the log dir offline if that fails. A disk that hangs blocks only the probes of this dir.
@@ -300,23 +269,10 @@ impl LogDirs {
         for file in [RECOVERY_POINTS, HIGH_WATERMARKS, LOG_STARTS, CLEANER_OFFSETS] {
             self.checkpoint(&file);
         }
-        for (name, number) in CLOSED {
-            for dir in self.online_dirs() {
-                let writing = dir.keeping.lock();
-                let mut numbers = self.offsets_in(dir, number);
-                numbers.insert(stop_key(), broker_epoch);
-                numbers.extend(self.broken_in(dir).into_iter().map(|log| (log, NOT_OPENED)));
-                let written = dir.write_checkpoint(name, numbers);
-                drop(writing);
-                // Even a lack of file descriptors counts. With a clean mark, the next start would take an old file for
-                // a restored one.
-                if let Err(error) = written {
-                    self.take_offline(dir, error.to_string());
-                }
-            }
-        }
-        for dir in self.dirs.iter().filter(|dir| dir.is_online()) {
-            if let Err(error) = dir.write_clean_stop(broker_epoch) {
+        for dir in self.online_dirs() {
+            // Even a lack of file descriptors counts, because the next start would take an old roster for a restored one.
+            let written = self.write_roster(dir, DirState::Stopped { broker_epoch });
+            if let Err(error) = written.and_then(|()| dir.write_clean_stop(broker_epoch)) {
                 self.take_offline(dir, error.to_string());
             }
         }
@@ -329,10 +285,59 @@ impl LogDirs {
         self.checkpoint(&CLEANER_OFFSETS)
     }
 
-    /// Writes one number per log to each log dir. A dir that cannot be written to goes offline.
+    /// Writes the roster with all logs of the dir. Those that could not be opened keep their entries.
+    pub(super) fn write_roster(&self, dir: &Arc<Dir>, state: DirState) -> io::Result<()> {
+        let _writing = dir.keeping.lock();
+        dir.schedule.begin_checkpoint(Task::Roster);
+        let entry = if state == DirState::Running {
+            RosterEntry::of
+        } else {
+            RosterEntry::of_closed
+        };
+        let here = self.all().into_iter().filter(|hosted| Arc::ptr_eq(&hosted.dir, dir));
+        let entries = here
+            .map(|hosted| (key_of(&hosted.log), entry(&hosted.log)))
+            .collect_btree();
+        let broken = self.broken_in(dir);
+        let written = dir.update_roster(|roster| {
+            let mut old = std::mem::replace(&mut roster.replicas, entries);
+            for (log, entry) in broken.iter().filter_map(|log| old.remove_entry(log)) {
+                roster.replicas.insert(log, RosterEntry { closed: None, ..entry });
+            }
+            roster.state = state;
+            true
+        });
+        written.inspect_err(|_| dir.schedule.invalidate_checkpoints())
+    }
+
+    /// Updates the roster with the logs that have changed. New recovery points alone are written only `with_offsets`.
+    fn refresh_roster(&self, dir: &Arc<Dir>, with_offsets: bool) -> io::Result<()> {
+        if !dir.schedule.begin_checkpoint(Task::Roster) {
+            return self.write_roster(dir, DirState::Running);
+        }
+        let _writing = dir.keeping.lock();
+        let changed = self.take_due(dir, Task::Roster, NEXT_RUN);
+        let changed = Vec::from_iter(changed.map(|hosted| (key_of(&hosted.log), RosterEntry::of(&hosted.log))));
+        dir.update_roster(|roster| {
+            let mut is_urgent = false;
+            for (log, new) in changed {
+                let old = roster.replicas.insert(log, new);
+                roster.is_unstored |= old != Some(new);
+                is_urgent |= old.is_none_or(|old| old.is_whole != new.is_whole);
+            }
+            is_urgent || (with_offsets && roster.is_unstored)
+        })
+    }
+
+    /// Writes one number per log to each log dir.
     fn checkpoint(&self, file: &Checkpoint) {
+        self.in_each_dir(|dir| self.update_checkpoint(dir, file));
+    }
+
+    /// A dir that cannot be written to goes offline.
+    fn in_each_dir(&self, write: impl Fn(&Arc<Dir>) -> io::Result<()>) {
         for dir in self.online_dirs() {
-            if let Err(error) = self.update_checkpoint(dir, file)
+            if let Err(error) = write(dir)
                 && !dir.space.is_shortage(&error)
             {
                 self.take_offline(dir, error.to_string());

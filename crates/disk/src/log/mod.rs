@@ -8,7 +8,7 @@
 //! - `producers`, `verification` and `epochs` have the state that appends are checked against.
 //! - `retention` and `cleaner` remove old records.
 //! - `open`, `inventory`, `recover` and `history` bring a log back at the start.
-//! - `last_stop`, `extents`, `segment_list`, `txn_checksums` and `losses` find out what was lost while the broker was down.
+//! - `manifest`, `roster`, `extents` and `last_stop` tell what it had, and `verdict` decides on its `health`.
 //! - `doubt` and `spares` are for a log that has lost records and copies them again.
 //!
 //! `dirs` defines `LogDirs`, which has all logs of a broker. `loader`, `maintenance` and `dir_move` add to that.
@@ -25,12 +25,14 @@ mod durable;
 pub(crate) mod epochs;
 mod extents;
 mod gaps;
+mod health;
 mod history;
 mod inventory;
 mod last_stop;
 mod loader;
-mod losses;
 mod maintenance;
+mod manifest;
+mod marker_check;
 mod old_format;
 mod open;
 pub(crate) mod producers;
@@ -38,9 +40,9 @@ mod read;
 mod recover;
 pub(crate) mod replica;
 mod retention;
+mod roster;
 mod schedule;
 mod seal;
-mod segment_list;
 pub(crate) mod settings;
 mod space;
 mod spares;
@@ -51,7 +53,7 @@ mod tail;
 mod tests;
 mod times;
 mod truncate;
-mod txn_checksums;
+mod verdict;
 mod verification;
 mod voter_mark;
 
@@ -65,6 +67,7 @@ pub use dir::{Dir, DirError};
 pub use dir_move::{Copied, Move};
 pub use dirs::{Choice, DirInfo, LogDirs};
 pub use gaps::Missed;
+pub use health::Health;
 pub use loader::{Catalogue, LoadReport, OfflineLog};
 pub use maintenance::FailedDir;
 pub use open::{Damaged, LogOpenOptions, OpenReport};

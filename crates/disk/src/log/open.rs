@@ -8,37 +8,39 @@
 //! log is marked as doubtful from there on, and is copied again once another replica leads (`Log::copy_again`).
 
 mod epoch_checks;
-mod missing;
-mod restored;
+mod evidence;
 mod txn_indexes;
 
 use crate::log::epochs::Epochs;
 use crate::log::extents::Extent;
+use crate::log::health::{Event, Health};
 use crate::log::history::{Load, oldest_snapshot};
 use crate::log::inventory::{Files, Inventory};
+use crate::log::manifest::Manifest;
 use crate::log::producers::Producers;
+use crate::log::recover;
 use crate::log::recover::{Recovered, Replay};
-use crate::log::replica::{InitialState, Log, LogLocation, bytes_of, segment_of};
-use crate::log::segment_list::SegmentList;
+use crate::log::replica::{InitialState, Log, LogLocation, bytes_of};
 use crate::log::settings::LogSettings;
 use crate::log::start;
-use crate::log::{recover, segment_list};
+use crate::log::verdict::Evidence;
 use crate::storage::epoch_checkpoint::EpochEntry;
 use crate::storage::folder::Folder;
 use crate::storage::replace::{read_if_small, remove_if_there, replace, sync_folder};
 use crate::storage::scan::SMALL_WINDOW;
 use crate::storage::segment::{Segment, SegmentError};
-use crate::storage::{epoch_checkpoint, folder, partition_metadata};
+use crate::storage::{epoch_checkpoint, folder, limits};
 use ottla_base::system::rules::{Rule, holds};
+use ottla_base::topics::TRANSACTION_STATE;
 use ottla_base::types::{LeaderEpoch, Offset, Timestamp};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 /// What checkpoints and metadata say about a log before it is opened.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub struct LogOpenOptions {
     /// The broker shut down cleanly, so the file sizes can be trusted.
     pub clean: bool,
@@ -52,14 +54,17 @@ pub struct LogOpenOptions {
     pub replicated: bool,
     /// The least that the log contained when the last process ended; `None` if unknown.
     pub extent_at_stop: Option<Extent>,
-    /// Whether Ottla has used the log dir before. Unlike Kafka, it writes empty transaction indexes, too, so a missing
-    /// one was lost.
+    /// The checksum of the active segment's transaction index at a clean stop.
+    pub txn_checksum_at_stop: Option<u32>,
+    /// The health that the roster has for this replica.
+    pub health: Health,
+    /// Whether Ottla has used the log dir before.
     pub is_own: bool,
     /// Whether the folder was put here by hand, so that its recovery point is unknown. All its records count as flushed.
     pub is_foreign: bool,
     /// Whether files of the log dir were restored from a copy. They may lie among newer ones.
     pub is_backup: bool,
-    /// Whether the last process in this log dir may have been Kafka's, and may have been killed during a compaction.
+    /// Whether the last process in this log dir may have been Kafka's.
     pub may_follow_kafka: bool,
     /// How far the log was compacted, according to the cleaner's checkpoint.
     pub cleaned_to: Option<Offset>,
@@ -110,11 +115,6 @@ impl LogOpenOptions {
     fn lost_power(&self) -> bool {
         !self.clean && self.extent_at_stop.is_none()
     }
-
-    /// Whether the last stop was clean, but has left no sizes of the logs.
-    fn may_be_from_kafka(&self) -> bool {
-        self.clean && self.extent_at_stop.is_none()
-    }
 }
 
 impl Log {
@@ -125,6 +125,13 @@ impl Log {
         let mut inventory = Inventory::take(&folder)?;
         let spares = std::mem::take(&mut inventory.spares);
         let stored_start = start::read(&folder, &place)?;
+        let manifest = if inventory.has_manifest {
+            Manifest::read(&folder, &place)?
+        } else {
+            None
+        };
+        let is_imported = !inventory.has_manifest && (how.may_follow_kafka || how.is_foreign || !how.is_own);
+        let manifest = manifest.unwrap_or_default();
         let mut opening = LogOpener {
             place: &place,
             folder: &folder,
@@ -132,55 +139,33 @@ impl Log {
             how: *how,
             report: OpenReport::default(),
             untrusted_lists: Vec::new(),
-            doubtful: None,
-            missing_until: 0,
-            missing_segments: BTreeSet::new(),
-            may_have_holes: false,
+            has_lost_records: how.replicated && manifest.integrity.doubtful_from.is_some(),
             epochs_are_new: false,
-            flushed_to: how.recovery_point,
-            stored_start: stored_start.unwrap_or(0),
-            was_unchecked: inventory.is_unchecked,
-            has_segment_list: inventory.has_segment_list,
-            listed: if inventory.has_segment_list {
-                segment_list::read(&folder)?
-            } else {
-                None
-            },
+            flushed_to: how.recovery_point.max(manifest.listed_end()),
+            stored_start: stored_start.map_or(0, |(start, _)| start),
+            has_foreign_start: stored_start.is_none(),
+            is_imported,
+            stored: manifest.clone(),
+            manifest,
         };
+        opening.manifest.integrity.apply(Event::Degraded(how.health));
         opening.note_strange(&inventory);
-        opening.set_merged_aside(&mut inventory)?;
         opening.find_log_start(&inventory)?;
         opening.report.deleted_below = opening.how.log_start;
-        // Otherwise old damage among deleted records would end a log that has lost its recovery point.
-        opening.raise_recovery_point(Some(opening.how.log_start));
-        opening.recall_doubt(&inventory)?;
-        opening.identity(inventory.segments.is_empty())?;
-        if stored_start.is_none() {
-            opening.disown_start()?;
-        }
-        opening.look_for_added_bytes(&inventory)?;
-        let has_shrunk = opening.has_shrunk(inventory.bytes());
-        opening.report.has_shrunk = has_shrunk;
-        let has_power_failure = inventory.has_power_failure;
+        // Old damage among deleted records must not end a log that has lost its recovery point.
+        opening.raise_recovery_point(Some(opening.flushed_to.max(opening.how.log_start)));
         let beginning = opening.begin(inventory)?;
-        let has_lost_records = has_shrunk || opening.may_have_holes || opening.report.lost_from.is_some();
-        let (report, missing_until) = (opening.report, opening.missing_until);
-        let (has_segment_list, missing_segments) = (opening.has_segment_list, opening.missing_segments);
+        let is_stored = opening.manifest == opening.stored;
+        let LogOpener {
+            report,
+            has_lost_records,
+            ..
+        } = opening;
         let log = Log::begin(place, folder, beginning);
-        log.has_segment_list.store(has_segment_list, Ordering::Release);
-        // Only transaction coordinators ask for this, and their logs are compacted.
-        if how.lost_power() && how.is_own && log.settings().batches.compacted {
-            log.note_power_failure(how.now);
-        } else if has_power_failure {
-            log.recall_power_failure()?;
-        }
+        *log.is_manifest_stored.lock() = is_stored;
         log.set_cleaned_to(how.cleaned_to);
         log.recall_spares(spares);
         log.has_lost_records.store(has_lost_records, Ordering::Release);
-        log.missing_until.store(missing_until, Ordering::Relaxed);
-        *log.missing_segments.lock() = missing_segments;
-        log.is_end_unproven
-            .store(how.lost_power() || missing_until > 0, Ordering::Relaxed);
         Ok((log, report))
     }
 }
@@ -194,26 +179,21 @@ struct LogOpener<'a> {
     report: OpenReport,
     /// Base offsets of the segments whose transaction index cannot be trusted.
     untrusted_lists: Vec<Offset>,
-    /// The first offset from which records may be missing or damaged.
-    doubtful: Option<Offset>,
-    /// See `Log::missing_until`.
-    missing_until: Offset,
-    /// See `Log::missing_between`.
-    missing_segments: BTreeSet<Offset>,
-    /// Whether the log is doubtful for another reason than a missing topic id.
-    may_have_holes: bool,
+    /// See `Log::has_lost_records`.
+    has_lost_records: bool,
     /// Whether the leader epochs must be rebuilt from the batches, because their file was lost.
     epochs_are_new: bool,
-    /// The recovery point of the checkpoint. That in `how` is raised to the log start offset.
+    /// The recovery point of the checkpoint or the manifest. That in `how` is raised to the log start offset.
     flushed_to: Offset,
     /// The log start offset that was stored in the folder.
     stored_start: Offset,
-    /// Whether an earlier start may have lost transaction markers, and ended before it had checked that.
-    was_unchecked: bool,
-    /// Whether the list of segments exists, even if it is empty or damaged.
-    has_segment_list: bool,
-    /// The segments that the log had when it was last flushed or compacted; `None` if that is unknown.
-    listed: Option<SegmentList>,
+    /// Whether that file belongs to another partition. So may the records.
+    has_foreign_start: bool,
+    /// See `Evidence::is_imported`.
+    is_imported: bool,
+    manifest: Manifest,
+    /// The manifest as the file has it.
+    stored: Manifest,
 }
 
 impl LogOpener<'_> {
@@ -223,7 +203,7 @@ impl LogOpener<'_> {
 
     /// Whether compaction may have left gaps in the log, even if it has been turned off since.
     fn was_compacted(&self) -> bool {
-        self.settings.batches.compacted || self.has_segment_list || self.how.cleaned_to.is_some()
+        self.settings.batches.compacted || self.manifest.has_gaps || self.how.cleaned_to.is_some()
     }
 
     /// Damage below this offset is fenced off, and does not end the log.
@@ -250,17 +230,14 @@ impl LogOpener<'_> {
             return Ok(());
         }
         // An administrator has restored deleted segments. As in Kafka, only the checkpoint counts then.
-        if stored > claimed
-            && !self.how.replicated
-            && self.has_added_bytes(inventory)
-            && inventory.segments.contains_key(&stored)
-        {
+        let has_restored = inventory.segments.range(..self.manifest.local_start).next().is_some();
+        if stored > claimed && has_restored && !self.how.replicated {
             return Ok(());
         }
         let epochs = self.stored_epochs(inventory)?.unwrap_or_default();
         let first_epoch = epochs.first().map(|first| first.start);
         if stored > claimed {
-            // The stored offset may be too high if Kafka has worked here, or if old files were restored. It counts alone only if
+            // The stored offset may be too high if old files were restored. It counts alone only if
             // a power failure has taken the epochs, or if the first segment begins there.
             let begins_there = inventory.segments.keys().next() == Some(&stored);
             let counts_alone = (self.how.lost_power() || begins_there) && self.how.is_own;
@@ -288,36 +265,6 @@ impl LogOpener<'_> {
         }
     }
 
-    /// Checks that the folder belongs to the expected topic id. The metadata log is authoritative; `partition.metadata`
-    /// only repeats it.
-    fn identity(&mut self, fresh: bool) -> io::Result<()> {
-        let path = self.folder.named(folder::METADATA);
-        match partition_metadata::read(&path)? {
-            partition_metadata::MetadataContent::TopicId(id) if id == self.place.topic_id => Ok(()),
-            partition_metadata::MetadataContent::TopicId(id) => Err(io::Error::new(
-                io::ErrorKind::InvalidData,
-                format!("the folder belongs to topic id {id}, not to {}", self.place.topic_id),
-            )),
-            partition_metadata::MetadataContent::Missing | partition_metadata::MetadataContent::Noise => {
-                // A folder without segments was created just now, so a missing file is no surprise.
-                if !fresh {
-                    // Nothing proves that these records belong to this topic and not to an earlier one of the same
-                    // name.
-                    self.store_doubt(self.how.log_start)?;
-                    self.warn("partition.metadata was missing or unreadable and is written anew".into());
-                }
-                partition_metadata::write(&path, self.place.topic_id)
-            }
-        }
-    }
-
-    /// Call this if the stored log start offset is that of another partition. So may the records be.
-    fn disown_start(&mut self) -> io::Result<()> {
-        self.warn(format!("{} belongs to another partition and is ignored", folder::START));
-        self.store_doubt(self.how.log_start)?;
-        start::keep(self.folder, self.place, self.how.log_start)
-    }
-
     /// The steps of opening, in order: read the epochs and the segments, find the first segment that cannot be trusted,
     /// rebuild the producer state up to there, recover the rest, and repair the files that are derived from the
     /// batches.
@@ -327,21 +274,19 @@ impl LogOpener<'_> {
         if self.how.is_foreign {
             self.raise_recovery_point(inventory.segments.keys().next_back().copied());
         }
-        self.look_for_missing_segments(&inventory, &epochs)?;
-        self.look_for_listed_segments(&inventory)?;
+        let mut evidence = self.evidence_of(&mut inventory, &epochs)?;
         let mut segments = self.segments(&inventory)?;
         if self.how.is_foreign {
             let end = self.clean_end(&segments)?;
             self.raise_recovery_point(end.map(|(end, _)| end));
         }
-        self.verify_txn_indexes(&segments, &inventory)?;
         if self.begin_too_late(&epochs, &segments)? {
             // If Kafka loses this file, it begins a new one at the log end.
             self.warn("leader-epoch-checkpoint begins later than the log and is made anew".into());
             (epochs, self.epochs_are_new) = (Epochs::default(), true);
         }
         let snapshots = std::mem::take(&mut inventory.snapshots);
-        let first_scanned = self.first_scanned(&segments)?;
+        let first_scanned = self.first_scanned(&segments, &evidence)?;
         if self.epochs_are_new {
             let until = first_scanned.map_or(segments.len(), |index| index);
             epochs = self.rebuild_epochs(&segments[..until])?;
@@ -355,19 +300,21 @@ impl LogOpener<'_> {
                 let (producers, snapshot) = self.load(&segments, until, &snapshots)?;
                 let mut replay = Replay::new(producers, epochs, self.how.now);
                 replay.listed_below = self.listed_below(&inventory);
-                let end = self.recover(&mut segments, first_scanned.unwrap_or(0), &mut replay)?;
+                let end = self.recover(&mut segments, first_scanned.unwrap_or(0), &mut replay, evidence)?;
                 epochs = replay.epochs;
                 (replay.producers, snapshot, end)
             }
             None => {
                 let (end, epoch) = self.clean_end(&segments)?.unwrap_or((0, -1));
+                evidence.end = end;
+                self.store_verdict(evidence, &segments)?;
                 self.check_last_epoch(&mut epochs, &segments, (end, epoch))?;
                 let (producers, snapshot) = self.load(&segments, end, &snapshots)?;
                 (producers, snapshot, end)
             }
         };
         let trusted = first_scanned.unwrap_or(segments.len()).min(segments.len());
-        self.check_lists(&segments, trusted, &inventory, (&snapshots, &producers))?;
+        self.verify_txn_indexes(&segments, &inventory, &producers);
         self.repair_txn_indexes(&segments[..trusted], &snapshots)?;
         let cut = epochs.truncate_end(end_offset.saturating_add(1));
         let filled = segments.iter().rposition(|segment| segment.size() > 0).unwrap_or(0);
@@ -389,25 +336,24 @@ impl LogOpener<'_> {
         self.finish(segments, (end_offset, last_snapshot), epochs, producers)
     }
 
-    /// Brings the list of segments of a compacted log up to date.
-    fn list_segments(&mut self, segments: &[Arc<Segment>]) -> io::Result<()> {
-        let list = segment_list::of(segments);
-        // Retention may have deleted the first segments, and compaction may have made others larger. The list is not written for
-        // that, because the disk may be full.
-        let is_valid = |listed: &SegmentList| {
-            let kept = listed.range(segments.first().map_or(0, |first| first.base_offset)..);
-            let fits = |(base, min): (&Offset, &Option<u64>)| {
-                list.get(base)
-                    .is_some_and(|size| min <= size && min.is_some() == size.is_some())
-            };
-            kept.clone().count() == list.len() && kept.into_iter().all(fits)
-        };
-        let is_current = self.listed.as_ref().map_or(list.len() < 2, is_valid);
-        if self.was_compacted() && !is_current {
-            self.has_segment_list = true;
-            segment_list::write(self.folder, &list)?;
+    /// Brings the manifest up to date with the recovered log.
+    fn update_manifest(&mut self, segments: &[Arc<Segment>], producers: &Producers) -> io::Result<()> {
+        let (was_compacted, manifest) = (self.was_compacted(), &mut self.manifest);
+        manifest.list(segments, self.flushed_to);
+        manifest.local_start = manifest
+            .local_start
+            .min(segments.first().map_or(0, |first| first.base_offset));
+        manifest.has_gaps |= was_compacted && segments.len() > 1;
+        manifest.may_lack_markers |= self.how.lost_power() || self.report.lost_from.is_some();
+        manifest.may_lack_markers &= producers.ongoing().next().is_some();
+        if self.how.lost_power() && self.how.is_own && *self.place.topic == *TRANSACTION_STATE {
+            manifest.power_failed_at = Some(self.how.now);
         }
-        Ok(())
+        match self.store_manifest() {
+            // A log on a full disk must still be readable.
+            Err(error) if limits::is_disk_full(&error) && self.manifest.extends(&self.stored) => Ok(()),
+            stored => stored,
+        }
     }
 
     /// Determines the log start offset, and brings the high watermark and the recovery point into the range of the log.
@@ -432,7 +378,7 @@ impl LogOpener<'_> {
             producers = Producers::default();
         }
         // A doubtful log may begin at its first segment only because it has lost earlier ones.
-        let on_purpose = if self.doubtful.is_none() {
+        let on_purpose = if self.manifest.integrity.doubtful_from.is_none() {
             log_start
         } else {
             self.how.log_start
@@ -442,11 +388,9 @@ impl LogOpener<'_> {
             // A power failure has lost the file, or Kafka has moved the start.
             start::keep(self.folder, self.place, on_purpose)?;
         }
-        self.note_shortened_segments(&segments)?;
-        self.list_segments(&segments)?;
         let high_watermark = self.how.high_watermark.clamp(log_start, end_offset);
         producers.on_high_watermark(high_watermark);
-        let may_lack_markers = self.note_unchecked(&producers)?;
+        self.update_manifest(&segments, &producers)?;
         Ok(InitialState {
             settings: self.settings.clone(),
             segments,
@@ -458,31 +402,17 @@ impl LogOpener<'_> {
             producers,
             last_snapshot,
             doubtful: self.copied_from(end_offset),
-            first_lost: self.doubtful.map(|from| from.min(end_offset)),
-            may_lack_markers,
+            manifest: self.manifest.clone(),
             now: self.how.now,
         })
-    }
-
-    /// Whether a transaction may be open only because its marker was lost. This is stored until the transactions were
-    /// checked, because the next start may find nothing wrong any more.
-    fn note_unchecked(&self, producers: &Producers) -> io::Result<bool> {
-        let may_have_lost = self.how.lost_power() || self.report.lost_from.is_some() || self.was_unchecked;
-        let is_unchecked = may_have_lost && producers.ongoing().next().is_some();
-        let path = self.folder.named(folder::UNCHECKED);
-        if is_unchecked && !self.was_unchecked {
-            // Not flushed: after another power failure, the transactions are checked anyway.
-            replace(&path, &[], false)?;
-        } else if !is_unchecked && self.was_unchecked {
-            remove_if_there(&path)?;
-        }
-        Ok(is_unchecked)
     }
 
     /// The offset from which the log will be copied again from the leader.
     fn copied_from(&self, end_offset: Offset) -> Option<Offset> {
         let doubtful = self
-            .doubtful
+            .manifest
+            .integrity
+            .doubtful_from
             .filter(|_| self.how.replicated && holds(Rule::CopyDoubtful))?;
         // The lost part of an old segment may have held tombstones and transaction markers that other replicas have
         // compacted away since. If only that part was copied, deleted keys and aborted records would reappear on this
@@ -561,45 +491,6 @@ impl LogOpener<'_> {
         Ok(bytes.and_then(|bytes| epoch_checkpoint::decode(&bytes)))
     }
 
-    /// Index of the first segment whose checksums must be verified; `None` after a clean shutdown that left everything
-    /// in order.
-    fn first_scanned(&mut self, segments: &[Arc<Segment>]) -> io::Result<Option<usize>> {
-        let found = self.first_unsafe(segments)?;
-        // The scan must also cover the doubtful part, which will be truncated and copied again.
-        let doubtful = self.doubtful.map(|from| segment_of(segments, from));
-        Ok(found.into_iter().chain(doubtful).min())
-    }
-
-    /// The segment at which the scan must begin: normally the one with the recovery point, or an earlier one if bytes
-    /// are missing.
-    fn first_unsafe(&mut self, segments: &[Arc<Segment>]) -> io::Result<Option<usize>> {
-        if self.how.replicated && self.has_shrunk(bytes_of(segments)) {
-            return Ok(Some(0));
-        }
-        let last = segments.len().saturating_sub(1);
-        if self.how.clean {
-            if let Some(suspect) = self.first_with_wrong_end_without_sizes(segments)? {
-                return Ok(Some(suspect));
-            }
-            let end = self.clean_end(segments)?;
-            let is_whole = end.is_some_and(|(end, _)| end >= self.how.recovery_point && !self.has_grown_to(end));
-            if !is_whole {
-                self.warn("the log is not as the clean stop left it and is looked through".into());
-            }
-            return Ok((!is_whole).then_some(last));
-        }
-        let flushed = segment_of(segments, self.how.recovery_point);
-        if !self.how.replicated {
-            return Ok(Some(flushed));
-        }
-        let flushed = self.first_recently_damaged(segments, flushed)?.unwrap_or(flushed);
-        if self.how.extent_at_stop.is_some() {
-            return Ok(Some(flushed));
-        }
-        let suspect = self.first_with_wrong_end(segments.get(..=flushed).unwrap_or(segments))?;
-        Ok(Some(suspect.unwrap_or(flushed)))
-    }
-
     /// End offset and latest leader epoch according to the last batch headers. `None` if the file holds anything but
     /// batches there.
     fn clean_end(&mut self, segments: &[Arc<Segment>]) -> io::Result<Option<(Offset, LeaderEpoch)>> {
@@ -655,17 +546,12 @@ impl LogOpener<'_> {
         .producers(snapshots)
     }
 
-    /// See `Flushed::uncompacted_from`. The last segment of the list was still active at the latest flush.
+    /// See `Flushed::uncompacted_from`. Segments are listed before they are compacted, but a follower may copy gaps.
     fn uncompacted_from(&self) -> Offset {
-        let by_list = match &self.listed {
-            // A follower may have copied gaps.
-            _ if !self.how.is_own || self.how.may_follow_kafka || self.how.replicated => Offset::MAX,
-            Some(listed) => listed.keys().next_back().copied().unwrap_or(Offset::MAX),
-            None if self.has_segment_list => Offset::MAX,
-            None => 0,
-        };
-        // Kafka may have compacted the log since the list was written.
-        by_list.max(self.how.cleaned_to.unwrap_or(0))
+        if self.is_imported || self.how.replicated {
+            return Offset::MAX;
+        }
+        self.manifest.listed_end().max(self.how.cleaned_to.unwrap_or(0))
     }
 
     /// Describes which records are known to be flushed, for `recover::scan_all`.
@@ -682,7 +568,7 @@ impl LogOpener<'_> {
             log_start: needed_from,
             complete_below: recovery_point.max(self.how.extent_at_stop.map_or(0, |had| had.end)),
             // Kafka may have copied the gaps of a log that was once compacted, and notes that nowhere.
-            is_dense: self.how.is_own && !self.was_compacted() && !(self.how.may_follow_kafka && self.how.lost_power()),
+            is_dense: !self.is_imported && !self.was_compacted(),
             uncompacted_from: self.uncompacted_from(),
             lost_power: self.how.lost_power(),
             is_backup: self.how.is_backup,
@@ -693,7 +579,13 @@ impl LogOpener<'_> {
 
     /// Scans the segments from index `first` on, notes any loss, and only then repairs the files. Returns the log end
     /// offset.
-    fn recover(&mut self, segments: &mut Vec<Arc<Segment>>, first: usize, replay: &mut Replay) -> io::Result<Offset> {
+    fn recover(
+        &mut self,
+        segments: &mut Vec<Arc<Segment>>,
+        first: usize,
+        replay: &mut Replay,
+        mut evidence: Evidence,
+    ) -> io::Result<Offset> {
         let mut recovery_point = self.how.recovery_point;
         let flushed = self.flushed();
         let scanned = recover::scan_all(segments, first, flushed, self.settings, replay)?;
@@ -702,28 +594,10 @@ impl LogOpener<'_> {
             recovery_point = recovery_point.min(scanned.end());
         }
         let (trusted, looked_through) = segments.split_at(first.min(segments.len()));
-        let has_shrunk = self.has_shrunk(bytes_of(trusted) + scanned.bytes());
-        let was_loss_hidden = has_shrunk && !self.has_shrunk(bytes_of(segments));
-        let lost = scanned.lost(looked_through, recovery_point, |closed, next| {
-            self.known_end(closed, next, has_shrunk)
-        })?;
-        let end = scanned.end();
-        let ends_early = self.how.extent_at_stop.is_some_and(|had| end < had.end);
-        // The unused part of a preallocated file has hidden until now that bytes are missing before the scanned segments.
-        let unexplained = if was_loss_hidden && !ends_early && self.how.replicated {
-            Some(self.how.log_start)
-        } else {
-            (has_shrunk || ends_early).then_some(end)
-        };
-        let skipped = scanned.gap_before_last_batch().filter(|_| self.doubts_last_gap(end));
-        if let Some(lost) = lost.or(skipped.or(unexplained).map(|from| from..Offset::MAX)) {
-            self.warn(format!("records are missing or damaged from offset {} on", lost.start));
-            self.report.lost_from = Some(lost.start);
-            self.doubt(lost.start..if ends_early { Offset::MAX } else { lost.end })?;
-        }
+        (evidence.end, evidence.bytes) = (scanned.end(), bytes_of(trusted) + scanned.bytes());
+        evidence.scans = scanned.by_segment(looked_through, self.doubts_last_gap(scanned.end()));
+        self.store_verdict(evidence, segments)?;
         self.doubt_header(replay.epoch_order.broken_at)?;
-        // One of the two segments was restored from a copy.
-        self.doubt_without_loss(scanned.first_overlap(looked_through), "two segments overlap")?;
         let before = segments.len();
         let recovered = recover::settle_all(segments, first, recovery_point, self.how.replicated, scanned)?;
         if segments.len() < before {

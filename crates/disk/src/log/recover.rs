@@ -3,14 +3,14 @@
 //!
 //! The log ends at its last good batch, or where a page is missing that was never flushed. Any other bytes that are no
 //! batch are damage: they stay in the file, and reads of them fail. The scan changes no `.log` file. Before the files
-//! are repaired, the caller learns from which offset on the records should be copied from another replica
-//! (`Outcomes::lost`).
+//! are repaired, the caller stores a verdict on what was lost (`verdict.rs`).
 
 use crate::log::epochs::{EpochOrder, Epochs};
 use crate::log::open::Damaged;
 use crate::log::producers::{Producers, ValidationRules, Verdict};
 use crate::log::replica::aborted_between;
 use crate::log::settings::LogSettings;
+use crate::log::verdict::SegmentScan;
 use crate::log::verification::Proof;
 use crate::storage::index_builder::IndexBuilder;
 use crate::storage::positioned::{lacks_a_page, may_have_torn_sector, read_at_most, will_read_sequentially};
@@ -18,13 +18,13 @@ use crate::storage::producer_snapshot;
 use crate::storage::scan::{LARGE_WINDOW, Scan, Scanned};
 use crate::storage::segment::{Damage, Segment, SegmentError};
 use crate::storage::txn_index::AbortedTxn;
+use ottla_base::collections::CollectBTree;
 use ottla_base::record::batch::Batch;
 use ottla_base::record::header::{BatchHeader, HEADER_SIZE};
 use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::{Offset, ProducerId, Timestamp};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::ops::Range;
 use std::sync::Arc;
 
 /// State of producers and epochs, rebuilt by reading all batches in order.
@@ -246,46 +246,35 @@ impl Outcomes {
         self.0.last().map_or(0, |last| last.next_offset)
     }
 
-    /// The first of the offsets that the log's last batch skips, if it skips any.
-    pub fn gap_before_last_batch(&self) -> Option<Offset> {
-        self.0.iter().rfind(|outcome| outcome.has_batches)?.gap_before_last
-    }
-
-    /// The base offset of the first segment that reaches into the next one. `segments` begins with the first scanned one.
-    pub fn first_overlap(&self, segments: &[Arc<Segment>]) -> Option<Offset> {
-        let mut pairs = segments.iter().zip(&self.0).zip(segments.iter().skip(1));
-        let ((segment, _), _) = pairs.find(|((_, outcome), next)| outcome.next_offset > next.base_offset)?;
-        Some(segment.base_offset)
-    }
-
-    /// The offsets from the first to the last missing or damaged record that may have been acknowledged. `segments` begins
-    /// with the first scanned one; the indexes must be unchanged since before the scan. `known_end` returns the end
-    /// offset of a complete segment, given the next one.
-    pub fn lost(
-        &self,
-        segments: &[Arc<Segment>],
-        recovery_point: Offset,
-        known_end: impl Fn(&Segment, &Segment) -> io::Result<Offset>,
-    ) -> io::Result<Option<Range<Offset>>> {
-        let (mut first, mut until) = (None, 0);
-        for (index, (segment, outcome)) in segments.iter().zip(&self.0).enumerate() {
-            let known_end = match segments.get(index + 1) {
-                Some(next) => known_end(segment, next)?,
-                None => recovery_point,
-            };
-            let is_closed = index + 1 < segments.len();
-            let is_short = outcome.ends_log || outcome.next_offset < known_end || (is_closed && outcome.is_torn());
-            let damaged = outcome.damage.first().map(|damage| damage.first_offset);
-            let from = damaged.or(is_short.then_some(outcome.next_offset));
-            first = first.into_iter().chain(from).min();
-            if is_short {
-                let next = segments.get(index + 1).filter(|_| !outcome.ends_log);
-                until = next.map_or(Offset::MAX, |next| next.base_offset);
-            } else if let Some(damage) = outcome.damage.last() {
-                until = damage.next_offset;
-            }
-        }
-        Ok(first.map(|first| first..until))
+    /// The results for the verdict. `segments` begins with the first scanned one. With `doubts_last_gap`, the log's last
+    /// batch counts as damaged if it skips offsets.
+    pub(super) fn by_segment(&self, segments: &[Arc<Segment>], doubts_last_gap: bool) -> BTreeMap<Offset, SegmentScan> {
+        let last = self
+            .0
+            .iter()
+            .rposition(|outcome| outcome.has_batches)
+            .filter(|_| doubts_last_gap);
+        let scans = segments
+            .iter()
+            .zip(&self.0)
+            .enumerate()
+            .map(|(index, (segment, outcome))| {
+                let damaged = outcome
+                    .damage
+                    .iter()
+                    .map(|damage| damage.first_offset..damage.next_offset);
+                let skipped = outcome
+                    .gap_before_last
+                    .filter(|_| last == Some(index) && outcome.damage.is_empty());
+                let scan = SegmentScan {
+                    end: outcome.next_offset,
+                    damaged: damaged.chain(skipped.map(|from| from..outcome.next_offset)).collect(),
+                    is_torn: outcome.is_torn(),
+                    ends_log: outcome.ends_log,
+                };
+                (segment.base_offset, scan)
+            });
+        scans.collect_btree()
     }
 }
 

@@ -8,7 +8,10 @@ use crate::log::cleaner::CleanerState;
 use crate::log::dir::Dir;
 use crate::log::epochs::Epochs;
 use crate::log::extents::{Extent, OwnExtent};
+use crate::log::health::Health;
 use crate::log::last_stop;
+use crate::log::manifest::Manifest;
+use crate::log::marker_check::NOTHING_HELD;
 use crate::log::producers::{Producer, Producers};
 use crate::log::schedule::{NEVER, ScheduleRow};
 use crate::log::settings::LogSettings;
@@ -30,20 +33,11 @@ use ottla_base::record::header::BatchHeader;
 use ottla_base::record::validate::Rejection;
 use ottla_base::system::crash_point;
 use ottla_base::system::rules::{Rule, holds};
-use ottla_base::types::{
-    ErrorCode, LeaderEpoch, NO_TIMESTAMP, Offset, PartitionId, ProducerEpoch, ProducerId, Timestamp, Uuid,
-};
-use std::collections::BTreeSet;
+use ottla_base::types::{ErrorCode, LeaderEpoch, Offset, PartitionId, ProducerEpoch, ProducerId, Timestamp, Uuid};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock, Weak};
 use tokio::sync::Notify;
-
-/// The value of `held_below` while no transaction is held.
-const NOTHING_HELD: Offset = -1;
-
-/// For how many offsets a search reads the batch headers in one step.
-const OFFSETS_AT_ONCE: Offset = 1_000;
 
 /// Which replica a log belongs to, where its folder is, and what it shares with the other logs of its log dir.
 #[derive(Clone)]
@@ -84,6 +78,11 @@ impl LogLocation {
             attention: Arc::default(),
             kept: None,
         }
+    }
+
+    /// The line by which a file in the folder names its partition, in case folders are mixed up.
+    pub(super) fn identity_line(&self) -> String {
+        format!("partition {} {}\n", self.topic_id, self.partition)
     }
 
     pub(super) fn dir(&self) -> Option<Arc<Dir>> {
@@ -150,29 +149,20 @@ pub struct Log {
     /// The first offset from which records may be missing or damaged. They are copied again from another replica.
     /// `i64::MAX` if the log is complete.
     pub(super) doubtful: AtomicI64,
-    /// Held while `doubt_around` stores that offset.
-    pub(super) doubting: Mutex<()>,
-    /// The first missing or damaged record of a doubtful log. A compacted log may be doubtful from an earlier offset on.
-    pub(super) first_lost: AtomicI64,
-    /// Transactions that began below this offset are held: see `hold_transactions`.
-    held_below: AtomicI64,
-    may_lack_markers: AtomicBool,
-    /// Whether a power failure may have taken the end of the log, and it has neither led nor followed since.
+    /// No other lock is taken under this one.
+    pub(super) manifest: Mutex<Manifest>,
+    /// Held while the manifest is changed. It is `false` after a write has failed.
+    pub(super) is_manifest_stored: Mutex<bool>,
+    /// A copy of `health() != Health::Whole`, which each fetch of a follower asks for.
     pub(super) is_end_unproven: AtomicBool,
-    /// See `missing_until`; 0 if no record is known to be missing.
-    pub(super) missing_until: AtomicI64,
-    /// See `missing_between`.
-    pub(super) missing_segments: Mutex<BTreeSet<Offset>>,
+    /// Transactions that began below this offset are held: see `hold_transactions`.
+    pub(super) held_below: AtomicI64,
     /// See `set_follower`.
     pub(super) is_follower: AtomicBool,
     /// See `set_replicated`.
     pub(super) is_replicated: AtomicBool,
-    /// See `power_failed_at`.
-    pub(super) power_failed_at: AtomicI64,
     /// Whether missing or damaged records were found, at the start or since.
     pub(super) has_lost_records: AtomicBool,
-    /// See `segment_list.rs`.
-    pub(super) has_segment_list: AtomicBool,
     /// Lowest offset from which records were truncated since the last `take_cut`; `i64::MAX` if none were. If the log
     /// is being copied to another log dir, the copy must be truncated, too.
     cut_at: AtomicI64,
@@ -204,8 +194,6 @@ pub(crate) struct Writer {
     pub set_aside: Vec<(Timestamp, PathBuf)>,
     /// Whether segments were created or removed since the folder was last flushed.
     pub folder_changed: bool,
-    /// Whether retention has deleted segments since the log was opened.
-    pub has_deleted_segments: bool,
     /// The recovery point that the running flush will set. A truncation lowers it, because the flush does not cover
     /// records that are appended in place of the removed ones.
     pub flushing_to: Offset,
@@ -225,9 +213,7 @@ pub(crate) struct InitialState {
     pub last_snapshot: Offset,
     /// The first offset from which records may be missing or damaged.
     pub doubtful: Option<Offset>,
-    pub first_lost: Option<Offset>,
-    /// Whether transaction markers may have been lost.
-    pub may_lack_markers: bool,
+    pub(super) manifest: Manifest,
     pub now: Timestamp,
 }
 
@@ -294,8 +280,7 @@ impl Log {
             producers: Producers::default(),
             last_snapshot: start,
             doubtful: None,
-            first_lost: None,
-            may_lack_markers: false,
+            manifest: Manifest::default(),
             now,
         };
         let log = Log::begin(place, folder, beginning);
@@ -322,7 +307,6 @@ impl Log {
             last_snapshot: from.last_snapshot,
             set_aside: Vec::new(),
             folder_changed: true,
-            has_deleted_segments: false,
             flushing_to: from.recovery_point,
             spares: Spares::default(),
         };
@@ -343,18 +327,13 @@ impl Log {
             high_watermark: AtomicI64::new(from.high_watermark),
             first_unstable: AtomicI64::new(unstable.unwrap_or(i64::MAX)),
             doubtful: AtomicI64::new(from.doubtful.unwrap_or(i64::MAX)),
-            doubting: Mutex::default(),
-            first_lost: AtomicI64::new(from.first_lost.unwrap_or(0)),
             held_below: AtomicI64::new(NOTHING_HELD),
-            may_lack_markers: AtomicBool::new(from.may_lack_markers),
-            is_end_unproven: AtomicBool::new(false),
-            missing_until: AtomicI64::new(0),
-            missing_segments: Mutex::default(),
+            is_end_unproven: AtomicBool::new(from.manifest.integrity.health != Health::Whole),
+            manifest: Mutex::new(from.manifest),
+            is_manifest_stored: Mutex::new(true),
             is_follower: AtomicBool::new(false),
             is_replicated: AtomicBool::new(false),
-            power_failed_at: AtomicI64::new(NO_TIMESTAMP),
             has_lost_records: AtomicBool::new(false),
-            has_segment_list: AtomicBool::new(false),
             cut_at: AtomicI64::new(i64::MAX),
             recovery_point: AtomicI64::new(from.recovery_point),
             last_flush: AtomicI64::new(from.now),
@@ -624,107 +603,9 @@ impl Log {
         self.writer().producers.saw_transactions()
     }
 
-    /// Whether a transaction may look open only because its marker was lost before the start.
-    pub fn may_lack_markers(&self) -> bool {
-        self.may_lack_markers.load(Ordering::Acquire)
-    }
-
-    /// Notes that all transactions that were open at the start have ended, so that the next start does not check again.
-    pub fn markers_are_complete(&self) {
-        self.may_lack_markers.store(false, Ordering::Release);
-        // If the file stays, the next start only checks once more.
-        let _ = replace::remove_if_there(&self.folder.named(folder::UNCHECKED));
-    }
-
-    /// Makes the transactions that are open now refuse records and markers, until this is called with `false`. Otherwise
-    /// the next transaction of their producers could join one whose marker was lost, or decide it.
-    pub fn hold_transactions(&self, holds: bool) {
-        let below = if holds { self.end_offset() } else { NOTHING_HELD };
-        self.held_below.store(below, Ordering::Release);
-    }
-
-    pub(super) fn holds_transactions(&self) -> bool {
-        self.held_below.load(Ordering::Acquire) != NOTHING_HELD
-    }
-
-    /// Whether the open transaction of this producer is held. The epoch does not matter, because a batch of the next epoch
-    /// would join it, too.
-    pub(super) fn holds_transaction_of(&self, producers: &Producers, id: ProducerId) -> bool {
-        let below = self.held_below.load(Ordering::Acquire);
-        below != NOTHING_HELD
-            && producers
-                .get(id)
-                .and_then(|producer| producer.txn_first_offset)
-                .is_some_and(|first| first < below)
-    }
-
-    /// Takes over the unfinished check for lost markers from the log that this one is about to replace.
-    pub(super) fn inherit_check(&self, other: &Log) -> Result<(), Rejection> {
-        self.held_below
-            .store(other.held_below.load(Ordering::Acquire), Ordering::Release);
-        self.has_lost_records
-            .fetch_or(other.has_lost_records(), Ordering::AcqRel);
-        other.power_failed_at().inspect(|time| self.note_power_failure(*time));
-        if let Some(until) = other.uncompared_missing_until() {
-            self.guarded(self.note_missing_until(until))?;
-        }
-        if other.is_end_unproven() {
-            self.note_unproven_end();
-        }
-        if other.may_lack_markers() {
-            self.may_lack_markers.store(true, Ordering::Release);
-            self.guarded(replace::replace(&self.folder.named(folder::UNCHECKED), &[], false))?;
-        }
-        Ok(())
-    }
-
     /// Header of the batch that holds this offset, or of the next batch in the same segment if none does.
     pub fn header_at(&self, offset: Offset) -> Option<BatchHeader> {
         header_at(&self.segments(), offset)
-    }
-
-    /// Header of a producer's last batch below `end`. `None` if it lies far back, or before a gap that may have had a later
-    /// one.
-    pub fn previous_batch_of(&self, id: ProducerId, mut end: Offset) -> Option<BatchHeader> {
-        const MAX_BATCHES: usize = 50_000;
-        let mut headers = Vec::new();
-        for _ in 0..MAX_BATCHES {
-            if headers.is_empty() {
-                // Batches can only be read forwards, so the search goes back in steps.
-                headers = self.headers_between((end - OFFSETS_AT_ONCE).max(self.log_start()), end)?;
-                headers.retain(|header| header.base_offset < end);
-            }
-            let header = headers.pop().filter(|header| header.next_offset() == end)?;
-            if header.producer_id == id {
-                return Some(header);
-            }
-            end = header.base_offset;
-        }
-        None
-    }
-
-    /// Whether all batches from `from` to just before `end` are there and can be read.
-    pub fn is_unbroken(&self, mut from: Offset, end: Offset) -> bool {
-        while from < end {
-            let headers = self.headers_between(from, end.min(from + OFFSETS_AT_ONCE));
-            let follow = |next, header: &BatchHeader| (header.base_offset == next).then(|| header.next_offset());
-            match headers.and_then(|headers| headers.iter().try_fold(from, follow)) {
-                Some(next) if next > from => from = next,
-                _ => return false,
-            }
-        }
-        true
-    }
-
-    /// `None` if they cannot be read. If a gap reaches up to `end`, the batch after it is included.
-    fn headers_between(&self, mut from: Offset, end: Offset) -> Option<Vec<BatchHeader>> {
-        let mut headers = Vec::new();
-        while from < end {
-            let slice = self.read(from, 1 << 20, true, Offset::MAX).ok()?;
-            headers.extend(slice.headers_before(end).ok()?.into_iter().map(|(_, header)| header));
-            from = headers.last()?.next_offset().max(from + 1);
-        }
-        Some(headers)
     }
 
     /// First offsets and producers of all open transactions.

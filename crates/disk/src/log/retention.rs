@@ -62,6 +62,10 @@ impl Log {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(0),
             flushed => flushed.and_then(|()| self.delete_below(&mut self.writer(), start, now)),
         };
+        if deleted.as_ref().is_ok_and(|count| *count > 0) {
+            // The disk may be full. A start ignores listed segments below the log start offset.
+            let _ = self.unlist_below(start);
+        }
         self.guarded(deleted)
     }
 
@@ -105,7 +109,6 @@ impl Log {
         self.forget_extent();
         self.set_segments(kept.to_vec());
         writer.folder_changed = true;
-        writer.has_deleted_segments = true;
         for segment in gone {
             let mut files = segment.set_aside()?;
             files.extend(segment.set_snapshot_aside()?);

@@ -23,7 +23,7 @@ pub(super) enum Task {
     HighWatermarks,
     LogStarts,
     CleanerOffsets,
-    TopicIds,
+    Roster,
     Retention,
     ProducerExpiry,
     FileDeletion,
@@ -39,7 +39,7 @@ const TASKS: usize = Task::DiskProbe as usize + 1;
 const FOR_BLANK_LOGS: [Task; 4] = [
     Task::RecoveryPoints,
     Task::HighWatermarks,
-    Task::TopicIds,
+    Task::Roster,
     Task::DiskProbe,
 ];
 

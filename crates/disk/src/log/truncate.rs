@@ -84,7 +84,8 @@ impl Log {
 
     /// The leader epoch of the last deleted record, if it is known and the log begins at `start`. This reads a file.
     pub fn last_deleted_epoch(&self, start: Offset) -> Option<LeaderEpoch> {
-        start::epoch_before(&self.folder, start)
+        let (stored, epoch) = start::read(&self.folder, &self.place).ok()??;
+        (stored == start && epoch >= 0).then_some(epoch)
     }
 
     /// Moves the log start offset, first in the files and then in memory. Retention removes the segments below
@@ -179,6 +180,7 @@ impl Log {
         }
         // The whole batch goes if `offset` lies inside it.
         self.forget_flushed(writer, end)?;
+        self.unlist_from(last.base_offset)?;
         // Damage that covers removed offsets is cut off, too.
         let damaged = last.damage().into_iter().filter(|damage| damage.next_offset > offset);
         let position = damaged.map(|damage| damage.from).fold(position, u64::min);
@@ -274,7 +276,7 @@ impl Log {
         self.forget_flushed(writer, offset)?;
         self.forget_extent();
         let segments = self.segments();
-        self.clear_segment_list()?;
+        self.unlist_from(0)?;
         // A replica that was just created has no records that could reappear, so no flush is needed.
         match &*segments {
             [only] if only.size() == 0 && only.base_offset <= offset => only.remove()?,

@@ -17,14 +17,8 @@ pub(crate) const HIGH_WATERMARKS: &str = "replication-offset-checkpoint";
 pub(crate) const LOG_STARTS: &str = "log-start-offset-checkpoint";
 /// Up to where each log is compacted.
 pub(crate) const CLEANER_OFFSETS: &str = "cleaner-offset-checkpoint";
-/// Not a file of Kafka: the size of each log at a clean shutdown.
-pub(crate) const CLOSED_SIZES: &str = ".ottla_closed";
-/// Not a file of Kafka: each log's end offset at a clean shutdown. Unlike the recovery points, it says which shutdown that was.
-pub(crate) const CLOSED_ENDS: &str = ".ottla_ends";
-/// Not a file of Kafka: the number of aborted transactions in the indexes of each log at a clean shutdown.
-pub(crate) const CLOSED_LISTS: &str = ".ottla_aborted";
-/// Not a file of Kafka: a part of each log's topic id, in case `partition.metadata` is lost.
-pub(crate) const TOPIC_IDS: &str = ".ottla_ids";
+/// Not a file of Kafka, and not in this format: see `log/roster.rs`.
+pub const ROSTER: &str = ".ottla_roster";
 
 /// Enough for millions of partitions. A larger file is damaged.
 const MAX_BYTES: u64 = 1 << 30;
@@ -37,7 +31,7 @@ pub type Offsets = HashMap<TopicPartition, Offset>;
 
 /// Whether a log dir has Kafka's checkpoints, but not ours.
 pub fn are_from_kafka(dir: &Path) -> bool {
-    dir.join(RECOVERY_POINTS).exists() && !dir.join(TOPIC_IDS).exists()
+    dir.join(RECOVERY_POINTS).exists() && !dir.join(ROSTER).exists()
 }
 
 /// Content of a checkpoint file.

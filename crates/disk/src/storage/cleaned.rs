@@ -71,6 +71,13 @@ impl CleanedSegment {
         self.aborted.len() as u64
     }
 
+    /// See `TxnIndex::checksum`.
+    pub fn txn_checksum(&self) -> u32 {
+        self.aborted.iter().fold(0, |checksum, txn| {
+            crc32c::crc32c_append(checksum, &txn_index::encode(txn))
+        })
+    }
+
     /// Adds a batch. `body` is everything after the header.
     pub fn push(&mut self, header: &BatchHeader, body: &[u8]) -> io::Result<()> {
         let bytes = HEADER_SIZE + body.len();

@@ -21,29 +21,16 @@ pub(crate) const CLEANED: &str = ".cleaned";
 pub(crate) const SWAP: &str = ".swap";
 /// Not a file of Kafka: an old segment that is kept while the log is copied again.
 pub(crate) const SPARE: &str = ".spare";
-/// Not a file of Kafka: a restored segment that is not used, because compaction has replaced it.
+/// Not a file of Kafka: a restored segment that is not used, because compaction or retention had removed it.
 pub(crate) const STRAY: &str = ".stray";
 pub(crate) const EPOCHS: &str = "leader-epoch-checkpoint";
 pub const METADATA: &str = "partition.metadata";
-/// Not a file of Kafka: the first offset from which records of this replica are missing or damaged, until they are
-/// copied again.
-pub(crate) const DOUBTFUL: &str = ".ottla_doubtful";
-/// The offset after the last record that this replica is known to have lost, until it follows again or leads without a hole.
-pub(crate) const MISSING_UNTIL: &str = ".ottla_missing_until";
-/// The offsets from which a doubtful compacted log has lost a segment, or the rest of one.
-pub(crate) const MISSING_SEGMENTS: &str = ".ottla_missing_segments";
-/// An empty file that exists while open transactions must be checked, because their markers may have been lost.
-pub(crate) const UNCHECKED: &str = ".ottla_unchecked";
-/// The time of the last start after a power failure.
-pub(crate) const POWER_FAILURE: &str = ".ottla_power_failure";
 /// An empty file in the old folder of a log that has moved to another log dir. Newer records are only in that dir.
 pub(crate) const REPLACED: &str = ".ottla_replaced";
-/// The log start offset as this broker last set it. It proves that the first leader epoch begins there on purpose.
-pub const START: &str = ".ottla_start";
-/// The checksums of the transaction indexes.
-pub(crate) const TXN_CHECKSUMS: &str = ".ottla_txn_checksums";
-/// The base offsets of the segments of a compacted log.
-pub(crate) const SEGMENTS: &str = ".ottla_segments";
+/// See `log/start.rs`. Kafka removes files with this ending when it opens a log.
+pub const START: &str = ".ottla_start.deleted";
+/// See `log/manifest.rs`.
+pub const MANIFEST: &str = ".ottla_manifest.deleted";
 
 /// The current path of a partition's folder.
 #[derive(Debug)]

@@ -6,6 +6,7 @@
 //! `time_index`, possibly a `txn_index`, and a `producer_snapshot`. Begin with `segment`.
 
 pub mod checkpoint;
+pub mod checksummed;
 pub(crate) mod cleaned;
 pub(crate) mod directory_hints;
 pub(crate) mod entry_file;

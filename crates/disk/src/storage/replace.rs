@@ -129,12 +129,6 @@ pub(crate) fn read_if_small(path: &Path, limit: u64) -> io::Result<Option<Vec<u8
     }
 }
 
-/// Reads a file that holds one decimal number. `None` if there is no such file.
-pub(crate) fn read_number(path: &Path, if_damaged: i64) -> io::Result<Option<i64>> {
-    let bytes = read_small(path, 100)?;
-    Ok(bytes.map(|bytes| String::from_utf8_lossy(&bytes).parse().unwrap_or(if_damaged)))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -633,14 +633,6 @@ impl Segment {
         Ok(largest)
     }
 
-    /// The offset after the last record in the indexes. A segment whose batches end earlier has lost records.
-    pub fn indexed_end(&self) -> io::Result<Offset> {
-        let by_time = self.time_index.last()?.map(|entry| entry.offset);
-        let by_offset = self.index.last()?.map(|entry| entry.last_offset);
-        let latest = by_time.max(by_offset);
-        Ok(latest.map_or(self.base_offset, |last| last.saturating_add(1)))
-    }
-
     /// Treats the offset and the time index as empty if they were deleted from outside. Not so the transaction index, because
     /// consumers would then get aborted records of earlier segments.
     pub fn forget_deleted_indexes(&self) {

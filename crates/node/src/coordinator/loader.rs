@@ -269,13 +269,9 @@ mod tests {
             log_start: 0,
             high_watermark: end,
             replicated: false,
-            extent_at_stop: None,
             is_own: true,
-            is_foreign: false,
-            is_backup: false,
-            may_follow_kafka: false,
-            cleaned_to: None,
             now: 0,
+            ..LogOpenOptions::default()
         };
         let place = LogLocation::alone(log.path().to_path_buf(), "t", 0, Uuid::ONE);
         Log::open(place, log.settings(), &how).unwrap().0

@@ -301,13 +301,8 @@ fn open_options(log_start: Offset, from: Offset, now: Timestamp) -> LogOpenOptio
         log_start,
         high_watermark: from,
         replicated: false,
-        extent_at_stop: None,
-        is_own: false,
-        is_foreign: false,
-        is_backup: false,
-        may_follow_kafka: false,
-        cleaned_to: None,
         now,
+        ..LogOpenOptions::default()
     }
 }
 

@@ -351,7 +351,7 @@ impl Partition {
                 "{}-{}: the leader has compacted records that this replica never got; it is copied again",
                 self.topic, self.index
             );
-            log.note_compacted()?;
+            log.allow_gaps()?;
             may_take_long(|| log.truncate_fully_to_copy(start, now))?;
             return Ok(true);
         }

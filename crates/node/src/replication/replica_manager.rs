@@ -21,7 +21,7 @@ use ottla_base::topics;
 use ottla_base::types::{ErrorCode, NodeId, Offset, PartitionId, Timestamp, Uuid};
 use ottla_decisions::metadata;
 use ottla_decisions::metadata::{Changes, Image, ResourceKind, Topic, directory};
-use ottla_disk::log::{Catalogue, Choice, Copied, FailedDir, LoadReport, LogDirs, LogSettings, Move};
+use ottla_disk::log::{Catalogue, Choice, Copied, FailedDir, Health, LoadReport, LogDirs, LogSettings, Move};
 use std::collections::BTreeSet;
 use std::collections::HashMap;
 use std::path::Path;
@@ -303,7 +303,7 @@ impl ReplicaManager {
                 && known.is_some_and(|known| self.has_led_last(known));
             if (hosted.dir.is_backup() || is_old)
                 && known.is_some_and(|known| known.replicas.len() > 1 && self.may_lead(known))
-                && let Err(error) = log.note_missing_until(Offset::MAX)
+                && let Err(error) = log.degrade(Health::Short { until: Offset::MAX })
             {
                 warn!(
                     "The next start will not know that {} is a backup: {error}",
@@ -356,7 +356,7 @@ impl ReplicaManager {
             // The controller's record may be that of an earlier move. So it is unknown how much the copy lacks.
             let known = image.partition(copy.log.topic_id(), copy.log.partition());
             if known.is_some_and(|known| known.replicas.len() > 1)
-                && let Err(error) = copy.log.note_missing_until(Offset::MAX)
+                && let Err(error) = copy.log.degrade(Health::Short { until: Offset::MAX })
             {
                 error!("the copy of {name} cannot be marked as incomplete: {error}");
                 continue;
@@ -457,7 +457,7 @@ impl ReplicaManager {
         self.brokers.placements.lack(new);
     }
 
-    /// Adds replicas to the list of losses on the disk (`.ottla_lost`).
+    /// Adds replicas to the list of losses in the roster.
     fn remember_losses(&self, lost: &[(Uuid, PartitionId)]) {
         if let Err(error) = self.dirs.remember_losses(lost) {
             error!("If this broker ends soon, the next start may not notice that records are missing: {error}");
@@ -498,7 +498,7 @@ impl ReplicaManager {
         placements.follow(topic.id, known, image.offset, own, is_active)
     }
 
-    /// Removes replicas from the list of losses on the disk (`.ottla_lost`). Each call writes the whole list.
+    /// Removes replicas from the list of losses in the roster. Each call writes the whole list.
     fn settle_losses(&self, settled: &[(Uuid, PartitionId)]) {
         if let Err(error) = self.dirs.settle_losses(settled) {
             warn!("After the next start, replicas count as incomplete that are complete: {error}");

@@ -11,7 +11,7 @@ use ottla_base::blocking::may_take_long;
 use ottla_base::record::batch::batches;
 use ottla_base::record::validate::Rejection;
 use ottla_base::types::{LeaderEpoch, Offset};
-use ottla_disk::log::{Log, ReadError};
+use ottla_disk::log::{Health, Log, ReadError};
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
@@ -63,7 +63,7 @@ impl Repair {
     pub fn interrupt(&self, log: &Log) {
         let had_committed = self.had_committed.swap(NO_OFFSET, Ordering::AcqRel);
         if log.end_offset() < had_committed
-            && let Err(error) = log.note_missing_until(had_committed)
+            && let Err(error) = log.degrade(Health::Short { until: had_committed })
         {
             log.check_disk_error(&error);
         }

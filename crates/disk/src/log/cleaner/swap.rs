@@ -3,8 +3,8 @@
 //! A crash in between leaves either all old segments or the complete `.swap` files. The next start finishes the
 //! replacement.
 
+use crate::log::manifest::ListedSegment;
 use crate::log::replica::{Log, Writer};
-use crate::log::segment_list;
 use crate::storage::cleaned::CleanedSegment;
 use crate::storage::replace;
 use crate::storage::replace::flush_folder;
@@ -32,13 +32,11 @@ impl Log {
             let Some(place) = place.filter(|_| self.usable().is_ok()) else {
                 return self.guarded(cleaned.discard()).map(|()| false);
             };
-            let folder = match self.prepare_swap(&mut writer, old, &cleaned) {
+            let folder = match self.prepare_swap(&place, &cleaned) {
                 Ok(folder) => folder,
                 Err(error) => return self.guarded_unless_full(cleaned.discard().and(Err(error))),
             };
             self.guarded(self.swap(&mut writer, &folder, place, cleaned, now))?;
-            drop(writer);
-            self.store_txn_checksums();
             folder
         };
         self.guarded(flush_folder(&folder)).map(|()| true)
@@ -46,16 +44,23 @@ impl Log {
 
     /// Does everything that needs a new file descriptor, and returns the open folder. If there is none left, the log stays
     /// online, so the swap must not have begun: the next start would finish it, although later rounds have overtaken it.
-    fn prepare_swap(&self, writer: &mut Writer, old: &[Arc<Segment>], cleaned: &CleanedSegment) -> io::Result<File> {
-        self.allow_gaps(writer)?;
-        let folder = replace::open(&self.path())?;
-        // The compacted segment gets the base offset of the first one that it replaces.
-        if let Some((first, merged)) = old.split_first() {
-            let mut list = segment_list::of(&self.segments());
-            list.retain(|base, _| merged.iter().all(|segment| segment.base_offset != *base));
-            list.insert(first.base_offset, Some(first.size().min(cleaned.size())));
-            segment_list::write(&self.folder, &list)?;
-        }
+    fn prepare_swap(&self, place: &Range<usize>, cleaned: &CleanedSegment) -> io::Result<File> {
+        let (folder, segments) = (replace::open(&self.path())?, self.segments());
+        let [base, end] = [place.start, place.end].map(|index| segments[index].base_offset);
+        let (size, txn_checksum) = (cleaned.size(), cleaned.txn_checksum());
+        self.update_manifest(|manifest| {
+            // The cleaner has flushed the old segments.
+            manifest.list(&segments, manifest.listed_end().max(end));
+            manifest.swap = Some((
+                base,
+                ListedSegment {
+                    end,
+                    size,
+                    txn_checksum,
+                },
+            ));
+            manifest.has_gaps = true;
+        })?;
         Ok(folder)
     }
 

@@ -6,9 +6,7 @@ use crate::log::inventory::Inventory;
 use crate::log::open::LogOpener;
 use crate::log::producers::Producers;
 use crate::log::recover::Replay;
-use crate::log::txn_checksums;
-use crate::storage::producer_snapshot;
-use crate::storage::replace::{read_if_small, sync_folder};
+use crate::storage::replace::sync_folder;
 use crate::storage::segment::Segment;
 use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::Offset;
@@ -24,63 +22,31 @@ impl LogOpener<'_> {
         self.how.extent_at_stop.filter(are_whole).map_or(0, |had| had.end)
     }
 
-    /// Finds the transaction indexes that have changed since their checksum was stored, or that may have been restored.
-    pub(super) fn verify_txn_indexes(&mut self, segments: &[Arc<Segment>], inventory: &Inventory) -> io::Result<()> {
-        let may_be_restored = self.may_have_restored_indexes(inventory);
-        if !inventory.has_txn_checksums && !may_be_restored {
-            return Ok(());
-        }
-        let checksums = txn_checksums::read(self.folder)?;
-        let changed = segments.iter().filter(|segment| {
-            let stored = checksums.get(&(segment.base_offset, segment.size()));
-            let is_restored = may_be_restored && segment.txn_index.file.count() > 0;
-            stored.map_or(is_restored, |stored| *stored != segment.txn_index.checksum())
-        });
-        self.untrusted_lists.extend(changed.map(|segment| segment.base_offset));
-        Ok(())
-    }
-
-    /// Whether an old transaction index may lie beside a newer segment. If compaction has removed its ABORT marker, consumers would
-    /// drop the later records of that producer.
-    fn may_have_restored_indexes(&self, inventory: &Inventory) -> bool {
-        let has_more = |had: Extent| inventory.listed_aborted() > had.aborted;
-        (self.how.extent_at_stop.is_some_and(has_more) || self.how.is_backup) && holds(Rule::RebuildRestoredIndexes)
-    }
-
-    /// Finds closed segments that should have a transaction index but have none.
-    pub(super) fn check_lists(
+    /// Finds the transaction indexes that differ from their checksum, or whose checksum is lost. Kafka's have none.
+    pub(super) fn verify_txn_indexes(
         &mut self,
         segments: &[Arc<Segment>],
-        trusted: usize,
         inventory: &Inventory,
-        (snapshots, producers): (&BTreeMap<Offset, PathBuf>, &Producers),
-    ) -> io::Result<()> {
-        if let Some(had) = self.how.extent_at_stop {
-            if inventory.listed_aborted() < had.aborted {
-                let all = segments.iter().take(trusted).map(|segment| segment.base_offset);
-                self.untrusted_lists.extend(all);
-            }
-            return Ok(());
-        }
-        let has_transactions = producers.saw_transactions();
-        for (index, segment) in segments.iter().enumerate().take(trusted) {
-            let files = inventory.segments.get(&segment.base_offset);
-            if files.is_none_or(|files| files.txn_index.is_some() || files.log == Some(0)) {
-                continue;
-            }
-            let had_transactions = match segments.get(index + 1) {
-                // Compaction does not write empty transaction indexes.
-                Some(_) if self.settings.batches.compacted && self.how.clean => false,
-                Some(next) => saw_transactions(snapshots.get(&next.base_offset))?.unwrap_or(has_transactions),
-                None => has_transactions,
+        producers: &Producers,
+    ) {
+        let had_aborted = inventory.listed_aborted() > 0 || self.how.extent_at_stop.is_some_and(|had| had.aborted > 0);
+        let has_transactions = had_aborted || producers.saw_transactions();
+        for (index, segment) in segments.iter().enumerate() {
+            let is_active = index + 1 == segments.len();
+            let listed = self
+                .manifest
+                .segments
+                .get(&segment.base_offset)
+                .map(|listed| listed.txn_checksum);
+            let is_suspect = match listed.or(self.how.txn_checksum_at_stop.filter(|_| is_active)) {
+                Some(stored) => stored != segment.txn_index.checksum(),
+                // A log with one segment has no manifest, so it seems to be Kafka's once the roster is lost.
+                None => has_transactions && (!self.is_imported || (segments.len() == 1 && self.how.is_own)),
             };
-            if had_transactions && self.how.is_own {
+            if is_suspect && holds(Rule::RebuildRestoredIndexes) {
                 self.untrusted_lists.push(segment.base_offset);
-            } else if had_transactions {
-                segment.txn_index.file.create()?;
             }
         }
-        Ok(())
     }
 
     /// Rebuilds the transaction indexes that cannot be trusted. Without them, read_committed consumers would see
@@ -90,7 +56,9 @@ impl LogOpener<'_> {
         segments: &[Arc<Segment>],
         snapshots: &BTreeMap<Offset, PathBuf>,
     ) -> io::Result<()> {
-        let untrusted = std::mem::take(&mut self.untrusted_lists);
+        let mut untrusted = std::mem::take(&mut self.untrusted_lists);
+        // The scan has rebuilt the later ones.
+        untrusted.retain(|base| segments.last().is_some_and(|last| *base <= last.base_offset));
         for segment in segments
             .iter()
             .filter(|segment| untrusted.contains(&segment.base_offset))
@@ -117,12 +85,4 @@ impl LogOpener<'_> {
             sync_folder(&self.place.folder)
         }
     }
-}
-
-/// Whether the producer snapshot mentions any transaction; `None` if there is no readable snapshot.
-fn saw_transactions(snapshot: Option<&PathBuf>) -> io::Result<Option<bool>> {
-    let Some(path) = snapshot else { return Ok(None) };
-    let bytes = read_if_small(path, producer_snapshot::MAX_BYTES)?;
-    let entries = bytes.and_then(|bytes| producer_snapshot::decode(&bytes));
-    Ok(entries.map(|entries| entries.iter().any(|entry| entry.coordinator_epoch >= 0)))
 }

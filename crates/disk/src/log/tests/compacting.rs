@@ -199,7 +199,13 @@ fn files_replaced_by_compaction_stay_readable_until_they_are_deleted() {
             "opened again under its new name"
         );
     }
-    let aside = || world.names().iter().filter(|name| name.ends_with(".deleted")).count();
+    let aside = || {
+        world
+            .kafkas_names()
+            .iter()
+            .filter(|name| name.ends_with(".deleted"))
+            .count()
+    };
     assert!(aside() > 3);
     world.log.delete_expired_files(world.now + 59_999).unwrap();
     assert!(aside() > 3);

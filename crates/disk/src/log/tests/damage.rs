@@ -380,7 +380,7 @@ fn a_restart_completes_an_interrupted_compaction_and_removes_temporary_files() {
             .iter()
             .any(|suffix| name.ends_with(suffix))
     };
-    assert_eq!(world.names().iter().filter(left).count(), 0);
+    assert_eq!(world.kafkas_names().iter().filter(left).count(), 0);
 }
 
 #[test]

@@ -85,15 +85,11 @@ fn halve(path: &PathBuf) {
 
 #[test]
 fn an_old_copy_of_a_closed_segment_is_noticed_even_if_the_sizes_of_the_clean_shutdown_are_lost() {
-    let mut stopped = stopped(true, false);
+    let stopped = stopped(true, false);
     let path = &stopped.logs()[1];
     let bytes = std::fs::read(path).unwrap();
     let last = batches(&bytes).last().unwrap();
     std::fs::write(path, &bytes[..bytes.len() - last.size()]).unwrap();
-    // With a current recovery point, this may be a gap that Kafka has copied.
-    stopped.world.reopen(true, stopped.known);
-    assert_eq!(stopped.world.log.doubtful_from(), None);
-    stopped.known.recovery_point = last.header.base_offset;
     stopped.follow_a_whole_leader(true, "a closed segment without its last batch");
 }
 
@@ -513,7 +509,7 @@ fn a_flushed_segment_of_a_compacted_log_is_missed_after_a_power_failure() {
             std::fs::remove_file(world.path(name)).unwrap();
         }
         if loses_list {
-            std::fs::remove_file(world.path(".ottla_segments")).unwrap();
+            std::fs::remove_file(world.path(".ottla_manifest.deleted")).unwrap();
         }
         world.reopen(false, known);
         let expected = loses_segment.then_some(0);
@@ -623,7 +619,7 @@ fn a_compacted_log_that_loses_its_empty_first_segment_is_copied_again() {
             std::fs::remove_file(world.path(name)).unwrap();
         }
         if loses_list {
-            std::fs::remove_file(world.path(".ottla_segments")).unwrap();
+            std::fs::remove_file(world.path(".ottla_manifest.deleted")).unwrap();
         }
         world.reopen(true, known);
         assert_eq!(world.log.doubtful_from(), Some(0), "list lost: {loses_list}");
@@ -657,10 +653,8 @@ fn a_log_that_lacks_its_last_segments_has_no_gap_after_it_is_copied_again() {
     std::fs::remove_file(last).unwrap();
     world.reopen(false, known);
     let end = world.log.end_offset();
-    assert!(
-        world.log.doubtful_from().is_some_and(|from| from <= end),
-        "it would leave a gap"
-    );
+    assert!(world.log.is_end_unproven());
+    assert_eq!(world.read_from(0).unwrap(), Vec::from_iter(0..end));
 }
 
 #[test]
@@ -951,7 +945,7 @@ fn a_log_that_is_empty_on_purpose_keeps_its_start_after_power_failures() {
             world.log.truncate_fully_and_start_at(200, NOW).unwrap();
         }
         if way == "from Kafka" {
-            std::fs::remove_file(world.path(".ottla_start")).unwrap();
+            std::fs::remove_file(world.path(".ottla_start.deleted")).unwrap();
             world.restart();
         }
         let known = Known {
@@ -977,20 +971,6 @@ fn a_flipped_bit_in_the_base_offset_of_one_of_the_latest_batches_is_found() {
     assert!(!slice.has_wrong_offset());
     file.write_all_at(&[1], 5).unwrap();
     assert!(slice.has_wrong_offset());
-}
-
-#[test]
-fn a_compacted_log_remembers_a_power_failure_after_a_clean_restart() {
-    for (clean, knows_extent) in WAYS_TO_STOP {
-        let mut stopped = stopped(clean, knows_extent);
-        stopped.world.settings.batches.compacted = true;
-        stopped.world.reopen(clean, stopped.known);
-        let expected = (!knows_extent).then_some(NOW);
-        assert_eq!(stopped.world.log.power_failed_at(), expected);
-        stopped.world.log.close(NOW).unwrap();
-        stopped.world.reopen(true, stopped.known);
-        assert_eq!(stopped.world.log.power_failed_at(), expected);
-    }
 }
 
 #[test]
@@ -1111,15 +1091,6 @@ fn restored_segments_that_compaction_has_merged_are_set_aside() {
             });
         }
     }
-}
-
-#[test]
-fn restored_segments_that_kafka_has_merged_are_set_aside() {
-    expect_merged_segment_aside(true, |world| {
-        let known = world.stop();
-        std::fs::remove_file(world.path(".ottla_segments")).unwrap();
-        Known { is_own: false, ..known }
-    });
 }
 
 #[test]

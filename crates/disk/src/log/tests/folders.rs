@@ -2,6 +2,7 @@
 
 use crate::log::dirs::Choice;
 use crate::log::replica::half_done;
+use crate::log::roster::Roster;
 use crate::log::tests::world::{NOW, TOPIC_ID, batch, marker, produced, transactional, unverified};
 use crate::log::{AppendOptions, Catalogue, Copied, LoadReport, Log, LogDirs, LogSettings, Move};
 use crate::storage::file_pool::FilePool;
@@ -82,13 +83,32 @@ impl Broker {
         self.folder.path().join(name)
     }
 
-    fn create(&self, partition: PartitionId) {
+    /// Removes the files that Kafka removes when it opens a log.
+    pub fn let_kafka_open(&self, log: &str) {
+        let files = std::fs::read_dir(self.path(log))
+            .unwrap()
+            .map(|file| file.unwrap().path());
+        let removed = files.filter(|file| file.extension().is_some_and(|kind| kind == "deleted"));
+        removed.for_each(|file| std::fs::remove_file(file).unwrap());
+    }
+
+    pub fn restart_replicated(self, clean: bool) -> (Broker, LoadReport) {
+        self.restart_with(
+            clean,
+            &OneTopic {
+                is_replicated: true,
+                ..ONLY_REPLICA
+            },
+        )
+    }
+
+    pub fn create(&self, partition: PartitionId) {
         self.dirs
             .get_or_create(("t", partition), TOPIC_ID, Choice::FewestLogs, settings(), NOW)
             .unwrap();
     }
 
-    fn fill(&self, partition: PartitionId, count: i64) {
+    pub fn fill(&self, partition: PartitionId, count: i64) {
         let log = self.dirs.get("t", partition).unwrap();
         for _ in 0..count {
             log.append(&batch(&[NOW], 100), &AppendOptions::client(0), NOW).unwrap();
@@ -97,7 +117,7 @@ impl Broker {
     }
 
     /// Appends records at the offsets 0, 10, … 190, like a follower of a log that was once compacted.
-    fn fill_with_gaps(&self) -> Arc<Log> {
+    pub fn fill_with_gaps(&self) -> Arc<Log> {
         let log = self.dirs.get("t", 0).unwrap();
         for offset in (0..200).step_by(10) {
             let mut bytes = batch(&[NOW], 100).to_vec();
@@ -218,8 +238,11 @@ fn a_gap_does_not_end_a_log_that_kafka_may_have_compacted() {
         std::fs::write(broker.path("one").join(checkpoint::CLEANER_OFFSETS), cleaned).unwrap();
         std::fs::write(broker.path("one/.ottla_running"), "").unwrap();
         std::fs::remove_file(broker.path("one/.kafka_cleanshutdown")).unwrap();
-        if !was_kafka {
-            std::fs::remove_file(broker.path("one").join(checkpoint::CLOSED_SIZES)).unwrap();
+        if was_kafka {
+            broker.let_kafka_open("one/t-0");
+        } else {
+            // The manifest of a segment that was never flushed lists nothing.
+            log.unlist_from(0).unwrap();
         }
         let (broker, _) = broker.restart(false);
         let found = broker.dirs.get("t", 0).unwrap().end_offset();
@@ -484,7 +507,7 @@ fn the_old_folder_of_a_moved_log_is_not_used_while_the_new_one_cannot_be_opened(
     broker.fill(0, 3);
     broker.move_without_flush();
     broker.fill(0, 3);
-    let obstacle = broker.path("two/t-0/.ottla_doubtful");
+    let obstacle = broker.path("two/t-0/.ottla_manifest.deleted");
     std::fs::create_dir(&obstacle).unwrap();
     let mut broker = broker;
     for is_clean in [false, true] {
@@ -513,7 +536,7 @@ fn the_old_folder_of_a_moved_log_does_not_pass_for_complete_if_the_new_one_is_go
         }
         let report = dirs.load(&ONLY_REPLICA, 2, NOW);
         assert_eq!(dirs.get("t", 0).is_none(), is_offline);
-        let listed = crate::log::losses::add(&folder.path().join("one"), []).unwrap();
+        let listed = Roster::read(&folder.path().join("one")).unwrap().lost;
         assert!(is_offline || listed.contains(&(TOPIC_ID, 0)), "{report:?}");
     }
 }
@@ -613,7 +636,7 @@ fn lose_power_at_the_end_of_a_move(harm: impl FnOnce(Vec<PathBuf>)) -> Broker {
 #[test]
 fn deleted_records_do_not_return_if_the_power_fails_at_the_end_of_a_move() {
     let broker = lose_power_at_the_end_of_a_move(|files| {
-        for name in [".ottla_start", "leader-epoch-checkpoint"] {
+        for name in [".ottla_start.deleted", "leader-epoch-checkpoint"] {
             std::fs::remove_file(files[0].with_file_name(name)).unwrap();
         }
     });
@@ -1717,10 +1740,7 @@ fn two_threads_can_change_the_list_of_lost_replicas() {
         scope.spawn(|| old.chunks(1).for_each(|one| broker.dirs.settle_losses(one).unwrap()));
         new.chunks(1).for_each(|one| broker.dirs.remember_losses(one).unwrap());
     });
-    assert_eq!(
-        Vec::from_iter(crate::log::losses::add(&broker.path("two"), []).unwrap()),
-        new
-    );
+    assert_eq!(Vec::from_iter(Roster::read(&broker.path("two")).unwrap().lost), new);
 }
 
 /// Stops a broker cleanly, and copies the folder `two/t-1` to `one/t-1`.
@@ -1746,7 +1766,7 @@ fn the_copy_of_a_compacted_log_on_a_new_disk_replaces_an_original_that_has_lost_
     broker.create(0);
     let segments = broker.fill_with_gaps().segments();
     broker.dirs.close_clean(1, 1, NOW);
-    std::fs::remove_file(broker.path("two").join(checkpoint::CLOSED_SIZES)).unwrap();
+    std::fs::remove_file(broker.path("two").join(checkpoint::ROSTER)).unwrap();
     copy_files(&broker.path("one/t-0"), &broker.path("two/t-0"));
     segments.iter().skip(2).for_each(|segment| segment.remove().unwrap());
     let (broker, report) = broker.restart(false);
@@ -1768,7 +1788,7 @@ fn a_folder_that_was_copied_after_a_clean_stop_replaces_an_original_that_was_par
     for (deleted, knows_size) in [(0, true), (1, true), (0, false), (1, false)] {
         let broker = copy_folder_by_hand();
         if !knows_size {
-            std::fs::remove_file(broker.path("two").join(checkpoint::CLOSED_SIZES)).unwrap();
+            std::fs::remove_file(broker.path("two").join(checkpoint::ROSTER)).unwrap();
         }
         let segment = broker.dirs.get("t", 1).unwrap().segments()[deleted].log_path();
         std::fs::remove_file(segment).unwrap();
@@ -1787,6 +1807,7 @@ fn a_segment_that_kafka_has_emptied_is_no_loss() {
         std::fs::write(broker.path(&format!("one/t-0/{:020}.{suffix}", 0)), "").unwrap();
     }
     std::fs::write(broker.path("one").join(checkpoint::CLEANER_OFFSETS), "0\n1\nt 0 10\n").unwrap();
+    broker.let_kafka_open("one/t-0");
     for name in [".kafka_cleanshutdown", ".ottla_running", ".ottla_extents"] {
         let _ = std::fs::remove_file(broker.path("one").join(name));
     }

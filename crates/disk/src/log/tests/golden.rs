@@ -185,6 +185,6 @@ fn transactions_produce_the_same_files_as_in_kafka() {
     ] {
         assert_eq!(std::fs::read(world.path(name)).unwrap(), bytes(expected), "{name}");
     }
-    assert!(world.path(".ottla_txn_checksums").exists());
+    assert!(world.path(".ottla_manifest.deleted").exists());
     assert_eq!(world.names().len(), 12, "and no others: {:?}", world.names());
 }

@@ -8,6 +8,7 @@ mod folders;
 mod golden;
 mod histories;
 mod idle;
+mod manifests;
 mod noise;
 mod producing;
 mod retaining;

@@ -2,7 +2,9 @@
 
 use crate::log::AppendOptions;
 use crate::log::read::ReadError;
+use crate::log::start;
 use crate::log::tests::world::{Known, NOW, World, batch, transactional};
+use crate::storage::checksummed;
 
 #[test]
 fn retention_removes_old_segments_at_once_and_their_files_later() {
@@ -20,7 +22,13 @@ fn retention_removes_old_segments_at_once_and_their_files_later() {
     assert!(start > 0 && start < 21);
     assert!(matches!(world.read_from(0), Err(ReadError::OutOfRange { .. })));
     assert_eq!(world.read_from(start).unwrap(), (start..21).collect::<Vec<_>>());
-    let set_aside = |world: &World| world.names().iter().filter(|name| name.ends_with(".deleted")).count();
+    let set_aside = |world: &World| {
+        world
+            .kafkas_names()
+            .iter()
+            .filter(|name| name.ends_with(".deleted"))
+            .count()
+    };
     assert!(set_aside(&world) >= removed);
     world.log.delete_expired_files(world.now + 59_999).unwrap();
     assert!(set_aside(&world) >= removed, "not yet");
@@ -144,9 +152,10 @@ fn a_flipped_bit_in_the_stored_log_start_offset_deletes_nothing() {
     let mut world = World::new();
     world.fill(9);
     world.log.delete_records(2).unwrap();
-    let path = world.path(".ottla_start");
+    let path = world.path(".ottla_start.deleted");
     let mut bytes = std::fs::read(&path).unwrap();
-    bytes[19] ^= 4;
+    let digit = String::from_utf8_lossy(&bytes).find("02 ").unwrap() + 1;
+    bytes[digit] ^= 4;
     std::fs::write(path, bytes).unwrap();
     world.crash();
     assert!(world.log.log_start() <= 2);
@@ -154,13 +163,21 @@ fn a_flipped_bit_in_the_stored_log_start_offset_deletes_nothing() {
 
 #[test]
 fn the_stored_log_start_offset_of_another_partition_deletes_nothing() {
-    for (case, changed, expected) in [("another partition", 2, (0, Some(0))), ("a flipped bit", 1, (2, None))] {
+    for (case, has_checksum, expected) in [
+        ("another partition", true, (0, Some(0))),
+        ("a flipped bit", false, (0, None)),
+    ] {
         let mut world = World::new();
         world.fill(9);
         world.log.delete_records(2).unwrap();
-        let path = world.path(".ottla_start");
-        let text = std::fs::read_to_string(&path).unwrap();
-        std::fs::write(path, text.replacen(":0000000000", ":0000000001", changed)).unwrap();
+        let path = world.path(".ottla_start.deleted");
+        let change = |text: String| text.replacen(" 0\n", " 1\n", 1);
+        let bytes = if has_checksum {
+            checksummed::encode(&change(checksummed::read(&path).unwrap().unwrap()))
+        } else {
+            change(std::fs::read_to_string(&path).unwrap()).into()
+        };
+        std::fs::write(path, bytes).unwrap();
         let known = Known {
             replicated: true,
             ..Known::flushed_to(9, 9)
@@ -182,7 +199,7 @@ fn deleted_records_do_not_count_as_flushed() {
 fn a_stored_log_start_offset_that_the_leader_epochs_contradict_deletes_nothing() {
     let mut world = World::new();
     world.fill(9);
-    std::fs::write(world.path(".ottla_start"), "5").unwrap();
+    start::note(&world.log.folder, &world.log.place, 5, None).unwrap();
     world.crash();
     assert_eq!(world.log.log_start(), 0);
 }

@@ -33,7 +33,11 @@ fn a_crash_between_the_file_renames_of_a_compaction_loses_no_records() {
             let found = world.records();
             assert!(found == before || found == after, "after {steps} renames: {found:?}");
             let left = |name: &String| [".swap", ".cleaned", ".deleted"].iter().any(|end| name.ends_with(end));
-            assert!(!world.names().iter().any(left), "after {steps}: {:?}", world.names());
+            assert!(
+                !world.kafkas_names().iter().any(left),
+                "after {steps}: {:?}",
+                world.names()
+            );
             assert_eq!(world.log.end_offset(), known.high_watermark);
         }
         steps += 1;

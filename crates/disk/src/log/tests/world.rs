@@ -98,6 +98,14 @@ impl World {
         self.log.set_settings(Arc::new(self.settings.clone()));
     }
 
+    /// The files that Kafka would have, too.
+    pub fn kafkas_names(&self) -> Vec<String> {
+        self.names()
+            .into_iter()
+            .filter(|name| !name.starts_with(".ottla"))
+            .collect()
+    }
+
     pub fn names(&self) -> Vec<String> {
         let entries = std::fs::read_dir(self.folder.path().join("t-0")).unwrap();
         let mut names: Vec<String> = entries
@@ -173,11 +181,9 @@ impl World {
             replicated: known.replicated,
             extent_at_stop: known.extent_at_stop,
             is_own: known.is_own,
-            is_foreign: false,
             is_backup: known.is_backup,
-            may_follow_kafka: false,
-            cleaned_to: None,
             now: self.now,
+            ..LogOpenOptions::default()
         };
         let (log, report) = Log::open(place(&self.folder), Arc::new(self.settings.clone()), &how).unwrap();
         self.log = log;

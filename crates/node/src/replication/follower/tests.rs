@@ -618,13 +618,10 @@ fn a_log_that_is_cut_within_its_compacted_part_is_copied_again() {
             log_start: 0,
             high_watermark: 2,
             replicated: true,
-            extent_at_stop: None,
             is_own: true,
-            is_foreign: false,
-            is_backup: false,
-            may_follow_kafka: false,
             cleaned_to: Some(cleaned_to),
             now: 0,
+            ..LogOpenOptions::default()
         };
         let place = LogLocation::alone(log.path().to_path_buf(), "t", 0, Uuid::ONE);
         let reopen = || Log::open(place, log.settings(), &how).map(|(log, _)| Some(Arc::new(log)));

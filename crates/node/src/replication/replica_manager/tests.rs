@@ -302,7 +302,7 @@ async fn a_log_with_a_hole_is_moved_only_after_its_repair() {
     log.append_as_follower(&batch, 0, 0).unwrap();
     log.advance_high_watermark(1);
     log.doubt(0).unwrap();
-    log.note_missing_until(1).unwrap();
+    log.degrade(Health::Short { until: 1 }).unwrap();
     let target = folder.path().join("two");
     broker.replica_manager.begin_move("t", 0, &target, 0).unwrap();
     assert_eq!(broker.replica_manager.move_on(0), 0);

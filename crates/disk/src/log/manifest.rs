@@ -1,0 +1,257 @@
+//! The manifest of a log: its closed and flushed segments, and what it has lost.
+//!
+//! A segment is listed after its flush, and unlisted before it changes. A compaction names both outcomes first. So a
+//! listed segment that is missing or different at a start was damaged. The active segment is not listed, and a log that
+//! has nothing to note has no manifest. Kafka removes the file when it opens the log, so it is never outdated.
+
+use crate::log::health::{Event, Health, Integrity};
+use crate::log::replica::{Log, LogLocation, Writer};
+use crate::storage::folder::{Folder, MANIFEST};
+use crate::storage::segment::Segment;
+use crate::storage::{checksummed, limits, replace};
+use ottla_base::blocking::may_take_long;
+use ottla_base::collections::CollectBTree;
+use ottla_base::locks::MutexGuard;
+use ottla_base::record::validate::Rejection;
+use ottla_base::types::{Offset, Timestamp};
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+
+/// A closed segment as it was flushed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct ListedSegment {
+    /// The base offset of the next segment. Gaps below it are no losses.
+    pub end: Offset,
+    pub size: u64,
+    /// The CRC-32C of the transaction index, for which Kafka's format has none.
+    pub txn_checksum: u32,
+}
+
+/// The content of the file.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Manifest {
+    /// By base offset.
+    pub segments: BTreeMap<Offset, ListedSegment>,
+    /// A compacted segment that may have replaced the listed ones with its offsets.
+    pub swap: Option<(Offset, ListedSegment)>,
+    /// The segments below this offset were removed for good. The log start offset is stored apart (`start.rs`).
+    pub local_start: Offset,
+    /// Whether the log may have gaps on purpose, whatever `cleanup.policy` says today.
+    pub has_gaps: bool,
+    /// `Health::Unproven` is stored in the roster instead, because it concerns all logs of a dir at once.
+    pub integrity: Integrity,
+    /// Whether the open transactions must be checked, because their markers may have been lost.
+    pub may_lack_markers: bool,
+    /// The time of the last start after a power failure.
+    pub power_failed_at: Option<Timestamp>,
+}
+
+impl Manifest {
+    /// `None` if the file is missing or damaged, or belongs to another partition.
+    pub fn read(folder: &Folder, place: &LogLocation) -> io::Result<Option<Manifest>> {
+        let text = checksummed::read(&folder.named(MANIFEST))?;
+        Ok(text.and_then(|text| Manifest::decode(text.strip_prefix(&place.identity_line())?)))
+    }
+
+    fn decode(text: &str) -> Option<Manifest> {
+        let mut manifest = Manifest::default();
+        let listed = |end, size: i64, checksum: i64| {
+            Some(ListedSegment {
+                end,
+                size: size.try_into().ok()?,
+                txn_checksum: checksum.try_into().ok()?,
+            })
+        };
+        for line in text.lines() {
+            let mut words = line.split(' ');
+            let kind = words.next()?;
+            match (
+                kind,
+                &*words.map(|word| word.parse().ok()).collect::<Option<Vec<i64>>>()?,
+            ) {
+                ("segment", &[base, end, size, crc]) => _ = manifest.segments.insert(base, listed(end, size, crc)?),
+                ("swap", &[base, end, size, crc]) if base < end => {
+                    manifest.swap = Some((base, listed(end, size, crc)?))
+                }
+                ("local-start", &[start]) => manifest.local_start = start,
+                ("gaps", []) => manifest.has_gaps = true,
+                ("short", &[until]) => manifest.integrity.health = Health::Short { until },
+                ("damaged", &[start, end]) => manifest.integrity.apply(Event::Damaged(start..end)),
+                ("doubtful", &[from]) => manifest.integrity.doubtful_from = Some(from),
+                ("may-lack-markers", []) => manifest.may_lack_markers = true,
+                ("power-failure", &[time]) => manifest.power_failed_at = Some(time),
+                _ => return None,
+            }
+        }
+        Some(manifest)
+    }
+
+    fn encode(&self) -> String {
+        let mut text = format!("local-start {}\n{}", self.local_start, self.notes());
+        let line = |kind: &str, base: &Offset, listed: &ListedSegment| {
+            format!("{kind} {base} {} {} {}\n", listed.end, listed.size, listed.txn_checksum)
+        };
+        text.extend(self.segments.iter().map(|(base, listed)| line("segment", base, listed)));
+        text.extend(self.swap.iter().map(|(base, listed)| line("swap", base, listed)));
+        text
+    }
+
+    /// The lines that a start could not derive from the segments.
+    fn notes(&self) -> String {
+        let Integrity {
+            health,
+            damaged,
+            doubtful_from,
+            ..
+        } = &self.integrity;
+        let mut text = String::from_iter(self.has_gaps.then_some("gaps\n"));
+        if let Health::Short { until } = health {
+            text += &format!("short {until}\n");
+        }
+        text.extend(
+            damaged
+                .iter()
+                .map(|range| format!("damaged {} {}\n", range.start, range.end)),
+        );
+        text.extend(doubtful_from.map(|from| format!("doubtful {from}\n")));
+        text.extend(self.may_lack_markers.then_some("may-lack-markers\n"));
+        text.extend(self.power_failed_at.map(|time| format!("power-failure {time}\n")));
+        text
+    }
+
+    /// The offset up to which the listed segments reach.
+    pub fn listed_end(&self) -> Offset {
+        self.segments.values().next_back().map_or(0, |last| last.end)
+    }
+
+    /// Lists those of the log's segments that are closed, and end at or below `flushed_to`.
+    pub fn list(&mut self, segments: &[Arc<Segment>], flushed_to: Offset) {
+        let closed = segments
+            .iter()
+            .zip(segments.iter().skip(1).map(|next| next.base_offset));
+        let flushed = closed.filter(|(_, end)| *end <= flushed_to).map(|(segment, end)| {
+            let (size, txn_checksum) = (segment.size(), segment.txn_index.checksum());
+            (
+                segment.base_offset,
+                ListedSegment {
+                    end,
+                    size,
+                    txn_checksum,
+                },
+            )
+        });
+        (self.segments, self.swap) = (flushed.collect_btree(), None);
+    }
+
+    /// Whether `older` would still be right for a log that has this manifest.
+    pub fn extends(&self, older: &Manifest) -> bool {
+        let mut kept = older.segments.range(self.local_start..);
+        self.local_start >= older.local_start && kept.all(|(base, listed)| self.segments.get(base) == Some(listed))
+    }
+
+    /// Writes the file if it changes. `stored` is its present content, if that is known.
+    pub fn store(&self, stored: Option<&Manifest>, folder: &Folder, place: &LogLocation) -> io::Result<()> {
+        let text = self.encode();
+        if stored.is_some_and(|stored| stored.encode() == text) {
+            return Ok(());
+        }
+        let bytes = checksummed::encode(&(place.identity_line() + &text));
+        let overwrite = || folder.without_rename(|| replace::overwrite(&folder.named(MANIFEST), &bytes));
+        // Most rolls take this way, which needs no flush: a power failure may take a file that has no notes.
+        if self.notes().is_empty() && stored.is_some_and(|stored| stored.notes().is_empty() && self.extends(stored)) {
+            return overwrite();
+        }
+        may_take_long(|| match folder.store(MANIFEST, &bytes) {
+            // A truncation may be the only way to make room.
+            Err(error) if limits::is_disk_full(&error) => {
+                overwrite().and_then(|()| replace::sync(&folder.named(MANIFEST)))
+            }
+            stored => stored,
+        })
+    }
+}
+
+impl Log {
+    /// Changes the manifest, first in the file and then in memory.
+    pub(super) fn update_manifest(&self, change: impl FnOnce(&mut Manifest)) -> io::Result<()> {
+        let mut is_stored = self.is_manifest_stored.lock();
+        let old = self.manifest.lock().clone();
+        let mut new = old.clone();
+        change(&mut new);
+        // The metadata log is checked against its snapshots instead.
+        if !self.settings().is_metadata_log {
+            let stored = std::mem::take(&mut *is_stored).then_some(&old);
+            new.store(stored, &self.folder, &self.place)?;
+        }
+        (*self.manifest.lock(), *is_stored) = (new, true);
+        Ok(())
+    }
+
+    /// Like `update_manifest`, but memory changes even after an error.
+    pub(super) fn force_manifest(&self, change: impl Fn(&mut Manifest)) -> io::Result<()> {
+        self.update_manifest(&change).inspect_err(|_| {
+            let mut is_stored = self.is_manifest_stored.lock();
+            *is_stored = false;
+            change(&mut self.manifest.lock());
+        })
+    }
+
+    /// Lists the segments that the running flush has covered. Appends need not wait for the file.
+    pub(super) fn list_flushed(&self, writer: MutexGuard<'_, Writer>) -> io::Result<()> {
+        let (segments, flushed_to) = (self.segments(), writer.flushing_to);
+        let last = segments.iter().skip(1).rfind(|next| next.base_offset <= flushed_to);
+        if last.is_none_or(|next| next.base_offset == self.manifest.lock().listed_end()) {
+            return Ok(());
+        }
+        let has_gaps = self.was_compacted();
+        self.update_manifest(move |manifest| {
+            manifest.list(&segments, flushed_to);
+            manifest.has_gaps |= has_gaps;
+            drop(writer);
+        })
+    }
+
+    /// Call this with the writer lock, before the records from this offset on are removed.
+    pub(super) fn unlist_from(&self, offset: Offset) -> io::Result<()> {
+        let segments = self.segments();
+        self.update_manifest(|manifest| {
+            manifest.list(&segments, offset.min(manifest.listed_end()));
+            manifest.local_start = manifest.local_start.min(offset);
+        })
+    }
+
+    /// Call this after the segments below `start` were deleted.
+    pub(super) fn unlist_below(&self, start: Offset) -> io::Result<()> {
+        replace::sync_folder(&self.path())?;
+        let (writer, segments) = (self.writer(), self.segments());
+        self.update_manifest(move |manifest| {
+            manifest.list(&segments, manifest.listed_end());
+            manifest.local_start = segments.first().map_or(0, |first| first.base_offset.min(start));
+            drop(writer);
+        })
+    }
+
+    /// Whether compaction may have left gaps in this log, here or on the replica from which it was copied.
+    pub(super) fn was_compacted(&self) -> bool {
+        self.settings().batches.compacted || self.has_gaps() || self.cleaned_to().is_some()
+    }
+
+    /// Whether the records from this offset on may have replaced earlier ones, here or before they were copied.
+    pub fn may_have_replaced_earlier(&self, from: Offset) -> bool {
+        let may_be_copied = self.settings().batches.compacted && self.has_gaps();
+        self.is_compacted_beyond(from) || (may_be_copied && from < self.high_watermark())
+    }
+
+    /// Call this before the log gets a gap.
+    pub fn allow_gaps(&self) -> Result<(), Rejection> {
+        if self.has_gaps() || self.settings().is_metadata_log {
+            return Ok(());
+        }
+        self.guarded_unless_full(self.update_manifest(|manifest| manifest.has_gaps = true))
+    }
+
+    fn has_gaps(&self) -> bool {
+        self.manifest.lock().has_gaps
+    }
+}

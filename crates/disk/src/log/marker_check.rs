@@ -1,0 +1,106 @@
+//! The log's part in the check for transactions whose marker a power failure has taken (`coordinator/hanging.rs`).
+
+use crate::log::producers::Producers;
+use crate::log::replica::Log;
+use ottla_base::locks::atomic::Ordering;
+use ottla_base::record::header::BatchHeader;
+use ottla_base::record::validate::Rejection;
+use ottla_base::types::{Offset, ProducerId};
+
+/// The value of `held_below` while no transaction is held.
+pub(super) const NOTHING_HELD: Offset = -1;
+
+/// For how many offsets a search reads the batch headers in one step.
+const OFFSETS_AT_ONCE: Offset = 1_000;
+
+impl Log {
+    /// Whether a transaction may look open only because its marker was lost before the start.
+    pub fn may_lack_markers(&self) -> bool {
+        self.manifest.lock().may_lack_markers
+    }
+
+    /// Notes that all transactions that were open at the start have ended, so that the next start does not check again.
+    pub fn markers_are_complete(&self) {
+        // After an error, the next start only checks once more.
+        let _ = self.force_manifest(|manifest| manifest.may_lack_markers = false);
+    }
+
+    /// Makes the transactions that are open now refuse records and markers, until this is called with `false`. Otherwise
+    /// the next transaction of their producers could join one whose marker was lost, or decide it.
+    pub fn hold_transactions(&self, holds: bool) {
+        let below = if holds { self.end_offset() } else { NOTHING_HELD };
+        self.held_below.store(below, Ordering::Release);
+    }
+
+    pub(super) fn holds_transactions(&self) -> bool {
+        self.held_below.load(Ordering::Acquire) != NOTHING_HELD
+    }
+
+    /// Whether the open transaction of this producer is held. The epoch does not matter, because a batch of the next epoch
+    /// would join it, too.
+    pub(super) fn holds_transaction_of(&self, producers: &Producers, id: ProducerId) -> bool {
+        let below = self.held_below.load(Ordering::Acquire);
+        below != NOTHING_HELD
+            && producers
+                .get(id)
+                .and_then(|producer| producer.txn_first_offset)
+                .is_some_and(|first| first < below)
+    }
+
+    /// Takes over the unfinished check for lost markers from the log that this one is about to replace.
+    pub(super) fn inherit_check(&self, other: &Log) -> Result<(), Rejection> {
+        self.held_below
+            .store(other.held_below.load(Ordering::Acquire), Ordering::Release);
+        self.has_lost_records
+            .fetch_or(other.has_lost_records(), Ordering::AcqRel);
+        let (power_failed_at, may_lack_markers) = (other.power_failed_at(), other.may_lack_markers());
+        self.guarded(self.update_manifest(|manifest| {
+            (manifest.power_failed_at, manifest.may_lack_markers) = (power_failed_at, may_lack_markers);
+        }))?;
+        self.guarded(self.degrade(other.health()))
+    }
+
+    /// Header of a producer's last batch below `end`. `None` if it lies far back, or before a gap that may have had a later
+    /// one.
+    pub fn previous_batch_of(&self, id: ProducerId, mut end: Offset) -> Option<BatchHeader> {
+        const MAX_BATCHES: usize = 50_000;
+        let mut headers = Vec::new();
+        for _ in 0..MAX_BATCHES {
+            if headers.is_empty() {
+                // Batches can only be read forwards, so the search goes back in steps.
+                headers = self.headers_between((end - OFFSETS_AT_ONCE).max(self.log_start()), end)?;
+                headers.retain(|header| header.base_offset < end);
+            }
+            let header = headers.pop().filter(|header| header.next_offset() == end)?;
+            if header.producer_id == id {
+                return Some(header);
+            }
+            end = header.base_offset;
+        }
+        None
+    }
+
+    /// Whether all batches from `from` to just before `end` are there and can be read.
+    pub fn is_unbroken(&self, mut from: Offset, end: Offset) -> bool {
+        while from < end {
+            let headers = self.headers_between(from, end.min(from + OFFSETS_AT_ONCE));
+            let follow = |next, header: &BatchHeader| (header.base_offset == next).then(|| header.next_offset());
+            match headers.and_then(|headers| headers.iter().try_fold(from, follow)) {
+                Some(next) if next > from => from = next,
+                _ => return false,
+            }
+        }
+        true
+    }
+
+    /// `None` if they cannot be read. If a gap reaches up to `end`, the batch after it is included.
+    fn headers_between(&self, mut from: Offset, end: Offset) -> Option<Vec<BatchHeader>> {
+        let mut headers = Vec::new();
+        while from < end {
+            let slice = self.read(from, 1 << 20, true, Offset::MAX).ok()?;
+            headers.extend(slice.headers_before(end).ok()?.into_iter().map(|(_, header)| header));
+            from = headers.last()?.next_offset().max(from + 1);
+        }
+        Some(headers)
+    }
+}

@@ -1,0 +1,278 @@
+//! Gathers the evidence for `verdict::assess` while a log is opened, and stores the verdict.
+
+use crate::log::epochs::Epochs;
+use crate::log::health::Event;
+use crate::log::inventory::{Inventory, remove_indexes};
+use crate::log::open::LogOpener;
+use crate::log::replica::segment_of;
+use crate::log::start;
+use crate::log::verdict::{self, Evidence, SegmentState, Stop};
+use crate::storage::replace::{rename_if_there, sync_folder};
+use crate::storage::segment::{Segment, SegmentError};
+use crate::storage::{folder, limits, partition_metadata};
+use ottla_base::collections::CollectBTree;
+use ottla_base::system::rules::{Rule, holds};
+use ottla_base::types::Offset;
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+
+/// After a crash, flushed segments are verified if they were written this shortly before the log's last write.
+const RECENT_MS: i64 = 600_000;
+/// The limit for these segments of one log, so that the start stays fast.
+const MAX_RECENT_BYTES: u64 = 16 << 20;
+
+impl LogOpener<'_> {
+    /// The evidence that the names and sizes of the files give. Superseded segments are removed from the inventory.
+    pub(super) fn evidence_of(&mut self, inventory: &mut Inventory, epochs: &Epochs) -> io::Result<Evidence> {
+        let sizes = inventory
+            .segments
+            .iter()
+            .map(|(base, files)| (*base, files.log.unwrap_or(0)));
+        let mut segments = verdict::compare(&mut self.manifest, &sizes.collect_btree());
+        let local_start = self.manifest.local_start;
+        for (base, state) in &mut segments {
+            // Retention would delete a segment again that an administrator has put back.
+            let is_put_back = *base < local_start && local_start <= self.how.log_start;
+            if (is_put_back || *state == SegmentState::Superseded) && holds(Rule::SetMergedAside) {
+                *state = SegmentState::Superseded;
+                inventory.segments.remove(base);
+            }
+        }
+        let mut evidence = Evidence {
+            stop: match self.how.extent_at_stop {
+                extent if self.how.clean => Stop::Clean(extent),
+                extent => extent.map_or(Stop::PowerFailure, Stop::Killed),
+            },
+            is_imported: self.is_imported,
+            has_identity: self.has_topic_id(inventory.segments.is_empty())? && !self.has_foreign_start,
+            is_replicated: self.how.replicated,
+            was_compacted: self.was_compacted(),
+            known: Default::default(),
+            log_start: self.how.log_start,
+            flushed_to: self.flushed_to,
+            segments,
+            scans: BTreeMap::new(),
+            end: 0,
+            bytes: inventory.bytes(),
+        };
+        self.add_missing(&mut evidence, inventory, epochs);
+        Ok(evidence)
+    }
+
+    /// Decides whether the log lacks its beginning. The manifest cannot tell, because it is updated after a deletion.
+    fn add_missing(&self, evidence: &mut Evidence, inventory: &Inventory, epochs: &Epochs) {
+        let log_start = self.how.log_start;
+        let first = inventory
+            .segments
+            .keys()
+            .next()
+            .copied()
+            .unwrap_or(self.how.recovery_point);
+        evidence
+            .segments
+            .retain(|base, state| *base >= first || *state == SegmentState::Superseded);
+        evidence.segments.insert(
+            first,
+            evidence.segments.get(&first).copied().unwrap_or(SegmentState::Unlisted),
+        );
+        // A deletion moves the start of the first epoch, too. That counts if the stored log start offset is lost.
+        let begins = epochs
+            .entries()
+            .first()
+            .map_or(0, |first| first.start)
+            .max(log_start)
+            .max(self.stored_start);
+        // A compacted log may have lost an empty segment.
+        let has_same_size = self.how.extent_at_stop.is_some_and(|had| had.bytes == evidence.bytes);
+        let is_believed =
+            (self.is_imported && !inventory.segments.is_empty()) || (has_same_size && !evidence.was_compacted);
+        if first > begins && !is_believed && !self.settings.is_metadata_log {
+            evidence.segments.insert(log_start, SegmentState::Missing);
+        }
+        // Without a manifest, only their indexes tell of missing segments.
+        if self.is_imported && self.how.replicated {
+            let missing = inventory.missing.iter().filter(|base| **base >= begins.min(first));
+            evidence
+                .segments
+                .extend(missing.map(|base| (*base, SegmentState::Missing)));
+        }
+    }
+
+    /// Whether `partition.metadata` has the expected topic id. Fails if it has another one.
+    fn has_topic_id(&self, is_new: bool) -> io::Result<bool> {
+        let path = self.folder.named(folder::METADATA);
+        match partition_metadata::read(&path)? {
+            partition_metadata::MetadataContent::TopicId(id) if id == self.place.topic_id => Ok(true),
+            partition_metadata::MetadataContent::TopicId(id) => Err(io::Error::new(
+                io::ErrorKind::InvalidData,
+                format!("the folder belongs to topic id {id}, not to {}", self.place.topic_id),
+            )),
+            _ if is_new => partition_metadata::write(&path, self.place.topic_id).map(|()| true),
+            _ => Ok(false),
+        }
+    }
+
+    /// Index of the first segment whose checksums must be verified; `None` after a clean stop that has left everything
+    /// in order.
+    pub(super) fn first_scanned(
+        &mut self,
+        segments: &[Arc<Segment>],
+        evidence: &Evidence,
+    ) -> io::Result<Option<usize>> {
+        let mut first = segment_of(segments, self.how.recovery_point);
+        if self.how.clean {
+            let end = self.clean_end(segments)?;
+            let is_whole = end.is_some_and(|(end, _)| end >= self.how.recovery_point && !self.has_grown_to(end));
+            if !is_whole {
+                self.warn("the log is not as the clean stop left it and is looked through".into());
+            }
+            first = segments.len() - usize::from(!is_whole);
+        }
+        // The part that will be copied again is scanned, too, so that readers get an error at its damage meanwhile.
+        if self.how.replicated {
+            first = self.first_suspect(segments, evidence, first);
+            if !self.how.clean {
+                first = self.first_recently_damaged(segments, first)?.unwrap_or(first);
+            }
+        }
+        let doubtful = self
+            .manifest
+            .integrity
+            .doubtful_from
+            .map(|from| from.max(self.how.log_start));
+        first = first.min(doubtful.map_or(first, |from| segment_of(segments, from)));
+        Ok((first < segments.len()).then_some(first))
+    }
+
+    /// Index of the first segment that may have lost records, or `until` if that is lower.
+    fn first_suspect(&self, segments: &[Arc<Segment>], evidence: &Evidence, until: usize) -> usize {
+        for (offsets, state) in evidence.spans() {
+            let index = segment_of(segments, offsets.start);
+            let is_suspect = match state {
+                _ if index >= until => break,
+                SegmentState::AsListed { .. } | SegmentState::Superseded => false,
+                SegmentState::Different | SegmentState::Missing => true,
+                SegmentState::Unlisted if evidence.has_shrunk() => true,
+                SegmentState::Unlisted if offsets.end == Offset::MAX || evidence.believes_gap_before(offsets.end) => {
+                    false
+                }
+                SegmentState::Unlisted => match segments[index].last_batch() {
+                    Ok(last) => last.is_none_or(|last| last.next_offset() != offsets.end),
+                    // A scan would fail at a bad sector, too, and take the whole log dir offline.
+                    Err(error) => matches!(error, SegmentError::Broken { .. }),
+                },
+            };
+            if is_suspect {
+                return index;
+            }
+        }
+        until
+    }
+
+    /// Index of the first damaged one among the latest segments before `flushed`. A disk with a write cache may lose
+    /// flushed pages, and the scrub would take a while to get there.
+    fn first_recently_damaged(&self, segments: &[Arc<Segment>], flushed: usize) -> io::Result<Option<usize>> {
+        let Some(active) = segments.last().filter(|_| flushed > 0) else {
+            return Ok(None);
+        };
+        let since = active.modified()?.saturating_sub(RECENT_MS);
+        let (deleted, mut bytes, mut damaged) = (segment_of(segments, self.how.log_start), 0, None);
+        for (index, segment) in segments.iter().enumerate().take(flushed).skip(deleted).rev() {
+            bytes += segment.size();
+            if bytes > MAX_RECENT_BYTES || segment.modified()? < since {
+                break;
+            }
+            match segment.is_intact() {
+                Ok(true) => {}
+                Ok(false) => damaged = Some(index),
+                Err(error) if limits::is_bad_sector(&error) => break,
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(damaged)
+    }
+
+    /// Whether this end offset is higher than the one with which the last process ended.
+    fn has_grown_to(&self, end: Offset) -> bool {
+        self.how.extent_at_stop.is_some_and(|had| end > had.end)
+    }
+
+    /// Whether a gap before the last batch, which ends at `end`, may come from a flipped bit in its base offset. No
+    /// checksum covers that, and no later batch confirms it. In a compacted log, the gap is real if the log is known to
+    /// have reached that far.
+    pub(super) fn doubts_last_gap(&self, end: Offset) -> bool {
+        let is_unconfirmed = self.how.lost_power() && end > self.how.recovery_point.max(self.how.high_watermark);
+        self.how.replicated && (!self.settings.batches.compacted || self.has_grown_to(end) || is_unconfirmed)
+    }
+
+    /// Stores the verdict. Only then may the traces of a loss be removed.
+    pub(super) fn store_verdict(&mut self, mut evidence: Evidence, segments: &[Arc<Segment>]) -> io::Result<()> {
+        let first_base = segments.first().map_or(0, |first| first.base_offset);
+        evidence.known = self.manifest.integrity.clone();
+        let verdict = verdict::assess(&evidence);
+        if let Some(first) = verdict.losses.iter().map(|lost| lost.start).min() {
+            self.warn(format!("records are missing or damaged from offset {first} on"));
+        }
+        let starts = verdict
+            .losses
+            .iter()
+            .chain(&verdict.integrity.damaged)
+            .map(|lost| lost.start);
+        self.report.lost_from = starts.filter(|start| *start >= first_base).min();
+        self.report.has_shrunk = evidence.has_shrunk();
+        self.has_lost_records |= !verdict.losses.is_empty();
+        self.manifest.integrity = verdict.integrity;
+        self.store_manifest()?;
+        if !evidence.has_identity {
+            self.warn(
+                "partition.metadata was missing or unreadable, or the folder has files of another partition".into(),
+            );
+            partition_metadata::write(&self.folder.named(folder::METADATA), self.place.topic_id)?;
+        }
+        if self.has_foreign_start {
+            start::keep(self.folder, self.place, self.how.log_start)?;
+        }
+        let mut superseded = evidence
+            .segments
+            .iter()
+            .filter(|(_, state)| **state == SegmentState::Superseded);
+        superseded.try_for_each(|(base, _)| self.set_aside(*base))
+    }
+
+    fn set_aside(&mut self, base: Offset) -> io::Result<()> {
+        if !holds(Rule::SetMergedAside) {
+            return Ok(());
+        }
+        self.warn(format!(
+            "segment {base} is renamed to *.stray, because compaction or retention had removed it"
+        ));
+        remove_indexes(self.folder, base)?;
+        rename_if_there(
+            &self.folder.file(base, folder::LOG),
+            &self.folder.file(base, folder::STRAY),
+        )?;
+        sync_folder(&self.place.folder)
+    }
+
+    /// Marks a replicated log as doubtful from a batch on whose header cannot be right.
+    pub(super) fn doubt_header(&mut self, offset: Option<Offset>) -> io::Result<()> {
+        let Some(offset) = offset.filter(|_| self.how.replicated) else {
+            return Ok(());
+        };
+        self.warn(format!("a batch header is damaged at or after offset {offset}"));
+        self.has_lost_records = true;
+        self.manifest
+            .integrity
+            .apply(Event::Doubted(offset.max(self.how.log_start)));
+        self.store_manifest()
+    }
+
+    pub(super) fn store_manifest(&mut self) -> io::Result<()> {
+        if self.manifest != self.stored && !self.settings.is_metadata_log {
+            self.manifest.store(Some(&self.stored), self.folder, self.place)?;
+            self.stored.clone_from(&self.manifest);
+        }
+        Ok(())
+    }
+}

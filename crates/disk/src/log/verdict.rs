@@ -1,0 +1,201 @@
+//! Decides what a log has lost while its broker was down. This file does no I/O: `open/evidence.rs` gathers the
+//! evidence, and stores the verdict before any segment changes.
+
+use crate::log::extents::Extent;
+use crate::log::health::{Event, Health, Integrity};
+use crate::log::manifest::Manifest;
+use ottla_base::collections::CollectBTree;
+use ottla_base::types::Offset;
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+/// How the last process has left a log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Stop {
+    /// The extent is unknown after a stop of Kafka, or if the roster is lost.
+    Clean(Option<Extent>),
+    Killed(Extent),
+    /// Or any other crash after which the extent is unknown.
+    PowerFailure,
+}
+
+/// How the `.log` file of a segment compares with the manifest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum SegmentState {
+    AsListed {
+        end: Offset,
+    },
+    Different,
+    Missing,
+    Unlisted,
+    /// A segment that is as listed covers its offsets, so compaction has replaced this one.
+    Superseded,
+}
+
+/// The result of verifying all batches of a segment.
+#[derive(Clone, Debug, Default)]
+pub(super) struct SegmentScan {
+    /// The offset after the last intact batch.
+    pub end: Offset,
+    /// The offsets of damaged batches before that one.
+    pub damaged: Vec<Range<Offset>>,
+    /// Whether bytes follow the last intact batch.
+    pub is_torn: bool,
+    /// Whether an unflushed write is missing at `end`. The scan stops there.
+    pub ends_log: bool,
+}
+
+/// Everything that a start has found out about one log.
+#[derive(Clone, Debug)]
+pub(super) struct Evidence {
+    pub stop: Stop,
+    /// Whether the log has no manifest, and Kafka may have written it.
+    pub is_imported: bool,
+    /// Whether the folder is known to belong to this partition.
+    pub has_identity: bool,
+    pub is_replicated: bool,
+    pub was_compacted: bool,
+    /// The earlier verdicts, from the manifest and the roster.
+    pub known: Integrity,
+    /// The records below this offset were deleted on purpose.
+    pub log_start: Offset,
+    pub flushed_to: Offset,
+    /// By base offset.
+    pub segments: BTreeMap<Offset, SegmentState>,
+    pub scans: BTreeMap<Offset, SegmentScan>,
+    /// The offset after the last intact batch, and the size of the log up to there.
+    pub end: Offset,
+    pub bytes: u64,
+}
+
+/// The result of `assess`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Verdict {
+    pub integrity: Integrity,
+    /// All losses that the files show, including unflushed records. An empty range marks where a log becomes suspect.
+    pub losses: Vec<Range<Offset>>,
+}
+
+/// Compares the sizes of the `.log` files with the manifest, which keeps the outcome of a swap that has come about.
+pub(super) fn compare(manifest: &mut Manifest, sizes: &BTreeMap<Offset, u64>) -> BTreeMap<Offset, SegmentState> {
+    if let Some((base, cleaned)) = manifest.swap.take()
+        && manifest
+            .segments
+            .range(base..cleaned.end)
+            .any(|(old, listed)| sizes.get(old) != Some(&listed.size))
+    {
+        manifest.segments.retain(|old, _| !(base..cleaned.end).contains(old));
+        manifest.segments.insert(base, cleaned);
+    }
+    let state_of = |base: &Offset| match manifest.segments.range(..=base).next_back() {
+        _ if !sizes.contains_key(base) => SegmentState::Missing,
+        Some((first, listed)) if *base < listed.end => match (first == base, sizes.get(first) == Some(&listed.size)) {
+            (true, true) => SegmentState::AsListed { end: listed.end },
+            (true, false) => SegmentState::Different,
+            (false, true) => SegmentState::Superseded,
+            (false, false) => SegmentState::Unlisted,
+        },
+        _ => SegmentState::Unlisted,
+    };
+    sizes
+        .keys()
+        .chain(manifest.segments.keys())
+        .map(|base| (*base, state_of(base)))
+        .collect_btree()
+}
+
+/// The only place that decides what a start has lost. Its verdict is never better than `Evidence::known`.
+pub(super) fn assess(evidence: &Evidence) -> Verdict {
+    let (mut losses, log_start) = (evidence.holes(), evidence.log_start);
+    let former_end = evidence.flushed_to.max(evidence.extent().map_or(0, |had| had.end));
+    if evidence.end.max(log_start) < former_end {
+        losses.push(evidence.end..former_end);
+    }
+    if losses.is_empty() && evidence.has_shrunk() {
+        let unlisted = evidence.spans().find(|(_, state)| *state == SegmentState::Unlisted);
+        let from = unlisted.map_or(log_start, |(offsets, _)| offsets.start);
+        losses.push(from..from);
+    }
+    // An only replica has nowhere to copy from, and goes on with what it has.
+    let mut integrity = Integrity::default();
+    if evidence.is_replicated {
+        integrity.clone_from(&evidence.known);
+        for lost in &losses {
+            integrity.apply(Event::Doubted(lost.start));
+            integrity.apply(Event::Damaged(lost.start..lost.end.min(former_end)));
+        }
+        if !evidence.has_identity {
+            integrity.apply(Event::Doubted(log_start));
+        }
+        integrity.apply(Event::Deleted(log_start));
+        if let Some(last) = integrity.damaged.pop_if(|last| last.end >= evidence.end) {
+            integrity.apply(Event::Degraded(Health::Short { until: last.end }));
+        }
+    }
+    // A log with damage is compared, too, to find the replica that has these records.
+    if evidence.stop == Stop::PowerFailure || !integrity.damaged.is_empty() {
+        integrity.apply(Event::Degraded(Health::Unproven));
+    }
+    Verdict { integrity, losses }
+}
+
+impl Evidence {
+    fn extent(&self) -> Option<Extent> {
+        match self.stop {
+            Stop::Clean(extent) => extent,
+            Stop::Killed(extent) => Some(extent),
+            Stop::PowerFailure => None,
+        }
+    }
+
+    /// Whether the log has fewer bytes than when the last process ended.
+    pub fn has_shrunk(&self) -> bool {
+        !self.is_imported && self.extent().is_some_and(|had| self.bytes < had.bytes)
+    }
+
+    /// Whether a gap that ends at this offset counts as the work of compaction, although the manifest does not say so.
+    pub fn believes_gap_before(&self, next: Offset) -> bool {
+        if self.is_imported {
+            self.was_compacted || next <= self.flushed_to
+        } else {
+            self.was_compacted && self.extent().is_some() && !self.has_shrunk()
+        }
+    }
+
+    /// The segments whose records were not all deleted, each with the offsets up to the next one, or to `Offset::MAX`.
+    pub fn spans(&self) -> impl Iterator<Item = (Range<Offset>, SegmentState)> {
+        let used = self
+            .segments
+            .iter()
+            .filter(|(_, state)| **state != SegmentState::Superseded);
+        let ends = used.clone().skip(1).map(|(next, _)| *next).chain([Offset::MAX]);
+        let spans = used.zip(ends).map(|((base, state), end)| (*base..end, *state));
+        spans.filter(|(offsets, _)| offsets.end > self.log_start)
+    }
+
+    /// The losses within the segments and between them.
+    fn holes(&self) -> Vec<Range<Offset>> {
+        let mut holes = Vec::new();
+        for (Range { start: base, end: next }, state) in self.spans() {
+            let scan = self.scans.get(&base);
+            holes.extend(scan.iter().flat_map(|scan| scan.damaged.iter().cloned()));
+            let gap_from = |end: Offset| (end < next && !self.believes_gap_before(next)).then_some(end..next);
+            holes.extend(match (state, scan) {
+                (SegmentState::Missing, _) | (SegmentState::Different, None) => Some(base..next),
+                (_, Some(scan)) if scan.ends_log => Some(scan.end..Offset::MAX),
+                (SegmentState::Different, Some(scan)) if scan.end < next => Some(scan.end..next),
+                (SegmentState::Different, Some(_)) => Some(base..base),
+                // Only the former end of the log tells whether its last segment is complete.
+                _ if next == Offset::MAX => None,
+                (_, Some(scan)) if scan.end > next => Some(base..base),
+                (_, Some(scan)) if scan.is_torn => Some(scan.end..next),
+                (SegmentState::AsListed { end }, _) => gap_from(end),
+                (_, scan) => scan.and_then(|scan| gap_from(scan.end)),
+            });
+        }
+        holes
+    }
+}
+
+#[cfg(test)]
+mod tests;
