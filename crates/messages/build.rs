@@ -248,6 +248,11 @@ impl Field {
         self.base.starts_with(|first: char| first.is_ascii_uppercase())
     }
 
+    /// Ottla's own structs are rarely sent, so they should take little room in the struct around them.
+    fn is_boxed(&self) -> bool {
+        self.name.starts_with("ottla_") && self.is_struct() && !self.array
+    }
+
     fn element_type(&self) -> &str {
         match self.base.as_str() {
             "uuid" => "Uuid",
@@ -261,6 +266,8 @@ impl Field {
     fn rust_type(&self) -> String {
         let inner = if self.array {
             format!("Vec<{}>", self.element_type())
+        } else if self.is_boxed() {
+            format!("Box<{}>", self.base)
         } else {
             self.element_type().into()
         };
@@ -289,6 +296,7 @@ impl Field {
     fn read_element(&self) -> String {
         match self.base.as_str() {
             "string" | "bytes" | "records" => format!("reader.{}(flexible)?", self.base),
+            _ if self.is_boxed() => format!("Box::new({}::read(reader, version)?)", self.base),
             _ if self.is_struct() => format!("{}::read(reader, version)?", self.base),
             kind => format!("reader.{kind}()?"),
         }

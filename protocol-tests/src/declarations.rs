@@ -69,7 +69,15 @@ impl Declarations {
 
 fn parse(block: &str) -> Message {
     // Neither Kafka nor the independent codec knows Ottla's own tagged fields.
-    let is_kafkas = |row: &&str| !row.trim().is_empty() && !row.trim().starts_with("ottla_");
+    // The rows that are indented below such a field belong to it.
+    let mut own_depth = None;
+    let is_kafkas = |row: &&str| {
+        let depth = row.len() - row.trim_start().len();
+        if own_depth.is_none_or(|own| depth <= own) {
+            own_depth = row.trim().starts_with("ottla_").then_some(depth);
+        }
+        !row.trim().is_empty() && own_depth.is_none()
+    };
     let rows: Vec<&str> = block.lines().filter(is_kafkas).collect();
     let head: Vec<&str> = rows[0].split_whitespace().collect();
     let value = |word: &str| head[head.iter().position(|found| *found == word).unwrap() + 1];

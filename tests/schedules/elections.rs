@@ -174,6 +174,7 @@ fn fetch(own: &Partition, leader: &Partition, broker: i32) {
             log_start: 0,
             epoch: answer.diverging_epoch.epoch,
             end: answer.diverging_epoch.end_offset,
+            may_have_holes: false,
         };
         let _ = own.cut_diverging(epoch, theirs, NOW);
         return;
@@ -182,6 +183,7 @@ fn fetch(own: &Partition, leader: &Partition, broker: i32) {
         records: bytes_of(answer.records.as_ref()),
         high_watermark: answer.high_watermark,
         log_start: answer.log_start_offset,
+        may_have_holes: false,
         hole: None,
     };
     let _ = own.append_fetched(epoch, &fetched, NOW);

@@ -211,6 +211,7 @@ fn append_to_active(partition: &Partition, epoch: i32, number: i64, high_waterma
         records: transaction(number, epoch),
         high_watermark,
         log_start: 0,
+        may_have_holes: false,
         hole: None,
     };
     partition
@@ -346,6 +347,7 @@ fn at(offset: i64) -> ReadRequest {
             max_bytes: 100,
             current_leader_epoch: -1,
             last_fetched_epoch: -1,
+            report: None,
         },
         max_bytes: 100,
         at_least_one: true,

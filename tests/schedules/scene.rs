@@ -95,6 +95,7 @@ pub fn follower_reads(broker: i32, offset: i64, epoch: i32) -> ReadRequest {
             max_bytes: 1 << 20,
             current_leader_epoch: epoch,
             last_fetched_epoch: -1,
+            report: None,
         },
         max_bytes: 1 << 20,
         at_least_one: true,

@@ -112,6 +112,7 @@ impl SessionClient {
             max_bytes: 1 << 20,
             current_leader_epoch: self.follower.map_or(-1, |_| 0),
             last_fetched_epoch: -1,
+            report: None,
         };
         self.changed.push((key, wanted));
     }

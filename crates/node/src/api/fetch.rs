@@ -15,6 +15,7 @@
 use crate::api_common::leaders::Leaders;
 use crate::replication::fetch::{ClusterView, FetchReader};
 use crate::replication::fetch_set::ReadMode;
+use crate::replication::fetch_tags::LogReport;
 use crate::replication::partition::{FetchIsolation, Follower};
 use crate::replication::session::{Fetch, FetchKind, FetchPartition, Key, NO_SESSION, NewSession, SessionRequest};
 use crate::services::{Metadata, Partitions};
@@ -49,7 +50,7 @@ pub async fn handle(
     mut request: FetchRequest,
 ) -> FetchResponse {
     let mut client = Client::new(cx, metadata, follower(&request));
-    let (is_node, opening) = (client.is_node, opening(cx, &mut request));
+    let (is_node, opening) = (client.is_node, opening(cx, &mut request, client.is_node));
     if is_node {
         cx.peer.exempt();
         cx.peer.note_follower_fetch();
@@ -192,8 +193,8 @@ fn count(cx: &Context, partitions: &Partitions, image: &Image, key: &Key, answer
     }
 }
 
-/// Takes the part out of the request that the session cache needs.
-fn opening(cx: &Context, request: &mut FetchRequest) -> SessionRequest {
+/// Takes the part out of the request that the session cache needs. Only a node is believed about its log.
+fn opening(cx: &Context, request: &mut FetchRequest, is_node: bool) -> SessionRequest {
     let mut partitions = Vec::with_capacity(request.topics.iter().map(|topic| topic.partitions.len()).sum());
     for topic in std::mem::take(&mut request.topics) {
         for partition in &topic.partitions {
@@ -202,12 +203,14 @@ fn opening(cx: &Context, request: &mut FetchRequest) -> SessionRequest {
                 topic_id: topic.topic_id,
                 partition: partition.partition,
             };
+            let log = partition.ottla_follower_log.as_deref().filter(|_| is_node);
             let wanted = FetchPartition {
                 offset: partition.fetch_offset,
                 log_start_offset: partition.log_start_offset,
                 max_bytes: partition.partition_max_bytes,
                 current_leader_epoch: partition.current_leader_epoch,
                 last_fetched_epoch: partition.last_fetched_epoch,
+                report: log.and_then(LogReport::decode).map(Box::new),
             };
             partitions.push((key, wanted));
         }

@@ -5,6 +5,7 @@
 //! A partition is fetched only while the state of its log is known. After a new leader epoch or a failure that state is
 //! dropped, and the task has to look it up again (`unknown`, then `found`).
 
+use crate::replication::fetch_tags::Question;
 use crate::replication::follower::{Diverging, Fetched, FollowerProgress};
 use ottla_base::clock::Uptime;
 use ottla_base::types::{ErrorCode, LeaderEpoch, Offset, PartitionId, Uuid};
@@ -40,11 +41,10 @@ pub enum NextAction {
     Append(Fetched),
     /// The logs diverge, so this one has to be truncated first.
     Cut(Diverging),
-    /// The leader has answered, so this replica can truncate records that are missing or damaged.
+    /// The leader serves, so this replica drops its report, and can truncate records that are missing or damaged.
     CopyAgain,
-    /// The leader does not serve yet, and wants to know whether this log has more than its own, which ends here. The
-    /// offset is its high watermark.
-    Compare(Diverging, Offset),
+    /// The leader does not serve yet, and wants to know whether this log has more than its own.
+    Compare(Question),
     /// The leader does not have the requested offset. The start and end of its log tell what to do.
     OutOfRange,
     /// Any other error. The partition is paused and tried again.
@@ -260,10 +260,14 @@ impl Followed {
         {
             one.committed = Some(answer.high_watermark);
         }
+        let theirs = answer.ottla_leader_log.as_deref();
+        let log_start = theirs.map_or(answer.log_start_offset, |log| log.start).max(0);
+        let may_have_holes = theirs.is_some_and(|log| log.may_have_holes);
         let diverging = Diverging {
             epoch: answer.diverging_epoch.epoch,
             end: answer.diverging_epoch.end_offset,
-            log_start: answer.log_start_offset,
+            log_start,
+            may_have_holes,
         };
         match ErrorCode::from_code(answer.error_code) {
             _ if !is_current => NextAction::Outdated,
@@ -274,15 +278,19 @@ impl Followed {
                     _ => Default::default(),
                 },
                 high_watermark: answer.high_watermark,
-                log_start: answer.log_start_offset,
-                hole: answer.aborted_transactions.as_deref().and_then(Fetched::decode_hole),
+                log_start,
+                may_have_holes,
+                hole: theirs
+                    .filter(|log| log.hole_end >= 0)
+                    .map(|log| log.hole_start..log.hole_end),
             }),
-            ErrorCode::NotLeaderOrFollower if diverging.end >= 0 => {
-                NextAction::Compare(diverging, answer.high_watermark)
+            ErrorCode::OffsetOutOfRange if asked.standing.is_to_be_cut || asked.standing.report.is_some() => {
+                NextAction::CopyAgain
             }
-            ErrorCode::OffsetOutOfRange if asked.standing.is_to_be_cut => NextAction::CopyAgain,
             ErrorCode::OffsetOutOfRange => NextAction::OutOfRange,
-            error => NextAction::Refused(error),
+            error => theirs
+                .and_then(Question::decode)
+                .map_or(NextAction::Refused(error), NextAction::Compare),
         }
     }
 
@@ -340,7 +348,7 @@ impl Followed {
 mod tests {
     use super::*;
     use bytes::Bytes;
-    use ottla_messages::fetch_response::EpochEndOffset;
+    use ottla_messages::fetch_response::{EpochEndOffset, LeaderLog};
 
     const KEY: Key = (Uuid::ONE, 0);
     const OTHER: Key = (Uuid::ONE, 1);
@@ -355,6 +363,7 @@ mod tests {
             last_epoch: 3,
             log_start: 0,
             high_watermark: 5,
+            report: None,
         }
     }
 
@@ -400,6 +409,7 @@ mod tests {
             records: records.clone(),
             high_watermark: 8,
             log_start: 2,
+            may_have_holes: false,
             hole: None,
         };
         let answer = PartitionData {
@@ -422,6 +432,7 @@ mod tests {
         let cut = Diverging {
             epoch: 3,
             end: 7,
+            may_have_holes: false,
             log_start: 2,
         };
         let later = RequestedPartition {
@@ -462,13 +473,47 @@ mod tests {
         ] {
             assert_eq!(followed().read(&KEY, &asked, answer), expected, "{case}");
         }
+    }
+
+    #[test]
+    fn a_response_for_a_partition_that_was_left_is_outdated() {
         let mut left = followed();
         left.leave(&KEY);
         assert_eq!(
-            left.read(&KEY, &asked(10), answer),
-            NextAction::Outdated,
-            "left meanwhile"
+            left.read(&KEY, &asked(10), PartitionData::default()),
+            NextAction::Outdated
         );
+    }
+
+    #[test]
+    fn the_tagged_struct_of_the_leader_brings_its_question_or_its_holes() {
+        let read = |answer| followed().read(&KEY, &asked(10), answer);
+        let question = Question {
+            start: 1,
+            end: 9,
+            last_epoch: 3,
+            high_watermark: 8,
+        };
+        assert_eq!(read(question.encode()), NextAction::Compare(question));
+        let log = LeaderLog {
+            start: 2,
+            may_have_holes: true,
+            hole_start: 10,
+            hole_end: 15,
+            ..LeaderLog::default()
+        };
+        let answer = PartitionData {
+            ottla_leader_log: Some(Box::new(log)),
+            ..PartitionData::default()
+        };
+        let fetched = Fetched {
+            records: Bytes::new(),
+            high_watermark: 0,
+            log_start: 2,
+            may_have_holes: true,
+            hole: Some(10..15),
+        };
+        assert_eq!(read(answer), NextAction::Append(fetched));
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use crate::fetcher::followed::{Key, RequestedPartition};
 use crate::fetcher::session::FetchContent;
+use crate::replication::fetch_tags::LogReport;
 use compact_str::CompactString;
 use ottla_base::clock::Uptime;
 use ottla_base::config::BrokerConfig;
@@ -88,20 +89,22 @@ impl FollowerIdentity {
     }
 }
 
-/// An offset that no log reaches. The leader responds with OFFSET_OUT_OF_RANGE and learns nothing about the follower's
-/// log.
-pub const BEHIND_ALL_LOGS: Offset = Offset::MAX;
+/// An offset that no log reaches. A leader that serves, Kafka's too, responds with OFFSET_OUT_OF_RANGE and does not
+/// count the fetch as progress.
+const OUT_OF_RANGE: Offset = Offset::MAX;
 
 /// The entry for one partition. The fetch offset also tells the leader how far this replica has come.
 fn partition(index: PartitionId, asked: RequestedPartition, max_bytes: i32) -> FetchPartition {
     let RequestedPartition { leader_epoch, standing } = asked;
-    if standing.is_to_be_cut || standing.is_start_unchecked {
+    if standing.is_to_be_cut || standing.is_start_unchecked || standing.report.is_some() {
         // If it requested the end of its log, this replica could join the ISR, be elected, and then bring back records
-        // that must be truncated, or lack those before its start.
+        // that must be truncated, or lack those before its start. After a report, it must first learn that the
+        // leader serves, because it keeps its spares for a handover until then.
         return FetchPartition {
             partition: index,
             current_leader_epoch: leader_epoch,
-            fetch_offset: BEHIND_ALL_LOGS,
+            fetch_offset: OUT_OF_RANGE,
+            ottla_follower_log: Some(standing.report.unwrap_or(LogReport::Unconfirmed).encode()),
             partition_max_bytes: max_bytes,
             ..FetchPartition::default()
         };
@@ -140,8 +143,21 @@ mod tests {
     use crate::replication::follower::FollowerProgress;
 
     #[test]
-    fn a_damaged_replica_does_not_claim_any_records() {
-        for (is_to_be_cut, offset, epoch) in [(false, 7, 3), (true, BEHIND_ALL_LOGS, -1)] {
+    fn a_replica_that_is_damaged_or_reports_claims_no_records_in_kafkas_fields() {
+        let empty = Some(LogReport::Empty { end: 7 });
+        let longer = Some(LogReport::Longer {
+            end: 20,
+            last_epoch: 2,
+            has_leaders_records: true,
+            overruled_offsets: 1,
+        });
+        for (is_to_be_cut, report, offset, epoch, sent) in [
+            (false, None, 7, 3, None),
+            (false, empty, OUT_OF_RANGE, -1, empty),
+            (false, longer, OUT_OF_RANGE, -1, longer),
+            (true, None, OUT_OF_RANGE, -1, Some(LogReport::Unconfirmed)),
+            (true, longer, OUT_OF_RANGE, -1, longer),
+        ] {
             let standing = FollowerProgress {
                 end: 7,
                 is_to_be_cut,
@@ -149,6 +165,7 @@ mod tests {
                 last_epoch: 3,
                 log_start: 0,
                 high_watermark: 5,
+                report,
             };
             let asked = RequestedPartition {
                 leader_epoch: 4,
@@ -156,6 +173,10 @@ mod tests {
             };
             let partition = partition(0, asked, 1);
             assert_eq!((partition.fetch_offset, partition.last_fetched_epoch), (offset, epoch));
+            assert_eq!(
+                partition.ottla_follower_log.map(|log| LogReport::decode(&log).unwrap()),
+                sent
+            );
         }
     }
 }

@@ -96,6 +96,7 @@ impl Session {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::replication::fetch_tags::LogReport;
     use crate::replication::follower::FollowerProgress;
     use ottla_base::types::Uuid;
 
@@ -107,6 +108,7 @@ mod tests {
             last_epoch: 0,
             log_start: 0,
             high_watermark: 0,
+            report: None,
         };
         let leader_epoch = 0;
         ((Uuid::ONE, index), RequestedPartition { leader_epoch, standing })
@@ -147,6 +149,18 @@ mod tests {
         session.answered(0);
         assert!(!session.goes_on());
         assert_eq!(session.begin(Vec::new()), None);
+    }
+
+    #[test]
+    fn a_partition_is_sent_again_if_only_its_report_changes() {
+        let mut session = Session::default();
+        let (key, mut asked) = at(0, 5);
+        session.begin(vec![(key, asked)]);
+        for report in [Some(LogReport::Unconfirmed), None] {
+            session.answered(7);
+            asked.standing.report = report;
+            assert_eq!(session.go_on(vec![(key, Some(asked))]).unwrap().ask, [(key, asked)]);
+        }
     }
 
     #[test]

@@ -224,10 +224,12 @@ impl Fetcher {
             for PartitionAnswer { key, asked, data } in answers {
                 // After an error, the leader sends the offsets again anyway.
                 let has_offsets = data.error_code == 0;
-                if let (start, deleted @ 0..) = (data.log_start_offset, data.ottla_last_deleted_epoch) {
+                if let Some(theirs) = &data.ottla_leader_log
+                    && theirs.last_deleted_epoch >= 0
+                {
                     // After an error, the next step fails, too.
                     let _ = self.act(&key, |partition| {
-                        partition.confirm_deleted(asked.leader_epoch, start, deleted)
+                        partition.confirm_deleted(asked.leader_epoch, theirs.start, theirs.last_deleted_epoch)
                     });
                 }
                 let meaning = self.post.followed.lock().read(&key, &asked, data);
@@ -292,7 +294,7 @@ impl Fetcher {
                     ))
                 }
             }
-            NextAction::Compare(theirs, committed) => match partition.answer_comparison(epoch, theirs, committed)? {
+            NextAction::Compare(question) => match partition.answer_comparison(epoch, question)? {
                 standing if standing != asked.standing => Ok(standing),
                 _ => Err(Rejection::new(ErrorCode::NotLeaderOrFollower, "it does not serve yet")),
             },

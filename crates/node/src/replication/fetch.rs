@@ -142,10 +142,10 @@ impl FetchReader<'_> {
     /// Adds the news of one partition to `read`. Returns whether the partition is idle.
     fn read_entry(&self, set: &mut FetchSet, slot: usize, topic_id: Uuid, read: &mut Read) -> bool {
         let entry = &mut set.entries[slot];
-        let (index, wanted) = (entry.key.partition, entry.wanted);
+        let (index, wanted) = (entry.key.partition, &entry.wanted);
         let left = self.max_bytes.saturating_sub(read.bytes.try_into().unwrap_or(u32::MAX));
         let request = ReadRequest {
-            wanted,
+            wanted: wanted.clone(),
             max_bytes: left.min(wanted.max_bytes.max(0) as u32),
             // The first batch is returned whole even if it exceeds all limits. Otherwise the client could never get
             // past it.

@@ -9,7 +9,7 @@ use crate::replication::session::{FetchPartition, Key};
 use crate::replication::waiters::{Inbox, Subscription};
 use compact_str::CompactString;
 use ottla_decisions::auth::authorizer::Permissions;
-use ottla_messages::fetch_response::PartitionData;
+use ottla_messages::fetch_response::{LeaderLog, PartitionData};
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -37,6 +37,8 @@ pub(super) struct Entry {
     pub subscription: Option<Arc<Subscription<usize>>>,
     /// The high watermark and the log start offset that the client was last told.
     pub told: Option<(i64, i64)>,
+    /// The tagged struct that came with them.
+    told_log: Option<Box<LeaderLog>>,
     /// Partitions with a lower turn use up the size limit of a response first.
     turn: u64,
 }
@@ -67,7 +69,9 @@ impl FetchSet {
         let mut set = FetchSet::default();
         set.entries.reserve_exact(partitions.len());
         set.slots.reserve(partitions.len());
-        partitions.iter().for_each(|(key, wanted)| set.want(key, *wanted));
+        partitions
+            .iter()
+            .for_each(|(key, wanted)| set.want(key, wanted.clone()));
         set
     }
 
@@ -86,6 +90,7 @@ impl FetchSet {
             wanted,
             subscription: None,
             told: None,
+            told_log: None,
             turn: self.last_turn,
         });
     }
@@ -136,6 +141,7 @@ impl FetchSet {
             let Some(slot) = self.slots.get(key) else { continue };
             let entry = &mut self.entries[*slot];
             entry.told = offsets_in(answer);
+            entry.told_log.clone_from(&answer.ottla_leader_log);
             if rotates && has_records(answer) {
                 self.last_turn += 1;
                 entry.turn = self.last_turn;
@@ -147,7 +153,8 @@ impl FetchSet {
 impl Entry {
     /// Whether the response must include this result.
     pub fn is_news(&self, answer: &PartitionData) -> bool {
-        let is_known = self.told.is_some() && self.told == offsets_in(answer);
+        let is_known =
+            self.told.is_some() && self.told == offsets_in(answer) && self.told_log == answer.ottla_leader_log;
         !is_known || has_records(answer) || answer.preferred_read_replica >= 0
     }
 }

@@ -6,6 +6,7 @@
 //! The fetcher calls these methods (`fetcher/task.rs`). Each returns the new `FollowerProgress` of the log, from which the next
 //! fetch request is built.
 
+use crate::replication::fetch_tags::LogReport;
 use crate::replication::partition::{Held, Partition};
 use crate::replication::verification::Repair;
 use bytes::Bytes;
@@ -17,7 +18,6 @@ use ottla_base::topics::SHARE_GROUP_STATE;
 use ottla_base::types::{ErrorCode, LeaderEpoch, NodeId, Offset, Timestamp};
 use ottla_decisions::metadata::directory;
 use ottla_disk::log::{Access, Log, Missed, SpaceUse, Undelivered};
-use ottla_messages::fetch_response::AbortedTransaction;
 use std::io;
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU32, Ordering};
@@ -129,6 +129,8 @@ pub struct FollowerProgress {
     pub last_epoch: LeaderEpoch,
     pub log_start: Offset,
     pub high_watermark: Offset,
+    /// The answer to a leader that compares logs. The next change of the log, or look at it, drops the answer.
+    pub report: Option<LogReport>,
 }
 
 impl FollowerProgress {
@@ -140,6 +142,7 @@ impl FollowerProgress {
         last_epoch: -1,
         log_start: 0,
         high_watermark: 0,
+        report: None,
     };
 }
 
@@ -149,37 +152,20 @@ pub struct Fetched {
     pub records: Bytes,
     pub high_watermark: Offset,
     pub log_start: Offset,
+    /// Whether the leader has lost records. The follower then gives up none, because it might not get them back.
+    pub may_have_holes: bool,
     /// The offsets of segments that a compacted leader has lost before these records.
     pub hole: Option<Range<Offset>>,
 }
 
 impl Fetched {
-    /// Puts `hole` into the list of aborted transactions, which followers do not get otherwise. Kafka's ignore it.
-    pub(super) fn encode_hole(hole: Range<Offset>) -> Vec<AbortedTransaction> {
-        vec![AbortedTransaction {
-            first_offset: hole.start,
-            producer_id: as_negative(hole.end),
-        }]
-    }
-
-    /// The reverse of `encode_hole`.
-    pub(crate) fn decode_hole(sent: &[AbortedTransaction]) -> Option<Range<Offset>> {
-        let sent = sent.first()?;
-        Some(sent.first_offset..from_negative(sent.producer_id)?)
-    }
-
     /// The records that the leader may have lost between `end` and the first batch.
     fn hole_after(&self, end: Offset) -> Option<Undelivered> {
-        let next = self.gap_after(end).filter(|_| self.may_have_holes())?;
+        let next = self.gap_after(end).filter(|_| self.may_have_holes)?;
         Some(match &self.hole {
             Some(hole) => Undelivered::Segments(hole.start, hole.end.min(next)),
             None => Undelivered::Below(next),
         })
-    }
-
-    /// See `start_for_followers`.
-    fn may_have_holes(&self) -> bool {
-        self.log_start < 0
     }
 
     /// The offset of the first batch, if offsets are missing between `end` and it.
@@ -196,6 +182,8 @@ pub struct Diverging {
     pub end: Offset,
     /// The leader's log start offset. It has forgotten the epochs before it.
     pub log_start: Offset,
+    /// See `Fetched::may_have_holes`.
+    pub may_have_holes: bool,
 }
 
 impl Partition {
@@ -259,7 +247,7 @@ impl Partition {
             {
                 // Only the leader's deletions can make room here.
                 log.advance_high_watermark(fetched.high_watermark);
-                log.advance_log_start(leaders_start(fetched.log_start))?;
+                log.advance_log_start(fetched.log_start)?;
                 return Err(full);
             }
             self.check_epochs(held, &fetched.records)?;
@@ -281,7 +269,7 @@ impl Partition {
             if held.is_in_isr && committed >= fetched.high_watermark {
                 self.as_follower.copies_begun.store(0, Ordering::Relaxed);
             }
-            let start = leaders_start(fetched.log_start);
+            let start = fetched.log_start;
             // The later records must reach the disk before the new start does.
             if start > log.log_start() && replaces_deleted_records(log) {
                 may_take_long(|| log.flush(log.end_offset(), now))?;
@@ -333,12 +321,12 @@ impl Partition {
     fn drop_outdated(&self, held: &Held, fetched: &Fetched, now: Timestamp) -> Result<bool, Rejection> {
         let (log, epoch) = (&held.log, held.role.leader_epoch);
         let is_unconfirmed = !held.is_in_isr && log.latest_epoch() < Some(epoch);
-        let start = leaders_start(fetched.log_start);
+        let start = fetched.log_start;
         // The leader sees no divergence if this log ends exactly where its own begins.
         if is_unconfirmed && is_beyond_comparison(log, log.end_offset(), start) {
             may_take_long(|| self.begin_anew(log, epoch, start, now))?;
         }
-        if fetched.may_have_holes() {
+        if fetched.may_have_holes {
             return Ok(false);
         }
         if is_unconfirmed && self.may_have_diverged_unseen(held, fetched) {
@@ -441,13 +429,13 @@ impl Partition {
             let at = parting(own, theirs).min(log.end_offset());
             check_cut(held, at)?;
             log.check_room(SpaceUse::Truncation)?;
-            if is_beyond_comparison(log, at, leaders_start(theirs.log_start)) {
+            if is_beyond_comparison(log, at, theirs.log_start) {
                 return self.begin_anew(log, epoch, at, now);
             }
             let was_compacted = at < log.end_offset() && log.may_have_replaced_earlier(at);
             log.truncate_to(at, now)?;
             // After an unclean election, the removed records may have replaced earlier ones that the leader still has.
-            if was_compacted && !held.may_be_elected && from_negative(theirs.log_start).is_none() {
+            if was_compacted && !held.may_be_elected && !theirs.may_have_holes {
                 log.truncate_fully_to_copy(log.log_start(), now)?;
             }
             Ok(())
@@ -608,34 +596,9 @@ impl Partition {
             last_epoch: last_epoch.unwrap_or(-1),
             log_start: log.log_start(),
             high_watermark: log.high_watermark(),
+            report: None,
         })
     }
-}
-
-/// The log start offset in a leader's response to a follower. A doubtful log may begin later only because it has lost
-/// segments, so it names at most its doubtful offset. If it may have holes, it sends that as a negative number, which Kafka's
-/// followers ignore. Ours then give up no records, because they might not get them back.
-pub(super) fn start_for_followers(log: &Log, start: Offset) -> Offset {
-    match log.doubtful_from().filter(|_| holds(Rule::TellDoubt)) {
-        None => start,
-        Some(from) if log.has_lost_records() => as_negative(start.min(from)),
-        Some(from) => start.min(from),
-    }
-}
-
-/// The reverse of `start_for_followers`.
-fn leaders_start(sent: Offset) -> Offset {
-    from_negative(sent).unwrap_or(sent)
-}
-
-/// Puts a number into the field for the log start offset. No real log start offset is negative, so the receiver can tell.
-pub(super) fn as_negative(number: i64) -> Offset {
-    -1 - number
-}
-
-/// The reverse of `as_negative`; `None` for a real log start offset.
-pub(super) fn from_negative(log_start: Offset) -> Option<i64> {
-    (log_start < 0).then(|| -1 - log_start)
 }
 
 pub(super) fn storage_error(error: io::Error) -> Rejection {

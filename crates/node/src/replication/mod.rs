@@ -4,13 +4,14 @@
 //! side, and `follower` is its follower's side. `log_comparison` and `damage` let a leader whose log is incomplete make way for
 //! a follower, and `verification` looks for damage that no client has read. `replicas` finds a partition for a request,
 //! and `replica_manager` creates and removes partitions when the metadata changes. `fetch` reads the partitions of a Fetch
-//! request, and `session` keeps them until the next one.
+//! request, and `session` keeps them until the next one. `fetch_tags` has what Ottla adds to Kafka's Fetch.
 
 mod awaited_followers;
 pub mod brokers;
 mod damage;
 pub mod fetch;
 pub mod fetch_set;
+pub mod fetch_tags;
 pub mod follower;
 pub(crate) mod in_sync;
 pub mod leader;

@@ -10,7 +10,8 @@
 
 use crate::replication::brokers::Brokers;
 use crate::replication::damage::LastFetched;
-use crate::replication::follower::{Fetched, FollowerMemory, start_for_followers};
+use crate::replication::fetch_tags::{Question, describe_hole, describe_start};
+use crate::replication::follower::FollowerMemory;
 use crate::replication::in_sync::Uncommitted;
 use crate::replication::leader::{FollowerFetch, Leader};
 use crate::replication::log_comparison::Comparison;
@@ -546,9 +547,8 @@ impl Partition {
         let role = self.check_epoch(wanted.current_leader_epoch)?;
         if !role.leads {
             if let Some(follower) = reading.follower {
-                let fetch = follower.fetching(wanted);
-                let question = self.compare_with(wanted.current_leader_epoch, wanted.last_fetched_epoch, fetch);
-                return question.ok_or(ErrorCode::NotLeaderOrFollower);
+                let question = self.compare_with(follower, wanted);
+                return question.map(Question::encode).ok_or(ErrorCode::NotLeaderOrFollower);
             }
             self.check_may_serve_as_follower(reading)?;
         }
@@ -563,8 +563,7 @@ impl Partition {
         let (mut answer, mut from) = (offsets_of(&log), wanted.offset);
         if reading.follower.is_some() {
             from = self.past_hole(&log, from);
-            answer.log_start_offset = start_for_followers(&log, answer.log_start_offset);
-            answer.ottla_last_deleted_epoch = last_deleted_epoch(&log, wanted, answer.log_start_offset).unwrap_or(-1);
+            describe_start(&log, wanted, &mut answer);
         }
         let follower_id = reading.follower.map(|follower| follower.id);
         if let Some(diverging) = divergence(&log, wanted)?
@@ -585,10 +584,7 @@ impl Partition {
         if reading.reports && slice.range.as_ref().is_some_and(is_damaged) {
             return Err(failed(ReadError::Corrupt));
         }
-        if reading.follower.is_some() && holds(Rule::FlagHoles) {
-            let hole = log.missing_between(wanted.offset, slice.first_offset);
-            answer.aborted_transactions = hole.map(Fetched::encode_hole);
-        }
+        describe_hole(&log, wanted.offset..slice.first_offset, &mut answer);
         if reading.upto == FetchIsolation::LastStableOffset {
             answer.aborted_transactions = Some(self.aborted_in(&log, &slice, wanted.offset)?);
         }
@@ -780,14 +776,6 @@ impl FetchIsolation {
             FetchIsolation::LastStableOffset => log.last_stable_offset(),
         }
     }
-}
-
-/// The epoch by which a follower checks records of an earlier leader that were deleted here while it was away
-/// (`confirm_deleted`).
-fn last_deleted_epoch(log: &Log, wanted: &FetchPartition, start: Offset) -> Option<LeaderEpoch> {
-    let has_deleted_records = wanted.log_start_offset < start && start <= wanted.offset;
-    let is_needed = has_deleted_records && (0..wanted.current_leader_epoch).contains(&wanted.last_fetched_epoch);
-    is_needed.then(|| may_take_long(|| log.last_deleted_epoch(start)))?
 }
 
 /// Where the follower's log diverges from this one, if it does (KIP-595).

@@ -9,6 +9,7 @@
 //! The handler calls `Sessions::open` to learn which partitions to read, and `Sessions::close` with the results.
 
 use crate::replication::fetch_set::FetchSet;
+use crate::replication::fetch_tags::LogReport;
 use compact_str::CompactString;
 use ottla_base::clock::Uptime;
 use ottla_base::locks::Mutex;
@@ -32,7 +33,7 @@ pub struct Key {
 }
 
 /// What a fetch request wants of one partition.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FetchPartition {
     /// The first offset that the client wants.
     pub offset: i64,
@@ -43,6 +44,8 @@ pub struct FetchPartition {
     pub current_leader_epoch: i32,
     /// The leader epoch of the last batch that the client has, to detect divergence; -1 if it names none.
     pub last_fetched_epoch: i32,
+    /// What an authorized follower states about its log. It is boxed because it is rare.
+    pub report: Option<Box<LogReport>>,
 }
 
 /// An entry of the cache.
@@ -165,7 +168,7 @@ impl Sessions {
         }
         let (mut partitions, expected_epoch) = self.take(now, &opening)?;
         for (key, wanted) in &opening.partitions {
-            partitions.want(key, *wanted);
+            partitions.want(key, wanted.clone());
         }
         for key in &opening.forgotten {
             partitions.remove(key);
@@ -329,6 +332,7 @@ fn next_epoch(epoch: i32) -> i32 {
 mod tests {
     use super::*;
     use bytes::Bytes;
+    use ottla_messages::fetch_response::LeaderLog;
     use ottla_messages::writer::Records;
 
     fn key(partition: i32) -> Key {
@@ -346,6 +350,7 @@ mod tests {
             max_bytes: 1,
             current_leader_epoch: -1,
             last_fetched_epoch: -1,
+            report: None,
         }
     }
 
@@ -390,6 +395,45 @@ mod tests {
         let fetch = sessions.open(Uptime(0), opening(0, 0, &[0, 1])).unwrap();
         let answers = vec![answer(0, 5, b""), answer(1, 5, b"")];
         assert_eq!(sessions.close(Uptime(0), fetch, &answers, new_session()), Ok(7));
+    }
+
+    #[test]
+    fn a_session_keeps_a_report_until_the_partition_is_named_again() {
+        let sessions = Sessions::new(10, 1000);
+        session_over_two(&sessions);
+        let mut reporting = opening(7, 1, &[0]);
+        reporting.partitions[0].1.report = Some(Box::new(LogReport::Unconfirmed));
+        for (request, has_report) in [
+            (reporting, true),
+            (opening(7, 2, &[]), true),
+            (opening(7, 3, &[0]), false),
+        ] {
+            let fetch = sessions.open(Uptime(1), request).unwrap();
+            assert_eq!(fetch.partitions.entries[0].wanted.report.is_some(), has_report);
+            sessions.keep(fetch).unwrap();
+        }
+    }
+
+    #[test]
+    fn a_partition_is_in_the_response_if_only_its_tagged_struct_changes() {
+        let mut set = FetchSet::of(&[(key(0), wanted(0))]);
+        for (start, is_news) in [
+            (None, true),
+            (Some(1), true),
+            (Some(1), false),
+            (Some(2), true),
+            (None, true),
+        ] {
+            let (key, mut answer) = answer(0, 5, b"");
+            answer.ottla_leader_log = start.map(|start| {
+                Box::new(LeaderLog {
+                    start,
+                    ..LeaderLog::default()
+                })
+            });
+            assert_eq!(set.entries[0].is_news(&answer), is_news, "{start:?}");
+            set.note_response(&[(key, answer)], true);
+        }
     }
 
     #[test]

@@ -501,6 +501,7 @@ async fn answers_wait_until_all_in_sync_replicas_have_the_records() {
                 max_bytes: 1 << 20,
                 current_leader_epoch: 1,
                 last_fetched_epoch: -1,
+                report: None,
             },
             max_bytes: 1 << 20,
             at_least_one: true,

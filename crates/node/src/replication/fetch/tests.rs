@@ -67,6 +67,7 @@ impl World {
             max_bytes: 1,
             current_leader_epoch: 0,
             last_fetched_epoch: -1,
+            report: None,
         };
         let mut world = World {
             clock,

@@ -2,7 +2,9 @@
 
 use super::*;
 use crate::replication::brokers::Brokers;
-use crate::replication::leader::FollowerFetch;
+use crate::replication::fetch_tags::{Question, describe_start};
+use crate::replication::partition::Follower;
+use crate::replication::session::FetchPartition;
 use ottla_base::clock::ManualClock;
 use ottla_base::record::build::{BatchBuilder, BatchSpec};
 use ottla_base::record::compress::Compression;
@@ -14,12 +16,37 @@ use std::sync::Arc;
 
 const OWN: NodeId = 1;
 const LEADER: NodeId = 2;
+const EMPTY_LEADER: Question = Question {
+    start: 0,
+    end: 0,
+    last_epoch: -1,
+    high_watermark: 0,
+};
+/// The fetch of a follower without records.
+const FIRST_FETCH: FetchPartition = FetchPartition {
+    offset: 0,
+    log_start_offset: 0,
+    max_bytes: 1,
+    current_leader_epoch: 1,
+    last_fetched_epoch: -1,
+    report: None,
+};
+
+fn longer(end: Offset, last_epoch: LeaderEpoch, has_leaders_records: bool) -> Option<LogReport> {
+    Some(LogReport::Longer {
+        end,
+        last_epoch,
+        has_leaders_records,
+        overruled_offsets: 0,
+    })
+}
 
 fn response(records: Bytes, high_watermark: Offset, log_start: Offset) -> Fetched {
     Fetched {
         records,
         high_watermark,
         log_start,
+        may_have_holes: false,
         hole: None,
     }
 }
@@ -168,13 +195,13 @@ fn records_that_a_leader_appends_after_a_lost_log_end_do_not_count_as_lost() {
             leader_epoch: 1,
             ..metadata::Partition::new(0, vec![OWN, LEADER], vec![Uuid::ONE; 2], vec![OWN])
         });
-        let nothing = FollowerFetch {
+        let follower = Follower {
             id: LEADER,
             broker_epoch: -1,
-            offset: 0,
-            log_start: 0,
         };
-        (0..3).for_each(|_| drop(partition.compare_with(1, -1, nothing)));
+        for _ in 0..3 {
+            partition.compare_with(follower, &FIRST_FETCH);
+        }
         assert_eq!(partition.log().doubtful_from(), remains);
     }
 }
@@ -206,9 +233,13 @@ fn uncommitted_records_below_the_start_of_the_leader_leave_no_open_transaction_b
         });
         let (epoch, end, log_start) = (0, 3, 3);
         if own_end > end {
-            partition
-                .cut_diverging(1, Diverging { epoch, end, log_start }, 0)
-                .unwrap();
+            let theirs = Diverging {
+                epoch,
+                end,
+                log_start,
+                may_have_holes: false,
+            };
+            partition.cut_diverging(1, theirs, 0).unwrap();
         } else {
             let nothing_new = response(Bytes::new(), end, log_start);
             partition.append_fetched(1, &nothing_new, 0).unwrap();
@@ -264,6 +295,7 @@ fn a_follower_truncates_to_the_smaller_end_offset_of_the_common_epoch() {
         let theirs = Diverging {
             epoch: theirs.0,
             end: theirs.1,
+            may_have_holes: false,
             log_start: 0,
         };
         assert_eq!(parting(own, theirs), expected, "{case}");
@@ -272,12 +304,15 @@ fn a_follower_truncates_to_the_smaller_end_offset_of_the_common_epoch() {
 
 #[test]
 fn a_follower_gives_up_no_records_for_a_leader_that_lacks_some() {
-    for (case, log_start, kept) in [("complete", 0, 0), ("with holes", -1, 1)] {
+    for (case, may_have_holes, kept) in [("complete", false, 0), ("with holes", true, 1)] {
         let folder = Scratch::make().unwrap();
         let partition = returning(&folder, true);
         partition.log().advance_high_watermark(1);
         // The gap is older than `delete.retention.ms`.
-        let fetched = response(record_at(5), 6, log_start);
+        let fetched = Fetched {
+            may_have_holes,
+            ..response(record_at(5), 6, 0)
+        };
         partition.append_fetched(1, &fetched, Timestamp::MAX).unwrap();
         let first = partition.log().header_at(0).filter(|header| header.base_offset == 0);
         assert_eq!(first.iter().count(), kept, "{case}");
@@ -360,9 +395,26 @@ fn a_follower_that_begins_anew_flushes_the_snapshots_of_share_groups_before_it_j
 fn a_leader_with_holes_still_passes_on_what_was_deleted() {
     let (own, theirs) = (Scratch::make().unwrap(), Scratch::make().unwrap());
     let (partition, leader) = (returning(&own, false), doubtful(&theirs).log());
-    let fetched = response(record_at(1), 2, start_for_followers(&leader, 2));
-    assert!(fetched.may_have_holes());
+    let mut answer = partition.offsets();
+    answer.log_start_offset = 2;
+    describe_start(&leader, &FIRST_FETCH, &mut answer);
+    assert_eq!(answer.log_start_offset, -1, "Kafka's followers delete nothing");
+    let sent = answer.ottla_leader_log.unwrap();
+    assert!(sent.may_have_holes);
+    let fetched = Fetched {
+        may_have_holes: true,
+        ..response(record_at(1), 2, sent.start)
+    };
     assert_eq!(partition.append_fetched(1, &fetched, 0).unwrap().log_start, 2);
+}
+
+#[test]
+fn an_intact_leader_sends_no_tagged_struct() {
+    let folder = Scratch::make().unwrap();
+    let leader = intact(&folder);
+    let mut answer = leader.offsets();
+    describe_start(&leader.log(), &FIRST_FETCH, &mut answer);
+    assert_eq!((answer.log_start_offset, answer.ottla_leader_log), (0, None));
 }
 
 #[test]
@@ -446,12 +498,9 @@ fn a_follower_whose_records_are_all_in_spares_is_ahead_of_an_empty_leader() {
     let folder = Scratch::make().unwrap();
     let partition = returning(&folder, false);
     partition.log().truncate_fully_to_copy(0, 0).unwrap();
-    let empty = Diverging {
-        epoch: -1,
-        end: 0,
-        log_start: 0,
-    };
-    assert_eq!(partition.answer_comparison(1, empty, 0).unwrap().end, 1);
+    let standing = partition.answer_comparison(1, EMPTY_LEADER).unwrap();
+    assert!(matches!(standing.report, Some(LogReport::Longer { end: 1, .. })));
+    assert_eq!(standing.end, 0, "spares must not take it into the ISR");
 }
 
 #[test]
@@ -471,12 +520,7 @@ fn a_follower_keeps_its_spares_if_the_handover_to_it_completes_a_reassignment() 
         let folder = Scratch::make().unwrap();
         let partition = returning(&folder, false);
         partition.log().truncate_fully_to_copy(0, 0).unwrap();
-        let empty = Diverging {
-            epoch: -1,
-            end: 0,
-            log_start: 0,
-        };
-        partition.answer_comparison(1, empty, 0).unwrap();
+        partition.answer_comparison(1, EMPTY_LEADER).unwrap();
         let with = |leader, leader_epoch, isr: &[NodeId]| metadata::Partition {
             leader,
             leader_epoch,
@@ -492,7 +536,7 @@ fn a_follower_keeps_its_spares_if_the_handover_to_it_completes_a_reassignment() 
 
 #[test]
 fn spares_count_in_a_comparison_only_if_they_continue_the_log_of_the_leader() {
-    for (leaders_epoch, named_end) in [(0, 3), (1, 0)] {
+    for (leaders_epoch, report) in [(0, longer(3, 0, true)), (1, None)] {
         let folder = Scratch::make().unwrap();
         let partition = returning(&folder, false);
         for offset in [1, 2] {
@@ -502,18 +546,18 @@ fn spares_count_in_a_comparison_only_if_they_continue_the_log_of_the_leader() {
                 .unwrap();
         }
         partition.log().truncate_fully_to_copy(0, 0).unwrap();
-        let theirs = Diverging {
-            epoch: leaders_epoch,
+        let theirs = Question {
+            last_epoch: leaders_epoch,
             end: 2,
-            log_start: 0,
+            ..EMPTY_LEADER
         };
-        assert_eq!(partition.answer_comparison(1, theirs, 0).unwrap().end, named_end);
+        assert_eq!(partition.answer_comparison(1, theirs).unwrap().report, report);
     }
 }
 
 #[test]
 fn a_follower_without_the_last_epoch_of_the_leader_is_ahead_if_it_has_committed_a_later_one() {
-    for (high_watermark, named_epoch) in [(6, 1), (1, 2)] {
+    for (high_watermark, has_all) in [(6, true), (1, false)] {
         let folder = Scratch::make().unwrap();
         let partition = returning(&folder, true);
         let log = partition.log();
@@ -527,22 +571,21 @@ fn a_follower_without_the_last_epoch_of_the_leader_is_ahead_if_it_has_committed_
             leader_epoch: 3,
             ..metadata::Partition::new(0, vec![OWN, LEADER], vec![Uuid::ONE; 2], vec![LEADER])
         });
-        let theirs = Diverging {
-            epoch: 1,
+        let theirs = Question {
+            start: 0,
             end: 2,
-            log_start: 0,
+            last_epoch: 1,
+            high_watermark: 2,
         };
         assert_eq!(
-            partition.answer_comparison(3, theirs, 2).unwrap().last_epoch,
-            named_epoch
+            partition.answer_comparison(3, theirs).unwrap().report,
+            longer(6, 2, has_all)
         );
-        let empty = Diverging {
-            epoch: -1,
-            end: 0,
-            log_start: 0,
-        };
-        // The leader would ignore a fetch without an epoch.
-        assert_eq!(partition.answer_comparison(3, empty, 0).unwrap().last_epoch, 2);
+        // The leader would ignore a report without an epoch.
+        assert_eq!(
+            partition.answer_comparison(3, EMPTY_LEADER).unwrap().report,
+            longer(6, 2, false)
+        );
     }
 }
 
@@ -607,7 +650,7 @@ fn batches_before_a_bad_one_are_flushed_before_the_next_fetch_confirms_them() {
 
 #[test]
 fn a_log_that_is_cut_within_its_compacted_part_is_copied_again() {
-    for (cleaned_to, log_start, end) in [(1, 0, 1), (2, 0, 0), (2, as_negative(0), 1)] {
+    for (cleaned_to, may_have_holes, end) in [(1, false, 1), (2, false, 0), (2, true, 1)] {
         let folder = Scratch::make().unwrap();
         let partition = returning(&folder, true);
         let log = partition.log();
@@ -629,7 +672,8 @@ fn a_log_that_is_cut_within_its_compacted_part_is_copied_again() {
         let theirs = Diverging {
             epoch: 0,
             end: 1,
-            log_start,
+            log_start: 0,
+            may_have_holes,
         };
         assert_eq!(partition.cut_diverging(1, theirs, 0).unwrap().end, end);
     }
@@ -657,6 +701,7 @@ fn a_replica_cuts_committed_records_only_after_it_has_left_the_isr() {
                 epoch: 0,
                 end,
                 log_start: 0,
+                may_have_holes: false,
             },
             0,
         );

@@ -1,0 +1,518 @@
+//! Decides whether a leader that compares logs serves, waits or hands over.
+//!
+//! Pure: the caller passes the facts about the leader's log, the fetches of the followers, and the time.
+
+use crate::replication::fetch_tags::{LogReport, Question};
+use crate::replication::leader::{Floor, FollowerFetch};
+use ottla_base::clock::Uptime;
+use ottla_base::system::rules::{Rule, holds};
+use ottla_base::types::{LeaderEpoch, NodeId, Offset};
+use std::collections::BTreeMap;
+
+/// A follower that has not shown more records in this many fetches has none. The second one would do, but a response
+/// may be lost.
+const FETCHES: u32 = 3;
+/// A fetch is fresh for this long. Only then does the leader propose its sender for the ISR.
+const FRESH_MS: i64 = 100;
+/// A follower counts as gone if it has not fetched for this long.
+const SILENCE_MS: i64 = 5_000;
+
+/// The leader's log when the comparison began.
+#[derive(Debug)]
+pub(super) struct OwnLog {
+    /// The leader epoch at the end of the log; -1 if there is none.
+    pub epoch: LeaderEpoch,
+    pub end: Offset,
+    /// The records below this offset were deleted on purpose.
+    pub start: Offset,
+    /// The records below this offset are known to be committed.
+    pub high_watermark: Offset,
+    /// A follower whose log ends below this offset was not in sync, or has lost records, too.
+    pub stale_below: Offset,
+    pub is_empty: bool,
+    /// The first offset before the end at which records are missing or damaged.
+    pub hole: Option<Offset>,
+    /// The offset after the last record that is known to be missing here, unless an administrator has given these
+    /// records up.
+    pub missing_until: Option<Offset>,
+}
+
+/// What a verdict depends on besides the logs.
+pub(super) struct Circumstances {
+    pub now: Uptime,
+    /// `replica.lag.time.max.ms`.
+    pub max_ms: i64,
+    /// The number of other replicas.
+    pub followers: usize,
+    /// The followers for which the leader may wait without a time limit.
+    pub may_return: Vec<NodeId>,
+    /// How many followers must have shown that they have no more, before a running one is passed over.
+    pub witnesses: usize,
+}
+
+/// The leader's own log, and what it has learned of the others so far.
+#[derive(Debug)]
+pub(crate) struct Comparison {
+    leader_epoch: LeaderEpoch,
+    own: OwnLog,
+    began: Uptime,
+    /// Whether the log says why the comparison takes so long.
+    has_warned: bool,
+    /// The followers that have fetched, or whose broker was running at some time during the comparison.
+    followers: BTreeMap<NodeId, FollowerState>,
+}
+
+/// The fetches of one follower.
+#[derive(Debug, Default)]
+struct FollowerState {
+    fetches: u32,
+    first_heard: Option<Uptime>,
+    heard: Uptime,
+    /// The leader epoch and the offset at which its log ends, if it has named them.
+    end: Option<(LeaderEpoch, Offset)>,
+    /// Where the epoch of its last record ends in the leader's log. Its records from there on were never committed.
+    diverges_at: Option<Offset>,
+    /// Whether it has records that it will copy again, and so names no log end.
+    is_damaged: bool,
+    /// The fetch that has shown a better log than the leader's, with the offset that this log counts as reaching.
+    better: Option<FollowerFetch>,
+}
+
+impl FollowerState {
+    /// Whether it is known if this follower has more records than the leader.
+    fn is_complete(&self) -> bool {
+        self.better.is_some() || self.fetches >= FETCHES
+    }
+}
+
+/// The next step of a comparison.
+pub(super) enum Verdict {
+    Wait,
+    /// Wait without a time limit, because this follower may have the last copy of some records.
+    WaitFor(NodeId),
+    /// The follower that sent this fetch has the most records.
+    HandOver(FollowerFetch),
+    Serve,
+}
+
+impl Comparison {
+    pub(super) fn new(own: OwnLog, leader_epoch: LeaderEpoch, began: Uptime) -> Comparison {
+        Comparison {
+            leader_epoch,
+            own,
+            began,
+            has_warned: false,
+            followers: BTreeMap::new(),
+        }
+    }
+
+    /// Whether to serve, wait or hand over. `may_join` tells whether the controller would take the sender of a fetch
+    /// into the ISR.
+    pub(super) fn verdict(&self, given: &Circumstances, may_join: impl Fn(&FollowerFetch) -> bool) -> Verdict {
+        let verdict = self.timed_verdict(given.followers, given.now, given.max_ms, may_join);
+        let running = self.indispensable(given.witnesses, |id| given.may_return.contains(&id));
+        let is_needed = |id: &NodeId| holds(Rule::AwaitMissing) && self.may_have_missing(*id, &verdict);
+        running
+            .filter(|_| matches!(verdict, Verdict::Serve))
+            .or_else(|| given.may_return.iter().copied().find(is_needed))
+            .map_or(verdict, Verdict::WaitFor)
+    }
+
+    /// Call this after `Verdict::WaitFor`. When that follower returns, the others get time to do so, too. Returns
+    /// `true` the first time.
+    pub(super) fn prolong(&mut self, now: Uptime) -> bool {
+        self.began = now;
+        !std::mem::replace(&mut self.has_warned, true)
+    }
+
+    /// Notes that the broker of a follower is running.
+    pub(super) fn note_running(&mut self, follower: NodeId) {
+        self.followers.entry(follower).or_default();
+    }
+
+    /// Notes a fetch with its last fetched `epoch`. That and its offset count only if the follower has `stated`
+    /// nothing.
+    pub(super) fn note(&mut self, fetch: FollowerFetch, epoch: LeaderEpoch, stated: Option<LogReport>, now: Uptime) {
+        let report = self.followers.entry(fetch.id).or_default();
+        if report
+            .better
+            .is_some_and(|before| before.broker_epoch < fetch.broker_epoch)
+        {
+            *report = FollowerState::default();
+        }
+        // A follower with a later epoch can show more records only once a response has reached it. Kafka's never
+        // answer.
+        let may_lack_question = !self.own.is_empty && epoch > self.own.epoch && stated.is_none();
+        let first_heard = *report.first_heard.get_or_insert(now);
+        if !may_lack_question || now - first_heard >= SILENCE_MS {
+            report.fetches = report.fetches.saturating_add(1);
+        }
+        report.heard = now;
+        // The follower's log counts as one that continues `epoch` up to `offset`.
+        let (epoch, last_epoch, offset) = match stated {
+            None => (epoch, epoch, fetch.offset),
+            Some(LogReport::Unconfirmed) => {
+                report.is_damaged = true;
+                return;
+            }
+            Some(LogReport::Empty { end }) => {
+                report.end = report
+                    .end
+                    .or((self.own.is_empty && end == self.own.end).then_some((-1, end)));
+                return;
+            }
+            Some(LogReport::Longer {
+                end,
+                last_epoch,
+                has_leaders_records,
+                overruled_offsets,
+            }) => {
+                let epoch = if has_leaders_records {
+                    self.own.epoch
+                } else {
+                    last_epoch
+                };
+                // The leader's uncommitted records do not count in its favour.
+                (epoch, last_epoch.max(epoch), end.saturating_add(overruled_offsets))
+            }
+        };
+        // No checksum covers the epoch of a batch, and no record has the leader's new epoch or a later one yet.
+        let is_valid = |epoch| (0..self.leader_epoch).contains(&epoch);
+        if !is_valid(epoch) {
+            report.is_damaged |= offset > self.own.end;
+            return;
+        }
+        let has_all = epoch == self.own.epoch || (self.own.is_empty && epoch > self.own.epoch);
+        let has_more = offset > self.own.end || (offset == self.own.end && self.own.hole.is_some());
+        if has_all && has_more {
+            report.better = Some(FollowerFetch { offset, ..fetch });
+        }
+        if report.better.is_none() || (has_all && has_more) {
+            report.end = Some((if is_valid(last_epoch) { last_epoch } else { epoch }, offset));
+        }
+    }
+
+    /// Call this after `note`. `end_of` returns the end offset of a leader epoch in the leader's log.
+    pub(super) fn note_divergence(&mut self, follower: NodeId, end_of: impl Fn(LeaderEpoch) -> Option<Offset>) {
+        if let Some(report) = self.followers.get_mut(&follower) {
+            report.diverges_at = report.end.and_then(|(epoch, _)| end_of(epoch));
+        }
+    }
+
+    /// A follower whose broker was running, and that has more records or has not shown its log, if fewer than `fewest`
+    /// others have shown that they have no more. It may only be unable to open the log or to reach the leader, and have
+    /// the last copy of acknowledged records. A stale log proves nothing.
+    fn indispensable(&self, fewest: usize, may_return: impl Fn(NodeId) -> bool) -> Option<NodeId> {
+        let has_no_more = |report: &FollowerState| report.is_complete() && report.better.is_none();
+        let witnesses = self
+            .followers
+            .values()
+            .filter(|report| has_no_more(report) && report.end.is_some_and(|(_, end)| end >= self.own.stale_below));
+        let awaited = self
+            .followers
+            .iter()
+            .find(|(id, report)| !has_no_more(report) && may_return(**id));
+        awaited.map(|(id, _)| *id).filter(|_| witnesses.count() < fewest)
+    }
+
+    /// Whether this follower may have records that are known to be missing here, and that the `verdict` would give up.
+    fn may_have_missing(&self, follower: NodeId, verdict: &Verdict) -> bool {
+        let (successor, reached) = match verdict {
+            Verdict::Wait | Verdict::WaitFor(_) => return false,
+            Verdict::HandOver(fetch) => (self.followers.get(&fetch.id), fetch.offset),
+            Verdict::Serve => (None, self.best().map_or(0, |(_, end)| end)),
+        };
+        let has_more =
+            |report: &FollowerState| report.better.is_some() && report.end > successor.and_then(|best| best.end);
+        let report = self.followers.get(&follower);
+        self.own.missing_until.is_some_and(|until| reached < until)
+            && report.is_none_or(|report| !report.is_complete() || has_more(report))
+    }
+
+    /// The verdict if no follower is awaited beyond the time limit.
+    fn timed_verdict(
+        &self,
+        followers: usize,
+        now: Uptime,
+        max_ms: i64,
+        may_join: impl Fn(&FollowerFetch) -> bool,
+    ) -> Verdict {
+        let (reports, waited) = (|| self.followers.values(), now - self.began);
+        if reports().filter(|report| report.is_complete()).count() < followers && waited < max_ms {
+            return Verdict::Wait;
+        }
+        let is_there =
+            |report: &FollowerState| now - report.heard < SILENCE_MS && report.better.as_ref().is_some_and(&may_join);
+        // A follower that is known to have more gets twice the time.
+        let is_awaited = |report: &FollowerState| waited / 2 < max_ms || is_there(report);
+        let better = reports().filter(|report| report.better.is_some() && is_awaited(report));
+        match better.max_by_key(|report| report.end) {
+            // An earlier fetch proves nothing, because the follower's disk may have failed since.
+            Some(best) if is_there(best) && now - best.heard < FRESH_MS => {
+                best.better.map_or(Verdict::Wait, Verdict::HandOver)
+            }
+            Some(_) => Verdict::Wait,
+            None => Verdict::Serve,
+        }
+    }
+
+    /// If the leader's log has a hole: the follower that most likely has these records, and how far it has come.
+    fn best(&self) -> Option<(NodeId, Offset)> {
+        let ends = self.followers.iter().filter_map(|(id, report)| {
+            let (epoch, end) = report.end?;
+            Some((epoch, end.min(report.diverges_at.unwrap_or(end)), *id))
+        });
+        let (_, end, id) = ends.max().filter(|_| self.own.hole.is_some())?;
+        Some((id, end.min(self.own.end)))
+    }
+
+    /// The offsets below which followers must not fetch at first, so that none copies the hole and is elected. If no
+    /// intact follower has all missing records, a damaged one may still have them, and goes first.
+    pub(super) fn floors(&self) -> Vec<Floor> {
+        let Some(hole) = self.own.hole else { return Vec::new() };
+        let hole_end = self.own.missing_until.map(|until| until.min(self.own.end));
+        let mut floors = Vec::from_iter(self.best().map(|(id, offset)| Floor {
+            offset,
+            hole_end: hole_end.unwrap_or(self.own.end),
+            exempt: Vec::new(),
+            awaited: Vec::from_iter((offset > hole && hole_end.is_some()).then_some(id)),
+        }));
+        let damaged = self.followers.iter().filter(|(_, report)| report.is_damaged);
+        let damaged = Vec::from_iter(damaged.map(|(id, _)| *id));
+        if let Some(offset) = hole_end
+            && floors.iter().all(|best| best.offset < offset)
+            && !damaged.is_empty()
+        {
+            // A log that ends before the hole has nothing to add.
+            floors.retain(|best| best.offset > hole);
+            floors.push(Floor {
+                offset,
+                hole_end: offset,
+                exempt: damaged.clone(),
+                awaited: damaged,
+            });
+        }
+        floors
+    }
+
+    /// Whether records are known to be missing here, and were not given up.
+    pub(super) fn misses_records(&self) -> bool {
+        self.own.missing_until.is_some()
+    }
+
+    /// The response to a follower.
+    pub(super) fn question(&self) -> Question {
+        Question {
+            start: self.own.start,
+            end: self.own.end,
+            last_epoch: self.own.epoch,
+            high_watermark: self.own.high_watermark,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MAX_DELAY_MS: i64 = 30_000;
+
+    /// The leader has begun epoch 9 at offset 100, and its last record has epoch 4.
+    fn comparison() -> Comparison {
+        let own = OwnLog {
+            epoch: 4,
+            end: 100,
+            start: 0,
+            high_watermark: 100,
+            stale_below: 90,
+            is_empty: false,
+            hole: None,
+            missing_until: None,
+        };
+        Comparison::new(own, 9, Uptime(0))
+    }
+
+    /// A follower, the epoch that its log continues, the epoch of its last record, and its log end offset.
+    type Answer = (NodeId, LeaderEpoch, LeaderEpoch, Offset);
+
+    fn answer(comparison: &mut Comparison, (id, named, own_epoch, offset): Answer, now: i64) {
+        let fetch = FollowerFetch {
+            id,
+            broker_epoch: 1,
+            offset,
+            log_start: 0,
+        };
+        let stated = match offset {
+            Offset::MAX => Some(LogReport::Unconfirmed),
+            end if end > 100 || own_epoch > 4 => Some(LogReport::Longer {
+                end,
+                last_epoch: own_epoch,
+                has_leaders_records: named == 4,
+                overruled_offsets: 0,
+            }),
+            _ => None,
+        };
+        (0..FETCHES).for_each(|_| comparison.note(fetch, own_epoch, stated, Uptime(now)));
+    }
+
+    /// The broker that will lead, if that is decided. The leader is broker 1.
+    fn next_leader(comparison: &Comparison, now: i64) -> Option<NodeId> {
+        match comparison.timed_verdict(2, Uptime(now), MAX_DELAY_MS, |_| true) {
+            Verdict::Wait | Verdict::WaitFor(_) => None,
+            Verdict::HandOver(fetch) => Some(fetch.id),
+            Verdict::Serve => Some(1),
+        }
+    }
+
+    #[test]
+    fn a_follower_with_a_later_epoch_gets_time_to_receive_a_response() {
+        let mut comparison = comparison();
+        answer(&mut comparison, (3, 4, 4, 50), 0);
+        let fetch = FollowerFetch {
+            id: 2,
+            broker_epoch: 1,
+            offset: 200,
+            log_start: 0,
+        };
+        for (now, expected) in [(0, None), (SILENCE_MS, Some(1))] {
+            (0..FETCHES).for_each(|_| comparison.note(fetch, 5, None, Uptime(now)));
+            assert_eq!(next_leader(&comparison, now), expected);
+        }
+    }
+
+    #[test]
+    fn only_a_follower_with_all_records_of_the_leader_and_more_takes_over() {
+        let behind = (3, 4, 4, 50);
+        for (case, answers, expected) in [
+            ("equal", [(2, 4, 4, 100), behind], 1),
+            ("longer", [(2, 4, 4, 101), behind], 2),
+            ("a later epoch with fewer records", [(2, 5, 5, 90), behind], 1),
+            ("longer, but diverged", [(2, 5, 5, 200), behind], 1),
+            ("it names no log end", [(2, -1, -1, Offset::MAX), behind], 1),
+            ("the later last record wins", [(2, 4, 4, 300), (3, 4, 6, 200)], 3),
+            ("an impossible epoch does not", [(2, 4, 256, 150), (3, 4, 6, 200)], 3),
+        ] {
+            let mut comparison = comparison();
+            answers.into_iter().for_each(|one| answer(&mut comparison, one, 0));
+            assert_eq!(next_leader(&comparison, 0), Some(expected), "{case}");
+        }
+    }
+
+    #[test]
+    fn a_follower_counts_by_its_report_or_else_by_kafkas_fields() {
+        let longer = |end, overruled_offsets| {
+            Some(LogReport::Longer {
+                end,
+                last_epoch: 5,
+                has_leaders_records: true,
+                overruled_offsets,
+            })
+        };
+        for (case, epoch, offset, stated, expected) in [
+            ("Kafka's, longer", 4, 101, None, 2),
+            ("Kafka's, equal", 4, 100, None, 1),
+            ("all records are in spares", -1, 0, longer(101, 0), 2),
+            ("shorter, but it overrules the leader", 5, 95, longer(95, 10), 2),
+            ("damaged", 4, 101, Some(LogReport::Unconfirmed), 1),
+        ] {
+            let mut comparison = comparison();
+            answer(&mut comparison, (3, 4, 4, 50), 0);
+            let fetch = FollowerFetch {
+                id: 2,
+                broker_epoch: 1,
+                offset,
+                log_start: 0,
+            };
+            (0..FETCHES).for_each(|_| comparison.note(fetch, epoch, stated, Uptime(0)));
+            assert_eq!(next_leader(&comparison, 0), Some(expected), "{case}");
+        }
+    }
+
+    #[test]
+    fn an_equal_log_is_better_than_one_with_a_hole() {
+        let mut comparison = comparison();
+        comparison.own.hole = Some(40);
+        [(2, 4, 4, 50), (3, 4, 4, 100)]
+            .into_iter()
+            .for_each(|one| answer(&mut comparison, one, 0));
+        assert_eq!(next_leader(&comparison, 0), Some(3));
+    }
+
+    #[test]
+    fn the_follower_that_can_fill_a_hole_may_fetch_after_it_has_cut_its_uncommitted_end() {
+        let mut comparison = comparison();
+        comparison.own.hole = Some(40);
+        answer(&mut comparison, (2, 3, 3, 70), 0);
+        comparison.note_divergence(2, |_| Some(60));
+        assert_eq!(comparison.floors()[0].offset, 60);
+    }
+
+    #[test]
+    fn a_damaged_follower_goes_first_unless_an_intact_one_has_all_missing_records() {
+        for (intact_end, expected) in [
+            (40, vec![(60, vec![3])]),
+            (50, vec![(50, vec![2]), (60, vec![3])]),
+            (70, vec![(70, vec![2])]),
+        ] {
+            let mut comparison = comparison();
+            comparison.own.hole = Some(40);
+            comparison.own.missing_until = Some(60);
+            answer(&mut comparison, (2, 4, 4, intact_end), 0);
+            answer(&mut comparison, (3, -1, -1, Offset::MAX), 0);
+            let floors = comparison.floors().into_iter();
+            assert_eq!(
+                Vec::from_iter(floors.map(|floor| (floor.offset, floor.awaited))),
+                expected
+            );
+        }
+    }
+
+    #[test]
+    fn a_running_follower_is_indispensable_until_it_or_another_one_has_shown_no_more_records() {
+        for (case, one, awaited) in [
+            ("it has the same", (2, 4, 4, 100), None),
+            ("it has more", (2, 4, 4, 101), Some(2)),
+            ("another one has the same", (3, 4, 4, 100), None),
+            ("another one is just behind", (3, 4, 4, 90), None),
+            ("another one is stale", (3, 4, 4, 89), Some(2)),
+            ("another one is empty", (3, -1, -1, 0), Some(2)),
+        ] {
+            let mut comparison = comparison();
+            comparison.note_running(2);
+            answer(&mut comparison, one, 0);
+            assert_eq!(comparison.indispensable(1, |_| true), awaited, "{case}");
+            assert_eq!(comparison.indispensable(1, |_| false), None, "{case}");
+            assert_eq!(comparison.indispensable(0, |_| true), None, "{case}");
+        }
+    }
+
+    #[test]
+    fn an_absent_follower_is_awaited_until_another_one_has_all_records_that_are_known_to_be_missing() {
+        for (case, missing_until, other_end, is_awaited) in [
+            ("nothing is known", None, 50, false),
+            ("the end is lost on both", Some(200), 100, true),
+            ("the other has a part of the end", Some(200), 150, true),
+            ("the other has the end", Some(200), 200, false),
+            ("the other ends in the hole", Some(60), 50, true),
+            ("the other ends after the hole", Some(60), 60, false),
+        ] {
+            let mut comparison = comparison();
+            comparison.own.missing_until = missing_until;
+            comparison.own.hole = (missing_until == Some(60)).then_some(40);
+            answer(&mut comparison, (3, 4, 4, other_end), MAX_DELAY_MS);
+            let verdict = comparison.timed_verdict(2, Uptime(MAX_DELAY_MS), MAX_DELAY_MS, |_| true);
+            assert_eq!(comparison.may_have_missing(2, &verdict), is_awaited, "{case}");
+            assert!(!comparison.may_have_missing(3, &verdict), "{case}");
+        }
+    }
+
+    #[test]
+    fn a_silent_follower_is_awaited_for_a_while_and_longer_if_it_has_more() {
+        for (offset, limit) in [(100, MAX_DELAY_MS), (200, 2 * MAX_DELAY_MS)] {
+            let mut comparison = comparison();
+            answer(&mut comparison, (2, 4, 4, offset), 0);
+            assert_eq!(next_leader(&comparison, limit - 1), None);
+            assert_eq!(next_leader(&comparison, limit), Some(1));
+        }
+    }
+}
