@@ -2,6 +2,7 @@
 //! them.
 
 use crate::cluster::Cluster;
+use crate::fault_model::Row;
 use crate::history::History;
 use crate::log_dirs;
 use crate::topics::LONG;
@@ -98,6 +99,22 @@ impl Damage {
         ALL[random::below(ALL.len() as u64) as usize]
     }
 
+    /// Its row in the fault model, if it hits one of several replicas.
+    fn row(self) -> Row {
+        use Damage::*;
+        match self {
+            EmptyDisk => Row::A4,
+            MissingLogs | MissingFiles | MissingPartitions | MissingFirstSegment | MissingLastSegment | EmptyFiles
+            | HalfFiles | LostPage | FlippedBit | FlippedOffset | FlippedEpoch => Row::A5,
+            OldFolder | OldFolderInPlace => Row::A6,
+            // `WrongCheckpoints` may also restore an old file, which is C3.
+            FlippedTxnIndex | NoTopicIds | WrongCheckpoints => Row::A7,
+            OldPartitions | OldVisibleFiles | OldFilesOnTop | OldFilesAdded | EmptyDiskWithOldId | ForeignLogStarts => {
+                Row::C3
+            }
+        }
+    }
+
     /// Damages about half of the partitions in one log dir of a node that is stopped.
     pub fn happen(self, cluster: &Cluster, node: HostId, history: &History) -> io::Result<()> {
         self.happen_to(|_| random::once_in(2), cluster, node, history)
@@ -152,8 +169,11 @@ impl Damage {
             }
         }
         let names: Vec<_> = hit.into_iter().map(name).collect();
-        let dir = log_dirs::name(&folder);
-        history.fault(format_args!("the disk {dir} has {self:?}: {}", names.join(" ")));
+        let (dir, row) = (log_dirs::name(&folder), self.row());
+        history.fault(format_args!(
+            "the disk {dir} has {self:?} ({row:?}): {}",
+            names.join(" ")
+        ));
         disk::flush_all(&folder)
     }
 

@@ -20,6 +20,7 @@ mod committers;
 mod configs;
 mod controllers;
 mod damage;
+mod fault_model;
 mod faults;
 mod flips;
 mod history;
@@ -42,6 +43,7 @@ mod transactions;
 mod wiretap;
 mod writers;
 
+use crate::fault_model::Row;
 use crate::run::Focus;
 use crate::seeds::Extent;
 use clap::{Arg, ArgMatches, Command, arg, value_parser};
@@ -57,6 +59,7 @@ fn options() -> ArgMatches {
         number(arg!(--minutes <N> "Runs new seeds for this long")),
         arg!(--scenario <NAME> "Runs one scripted scenario"),
         arg!(--scenarios "Runs all scripted scenarios"),
+        arg!(--row <ROW> "Runs the scenarios of one row of the fault model, such as A5").value_parser(Row::parse),
         arg!(--quorum "Longer seeds, with faults of controllers"),
         arg!(--flips "Flips bits in the files of one broker").conflicts_with("quorum"),
         arg!(--"break-rules" "Disables one safety rule after the other, and expects a failure"),
@@ -85,8 +88,9 @@ fn main() -> ExitCode {
         return run::run(value("seed").unwrap_or(1), !has("quiet"), Some(scenario));
     }
     let from = value("from").unwrap_or(1);
-    if has("scenarios") {
-        return seeds::run_scenarios(from..from + value("seeds").unwrap_or(1));
+    let row = options.get_one::<Row>("row").copied();
+    if has("scenarios") || row.is_some() {
+        return seeds::run_scenarios(row, from..from + value("seeds").unwrap_or(1));
     }
     if let Some(seed) = value("seed") {
         return run::run(seed, !has("quiet"), None);

@@ -154,7 +154,8 @@ pub fn run(seed: u64, loud: bool, scenario: Option<&'static Scenario>) -> ExitCo
         (line, wrong, history.faults())
     });
     // The process exits now and takes the rest of the cluster with it.
-    println!("{name}: {line}");
+    let row = scenario.map(|scenario| format!(" (row {:?})", scenario.row));
+    println!("{name}{}: {line}", row.unwrap_or_default());
     wrong.iter().take(MAX_PRINTED).for_each(|wrong| println!("  {wrong}"));
     if wrong.len() > MAX_PRINTED {
         println!("  and {} more", wrong.len() - MAX_PRINTED);

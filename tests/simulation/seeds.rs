@@ -1,7 +1,8 @@
 //! Runs many seeds in parallel, one per core.
 
+use crate::fault_model::Row;
 use crate::run::Focus;
-use crate::scenarios;
+use crate::scenarios::{self, Scenario};
 use std::ops::Range;
 use std::process::{Command, ExitCode};
 use std::sync::Mutex;
@@ -197,17 +198,25 @@ pub fn run(from: u64, extent: &Extent) -> ExitCode {
     }
 }
 
-/// Runs each scenario with each of these seeds, which decide its timing.
-pub fn run_scenarios(seeds: Range<u64>) -> ExitCode {
-    let runs = Vec::from_iter(seeds.flat_map(|seed| scenarios::all().map(move |scenario| (scenario.name, seed))));
+/// Runs all scenarios, or those of one row, with each of these seeds, which decide their timing.
+pub fn run_scenarios(row: Option<Row>, seeds: Range<u64>) -> ExitCode {
+    let chosen = || scenarios::all().filter(|scenario| row.is_none_or(|row| row == scenario.row));
+    let runs = Vec::from_iter(seeds.flat_map(|seed| chosen().map(move |scenario| (scenario, seed))));
+    if runs.is_empty() {
+        println!("there is no such scenario");
+        return ExitCode::FAILURE;
+    }
     let (next, failed) = (AtomicUsize::new(0), Mutex::new(Vec::new()));
     on_all_cores(|| {
-        while let Some((name, seed)) = runs.get(next.fetch_add(1, Ordering::Relaxed)) {
+        while let Some((Scenario { name, row, .. }, seed)) = runs.get(next.fetch_add(1, Ordering::Relaxed)) {
             if let Err(why) = run_alone(&["--scenario", name, "--seed", &seed.to_string()], None) {
                 println!(
                     "{why}again: cargo test --features simulation --test simulation -- --scenario {name} --seed {seed}\n"
                 );
-                failed.lock().expect("nobody panics with it").push(name);
+                failed
+                    .lock()
+                    .expect("nobody panics with it")
+                    .push(format!("{name} ({row:?})"));
             }
         }
     });

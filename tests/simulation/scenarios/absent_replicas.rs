@@ -3,6 +3,7 @@
 use crate::cluster::HAS_DEFAULT_LAG;
 use crate::configs::{TOPIC, set_config};
 use crate::damage::{Damage, FIRST_SEGMENT, take_copy};
+use crate::fault_model::Row;
 use crate::scenarios::{CLUSTER, Scenario, Stage, scenario};
 use crate::topics::{LONG, Partition};
 use std::fs;
@@ -11,16 +12,16 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 pub const ALL: &[Scenario] = &[
-    scenario("two-return-after-blackout", CLUSTER, |stage| {
+    scenario("two-return-after-blackout", Row::A2, CLUSTER, |stage| {
         Box::pin(two_return(stage))
     }),
-    scenario("sole-isr-member-is-awaited", CLUSTER, |stage| {
+    scenario("sole-isr-member-is-awaited", Row::A2, CLUSTER, |stage| {
         Box::pin(sole_member_is_awaited(stage))
     }),
-    scenario("killed-leader-is-awaited", CLUSTER, |stage| {
+    scenario("killed-leader-is-awaited", Row::A2, CLUSTER, |stage| {
         Box::pin(killed_leader_is_awaited(stage))
     }),
-    scenario("backup-after-blackout", CLUSTER, |stage| {
+    scenario("backup-after-blackout", Row::A6, CLUSTER, |stage| {
         Box::pin(backup_after_blackout(stage))
     }),
 ];

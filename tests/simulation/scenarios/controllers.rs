@@ -4,6 +4,7 @@ use crate::client::Client;
 use crate::cluster::CONTROLLER;
 use crate::controllers;
 use crate::controllers::{quota_of, set_quota};
+use crate::fault_model::Row;
 use crate::log_dirs;
 use crate::scenarios::{ALONE, CLUSTER, Scenario, Stage, THREE_CONTROLLERS, TIMEOUT, scenario};
 use crate::topics::LONG;
@@ -26,16 +27,16 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 pub const ALL: &[Scenario] = &[
-    scenario("deleted-metadata-log", THREE_CONTROLLERS, |stage| {
+    scenario("deleted-metadata-log", Row::A5, THREE_CONTROLLERS, |stage| {
         Box::pin(deleted_metadata_log(stage))
     }),
-    scenario("late-forwarded-request", CLUSTER, |stage| {
+    scenario("late-forwarded-request", Row::A1, CLUSTER, |stage| {
         Box::pin(late_forwarded_request(stage))
     }),
-    scenario("shortened-metadata-log", THREE_CONTROLLERS, |stage| {
+    scenario("shortened-metadata-log", Row::A5, THREE_CONTROLLERS, |stage| {
         Box::pin(shortened_metadata_log(stage))
     }),
-    scenario("metadata-log-crashes", ALONE, |stage| {
+    scenario("metadata-log-crashes", Row::A2, ALONE, |stage| {
         Box::pin(metadata_log_crashes(stage))
     }),
 ];

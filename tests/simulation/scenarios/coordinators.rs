@@ -6,6 +6,7 @@ use crate::cluster::CONTROLLER;
 use crate::committers::{Committer, commit_request, send_commit};
 use crate::configs::{TOPIC, set_config};
 use crate::damage::{Damage, lose_unflushed_changes, mark_doubtful, take_copy};
+use crate::fault_model::Row;
 use crate::members::scenes::come_and_go_without_followers;
 use crate::queues::{self, Queue};
 use crate::readers::read_all;
@@ -25,64 +26,68 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 pub const ALL: &[Scenario] = &[
-    scenario("replaced-coordinator-and-new-topic", CLUSTER, |stage| {
+    scenario("replaced-coordinator-and-new-topic", Row::A1, CLUSTER, |stage| {
         Box::pin(replaced_coordinator_and_new_topic(stage))
     }),
-    scenario("share-consumers-leave", CLUSTER, |stage| {
+    scenario("share-consumers-leave", Row::A1, CLUSTER, |stage| {
         Box::pin(share_consumers_leave(stage))
     }),
-    scenario("marker-lost-after-a-roll", ALONE, |stage| {
+    scenario("marker-lost-after-a-roll", Row::C1, ALONE, |stage| {
         Box::pin(marker_lost_after_a_roll(stage))
     }),
-    scenario("members-without-followers", CLUSTER, |stage| {
+    scenario("members-without-followers", Row::A1, CLUSTER, |stage| {
         Box::pin(come_and_go_without_followers(stage.history.clone()))
     }),
-    scenario("lost-page-of-offsets", ALONE, |stage| {
+    scenario("lost-page-of-offsets", Row::C2, ALONE, |stage| {
         Box::pin(lost_page_of_offsets(stage))
     }),
-    scenario("flipped-bit-in-offsets", CLUSTER, |stage| {
+    scenario("flipped-bit-in-offsets", Row::A5, CLUSTER, |stage| {
         Box::pin(flipped_bit_in_offsets(stage))
     }),
-    scenario("flipped-offset-in-offsets", CLUSTER, |stage| {
+    scenario("flipped-offset-in-offsets", Row::A5, CLUSTER, |stage| {
         Box::pin(flipped_offset_in_offsets(stage))
     }),
-    scenario("damaged-coordinator-starts-first", CLUSTER, |stage| {
+    scenario("damaged-coordinator-starts-first", Row::A5, CLUSTER, |stage| {
         Box::pin(damaged_coordinator_starts_first(stage))
     }),
-    scenario("damaged-coordinator-may-write-alone", CLUSTER, |stage| {
+    scenario("damaged-coordinator-may-write-alone", Row::A5, CLUSTER, |stage| {
         Box::pin(damaged_coordinator_may_write_alone(stage))
     }),
-    scenario("damage-just-before-the-followers-end", CLUSTER, |stage| {
+    scenario("damage-just-before-the-followers-end", Row::A5, CLUSTER, |stage| {
         Box::pin(damage_just_before_the_followers_end(stage))
     }),
-    scenario("transaction-left-alone", CLUSTER, |stage| {
+    scenario("transaction-left-alone", Row::A1, CLUSTER, |stage| {
         Box::pin(transaction_left_alone(stage))
     }),
-    scenario("marker-for-a-dead-machine", CLUSTER, |stage| {
+    scenario("marker-for-a-dead-machine", Row::A1, CLUSTER, |stage| {
         Box::pin(marker_for_a_dead_machine(stage))
     }),
-    scenario("early-coordinator", CLUSTER, |stage| Box::pin(early_coordinator(stage))),
-    scenario("marker-compacted-away", CLUSTER, |stage| {
+    scenario("early-coordinator", Row::A2, CLUSTER, |stage| {
+        Box::pin(early_coordinator(stage))
+    }),
+    scenario("marker-compacted-away", Row::C4, CLUSTER, |stage| {
         Box::pin(marker_compacted_away(stage))
     }),
-    scenario("emptied-index-returns", CLUSTER, |stage| {
+    scenario("emptied-index-returns", Row::C4, CLUSTER, |stage| {
         Box::pin(emptied_index_returns(stage))
     }),
-    scenario("slow-coordinator-and-new-topic", CLUSTER, |stage| {
+    scenario("slow-coordinator-and-new-topic", Row::A1, CLUSTER, |stage| {
         Box::pin(slow_coordinator_and_new_topic(stage))
     }),
-    scenario("commit-beside-deleted-topic", CLUSTER, |stage| {
+    scenario("commit-beside-deleted-topic", Row::A1, CLUSTER, |stage| {
         Box::pin(commit_beside_deleted_topic(stage))
     }),
-    scenario("lost-marker", ALONE, |stage| Box::pin(lost_marker(stage))),
-    scenario("lost-transaction", ALONE, |stage| Box::pin(lost_transaction(stage))),
-    scenario("transaction-lost-after-a-clean-stop", ALONE, |stage| {
+    scenario("lost-marker", Row::C1, ALONE, |stage| Box::pin(lost_marker(stage))),
+    scenario("lost-transaction", Row::C2, ALONE, |stage| {
+        Box::pin(lost_transaction(stage))
+    }),
+    scenario("transaction-lost-after-a-clean-stop", Row::C2, ALONE, |stage| {
         Box::pin(transaction_lost_after_a_clean_stop(stage))
     }),
-    scenario("marker-lost-everywhere", CLUSTER, |stage| {
+    scenario("marker-lost-everywhere", Row::C1, CLUSTER, |stage| {
         Box::pin(marker_lost_everywhere(stage, PARTS.name))
     }),
-    scenario("marker-lost-and-coordinator-late", CLUSTER, |stage| {
+    scenario("marker-lost-and-coordinator-late", Row::C1, CLUSTER, |stage| {
         Box::pin(marker_lost_everywhere(stage, "__transaction_state"))
     }),
 ];

@@ -3,6 +3,7 @@
 
 use crate::cluster::brokers;
 use crate::damage::{Damage, take_copy};
+use crate::fault_model::Row;
 use crate::readers::read_all;
 use crate::scenarios::full_stop::Clients;
 use crate::scenarios::{ALONE, CLUSTER, Scenario, Stage, TIMEOUT, scenario};
@@ -12,14 +13,16 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 pub const ALL: &[Scenario] = &[
-    scenario("node-is-copied-twice", ALONE, |stage| Box::pin(copied_twice(stage))),
-    scenario("cluster-is-copied-twice", CLUSTER, |stage| {
+    scenario("node-is-copied-twice", Row::C3, ALONE, |stage| {
         Box::pin(copied_twice(stage))
     }),
-    scenario("transaction-index-is-restored", ALONE, |stage| {
+    scenario("cluster-is-copied-twice", Row::C3, CLUSTER, |stage| {
+        Box::pin(copied_twice(stage))
+    }),
+    scenario("transaction-index-is-restored", Row::C3, ALONE, |stage| {
         Box::pin(transaction_index_is_restored(stage, false))
     }),
-    scenario("transaction-index-is-restored-after-a-kill", ALONE, |stage| {
+    scenario("transaction-index-is-restored-after-a-kill", Row::C3, ALONE, |stage| {
         Box::pin(transaction_index_is_restored(stage, true))
     }),
 ];

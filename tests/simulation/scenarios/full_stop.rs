@@ -7,6 +7,7 @@
 use crate::cluster::brokers;
 use crate::configs::{TOPIC, set_config};
 use crate::damage::{Damage, take_copy};
+use crate::fault_model::Row;
 use crate::log_dirs;
 use crate::movers::Mover;
 use crate::readers::read_all;
@@ -21,10 +22,13 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-pub const FULL_STOP: Scenario = scenario("damage-during-full-stop", CLUSTER, |stage| Box::pin(full_stop(stage)));
+/// The seed chooses the damage, which may be of another row, even of C3. A failure names that row among its faults.
+pub const FULL_STOP: Scenario = scenario("damage-during-full-stop", Row::A6, CLUSTER, |stage| {
+    Box::pin(full_stop(stage))
+});
 
 /// The same, while replicas move between log dirs and the partitions of a follower take turns in its responses.
-pub const BUSY_FULL_STOP: Scenario = scenario("moves-during-repair", BUSY, |stage| Box::pin(full_stop(stage)));
+pub const BUSY_FULL_STOP: Scenario = scenario("moves-during-repair", Row::A6, BUSY, |stage| Box::pin(full_stop(stage)));
 
 const BUSY: Layout = Layout {
     log_dirs: 2,

@@ -7,6 +7,7 @@ use crate::configs::{BROKER, TOPIC, set_config};
 use crate::damage::{
     Damage, clear_last_epoch, flip_bit, flip_in_last_batch, flip_second_offset, halve, nth_segment, segments, take_copy,
 };
+use crate::fault_model::Row;
 use crate::queues::{self, Queue};
 use crate::readers::{earliest, read_all, read_past_damage};
 use crate::replicas::{compare, end_of};
@@ -24,113 +25,114 @@ use std::{fs, io};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-/// This scenario depends on its seed, and every twentieth seed plays it.
-pub const DIFFERENT_LOSSES: Scenario = scenario("two-lose-different-records", CLUSTER, |stage| {
+/// This scenario depends on its seed, and every twentieth seed plays it. Half of the seeds use a compacted log,
+/// which is row B1.
+pub const DIFFERENT_LOSSES: Scenario = scenario("two-lose-different-records", Row::A8, CLUSTER, |stage| {
     Box::pin(two_lose_different_records(stage))
 });
 
 pub const ALL: &[Scenario] = &[
     DIFFERENT_LOSSES,
-    scenario("hole-reaches-beyond-the-leaders-end", CLUSTER, |stage| {
+    scenario("hole-reaches-beyond-the-leaders-end", Row::B1, CLUSTER, |stage| {
         Box::pin(hole_reaches_beyond_the_leaders_end(stage))
     }),
-    scenario("all-damaged-elsewhere", CLUSTER, |stage| {
+    scenario("all-damaged-elsewhere", Row::A8, CLUSTER, |stage| {
         Box::pin(all_damaged_elsewhere(stage, NUMBERS.partition(0), false))
     }),
-    scenario("all-damaged-in-compacted-log", CLUSTER, |stage| {
+    scenario("all-damaged-in-compacted-log", Row::B1, CLUSTER, |stage| {
         Box::pin(all_damaged_elsewhere(stage, PARTS.partition(0), false))
     }),
-    scenario("all-damaged-and-verified", CLUSTER, |stage| {
+    scenario("all-damaged-and-verified", Row::A8, CLUSTER, |stage| {
         Box::pin(all_damaged_elsewhere(stage, NUMBERS.partition(0), true))
     }),
-    scenario("only-good-copy-is-fetched-again", CLUSTER, |stage| {
+    scenario("only-good-copy-is-fetched-again", Row::A5, CLUSTER, |stage| {
         Box::pin(only_good_copy_is_fetched_again(stage))
     }),
-    scenario("unclean-election-of-a-backup", CLUSTER, |stage| {
+    scenario("unclean-election-of-a-backup", Row::B2, CLUSTER, |stage| {
         Box::pin(unclean_election_of_a_backup(stage))
     }),
-    scenario("hole-has-the-marker", CLUSTER, |stage| {
+    scenario("hole-has-the-marker", Row::A5, CLUSTER, |stage| {
         Box::pin(hole_has_the_marker(stage))
     }),
-    scenario("hole-and-absent-broker", CLUSTER, |stage| {
+    scenario("hole-and-absent-broker", Row::A5, CLUSTER, |stage| {
         Box::pin(hole_and_absent_broker(stage))
     }),
-    scenario("all-lack-a-segment", CLUSTER, |stage| {
+    scenario("all-lack-a-segment", Row::A8, CLUSTER, |stage| {
         Box::pin(all_lack_a_segment(stage, NUMBERS.partition(0)))
     }),
-    scenario("all-lack-a-compacted-segment", CLUSTER, |stage| {
+    scenario("all-lack-a-compacted-segment", Row::B1, CLUSTER, |stage| {
         Box::pin(all_lack_a_segment(stage, PARTS.partition(0)))
     }),
-    scenario("leader-lacks-its-beginning", CLUSTER, |stage| {
+    scenario("leader-lacks-its-beginning", Row::B1, CLUSTER, |stage| {
         Box::pin(leader_lacks_its_beginning(stage))
     }),
-    scenario("followers-end-within-damage", CLUSTER, |stage| {
+    scenario("followers-end-within-damage", Row::B1, CLUSTER, |stage| {
         Box::pin(followers_end_within_damage(stage))
     }),
-    scenario("hole-in-compacted-log", CLUSTER, |stage| {
+    scenario("hole-in-compacted-log", Row::A5, CLUSTER, |stage| {
         Box::pin(hole_in_compacted_log(stage))
     }),
-    scenario("hole-is-not-skipped", CLUSTER, |stage| {
+    scenario("hole-is-not-skipped", Row::A5, CLUSTER, |stage| {
         Box::pin(hole_is_not_skipped(stage))
     }),
-    scenario("leader-gets-flipped-bit", CLUSTER, |stage| {
+    scenario("leader-gets-flipped-bit", Row::A5, CLUSTER, |stage| {
         Box::pin(running_leader_is_damaged(stage, flip_bit))
     }),
-    scenario("leader-gets-flipped-offset", CLUSTER, |stage| {
+    scenario("leader-gets-flipped-offset", Row::A5, CLUSTER, |stage| {
         Box::pin(leader_gets_flipped_offset(stage))
     }),
-    scenario("share-group-meets-flipped-bit", CLUSTER, |stage| {
+    scenario("share-group-meets-flipped-bit", Row::A5, CLUSTER, |stage| {
         Box::pin(share_group_meets_damage(stage, flip_bit))
     }),
-    scenario("share-group-meets-flipped-offset", CLUSTER, |stage| {
+    scenario("share-group-meets-flipped-offset", Row::A5, CLUSTER, |stage| {
         Box::pin(share_group_meets_damage(stage, flip_second_offset))
     }),
-    scenario("given-up-hole-stays-given-up", CLUSTER, |stage| {
+    scenario("given-up-hole-stays-given-up", Row::B1, CLUSTER, |stage| {
         Box::pin(given_up_hole_stays_given_up(stage))
     }),
-    scenario("deletion-beyond-hole", CLUSTER, |stage| {
+    scenario("deletion-beyond-hole", Row::B1, CLUSTER, |stage| {
         Box::pin(deletion_beyond_hole(stage))
     }),
-    scenario("retention-reaches-hole", CLUSTER, |stage| {
+    scenario("retention-reaches-hole", Row::B1, CLUSTER, |stage| {
         Box::pin(retention_reaches_hole(stage))
     }),
-    scenario("spares-are-flushed", CLUSTER, |stage| {
+    scenario("spares-are-flushed", Row::A5, CLUSTER, |stage| {
         Box::pin(spares_are_flushed(stage))
     }),
-    scenario("leader-gets-short-file", CLUSTER, |stage| {
+    scenario("leader-gets-short-file", Row::A5, CLUSTER, |stage| {
         Box::pin(running_leader_is_damaged(stage, halve))
     }),
-    scenario("uncommitted-end-is-damaged", CLUSTER, |stage| {
+    scenario("uncommitted-end-is-damaged", Row::A5, CLUSTER, |stage| {
         Box::pin(uncommitted_end_is_damaged(stage, |file| flip_in_last_batch(file, 100)))
     }),
-    scenario("uncommitted-end-has-wrong-offset", CLUSTER, |stage| {
+    scenario("uncommitted-end-has-wrong-offset", Row::A5, CLUSTER, |stage| {
         Box::pin(uncommitted_end_is_damaged(stage, |file| flip_in_last_batch(file, 5)))
     }),
-    scenario("uncommitted-end-has-old-epoch", CLUSTER, |stage| {
+    scenario("uncommitted-end-has-old-epoch", Row::A5, CLUSTER, |stage| {
         Box::pin(uncommitted_end_is_damaged(stage, clear_last_epoch))
     }),
-    scenario("late-follower-meets-wrong-offset", CLUSTER, |stage| {
+    scenario("late-follower-meets-wrong-offset", Row::A5, CLUSTER, |stage| {
         Box::pin(late_follower_meets_wrong_offset(stage))
     }),
-    scenario("compacted-copy-meets-damage", CLUSTER, |stage| {
+    scenario("compacted-copy-meets-damage", Row::A5, CLUSTER, |stage| {
         Box::pin(compacted_copy_meets_damage(stage))
     }),
-    scenario("repaired-log-stays-trusted", CLUSTER, |stage| {
+    scenario("repaired-log-stays-trusted", Row::A5, CLUSTER, |stage| {
         Box::pin(repaired_log_stays_trusted(stage))
     }),
-    scenario("leader-has-wrong-epoch-file", CLUSTER, |stage| {
+    scenario("leader-has-wrong-epoch-file", Row::A7, CLUSTER, |stage| {
         Box::pin(leader_has_wrong_epoch_file(stage))
     }),
-    scenario("leader-loses-disk-during-copy", CLUSTER, |stage| {
+    scenario("leader-loses-disk-during-copy", Row::A4, CLUSTER, |stage| {
         Box::pin(leader_fails_during_copy(stage, Damage::EmptyDisk, "1"))
     }),
-    scenario("leader-loses-disk-during-eligible-copy", CLUSTER, |stage| {
+    scenario("leader-loses-disk-during-eligible-copy", Row::A4, CLUSTER, |stage| {
         Box::pin(leader_fails_during_copy(stage, Damage::EmptyDisk, "2"))
     }),
-    scenario("election-interrupts-handover", CLUSTER, |stage| {
+    scenario("election-interrupts-handover", Row::A8, CLUSTER, |stage| {
         Box::pin(election_interrupts_handover(stage))
     }),
-    scenario("leader-loses-end-during-copy", CLUSTER, |stage| {
+    scenario("leader-loses-end-during-copy", Row::A8, CLUSTER, |stage| {
         Box::pin(leader_fails_during_copy(stage, Damage::MissingLastSegment, "1"))
     }),
 ];

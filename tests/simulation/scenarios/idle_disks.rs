@@ -2,6 +2,7 @@
 
 use crate::admins::Admin;
 use crate::configs::{TOPIC, set_config};
+use crate::fault_model::Row;
 use crate::log_dirs;
 use crate::movers::Mover;
 use crate::scenarios::{CLUSTER, Scenario, Stage, TIMEOUT, TWO_LOG_DIRS, scenario};
@@ -12,8 +13,10 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 pub const ALL: &[Scenario] = &[
-    scenario("idle-disk-dies", TWO_LOG_DIRS, |stage| Box::pin(idle_disk_dies(stage))),
-    scenario("follower-cannot-flush", CLUSTER, |stage| {
+    scenario("idle-disk-dies", Row::A4, TWO_LOG_DIRS, |stage| {
+        Box::pin(idle_disk_dies(stage))
+    }),
+    scenario("follower-cannot-flush", Row::A3, CLUSTER, |stage| {
         Box::pin(follower_cannot_flush(stage))
     }),
 ];

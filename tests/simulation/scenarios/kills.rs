@@ -1,6 +1,7 @@
 //! A killed process loses nothing that it has written. So its next start must not believe that records are missing: its
 //! partitions would wait for other replicas, and an outdated one could replace it.
 
+use crate::fault_model::Row;
 use crate::scenarios::{ALONE, Scenario, Stage, scenario};
 use ottla_base::record::compress::Compression;
 use ottla_base::record::{BatchBuilder, BatchSpec};
@@ -16,7 +17,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-pub const ALL: &[Scenario] = &[scenario("kill-at-each-change-of-a-log", ALONE, |stage| {
+pub const ALL: &[Scenario] = &[scenario("kill-at-each-change-of-a-log", Row::A1, ALONE, |stage| {
     Box::pin(kill_at_each_change(stage))
 })];
 

@@ -6,6 +6,7 @@ use crate::cluster::CONTROLLER;
 use crate::committers::{commit_request, committed};
 use crate::configs::{BROKER, TOPIC, set_config, set_config_at};
 use crate::damage::FIRST_SEGMENT;
+use crate::fault_model::Row;
 use crate::replicas::end_of;
 use crate::scenarios::{ALONE, CLUSTER, SMALL_RESPONSES, Scenario, Stage, TIMEOUT, scenario};
 use crate::topics::{ALL as TOPICS, LONG, NUMBERS, create, deletion};
@@ -30,41 +31,43 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 pub const ALL: &[Scenario] = &[
-    scenario("isr-change-is-repeated", SMALL_RESPONSES, |stage| {
+    scenario("isr-change-is-repeated", Row::A2, SMALL_RESPONSES, |stage| {
         Box::pin(isr_change_is_repeated(stage))
     }),
-    scenario("fetchers-change-during-reset", CLUSTER, |stage| {
+    scenario("fetchers-change-during-reset", Row::A1, CLUSTER, |stage| {
         Box::pin(fetchers_change_during_reset(stage))
     }),
-    scenario("abandoned-config-change", CLUSTER, |stage| {
+    scenario("abandoned-config-change", Row::A1, CLUSTER, |stage| {
         Box::pin(abandoned_config_change(stage))
     }),
-    scenario("forwarded-change-outlasts-a-pause", CLUSTER, |stage| {
+    scenario("forwarded-change-outlasts-a-pause", Row::A1, CLUSTER, |stage| {
         Box::pin(forwarded_change_outlasts_a_pause(stage))
     }),
-    scenario("abandoned-commits", CLUSTER, |stage| Box::pin(abandoned_commits(stage))),
-    scenario("abandoned-group-deletion", ALONE, |stage| {
+    scenario("abandoned-commits", Row::A1, CLUSTER, |stage| {
+        Box::pin(abandoned_commits(stage))
+    }),
+    scenario("abandoned-group-deletion", Row::A1, ALONE, |stage| {
         Box::pin(abandoned_group_deletion(stage))
     }),
-    scenario("abandoned-offset-deletion", ALONE, |stage| {
+    scenario("abandoned-offset-deletion", Row::A1, ALONE, |stage| {
         Box::pin(abandoned_offset_deletion(stage))
     }),
-    scenario("large-commit-is-overtaken", ALONE, |stage| {
+    scenario("large-commit-is-overtaken", Row::A1, ALONE, |stage| {
         Box::pin(large_commit_is_overtaken(stage))
     }),
-    scenario("purge-waits-for-a-disk", ALONE, |stage| {
+    scenario("purge-waits-for-a-disk", Row::A1, ALONE, |stage| {
         Box::pin(purge_waits_for_a_disk(stage))
     }),
-    scenario("deletion-outlasts-a-pause", CLUSTER, |stage| {
+    scenario("deletion-outlasts-a-pause", Row::A1, CLUSTER, |stage| {
         Box::pin(deletion_outlasts_a_pause(stage))
     }),
-    scenario("share-reset-after-power-failure", ALONE, |stage| {
+    scenario("share-reset-after-power-failure", Row::A2, ALONE, |stage| {
         Box::pin(share_reset_after_power_failure(stage))
     }),
-    scenario("share-deletion-outlasts-a-pause", CLUSTER, |stage| {
+    scenario("share-deletion-outlasts-a-pause", Row::A1, CLUSTER, |stage| {
         Box::pin(share_deletion_outlasts_a_pause(stage))
     }),
-    scenario("deletion-is-seen-at-once", CLUSTER, |stage| {
+    scenario("deletion-is-seen-at-once", Row::A1, CLUSTER, |stage| {
         Box::pin(deletion_is_seen_at_once(stage))
     }),
 ];

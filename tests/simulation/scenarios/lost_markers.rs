@@ -2,6 +2,7 @@
 
 use crate::configs::{TOPIC, set_config};
 use crate::damage::Damage;
+use crate::fault_model::Row;
 use crate::readers::read_all;
 use crate::repairs;
 use crate::scenarios::{ALONE, Scenario, Stage, TIMEOUT, scenario};
@@ -16,13 +17,13 @@ use tokio::time::{sleep, timeout};
 
 pub const ALL: &[Scenario] = &[
     LOST_MARKERS,
-    scenario("commit-survives-in-one-partition", ALONE, |stage| {
+    scenario("commit-survives-in-one-partition", Row::C2, ALONE, |stage| {
         Box::pin(commit_survives_in_one_partition(stage))
     }),
 ];
 
 /// This scenario depends on its seed, and every twentieth seed plays it.
-pub const LOST_MARKERS: Scenario = scenario("markers-lost-again-and-again", ALONE, |stage| {
+pub const LOST_MARKERS: Scenario = scenario("markers-lost-again-and-again", Row::C1, ALONE, |stage| {
     Box::pin(lose_markers(stage))
 });
 

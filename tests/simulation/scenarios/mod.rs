@@ -33,6 +33,7 @@ use crate::committers::{Committer, committed};
 use crate::configs::{TOPIC, set_config};
 use crate::controllers::Voters;
 use crate::damage::Damage;
+use crate::fault_model::Row;
 use crate::history::History;
 use crate::readers::read_all;
 use crate::topics;
@@ -84,12 +85,19 @@ type Script = for<'a> fn(&'a Stage) -> Pin<Box<dyn Future<Output = ()> + Send + 
 /// A scripted scenario, and the layout that it needs.
 pub struct Scenario {
     pub name: &'static str,
+    /// The row of its hardest fault.
+    pub row: Row,
     pub layout: Layout,
     tell: Script,
 }
 
-const fn scenario(name: &'static str, layout: Layout, tell: Script) -> Scenario {
-    Scenario { name, layout, tell }
+const fn scenario(name: &'static str, row: Row, layout: Layout, tell: Script) -> Scenario {
+    Scenario {
+        name,
+        row,
+        layout,
+        tell,
+    }
 }
 
 pub fn all() -> impl Iterator<Item = &'static Scenario> {

@@ -1,6 +1,7 @@
 //! Scenarios about only replicas that move between log dirs.
 
 use crate::configs::{TOPIC, set_config};
+use crate::fault_model::Row;
 use crate::log_dirs;
 use crate::movers::Mover;
 use crate::scenarios::{ALONE, Layout, Scenario, Stage, TIMEOUT, scenario};
@@ -11,6 +12,7 @@ use tokio::time::{sleep, timeout};
 
 pub const ALL: &[Scenario] = &[scenario(
     "old-folder-returns",
+    Row::A3,
     Layout { log_dirs: 2, ..ALONE },
     |stage| Box::pin(old_folder_returns(stage)),
 )];

@@ -3,6 +3,7 @@
 
 use crate::admins::Admin;
 use crate::configs::{TOPIC, set_config};
+use crate::fault_model::Row;
 use crate::scenarios::full_stop::{Clients, shuffled_brokers};
 use crate::scenarios::{CLUSTER, Scenario, Stage, TIMEOUT, scenario};
 use crate::topics::{INTERNAL, LATEST, LONG, NUMBERS, PARTS};
@@ -13,7 +14,7 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 /// This scenario depends on its seed, and every twentieth seed plays it.
-pub const RESIZING: Scenario = scenario("replica-counts-change", CLUSTER, |stage| {
+pub const RESIZING: Scenario = scenario("replica-counts-change", Row::A1, CLUSTER, |stage| {
     Box::pin(replica_counts_change(stage))
 });
 

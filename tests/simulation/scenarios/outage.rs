@@ -9,6 +9,7 @@
 use crate::admins::Admin;
 use crate::availability;
 use crate::cluster::{brokers, nodes};
+use crate::fault_model::Row;
 use crate::readers::read_all;
 use crate::replicas::flushed_end;
 use crate::scenarios::{CLUSTER, Scenario, Stage, TIMEOUT, scenario};
@@ -19,7 +20,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
-pub const OUTAGE: Scenario = scenario("site-loses-power", CLUSTER, |stage| Box::pin(site_loses_power(stage)));
+pub const OUTAGE: Scenario = scenario("site-loses-power", Row::A2, CLUSTER, |stage| {
+    Box::pin(site_loses_power(stage))
+});
 
 const OUTAGES: usize = 3;
 

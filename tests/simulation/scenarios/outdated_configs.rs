@@ -2,6 +2,7 @@
 
 use crate::cluster::CONTROLLER;
 use crate::configs::{TOPIC, set_config, set_config_at};
+use crate::fault_model::Row;
 use crate::readers::read_all;
 use crate::scenarios::{CLUSTER, Scenario, Stage, TIMEOUT, scenario};
 use crate::topics::{LATEST, NUMBERS};
@@ -10,13 +11,13 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 pub const ALL: &[Scenario] = &[
-    scenario("follower-has-outdated-retention", CLUSTER, |stage| {
+    scenario("follower-has-outdated-retention", Row::A1, CLUSTER, |stage| {
         Box::pin(follower_has_outdated_retention(stage))
     }),
-    scenario("follower-has-outdated-policy", CLUSTER, |stage| {
+    scenario("follower-has-outdated-policy", Row::A1, CLUSTER, |stage| {
         Box::pin(follower_has_outdated_policy(stage))
     }),
-    scenario("leader-has-outdated-min-isr", CLUSTER, |stage| {
+    scenario("leader-has-outdated-min-isr", Row::A1, CLUSTER, |stage| {
         Box::pin(leader_has_outdated_min_isr(stage))
     }),
 ];

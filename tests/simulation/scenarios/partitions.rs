@@ -10,6 +10,7 @@ use crate::damage::{
     Damage, FIRST_SEGMENT, PAGE, append_torn_batch, lose_changed_page, lose_page_within_tail, lose_start_of_log,
     lose_unflushed_changes, mark_doubtful, segments, take_copy,
 };
+use crate::fault_model::Row;
 use crate::log_dirs;
 use crate::movers::Mover;
 use crate::readers::read_past_damage;
@@ -28,146 +29,156 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 pub const ALL: &[Scenario] = &[
-    scenario("torn-batch-returns", ALONE, |stage| Box::pin(torn_batch_returns(stage))),
-    scenario("compaction-short-of-files", ALONE, |stage| {
+    scenario("torn-batch-returns", Row::A2, ALONE, |stage| {
+        Box::pin(torn_batch_returns(stage))
+    }),
+    scenario("compaction-short-of-files", Row::A3, ALONE, |stage| {
         Box::pin(compaction_short_of_files(stage))
     }),
-    scenario("roll-short-of-files", ALONE, |stage| {
+    scenario("roll-short-of-files", Row::A3, ALONE, |stage| {
         Box::pin(roll_short_of_files(stage))
     }),
-    scenario("topic-appears-between-batches", ALONE, |stage| {
+    scenario("topic-appears-between-batches", Row::A1, ALONE, |stage| {
         Box::pin(topic_appears_between_batches(stage))
     }),
-    scenario("first-batch-is-cut-off", CLUSTER, |stage| {
+    scenario("first-batch-is-cut-off", Row::A1, CLUSTER, |stage| {
         Box::pin(first_batch_is_cut_off(stage))
     }),
-    scenario("first-batch-times-out", CLUSTER, |stage| {
+    scenario("first-batch-times-out", Row::A1, CLUSTER, |stage| {
         Box::pin(first_batch_times_out(stage))
     }),
-    scenario("follower-returns-between-batches", CLUSTER, |stage| {
+    scenario("follower-returns-between-batches", Row::A1, CLUSTER, |stage| {
         Box::pin(follower_returns_between_batches(stage))
     }),
-    scenario("leader-changes-between-batches", CLUSTER, |stage| {
+    scenario("leader-changes-between-batches", Row::A1, CLUSTER, |stage| {
         Box::pin(leader_changes_between_batches(stage))
     }),
-    scenario("new-topic-short-of-files", CLUSTER, |stage| {
+    scenario("new-topic-short-of-files", Row::A3, CLUSTER, |stage| {
         Box::pin(new_topic_short_of_files(stage))
     }),
-    scenario("last-leader-loses-its-folder", CLUSTER, |stage| {
+    scenario("last-leader-loses-its-folder", Row::A5, CLUSTER, |stage| {
         Box::pin(last_leader_loses_its_folder(stage))
     }),
-    scenario("preallocated-and-flushed", ALONE, |stage| {
+    scenario("preallocated-and-flushed", Row::A2, ALONE, |stage| {
         Box::pin(preallocated_and_flushed(stage))
     }),
-    scenario("configs-change-without-leader", CLUSTER, |stage| {
+    scenario("configs-change-without-leader", Row::A1, CLUSTER, |stage| {
         Box::pin(configs_change_without_leader(stage))
     }),
-    scenario("stop-short-of-files", ALONE, |stage| {
+    scenario("stop-short-of-files", Row::A3, ALONE, |stage| {
         Box::pin(stop_short_of_files(stage))
     }),
-    scenario("deletion-and-power-failure", CLUSTER, |stage| {
+    scenario("deletion-and-power-failure", Row::A2, CLUSTER, |stage| {
         Box::pin(deletion_and_power_failure(stage))
     }),
-    scenario("power-fails-after-clean-stop", ALONE, |stage| {
+    scenario("power-fails-after-clean-stop", Row::A2, ALONE, |stage| {
         Box::pin(power_fails_after_clean_stop(stage))
     }),
-    scenario("folders-moved-by-hand", TWO_LOG_DIRS, |stage| {
+    scenario("folders-moved-by-hand", Row::C5, TWO_LOG_DIRS, |stage| {
         Box::pin(folders_moved_by_hand(stage))
     }),
-    scenario("deletion-while-leader-is-away", CLUSTER, |stage| {
+    scenario("deletion-while-leader-is-away", Row::A1, CLUSTER, |stage| {
         Box::pin(deletion_while_leader_is_away(stage))
     }),
-    scenario("missing-logs", CLUSTER, |stage| Box::pin(missing_logs(stage))),
-    scenario("lost-page", CLUSTER, |stage| Box::pin(lost_page(stage))),
-    scenario("replaced-record", CLUSTER, |stage| Box::pin(replaced_record(stage))),
-    scenario("copied-compacted-log", CLUSTER, |stage| {
+    scenario("missing-logs", Row::A5, CLUSTER, |stage| Box::pin(missing_logs(stage))),
+    scenario("lost-page", Row::A2, CLUSTER, |stage| Box::pin(lost_page(stage))),
+    scenario("replaced-record", Row::A2, CLUSTER, |stage| {
+        Box::pin(replaced_record(stage))
+    }),
+    scenario("copied-compacted-log", Row::A4, CLUSTER, |stage| {
         Box::pin(copied_compacted_log(stage))
     }),
-    scenario("topic-created-again", CLUSTER, |stage| {
+    scenario("topic-created-again", Row::A7, CLUSTER, |stage| {
         Box::pin(topic_created_again(stage, 20))
     }),
-    scenario("empty-topic-created-again", CLUSTER, |stage| {
+    scenario("empty-topic-created-again", Row::A7, CLUSTER, |stage| {
         Box::pin(topic_created_again(stage, 0))
     }),
-    scenario("old-copy", CLUSTER, |stage| {
+    scenario("old-copy", Row::A6, CLUSTER, |stage| {
         Box::pin(old_copy(stage, Damage::OldFolder))
     }),
-    scenario("old-copy-in-place", CLUSTER, |stage| {
+    scenario("old-copy-in-place", Row::A6, CLUSTER, |stage| {
         Box::pin(old_copy(stage, Damage::OldFolderInPlace))
     }),
-    scenario("old-copy-with-uncommitted-end", CLUSTER, |stage| {
+    scenario("old-copy-with-uncommitted-end", Row::C3, CLUSTER, |stage| {
         Box::pin(old_copy_with_uncommitted_end(stage))
     }),
-    scenario("last-leader-lacks-start", CLUSTER, |stage| {
+    scenario("last-leader-lacks-start", Row::B1, CLUSTER, |stage| {
         Box::pin(last_leader_lacks_start(stage))
     }),
-    scenario("last-leader-lacks-end", CLUSTER, |stage| {
+    scenario("last-leader-lacks-end", Row::A5, CLUSTER, |stage| {
         Box::pin(last_leader_lacks(stage, Damage::MissingLastSegment))
     }),
-    scenario("last-leader-is-restored", CLUSTER, |stage| {
+    scenario("last-leader-is-restored", Row::A6, CLUSTER, |stage| {
         Box::pin(last_leader_lacks(stage, Damage::OldFolder))
     }),
-    scenario("last-leader-gets-old-visible-files", CLUSTER, |stage| {
+    scenario("last-leader-gets-old-visible-files", Row::C3, CLUSTER, |stage| {
         Box::pin(last_leader_lacks(stage, Damage::OldVisibleFiles))
     }),
-    scenario("last-leader-gets-old-files-on-top", CLUSTER, |stage| {
+    scenario("last-leader-gets-old-files-on-top", Row::C3, CLUSTER, |stage| {
         Box::pin(last_leader_lacks(stage, Damage::OldFilesOnTop))
     }),
-    scenario("last-leader-lacks-logs", CLUSTER, |stage| {
+    scenario("last-leader-lacks-logs", Row::A5, CLUSTER, |stage| {
         Box::pin(last_leader_lacks(stage, Damage::MissingLogs))
     }),
-    scenario("last-leader-lacks-folder", CLUSTER, |stage| {
+    scenario("last-leader-lacks-folder", Row::A5, CLUSTER, |stage| {
         Box::pin(last_leader_lacks(stage, Damage::MissingPartitions))
     }),
-    scenario("running-followers-are-awaited", CLUSTER, |stage| {
+    scenario("running-followers-are-awaited", Row::A2, CLUSTER, |stage| {
         Box::pin(running_followers_are_awaited(stage))
     }),
-    scenario("last-leader-lost-power", CLUSTER, |stage| {
+    scenario("last-leader-lost-power", Row::A2, CLUSTER, |stage| {
         Box::pin(last_leader_lost_power(stage, false))
     }),
-    scenario("hole-is-not-copied", CLUSTER, |stage| {
+    scenario("hole-is-not-copied", Row::A5, CLUSTER, |stage| {
         Box::pin(hole_is_not_copied(stage))
     }),
-    scenario("empty-logs-after-blackout", CLUSTER, |stage| {
+    scenario("empty-logs-after-blackout", Row::A2, CLUSTER, |stage| {
         Box::pin(empty_logs_after_blackout(stage))
     }),
-    scenario("orphaned-copy-has-a-hole", CLUSTER, |stage| {
+    scenario("orphaned-copy-has-a-hole", Row::A5, CLUSTER, |stage| {
         Box::pin(orphaned_copy_has_a_hole(stage))
     }),
-    scenario("all-lost-power", CLUSTER, |stage| {
+    scenario("all-lost-power", Row::A2, CLUSTER, |stage| {
         Box::pin(last_leader_lost_power(stage, true))
     }),
-    scenario("stale-replica-is-no-better", CLUSTER, |stage| {
+    scenario("stale-replica-is-no-better", Row::A2, CLUSTER, |stage| {
         Box::pin(stale_replica_is_no_better(stage))
     }),
-    scenario("flushed-page-lost", CLUSTER, |stage| Box::pin(flushed_page_lost(stage))),
-    scenario("follower-lost-a-page", CLUSTER, |stage| {
+    scenario("flushed-page-lost", Row::A5, CLUSTER, |stage| {
+        Box::pin(flushed_page_lost(stage))
+    }),
+    scenario("follower-lost-a-page", Row::A5, CLUSTER, |stage| {
         Box::pin(follower_has_unread_damage(stage, Damage::LostPage))
     }),
-    scenario("follower-has-a-flipped-bit", CLUSTER, |stage| {
+    scenario("follower-has-a-flipped-bit", Row::A5, CLUSTER, |stage| {
         Box::pin(follower_has_unread_damage(stage, Damage::FlippedBit))
     }),
-    scenario("diverged-and-trimmed", CLUSTER, |stage| {
+    scenario("diverged-and-trimmed", Row::A1, CLUSTER, |stage| {
         Box::pin(diverged_and_trimmed(stage))
     }),
-    scenario("largest-batch", CLUSTER, |stage| Box::pin(largest_batch(stage))),
-    scenario("missing-log-dir", TWO_LOG_DIRS, |stage| {
+    scenario("largest-batch", Row::A1, CLUSTER, |stage| {
+        Box::pin(largest_batch(stage))
+    }),
+    scenario("missing-log-dir", Row::A4, TWO_LOG_DIRS, |stage| {
         Box::pin(missing_log_dir(stage, false))
     }),
-    scenario("unreported-move", TWO_LOG_DIRS, |stage| {
+    scenario("unreported-move", Row::A4, TWO_LOG_DIRS, |stage| {
         Box::pin(missing_log_dir(stage, true))
     }),
-    scenario("new-disk-with-old-id", CLUSTER, |stage| {
+    scenario("new-disk-with-old-id", Row::C3, CLUSTER, |stage| {
         Box::pin(new_disk_with_old_id(stage))
     }),
-    scenario("flipped-epoch", CLUSTER, |stage| Box::pin(flipped_epoch(stage))),
-    scenario("start-above-leader", CLUSTER, |stage| {
+    scenario("flipped-epoch", Row::A5, CLUSTER, |stage| {
+        Box::pin(flipped_epoch(stage))
+    }),
+    scenario("start-above-leader", Row::C1, CLUSTER, |stage| {
         Box::pin(start_above_leader(stage))
     }),
-    scenario("retention-and-power-failure", CLUSTER, |stage| {
+    scenario("retention-and-power-failure", Row::A2, CLUSTER, |stage| {
         Box::pin(retention_and_power_failure(stage))
     }),
-    scenario("moves-with-one-replica", CLUSTER, |stage| {
+    scenario("moves-with-one-replica", Row::A1, CLUSTER, |stage| {
         Box::pin(moves_with_one_replica(stage))
     }),
 ];

@@ -2,6 +2,7 @@
 
 use crate::client::Client;
 use crate::damage::{FIRST_SEGMENT, flip_bits_at};
+use crate::fault_model::Row;
 use crate::readers::{read_past_damage, values};
 use crate::scenarios::{CLUSTER, Scenario, Stage, TIMEOUT, scenario};
 use crate::topics::{LATEST, LONG, NUMBERS, Partition};
@@ -15,10 +16,10 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 pub const ALL: &[Scenario] = &[
-    scenario("log-is-copied-under-a-response", CLUSTER, |stage| {
+    scenario("log-is-copied-under-a-response", Row::A5, CLUSTER, |stage| {
         Box::pin(log_is_copied_under_a_response(stage))
     }),
-    scenario("search-outlasts-its-leader", CLUSTER, |stage| {
+    scenario("search-outlasts-its-leader", Row::A1, CLUSTER, |stage| {
         Box::pin(search_outlasts_its_leader(stage))
     }),
 ];

@@ -3,6 +3,7 @@
 use crate::client::Client;
 use crate::cluster::CONTROLLER;
 use crate::configs::{TOPIC, set_config};
+use crate::fault_model::Row;
 use crate::scenarios::{ALONE, CLUSTER, Scenario, Stage, scenario};
 use crate::tools;
 use crate::topics::NUMBERS;
@@ -12,11 +13,13 @@ use ottla_messages::alter_client_quotas_response::AlterClientQuotasResponse;
 use std::io;
 
 pub const ALL: &[Scenario] = &[
-    scenario("tool-asks-a-cut-off-broker", CLUSTER, |stage| {
+    scenario("tool-asks-a-cut-off-broker", Row::A1, CLUSTER, |stage| {
         Box::pin(tool_asks_a_cut_off_broker(stage))
     }),
-    scenario("throttled-tool", ALONE, |stage| Box::pin(throttled_tool(stage))),
-    scenario("throttled-tool-fills-its-socket", ALONE, |stage| {
+    scenario("throttled-tool", Row::A1, ALONE, |stage| {
+        Box::pin(throttled_tool(stage))
+    }),
+    scenario("throttled-tool-fills-its-socket", Row::A1, ALONE, |stage| {
         Box::pin(throttled_tool_fills_its_socket(stage))
     }),
 ];
