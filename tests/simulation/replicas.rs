@@ -4,7 +4,6 @@ use crate::cluster::{brokers, nodes};
 use crate::controllers;
 use crate::history::History;
 use crate::log_dirs;
-use crate::topics::SHARE_STATES;
 use ottla_base::record::batch::{Batch, batches};
 use ottla_base::record::control::EndMarker;
 use ottla_base::system::simulated::disk;
@@ -13,6 +12,8 @@ use ottla_base::types::part;
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
+use tokio::time::sleep;
 
 /// Content of one replica: a hash of each record by offset, and the log end offset.
 #[derive(Default)]
@@ -197,20 +198,41 @@ fn replica(node: HostId, folder: &str) -> Result<Content, String> {
     }
 }
 
+/// The brokers whose files must be intact. A flipped bit stays until something reads it, so what that broker serves is
+/// only checked while it leads.
+fn intact_brokers(history: &History) -> impl Iterator<Item = &'static HostId> {
+    brokers().iter().filter(|node| history.flips_in() != Some(**node))
+}
+
+/// Waits until the folder `topic-n` has the same log end offset on all brokers, and returns that offset.
+pub async fn common_end(folder: &str, history: &History) -> i64 {
+    loop {
+        let mut ends = Vec::from_iter(intact_brokers(history).map(|node| end_of(*node, folder)));
+        ends.dedup();
+        if let [Some(end)] = ends[..] {
+            return end;
+        }
+        sleep(Duration::from_millis(100)).await;
+    }
+}
+
 /// Compares the folder `topic-n` of all brokers.
 pub fn compare(folder: &str, is_compacted: bool, history: &History) {
+    compare_below(i64::MAX, folder, is_compacted, history);
+}
+
+/// The same, but the replicas may differ from the offset `end` on.
+pub fn compare_below(end: i64, folder: &str, is_compacted: bool, history: &History) {
     let mut contents = Vec::new();
-    // A flipped bit stays until something reads it. What that broker serves has been checked while it led.
-    for node in brokers().iter().filter(|node| history.flips_in() != Some(**node)) {
+    for node in intact_brokers(history) {
         match replica(*node, folder) {
             Ok(content) => contents.push((node, content)),
             Err(why) => history.wrong(format_args!("{folder} of {node} cannot be read: {why}")),
         }
     }
-    if folder.starts_with(SHARE_STATES) {
-        // Its coordinator writes snapshots at intervals, also while the brokers stop one after the other.
-        let end = contents.iter().map(|(_, content)| content.end).min().unwrap_or(0);
-        contents.iter_mut().for_each(|(_, content)| content.end = end);
+    for (_, content) in &mut contents {
+        content.end = content.end.min(end);
+        content.records.retain(|offset, _| *offset < end);
     }
     if let Some(((first, content), others)) = contents.split_first() {
         for (node, other) in others {

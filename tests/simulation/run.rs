@@ -294,12 +294,13 @@ async fn live(cluster: Arc<Cluster>, history: Arc<History>, scenario: Option<&Sc
         }
     }
     check_quorum(&cluster, &history).await;
+    let ends = ends_of_coordinators(&history, has_queue).await;
     [supervisor, disks].iter().for_each(|task| task.abort());
     for node in nodes() {
         cluster.stop(*node).await;
     }
     if !is_alone() {
-        compare(&history, queue.is_some());
+        compare(&history, &ends);
     }
 }
 
@@ -558,16 +559,28 @@ async fn write_back(cluster: Arc<Cluster>) {
     }
 }
 
+/// The offset that all replicas reach before the first broker stops, for each partition of the internal topics. Timers
+/// of coordinators go on writing while the brokers stop in turn, so later records may be missing on some replicas.
+async fn ends_of_coordinators(history: &History, has_queue: bool) -> BTreeMap<String, i64> {
+    let mut ends = BTreeMap::new();
+    let is_replicated = |topic: &&str| !is_alone() && (has_queue || *topic != topics::SHARE_STATES);
+    for topic in topics::INTERNAL.into_iter().filter(is_replicated) {
+        for folder in [0, 1].map(|index| format!("{topic}-{index}")) {
+            let end = timeout(TIMEOUT, replicas::common_end(&folder, history)).await;
+            // If the replicas never agree, the comparison of the whole logs reports how they differ.
+            ends.insert(folder, end.unwrap_or(i64::MAX));
+        }
+    }
+    ends
+}
+
 /// Checks that all replicas have the same records.
-fn compare(history: &History, has_queue: bool) {
+fn compare(history: &History, ends_of_coordinators: &BTreeMap<String, i64>) {
     for partition in all_partitions() {
         let is_compacted = partition.topic.loses_nothing();
         replicas::compare(&partition.to_string(), is_compacted, history);
     }
-    let exists = |topic: &&str| has_queue || *topic != topics::SHARE_STATES;
-    for topic in topics::INTERNAL.into_iter().filter(exists) {
-        for index in 0..2 {
-            replicas::compare(&format!("{topic}-{index}"), true, history);
-        }
+    for (folder, end) in ends_of_coordinators {
+        replicas::compare_below(*end, folder, true, history);
     }
 }
