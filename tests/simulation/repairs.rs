@@ -132,6 +132,11 @@ pub async fn abort_those_left_open(history: Arc<History>) {
     }
 }
 
+/// How many markers the node has written again since they were last judged.
+pub fn count() -> usize {
+    REPAIRS.lock().expect("nobody panics with it").len()
+}
+
 /// Checks that no marker contradicts what its producer was told. That holds only if the coordinators have lost nothing.
 /// Returns the number of markers.
 pub fn judge(transactions: &[(String, Vec<Written>)], history: &History) -> usize {

@@ -57,7 +57,7 @@ const RULES_OF_SCENARIOS: &[(&str, &str)] = &[
     ("RefuseLaterBatches", "topic-appears-between-batches"),
     ("FlushShareEpoch", "share-reset-after-power-failure"),
     ("FlushBeforeConfirming", "follower-cannot-flush"),
-    ("FindLastMarker", "marker-lost-after-a-roll"),
+    ("ProveOutcomes", "marker-lost-in-a-shared-epoch"),
     ("ProveOutcomes", "markers-lost-again-and-again"),
     ("ProveOutcomes", "commit-survives-in-one-partition"),
     ("SetMergedAside", "node-is-copied-twice"),

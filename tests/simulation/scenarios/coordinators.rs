@@ -10,6 +10,7 @@ use crate::fault_model::Row;
 use crate::members::scenes::come_and_go_without_followers;
 use crate::queues::{self, Queue};
 use crate::readers::read_all;
+use crate::repairs;
 use crate::replicas;
 use crate::scenarios::{ALONE, CLUSTER, Scenario, Stage, TIMEOUT, scenario};
 use crate::topics;
@@ -32,8 +33,8 @@ pub const ALL: &[Scenario] = &[
     scenario("share-consumers-leave", Row::A1, CLUSTER, |stage| {
         Box::pin(share_consumers_leave(stage))
     }),
-    scenario("marker-lost-after-a-roll", Row::C1, ALONE, |stage| {
-        Box::pin(marker_lost_after_a_roll(stage))
+    scenario("marker-lost-in-a-shared-epoch", Row::C1, ALONE, |stage| {
+        Box::pin(marker_lost_in_a_shared_epoch(stage))
     }),
     scenario("members-without-followers", Row::A1, CLUSTER, |stage| {
         Box::pin(come_and_go_without_followers(stage.history.clone()))
@@ -556,13 +557,15 @@ async fn create_parts_again() {
     let _: CreateTopicsResponse = client.ask(2, &create, 7).await.expect("an answer");
 }
 
-/// A segment rolls during a transaction that shares its epoch with the previous one. Then a power failure takes its marker.
-async fn marker_lost_after_a_roll(stage: &Stage) {
+/// A power failure takes the marker of a transaction that shares its epoch with the previous one. The node must not
+/// guess the outcome, but name the transaction, so that an administrator can end it.
+async fn marker_lost_in_a_shared_epoch(stage: &Stage) {
     let (partition, name, history) = (PARTS.partition(0), "rolled".into(), stage.history.clone());
     let (producer, folder) = (
         Transactional { name, history },
         stage.cluster.folder(1).join(partition.to_string()),
     );
+    // The marker gets a segment of its own.
     let roll = || async {
         stage.write_sized(partition, 2, PARTS.largest, TIMEOUT).await;
         sleep(Duration::from_secs(4)).await;
@@ -574,9 +577,9 @@ async fn marker_lost_after_a_roll(stage: &Stage) {
     let marker = stage.history.last_acknowledged(partition).unwrap_or(0) + 1;
     std::fs::write(folder.join(format!("{marker:020}.log")), []).expect("the folder of a node that does not run");
     stage.cluster.start(1);
-    let all = timeout(TIMEOUT, read_all(partition, &stage.history)).await;
-    if !all.is_ok_and(|all| all.values().any(|value| value == "committed")) {
-        stage.history.wrong("the committed record cannot be read");
+    stage.judge(partition).await;
+    if repairs::count() > 0 {
+        stage.history.wrong("the node has written a marker without a proof");
     }
 }
 

@@ -85,8 +85,6 @@ pub enum Rule {
     LeaveDamagedLogs,
     /// A partition that may have lost markers takes nothing for its open transactions until they were checked.
     HoldUntilChecked,
-    /// That check looks for the producer's previous marker in the log if no snapshot tells its time.
-    FindLastMarker,
     /// After a failed flush no other one succeeds, not even one that was already waiting.
     FailBeforeNextFlush,
     /// The old folder of a log that has moved to another log dir does not count as current after a power failure.

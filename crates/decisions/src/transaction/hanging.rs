@@ -13,7 +13,7 @@ use crate::transaction::state::TransactionStatus;
 use crate::transaction::transaction::Transaction;
 use crate::transaction::{OWN_EPOCHS, Producer, Transactions};
 use compact_str::CompactString;
-use ottla_base::types::{PartitionId, ProducerEpoch, Timestamp};
+use ottla_base::types::{PartitionId, ProducerEpoch};
 
 /// How a transaction that is open in a partition will end, as far as its coordinator knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,15 +38,6 @@ pub struct OpenTransaction {
     pub producer: Producer,
     pub topic: CompactString,
     pub partition: PartitionId,
-    /// Timestamp of the producer's last marker in the partition, or `NO_TIMESTAMP` if there is none. `None` if that is
-    /// not known, or if the marker may have the time of another clock than the coordinator's.
-    pub last_marker: Option<Timestamp>,
-    /// Timestamp of the transaction's last batch. A producer can set it to any time.
-    pub last_batch: Timestamp,
-    /// Whether the coordinator's own clock has set that timestamp instead, as it does for committed offsets.
-    pub has_broker_time: bool,
-    /// Whether the transaction's first batch has the sequence number 0, so that it is the first one of its epoch in this partition.
-    pub is_first_of_epoch: bool,
 }
 
 /// Whether the next marker that the coordinator sends will end this open transaction.

@@ -3,15 +3,11 @@
 use crate::log::producers::Producers;
 use crate::log::replica::Log;
 use ottla_base::locks::atomic::Ordering;
-use ottla_base::record::header::BatchHeader;
 use ottla_base::record::validate::Rejection;
 use ottla_base::types::{Offset, ProducerId};
 
 /// The value of `held_below` while no transaction is held.
 pub(super) const NOTHING_HELD: Offset = -1;
-
-/// For how many offsets a search reads the batch headers in one step.
-const OFFSETS_AT_ONCE: Offset = 1_000;
 
 impl Log {
     /// Whether a transaction may look open only because its marker was lost before the start.
@@ -58,49 +54,5 @@ impl Log {
             (manifest.power_failed_at, manifest.may_lack_markers) = (power_failed_at, may_lack_markers);
         }))?;
         self.guarded(self.degrade(other.health()))
-    }
-
-    /// Header of a producer's last batch below `end`. `None` if it lies far back, or before a gap that may have had a later
-    /// one.
-    pub fn previous_batch_of(&self, id: ProducerId, mut end: Offset) -> Option<BatchHeader> {
-        const MAX_BATCHES: usize = 50_000;
-        let mut headers = Vec::new();
-        for _ in 0..MAX_BATCHES {
-            if headers.is_empty() {
-                // Batches can only be read forwards, so the search goes back in steps.
-                headers = self.headers_between((end - OFFSETS_AT_ONCE).max(self.log_start()), end)?;
-                headers.retain(|header| header.base_offset < end);
-            }
-            let header = headers.pop().filter(|header| header.next_offset() == end)?;
-            if header.producer_id == id {
-                return Some(header);
-            }
-            end = header.base_offset;
-        }
-        None
-    }
-
-    /// Whether all batches from `from` to just before `end` are there and can be read.
-    pub fn is_unbroken(&self, mut from: Offset, end: Offset) -> bool {
-        while from < end {
-            let headers = self.headers_between(from, end.min(from + OFFSETS_AT_ONCE));
-            let follow = |next, header: &BatchHeader| (header.base_offset == next).then(|| header.next_offset());
-            match headers.and_then(|headers| headers.iter().try_fold(from, follow)) {
-                Some(next) if next > from => from = next,
-                _ => return false,
-            }
-        }
-        true
-    }
-
-    /// `None` if they cannot be read. If a gap reaches up to `end`, the batch after it is included.
-    fn headers_between(&self, mut from: Offset, end: Offset) -> Option<Vec<BatchHeader>> {
-        let mut headers = Vec::new();
-        while from < end {
-            let slice = self.read(from, 1 << 20, true, Offset::MAX).ok()?;
-            headers.extend(slice.headers_before(end).ok()?.into_iter().map(|(_, header)| header));
-            from = headers.last()?.next_offset().max(from + 1);
-        }
-        Some(headers)
     }
 }

@@ -13,7 +13,7 @@ use ottla_base::record::control::EndMarker;
 use ottla_base::record::header::BatchHeader;
 use ottla_base::record::validate::{Origin, Rejection};
 use ottla_base::system::rules::{Rule, holds};
-use ottla_base::types::{ErrorCode, NO_TIMESTAMP, Offset, ProducerEpoch, ProducerId, Timestamp};
+use ottla_base::types::{ErrorCode, Offset, ProducerEpoch, ProducerId, Timestamp};
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
 /// Batches remembered per producer. Idempotent clients have at most five requests in flight.
@@ -68,9 +68,6 @@ pub struct Producer {
     pub coordinator_epoch: i32,
     /// First offset of its open transaction, if it has one.
     pub txn_first_offset: Option<Offset>,
-    /// Timestamp of its last transaction marker. `NO_TIMESTAMP` if it never wrote one, `None` if a snapshot does not
-    /// tell.
-    pub last_marker: Option<Timestamp>,
     /// Time of the last append by the broker's clock. Used for expiry, because clients can send records with any
     /// timestamp.
     pub last_append: Timestamp,
@@ -84,7 +81,6 @@ impl Producer {
             last_timestamp: -1,
             coordinator_epoch: -1,
             txn_first_offset: None,
-            last_marker: Some(NO_TIMESTAMP),
             last_append: 0,
         }
     }
@@ -253,8 +249,6 @@ impl Producers {
         let Some(producer) = self.known.get_mut(&id) else {
             return;
         };
-        // With the time of an earlier marker, the check for hanging transactions would take the next one for this one.
-        producer.last_marker = None;
         if let Some(first) = producer.txn_first_offset.take() {
             self.ongoing.remove(&first);
         }
@@ -488,7 +482,6 @@ fn end(
     producer.in_epoch(header.producer_epoch);
     producer.coordinator_epoch = marker.coordinator_epoch;
     producer.last_timestamp = marker.timestamp;
-    producer.last_marker = Some(marker.timestamp);
     producer.last_append = judge.now;
     change.ended = producer.txn_first_offset.take().map(|first_offset| CompletedTxn {
         first_offset,
@@ -578,19 +571,12 @@ fn producer(entry: &ProducerEntry, now: Timestamp) -> (ProducerId, Producer) {
         offset_delta: entry.offset_delta,
         timestamp: entry.timestamp,
     };
-    let last_marker = match (entry.coordinator_epoch, entry.txn_first_offset) {
-        (..=-1, _) => Some(NO_TIMESTAMP),
-        // The producer has no open transaction, so its last batch was the marker.
-        (_, ..=-1) => Some(entry.timestamp),
-        _ => None,
-    };
     let producer = Producer {
         epoch: entry.epoch,
         batches: (entry.last_offset >= 0).then_some(last).into_iter().collect(),
         last_timestamp: entry.timestamp,
         coordinator_epoch: entry.coordinator_epoch,
         txn_first_offset: (entry.txn_first_offset >= 0).then_some(entry.txn_first_offset),
-        last_marker,
         last_append: now,
     };
     (entry.producer_id, producer)

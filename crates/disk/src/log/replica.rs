@@ -228,8 +228,6 @@ pub struct ActiveProducer {
     pub last_timestamp: Timestamp,
     pub coordinator_epoch: i32,
     pub txn_first_offset: Option<Offset>,
-    /// Timestamp of its last transaction marker. `NO_TIMESTAMP` if it never wrote one, `None` if that is unknown.
-    pub last_marker: Option<Timestamp>,
 }
 
 impl Log {
@@ -804,6 +802,5 @@ fn active(id: ProducerId, producer: &Producer) -> ActiveProducer {
         last_timestamp: producer.last_timestamp,
         coordinator_epoch: producer.coordinator_epoch,
         txn_first_offset: producer.txn_first_offset,
-        last_marker: producer.last_marker,
     }
 }

@@ -15,15 +15,14 @@ use crate::replication::replicas::Replicas;
 use crate::replication::transactions::{MarkerRequest, Proof};
 use ottla_base::blocking::may_take_long;
 use ottla_base::clock::SharedClock;
-use ottla_base::record::BatchHeader;
 use ottla_base::system::rules::{Rule, holds};
-use ottla_base::types::{ErrorCode, NO_TIMESTAMP, Offset, PartitionId, ProducerEpoch, ProducerId, Timestamp, Uuid};
+use ottla_base::types::{ErrorCode, Offset, PartitionId, ProducerEpoch, ProducerId, Uuid};
 use ottla_decisions::metadata;
 use ottla_decisions::transaction::{ExpectedOutcome, OpenTransaction, Producer};
-use ottla_disk::log::{ActiveProducer, Log};
+use ottla_disk::log::ActiveProducer;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::sleep;
@@ -68,30 +67,6 @@ struct Open {
     last_offset: Offset,
     /// Whether its partition may have lost markers. If not, it can hang only if a coordinator has lost records.
     may_lack_marker: bool,
-    /// The result of `last_marker`, which may have to search the log.
-    last_marker: OnceLock<Option<Timestamp>>,
-}
-
-impl Open {
-    /// Timestamp of the producer's last marker, as `OpenTransaction::last_marker` needs it. `first` is the transaction's first batch.
-    fn last_marker(&self, log: &Log, producer: &ActiveProducer, first: &BatchHeader) -> Option<Timestamp> {
-        let is_damaged = log.has_lost_records();
-        // A damaged marker may have ended a part of what looks like one transaction.
-        if is_damaged && !log.is_unbroken(self.first_offset, self.last_offset + 1) {
-            return None;
-        }
-        // The producer's state may have the time of an earlier marker, if it was read from a log with gaps.
-        let is_reliable = first.base_sequence == 0 && !is_damaged && !log.settings().batches.compacted;
-        match producer.last_marker {
-            Some(time) if time == NO_TIMESTAMP || is_reliable => return Some(time),
-            known if !self.may_lack_marker => return known,
-            None if !holds(Rule::FindLastMarker) => return None,
-            _ => {}
-        }
-        let previous = log.previous_batch_of(self.producer_id, self.first_offset)?;
-        // In another leader epoch the broker may have restarted, and lost the marker of a transaction without records here.
-        (previous.is_control() && previous.leader_epoch == first.leader_epoch).then_some(previous.max_timestamp)
-    }
 }
 
 /// The partitions with a transaction whose check came too early.
@@ -228,19 +203,10 @@ impl Hanging {
             let leads_soon = known.is_some_and(|known| known.leader == node || may_lead(known));
             return if leads_soon { Look::TooEarly } else { Look::Pending };
         }
-        let Ok(log) = partition.log_for_clients() else {
+        if partition.log_for_clients().is_err() {
             // Another replica may have the marker, and records of the producer's next transaction after it.
             return Look::TooEarly;
-        };
-        let is_alone = |known: &metadata::Partition| known.replicas.len() == 1;
-        let coordinators = image.topic(self.transactions.topic());
-        // With replicas, a marker or a record of the coordinator may come from a broker with another clock.
-        let has_one_clock = known.is_some_and(|known| is_alone(known))
-            && coordinators.is_some_and(|topic| topic.partitions().iter().all(|known| is_alone(known)));
-        let first = log.header_at(open.first_offset);
-        let has_append_time = log
-            .header_at(open.last_offset)
-            .is_some_and(|last| last.is_log_append_time());
+        }
         let unended = OpenTransaction {
             producer: Producer {
                 id: producer.producer_id,
@@ -248,14 +214,6 @@ impl Hanging {
             },
             topic: partition.topic.clone(),
             partition: open.index,
-            last_marker: first.filter(|_| has_one_clock).and_then(|first| {
-                *open
-                    .last_marker
-                    .get_or_init(|| may_take_long(|| open.last_marker(&log, &producer, &first)))
-            }),
-            last_batch: producer.last_timestamp,
-            has_broker_time: has_one_clock && (has_append_time || partition.topic == self.groups.topic()),
-            is_first_of_epoch: first.is_some_and(|first| first.base_sequence == 0),
         };
         let expected_outcome = self.transactions.expected_outcome(&image, &unended).await;
         let has_lost = |coordinator: &Arc<Partition>| coordinator.log().has_lost_records();
@@ -337,7 +295,6 @@ fn open_in(partition: &Partition) -> Vec<Open> {
             first_offset,
             last_offset: log.producer(producer_id).map_or(-1, |producer| producer.last_offset),
             may_lack_marker: log.may_lack_markers(),
-            last_marker: OnceLock::new(),
         });
     open.collect()
 }

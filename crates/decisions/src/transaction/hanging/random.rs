@@ -4,7 +4,6 @@
 use crate::transaction::testing::{Driver, TIMEOUT_MS, with_transaction_version};
 use crate::transaction::{Command, ExpectedOutcome, OWN_EPOCHS, OpenTransaction, Producer, Reply, SHARED_EPOCH};
 use ottla_base::system::seeded::{SeededRandom, SplitMix};
-use ottla_base::types::{NO_TIMESTAMP, ProducerEpoch, Timestamp};
 
 /// One producer, its coordinator, and what partition 0 has seen.
 struct Model {
@@ -14,8 +13,6 @@ struct Model {
     producer: Producer,
     /// Whether the coordinator's log is compacted now and then.
     compacts: bool,
-    last_marker: Timestamp,
-    last_epoch: Option<ProducerEpoch>,
     /// Each transaction with records in the partition, and whether it was committed.
     ended: Vec<(OpenTransaction, bool)>,
 }
@@ -29,62 +26,45 @@ impl Model {
             version: [SHARED_EPOCH, of_cluster][random.index(2)],
             producer: driver.begin("x", None).unwrap(),
             compacts: random.below(2) == 0,
-            last_marker: NO_TIMESTAMP,
-            last_epoch: None,
             ended: Vec::new(),
             random,
             driver,
         }
     }
 
-    /// Many steps fall into the same millisecond.
-    fn pause(&mut self) {
-        self.driver.sleep([0, 0, 0, 1, 1, 3_000][self.random.index(6)]);
+    fn maybe_compact(&mut self) {
         if self.compacts && self.random.below(10) == 0 {
             self.driver.compact();
         }
     }
 
-    /// Writes a batch to the partition. Returns what the partition knows about the transaction then.
-    fn write(&mut self) -> OpenTransaction {
-        let has_broker_time = self.random.below(3) == 0;
-        let skew = [0, 0, -3_600_000, 500, 3_600_000][self.random.index(5)];
+    /// What the partition knows about the current transaction.
+    fn open(&self) -> OpenTransaction {
         OpenTransaction {
             producer: self.producer,
             topic: "t".into(),
             partition: 0,
-            last_marker: Some(self.last_marker).filter(|_| self.random.below(5) > 0),
-            last_batch: self.driver.world.now + if has_broker_time { 0 } else { skew },
-            has_broker_time,
-            is_first_of_epoch: self.last_epoch.replace(self.producer.epoch) != Some(self.producer.epoch),
         }
     }
 
     fn transact(&mut self) {
         let partition = i32::from(self.random.below(4) == 0);
-        self.pause();
+        self.maybe_compact();
         self.driver.add("x", self.producer, &[partition], self.version);
-        self.pause();
-        let mut written = (partition == 0).then(|| self.write());
-        self.pause();
+        self.maybe_compact();
+        let written = (partition == 0).then(|| self.open());
+        self.maybe_compact();
         let (commit, times_out) = (self.random.below(2) == 0, self.random.below(8) == 0);
         if times_out {
             self.driver.sleep(2 * i64::from(TIMEOUT_MS));
         } else {
             self.producer = self.driver.end("x", self.producer, commit, self.version).unwrap();
         }
-        self.pause();
-        // A batch may arrive between the decision and the marker.
-        if let Some(written) = written.as_mut().filter(|_| self.random.below(4) == 0) {
-            written.last_batch = self.driver.world.now;
-        }
+        self.maybe_compact();
         self.ended
             .extend(written.map(|written| (written, commit && !times_out)));
         let markers = self.driver.due(true);
-        if partition == 0 {
-            self.last_marker = self.driver.world.now;
-        }
-        self.pause();
+        self.maybe_compact();
         markers.iter().for_each(|marker| self.driver.told(marker));
         if times_out || self.random.below(8) == 0 {
             self.producer = self.driver.begin("x", None).unwrap();
@@ -106,7 +86,7 @@ fn no_transaction_gets_a_wrong_outcome() {
         let mut model = Model::new(seed);
         (0..=model.random.below(6)).for_each(|_| model.transact());
         // A power failure may take the last transaction from the coordinator's log, and leave its records.
-        let lost = (model.random.below(2) == 0).then(|| model.write());
+        let lost = (model.random.below(2) == 0).then(|| model.open());
         model.driver.reload();
         if let Some(lost) = lost {
             // It may have been committed, even if a new producer has ended its epoch.
@@ -130,7 +110,11 @@ fn no_transaction_gets_a_wrong_outcome() {
                 is_right || expected_outcome == ExpectedOutcome::Unclear,
                 "seed {seed}: {expected_outcome:?} for {unended:?}"
             );
-            (asked, told) = (asked + 1, told + u32::from(is_right));
+            if model.version == OWN_EPOCHS {
+                (asked, told) = (asked + 1, told + u32::from(is_right));
+            } else {
+                assert_eq!(expected_outcome, ExpectedOutcome::Unclear, "seed {seed}");
+            }
         }
     }
     assert!(3 * told > asked, "only {told} of {asked} outcomes are known");

@@ -213,13 +213,9 @@ fn producers_get_a_new_id_when_their_epochs_are_exhausted() {
     driver.reload();
     driver.settle();
     let unended = OpenTransaction {
-        last_batch: 0,
-        has_broker_time: false,
-        is_first_of_epoch: true,
         producer: last,
         topic: "t".into(),
         partition: 0,
-        last_marker: None,
     };
     let expected_outcome = driver.run(Command::Fate(unended));
     assert!(

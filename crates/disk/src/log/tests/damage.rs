@@ -451,7 +451,6 @@ fn a_damaged_abort_marker_at_the_end_of_a_flushed_log_still_counts() {
     world.reopen(false, Known::flushed_to(2, 2));
     assert_eq!(world.log.aborted_transactions(0, 2).unwrap().len(), 1);
     assert_eq!(world.log.ongoing_transactions(), []);
-    assert_eq!(world.log.producer(5).unwrap().last_marker, None);
 }
 
 #[test]

@@ -439,21 +439,3 @@ fn old_timestamps_do_not_let_a_live_producer_skip_sequence_numbers_after_compact
     world.log.set_cleaned_to(Some(1));
     assert!(world.append(&produced(5, 0, 2)).is_err());
 }
-
-#[test]
-fn the_search_for_the_previous_batch_of_a_producer_ends_at_a_gap() {
-    let world = World::new();
-    for (offset, producer) in [(0_i64, 5), (2, 6), (3, 7)] {
-        let mut bytes = produced(producer, 0, 0).to_vec();
-        bytes[..8].copy_from_slice(&offset.to_be_bytes());
-        world.log.append_as_follower(&bytes.into(), 0, world.now).unwrap();
-    }
-    let found = |producer| {
-        world
-            .log
-            .previous_batch_of(producer, 4)
-            .map(|header| header.base_offset)
-    };
-    assert_eq!([4, 5, 6].map(found), [None, None, Some(2)]);
-    assert!(world.log.is_unbroken(2, 4) && !world.log.is_unbroken(0, 4));
-}
