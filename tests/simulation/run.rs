@@ -287,12 +287,7 @@ async fn live(cluster: Arc<Cluster>, history: Arc<History>, scenario: Option<&Sc
         judge_queue(queue, &history).await;
     }
     leave.send_replace(true);
-    for node in brokers().iter().filter(|_| log_dirs::are_several()) {
-        let mut mover = Mover::new(history.clone());
-        if timeout(TIMEOUT, mover.await_moves(*node)).await.is_err() {
-            history.waited_for(format_args!("the log dirs of {node} do not come to rest"));
-        }
-    }
+    await_moves(&history).await;
     check_quorum(&cluster, &history).await;
     let ends = ends_of_coordinators(&history, has_queue).await;
     [supervisor, disks].iter().for_each(|task| task.abort());
@@ -301,6 +296,15 @@ async fn live(cluster: Arc<Cluster>, history: Arc<History>, scenario: Option<&Sc
     }
     if !is_alone() {
         compare(&history, &ends);
+    }
+}
+
+async fn await_moves(history: &Arc<History>) {
+    for node in brokers().iter().filter(|_| log_dirs::are_several()) {
+        let mut mover = Mover::new(history.clone());
+        if timeout(TIMEOUT, mover.await_moves(*node)).await.is_err() {
+            history.waited_for(format_args!("the log dirs of {node} do not come to rest"));
+        }
     }
 }
 
