@@ -70,6 +70,7 @@ impl Declarations {
 fn parse(block: &str) -> Message {
     // Neither Kafka nor the independent codec knows Ottla's own tagged fields.
     // The rows that are indented below such a field belong to it.
+    // The indentation of one of Ottla's own fields, while the rows are those of its struct.
     let mut own_depth = None;
     let is_kafkas = |row: &&str| {
         let depth = row.len() - row.trim_start().len();
