@@ -55,7 +55,10 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
     say("Querying brokers for log directories information");
     let mut described = Vec::with_capacity(brokers.len());
     for broker in &brokers {
-        let all = DescribeLogDirsRequest { topics: None };
+        let all = DescribeLogDirsRequest {
+            topics: None,
+            ..DescribeLogDirsRequest::default()
+        };
         let answer: Result<DescribeLogDirsResponse, Failure> =
             client.ask("describeLogDirs", To::Node(*broker), &all).await;
         let answer = answer.map_err(thrown)?;

@@ -14,23 +14,23 @@ use std::fs;
 use std::time::Instant;
 
 /// With these options, the speed and the free space of this machine do not matter.
-const PATIENT: &str = "--timeout-ms 60000 --min-free-percent 0";
+pub const PATIENT: &str = "--timeout-ms 60000 --min-free-percent 0";
 
-fn doctor(port: u16, options: &str) -> Ran {
+pub fn doctor(port: u16, options: &str) -> Ran {
     tool::run(&format!(
         "doctor --bootstrap-server 127.0.0.1:1,127.0.0.1:{port} {options}"
     ))
 }
 
 #[track_caller]
-fn assert_healthy(port: u16) {
+pub fn assert_healthy(port: u16) {
     let ran = doctor(port, &format!("{PATIENT} --output json"));
     assert_eq!((ran.code, ran.output.trim()), (Some(0), "[]"), "{ran:?}");
 }
 
 /// Waits until the report has all these texts, and returns it.
 #[track_caller]
-fn await_report(port: u16, options: &str, texts: &[&str]) -> String {
+pub fn await_report(port: u16, options: &str, texts: &[&str]) -> String {
     let until = Instant::now() + TIMEOUT;
     loop {
         let ran = doctor(port, options);

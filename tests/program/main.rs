@@ -21,6 +21,7 @@ mod forwarding;
 mod frames;
 mod groups;
 mod image_security;
+mod integrity;
 mod joining;
 mod kafka_4_4;
 mod limits;

@@ -39,18 +39,26 @@ const PLAIN_USERS: &str =
 
 /// Sends requests as the page does.
 #[derive(Clone)]
-struct Browser {
+pub struct Browser {
     port: u16,
     token: String,
 }
 
-fn open(start: Start) -> (Broker, Browser) {
-    let (port, token) = (free_port(), String::new());
-    let broker = start.argument("--http").argument(&format!("127.0.0.1:{port}")).start();
-    (broker, Browser { port, token })
+pub fn open(start: Start) -> (Broker, Browser) {
+    let browser = Browser::on_free_port();
+    (browser.served_by(start).start(), browser)
 }
 
 impl Browser {
+    pub fn on_free_port() -> Browser {
+        let (port, token) = (free_port(), String::new());
+        Browser { port, token }
+    }
+
+    pub fn served_by(&self, start: Start) -> Start {
+        start.argument("--http").argument(&format!("127.0.0.1:{}", self.port))
+    }
+
     fn send(&self, request_line: &str, headers: &str, body: &str) -> (u16, String) {
         let (token, length) = (&self.token, body.len());
         let request = format!(
@@ -65,7 +73,7 @@ impl Browser {
         (head.split(' ').nth(1).unwrap().parse().unwrap(), body.to_owned())
     }
 
-    fn get(&self, path: &str) -> (u16, String) {
+    pub fn get(&self, path: &str) -> (u16, String) {
         self.send(&format!("GET {path}"), "", "")
     }
 

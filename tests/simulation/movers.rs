@@ -84,7 +84,10 @@ impl Mover {
 
     /// Returns once all log dirs of a broker are online and all its moves have ended.
     pub async fn await_moves(&mut self, node: HostId) {
-        let request = DescribeLogDirsRequest { topics: None };
+        let request = DescribeLogDirsRequest {
+            topics: None,
+            ..DescribeLogDirsRequest::default()
+        };
         loop {
             let answer: Result<DescribeLogDirsResponse, _> = self.client.ask(node.into(), &request, 4).await;
             if let Ok(answer) = answer {

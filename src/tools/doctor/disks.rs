@@ -1,6 +1,7 @@
-//! Checks that all log dirs are online and have free space.
+//! Checks that all log dirs are online and have free space. `integrity.rs` examines the same responses.
 
 use crate::tools::doctor::cluster::{BROKER, Brokers, Cluster, config_request, config_value};
+use crate::tools::doctor::integrity;
 use crate::tools::doctor::report::Finding;
 use ottla_base::config::reserve::{RESERVED_BYTES, default_reserve};
 use ottla_client::client::failure::Failure;
@@ -12,10 +13,15 @@ const MARGIN: i64 = 256 << 10;
 pub async fn check(cluster: &Cluster, brokers: &Brokers, min_free_percent: u32) -> Vec<Finding> {
     let (answers, configs) = tokio::join!(
         cluster.ask_each(brokers, |_| DescribeLogDirsRequest {
-            topics: Some(Vec::new())
+            topics: Some(Vec::new()),
+            ottla_include_integrity: true,
         }),
         cluster.ask_each(brokers, |id| config_request(BROKER, [id], RESERVED_BYTES))
     );
+    let answered = answers
+        .iter()
+        .filter_map(|(id, answer)| Some((*id, answer.as_ref().ok()?)));
+    let replicas = integrity::check(cluster, answered);
     let command = || cluster.command("log-dirs", "--describe");
     let advice = "The broker's log has the cause. Repair or replace the disk, and restart the broker.";
     let mut offline = Finding::error("offline log dirs", advice, command());
@@ -54,6 +60,7 @@ pub async fn check(cluster: &Cluster, brokers: &Brokers, min_free_percent: u32) 
     }
     [offline, stalled, full, nearly_full]
         .into_iter()
+        .chain(replicas)
         .chain(skipped)
         .collect()
 }

@@ -7,6 +7,7 @@
 mod brokers;
 mod cluster;
 mod disks;
+mod integrity;
 mod partitions;
 mod quorum;
 mod report;
@@ -81,7 +82,7 @@ pub fn run(arguments: &[OsString]) -> ExitCode {
         }
         match findings.first().map(|worst| worst.severity) {
             _ if cluster.is_err() => Err(ToolExit::with(NOT_EXAMINED)),
-            None => Ok(()),
+            None | Some(Severity::Info) => Ok(()),
             Some(Severity::Skipped) => Err(ToolExit::with(INCOMPLETE)),
             Some(Severity::Error | Severity::Warning) => Err(ToolExit::with(PROBLEMS)),
         }

@@ -16,6 +16,8 @@ pub enum Severity {
     Warning,
     /// A check could not be completed.
     Skipped,
+    /// Normal work that is under way.
+    Info,
 }
 
 /// One kind of problem, with all that it affects. It is not reported if that is nothing.
@@ -92,6 +94,7 @@ impl Finding {
             Severity::Error => "error",
             Severity::Warning => "warning",
             Severity::Skipped => "skipped",
+            Severity::Info => "info",
         }
     }
 
@@ -131,7 +134,7 @@ pub fn require_rights(error_code: i16) -> Result<(), Failure> {
 pub fn print(findings: &[Finding]) {
     // Names come from the network, and must not control the terminal.
     let line = |text: String| say(text.replace(char::is_control, "?"));
-    if findings.is_empty() {
+    if findings.iter().all(|finding| finding.severity == Severity::Info) {
         say("OK       No problems found in brokers, quorum, partitions, disks and transactions.");
     }
     for finding in findings {

@@ -57,6 +57,7 @@ pub async fn places(
             partitions: partitions.into_iter().map(|(index, ())| index).collect(),
         });
         let request = DescribeLogDirsRequest {
+            ottla_include_integrity: false,
             topics: Some(topics.collect()),
         };
         let answer: DescribeLogDirsResponse = client.ask("describeReplicaLogDirs", To::Node(broker), &request).await?;

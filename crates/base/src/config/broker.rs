@@ -28,13 +28,17 @@ const FAST_FAILOVER: &str = "ottla.fast.failover.enable";
 /// How long a disk may complete no write before other brokers take over its partitions.
 const STALL_TIMEOUT: &str = "ottla.log.dir.stall.timeout.ms";
 const DEFAULT_STALL_TIMEOUT_MS: u32 = 1_500;
-/// How fast a broker reads its replicated logs after a start, to find damage.
+/// How fast a broker reads its replicated logs, to find damage.
 const VERIFY_RATE: &str = "ottla.log.verify.bytes.per.second";
 const DEFAULT_VERIFY_RATE: u64 = 8 << 20;
+/// Time from the beginning of one such round to the next.
+const VERIFY_INTERVAL: &str = "ottla.log.verify.interval.ms";
+const DEFAULT_VERIFY_INTERVAL_MS: u64 = 7 * 24 * 3_600_000;
 /// Keys that are not in Kafka's table of broker configs but are read by Ottla or by the authorizer.
-const OF_OTHERS: [&str; 10] = [
+const OF_OTHERS: [&str; 11] = [
     RESERVED_BYTES,
     VERIFY_RATE,
+    VERIFY_INTERVAL,
     OTLP_ENDPOINT,
     HTTP_LISTENER,
     HTTP_CLIENT_LISTENER,
@@ -88,6 +92,8 @@ pub struct BrokerConfig {
     pub log_dir_stall_timeout_ms: u32,
     /// `ottla.log.verify.bytes.per.second`; 0 if logs are not verified.
     pub verified_bytes_per_second: u64,
+    /// `ottla.log.verify.interval.ms`; 0 if logs are verified only after a start.
+    pub verify_interval_ms: u64,
     /// `ottla.log.dir.reserved.bytes`; `None` if it depends on the size of the disk.
     pub log_dir_reserved_bytes: Option<u64>,
     /// Keys and certificates for TLS. Empty until they are read.
@@ -158,6 +164,8 @@ impl BrokerConfig {
                 .unwrap_or(DEFAULT_STALL_TIMEOUT_MS),
             verified_bytes_per_second: parsed(&given, VERIFY_RATE, "a number of bytes, or 0")?
                 .unwrap_or(DEFAULT_VERIFY_RATE),
+            verify_interval_ms: parsed(&given, VERIFY_INTERVAL, "milliseconds, or 0")?
+                .unwrap_or(DEFAULT_VERIFY_INTERVAL_MS),
             log_dir_reserved_bytes: parsed(&given, RESERVED_BYTES, "a number of bytes, or 0")?,
             warnings: Vec::new(),
             tls: Arc::default(),

@@ -39,6 +39,16 @@ impl Log {
         self.manifest.lock().integrity.damaged.clone()
     }
 
+    /// Like `damaged_ranges`, with the batches that are fenced off. An only replica knows of no others.
+    pub fn damaged_or_fenced_ranges(&self) -> Vec<Range<Offset>> {
+        let mut integrity = self.manifest.lock().integrity.clone();
+        for fenced in self.segments().iter().flat_map(|segment| segment.damage()) {
+            integrity.apply(Event::Damaged(fenced.first_offset..fenced.next_offset));
+        }
+        integrity.apply(Event::Deleted(self.log_start()));
+        integrity.damaged
+    }
+
     /// Whether the log is not `Health::Whole`. This takes no lock.
     pub fn is_end_unproven(&self) -> bool {
         self.is_end_unproven.load(Ordering::Relaxed)

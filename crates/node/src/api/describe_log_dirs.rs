@@ -2,6 +2,8 @@
 //!
 //! The response covers only this broker. A log that is being moved appears twice: in its current log dir, and as a
 //! future replica in the new one.
+//!
+//! With a tagged field, Ottla's own tools also ask for all unhealthy replicas, whichever partitions they name.
 
 use crate::replication::replica_manager::DirInfo;
 use crate::services::{Metadata, Partitions};
@@ -28,7 +30,7 @@ pub async fn handle(
         return DescribeLogDirsResponse::failed(ErrorCode::ClusterAuthorizationFailed.code());
     }
     let (replica_manager, image) = (partitions.replica_manager.clone(), metadata.image());
-    let named = request.topics.clone();
+    let (named, include_integrity) = (request.topics.clone(), request.ottla_include_integrity);
     // Runs on a blocking thread, because it asks the file systems for their free space. Before that, it creates logs
     // that are only planned so far, so that the response can say in which log dir they are.
     let described = spawn_blocking(move || {
@@ -43,9 +45,14 @@ pub async fn handle(
                 replica_manager.replicas.get(id, index);
             }
         }
-        replica_manager.dirs.describe()
+        let mut response = DescribeLogDirsResponse::default();
+        if include_integrity {
+            response.ottla_unhealthy_replicas = replica_manager.unhealthy_replicas();
+            response.ottla_scrub_remaining_bytes = replica_manager.brokers.scrub.lock().remaining_bytes as i64;
+        }
+        (replica_manager.dirs.describe(), response)
     });
-    let dirs = described.await.unwrap_or_default();
+    let (dirs, response) = described.await.unwrap_or_default();
     let wanted: Option<HashSet<(&str, i32)>> = request.topics.as_ref().map(|topics| {
         let named = topics
             .iter()
@@ -57,7 +64,7 @@ pub async fn handle(
         .map(|dir| describe(metadata, partitions, dir, wanted.as_ref()));
     DescribeLogDirsResponse {
         results: results.collect(),
-        ..DescribeLogDirsResponse::default()
+        ..response
     }
 }
 

@@ -1,4 +1,5 @@
-//! Reads the replicated logs once after each start, slowly, so that damage is repaired while other replicas still have the records.
+//! Reads the replicated logs slowly, after each start and then at intervals, so that damage is repaired while other
+//! replicas still have the records.
 //!
 //! A start does not read most flushed segments, and clients rarely read from a follower. Without this task, a damaged follower
 //! would count as in sync until it leads, and by then it may be the only replica left.
@@ -8,7 +9,7 @@ use crate::replication::replica_manager::ReplicaManager;
 use ottla_base::clock::milliseconds;
 use ottla_base::config::BrokerConfig;
 use ottla_base::system::rules::{Rule, holds};
-use ottla_base::system::spawn_blocking;
+use ottla_base::system::{Instant, spawn_blocking};
 use ottla_base::types::{Offset, PartitionId, Uuid};
 use std::ops::Range;
 use std::sync::Arc;
@@ -18,40 +19,52 @@ use tokio::time::sleep;
 
 /// A read counts as at least this large, because many small logs keep a disk busy, too.
 const MIN_READ: usize = 64 << 10;
-/// Pause after a round in which all logs had to wait.
+/// Pause after a turn in which all logs had to wait.
 const IDLE_PAUSE: Duration = Duration::from_secs(5);
 
-/// The part of a log that was there at the start, and has not been read yet.
+/// The part of a log that was there at the beginning of the round, and has not been read yet.
 struct Unverified {
     topic_id: Uuid,
     index: PartitionId,
     offsets: Range<Offset>,
+    /// An estimate, because retention and compaction go on.
+    bytes: u64,
 }
 
-/// Runs until all logs are verified or `stop` changes.
+/// Runs until `stop` changes.
 pub async fn run(
     replica_manager: Arc<ReplicaManager>,
     published: Arc<Published>,
     config: Arc<BrokerConfig>,
     mut stop: watch::Receiver<bool>,
 ) {
-    let bytes_per_second = config.verified_bytes_per_second;
-    if bytes_per_second == 0 || !holds(Rule::VerifyAfterStart) {
+    if config.verified_bytes_per_second == 0 || !holds(Rule::VerifyAfterStart) {
         return;
     }
-    let with_records = replica_manager
-        .dirs
-        .all()
-        .into_iter()
-        .filter(|hosted| hosted.log.size() > 0);
-    let logs = Vec::from_iter(with_records.map(|hosted| Unverified {
-        topic_id: hosted.log.topic_id(),
-        index: hosted.log.partition(),
-        offsets: hosted.log.log_start()..hosted.log.end_offset(),
-    }));
+    let interval = match config.verify_interval_ms {
+        0 => Duration::MAX,
+        ms => Duration::from_millis(ms),
+    };
+    let mut logs = list_logs(&replica_manager);
     let verify = async {
         sleep(milliseconds(config.log_initial_task_delay_ms())).await;
-        verify_all(logs, &replica_manager, &published, bytes_per_second).await;
+        loop {
+            let began = Instant::now();
+            let time_left = || interval.saturating_sub(began.elapsed());
+            verify_all(
+                logs,
+                &replica_manager,
+                &published,
+                config.verified_bytes_per_second,
+                time_left,
+            )
+            .await;
+            sleep(time_left()).await;
+            for partition in replica_manager.replicas.all() {
+                partition.allow_another_repair();
+            }
+            logs = list_logs(&replica_manager);
+        }
     };
     // A stop must not wait for a disk that hangs.
     tokio::select! {
@@ -60,27 +73,56 @@ pub async fn run(
     }
 }
 
-/// The logs take turns, so that small ones are done soon.
+fn list_logs(replica_manager: &ReplicaManager) -> Vec<Unverified> {
+    let logs = replica_manager.dirs.all().into_iter().map(|hosted| Unverified {
+        topic_id: hosted.log.topic_id(),
+        index: hosted.log.partition(),
+        offsets: hosted.log.log_start()..hosted.log.end_offset(),
+        bytes: hosted.log.size(),
+    });
+    logs.filter(|log| log.bytes > 0).collect()
+}
+
+/// One round. The logs take turns, so that small ones are done soon. Once no time is left, the round skips the logs
+/// that have to wait. It still finishes the others, or the ends of large logs would never be read.
 async fn verify_all(
     mut logs: Vec<Unverified>,
     replica_manager: &ReplicaManager,
     published: &Published,
     bytes_per_second: u64,
+    time_left: impl Fn() -> Duration,
 ) {
+    let progress = &replica_manager.brokers.scrub;
+    logs.retain(|log| {
+        let image = published.image();
+        image
+            .partition(log.topic_id, log.index)
+            .is_some_and(|known| known.replicas.len() > 1)
+    });
     while !logs.is_empty() {
+        progress.lock().remaining_bytes = logs.iter().map(|log| log.bytes).sum();
         let mut has_read = false;
         for log in &mut logs {
             if let Some(bytes) = log.verify_next(replica_manager, published).await {
                 has_read = true;
+                let counted = log.bytes.min(bytes as u64);
+                log.bytes -= counted;
+                progress.lock().remaining_bytes -= counted;
                 let seconds = bytes.max(MIN_READ) as f64 / bytes_per_second as f64;
                 sleep(Duration::from_secs_f64(seconds)).await;
             }
         }
         logs.retain(|log| !log.offsets.is_empty());
         if !has_read {
-            sleep(IDLE_PAUSE).await;
+            if logs.is_empty() || time_left().is_zero() {
+                break;
+            }
+            sleep(IDLE_PAUSE.min(time_left())).await;
         }
     }
+    let mut progress = progress.lock();
+    progress.rounds += 1;
+    (progress.remaining_bytes, progress.skipped_logs) = (0, logs.len());
 }
 
 impl Unverified {
@@ -98,7 +140,7 @@ impl Unverified {
         if known.isr.len() < known.replicas.len() {
             return None;
         }
-        let partition = replica_manager.replicas.get(self.topic_id, self.index)?;
+        let partition = replica_manager.replicas.find_existing(self.topic_id, self.index).ok()?;
         let offsets = self.offsets.clone();
         let verified = spawn_blocking(move || partition.verify_beginning(offsets))
             .await

@@ -15,6 +15,7 @@ use ottla_base::collections::DynSort;
 use ottla_base::types::NodeId;
 use ottla_decisions::metadata;
 use ottla_decisions::share::AcknowledgeType::{Accept, Reject, Release, Renew};
+use ottla_messages::describe_log_dirs_response::UnhealthyReplica;
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::sync::Arc;
@@ -93,6 +94,8 @@ pub fn write(watched: &MonitoredNode, exposition: &mut Exposition) {
     }
     write_connections(&(watched.connections)(), exposition);
     write_space(&services.partitions.replica_manager, exposition);
+    write_integrity(&services.partitions.replica_manager, exposition);
+    write_scrub(&services.partitions.replica_manager, exposition);
     write_logins(&services.security.logins.by_listener(), exposition);
     // Kafka's code for the broker state RUNNING.
     let running = 3;
@@ -153,6 +156,48 @@ fn write_space(replica_manager: &ReplicaManager, exposition: &mut Exposition) {
             family.is(&[("dir", &dir.path().display())], values[index]);
         }
     }
+}
+
+/// Only replicas that are not healthy have samples of their own.
+fn write_integrity(replica_manager: &ReplicaManager, exposition: &mut Exposition) {
+    fn labels(replica: &UnhealthyReplica) -> [(&'static str, &dyn Display); 2] {
+        [("topic", &replica.topic), ("partition", &replica.partition)]
+    }
+    let replicas = replica_manager.unhealthy_replicas();
+    let about = "Replicas that are damaged or may lack records.";
+    exposition.single("ottla_unhealthy_replicas", Gauge, about, replicas.len());
+    let mut family = exposition.family("ottla_replica_health", Gauge, "How certain the end of the log is.");
+    for replica in &replicas {
+        let [topic, partition] = labels(replica);
+        family.is(&[topic, partition, ("health", &replica.health)], 1);
+    }
+    let mut family = exposition.family("ottla_replica_damaged_offsets", Gauge, "Length of a damaged range.");
+    for replica in &replicas {
+        let [topic, partition] = labels(replica);
+        for range in &replica.damaged {
+            let length = range.last_offset - range.first_offset + 1;
+            family.is(&[topic, partition, ("first_offset", &range.first_offset)], length);
+        }
+    }
+    let mut family = exposition.family("ottla_replica_repair_remaining_offsets", Gauge, "Offsets left to copy.");
+    for replica in replicas.iter().filter(|replica| replica.offsets_to_copy >= 0) {
+        family.is(&labels(replica), replica.offsets_to_copy);
+    }
+    let mut family = exposition.family("ottla_replica_waiting", Gauge, "1 while a leader waits for a broker.");
+    for replica in replicas.iter().filter(|replica| replica.awaited_broker >= 0) {
+        let [topic, partition] = labels(replica);
+        family.is(&[topic, partition, ("broker", &replica.awaited_broker)], 1);
+    }
+}
+
+fn write_scrub(replica_manager: &ReplicaManager, exposition: &mut Exposition) {
+    let scrub = *replica_manager.brokers.scrub.lock();
+    let about = "Rounds of the scrub that have ended.";
+    exposition.single("ottla_scrub_rounds_total", Counter, about, scrub.rounds);
+    let about = "Bytes that the running round has not verified yet.";
+    exposition.single("ottla_scrub_remaining_bytes", Gauge, about, scrub.remaining_bytes);
+    let about = "Logs that the last round could not finish.";
+    exposition.single("ottla_scrub_skipped_logs", Gauge, about, scrub.skipped_logs);
 }
 
 fn write_connections(counts: &[ListenerCounts], exposition: &mut Exposition) {

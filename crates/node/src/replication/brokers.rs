@@ -2,6 +2,7 @@
 //! replication throttles and traffic counters.
 
 use crate::replication::awaited_followers::AwaitedFollowers;
+use crate::replication::integrity::ScrubProgress;
 use crate::replication::leader::ActiveBrokers;
 use crate::replication::placements::Placements;
 use crate::replication::throttles::Throttles;
@@ -50,6 +51,7 @@ pub struct Brokers {
     /// former stays, and its consumers would take all turns.
     next_checks: [AtomicI64; 2],
     pub(crate) placements: Placements,
+    pub(crate) scrub: Mutex<ScrubProgress>,
     pub throttles: Throttles,
     /// The traffic counters of each topic, for metrics.
     pub topics: Topics,
@@ -75,6 +77,7 @@ impl Brokers {
             repair_events: AtomicUsize::new(0),
             next_checks: [i64::MIN; 2].map(AtomicI64::new),
             placements: Placements::new(own),
+            scrub: Mutex::default(),
             throttles: Throttles::default(),
             topics: Topics::default(),
         }

@@ -49,6 +49,9 @@ impl Partition {
     pub(crate) fn step_aside(&self, damaged: Offset) -> io::Result<bool> {
         // The role must not change meanwhile, because only its fetcher may mark the log of a follower.
         let held = self.held();
+        if held.role.leads {
+            self.observations.note_damage(damaged);
+        }
         if !held.has_followers_in_sync() || !self.brokers.can_report_log_dirs() {
             return Ok(false);
         }

@@ -234,6 +234,7 @@ impl Partition {
         fetched: &Fetched,
         now: Timestamp,
     ) -> Result<FollowerProgress, Rejection> {
+        self.observations.note_committed(fetched.high_watermark);
         let mut must_flush = false;
         let standing = self.change(epoch, now, |held| {
             let log = &held.log;
@@ -579,6 +580,7 @@ impl Partition {
             ));
         }
         let done = act(&held);
+        self.observations.forget_truncated(&held.log);
         // Consumers may read from this follower.
         self.waiters.wake();
         done?;

@@ -325,7 +325,7 @@ impl Partition {
 
     fn wait_for(&self, held: &mut Held, awaited: NodeId) {
         if let Some(comparison) = &mut held.comparison
-            && comparison.prolong(self.brokers.now())
+            && comparison.prolong(awaited, self.brokers.now())
         {
             error!(
                 "{}-{} is unavailable until broker {awaited} fetches it, because that broker may have records that were lost \

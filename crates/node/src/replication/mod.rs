@@ -5,6 +5,7 @@
 //! a follower, and `verification` looks for damage that no client has read. `replicas` finds a partition for a request,
 //! and `replica_manager` creates and removes partitions when the metadata changes. `fetch` reads the partitions of a Fetch
 //! request, and `session` keeps them until the next one. `fetch_tags` has what Ottla adds to Kafka's Fetch.
+//! `integrity` describes unhealthy replicas for operators.
 
 mod awaited_followers;
 pub mod brokers;
@@ -14,6 +15,7 @@ pub mod fetch_set;
 pub mod fetch_tags;
 pub mod follower;
 pub(crate) mod in_sync;
+pub(crate) mod integrity;
 pub mod leader;
 mod log_comparison;
 pub mod partition;

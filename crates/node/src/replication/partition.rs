@@ -13,6 +13,7 @@ use crate::replication::damage::LastFetched;
 use crate::replication::fetch_tags::{Question, describe_hole, describe_start};
 use crate::replication::follower::FollowerMemory;
 use crate::replication::in_sync::Uncommitted;
+use crate::replication::integrity::Observations;
 use crate::replication::leader::{FollowerFetch, Leader};
 use crate::replication::log_comparison::Comparison;
 use crate::replication::session::FetchPartition;
@@ -54,6 +55,7 @@ pub struct Partition {
     pub(super) suspension: Suspension,
     pub(super) as_follower: FollowerMemory,
     pub(super) last_fetched: LastFetched,
+    pub(super) observations: Observations,
     /// See `flush_together`.
     pub(super) flush_queue: tokio::sync::Mutex<()>,
 }
@@ -193,6 +195,7 @@ impl Partition {
             suspension: Suspension::default(),
             as_follower: FollowerMemory::new(),
             last_fetched: LastFetched::new(),
+            observations: Observations::new(),
             flush_queue: tokio::sync::Mutex::default(),
         }
     }

@@ -31,6 +31,7 @@ pub(crate) struct Verified {
 pub(super) struct Repair {
     /// The offset of damage that waits for the fetcher.
     damaged_at: AtomicI64,
+    /// Whether a repair has begun in this round of the scrub.
     has_begun: AtomicBool,
     /// The high watermark when the repair began, until the log has caught up with the leader.
     had_committed: AtomicI64,
@@ -71,6 +72,11 @@ impl Repair {
 }
 
 impl Partition {
+    /// Call this before each further round of the scrub.
+    pub(crate) fn allow_another_repair(&self) {
+        self.as_follower.repair.has_begun.store(false, Ordering::Release);
+    }
+
     /// Reads the first batches at these offsets. After damage, the log is copied again from there on, so nothing is left to verify.
     /// The caller has checked that other replicas are in sync. Returns `None` if it has to try again later.
     pub(crate) fn verify_beginning(&self, offsets: Range<Offset>) -> Option<Verified> {
@@ -82,7 +88,7 @@ impl Partition {
         if repair.has_begun.load(Ordering::Acquire) {
             return Some(done);
         }
-        if log.doubtful_from().is_some() || !self.brokers.can_report_log_dirs() {
+        if log.doubtful_from().is_some() || repair.is_copying() || !self.brokers.can_report_log_dirs() {
             return None;
         }
         let from = offsets.start.max(log.log_start());
@@ -103,7 +109,9 @@ impl Partition {
         self.follow(epoch, |held| {
             let repair = &self.as_follower.repair;
             let offset = repair.damaged_at.swap(NO_OFFSET, Ordering::AcqRel);
-            if offset != NO_OFFSET {
+            // The scrub may have found the same damage again while its repair began.
+            if offset != NO_OFFSET && !repair.is_copying() {
+                self.observations.note_damage(offset);
                 repair.had_committed.store(held.log.high_watermark(), Ordering::Release);
                 may_take_long(|| self.mark_doubtful(&held.log, offset, "it is copied again")).map_err(storage_error)?;
                 repair.has_begun.store(true, Ordering::Release);

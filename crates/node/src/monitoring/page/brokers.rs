@@ -6,7 +6,7 @@ use crate::monitoring::page::{Answer, optional};
 use ottla_base::collections::CollectBTree;
 use ottla_base::json::Json;
 use ottla_base::types::NodeId;
-use ottla_messages::describe_log_dirs_response::DescribeLogDirsResult;
+use ottla_messages::describe_log_dirs_response::{DescribeLogDirsResult, UnhealthyReplica};
 use ottla_messages::metadata_response::MetadataResponseTopic;
 use std::collections::BTreeSet;
 
@@ -18,14 +18,21 @@ pub async fn list(watched: &MonitoredNode, cluster: &mut Cluster) -> Answer {
         .log_dirs(serving.map(|broker| broker.broker_id).collect_btree())
         .await;
     let topics = cluster.topics().await?;
+    let visible: BTreeSet<&str> = topics.iter().map(name_of).collect_btree();
     let brokers = brokers.iter().map(|broker| {
-        let disks = dirs.get(&broker.broker_id).into_iter().flatten();
+        let answer = dirs.get(&broker.broker_id);
+        let disks = answer.iter().flat_map(|answer| &answer.results);
+        let unhealthy = answer.iter().flat_map(|answer| &answer.ottla_unhealthy_replicas);
+        let unhealthy = unhealthy.filter(|replica| visible.contains(replica.topic.as_str()));
+        let unverified = answer.map(|answer| answer.ottla_scrub_remaining_bytes);
         Json::of([
             ("id", Json::number(broker.broker_id)),
             ("address", Json::text(format!("{}:{}", broker.host, broker.port))),
             ("rack", broker.rack.as_deref().map_or(Json::Null, Json::text)),
             ("fenced", Json::Bool(broker.is_fenced)),
             ("disks", Json::List(disks.map(disk).collect())),
+            ("unhealthy", Json::List(unhealthy.map(integrity).collect())),
+            ("unverified", optional(unverified)),
         ])
     });
     let quorum = if cluster.may_describe {
@@ -50,6 +57,18 @@ fn disk(dir: &DescribeLogDirsResult) -> Json {
         ("size", Json::number(size)),
         ("total", known(dir.total_bytes)),
         ("free", known(dir.usable_bytes)),
+    ])
+}
+
+fn integrity(replica: &UnhealthyReplica) -> Json {
+    let ranges = replica.damaged.iter();
+    let ranges = ranges.map(|range| Json::text(format!("{}-{}", range.first_offset, range.last_offset)));
+    Json::of([
+        ("name", Json::text(format!("{}-{}", replica.topic, replica.partition))),
+        ("health", Json::text(replica.health.as_str())),
+        ("damaged", Json::List(ranges.collect())),
+        ("remaining", Json::number(replica.offsets_to_copy)),
+        ("awaited", Json::number(replica.awaited_broker)),
     ])
 }
 

@@ -11,7 +11,7 @@ use ottla_client::client::failure::Failure;
 use ottla_client::client::partitions::{TopicPartition, list_offsets};
 use ottla_messages::Message;
 use ottla_messages::describe_log_dirs_request::DescribeLogDirsRequest;
-use ottla_messages::describe_log_dirs_response::{DescribeLogDirsResponse, DescribeLogDirsResult};
+use ottla_messages::describe_log_dirs_response::DescribeLogDirsResponse;
 use ottla_messages::list_offsets_request::ListOffsetsRequest;
 use ottla_messages::list_offsets_response::ListOffsetsResponse;
 use ottla_messages::metadata_response::MetadataResponseTopic;
@@ -120,17 +120,20 @@ impl Cluster {
         offsets
     }
 
-    /// The log dirs of each broker. Empty if the viewer may not see them.
-    pub async fn log_dirs(&mut self, brokers: BTreeSet<NodeId>) -> BTreeMap<NodeId, Vec<DescribeLogDirsResult>> {
+    /// The log dirs and the unhealthy replicas of each broker. Empty if the viewer may not see them.
+    pub async fn log_dirs(&mut self, brokers: BTreeSet<NodeId>) -> BTreeMap<NodeId, DescribeLogDirsResponse> {
         let mut dirs = BTreeMap::new();
         if !self.may_describe {
             return dirs;
         }
-        let request = DescribeLogDirsRequest { topics: None };
+        let request = DescribeLogDirsRequest {
+            topics: None,
+            ottla_include_integrity: true,
+        };
         for broker in brokers {
             let answer: Option<DescribeLogDirsResponse> =
                 self.ask(broker, DescribeLogDirsRequest::LAST_VERSION, &request).await;
-            dirs.extend(answer.map(|answer| (broker, answer.results)));
+            dirs.extend(answer.map(|answer| (broker, answer)));
         }
         dirs
     }

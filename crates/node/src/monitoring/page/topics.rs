@@ -38,7 +38,7 @@ impl Logs {
             sizes: BTreeMap::new(),
         };
         for (broker, dirs) in cluster.log_dirs(leaders.values().copied().collect_btree()).await {
-            for topic in dirs.iter().flat_map(|dir| &dir.topics) {
+            for topic in dirs.results.iter().flat_map(|dir| &dir.topics) {
                 for replica in topic.partitions.iter().filter(|replica| !replica.is_future_key) {
                     let partition = TopicPartition::new(topic.name.as_str(), replica.partition_index);
                     if leaders.get(&partition) == Some(&broker) {

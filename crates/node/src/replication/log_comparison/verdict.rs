@@ -56,8 +56,8 @@ pub(crate) struct Comparison {
     leader_epoch: LeaderEpoch,
     own: OwnLog,
     began: Uptime,
-    /// Whether the log says why the comparison takes so long.
-    has_warned: bool,
+    /// The follower that is waited for beyond the time limit.
+    pub awaited: Option<NodeId>,
     /// The followers that have fetched, or whose broker was running at some time during the comparison.
     followers: BTreeMap<NodeId, FollowerState>,
 }
@@ -101,7 +101,7 @@ impl Comparison {
             leader_epoch,
             own,
             began,
-            has_warned: false,
+            awaited: None,
             followers: BTreeMap::new(),
         }
     }
@@ -120,9 +120,9 @@ impl Comparison {
 
     /// Call this after `Verdict::WaitFor`. When that follower returns, the others get time to do so, too. Returns
     /// `true` the first time.
-    pub(super) fn prolong(&mut self, now: Uptime) -> bool {
+    pub(super) fn prolong(&mut self, awaited: NodeId, now: Uptime) -> bool {
         self.began = now;
-        !std::mem::replace(&mut self.has_warned, true)
+        self.awaited.replace(awaited).is_none()
     }
 
     /// Notes that the broker of a follower is running.

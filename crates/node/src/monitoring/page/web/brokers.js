@@ -32,6 +32,14 @@ export function brokersView() {
     { title: 'Partition', value: move => move.name },
     { title: 'Leader', value: move => move.to, cell: move => [leaderChip(move.from), ' → ', leaderChip(move.to)], style: 'word' },
   ], { empty: 'No leader has moved since this page was opened.' })
+  const unhealthy = new Table([
+    { title: 'Partition', value: replica => replica.name },
+    { title: 'Broker', value: replica => replica.broker, cell: replica => leaderChip(replica.broker) },
+    { title: 'End of the log', value: replica => replica.health },
+    { title: 'Damaged offsets', value: replica => replica.damaged.join(', ') || '–' },
+    { title: 'Repair', value: replica => replica.remaining, cell: repair },
+  ], {})
+  const integrity = make('div', { hidden: true }, make('h2', {}, 'Unhealthy replicas'), unhealthy.element)
   const draw = () => map.show(topics.filter(topic => words.finds(topic.name)))
   const words = search('Find a topic', draw)
 
@@ -42,15 +50,22 @@ export function brokersView() {
     const partitions = topics.flatMap(topic => topic.partitions)
     update(totals, totalCards(response, partitions))
     update(brokers, response.brokers.toSorted((a, b) => a.id - b.id).map(broker => brokerCard(broker, partitions, response.silent)))
+    unhealthy.show(response.brokers.flatMap(({ id, unhealthy }) => unhealthy.map(row => ({ ...row, broker: id }))))
+    integrity.hidden = !unhealthy.rows.length
     draw()
     history.show(moves)
     return response
   }
 
   const legend = make('p', { class: 'soft' }, 'A ring marks a leader that has just moved, an orange edge a replica that is out of sync.')
-  const element = make('div', {}, totals, brokers, bar(make('h2', {}, 'Leaders'), words), map.element, legend,
-    make('h3', {}, 'Leader changes'), history.element)
+  const element = make('div', {}, totals, brokers, integrity, bar(make('h2', {}, 'Leaders'), words), map.element,
+    legend, make('h3', {}, 'Leader changes'), history.element)
   return { element, refresh, interval: 1000 }
+}
+
+function repair({ remaining, awaited }) {
+  if (awaited >= 0) return styled('bad', `waits for broker ${awaited}`)
+  return remaining < 0 ? '–' : `${count(remaining, 'offset')} to copy`
 }
 
 function noteMoves(topics) {
@@ -92,7 +107,7 @@ function totalCards({ brokers, quorum }, partitions) {
   ]
 }
 
-function brokerCard({ id, address, rack, fenced, disks }, partitions, silent) {
+function brokerCard({ id, address, rack, fenced, disks, unverified }, partitions, silent) {
   const led = partitions.filter(partition => partition.leader === id).length
   const hosted = partitions.filter(partition => partition.replicas.includes(id)).length
   const problem = (fenced && 'fenced') || (silent.includes(id) && 'does not answer')
@@ -100,6 +115,7 @@ function brokerCard({ id, address, rack, fenced, disks }, partitions, silent) {
     make('b', {}, 'Broker ', leaderChip(id), ' ', problem ? styled('bad', problem) : styled('good', 'running')),
     make('p', { class: 'soft' }, address, rack && `, rack ${rack}`),
     make('p', {}, `Leads ${number(led)} of its ${count(hosted, 'partition')}`),
+    unverified > 0 && make('p', { class: 'soft' }, `Scrub: ${size(unverified)} left to verify`),
     disks.map(disk))
 }
 

@@ -1,0 +1,69 @@
+//! Reports replicas that are damaged or may lack records, and the progress of the scrub. Kafka's brokers name neither.
+
+use crate::tools::doctor::cluster::Cluster;
+use crate::tools::doctor::report::{Finding, Severity};
+use crate::tools::shell_word;
+use ottla_base::types::NodeId;
+use ottla_messages::describe_log_dirs_response::{DescribeLogDirsResponse, UnhealthyReplica};
+
+pub fn check<'a>(
+    cluster: &Cluster,
+    answers: impl Iterator<Item = (NodeId, &'a DescribeLogDirsResponse)>,
+) -> Vec<Finding> {
+    let command = || cluster.command("topics", "--describe --under-replicated-partitions");
+    let advice = "Start the absent replicas. If there are none, consumers have to skip these offsets. Check the disk.";
+    let mut damaged = Finding::error("damaged records", advice, command());
+    let advice = "They recover by themselves from the other replicas. Keep those running, or start them.";
+    let mut recovering = Finding::warning("recovering replicas", advice, command());
+    let mut scrubs = Finding {
+        severity: Severity::Info,
+        problem: "running scrubs",
+        affected: Vec::new(),
+        advice: "This is routine.".to_owned(),
+        command: None,
+    };
+    let mut waiting = None;
+    for (id, answer) in answers {
+        for replica in &answer.ottla_unhealthy_replicas {
+            let finding = if replica.awaited_broker >= 0 {
+                waiting.get_or_insert_with(|| waiting_leaders(cluster, &replica.topic))
+            } else if replica.offsets_to_copy < 0 && !replica.damaged.is_empty() {
+                &mut damaged
+            } else {
+                &mut recovering
+            };
+            finding.affected.push(describe(id, replica));
+        }
+        if let bytes @ 1.. = answer.ottla_scrub_remaining_bytes {
+            let left = bytes.unsigned_abs().div_ceil(1 << 20);
+            scrubs.affected.push(format!("broker {id} ({left} MiB left)"));
+        }
+    }
+    waiting.into_iter().chain([damaged, recovering, scrubs]).collect()
+}
+
+/// The command is for one topic only, because it gives up records.
+fn waiting_leaders(cluster: &Cluster, topic: &str) -> Finding {
+    let advice = "Start the awaited broker. If it is lost, this gives up its records (delete the setting afterwards):";
+    let topic = shell_word(topic);
+    let arguments = format!("--alter --topic {topic} --add-config unclean.leader.election.enable=true");
+    Finding::error("waiting leaders", advice, cluster.command("configs", &arguments))
+}
+
+fn describe(broker: NodeId, replica: &UnhealthyReplica) -> String {
+    let mut facts = Vec::from_iter((replica.health != "whole").then(|| replica.health.to_string()));
+    for range in &replica.damaged {
+        facts.push(format!("damaged at {}-{}", range.first_offset, range.last_offset));
+    }
+    if replica.offsets_to_copy >= 0 {
+        facts.push(format!("{} offsets to copy", replica.offsets_to_copy));
+    }
+    if replica.awaited_broker >= 0 {
+        facts.push(format!("waits for broker {}", replica.awaited_broker));
+    }
+    if facts.is_empty() {
+        facts.push("may lack records".to_owned());
+    }
+    let facts = facts.join(", ");
+    format!("{}-{} on broker {broker} ({facts})", replica.topic, replica.partition)
+}
