@@ -9,6 +9,7 @@ use ottla_base::record::batch::batches;
 use ottla_base::record::header::{BatchHeader, CRC_START, HEADER_SIZE};
 use ottla_base::system::simulated::hosts::HostId;
 use ottla_base::system::simulated::random;
+use ottla_disk::storage::folder::{MANIFEST, START};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -95,7 +96,8 @@ fn flip_in_side_file(folder: &Path) -> io::Result<Option<String>> {
     files.retain(|file| {
         let kind = file.extension().unwrap_or_default().to_string_lossy();
         let is_of_segment = ["index", "timeindex", "txnindex", "snapshot"].contains(&&*kind);
-        is_of_segment == of_segment && !["log", "deleted"].contains(&&*kind)
+        let is_note = file.ends_with(MANIFEST) || file.ends_with(START);
+        is_of_segment == of_segment && (is_note || !["log", "deleted"].contains(&&*kind))
     });
     let Some(file) = log_dirs::any(&files) else {
         return Ok(None);

@@ -69,8 +69,8 @@ pub struct LoadReport {
     pub found_twice: Vec<(Uuid, PartitionId)>,
     /// For each opened folder: from the first offset that was not deleted on purpose to the first missing or damaged record.
     complete: HashMap<PathBuf, Range<Offset>>,
-    /// The folders that have fewer bytes than when the last process ended.
-    shrunk: HashSet<PathBuf>,
+    /// The folders that have another size than when the last process ended.
+    resized: HashSet<PathBuf>,
     /// Bytes whose checksums were verified, in all logs together.
     pub recovered_bytes: u64,
     /// Bytes of incomplete writes that were cut off, in all logs together.
@@ -526,7 +526,7 @@ impl LogDirs {
                 }
                 let complete = opened.deleted_below..opened.lost_from.unwrap_or(log.end_offset());
                 report.complete.insert(path.clone(), complete);
-                report.shrunk.extend(opened.has_shrunk.then(|| path.clone()));
+                report.resized.extend(opened.has_wrong_size.then(|| path.clone()));
                 let name = path.display();
                 report
                     .warnings
@@ -597,7 +597,7 @@ impl LogDirs {
             let has_beginning = log.recovery_point() > 0 || begins_in_time;
             // An interrupted `mv` leaves a complete copy and a part of the original. An only replica is not checked for such gaps.
             let has_no_gaps = log.was_compacted() || shares_all_gaps(log, rival);
-            let is_whole = begins_in_time && has_no_gaps && !report.shrunk.contains(&*log.path());
+            let is_whole = begins_in_time && has_no_gaps && !report.resized.contains(&*log.path());
             // A log that was created while the other one was away has a later epoch, even if it never had a record.
             let was_used = log.end_offset() > 0;
             // If all records were deleted, the only epoch begins at the end.

@@ -14,7 +14,7 @@ use ottla_base::collections::CollectBTree;
 use ottla_base::collections::DynSort;
 use ottla_base::record::validate::Rejection;
 use ottla_base::system::crash_point;
-use ottla_base::types::{Offset, Timestamp};
+use ottla_base::types::{Offset, Timestamp, Uuid};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -298,11 +298,27 @@ impl LogDirs {
         let entries = here
             .map(|hosted| (key_of(&hosted.log), entry(&hosted.log)))
             .collect_btree();
-        let broken = self.broken_in(dir);
+        let with_offset = |(log, id)| {
+            (
+                dir.in_checkpoint(checkpoint::RECOVERY_POINTS, &log).unwrap_or(0),
+                log,
+                id,
+            )
+        };
+        let broken = Vec::from_iter(self.broken_in(dir).into_iter().map(with_offset));
         let written = dir.update_roster(|roster| {
             let mut old = std::mem::replace(&mut roster.replicas, entries);
-            for (log, entry) in broken.iter().filter_map(|log| old.remove_entry(log)) {
-                roster.replicas.insert(log, RosterEntry { closed: None, ..entry });
+            for (flushed_to, log, topic_id) in broken {
+                let unknown = RosterEntry {
+                    topic_id,
+                    flushed_to,
+                    is_whole: false,
+                    closed: None,
+                };
+                let entry = old
+                    .remove(&log)
+                    .map_or(unknown, |entry| RosterEntry { closed: None, ..entry });
+                roster.replicas.insert(log, entry);
             }
             roster.state = state;
             true
@@ -362,19 +378,20 @@ impl LogDirs {
 
     /// Logs that could not be opened keep their entries, because the next start may be able to open them.
     fn write_checkpoint(&self, dir: &Dir, name: &'static str, mut offsets: Offsets) -> io::Result<()> {
-        for log in self.broken_in(dir) {
+        for (log, _) in self.broken_in(dir) {
             offsets.extend(dir.in_checkpoint(name, &log).map(|offset| (log, offset)));
         }
         dir.write_checkpoint(name, offsets)
     }
 
-    fn broken_in(&self, dir: &Dir) -> Vec<TopicPartition> {
+    fn broken_in(&self, dir: &Dir) -> Vec<(TopicPartition, Uuid)> {
         let table = self.table();
         let here = table
             .broken
             .iter()
             .filter(|(_, broken)| std::ptr::eq(&*broken.dir, dir));
-        here.map(|(log, _)| log.clone()).collect()
+        here.map(|(log, broken)| (log.clone(), broken.topic_id.unwrap_or(Uuid::ZERO)))
+            .collect()
     }
 
     /// Removes a log from the checkpoints before another log gets its name.

@@ -156,6 +156,10 @@ impl Manifest {
         if stored.is_some_and(|stored| stored.encode() == text) {
             return Ok(());
         }
+        if text == Manifest::default().encode() {
+            folder.without_rename(|| replace::remove_if_there(&folder.named(MANIFEST)))?;
+            return may_take_long(|| replace::sync_folder(&folder.path()));
+        }
         let bytes = checksummed::encode(&(place.identity_line() + &text));
         let overwrite = || folder.without_rename(|| replace::overwrite(&folder.named(MANIFEST), &bytes));
         // Most rolls take this way, which needs no flush: a power failure may take a file that has no notes.
@@ -205,10 +209,18 @@ impl Log {
             return Ok(());
         }
         let has_gaps = self.was_compacted();
-        self.update_manifest(move |manifest| {
+        let listed = self.update_manifest(move |manifest| {
             manifest.list(&segments, flushed_to);
             manifest.has_gaps |= has_gaps;
             drop(writer);
+        });
+        // Retention flushes before it makes room. The next flush lists these segments.
+        listed.or_else(|error| {
+            if limits::is_disk_full(&error) {
+                Ok(())
+            } else {
+                Err(error)
+            }
         })
     }
 

@@ -83,8 +83,8 @@ pub struct OpenReport {
     pub deleted_below: Offset,
     /// The first offset from which records are missing or damaged.
     pub lost_from: Option<Offset>,
-    /// Whether the log has fewer bytes than when the last process ended.
-    pub has_shrunk: bool,
+    /// Whether the log has another size than when the last process ended.
+    pub has_wrong_size: bool,
     /// One sentence for each problem found.
     pub warnings: Vec<String>,
 }

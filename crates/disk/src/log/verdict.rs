@@ -111,10 +111,10 @@ pub(super) fn assess(evidence: &Evidence) -> Verdict {
     if evidence.end.max(log_start) < former_end {
         losses.push(evidence.end..former_end);
     }
-    if losses.is_empty() && evidence.has_shrunk() {
+    if losses.is_empty() && evidence.has_wrong_size() {
         let unlisted = evidence.spans().find(|(_, state)| *state == SegmentState::Unlisted);
         let from = unlisted.map_or(log_start, |(offsets, _)| offsets.start);
-        losses.push(from..from);
+        losses.push(from..former_end.max(from));
     }
     // An only replica has nowhere to copy from, and goes on with what it has.
     let mut integrity = Integrity::default();
@@ -148,9 +148,12 @@ impl Evidence {
         }
     }
 
-    /// Whether the log has fewer bytes than when the last process ended.
-    pub fn has_shrunk(&self) -> bool {
-        !self.is_imported && self.extent().is_some_and(|had| self.bytes < had.bytes)
+    /// Whether the log has another size than when the last process ended. After a kill, that is only a lower bound, and
+    /// an administrator may add segments to an only replica.
+    pub fn has_wrong_size(&self) -> bool {
+        let may_be_larger = !self.is_replicated || matches!(self.stop, Stop::Killed(_));
+        let is_wrong = |had: Extent| self.bytes < had.bytes || (self.bytes > had.bytes && !may_be_larger);
+        !self.is_imported && self.extent().is_some_and(is_wrong)
     }
 
     /// Whether a gap that ends at this offset counts as the work of compaction, although the manifest does not say so.
@@ -158,7 +161,7 @@ impl Evidence {
         if self.is_imported {
             self.was_compacted || next <= self.flushed_to
         } else {
-            self.was_compacted && self.extent().is_some() && !self.has_shrunk()
+            self.was_compacted && self.extent().is_some() && !self.has_wrong_size()
         }
     }
 

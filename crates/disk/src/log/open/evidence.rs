@@ -153,7 +153,7 @@ impl LogOpener<'_> {
                 _ if index >= until => break,
                 SegmentState::AsListed { .. } | SegmentState::Superseded => false,
                 SegmentState::Different | SegmentState::Missing => true,
-                SegmentState::Unlisted if evidence.has_shrunk() => true,
+                SegmentState::Unlisted if evidence.has_wrong_size() => true,
                 SegmentState::Unlisted if offsets.end == Offset::MAX || evidence.believes_gap_before(offsets.end) => {
                     false
                 }
@@ -220,7 +220,7 @@ impl LogOpener<'_> {
             .chain(&verdict.integrity.damaged)
             .map(|lost| lost.start);
         self.report.lost_from = starts.filter(|start| *start >= first_base).min();
-        self.report.has_shrunk = evidence.has_shrunk();
+        self.report.has_wrong_size = evidence.has_wrong_size();
         self.has_lost_records |= !verdict.losses.is_empty();
         self.manifest.integrity = verdict.integrity;
         self.store_manifest()?;
