@@ -442,8 +442,9 @@ mod tests {
         for errno in [EIO, EROFS] {
             let (_folder, partition) = partition();
             partition.follow_metadata(&metadata::Partition::new(0, vec![1, 2], vec![Uuid::ONE; 2], vec![1, 2]));
-            std::os::unix::fs::symlink("/dev/full", partition.log().path().join(".ottla_manifest.deleted.tmp"))
-                .unwrap();
+            for name in [".ottla_manifest.deleted", ".ottla_manifest.deleted.tmp"] {
+                std::os::unix::fs::symlink("/dev/full", partition.log().path().join(name)).unwrap();
+            }
             partition.read_failed(io::Error::from_raw_os_error(errno).into(), 0);
             assert!(partition.log().flush(0, 0).is_err(), "{errno}");
         }

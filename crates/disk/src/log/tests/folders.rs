@@ -242,6 +242,7 @@ fn a_gap_does_not_end_a_log_that_kafka_may_have_compacted() {
             broker.let_kafka_open("one/t-0");
         } else {
             // The manifest of a segment that was never flushed lists nothing.
+            log.allow_gaps().unwrap();
             log.unlist_from(0).unwrap();
         }
         let (broker, _) = broker.restart(false);

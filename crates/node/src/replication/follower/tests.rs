@@ -189,7 +189,7 @@ fn responses_that_a_copy_cannot_append_do_not_count_as_progress() {
 fn records_that_a_leader_appends_after_a_lost_log_end_do_not_count_as_lost() {
     for (from, remains) in [(10, None), (5, Some(5))] {
         let folder = Scratch::make().unwrap();
-        let partition = doubtful(&folder);
+        let partition = intact(&folder);
         partition.log().doubt(from).unwrap();
         partition.follow_metadata(&metadata::Partition {
             leader_epoch: 1,
