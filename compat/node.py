@@ -191,7 +191,7 @@ class Node:
             os.kill(int((self.home / "pid").read_text()), signal.SIGKILL)
             wait("Kafka is dead", lambda: free(self.port))
         subprocess.run([KAFKA, "broker", "stop", self.folder], check=True)
-        left = list(self.home.glob("**/*[0-9]/.ottla_*.deleted"))
+        left = list(self.data.glob("*[0-9]/.ottla_*.deleted"))
         assert not left, f"Kafka has kept notes that are outdated now: {left}"
 
     def start_ottla(self, *options):
