@@ -1,4 +1,4 @@
-//! What replicas tell each other beyond Kafka's Fetch: one tagged struct per partition in each direction.
+//! Ottla's additions to Kafka's Fetch: one tagged struct per partition in each direction.
 //!
 //! An ordinary fetch has neither. Kafka skips them, so its own fields must be safe without them:
 //!
@@ -22,7 +22,7 @@ const UNCONFIRMED: i8 = 1;
 const EMPTY: i8 = 2;
 const LONGER: i8 = 3;
 
-/// What a follower states about its log.
+/// A follower's description of its log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogReport {
     /// The log is damaged, or its start is unchecked. It may have more records than the follower can vouch for.

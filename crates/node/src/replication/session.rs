@@ -44,7 +44,7 @@ pub struct FetchPartition {
     pub current_leader_epoch: i32,
     /// The leader epoch of the last batch that the client has, to detect divergence; -1 if it names none.
     pub last_fetched_epoch: i32,
-    /// What an authorized follower states about its log. It is boxed because it is rare.
+    /// An authorized follower's description of its log. It is boxed because it is rare.
     pub report: Option<Box<LogReport>>,
 }
 

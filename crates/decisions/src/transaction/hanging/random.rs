@@ -38,7 +38,7 @@ impl Model {
         }
     }
 
-    /// What the partition knows about the current transaction.
+    /// The current transaction as the partition sees it.
     fn open(&self) -> OpenTransaction {
         OpenTransaction {
             producer: self.producer,

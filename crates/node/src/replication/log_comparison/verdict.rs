@@ -37,7 +37,7 @@ pub(super) struct OwnLog {
     pub missing_until: Option<Offset>,
 }
 
-/// What a verdict depends on besides the logs.
+/// The inputs of a verdict besides the logs.
 pub(super) struct Circumstances {
     pub now: Uptime,
     /// `replica.lag.time.max.ms`.
