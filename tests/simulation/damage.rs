@@ -319,7 +319,7 @@ pub fn mark_doubtful(partition: &Path, from: i64) -> io::Result<()> {
         .and_then(|name| name.rsplit('-').next())
         .unwrap_or_default();
     let lines = checksummed::read(&path)?.unwrap_or(format!("partition {topic_id} {index}\n"));
-    fs::write(path, checksummed::encode(&format!("{lines}doubtful {from}\n")))
+    fs::write(path, checksummed::encode(&format!("{lines}short {from} 0\n")))
 }
 
 /// Gives each file of a folder the content with which it was last flushed.

@@ -17,7 +17,6 @@ use crate::topics::{LONG, NUMBERS, PARTS, Partition};
 use crate::transactions::Transactional;
 use ottla_base::system::simulated::hosts::HostId;
 use ottla_base::system::simulated::{disk, net, random};
-use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -25,8 +24,7 @@ use std::{fs, io};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-/// This scenario depends on its seed, and every twentieth seed plays it. Half of the seeds use a compacted log,
-/// which is row B1.
+/// This scenario depends on its seed, and every twentieth seed plays it. Half of the seeds use a compacted log.
 pub const DIFFERENT_LOSSES: Scenario = scenario("two-lose-different-records", Row::A8, CLUSTER, |stage| {
     Box::pin(two_lose_different_records(stage))
 });
@@ -40,7 +38,10 @@ pub const ALL: &[Scenario] = &[
         Box::pin(all_damaged_elsewhere(stage, NUMBERS.partition(0), false))
     }),
     scenario("all-damaged-in-compacted-log", Row::B1, CLUSTER, |stage| {
-        Box::pin(all_damaged_elsewhere(stage, PARTS.partition(0), false))
+        Box::pin(accepting_loss(
+            stage,
+            all_damaged_elsewhere(stage, PARTS.partition(0), false),
+        ))
     }),
     scenario("all-damaged-and-verified", Row::A8, CLUSTER, |stage| {
         Box::pin(all_damaged_elsewhere(stage, NUMBERS.partition(0), true))
@@ -61,7 +62,7 @@ pub const ALL: &[Scenario] = &[
         Box::pin(all_lack_a_segment(stage, NUMBERS.partition(0)))
     }),
     scenario("all-lack-a-compacted-segment", Row::B1, CLUSTER, |stage| {
-        Box::pin(all_lack_a_segment(stage, PARTS.partition(0)))
+        Box::pin(accepting_loss(stage, all_lack_a_segment(stage, PARTS.partition(0))))
     }),
     scenario("leader-lacks-its-beginning", Row::B1, CLUSTER, |stage| {
         Box::pin(leader_lacks_its_beginning(stage))
@@ -93,11 +94,8 @@ pub const ALL: &[Scenario] = &[
     scenario("deletion-beyond-hole", Row::B1, CLUSTER, |stage| {
         Box::pin(deletion_beyond_hole(stage))
     }),
-    scenario("retention-reaches-hole", Row::B1, CLUSTER, |stage| {
+    scenario("retention-reaches-hole", Row::A5, CLUSTER, |stage| {
         Box::pin(retention_reaches_hole(stage))
-    }),
-    scenario("spares-are-flushed", Row::A5, CLUSTER, |stage| {
-        Box::pin(spares_are_flushed(stage))
     }),
     scenario("leader-gets-short-file", Row::A5, CLUSTER, |stage| {
         Box::pin(running_leader_is_damaged(stage, halve))
@@ -138,13 +136,18 @@ pub const ALL: &[Scenario] = &[
 ];
 
 /// Damages one segment of a replica.
-fn damage(stage: &Stage, (broker, partition): (HostId, Partition), number: usize, how: fn(&Path) -> io::Result<()>) {
+pub(super) fn damage(
+    stage: &Stage,
+    (broker, partition): (HostId, Partition),
+    number: usize,
+    how: fn(&Path) -> io::Result<()>,
+) {
     let folder = stage.cluster.folder(broker).join(partition.to_string());
     let done = nth_segment(&folder, number).and_then(|segment| how(&segment));
     done.and_then(|()| disk::flush_all(&folder)).expect("a segment");
 }
 
-fn remove(segment: &Path) -> io::Result<()> {
+pub(super) fn remove(segment: &Path) -> io::Result<()> {
     fs::remove_file(segment)
 }
 
@@ -156,6 +159,20 @@ async fn stop_under_load(stage: &Stage, partition: Partition) {
             .write_sized(partition, batches, partition.topic.largest, TIMEOUT)
             .await;
         stage.cluster.stop(broker).await;
+    }
+}
+
+/// The replicas of a compacted log repair each other only if an administrator agrees. No record is lost then.
+async fn accepting_loss(stage: &Stage, scenario: impl Future<Output = ()>) {
+    let accept = async {
+        loop {
+            sleep(Duration::from_secs(10)).await;
+            Admin::new(stage.history.clone()).accept_loss(PARTS.partition(0)).await;
+        }
+    };
+    tokio::select! {
+        () = scenario => {}
+        () = accept => {}
     }
 }
 
@@ -307,9 +324,20 @@ async fn followers_end_within_damage(stage: &Stage) {
     start_and_expect(stage, partition, &[0, 1, 2, 3, 4, 5, 6, 9, 10]).await;
 }
 
-/// For scenarios in which all replicas have lost some records: starts the brokers, and checks which offsets are left.
+/// For scenarios in which all replicas have lost some records: starts the brokers, gives these up, and checks what is left.
 async fn start_and_expect(stage: &Stage, partition: Partition, expected: &[i64]) {
     [1, 2, 3].into_iter().for_each(|broker| stage.cluster.start(broker));
+    if timeout(Duration::from_secs(15), read_all(partition, &stage.history))
+        .await
+        .is_ok()
+    {
+        stage.history.wrong("a consumer has passed the hole");
+    }
+    let _ = timeout(TIMEOUT, Admin::new(stage.history.clone()).accept_loss(partition)).await;
+    expect_offsets(stage, partition, expected).await;
+}
+
+async fn expect_offsets(stage: &Stage, partition: Partition, expected: &[i64]) {
     for broker in [1, 3] {
         stage.let_lead(broker).await;
         let read = timeout(TIMEOUT, read_all(partition, &stage.history)).await;
@@ -460,7 +488,7 @@ async fn repaired_log_stays_trusted(stage: &Stage) {
     let flushed = disk::flushed_files(&stage.cluster.folder(2).join(partition.to_string())).expect("a folder");
     if flushed
         .values()
-        .any(|content| String::from_utf8_lossy(content).contains("\ndoubtful "))
+        .any(|content| String::from_utf8_lossy(content).contains("\nshort "))
     {
         stage.history.wrong("the disk still has the doubtful offset");
     }
@@ -523,39 +551,13 @@ async fn retention_reaches_hole(stage: &Stage) {
         .skip(3)
         .map(|file| file.metadata().expect("a segment").len());
     let after_hole = sizes.sum::<u64>().to_string();
-    stage.serve_alone(3, partition).await;
+    stage.cluster.start(3);
     set_config(TOPIC, NUMBERS.name, "retention.bytes", &after_hole).await;
     sleep(Duration::from_secs(10)).await;
     set_config(TOPIC, NUMBERS.name, "retention.bytes", "-1").await;
-    // Otherwise the broker that happens to start first would be elected.
-    set_config(TOPIC, NUMBERS.name, "unclean.leader.election.enable", "false").await;
     stage.cluster.stop(3).await;
-    start_and_expect(stage, partition, &[2, 3, 4, 5, 6, 7, 8]).await;
-}
-
-/// A follower cuts a segment to copy it again. Its spare may then have the only flushed copy of these records.
-async fn spares_are_flushed(stage: &Stage) {
-    LONG.create().await;
-    let partition = LONG.partition(0);
-    stage.write_sized(partition, 5, 1_000, TIMEOUT).await;
-    stage.cluster.stop(2).await;
-    damage(stage, (2, partition), 0, |file| {
-        halve(file).and_then(|()| flip_bit(file))
-    });
-    stage.cluster.start(2);
-    let folder = stage.cluster.folder(2).join(partition.to_string());
-    let mut flushed_sizes = BTreeSet::new();
-    for _ in 0..2_000 {
-        sleep(Duration::from_millis(1)).await;
-        let files = disk::flushed_files(&folder).expect("a folder").into_iter();
-        let spares = files.filter(|(name, _)| name.to_string_lossy().ends_with(".spare"));
-        flushed_sizes.extend(spares.map(|(_, content)| content.len()));
-    }
-    match flushed_sizes.first() {
-        None => stage.history.wrong("the name of the spare was never flushed"),
-        Some(0) => stage.history.wrong("a power failure could empty the spare"),
-        Some(_) => {}
-    }
+    [1, 2, 3].into_iter().for_each(|broker| stage.cluster.start(broker));
+    expect_offsets(stage, partition, &[2, 3, 4, 5, 6, 7, 8]).await;
 }
 
 /// An administrator has given up the hole of the last leader. That must not wait for its followers again after the next election.
@@ -628,8 +630,8 @@ async fn hole_has_the_marker(stage: &Stage) {
     }
 }
 
-/// Broker 2 has lost a segment and copies the log again. When it has passed that segment, the leader loses records that are
-/// left only in the spares of broker 2.
+/// Broker 2 has lost a segment and is throttled. Soon after its start, the leader loses records that only broker 2
+/// has, too.
 async fn leader_fails_during_copy(stage: &Stage, loss: Damage, min_isr: &str) {
     let partition = NUMBERS.partition(0);
     damage_leader_during_copy(stage, loss, min_isr).await;
@@ -640,7 +642,7 @@ async fn leader_fails_during_copy(stage: &Stage, loss: Damage, min_isr: &str) {
     }
 }
 
-/// Leaves only broker 2 running, half way through its copy.
+/// Leaves only broker 2 running.
 async fn damage_leader_during_copy(stage: &Stage, loss: Damage, min_isr: &str) {
     let partition = NUMBERS.partition(0);
     let name = partition.to_string();
@@ -654,9 +656,6 @@ async fn damage_leader_during_copy(stage: &Stage, loss: Damage, min_isr: &str) {
     stage.cluster.start(2);
     sleep(Duration::from_secs(2)).await;
     stage.cluster.stop(3).await;
-    if !end_of(2, &name).is_some_and(|end| (2..8).contains(&end)) {
-        return stage.history.wrong("the throttle has not stopped the copy half way");
-    }
     set_config(TOPIC, NUMBERS.name, "follower.replication.throttled.replicas", "").await;
     stage.damage(loss, 3, &name);
 }

@@ -16,6 +16,7 @@ mod only_replicas;
 mod outage;
 mod outdated_configs;
 mod partitions;
+mod repairs;
 mod slow_readers;
 mod tools;
 
@@ -114,6 +115,7 @@ pub fn all() -> impl Iterator<Item = &'static Scenario> {
         outdated_configs::ALL,
         coordinators::ALL,
         controllers::ALL,
+        repairs::ALL,
         slow_readers::ALL,
         tools::ALL,
         &[OUTAGE, FULL_STOP, BUSY_FULL_STOP, RESIZING],

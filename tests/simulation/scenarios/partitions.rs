@@ -103,7 +103,7 @@ pub const ALL: &[Scenario] = &[
     scenario("old-copy-with-uncommitted-end", Row::C3, CLUSTER, |stage| {
         Box::pin(old_copy_with_uncommitted_end(stage))
     }),
-    scenario("last-leader-lacks-start", Row::B1, CLUSTER, |stage| {
+    scenario("last-leader-lacks-start", Row::A5, CLUSTER, |stage| {
         Box::pin(last_leader_lacks_start(stage))
     }),
     scenario("last-leader-lacks-end", Row::A5, CLUSTER, |stage| {
@@ -387,10 +387,11 @@ async fn last_leader_lacks_start(stage: &Stage) {
         stage.cluster.stop(broker).await;
     }
     stage.damage(Damage::MissingFirstSegment, 3, "numbers-0");
-    stage.serve_alone(3, partition).await;
+    stage.cluster.start(3);
+    sleep(Duration::from_secs(10)).await;
+    [1, 2].into_iter().for_each(|broker| stage.cluster.start(broker));
     // With a record to fetch, the followers get a response while broker 3 still leads.
     stage.write(partition, 1).await;
-    [1, 2].into_iter().for_each(|broker| stage.cluster.start(broker));
     stage.let_lead(1).await;
     stage.judge(partition).await;
 }

@@ -1,11 +1,14 @@
 //! Scenarios about reads that take so long that the log changes meanwhile. In random seeds, responses are too small to wait for their consumer.
 
 use crate::client::Client;
+use crate::cluster::CONTROLLER;
+use crate::configs::{TOPIC, set_config};
 use crate::damage::{FIRST_SEGMENT, flip_bits_at};
 use crate::fault_model::Row;
 use crate::readers::{read_past_damage, values};
 use crate::scenarios::{CLUSTER, Scenario, Stage, TIMEOUT, scenario};
 use crate::topics::{LATEST, LONG, NUMBERS, Partition};
+use ottla_base::system::simulated::net;
 use ottla_base::types::ErrorCode;
 use ottla_messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use ottla_messages::fetch_response::FetchResponse;
@@ -19,6 +22,9 @@ pub const ALL: &[Scenario] = &[
     scenario("log-is-copied-under-a-response", Row::A5, CLUSTER, |stage| {
         Box::pin(log_is_copied_under_a_response(stage))
     }),
+    scenario("log-is-cut-under-a-response", Row::C5, CLUSTER, |stage| {
+        Box::pin(log_is_cut_under_a_response(stage))
+    }),
     scenario("search-outlasts-its-leader", Row::A1, CLUSTER, |stage| {
         Box::pin(search_outlasts_its_leader(stage))
     }),
@@ -28,9 +34,46 @@ const BATCH_BYTES: usize = 300;
 
 /// While a response waits for its consumer, the broker finds damage, and copies the log from a replica that has compacted it.
 async fn log_is_copied_under_a_response(stage: &Stage) {
-    let (large, compacted) = (LONG.partition(0), LATEST.partition(0));
+    let compacted = LATEST.partition(0);
     LONG.create().await;
     stage.let_lead(1).await;
+    under_a_response(stage, async {
+        let segment = stage.cluster.folder(1).join(compacted.to_string()).join(FIRST_SEGMENT);
+        flip_bits_at(&segment, BATCH_BYTES - 10, 1).expect("a segment");
+        stage.write_sized(compacted, 36, BATCH_BYTES, TIMEOUT).await;
+        sleep(Duration::from_secs(5)).await;
+        read_past_damage(compacted, 41).await;
+        sleep(Duration::from_secs(5)).await;
+    })
+    .await;
+}
+
+/// The same, but an unclean election makes the broker cut its log, and copy other records to the same place.
+async fn log_is_cut_under_a_response(stage: &Stage) {
+    LONG.create().await;
+    stage.let_lead(1).await;
+    for topic in [LONG.name, LATEST.name] {
+        set_config(TOPIC, topic, "min.insync.replicas", "1").await;
+    }
+    set_config(TOPIC, LATEST.name, "unclean.leader.election.enable", "true").await;
+    stage.cluster.stop(2).await;
+    stage.cluster.stop(3).await;
+    under_a_response(stage, async {
+        [CONTROLLER, 2].into_iter().for_each(|other| net::cut(1, other));
+        sleep(Duration::from_secs(4)).await;
+        stage.cluster.start(2);
+        sleep(Duration::from_secs(2)).await;
+        net::heal_all();
+        sleep(Duration::from_secs(4)).await;
+        stage.writer(LATEST.partition(0)).write_hastily(&[10; 5]).await;
+        sleep(Duration::from_secs(1)).await;
+    })
+    .await;
+}
+
+/// Runs `change` while a response of broker 1 waits for its consumer.
+async fn under_a_response(stage: &Stage, change: impl Future<Output = ()>) {
+    let (large, compacted) = (LONG.partition(0), LATEST.partition(0));
     stage.write_sized(large, 150, LONG.largest, TIMEOUT).await;
     stage.write_sized(compacted, 5, BATCH_BYTES, TIMEOUT).await;
     let request = FetchRequest {
@@ -43,12 +86,7 @@ async fn log_is_copied_under_a_response(stage: &Stage) {
     let second = connection.send(&request, 12, TIMEOUT).await.expect("a running broker");
     sleep(Duration::from_millis(500)).await;
 
-    let segment = stage.cluster.folder(1).join(compacted.to_string()).join(FIRST_SEGMENT);
-    flip_bits_at(&segment, BATCH_BYTES - 10, 1).expect("a segment");
-    stage.write_sized(compacted, 36, BATCH_BYTES, TIMEOUT).await;
-    sleep(Duration::from_secs(5)).await;
-    read_past_damage(compacted, 41).await;
-    sleep(Duration::from_secs(5)).await;
+    change.await;
 
     let _ = connection.receive::<FetchResponse>(first, TIMEOUT).await;
     let response = connection.receive::<FetchResponse>(second, TIMEOUT).await;

@@ -51,8 +51,10 @@ pub enum Rule {
     FlushCuts,
     /// Neither do the entries of a transaction index that was emptied.
     FlushCutIndexes,
-    /// A replica that copies its log again keeps its old segments, in case the leader's are damaged, too.
-    KeepSpares,
+    /// Damaged records are fetched from another replica.
+    RepairDamage,
+    /// The repair of a compacted log does not mix pieces of different replicas.
+    CopyFromOneReplica,
     /// A ShareFetch acquires no records after its client has left.
     DropAbandonedFetches,
     /// A request that could undo later ones does not begin after its client has left.
@@ -69,9 +71,7 @@ pub enum Rule {
     CheckEmptyLogs,
     /// A follower drops uncommitted records that cannot be compared with the leader's, because that has deleted its own.
     DropUnconfirmed,
-    /// A leader that has lost records does not make its followers delete theirs.
-    TellDoubt,
-    /// Clients of a new leader with a hole in its log wait for a complete replica.
+    /// Clients of a new leader with a hole in its log wait for its repair.
     AwaitRepair,
     /// A leader that is known to lack records waits for the replicas that may have them, however long they are away.
     AwaitMissing,
@@ -81,8 +81,8 @@ pub enum Rule {
     CompareLogEnds,
     /// A follower whose log is as empty as that of such a leader confirms that nothing is missing.
     CountEmptyLogs,
-    /// A leader that finds damage in its log while it serves a fetch lets a follower in the ISR lead.
-    LeaveDamagedLogs,
+    /// Damage that a reader meets is marked for its repair.
+    NoticeDamagedReads,
     /// A partition that may have lost markers takes nothing for its open transactions until they were checked.
     HoldUntilChecked,
     /// After a failed flush no other one succeeds, not even one that was already waiting.
@@ -91,12 +91,6 @@ pub enum Rule {
     FlushReplaced,
     /// A transaction whose marker was lost stays open if its coordinator cannot prove the outcome.
     ProveOutcomes,
-    /// In a comparison of logs, a follower with a hole names the end of its log if that continues the log of the leader.
-    NameEndBehindHole,
-    /// A leader tells its followers if a gap comes from a missing segment and not from compaction.
-    FlagHoles,
-    /// A follower takes its spares back if it is elected while a leader of last resort hands over to it.
-    TakeBackInHandover,
     /// An only replica flushes the epoch of a share group before its states are reset.
     FlushShareEpoch,
     /// The batches that a producer has sent behind a refused one get the same error.

@@ -241,21 +241,7 @@ impl Log {
         leader_epoch: LeaderEpoch,
         now: Timestamp,
     ) -> Result<Option<Offset>, Rejection> {
-        let mut writer = self.writer_for_append();
-        self.make_room(|| self.room_after(records.len() as u64), &mut writer)?;
-        let last = self.append_copied(&mut writer, records, leader_epoch, now)?;
-        self.release_spares(&mut writer);
-        Ok(last)
-    }
-
-    /// Appends batches from the leader or from a spare segment.
-    pub(super) fn append_copied(
-        &self,
-        writer: &mut Writer,
-        records: &Bytes,
-        leader_epoch: LeaderEpoch,
-        now: Timestamp,
-    ) -> Result<Option<Offset>, Rejection> {
+        let writer = &mut *self.writer_for_append();
         self.usable()?;
         let settings = self.settings();
         let mut last = None;
@@ -283,9 +269,10 @@ impl Log {
                         .map_err(half_done),
                 )?;
             }
-            if !self.append_removed_markers(writer, &batch.header, now)? {
-                self.append_replicated(writer, &batch, &settings, now)?;
+            if batch.header.base_offset > end || batch.header.count <= batch.header.last_offset_delta {
+                self.note_purged(batch.header.next_offset());
             }
+            self.append_replicated(writer, &batch, &settings, now)?;
             if self.log_start() < start {
                 self.guarded(self.cut_start(writer, start))?;
             }
@@ -315,28 +302,9 @@ impl Log {
 
     /// Whether the leader's first batch begins below the log start offset. That happens because DeleteRecords can cut
     /// inside a batch. The log is empty then, so it can begin anew at the batch's base offset without losing records.
-    pub(super) fn begins_inside(&self, header: &BatchHeader) -> bool {
+    fn begins_inside(&self, header: &BatchHeader) -> bool {
         let end = self.end_offset();
         self.log_start() == end && header.last_offset() >= end
-    }
-
-    /// Ends the transactions that came from a spare, if the leader no longer has their markers. Returns whether one has taken
-    /// the place of the `next` batch.
-    fn append_removed_markers(
-        &self,
-        writer: &mut Writer,
-        next: &BatchHeader,
-        now: Timestamp,
-    ) -> Result<bool, Rejection> {
-        let mut is_replaced = false;
-        while let Some(bytes) = writer.spares.marker_before(next) {
-            let is_current = |marker: &Batch<'_>| Some(marker.header.leader_epoch) >= self.latest_epoch();
-            if let Some(marker) = Batch::parse(&bytes).filter(is_current) {
-                self.append_replicated(writer, &marker, &self.settings(), now)?;
-                is_replaced = marker.header.base_offset >= next.base_offset;
-            }
-        }
-        Ok(is_replaced)
     }
 
     fn append_replicated(

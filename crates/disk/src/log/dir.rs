@@ -337,6 +337,10 @@ impl Dir {
             .try_for_each(|name| self.change_checkpoint(name, log, to, |known| known > to))
     }
 
+    pub(crate) fn lower_cleaned_to(&self, log: &TopicPartition, to: Offset) -> io::Result<()> {
+        self.change_checkpoint(checkpoint::CLEANER_OFFSETS, log, to, |known| known > to)
+    }
+
     /// Lowers the log start offset and the high watermark of a log that was truncated. Must be called before new records
     /// are appended. Otherwise a start after a crash would take them for deleted, or for committed.
     pub(crate) fn lower_visible_range(&self, log: &TopicPartition, start: Offset, end: Offset) -> io::Result<()> {

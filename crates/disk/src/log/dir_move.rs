@@ -185,13 +185,6 @@ impl LogDirs {
         if !copy.has_epochs_of(log) {
             copy.inherit_epochs(log)?;
         }
-        let doubtful = log.doubtful_from();
-        if copy.doubtful_from() != doubtful {
-            copy.guarded(
-                copy.trust_all()
-                    .and_then(|()| doubtful.map_or(Ok(()), |from| copy.doubt(from))),
-            )?;
-        }
         Ok(Copied::CaughtUp)
     }
 
@@ -217,10 +210,7 @@ impl LogDirs {
             }
             room = room.saturating_sub(copied);
         }
-        if copy.log_start() != log.log_start()
-            || !copy.has_epochs_of(log)
-            || copy.doubtful_from() != log.doubtful_from()
-        {
+        if copy.log_start() != log.log_start() || !copy.has_epochs_of(log) {
             return Ok(false);
         }
         copy.advance_high_watermark(log.high_watermark());
@@ -290,9 +280,8 @@ impl HostedLog {
 /// The copy has not seen the producers whose batches were deleted, and would write their retries again.
 fn inherit_producers(log: &Log, copy: &Log) {
     let producers = log.writer().producers.clone();
-    let markers = log.writer().spares.markers.clone();
     let mut writer = copy.writer();
-    (writer.producers, writer.spares.markers) = (producers, markers);
+    writer.producers = producers;
     // The next snapshot must be written even if nothing is appended.
     writer.last_snapshot -= 1;
     copy.publish_unstable(&writer);

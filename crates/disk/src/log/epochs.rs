@@ -7,6 +7,7 @@
 use crate::storage::epoch_checkpoint::EpochEntry;
 use ottla_base::record::header::BatchHeader;
 use ottla_base::types::{LeaderEpoch, Offset};
+use std::ops::Range;
 
 /// The leader epochs of one log with their start offsets. Both ascend.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -66,6 +67,15 @@ impl Epochs {
             }
             Some(_) => false,
         };
+    }
+
+    /// Gives the records at these offsets this epoch, and changes as little else as possible.
+    pub fn correct(&mut self, epoch: LeaderEpoch, offsets: &Range<Offset>) {
+        let later = self.0.split_off(self.0.partition_point(|entry| entry.epoch <= epoch));
+        self.assign(epoch, offsets.start);
+        for entry in later {
+            self.assign(entry.epoch, entry.start.max(offsets.end));
+        }
     }
 
     /// The epoch of the record at `offset`.

@@ -22,7 +22,7 @@ pub enum Missed {
 }
 
 impl Log {
-    /// Whether anything shows that a hole in this log may have had transaction markers.
+    /// Whether anything shows that this log may have transaction markers.
     pub fn has_transactions(&self) -> bool {
         self.saw_transactions() || self.listed_aborted() > 0 || !self.ongoing_transactions().is_empty()
     }
@@ -45,8 +45,7 @@ impl Log {
                     .filter(BatchHeader::is_control)
                     .any(|marker| marker.producer_id == header.producer_id)
             };
-            let is_in_spare = || self.writer().spares.markers.contains_key(&header.base_offset);
-            if header.is_control() && header.count == 0 && is_open().is_some() && !was_ended() && !is_in_spare() {
+            if header.is_control() && header.count == 0 && is_open().is_some() && !was_ended() {
                 return Missed::Outcome;
             }
             let expected = previous.map_or_else(|| self.end_offset(), |previous| previous.next_offset());

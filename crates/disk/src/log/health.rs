@@ -3,6 +3,9 @@
 use ottla_base::types::Offset;
 use std::ops::Range;
 
+/// Beyond this number, the last damaged ranges are merged.
+const MAX_RANGES: usize = 1_000;
+
 /// How certain the end of a log is. A later variant is worse.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Health {
@@ -10,20 +13,51 @@ pub enum Health {
     Whole,
     /// An unflushed end may be gone. The log is compared with the other replicas before it leads alone.
     Unproven,
-    /// The log is known to have reached `until`, or is an old copy if that is `Offset::MAX`.
-    Short { until: Offset },
+    /// The log is known to have reached `until`, which may be 0. Whatever it has from `from` on is cut off before it
+    /// follows a leader.
+    Short { until: Offset, from: Offset },
+}
+
+impl Health {
+    /// An old copy: its records are right, but any number of later ones may be missing.
+    pub const OLD_COPY: Health = Health::Short {
+        until: Offset::MAX,
+        from: Offset::MAX,
+    };
+
+    /// A log that is certain only below this offset, although no record is known to be missing.
+    pub fn doubtful(from: Offset) -> Health {
+        Health::Short { until: 0, from }
+    }
+
+    /// `Offset::MAX` if nothing has to be cut off.
+    pub(super) fn certain_below(self) -> Offset {
+        if let Health::Short { from, .. } = self {
+            from
+        } else {
+            Offset::MAX
+        }
+    }
+
+    fn worse(self, other: Health) -> Health {
+        match self.max(other) {
+            Health::Short { until, .. } => Health::Short {
+                until,
+                from: self.certain_below().min(other.certain_below()),
+            },
+            health => health,
+        }
+    }
 }
 
 /// Everything that is known about the losses of a log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Integrity {
     pub health: Health,
-    /// The offsets of records that were safely stored, and are missing or damaged now. Sorted, and not adjacent.
+    /// The offsets inside the log at which records may be missing or damaged. Sorted, and not adjacent.
     pub damaged: Vec<Range<Offset>>,
-    /// The records from here on must be copied from another replica.
-    pub doubtful_from: Option<Offset>,
-    /// Whether an administrator has said not to wait for the missing records. That holds until the next start.
-    pub is_given_up: bool,
+    /// The state of producers and the transaction indexes may be wrong from here on, because damage has hidden batches.
+    pub replay_from: Option<Offset>,
 }
 
 /// Something that changes the `Integrity` of a log.
@@ -31,58 +65,72 @@ pub(super) struct Integrity {
 pub(super) enum Event {
     /// The log is no better than this.
     Degraded(Health),
-    Damaged(Range<Offset>),
-    Doubted(Offset),
-    /// The records below this offset were deleted on purpose.
-    Deleted(Offset),
     /// The replica has begun to lead, or its leader has served it.
     Compared,
-    GivenUp,
-    /// The doubtful records were truncated.
-    Truncated,
+    Damaged(Range<Offset>),
+    Repaired(Range<Offset>),
+    /// See `Integrity::replay_from`.
+    ProducersUnknown(Offset),
+    Replayed,
+    /// The records below this offset were deleted on purpose.
+    Deleted(Offset),
+    /// The records from this offset on were removed.
+    Truncated(Offset),
 }
 
 impl Integrity {
     pub fn apply(&mut self, event: Event) {
         match event {
-            Event::Degraded(health) => (self.health, self.is_given_up) = (self.health.max(health), false),
-            Event::Damaged(mut new) if !new.is_empty() => {
-                let first = self.damaged.partition_point(|known| known.end < new.start);
-                let last = self.damaged.partition_point(|known| known.start <= new.end);
-                for known in self.damaged.drain(first..last) {
-                    new = new.start.min(known.start)..new.end.max(known.end);
-                }
-                self.damaged.insert(first, new);
-            }
-            Event::Damaged(_) => {}
-            Event::Doubted(from) => self.doubtful_from = Some(self.doubtful_from.map_or(from, |known| known.min(from))),
-            Event::Deleted(start) => {
-                self.damaged.retain(|range| range.end > start);
-                self.damaged
-                    .iter_mut()
-                    .for_each(|range| range.start = range.start.max(start));
-                self.doubtful_from = self.doubtful_from.map(|from| from.max(start));
-            }
+            Event::Degraded(health) => self.health = self.health.worse(health),
             Event::Compared => self.health = Health::Whole,
-            Event::GivenUp => self.is_given_up = true,
-            Event::Truncated => {
-                *self = Integrity {
-                    health: self.health.min(Health::Unproven),
-                    ..Integrity::default()
-                };
+            Event::Damaged(range) => self.add(range),
+            Event::Repaired(range) => self.remove(range),
+            Event::ProducersUnknown(from) => self.replay_from = Some(from.min(self.replay_from.unwrap_or(from))),
+            Event::Replayed => self.replay_from = None,
+            Event::Deleted(start) => {
+                self.remove(Offset::MIN..start);
+                if let Health::Short { from, .. } = &mut self.health {
+                    *from = start.max(*from);
+                }
+            }
+            Event::Truncated(end) => {
+                self.remove(end..Offset::MAX);
+                self.replay_from.take_if(|from| *from >= end);
+                if (end..Offset::MAX).contains(&self.health.certain_below()) {
+                    self.health = Health::Unproven;
+                }
             }
         }
     }
 
-    /// The offset after the last missing record for which other replicas are awaited.
-    pub fn missing_until(&self) -> Option<Offset> {
-        let of_end = match self.health {
-            Health::Short { until } => Some(until),
-            Health::Whole | Health::Unproven => None,
+    fn add(&mut self, mut new: Range<Offset>) {
+        if new.is_empty() {
+            return;
+        }
+        let first = self.damaged.partition_point(|known| known.end < new.start);
+        let last = self.damaged.partition_point(|known| known.start <= new.end);
+        for known in self.damaged.drain(first..last) {
+            new = new.start.min(known.start)..new.end.max(known.end);
+        }
+        self.damaged.insert(first, new);
+        if let Some([before, last]) = self.damaged.get(MAX_RANGES - 1..) {
+            self.add(before.end..last.start);
+        }
+    }
+
+    fn remove(&mut self, gone: Range<Offset>) {
+        let rest = |known: &Range<Offset>| {
+            [
+                known.start..known.end.min(gone.start),
+                known.start.max(gone.end)..known.end,
+            ]
         };
-        of_end
-            .max(self.damaged.last().map(|range| range.end))
-            .filter(|_| !self.is_given_up)
+        self.damaged = self
+            .damaged
+            .iter()
+            .flat_map(rest)
+            .filter(|rest| !rest.is_empty())
+            .collect();
     }
 }
 
@@ -99,6 +147,9 @@ mod tests {
         assert_eq!(integrity.damaged, [10..40, 50..60]);
         integrity.apply(Event::Deleted(15));
         assert_eq!(integrity.damaged, [15..40, 50..60]);
+        integrity.apply(Event::Repaired(20..30));
+        integrity.apply(Event::Truncated(55));
+        assert_eq!(integrity.damaged, [15..20, 30..40, 50..55]);
         integrity.apply(Event::Deleted(60));
         assert_eq!(integrity, Integrity::default());
     }

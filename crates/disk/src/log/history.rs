@@ -1,15 +1,17 @@
 //! Rebuilds the producer state of a log at a given offset, from a snapshot and the batches around it.
 
 use crate::log::epochs::Epochs;
+use crate::log::health::Event;
 use crate::log::producers::Producers;
 use crate::log::recover::Replay;
+use crate::log::repair::has_changed;
 use crate::log::replica::{Log, Writer, segment_of};
-use crate::storage::replace::{read_if_small, remove_if_there};
+use crate::storage::replace::{read_if_small, remove_if_there, sync_folder};
 use crate::storage::scan::{SMALL_WINDOW, Scan, Scanned};
 use crate::storage::segment::{Segment, SegmentError};
 use crate::storage::{folder, producer_snapshot};
 use ottla_base::record::header::BatchHeader;
-use ottla_base::types::{NO_TIMESTAMP, Offset, Timestamp};
+use ottla_base::types::{NO_TIMESTAMP, Offset, ProducerId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::PathBuf;
@@ -82,8 +84,107 @@ impl Log {
         writer.producers = producers;
         writer.producers.on_high_watermark(self.high_watermark());
         writer.last_snapshot = snapshot;
-        load.broken
-            .map_or(Ok(()), |damaged| self.doubt_around(damaged).map(drop))
+        let hidden = self.damage_in(snapshot..end).map(|range| range.start);
+        let hidden = hidden
+            .into_iter()
+            .chain(load.broken)
+            .min()
+            .filter(|_| !self.settings().is_metadata_log);
+        if let Some(base) = load.broken.filter(|_| hidden.is_some()) {
+            self.change_integrity(&Event::Damaged(self.segment_start(base)..self.segment_end(base)))?;
+        }
+        hidden.map_or(Ok(()), |from| self.request_replay(from))
+    }
+
+    /// The state of the producers at `until`, and whether damage has hidden batches.
+    fn producers_at(&self, until: Offset, now: Timestamp) -> io::Result<(Producers, bool)> {
+        let segments = self.segments();
+        let oldest = oldest_snapshot(&segments, self.end_offset(), self.was_compacted());
+        let mut load = Load {
+            segments: &segments,
+            until,
+            oldest,
+            now,
+            warnings: &mut Vec::new(),
+            broken: None,
+        };
+        Ok((load.producers(&self.snapshots()?)?.0, load.broken.is_some()))
+    }
+
+    /// First offsets and producers of the transactions that were open at this offset. This can take long.
+    pub fn transactions_at(&self, offset: Offset, now: Timestamp) -> io::Result<Vec<(Offset, ProducerId)>> {
+        Ok(self.producers_at(offset, now)?.0.ongoing().collect())
+    }
+
+    /// Rebuilds the state of the producers, their snapshots and the transaction indexes, once no damage is left that has
+    /// hidden them. This can take long.
+    pub fn replay_producers(&self, now: Timestamp) -> io::Result<()> {
+        let (cuts, segments, start) = (self.cleaning.cuts(), self.segments(), self.log_start());
+        let Some(from) = self.manifest.lock().integrity.replay_from else {
+            return Ok(());
+        };
+        let lock = || {
+            let writer = self.writer();
+            let is_same = self.cleaning.cuts() == cuts && Arc::ptr_eq(&segments, &self.segments());
+            (is_same && !self.is_damaged() && self.usable().is_ok())
+                .then_some(writer)
+                .ok_or_else(has_changed)
+        };
+        let mut first = segment_of(&segments, from.max(start));
+        let (mut producers, is_hidden) = self.producers_at(segments[first].base_offset, now)?;
+        if is_hidden || segments[first].base_offset <= start {
+            // Deleted records are not repaired, so nothing must depend on them.
+            first = segment_of(&segments, start);
+            (producers, _) = self.producers_at(segments[first].base_offset, now)?;
+            producers.forget_open_transactions();
+        }
+        let (mut replay, mut snapshots) = (Replay::new(producers, Epochs::default(), now), self.snapshots()?);
+        let (mut writer, mut size) = (lock()?, 0);
+        snapshots
+            .split_off(&(segments[first].base_offset + 1))
+            .values()
+            .try_for_each(|path| remove_if_there(path))?;
+        for (index, segment) in segments.iter().enumerate().skip(first) {
+            size = segment.size();
+            drop(writer);
+            self.replay_segment(&mut replay, segment)?;
+            writer = lock()?;
+            segment.txn_index.rewrite(&std::mem::take(&mut replay.aborted))?;
+            segment.txn_index.file.flush()?;
+            writer.last_snapshot = segment.base_offset;
+            if let Some(next) = segments.get(index + 1) {
+                producer_snapshot::write(&next.snapshot_path(), &replay.producers.to_snapshot())?;
+            }
+        }
+        // An append may have been under way at the beginning.
+        if self.tail().size != size {
+            return Err(has_changed());
+        }
+        replay.producers.verifications = std::mem::take(&mut writer.producers.verifications);
+        writer.producers = replay.producers;
+        writer.producers.on_high_watermark(self.high_watermark());
+        self.publish_unstable(&writer);
+        self.tell_extent();
+        sync_folder(&self.path())?;
+        self.update_manifest(|manifest| {
+            manifest.list(&segments, manifest.listed_end());
+            manifest.integrity.apply(Event::Replayed);
+        })
+    }
+
+    /// Marks any damage that it meets.
+    fn replay_segment(&self, replay: &mut Replay, segment: &Segment) -> io::Result<()> {
+        let offsets = self.segment_start(segment.base_offset)..self.segment_end(segment.base_offset);
+        let walked = match segment.locate(offsets.start, segment.size()) {
+            _ if offsets.is_empty() => Ok(()),
+            Ok(first) => first.map_or(Ok(()), |(position, _)| replay.walk(segment, position, Offset::MAX)),
+            Err(SegmentError::Io(error)) => Err(error),
+            Err(SegmentError::Broken { .. }) => Err(io::ErrorKind::InvalidData.into()),
+        };
+        if replay.broken.take().is_some() || walked.is_err() {
+            self.verify(offsets, usize::MAX, false).map_err(|_| has_changed())?;
+        }
+        walked
     }
 }
 

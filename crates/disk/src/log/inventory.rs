@@ -1,7 +1,6 @@
 //! Lists the files in a partition's folder. After a crash, it also removes leftovers, and completes a compaction whose
 //! result was already written.
 
-use crate::log::spares;
 use crate::storage::folder::{Folder, file_name, parse_file_name};
 use crate::storage::replace::{remove_if_there, sync_folder};
 use crate::storage::scan::{LARGE_WINDOW, Scan, Scanned};
@@ -11,7 +10,6 @@ use ottla_base::types::Offset;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
-use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 /// Sizes of the files of a segment; `None` if a file does not exist.
@@ -29,8 +27,6 @@ pub struct Inventory {
     /// Segments that have a `.log` file.
     pub segments: BTreeMap<Offset, Files>,
     pub snapshots: BTreeMap<Offset, PathBuf>,
-    /// The offsets of the spare segments.
-    pub spares: Vec<Range<Offset>>,
     /// Whether `leader-epoch-checkpoint` exists.
     pub has_epochs: bool,
     pub has_manifest: bool,
@@ -116,7 +112,6 @@ impl Inventory {
                 folder::SNAPSHOT => {
                     found.snapshots.insert(base, entry.path());
                 }
-                _ if suffix.ends_with(folder::SPARE) => found.spares.extend(spares::parse(base, suffix)),
                 _ if suffix.ends_with(folder::DELETED) => remove_if_there(&entry.path())?,
                 _ if suffix.ends_with(folder::CLEANED) => leftovers.cleaned.push((base, entry.path())),
                 _ => match SWAPPABLE

@@ -75,7 +75,7 @@ impl LogDirs {
     pub fn reclaim_space(&self, dir: &Arc<Dir>, now: Timestamp) -> Vec<Arc<Log>> {
         let dirs = std::slice::from_ref(dir);
         let moved = self.apply_retention_in(dirs, now);
-        self.delete_expired_in(dirs, NEVER, now);
+        self.delete_expired_in(dirs, NEVER);
         moved
     }
 
@@ -180,10 +180,10 @@ impl LogDirs {
 
     /// Removes files and folders whose deletion delay has passed.
     pub fn delete_expired(&self, now: Timestamp) {
-        self.delete_expired_in(&self.dirs, now, now)
+        self.delete_expired_in(&self.dirs, now)
     }
 
-    fn delete_expired_in(&self, dirs: &[Arc<Dir>], due_by: Timestamp, now: Timestamp) {
+    fn delete_expired_in(&self, dirs: &[Arc<Dir>], due_by: Timestamp) {
         dirs.iter().for_each(|dir| self.forget_cleaned_of_removed(dir));
         let is_here = |folder: &Path| dirs.iter().any(|dir| folder.starts_with(dir.path()));
         let due = Vec::from_iter(
@@ -197,7 +197,7 @@ impl LogDirs {
             let _ = std::fs::remove_dir_all(path);
         }
         self.each_due(dirs, Task::FileDeletion, due_by, |log| {
-            log.guarded(log.delete_files_due_by(due_by, now))?;
+            log.guarded(log.delete_expired_files(due_by))?;
             Ok(log.next_deletion())
         })
     }

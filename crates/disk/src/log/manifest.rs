@@ -12,6 +12,7 @@ use crate::storage::{checksummed, limits, replace};
 use ottla_base::blocking::may_take_long;
 use ottla_base::collections::CollectBTree;
 use ottla_base::locks::MutexGuard;
+use ottla_base::locks::atomic::{AtomicBool, AtomicI64, Ordering};
 use ottla_base::record::validate::Rejection;
 use ottla_base::types::{Offset, Timestamp};
 use std::collections::BTreeMap;
@@ -47,6 +48,27 @@ pub(super) struct Manifest {
     pub power_failed_at: Option<Timestamp>,
 }
 
+/// The parts of `Manifest::integrity` that requests read without a lock.
+#[derive(Default)]
+pub(super) struct IntegritySummary {
+    pub is_end_unproven: AtomicBool,
+    pub certain_below: AtomicI64,
+    pub is_damaged: AtomicBool,
+    pub needs_replay: AtomicBool,
+}
+
+impl IntegritySummary {
+    pub fn set(&self, integrity: &Integrity) {
+        self.is_end_unproven
+            .store(integrity.health != Health::Whole, Ordering::Release);
+        self.certain_below
+            .store(integrity.health.certain_below(), Ordering::Release);
+        self.needs_replay
+            .store(integrity.replay_from.is_some(), Ordering::Release);
+        self.is_damaged.store(!integrity.damaged.is_empty(), Ordering::Release);
+    }
+}
+
 impl Manifest {
     /// `None` if the file is missing or damaged, or belongs to another partition.
     pub fn read(folder: &Folder, place: &LogLocation) -> io::Result<Option<Manifest>> {
@@ -76,9 +98,9 @@ impl Manifest {
                 }
                 ("local-start", &[start]) => manifest.local_start = start,
                 ("gaps", []) => manifest.has_gaps = true,
-                ("short", &[until]) => manifest.integrity.health = Health::Short { until },
+                ("short", &[from, until]) => manifest.integrity.health = Health::Short { until, from },
                 ("damaged", &[start, end]) => manifest.integrity.apply(Event::Damaged(start..end)),
-                ("doubtful", &[from]) => manifest.integrity.doubtful_from = Some(from),
+                ("replay", &[from]) => manifest.integrity.replay_from = Some(from),
                 ("may-lack-markers", []) => manifest.may_lack_markers = true,
                 ("power-failure", &[time]) => manifest.power_failed_at = Some(time),
                 _ => return None,
@@ -102,19 +124,18 @@ impl Manifest {
         let Integrity {
             health,
             damaged,
-            doubtful_from,
-            ..
+            replay_from,
         } = &self.integrity;
         let mut text = String::from_iter(self.has_gaps.then_some("gaps\n"));
-        if let Health::Short { until } = health {
-            text += &format!("short {until}\n");
+        if let Health::Short { until, from } = health {
+            text += &format!("short {from} {until}\n");
         }
         text.extend(
             damaged
                 .iter()
                 .map(|range| format!("damaged {} {}\n", range.start, range.end)),
         );
-        text.extend(doubtful_from.map(|from| format!("doubtful {from}\n")));
+        text.extend(replay_from.map(|from| format!("replay {from}\n")));
         text.extend(self.may_lack_markers.then_some("may-lack-markers\n"));
         text.extend(self.power_failed_at.map(|time| format!("power-failure {time}\n")));
         text
@@ -188,7 +209,9 @@ impl Log {
             let stored = std::mem::take(&mut *is_stored).then_some(&old);
             new.store(stored, &self.folder, &self.place)?;
         }
-        (*self.manifest.lock(), *is_stored) = (new, true);
+        let mut manifest = self.manifest.lock();
+        self.summary.set(&new.integrity);
+        (*manifest, *is_stored) = (new, true);
         Ok(())
     }
 
@@ -197,7 +220,9 @@ impl Log {
         self.update_manifest(&change).inspect_err(|_| {
             let mut is_stored = self.is_manifest_stored.lock();
             *is_stored = false;
-            change(&mut self.manifest.lock());
+            let mut manifest = self.manifest.lock();
+            change(&mut manifest);
+            self.summary.set(&manifest.integrity);
         })
     }
 
@@ -245,7 +270,7 @@ impl Log {
     }
 
     /// Whether compaction may have left gaps in this log, here or on the replica from which it was copied.
-    pub(super) fn was_compacted(&self) -> bool {
+    pub fn was_compacted(&self) -> bool {
         self.settings().batches.compacted || self.has_gaps() || self.cleaned_to().is_some()
     }
 

@@ -9,7 +9,7 @@
 //! - `retention` and `cleaner` remove old records.
 //! - `open`, `inventory`, `recover` and `history` bring a log back at the start.
 //! - `manifest`, `roster`, `extents` and `last_stop` tell what it had, and `verdict` decides on its `health`.
-//! - `doubt` and `spares` are for a log that has lost records and copies them again.
+//! - `lost_end` is for a log that lacks its end. `damage` and `repair` are for losses inside it.
 //!
 //! `dirs` defines `LogDirs`, which has all logs of a broker. `loader`, `maintenance` and `dir_move` add to that.
 //! `schedule` tells the periodic tasks which logs they must visit. `space` keeps a reserve on each disk.
@@ -17,10 +17,10 @@
 mod activity;
 mod append;
 mod cleaner;
+mod damage;
 pub(crate) mod dir;
 mod dir_move;
 pub(crate) mod dirs;
-mod doubt;
 mod durable;
 pub(crate) mod epochs;
 mod extents;
@@ -30,6 +30,7 @@ mod history;
 mod inventory;
 mod last_stop;
 mod loader;
+mod lost_end;
 mod maintenance;
 mod manifest;
 mod marker_check;
@@ -38,6 +39,7 @@ mod open;
 pub(crate) mod producers;
 mod read;
 mod recover;
+mod repair;
 pub(crate) mod replica;
 mod retention;
 mod roster;
@@ -45,7 +47,6 @@ mod schedule;
 mod seal;
 pub(crate) mod settings;
 mod space;
-mod spares;
 mod start;
 mod table;
 mod tail;
@@ -63,6 +64,7 @@ pub use crate::storage::limits::is_shortage;
 pub use activity::{Access, Activity};
 pub use append::{AppendOptions, Appended};
 pub use cleaner::{CleanError, CleanReport, Cleanable, CleanerLimits, CleanerThrottle, Dirty};
+pub use damage::Verified;
 pub use dir::{Dir, DirError};
 pub use dir_move::{Copied, Move};
 pub use dirs::{Choice, DirInfo, LogDirs};
@@ -72,10 +74,10 @@ pub use loader::{Catalogue, LoadReport, OfflineLog};
 pub use maintenance::FailedDir;
 pub use open::{Damaged, LogOpenOptions, OpenReport};
 pub use read::{LogSlice, ReadError};
+pub use repair::{Repair, RepairSource};
 pub use replica::{ActiveProducer, Log, LogLocation};
 pub use settings::LogSettings;
 pub use space::{Space, SpaceUse};
-pub use spares::Undelivered;
 pub use times::TimedOffset;
 pub use verification::{Proof, TxnProducer};
 pub use voter_mark::VoterMark;

@@ -4,8 +4,7 @@
 //! them.
 //!
 //! Opening never truncates records below the recovery point and never reuses their offsets, because other replicas may
-//! not have these records. But a replica must not claim more than it can prove. If records are missing or damaged, the
-//! log is marked as doubtful from there on, and is copied again once another replica leads (`Log::copy_again`).
+//! not have these records. It only notes what is missing or damaged, for `lost_end.rs` and `repair.rs`.
 
 mod epoch_checks;
 mod evidence;
@@ -28,9 +27,8 @@ use crate::storage::epoch_checkpoint::EpochEntry;
 use crate::storage::folder::Folder;
 use crate::storage::replace::{read_if_small, remove_if_there, replace, sync_folder};
 use crate::storage::scan::SMALL_WINDOW;
-use crate::storage::segment::{Segment, SegmentError};
+use crate::storage::segment::{Layout, Segment, SegmentError};
 use crate::storage::{epoch_checkpoint, folder, limits};
-use ottla_base::system::rules::{Rule, holds};
 use ottla_base::topics::TRANSACTION_STATE;
 use ottla_base::types::{LeaderEpoch, Offset, Timestamp};
 use std::collections::BTreeMap;
@@ -122,8 +120,7 @@ impl Log {
     pub fn open(place: LogLocation, settings: Arc<LogSettings>, how: &LogOpenOptions) -> io::Result<(Log, OpenReport)> {
         let how = &how.with_possible_recovery_point();
         let folder = Arc::new(Folder::new(place.folder.clone()));
-        let mut inventory = Inventory::take(&folder)?;
-        let spares = std::mem::take(&mut inventory.spares);
+        let inventory = Inventory::take(&folder)?;
         let stored_start = start::read(&folder, &place)?;
         let manifest = if inventory.has_manifest {
             Manifest::read(&folder, &place)?
@@ -139,7 +136,7 @@ impl Log {
             how: *how,
             report: OpenReport::default(),
             untrusted_lists: Vec::new(),
-            has_lost_records: how.replicated && manifest.integrity.doubtful_from.is_some(),
+            has_lost_records: how.replicated && manifest.integrity.health.certain_below() < Offset::MAX,
             epochs_are_new: false,
             flushed_to: how.recovery_point.max(manifest.listed_end()),
             stored_start: stored_start.map_or(0, |(start, _)| start),
@@ -164,7 +161,9 @@ impl Log {
         let log = Log::begin(place, folder, beginning);
         *log.is_manifest_stored.lock() = is_stored;
         log.set_cleaned_to(how.cleaned_to);
-        log.recall_spares(spares);
+        if log.was_compacted() {
+            log.note_purged(log.end_offset());
+        }
         log.has_lost_records.store(has_lost_records, Ordering::Release);
         Ok((log, report))
     }
@@ -332,6 +331,7 @@ impl LogOpener<'_> {
             let text = epoch_checkpoint::encode(epochs.entries());
             replace(&self.folder.named(folder::EPOCHS), text.as_bytes(), false)?;
         }
+        self.keep_beginning(&mut segments)?;
         self.remove_stray_snapshots(&snapshots, &segments, end_offset)?;
         self.finish(segments, (end_offset, last_snapshot), epochs, producers)
     }
@@ -377,8 +377,8 @@ impl LogOpener<'_> {
             end_offset = log_start;
             producers = Producers::default();
         }
-        // A doubtful log may begin at its first segment only because it has lost earlier ones.
-        let on_purpose = if self.manifest.integrity.doubtful_from.is_none() {
+        // A short log may begin at its first segment only because it has lost all records.
+        let on_purpose = if self.manifest.integrity.health.certain_below() == Offset::MAX {
             log_start
         } else {
             self.how.log_start
@@ -401,26 +401,25 @@ impl LogOpener<'_> {
             epochs,
             producers,
             last_snapshot,
-            doubtful: self.copied_from(end_offset),
             manifest: self.manifest.clone(),
             now: self.how.now,
         })
     }
 
-    /// The offset from which the log will be copied again from the leader.
-    fn copied_from(&self, end_offset: Offset) -> Option<Offset> {
-        let doubtful = self
-            .manifest
-            .integrity
-            .doubtful_from
-            .filter(|_| self.how.replicated && holds(Rule::CopyDoubtful))?;
-        // The lost part of an old segment may have held tombstones and transaction markers that other replicas have
-        // compacted away since. If only that part was copied, deleted keys and aborted records would reappear on this
-        // replica.
-        let is_old = self.settings.batches.compacted && doubtful < self.how.recovery_point;
-        // Starts at the log start offset, not at the first remaining segment, because earlier segments may be missing.
-        let from = if is_old { self.how.log_start } else { end_offset };
-        Some(doubtful.min(from))
+    /// Puts an empty segment in the place of a missing beginning, so that the log start offset stays.
+    fn keep_beginning(&mut self, segments: &mut Vec<Arc<Segment>>) -> io::Result<()> {
+        let first = self.manifest.integrity.damaged.first().map(|range| range.start);
+        if let Some(base) = first.filter(|first| *first < segments[0].base_offset) {
+            let layout = Layout {
+                preallocate: None,
+                ..self.settings.layout()
+            };
+            segments.insert(
+                0,
+                Arc::new(Segment::create(self.folder, base, &layout, &self.place.pool)?),
+            );
+        }
+        Ok(())
     }
 
     fn segments(&mut self, inventory: &Inventory) -> io::Result<Vec<Arc<Segment>>> {
@@ -535,20 +534,32 @@ impl LogOpener<'_> {
         snapshots: &BTreeMap<Offset, PathBuf>,
     ) -> io::Result<(Producers, Offset)> {
         let warnings = &mut self.report.warnings;
-        Load {
+        let mut load = Load {
             segments,
             until,
             oldest,
             now: self.how.now,
             warnings,
             broken: None,
+        };
+        let (producers, snapshot) = load.producers(snapshots)?;
+        let mut damaged = self.manifest.integrity.damaged.iter();
+        if load.broken.is_some() || damaged.any(|range| range.end > snapshot && range.start < until) {
+            self.request_replay(snapshot);
         }
-        .producers(snapshots)
+        Ok((producers, snapshot))
     }
 
-    /// See `Flushed::uncompacted_from`. Segments are listed before they are compacted, but a follower may copy gaps.
+    /// Call this if damage has hidden batches. An only replica goes on with what it knows.
+    fn request_replay(&mut self, from: Offset) {
+        if self.how.replicated && !self.settings.is_metadata_log {
+            self.manifest.integrity.apply(Event::ProducersUnknown(from));
+        }
+    }
+
+    /// See `Flushed::uncompacted_from`. Segments are listed before they are compacted.
     fn uncompacted_from(&self) -> Offset {
-        if self.is_imported || self.how.replicated {
+        if self.is_imported {
             return Offset::MAX;
         }
         self.manifest.listed_end().max(self.how.cleaned_to.unwrap_or(0))
@@ -570,6 +581,7 @@ impl LogOpener<'_> {
             // Kafka may have copied the gaps of a log that was once compacted, and notes that nowhere.
             is_dense: !self.is_imported && !self.was_compacted(),
             uncompacted_from: self.uncompacted_from(),
+            is_replicated: self.how.replicated,
             lost_power: self.how.lost_power(),
             is_backup: self.how.is_backup,
             suspects_any_zero: self.how.lost_power() && !self.settings.is_metadata_log,

@@ -14,7 +14,6 @@ use ottla_base::types::{ErrorCode, Offset};
 use ottla_messages::file_range::FileRange;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 /// Result of a read: at least one complete batch, or nothing. If there are several batches, the last one may be
 /// incomplete.
@@ -154,8 +153,24 @@ impl From<SegmentError> for ReadError {
 impl Log {
     /// Reads batches below `up_to`, beginning with the one that holds `from`: at most `max_bytes`, and from a single
     /// segment. If the first batch is larger than `max_bytes`, it is returned whole with `at_least_one`; otherwise the
-    /// result is empty.
+    /// result is empty. The read ends before a damaged range, and fails in it.
     pub fn read(&self, from: Offset, max_bytes: u32, at_least_one: bool, up_to: Offset) -> Result<LogSlice, ReadError> {
+        let damaged = self.damage_in(from..up_to).map(|range| range.start);
+        let slice = self.read_unchecked(from, max_bytes, at_least_one, damaged.unwrap_or(up_to))?;
+        if damaged.is_some() && slice.is_empty() && (at_least_one || slice.segments.is_none()) {
+            return Err(ReadError::Corrupt);
+        }
+        Ok(slice)
+    }
+
+    /// Like `read`, but ignores the damaged ranges.
+    pub(super) fn read_unchecked(
+        &self,
+        from: Offset,
+        max_bytes: u32,
+        at_least_one: bool,
+        up_to: Offset,
+    ) -> Result<LogSlice, ReadError> {
         let nothing = LogSlice {
             range: None,
             first_offset: from,
@@ -242,28 +257,6 @@ impl Log {
         let from = from.max(slice.first_offset);
         aborted_between(segments, from, until.unwrap_or_else(|| self.end_offset()))
             .map_err(|error| self.as_damage_if_deleted(error))
-    }
-
-    /// Skips damage at `offset`, for readers that can do without the lost records. Everything below `offset` must be
-    /// readable. The damage is marked as if recovery had found it. Returns the offset at which to continue.
-    pub fn fence(&self, offset: Offset) -> io::Result<Offset> {
-        self.has_lost_records.store(true, Ordering::Release);
-        let segments = self.segments();
-        let index = segment_of(&segments, offset);
-        let until = segments
-            .get(index + 1)
-            .map_or_else(|| self.end_offset(), |next| next.base_offset);
-        segments
-            .get(index)
-            .map_or(Ok(until), |segment| segment.fence(offset, until))
-    }
-
-    /// The offset after the known damage that begins before `offset` and includes it.
-    pub fn end_of_damage_around(&self, offset: Offset) -> Option<Offset> {
-        let segments = self.segments();
-        let mut damage = segments.get(segment_of(&segments, offset))?.damage().into_iter();
-        let found = damage.find(|damage| damage.first_offset < offset && offset < damage.next_offset);
-        found.map(|damage| damage.next_offset)
     }
 
     /// The currently visible end of the log, with the positions of both offsets if the tail still remembers them.

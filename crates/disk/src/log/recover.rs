@@ -55,8 +55,9 @@ pub struct Flushed {
     /// Whether the log has no gaps on purpose, so that one after an unflushed segment shows a lost write.
     pub is_dense: bool,
     /// In other logs, the segments from this offset on do not seem to have been compacted. That is less certain, so a gap after one
-    /// of them counts as a lost write only if it may have held the marker of an open transaction.
+    /// of them counts as a lost write only if it may have held the marker of an open transaction, or can be fetched again.
     pub uncompacted_from: Offset,
+    pub is_replicated: bool,
     /// Whether the rest may not have reached the disk.
     pub lost_power: bool,
     /// Whether a closed segment may be an old copy. A gap behind it does not show then that the later ones are unflushed.
@@ -386,10 +387,10 @@ pub fn scan_all(
             flushed,
         };
         let mut outcome = scan(source, settings, replay)?;
-        let may_lack_marker =
-            segment.base_offset >= flushed.uncompacted_from && replay.producers.ongoing().next().is_some();
+        let is_gap_suspect = segment.base_offset >= flushed.uncompacted_from
+            && (flushed.is_replicated || replay.producers.ongoing().next().is_some());
         if let Some(next) = segments.get(index + 1)
-            && (outcome.is_torn() || flushed.is_dense || may_lack_marker)
+            && (outcome.is_torn() || flushed.is_dense || is_gap_suspect)
             && outcome.next_offset < next.base_offset
         {
             let rest = outcome.rest(next.base_offset);
@@ -517,7 +518,8 @@ impl Outcome {
         replay.batch(source.segment, position, &header)?;
         self.builder.add(position, &header);
         self.good_end = position + header.size().unwrap_or(HEADER_SIZE) as u64;
-        self.gap_before_last = Some(self.next_offset).filter(|expected| *expected < header.base_offset);
+        self.gap_before_last =
+            Some(self.next_offset).filter(|expected| source.flushed.log_start.max(*expected) < header.base_offset);
         self.next_offset = header.next_offset();
         self.has_batches = true;
         Ok(())

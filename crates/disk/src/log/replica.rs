@@ -8,15 +8,13 @@ use crate::log::cleaner::CleanerState;
 use crate::log::dir::Dir;
 use crate::log::epochs::Epochs;
 use crate::log::extents::{Extent, OwnExtent};
-use crate::log::health::Health;
 use crate::log::last_stop;
-use crate::log::manifest::Manifest;
+use crate::log::manifest::{IntegritySummary, Manifest};
 use crate::log::marker_check::NOTHING_HELD;
 use crate::log::producers::{Producer, Producers};
 use crate::log::schedule::{NEVER, ScheduleRow};
 use crate::log::settings::LogSettings;
 use crate::log::space::Space;
-use crate::log::spares::Spares;
 use crate::log::start;
 use crate::log::tail::Tail;
 use crate::storage::cleaned::CleanedSegment;
@@ -146,22 +144,18 @@ pub struct Log {
     /// First offset of the earliest transaction that is open or whose marker is not below the high watermark;
     /// `i64::MAX` if there is none.
     first_unstable: AtomicI64,
-    /// The first offset from which records may be missing or damaged. They are copied again from another replica.
-    /// `i64::MAX` if the log is complete.
-    pub(super) doubtful: AtomicI64,
     /// No other lock is taken under this one.
     pub(super) manifest: Mutex<Manifest>,
     /// Held while the manifest is changed. It is `false` after a write has failed.
     pub(super) is_manifest_stored: Mutex<bool>,
-    /// A copy of `health() != Health::Whole`, which each fetch of a follower asks for.
-    pub(super) is_end_unproven: AtomicBool,
+    pub(super) summary: IntegritySummary,
     /// Transactions that began below this offset are held: see `hold_transactions`.
     pub(super) held_below: AtomicI64,
     /// See `set_follower`.
     pub(super) is_follower: AtomicBool,
     /// See `set_replicated`.
     pub(super) is_replicated: AtomicBool,
-    /// Whether missing or damaged records were found, at the start or since.
+    /// See `has_lost_records`.
     pub(super) has_lost_records: AtomicBool,
     /// Lowest offset from which records were truncated since the last `take_cut`; `i64::MAX` if none were. If the log
     /// is being copied to another log dir, the copy must be truncated, too.
@@ -197,7 +191,8 @@ pub(crate) struct Writer {
     /// The recovery point that the running flush will set. A truncation lowers it, because the flush does not cover
     /// records that are appended in place of the removed ones.
     pub flushing_to: Offset,
-    pub spares: Spares,
+    /// The highest recovery point before a truncation.
+    pub was_flushed_to: Offset,
 }
 
 /// Initial state of a `Log`, assembled by `create` and `open`.
@@ -211,8 +206,6 @@ pub(crate) struct InitialState {
     pub epochs: Epochs,
     pub producers: Producers,
     pub last_snapshot: Offset,
-    /// The first offset from which records may be missing or damaged.
-    pub doubtful: Option<Offset>,
     pub(super) manifest: Manifest,
     pub now: Timestamp,
 }
@@ -277,7 +270,6 @@ impl Log {
             epochs: Epochs::default(),
             producers: Producers::default(),
             last_snapshot: start,
-            doubtful: None,
             manifest: Manifest::default(),
             now,
         };
@@ -306,7 +298,7 @@ impl Log {
             set_aside: Vec::new(),
             folder_changed: true,
             flushing_to: from.recovery_point,
-            spares: Spares::default(),
+            was_flushed_to: 0,
         };
         let dir = place.dir().inspect(|dir| dir.note_new_name());
         let extent = dir.and_then(|dir| dir.extents.claim(place.topic_id, place.partition));
@@ -324,9 +316,8 @@ impl Log {
             log_start: AtomicI64::new(from.log_start),
             high_watermark: AtomicI64::new(from.high_watermark),
             first_unstable: AtomicI64::new(unstable.unwrap_or(i64::MAX)),
-            doubtful: AtomicI64::new(from.doubtful.unwrap_or(i64::MAX)),
             held_below: AtomicI64::new(NOTHING_HELD),
-            is_end_unproven: AtomicBool::new(from.manifest.integrity.health != Health::Whole),
+            summary: IntegritySummary::default(),
             manifest: Mutex::new(from.manifest),
             is_manifest_stored: Mutex::new(true),
             is_follower: AtomicBool::new(false),
@@ -341,6 +332,7 @@ impl Log {
             cleaning: CleanerState::default(),
             scheduled: ScheduleRow::default(),
         };
+        log.summary.set(&log.manifest.lock().integrity);
         log.tell_extent();
         log
     }
@@ -420,9 +412,9 @@ impl Log {
         }
     }
 
-    /// Reports the least that the log has, both now and once only `kept` and the compacted segment are left. That one may be
-    /// larger than those that it replaces, because tombstones get a delete horizon. The caller holds the writer lock.
-    pub(crate) fn expect_extent<'a>(&self, kept: impl Iterator<Item = &'a Arc<Segment>>, cleaned: &CleanedSegment) {
+    /// Reports the least that the log has, both now and once only `kept` and the new segments are left. These may be
+    /// larger than those that they replace, because tombstones get a delete horizon. The caller holds the writer lock.
+    pub(crate) fn expect_extent<'a>(&self, kept: impl Iterator<Item = &'a Arc<Segment>>, new: &[CleanedSegment]) {
         if let Some(own) = &self.extent {
             let (kept, current) = (self.extent_of(kept), self.current_extent());
             let max = if holds(Rule::ExpectSmallerExtent) {
@@ -431,8 +423,10 @@ impl Log {
                 u64::MAX
             };
             own.tell(Extent {
-                bytes: max.min(kept.bytes + cleaned.size()),
-                aborted: current.aborted.min(kept.aborted + cleaned.aborted()),
+                bytes: max.min(kept.bytes + new.iter().map(CleanedSegment::size).sum::<u64>()),
+                aborted: current
+                    .aborted
+                    .min(kept.aborted + new.iter().map(CleanedSegment::aborted).sum::<u64>()),
                 ..kept
             });
         }

@@ -1,5 +1,6 @@
 //! Deletes old segments by age and size. Their files are removed some time after the records became invisible.
 
+use crate::log::health::Event;
 use crate::log::replica::{Log, Writer, bytes_of, segment_of};
 use crate::log::schedule::{NEVER, NEXT_RUN};
 use crate::log::settings::LogSettings;
@@ -29,7 +30,7 @@ impl Log {
     pub fn apply_retention(&self, now: Timestamp) -> Result<usize, Rejection> {
         self.usable()?;
         // The log start offset could jump over the missing records, and the replica that has them would delete them, too.
-        if self.uncompared_missing_until().is_some() {
+        if self.missing_until().is_some() {
             return Ok(0);
         }
         // As in Kafka, compaction comes first. Otherwise old values of a few keys could push the only values of all others out of the log.
@@ -94,7 +95,7 @@ impl Log {
         if start > self.log_start() {
             self.cut_start(writer, start)?;
         }
-        self.forget_doubt_below(start)?;
+        self.forget_losses(&Event::Deleted(start))?;
         Ok(Some(start))
     }
 
@@ -150,7 +151,10 @@ impl Log {
             surplus -= size;
             count += 1;
         }
-        Ok(count - usize::from(self.would_pass_hole(segments, count)))
+        while self.is_replicated.load(Ordering::Relaxed) && self.would_pass_hole(segments, count) {
+            count -= 1;
+        }
+        Ok(count)
     }
 
     /// The earliest time at which the first segment may be `expendable`, unless the log changes.
@@ -178,13 +182,8 @@ impl Log {
     /// Whether records may be missing right after the first `count` segments. They may not have expired, and the replica that
     /// has them would delete them if the log start offset moved past them.
     fn would_pass_hole(&self, segments: &[Arc<Segment>], count: usize) -> bool {
-        let Some(last) = segments.iter().take(count).next_back() else {
-            return false;
-        };
         let start = segments.get(count).map_or(self.end_offset(), |next| next.base_offset);
-        self.doubtful_from().is_some()
-            && start > self.log_start()
-            && !matches!(last.locate(start - 1, last.size()), Ok(Some(_)))
+        count > 0 && self.damage_in(start - 1..start).is_some()
     }
 
     /// The size of the batches below this offset.
@@ -210,24 +209,16 @@ impl Log {
     /// When `delete_expired_files` has something to do.
     pub(super) fn next_deletion(&self) -> Timestamp {
         let writer = self.writer();
-        if !writer.spares.passed.is_empty() {
-            return NEXT_RUN;
-        }
         writer.set_aside.iter().map(|(due, _)| *due).min().unwrap_or(NEVER)
     }
 
     /// Removes files whose deletion delay has passed.
     pub fn delete_expired_files(&self, now: Timestamp) -> io::Result<usize> {
-        self.delete_files_due_by(now, now)
-    }
-
-    pub(super) fn delete_files_due_by(&self, time: Timestamp, now: Timestamp) -> io::Result<usize> {
-        self.delete_passed_spares(now);
         let due: Vec<_> = {
             let mut writer = self.writer();
             let (due, later) = std::mem::take(&mut writer.set_aside)
                 .into_iter()
-                .partition(|(at, _)| *at <= time);
+                .partition(|(at, _)| *at <= now);
             writer.set_aside = later;
             due
         };

@@ -1,6 +1,7 @@
 //! Removes records: from the end if the leader does not have them, and from the start for DeleteRecords.
 
 use crate::log::dir::Dir;
+use crate::log::health::Event;
 use crate::log::read::ReadError;
 use crate::log::replica::{Log, Writer, half_done};
 use crate::log::start;
@@ -39,9 +40,11 @@ impl Log {
         self.remove_all(&mut self.writer(), offset, now)
     }
 
-    /// Removes all records, and with them the doubtful ones.
+    /// Removes all records, and with them all damage.
     fn remove_all(&self, writer: &mut Writer, offset: Offset, now: Timestamp) -> Result<(), Rejection> {
-        let removed = self.start_over(writer, offset, now).and_then(|()| self.trust_all());
+        let removed = self
+            .start_over(writer, offset, now)
+            .and_then(|()| self.forget_losses(&Event::Truncated(0)));
         self.guarded(removed.map_err(half_done))
     }
 
@@ -63,8 +66,7 @@ impl Log {
             if before > self.log_start() {
                 self.cut_start(&writer, before)?;
             }
-            // Even if the log begins later, because it may have lost its first segments.
-            self.forget_doubt_below(before)?;
+            self.forget_losses(&Event::Deleted(before))?;
         }
         // Flushed without the writer lock, so that reads and writes can go on. An unchanged start may be unflushed, too, if this
         // replica has got it as a follower.
@@ -79,7 +81,7 @@ impl Log {
             return Ok(());
         }
         self.guarded_unless_full(self.cut_start(&writer, to))?;
-        self.guarded(self.forget_doubt_below(to))
+        self.guarded(self.forget_losses(&Event::Deleted(to)))
     }
 
     /// The leader epoch of the last deleted record, if it is known and the log begins at `start`. This reads a file.
@@ -109,11 +111,22 @@ impl Log {
     /// crash halfway would look like a loss.
     fn forget_flushed(&self, writer: &mut Writer, from: Offset) -> io::Result<()> {
         writer.flushing_to = writer.flushing_to.min(from);
-        writer.spares.markers.clear();
+        writer.was_flushed_to = writer.was_flushed_to.max(self.recovery_point());
         // Lowered in memory first, because the checkpoint is also written periodically.
         self.recovery_point.fetch_min(from, Ordering::AcqRel);
         self.cleaning.cut_to(from);
         self.in_checkpoint(|dir, log| dir.lower_checkpoints(log, from))
+    }
+
+    /// Whether flushed records were truncated, and those in their place are not flushed yet.
+    pub fn has_unflushed_copy(&self) -> bool {
+        self.writer().was_flushed_to > self.recovery_point()
+    }
+
+    /// Call this before the records from this offset on are replaced with ones that may be less compacted.
+    pub(super) fn forget_cleaned(&self, from: Offset) -> io::Result<()> {
+        self.cleaning.cut_to(from);
+        self.in_checkpoint(|dir, log| dir.lower_cleaned_to(log, from))
     }
 
     /// Moves the log start offset and the high watermark into what a truncation has left, in memory and in the checkpoints.
@@ -201,9 +214,7 @@ impl Log {
             start::keep(&self.folder, &self.place, end)?;
         }
         self.narrow_to(self.log_start().min(end), end)?;
-        if self.doubtful_from().is_some_and(|from| from >= end) {
-            self.trust_all()?;
-        }
+        self.forget_losses(&Event::Truncated(end))?;
         self.cleaning.cut_to(end);
         writer.active_since = now;
         writer.folder_changed = true;
@@ -214,7 +225,7 @@ impl Log {
     }
 
     /// The position at which a segment is cut, and the log end offset after that. Damage may come earlier than `offset`. Then
-    /// more is cut than should be, so the log becomes doubtful. The metadata log must not have a gap, and fails instead.
+    /// more is cut than should be, and the rest has to be repaired. The metadata log fails instead.
     fn place_of_cut(&self, segment: &Segment, offset: Offset) -> io::Result<(u64, Offset)> {
         // A segment that goes completely is not read, because its first batch may be damaged.
         if offset <= segment.base_offset {
@@ -238,7 +249,7 @@ impl Log {
                 "damage where the log is to be cut",
             ));
         }
-        self.doubt_around(offset - 1)?;
+        self.change_integrity(&Event::Damaged(self.segment_start(offset - 1)..offset))?;
         Ok((damaged_at, offset))
     }
 
@@ -270,8 +281,7 @@ impl Log {
         }
     }
 
-    /// Replaces all segments with an empty one at `offset`, and forgets all producers and leader epochs. A doubtful log
-    /// remains so.
+    /// Replaces all segments with an empty one at `offset`, and forgets all producers and leader epochs.
     pub(crate) fn start_over(&self, writer: &mut Writer, offset: Offset, now: Timestamp) -> io::Result<()> {
         self.forget_flushed(writer, offset)?;
         self.forget_extent();

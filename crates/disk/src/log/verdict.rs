@@ -72,7 +72,7 @@ pub(super) struct Evidence {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Verdict {
     pub integrity: Integrity,
-    /// All losses that the files show, including unflushed records. An empty range marks where a log becomes suspect.
+    /// All losses that the files show, including unflushed records.
     pub losses: Vec<Range<Offset>>,
 }
 
@@ -87,8 +87,11 @@ pub(super) fn compare(manifest: &mut Manifest, sizes: &BTreeMap<Offset, u64>) ->
         manifest.segments.retain(|old, _| !(base..cleaned.end).contains(old));
         manifest.segments.insert(base, cleaned);
     }
+    let is_damaged = |base| manifest.integrity.damaged.iter().any(|range| range.contains(&base));
     let state_of = |base: &Offset| match manifest.segments.range(..=base).next_back() {
         _ if !sizes.contains_key(base) => SegmentState::Missing,
+        // An administrator has put a missing segment back.
+        _ if !manifest.segments.contains_key(base) && is_damaged(*base) => SegmentState::Unlisted,
         Some((first, listed)) if *base < listed.end => match (first == base, sizes.get(first) == Some(&listed.size)) {
             (true, true) => SegmentState::AsListed { end: listed.end },
             (true, false) => SegmentState::Different,
@@ -106,37 +109,62 @@ pub(super) fn compare(manifest: &mut Manifest, sizes: &BTreeMap<Offset, u64>) ->
 
 /// The only place that decides what a start has lost. Its verdict is never better than `Evidence::known`.
 pub(super) fn assess(evidence: &Evidence) -> Verdict {
-    let (mut losses, log_start) = (evidence.holes(), evidence.log_start);
+    let (mut holes, mut suspect) = evidence.holes();
+    let (log_start, end) = (evidence.log_start, evidence.end);
     let former_end = evidence.flushed_to.max(evidence.extent().map_or(0, |had| had.end));
-    if evidence.end.max(log_start) < former_end {
-        losses.push(evidence.end..former_end);
+    if end.max(log_start) < former_end {
+        holes.push(end..former_end);
     }
-    if losses.is_empty() && evidence.has_wrong_size() {
+    if holes.is_empty() && suspect.is_empty() && evidence.has_wrong_size() {
         let unlisted = evidence.spans().find(|(_, state)| *state == SegmentState::Unlisted);
-        let from = unlisted.map_or(log_start, |(offsets, _)| offsets.start);
-        losses.push(from..former_end.max(from));
+        suspect.push(unlisted.map_or(log_start, |(offsets, _)| offsets.start)..end);
     }
-    // An only replica has nowhere to copy from, and goes on with what it has.
-    let mut integrity = Integrity::default();
+    let mut found = Integrity::default();
+    holes.iter().for_each(|hole| found.apply(Event::Damaged(hole.clone())));
+    let lost_end = found.damaged.pop_if(|last| last.end >= end);
+    let mut integrity = evidence.known.clone();
     if evidence.is_replicated {
-        integrity.clone_from(&evidence.known);
-        for lost in &losses {
-            integrity.apply(Event::Doubted(lost.start));
-            integrity.apply(Event::Damaged(lost.start..lost.end.min(former_end)));
+        found.damaged.extend(suspect.iter().cloned());
+        found
+            .damaged
+            .iter()
+            .for_each(|lost| integrity.apply(Event::ProducersUnknown(lost.start)));
+        if let Some(Range { start: from, .. }) = lost_end {
+            let until = if from.max(log_start) < former_end {
+                former_end
+            } else {
+                0
+            };
+            integrity.apply(Event::Degraded(Health::Short { until, from }));
         }
         if !evidence.has_identity {
-            integrity.apply(Event::Doubted(log_start));
+            integrity.apply(Event::Degraded(Health::doubtful(log_start)));
         }
-        integrity.apply(Event::Deleted(log_start));
-        if let Some(last) = integrity.damaged.pop_if(|last| last.end >= evidence.end) {
-            integrity.apply(Event::Degraded(Health::Short { until: last.end }));
-        }
+    } else {
+        // An only replica goes on without its beginning or its end.
+        integrity.health = Health::Whole;
+        let first = evidence.spans().find(|(_, state)| *state != SegmentState::Missing);
+        found.apply(Event::Deleted(first.map_or(end, |(offsets, _)| offsets.start)));
     }
-    // A log with damage is compared, too, to find the replica that has these records.
-    if evidence.stop == Stop::PowerFailure || !integrity.damaged.is_empty() {
+    found
+        .damaged
+        .into_iter()
+        .for_each(|lost| integrity.apply(Event::Damaged(lost)));
+    // Only records inside the log can be repaired.
+    integrity.apply(Event::Deleted(log_start));
+    integrity.apply(Event::Repaired(lost_end.map_or(end, |lost| lost.start)..Offset::MAX));
+    if let Health::Short { from, .. } = &mut integrity.health
+        && *from < Offset::MAX
+    {
+        *from = end.max(log_start).min(*from);
+    }
+    if evidence.stop == Stop::PowerFailure {
         integrity.apply(Event::Degraded(Health::Unproven));
     }
-    Verdict { integrity, losses }
+    Verdict {
+        integrity,
+        losses: [holes, suspect].concat(),
+    }
 }
 
 impl Evidence {
@@ -176,27 +204,35 @@ impl Evidence {
         spans.filter(|(offsets, _)| offsets.end > self.log_start)
     }
 
-    /// The losses within the segments and between them.
-    fn holes(&self) -> Vec<Range<Offset>> {
-        let mut holes = Vec::new();
+    /// The losses within the segments and between them, and the offsets at which only another replica can tell whether
+    /// anything is lost.
+    fn holes(&self) -> (Vec<Range<Offset>>, Vec<Range<Offset>>) {
+        let (mut holes, mut suspect) = (Vec::new(), Vec::new());
         for (Range { start: base, end: next }, state) in self.spans() {
             let scan = self.scans.get(&base);
             holes.extend(scan.iter().flat_map(|scan| scan.damaged.iter().cloned()));
             let gap_from = |end: Offset| (end < next && !self.believes_gap_before(next)).then_some(end..next);
-            holes.extend(match (state, scan) {
-                (SegmentState::Missing, _) | (SegmentState::Different, None) => Some(base..next),
-                (_, Some(scan)) if scan.ends_log => Some(scan.end..Offset::MAX),
-                (SegmentState::Different, Some(scan)) if scan.end < next => Some(scan.end..next),
-                (SegmentState::Different, Some(_)) => Some(base..base),
+            match (state, scan) {
+                (SegmentState::Missing, _) | (SegmentState::Different, None) => holes.push(base..next),
+                (_, Some(scan)) if scan.ends_log => holes.push(scan.end..Offset::MAX),
+                (SegmentState::Different, Some(scan)) if scan.end < next => holes.push(scan.end..next),
+                (SegmentState::Different, Some(_)) => suspect.push(base..next),
                 // Only the former end of the log tells whether its last segment is complete.
-                _ if next == Offset::MAX => None,
-                (_, Some(scan)) if scan.end > next => Some(base..base),
-                (_, Some(scan)) if scan.is_torn => Some(scan.end..next),
-                (SegmentState::AsListed { end }, _) => gap_from(end),
-                (_, scan) => scan.and_then(|scan| gap_from(scan.end)),
-            });
+                _ if next == Offset::MAX => {}
+                (_, Some(scan)) if scan.end > next => suspect.push(base..next),
+                (_, Some(scan)) if scan.is_torn => holes.push(scan.end..next),
+                (SegmentState::AsListed { end }, _) => holes.extend(gap_from(end)),
+                (_, Some(scan)) if self.was_compacted && next < self.end => suspect.extend(gap_from(scan.end)),
+                (_, scan) => holes.extend(scan.and_then(|scan| gap_from(scan.end))),
+            }
         }
-        holes
+        // Such damage has taken no offset, but its bytes must go.
+        suspect.extend(
+            holes
+                .extract_if(.., |hole| hole.is_empty())
+                .map(|hole| hole.start - 1..hole.start),
+        );
+        (holes, suspect)
     }
 }
 

@@ -1,5 +1,5 @@
-//! The new segment that compaction writes. Its files are first called `.cleaned`, then `.swap`, and finally take the
-//! place of the old ones.
+//! The new segment that a compaction or a repair writes. Its files are first called `.cleaned`, then `.swap`, and
+//! finally take the place of the old ones.
 //!
 //! As long as one file is still called `.cleaned`, the segment is discarded after a crash. Once all are called `.swap`,
 //! the next start completes the replacement.
@@ -30,6 +30,7 @@ const MAX_BYTES: u64 = i32::MAX as u64;
 pub struct CleanedSegment {
     folder: Arc<Folder>,
     base_offset: Offset,
+    next_offset: Offset,
     log: File,
     /// Batches that are not written to `log` yet.
     buffer: Vec<u8>,
@@ -52,6 +53,7 @@ impl CleanedSegment {
         Ok(CleanedSegment {
             folder: folder.clone(),
             base_offset,
+            next_offset: base_offset,
             log: create_file(folder, base_offset, folder::LOG)?,
             buffer: Vec::new(),
             room,
@@ -60,6 +62,20 @@ impl CleanedSegment {
             aborted: Vec::new(),
             kinds: vec![folder::LOG],
         })
+    }
+
+    pub fn base_offset(&self) -> Offset {
+        self.base_offset
+    }
+
+    pub fn next_offset(&self) -> Offset {
+        self.next_offset
+    }
+
+    /// Whether this batch fits the indexes, and `max_bytes` unless it is the first.
+    pub fn has_room_for(&self, header: &BatchHeader, max_bytes: u64) -> bool {
+        let size = self.size + header.size().unwrap_or(HEADER_SIZE) as u64;
+        (self.size == 0 || size <= max_bytes) && header.last_offset() - self.base_offset <= i64::from(i32::MAX)
     }
 
     pub fn size(&self) -> u64 {
@@ -81,12 +97,12 @@ impl CleanedSegment {
     /// Adds a batch. `body` is everything after the header.
     pub fn push(&mut self, header: &BatchHeader, body: &[u8]) -> io::Result<()> {
         let bytes = HEADER_SIZE + body.len();
-        let relative = header.last_offset() - self.base_offset;
-        if self.size + bytes as u64 > MAX_BYTES || relative > i64::from(i32::MAX) {
+        if !self.has_room_for(header, MAX_BYTES) {
             return Err(io::Error::other("the cleaned segment would be too large for its index"));
         }
         self.builder.add(self.size, header);
         self.size += bytes as u64;
+        self.next_offset = header.next_offset();
         if self.buffer.len() + bytes > self.room {
             self.write_out()?;
         }

@@ -19,8 +19,6 @@ pub(crate) const SNAPSHOT: &str = ".snapshot";
 pub(crate) const DELETED: &str = ".deleted";
 pub(crate) const CLEANED: &str = ".cleaned";
 pub(crate) const SWAP: &str = ".swap";
-/// Not a file of Kafka: an old segment that is kept while the log is copied again.
-pub(crate) const SPARE: &str = ".spare";
 /// Not a file of Kafka: a restored segment that is not used, because compaction or retention had removed it.
 pub(crate) const STRAY: &str = ".stray";
 pub(crate) const EPOCHS: &str = "leader-epoch-checkpoint";

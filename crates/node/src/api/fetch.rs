@@ -15,12 +15,13 @@
 use crate::api_common::leaders::Leaders;
 use crate::replication::fetch::{ClusterView, FetchReader};
 use crate::replication::fetch_set::ReadMode;
-use crate::replication::fetch_tags::LogReport;
+use crate::replication::fetch_tags::{LogReport, as_repair_request};
 use crate::replication::partition::{FetchIsolation, Follower};
 use crate::replication::session::{Fetch, FetchKind, FetchPartition, Key, NO_SESSION, NewSession, SessionRequest};
 use crate::services::{Metadata, Partitions};
 use crate::session::context::Context;
 use compact_str::CompactString;
+use ottla_base::blocking::may_take_long;
 use ottla_base::clock::milliseconds;
 use ottla_base::types::{ErrorCode, NodeId, Uuid};
 use ottla_decisions::auth::authorizer::Permissions;
@@ -49,6 +50,9 @@ pub async fn handle(
     partitions: &Partitions,
     mut request: FetchRequest,
 ) -> FetchResponse {
+    if let Some(response) = serve_repair(cx, partitions, &request) {
+        return response;
+    }
     let mut client = Client::new(cx, metadata, follower(&request));
     let (is_node, opening) = (client.is_node, opening(cx, &mut request, client.is_node));
     if is_node {
@@ -112,6 +116,24 @@ pub async fn handle(
     }
     response.responses = by_topic(answers);
     response
+}
+
+/// `None` unless another broker asks for batches to repair its replica.
+fn serve_repair(cx: &Context, partitions: &Partitions, request: &FetchRequest) -> Option<FetchResponse> {
+    let (topic_id, partition, offset) =
+        as_repair_request(request).filter(|_| cx.allows(Operation::ClusterAction, Resource::Cluster))?;
+    let replica = partitions.replicas.find_existing(topic_id, partition).ok()?;
+    cx.peer.exempt();
+    let key = Key {
+        topic: CompactString::default(),
+        topic_id,
+        partition,
+    };
+    let answer = may_take_long(|| replica.read_for_repair(offset));
+    Some(FetchResponse {
+        responses: by_topic(vec![(key, answer)]),
+        ..FetchResponse::default()
+    })
 }
 
 /// Reads the partitions. If the consumer exceeds a quota, the error is its throttle time in milliseconds.

@@ -1,5 +1,5 @@
-//! Reads the replicated logs slowly, after each start and then at intervals, so that damage is repaired while other
-//! replicas still have the records.
+//! Reads the logs slowly and at intervals, so that damage is repaired while other replicas still have the records.
+//! The first round after a start leaves out the logs that have no other replica.
 //!
 //! A start does not read most flushed segments, and clients rarely read from a follower. Without this task, a damaged follower
 //! would count as in sync until it leads, and by then it may be the only replica left.
@@ -48,6 +48,12 @@ pub async fn run(
     let mut logs = list_logs(&replica_manager);
     let verify = async {
         sleep(milliseconds(config.log_initial_task_delay_ms())).await;
+        logs.retain(|log| {
+            published
+                .image()
+                .partition(log.topic_id, log.index)
+                .is_some_and(|known| known.replicas.len() > 1)
+        });
         loop {
             let began = Instant::now();
             let time_left = || interval.saturating_sub(began.elapsed());
@@ -60,9 +66,6 @@ pub async fn run(
             )
             .await;
             sleep(time_left()).await;
-            for partition in replica_manager.replicas.all() {
-                partition.allow_another_repair();
-            }
             logs = list_logs(&replica_manager);
         }
     };
@@ -93,12 +96,6 @@ async fn verify_all(
     time_left: impl Fn() -> Duration,
 ) {
     let progress = &replica_manager.brokers.scrub;
-    logs.retain(|log| {
-        let image = published.image();
-        image
-            .partition(log.topic_id, log.index)
-            .is_some_and(|known| known.replicas.len() > 1)
-    });
     while !logs.is_empty() {
         progress.lock().remaining_bytes = logs.iter().map(|log| log.bytes).sum();
         let mut has_read = false;
@@ -130,21 +127,18 @@ impl Unverified {
     async fn verify_next(&mut self, replica_manager: &ReplicaManager, published: &Published) -> Option<usize> {
         let image = published.image();
         let known = image.partition(self.topic_id, self.index);
-        let known =
-            known.filter(|known| known.replicas.len() > 1 && known.replicas.contains(&replica_manager.brokers.own));
-        let Some(known) = known.filter(|_| !self.offsets.is_empty()) else {
+        if self.offsets.is_empty() || known.is_none_or(|known| !known.replicas.contains(&replica_manager.brokers.own)) {
             self.offsets = 0..0;
-            return None;
-        };
-        // A repair takes this replica out of the ISR. While another one is missing, that could stop all writes.
-        if known.isr.len() < known.replicas.len() {
             return None;
         }
         let partition = replica_manager.replicas.find_existing(self.topic_id, self.index).ok()?;
         let offsets = self.offsets.clone();
-        let verified = spawn_blocking(move || partition.verify_beginning(offsets))
-            .await
-            .ok()??;
+        let verify = move || {
+            // The log may have changed since the offsets were chosen.
+            let log = partition.log();
+            partition.check(offsets.start.max(log.log_start()).min(log.end_offset())..offsets.end, 1)
+        };
+        let verified = spawn_blocking(verify).await.ok()?.ok()?;
         self.offsets.start = verified.next_offset;
         Some(verified.bytes)
     }

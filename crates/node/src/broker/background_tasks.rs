@@ -3,7 +3,7 @@
 use crate::background::lifecycle::Lifecycle;
 use crate::background::{
     dir_assignments, disk_probe, disk_space, failures, isr, log_cleaner, log_flusher, log_maintenance, log_offers,
-    memory, scrubber,
+    memory, repair, scrubber,
 };
 use crate::broker::absolute;
 use crate::broker::stalled_disks::StallMonitor;
@@ -172,6 +172,12 @@ fn maintain_logs(
         background.spawn(critical_task::watch("the measuring of free space", measuring));
     }
     let published = services.metadata.published.clone();
+    background.spawn(repair::run(
+        replica_manager.clone(),
+        published.clone(),
+        config.clone(),
+        stop.clone(),
+    ));
     let verifying = scrubber::run(replica_manager.clone(), published, config(), stop.clone());
     background.spawn(verifying);
     let cleaning = log_cleaner::run(

@@ -198,7 +198,7 @@ impl Hanging {
             let node = self.transactions.node_id();
             // A leader that has not served this replica yet may still hand over to it.
             let log = partition.log();
-            let has_followed = !log.is_end_unproven() && log.doubtful_from().is_none();
+            let has_followed = !log.is_end_unproven() && !log.needs_replay();
             let may_lead = |known: &metadata::Partition| open.may_lack_marker && !(known.has_leader() && has_followed);
             let leads_soon = known.is_some_and(|known| known.leader == node || may_lead(known));
             return if leads_soon { Look::TooEarly } else { Look::Pending };

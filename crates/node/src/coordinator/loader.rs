@@ -116,7 +116,7 @@ fn replay<R: Written>(partition: &Partition, mut apply: impl FnMut(Offset, Event
             Err(ReadError::Corrupt) => {}
             Err(error) => {
                 let why = format!("{error:?} at offset {next}");
-                // After a bad sector, another replica takes over.
+                // A bad sector is repaired.
                 partition.read_failed(error, next);
                 return Err(why);
             }
@@ -147,31 +147,13 @@ fn replay<R: Written>(partition: &Partition, mut apply: impl FnMut(Offset, Event
 
 /// The offset after the damage at this one. Fails if another replica may have these records.
 fn skip_damage(partition: &Partition, log: &Log, offset: Offset) -> Result<Offset, String> {
-    let failure = |consequence: &str| format!("its log is damaged at offset {offset}, so {consequence}");
-    if partition.step_aside(offset).map_err(|error| error.to_string())? {
-        return Err(failure("another replica has to lead"));
+    if partition.skips_damage() {
+        return log.skip_damage(offset).map_err(|error| error.to_string());
     }
-    let fence = || log.fence(offset).map_err(|error| error.to_string());
-    // A broken header is fenced off before the wait, because a follower's fetch of later records may have to pass it. A batch with
-    // only a wrong checksum must still be sent, because followers look it up in their spares.
-    let is_broken = |offset| matches!(log.read(offset, 1, true, Offset::MAX), Err(ReadError::Corrupt));
-    let is_next_broken = || {
-        log.header_at(offset)
-            .is_some_and(|header| is_broken(header.next_offset()))
-    };
-    if partition.role().leads && (is_broken(offset) || is_next_broken()) {
-        fence()?;
-    }
-    let consequence = if !partition.has_enough_in_sync() || partition.expects_followers() {
-        "it waits for the other replicas".into()
-    } else if let Some(broker) = partition.awaited_follower() {
-        format!(
-            "it waits for broker {broker}. To give these records up, set unclean.leader.election.enable=true for the topic"
-        )
-    } else {
-        return fence();
-    };
-    Err(failure(&consequence))
+    partition.finds_damage(offset, 1);
+    Err(format!(
+        "its log is damaged at offset {offset}, so it waits for the repair"
+    ))
 }
 
 /// Whether the producer's transaction with a record at `offset` was committed. `None` if it is still open, or if it is aborted by

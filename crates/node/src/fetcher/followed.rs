@@ -51,16 +51,6 @@ pub enum NextAction {
     Refused(ErrorCode),
 }
 
-impl NextAction {
-    /// The batches in the response.
-    pub fn records(&self) -> &[u8] {
-        match self {
-            NextAction::Append(fetched) => &fetched.records,
-            _ => &[],
-        }
-    }
-}
-
 /// Log start offset and log end offset of the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Range {
@@ -199,13 +189,6 @@ impl Followed {
         due.take(MAX_ADDED).collect()
     }
 
-    /// The partitions whose logs are known, and which are fetched without errors.
-    pub fn fetched(&self) -> Vec<(Key, LeaderEpoch)> {
-        let partitions = self.partitions.iter();
-        let fetched = partitions.filter(|(_, one)| one.standing.is_some() && one.failures == 0);
-        fetched.map(|(key, one)| (*key, one.leader_epoch)).collect()
-    }
-
     /// When the next request is due, even if no other event comes before.
     pub fn until(&self, now: Uptime) -> Option<Uptime> {
         self.waiting.first().map(|(due, _)| now.max(*due))
@@ -261,13 +244,14 @@ impl Followed {
             one.committed = Some(answer.high_watermark);
         }
         let theirs = answer.ottla_leader_log.as_deref();
-        let log_start = theirs.map_or(answer.log_start_offset, |log| log.start).max(0);
-        let may_have_holes = theirs.is_some_and(|log| log.may_have_holes);
+        let log_start = answer.log_start_offset.max(0);
+        let is_leader_damaged = theirs.is_some_and(|log| log.is_damaged);
         let diverging = Diverging {
             epoch: answer.diverging_epoch.epoch,
             end: answer.diverging_epoch.end_offset,
+            high_watermark: answer.high_watermark,
             log_start,
-            may_have_holes,
+            is_leader_damaged,
         };
         match ErrorCode::from_code(answer.error_code) {
             _ if !is_current => NextAction::Outdated,
@@ -279,10 +263,9 @@ impl Followed {
                 },
                 high_watermark: answer.high_watermark,
                 log_start,
-                may_have_holes,
-                hole: theirs
-                    .filter(|log| log.hole_end >= 0)
-                    .map(|log| log.hole_start..log.hole_end),
+                is_leader_damaged,
+                has_all_tombstones: theirs.is_some_and(|log| log.has_all_tombstones),
+                has_last_batch: theirs.is_some_and(|log| log.has_last_batch),
             }),
             ErrorCode::OffsetOutOfRange if asked.standing.is_to_be_cut || asked.standing.report.is_some() => {
                 NextAction::CopyAgain
@@ -409,7 +392,7 @@ mod tests {
             records: records.clone(),
             high_watermark: 8,
             log_start: 2,
-            may_have_holes: false,
+            is_leader_damaged: false,
             hole: None,
         };
         let answer = PartitionData {
@@ -432,7 +415,7 @@ mod tests {
         let cut = Diverging {
             epoch: 3,
             end: 7,
-            may_have_holes: false,
+            is_leader_damaged: false,
             log_start: 2,
         };
         let later = RequestedPartition {
@@ -497,7 +480,7 @@ mod tests {
         assert_eq!(read(question.encode()), NextAction::Compare(question));
         let log = LeaderLog {
             start: 2,
-            may_have_holes: true,
+            is_leader_damaged: true,
             hole_start: 10,
             hole_end: 15,
             ..LeaderLog::default()
@@ -510,7 +493,7 @@ mod tests {
             records: Bytes::new(),
             high_watermark: 0,
             log_start: 2,
-            may_have_holes: true,
+            is_leader_damaged: true,
             hole: Some(10..15),
         };
         assert_eq!(read(answer), NextAction::Append(fetched));

@@ -96,14 +96,17 @@ const OUT_OF_RANGE: Offset = Offset::MAX;
 /// The entry for one partition. The fetch offset also tells the leader how far this replica has come.
 fn partition(index: PartitionId, asked: RequestedPartition, max_bytes: i32) -> FetchPartition {
     let RequestedPartition { leader_epoch, standing } = asked;
-    if standing.is_to_be_cut || standing.is_start_unchecked || standing.report.is_some() {
+    let is_unconfirmed = standing.is_to_be_cut || standing.is_start_unchecked || standing.report.is_some();
+    if is_unconfirmed || standing.awaits_replay {
         // If it requested the end of its log, this replica could join the ISR, be elected, and then bring back records
         // that must be truncated, or lack those before its start. After a report, it must first learn that the
-        // leader serves, because it keeps its spares for a handover until then.
+        // leader serves, because it stays electable for a handover until then.
         return FetchPartition {
             partition: index,
             current_leader_epoch: leader_epoch,
             fetch_offset: OUT_OF_RANGE,
+            // The leader then tells where this epoch ends. No other replica could repair records that have diverged.
+            last_fetched_epoch: if is_unconfirmed { -1 } else { standing.last_epoch },
             ottla_follower_log: Some(standing.report.unwrap_or(LogReport::Unconfirmed).encode()),
             partition_max_bytes: max_bytes,
             ..FetchPartition::default()
@@ -145,7 +148,7 @@ mod tests {
     #[test]
     fn a_replica_that_is_damaged_or_reports_claims_no_records_in_kafkas_fields() {
         let empty = Some(LogReport::Empty { end: 7 });
-        let longer = Some(LogReport::Longer {
+        let longer = Some(LogReport::Reaches {
             end: 20,
             last_epoch: 2,
             has_leaders_records: true,

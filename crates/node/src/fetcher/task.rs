@@ -48,8 +48,6 @@ pub struct Fetcher {
     failures: u32,
     /// Value of `Replicas::failures` when the logs were looked up.
     failed_logs: usize,
-    /// Value of `Brokers::repair_events` when repairs were last begun.
-    repair_events: usize,
 }
 
 /// What was requested for a partition, and the response.
@@ -75,7 +73,6 @@ impl Fetcher {
             broker_epoch,
             failures: 0,
             failed_logs: 0,
-            repair_events: 0,
         }
     }
 
@@ -177,21 +174,7 @@ impl Fetcher {
         if !lost.is_empty() {
             self.find_ranges(lost, &image, &config).await?;
         }
-        self.begin_repairs();
         Ok(())
-    }
-
-    /// Call this when the leader has answered (`replication/verification.rs`).
-    fn begin_repairs(&mut self) {
-        let repair_events = self.around.brokers.repair_events.load(Ordering::Acquire);
-        if std::mem::replace(&mut self.repair_events, repair_events) == repair_events {
-            return;
-        }
-        self.session.begin_anew();
-        let fetched = self.post.followed.lock().fetched();
-        for (key, epoch) in fetched.into_iter().filter(|(key, _)| !self.is_only_planned(key)) {
-            self.settle(&key, epoch, self.act(&key, |partition| partition.begin_repair(epoch)));
-        }
     }
 
     /// The identity for the next request. The broker epoch is read each time, because it changes if the broker
@@ -301,12 +284,6 @@ impl Fetcher {
             NextAction::CopyAgain => may_take_long(|| partition.copy_again(epoch, now)),
             NextAction::Refused(error) => Err(Rejection::new(error, error.name())),
             NextAction::Outdated | NextAction::OutOfRange => partition.standing(epoch),
-        });
-        let done = done.or_else(|rejection| match rejection.code {
-            ErrorCode::CorruptMessage => self.act(key, |partition| {
-                partition.pass_damage(epoch, meaning.records(), rejection, now)
-            }),
-            _ => Err(rejection),
         });
         let is_late = matches!(meaning, NextAction::Append(_))
             && matches!(&done, Err(rejection) if rejection.code == ErrorCode::FencedLeaderEpoch);

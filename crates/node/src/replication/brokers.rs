@@ -44,12 +44,12 @@ pub struct Brokers {
     pub isr_wanted: Notify,
     /// Notified when a log has become doubtful while the broker runs, or is no longer.
     pub damage_found: Notify,
-    /// Counts how often the repair of a follower's log was due to begin or to end. Each fetcher then begins a new session, because
-    /// both steps need a response that names the partition.
-    pub repair_events: AtomicUsize,
-    /// The uptime before which no further batch is checked, for partitions without and with followers in sync. Damage in the
-    /// former stays, and its consumers would take all turns.
-    next_checks: [AtomicI64; 2],
+    /// Partitions whose logs wait for `background/repair.rs`.
+    pub(crate) to_repair: Mutex<BTreeSet<(Uuid, PartitionId)>>,
+    /// Notified when `to_repair` gets an entry, or an administrator accepts a loss.
+    pub(crate) repair_wanted: Notify,
+    /// The uptime before which no further fetch is checked for damage.
+    next_check: AtomicI64,
     pub(crate) placements: Placements,
     pub(crate) scrub: Mutex<ScrubProgress>,
     pub throttles: Throttles,
@@ -74,8 +74,9 @@ impl Brokers {
             refused_by_disk: Mutex::default(),
             isr_wanted: Notify::new(),
             damage_found: Notify::new(),
-            repair_events: AtomicUsize::new(0),
-            next_checks: [i64::MIN; 2].map(AtomicI64::new),
+            to_repair: Mutex::default(),
+            repair_wanted: Notify::new(),
+            next_check: AtomicI64::new(0),
             placements: Placements::new(own),
             scrub: Mutex::default(),
             throttles: Throttles::default(),
@@ -123,10 +124,10 @@ impl Brokers {
     }
 
     /// Whether a fetch may check this many bytes for damage now.
-    pub(crate) fn may_check(&self, bytes: u32, has_followers: bool) -> bool {
+    pub(crate) fn may_check(&self, bytes: u32) -> bool {
         let (now, mebibytes) = (self.now().0, i64::from(bytes.div_ceil(1 << 20)));
         let take_turn = |next| (next <= now).then_some(now + CHECK_PAUSE_MS * mebibytes);
-        self.next_checks[usize::from(has_followers)]
+        self.next_check
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, take_turn)
             .is_ok()
     }

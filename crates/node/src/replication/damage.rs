@@ -1,27 +1,25 @@
-//! Handles damage that a replica finds in its log while it runs: it lets a replica in the ISR lead, and copies the records again.
+//! Notices damage in the log of a running replica, and hands it to `background/repair.rs`. The replica keeps its role.
 //!
 //! A start checks little more than what was not flushed, and fetches send files without reading them. So a page that goes bad later shows
 //! in one of three ways: a batch header cannot be read, a client fetches the same offset again because it has found a wrong
-//! checksum or the response broke off, or `verification.rs` gets there.
+//! checksum or the response broke off, or the scrub gets there.
 
-use crate::replication::brokers::Brokers;
 use crate::replication::partition::{Held, Partition};
 use ottla_base::blocking::may_take_long;
-use ottla_base::record::batch::batches;
-use ottla_base::record::header::{BatchHeader, MAGIC};
+use ottla_base::record::header::BatchHeader;
 use ottla_base::system::rules::{Rule, holds};
+use ottla_base::topics::is_internal;
 use ottla_base::types::{ErrorCode, LeaderEpoch, NodeId, Offset};
-use ottla_disk::log::{Log, ReadError};
+use ottla_disk::log::{Log, ReadError, Verified};
+use ottla_messages::fetch_response::{LeaderLog, PartitionData};
 use ottla_messages::file_range::FileRange;
+use ottla_messages::writer::Records;
 use std::io;
 use std::ops::Range;
-use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use tracing::warn;
 
-/// How many bytes are read at a time to check that a range can be read.
-const PIECE: usize = 64 << 10;
 /// How many bytes of a repeated fetch have their checksums verified. Consumers fetch 1 MiB of a partition by default.
 const MAX_CHECKED: u32 = 8 << 20;
 
@@ -44,77 +42,70 @@ impl LastFetched {
 }
 
 impl Partition {
-    /// Call this if the log of a leader is damaged at an offset. If another replica is in sync, that one will take over,
-    /// and this one will copy the records again. Returns `false` if there is none.
-    pub(crate) fn step_aside(&self, damaged: Offset) -> io::Result<bool> {
-        // The role must not change meanwhile, because only its fetcher may mark the log of a follower.
-        let held = self.held();
-        if held.role.leads {
-            self.observations.note_damage(damaged);
+    /// Reads about `max_bytes` at these offsets, and has any damage repaired.
+    pub(crate) fn check(&self, offsets: Range<Offset>, max_bytes: u32) -> Result<Verified, ReadError> {
+        if self.skips_damage() {
+            return Ok(Verified {
+                next_offset: offsets.end,
+                bytes: 0,
+                is_damaged: false,
+            });
         }
-        if !held.has_followers_in_sync() || !self.brokers.can_report_log_dirs() {
-            return Ok(false);
-        }
-        let marked = self.mark_doubtful(&held.log, damaged, "another replica has to lead");
-        marked.map(|()| true)
+        let (log, checks_epochs) = (self.log(), self.has_others_in_sync());
+        let verified = may_take_long(|| log.verify(offsets, max_bytes.min(MAX_CHECKED) as usize, checks_epochs));
+        self.request_repair(&log);
+        verified
     }
 
-    /// Marks the log as doubtful, and has that reported to the controller.
-    pub(super) fn mark_doubtful(&self, log: &Log, offset: Offset, consequence: &str) -> io::Result<()> {
-        if log
-            .doubt_around(offset)
-            .inspect_err(|error| log.check_disk_error(error))?
-        {
-            warn!(
-                "{}-{} is damaged at offset {offset}, so {consequence}",
-                self.topic, self.index
-            );
-            self.brokers.damage_found.notify_one();
-            self.wake_all();
-        }
-        Ok(())
+    /// A coordinator without other replicas goes on with the records that it has.
+    pub(crate) fn skips_damage(&self) -> bool {
+        is_internal(&self.topic) && self.held().directory.is_none()
     }
 
-    /// The error code for a read that has failed. After damage, this replica steps aside if it can. If that fails, the next
-    /// such read tries again.
+    /// Call this if the log may have met damage.
+    pub(super) fn request_repair(&self, log: &Log) {
+        if log.needs_repair() && self.brokers.to_repair.lock().insert((self.topic_id, self.index)) {
+            self.brokers.repair_wanted.notify_one();
+        }
+    }
+
+    /// Call this when a repair has succeeded.
+    pub(crate) fn end_repair(&self) {
+        self.repair.accepted_loss.lock().clear();
+        self.repair.is_overdue.store(false, Ordering::Relaxed);
+        self.repair.awaited.store(-1, Ordering::Relaxed);
+        self.brokers.to_repair.lock().remove(&(self.topic_id, self.index));
+        // Further damage may have been found meanwhile.
+        self.request_repair(&self.log());
+        self.wake_all();
+    }
+
+    /// The error code for a read that has failed. Clients retry it for as long as a repair is likely.
     pub(crate) fn read_failed(&self, error: ReadError, offset: Offset) -> ErrorCode {
+        let log = self.log();
         if let ReadError::Io(error) = &error
             && error.kind() == io::ErrorKind::ReadOnlyFilesystem
         {
-            self.log().check_disk_error(error);
+            log.check_disk_error(error);
         }
-        let steps_aside = || may_take_long(|| self.step_aside(offset)).unwrap_or(false);
-        if error.is_damage() && holds(Rule::LeaveDamagedLogs) && steps_aside() {
-            ErrorCode::NotLeaderOrFollower
+        if !error.is_damage() || !holds(Rule::NoticeDamagedReads) {
+            return error.into();
+        }
+        if !self.finds_damage(offset, 1)
+            && matches!(error, ReadError::Io(_))
+            && !log.is_damaged()
+            && !self.skips_damage()
+        {
+            // The batches are intact, so a transaction index is not. After an error, it is only noticed again.
+            let _ = may_take_long(|| log.request_replay(offset));
+            self.request_repair(&log);
+        }
+        let is_hopeless = self.held().directory.is_none() || self.repair.is_overdue.load(Ordering::Relaxed);
+        if log.needs_repair() && !is_hopeless {
+            ErrorCode::KafkaStorageError
         } else {
             error.into()
         }
-    }
-
-    /// The offset from which to read for a follower that asks for `offset`. If its log ends among records that are lost here, it
-    /// has the only copy of some of them. It skips the rest, so that it can join the ISR and take over. It must not skip
-    /// transaction markers, because the producer's next marker would then end two transactions.
-    pub(super) fn past_hole(&self, log: &Log, offset: Offset) -> Offset {
-        if !log.has_lost_records() {
-            return offset;
-        }
-        let next = if offset < log.log_start() {
-            log.doubtful_from()
-                .filter(|from| *from <= offset)
-                .map(|_| log.log_start())
-        } else {
-            log.end_of_damage_around(offset)
-                .filter(|_| self.are_followers_stuck_by(offset))
-        };
-        let may_skip = |next: &Offset| *next < log.end_offset() && !log.has_transactions();
-        next.filter(may_skip).unwrap_or(offset)
-    }
-
-    /// Followers need some time to look into their spares, but less than a coordinator waits for them.
-    fn are_followers_stuck_by(&self, offset: Offset) -> bool {
-        let (held, for_ms) = (self.held(), self.brokers.max_lag_ms() / 2);
-        let leader = held.leader.as_ref();
-        leader.is_some_and(|leader| leader.lock().are_all_stuck_by(offset, for_ms))
     }
 
     /// Call this if the list of leader epochs says that a log diverges which ends with `epoch` at `end`. If this log has such a batch
@@ -149,147 +140,110 @@ impl Partition {
     /// Whether a consumer's fetch repeats a recent one, and the committed records in `range` are damaged.
     pub(crate) fn is_stuck_at_damage(&self, log: &Log, offset: Offset, range: &FileRange) -> bool {
         let is_repeated = offset < log.high_watermark() && self.last_fetched.repeats(offset);
-        is_repeated
-            && self.brokers.may_check(range.length, self.has_followers_in_sync())
-            && self.finds_damage(log, offset, range)
+        is_repeated && self.brokers.may_check(range.length) && self.finds_damage(offset, range.length)
     }
 
-    /// Whether the records in `range` are damaged, and another replica can take over. This reads them. A range that cannot be read
-    /// always counts, because it would break off the response for all its partitions.
-    pub(super) fn finds_damage(&self, log: &Log, offset: Offset, range: &FileRange) -> bool {
-        may_take_long(|| {
-            is_unreadable(range) || (self.has_followers_in_sync() && is_damaged(log, offset, range.length))
-        })
+    /// Whether a batch in the first `bytes` from `offset` on is damaged. Java's consumer fails in the middle of a response, so that
+    /// need not be the first one.
+    pub(crate) fn finds_damage(&self, offset: Offset, bytes: u32) -> bool {
+        holds(Rule::NoticeDamagedReads)
+            && self
+                .check(offset..Offset::MAX, bytes)
+                .is_ok_and(|checked| checked.is_damaged)
     }
 
-    /// Fails if a batch with these offsets is damaged, and another replica can take over.
+    /// Fails if a batch with these offsets is damaged, and another replica may have it.
     pub(crate) fn verify(&self, offsets: Range<Offset>) -> Result<(), ErrorCode> {
         let log = self.log();
-        let find_damage = || {
-            let slice = log.read(offsets.start, MAX_CHECKED, true, Offset::MAX).ok()?;
-            let headers = slice.headers_before(offsets.end).ok()?;
-            let bytes: usize = headers.iter().filter_map(|(_, header)| header.size()).sum();
-            is_damaged(&log, offsets.start, bytes.try_into().ok()?).then_some(ReadError::Corrupt)
+        let end = || {
+            log.header_at(offsets.end - 1)
+                .map_or(offsets.end, |last| last.next_offset())
         };
-        let damage = self
-            .has_followers_in_sync()
-            .then(|| may_take_long(find_damage))
-            .flatten();
-        damage.map_or(Ok(()), |error| Err(self.read_failed(error, offsets.start)))
+        if self.has_others_in_sync()
+            && self
+                .check(offsets.start..end(), MAX_CHECKED)
+                .is_ok_and(|checked| checked.is_damaged)
+        {
+            return Err(self.read_failed(ReadError::Corrupt, offsets.start));
+        }
+        Ok(())
     }
 
-    /// Whether this broker leads, and complete replicas may still join the ISR.
-    pub(crate) fn expects_followers(&self) -> bool {
-        self.held().expects_followers(&self.brokers)
+    /// Serves the repair of another replica, in any role. That one checks whether the records belong to its log.
+    pub(crate) fn read_for_repair(&self, offset: Offset) -> PartitionData {
+        let log = self.log();
+        let certain_below = log.doubtful_from().unwrap_or(Offset::MAX);
+        let read = log
+            .read_intact(offset..certain_below)
+            .map_err(|error| self.read_failed(error, offset));
+        PartitionData {
+            error_code: read.as_ref().err().map_or(0, |error| error.code()),
+            records: Some(Records::Bytes(read.unwrap_or_default())),
+            ottla_leader_log: Some(Box::new(LeaderLog {
+                start: log.log_start().min(certain_below),
+                ..LeaderLog::default()
+            })),
+            ..PartitionData::default()
+        }
     }
 
-    /// A follower that may have what is damaged here, but has had no chance yet to join the ISR.
-    pub(crate) fn awaited_follower(&self) -> Option<NodeId> {
+    /// Call this after a repair has failed. Lets a follower lead if this leader can commit nothing any more, and the ISR has
+    /// all records that it can ever get.
+    pub(crate) fn step_aside_if_stuck(&self) {
         let held = self.held();
-        let waits = held.waits_for_lost_records(&self.brokers);
+        let (log, end) = (&held.log, held.log.end_offset());
+        let takes_no_writes = log.needs_replay() && self.repair.is_overdue.load(Ordering::Relaxed);
+        let is_stuck_at =
+            |offset: Offset| log.damage_in(offset..offset + 1).is_some() || (takes_no_writes && offset == end);
         let leader = held
             .leader
             .as_ref()
-            .filter(|_| waits && holds(Rule::AwaitMissing))?
-            .lock();
-        let mut late = leader.late_followers(self.brokers.max_lag_ms());
-        late.find(|id| self.brokers.is_registered(*id))
+            .filter(|_| held.role.leads && self.brokers.can_report_log_dirs());
+        let reached = leader.and_then(|leader| leader.lock().common_end_of_isr());
+        if reached.is_some_and(is_stuck_at) && log.doubtful_from().is_none() && log.doubt_end() {
+            warn!(
+                "{}-{} cannot be repaired here, so another replica has to lead",
+                self.topic, self.index
+            );
+            self.brokers.damage_found.notify_one();
+        }
     }
 
-    /// The log, for every reader that is not a follower. Fails while it has a hole and a complete replica leads or may take over soon,
-    /// because a reader would pass over a missing segment without an error.
+    /// The log, for every reader that is not a follower.
     pub(crate) fn log_for_clients(&self) -> Result<Arc<Log>, ErrorCode> {
         let held = self.held();
         let is_doubtful_follower = !held.role.leads && held.log.doubtful_from().is_some();
-        if is_doubtful_follower || held.awaits_repair(&self.brokers) {
+        if is_doubtful_follower || held.awaits_replay() {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
         Ok(held.log.clone())
     }
 
-    fn has_followers_in_sync(&self) -> bool {
-        self.held().has_followers_in_sync()
+    /// Whether the leader is another replica, or has followers in the ISR.
+    pub(crate) fn has_others_in_sync(&self) -> bool {
+        let held = self.held();
+        held.leader
+            .as_ref()
+            .map_or(held.directory.is_some(), |leader| leader.lock().has_followers_in_sync())
     }
 }
 
 impl Held {
-    fn has_followers_in_sync(&self) -> bool {
-        let leader = self.leader.as_ref().filter(|_| self.role.leads);
-        leader.is_some_and(|leader| leader.lock().has_followers_in_sync())
+    pub(super) fn accepts_writes(&self) -> bool {
+        self.role.leads && !self.awaits_replay()
     }
 
-    /// Whether this replica may append. With a hole in the log, batches would be checked against a wrong state of producers.
-    pub(super) fn accepts_writes(&self, brokers: &Brokers) -> bool {
-        self.role.leads && !self.awaits_repair(brokers)
-    }
-
-    /// Whether a leader waits for a follower that may have what it has lost. That is of no use if it cannot step aside.
-    pub(super) fn waits_for_lost_records(&self, brokers: &Brokers) -> bool {
-        !self.log.settings().unclean_leader_election && brokers.can_report_log_dirs()
-    }
-
-    /// Whether the log lacks records that another replica may have, or is being copied again and still has spares ahead of it.
-    /// A copy in another log dir would neither know where records are missing, nor have the spares.
+    /// Whether the log lacks records. A copy in another log dir would not know where.
     pub(super) fn is_being_repaired(&self) -> bool {
         let log = &self.log;
-        let has_hole = log.doubtful_from().is_some_and(|from| Some(from) < log.missing_until());
-        self.directory.is_some() && (has_hole || (!self.role.leads && log.end_of_spares().is_some()))
+        log.needs_repair()
+            || (self.directory.is_some() && log.doubtful_from().is_some_and(|from| Some(from) < log.missing_until()))
     }
 
-    fn awaits_repair(&self, brokers: &Brokers) -> bool {
-        self.log.doubtful_from().is_some() && self.expects_followers(brokers) && holds(Rule::AwaitRepair)
+    /// Until the replay, a retry could be written twice, and consumers could get aborted records.
+    fn awaits_replay(&self) -> bool {
+        self.log.needs_replay() && holds(Rule::AwaitRepair)
     }
-
-    fn expects_followers(&self, brokers: &Brokers) -> bool {
-        let Some(leader) = &self.leader else { return false };
-        leader.lock().expects_followers(brokers.max_lag_ms(), brokers.now())
-    }
-}
-
-/// Whether the file ends too early, or the disk cannot read a part of it.
-fn is_unreadable(range: &FileRange) -> bool {
-    let Ok(file) = range.open() else { return false };
-    let (mut piece, end) = (vec![0; PIECE], range.position + u64::from(range.length));
-    let mut positions = (range.position..end).step_by(PIECE);
-    positions.any(|at| {
-        piece.truncate((end - at) as usize);
-        let read = file.read_exact_at(&mut piece, at);
-        read.is_err_and(|error| error.kind() == io::ErrorKind::UnexpectedEof || ReadError::Io(error).is_damage())
-    })
-}
-
-/// Whether a batch in the first `bytes` from `offset` on is damaged. Java's consumer fails in the middle of a response, so that need
-/// not be the first one.
-fn is_damaged(log: &Log, offset: Offset, bytes: u32) -> bool {
-    let Ok(slice) = log.read(offset, bytes.min(MAX_CHECKED), true, log.end_offset()) else {
-        return false;
-    };
-    let bytes = slice.bytes().unwrap_or_default();
-    has_damaged_batch(log, slice.first_offset, &bytes)
-}
-
-/// Whether a batch has a wrong checksum, or an impossible format, base offset or leader epoch. No checksum covers these fields.
-pub(super) fn has_damaged_batch(log: &Log, first_offset: Offset, bytes: &[u8]) -> bool {
-    let mut expected = first_offset;
-    let mut has_wrong_offset = |header: &BatchHeader| {
-        header.base_offset < std::mem::replace(&mut expected, header.next_offset()) || expected > log.end_offset()
-    };
-    let has_wrong_epoch = |header: &BatchHeader| {
-        let epoch = header.leader_epoch;
-        log.latest_epoch().is_some_and(|latest| epoch > latest)
-            || log
-                .epoch_at(header.base_offset)
-                .is_some_and(|known| epoch != known && epoch != -1)
-    };
-    // The read returns at least one complete batch. Among the latest batches it does not look at the header.
-    let has_no_header = !bytes.is_empty() && batches(bytes).next().is_none();
-    has_no_header
-        || batches(bytes).any(|batch| {
-            batch.header.magic != MAGIC
-                || !batch.is_intact()
-                || has_wrong_epoch(&batch.header)
-                || has_wrong_offset(&batch.header)
-        })
 }
 
 #[cfg(test)]

@@ -4,23 +4,26 @@
 //!
 //! - A follower's `LogReport` counts only in a comparison of logs (`log_comparison.rs`). Its fetch has an offset that
 //!   is out of range, so no leader that serves takes the follower into the ISR for it.
-//! - A leader's `LeaderLog` has a `Question`, or tells of holes and deleted records. Kafka's followers see the first as
-//!   NOT_LEADER_OR_FOLLOWER, and get no log start offset from a leader with holes.
+//! - A leader's `LeaderLog` has a `Question`, which Kafka's followers see as NOT_LEADER_OR_FOLLOWER. Or it has facts that
+//!   spare a follower from fetching records again.
+//! - A `repair_request` is a consumer's fetch for Kafka.
 
 use crate::replication::session::FetchPartition;
 use ottla_base::blocking::may_take_long;
-use ottla_base::system::rules::{Rule, holds};
-use ottla_base::types::{ErrorCode, LeaderEpoch, Offset};
+use ottla_base::types::{ErrorCode, LeaderEpoch, Offset, PartitionId, Uuid};
 use ottla_disk::log::Log;
-use ottla_messages::fetch_request::FollowerLog;
+use ottla_messages::fetch_request::{self, FetchRequest, FetchTopic, FollowerLog};
 use ottla_messages::fetch_response::{LeaderLog, PartitionData};
 use ottla_messages::writer::Records;
-use std::ops::Range;
 
 /// The values of `FollowerLog::state`.
 const UNCONFIRMED: i8 = 1;
 const EMPTY: i8 = 2;
-const LONGER: i8 = 3;
+const REACHES: i8 = 3;
+const REPAIRING: i8 = 4;
+
+/// The size that a repair asks for.
+const REPAIR_BYTES: i32 = 1 << 20;
 
 /// A follower's description of its log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,9 +32,8 @@ pub enum LogReport {
     Unconfirmed,
     /// The log is empty like the leader's, and is neither new nor was it lost.
     Empty { end: Offset },
-    /// The log is longer than the leader's, not counting the overruled offsets there.
-    Longer {
-        /// Includes spares and records behind a hole, if the follower would lead with them.
+    /// The log is longer than the leader's, not counting the overruled offsets there, or must not join the ISR yet.
+    Reaches {
         end: Offset,
         last_epoch: LeaderEpoch,
         /// Whether it has all records of the leader that are not overruled.
@@ -54,13 +56,13 @@ impl LogReport {
                 end,
                 ..unset
             },
-            LogReport::Longer {
+            LogReport::Reaches {
                 end,
                 last_epoch,
                 has_leaders_records,
                 overruled_offsets,
             } => FollowerLog {
-                state: LONGER,
+                state: REACHES,
                 end,
                 last_epoch,
                 has_leaders_records,
@@ -74,7 +76,7 @@ impl LogReport {
         match sent.state {
             UNCONFIRMED => Some(LogReport::Unconfirmed),
             EMPTY => Some(LogReport::Empty { end: sent.end }),
-            LONGER => Some(LogReport::Longer {
+            REACHES => Some(LogReport::Reaches {
                 end: sent.end,
                 last_epoch: sent.last_epoch,
                 has_leaders_records: sent.has_leaders_records,
@@ -126,37 +128,56 @@ impl Question {
     }
 }
 
-/// Adapts the log start offset in a response to a follower. A doubtful log may begin later only because it has lost
-/// segments, so it names at most its doubtful offset.
-pub(super) fn describe_start(log: &Log, wanted: &FetchPartition, answer: &mut PartitionData) {
-    let doubtful_from = log.doubtful_from().filter(|_| holds(Rule::TellDoubt));
-    let start = answer.log_start_offset.min(doubtful_from.unwrap_or(Offset::MAX));
-    answer.log_start_offset = start;
-    if doubtful_from.is_some() && log.has_lost_records() {
-        // Kafka's followers delete nothing if the start is unknown.
-        answer.log_start_offset = -1;
-        answer.ottla_leader_log = Some(Box::new(LeaderLog {
+/// The facts about a leader's log that this follower may need. Call this after the read.
+pub(super) fn describe_log(log: &Log, wanted: &FetchPartition, start: Offset) -> Option<Box<LeaderLog>> {
+    let (offset, epoch) = (wanted.offset, wanted.last_fetched_epoch);
+    let may_meet_gaps = offset < log.high_watermark() && log.was_compacted();
+    let last_deleted_epoch = last_deleted_epoch(log, wanted, start);
+    let has_last_batch = || log.header_at(offset - 1).is_some_and(|last| last.leader_epoch == epoch);
+    (may_meet_gaps || last_deleted_epoch.is_some() || log.is_damaged()).then(|| {
+        Box::new(LeaderLog {
             start,
-            may_have_holes: true,
+            last_deleted_epoch: last_deleted_epoch.unwrap_or(-1),
+            is_damaged: log.is_damaged(),
+            has_all_tombstones: log.purged_below() <= offset,
+            has_last_batch: may_meet_gaps && offset > start && epoch < wanted.current_leader_epoch && has_last_batch(),
             ..LeaderLog::default()
-        }));
-    } else if let Some(last_deleted_epoch) = last_deleted_epoch(log, wanted, start) {
-        answer.ottla_leader_log = Some(Box::new(LeaderLog {
-            start,
-            last_deleted_epoch,
-            ..LeaderLog::default()
-        }));
+        })
+    })
+}
+
+/// Asks any replica for its intact batches from this offset on.
+pub(crate) fn repair_request(topic_id: Uuid, partition: PartitionId, fetch_offset: Offset) -> FetchRequest {
+    let partition = fetch_request::FetchPartition {
+        partition,
+        fetch_offset,
+        partition_max_bytes: REPAIR_BYTES,
+        ottla_follower_log: Some(Box::new(FollowerLog {
+            state: REPAIRING,
+            ..FollowerLog::default()
+        })),
+        ..Default::default()
+    };
+    FetchRequest {
+        max_bytes: REPAIR_BYTES,
+        topics: vec![FetchTopic {
+            topic_id,
+            partitions: vec![partition],
+            ..FetchTopic::default()
+        }],
+        ..FetchRequest::default()
     }
 }
 
-/// Names the lost segments among the offsets that a read has `skipped`. Call this after `describe_start`.
-pub(super) fn describe_hole(log: &Log, skipped: Range<Offset>, answer: &mut PartitionData) {
-    if let Some(sent) = &mut answer.ottla_leader_log
-        && holds(Rule::FlagHoles)
-        && let Some(hole) = log.missing_between(skipped.start, skipped.end)
-    {
-        (sent.hole_start, sent.hole_end) = (hole.start, hole.end);
-    }
+/// The arguments of `repair_request`, if this is one.
+pub(crate) fn as_repair_request(request: &FetchRequest) -> Option<(Uuid, PartitionId, Offset)> {
+    let topic = request.topics.first()?;
+    let wanted = topic.partitions.first()?;
+    (wanted.ottla_follower_log.as_ref()?.state == REPAIRING).then_some((
+        topic.topic_id,
+        wanted.partition,
+        wanted.fetch_offset,
+    ))
 }
 
 /// The epoch by which a follower checks records of an earlier leader that were deleted here while it was away

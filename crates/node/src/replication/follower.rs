@@ -8,7 +8,6 @@
 
 use crate::replication::fetch_tags::LogReport;
 use crate::replication::partition::{Held, Partition};
-use crate::replication::verification::Repair;
 use bytes::Bytes;
 use ottla_base::blocking::may_take_long;
 use ottla_base::record::batch::batches;
@@ -16,10 +15,8 @@ use ottla_base::record::validate::Rejection;
 use ottla_base::system::rules::{Rule, holds};
 use ottla_base::topics::SHARE_GROUP_STATE;
 use ottla_base::types::{ErrorCode, LeaderEpoch, NodeId, Offset, Timestamp};
-use ottla_decisions::metadata::directory;
-use ottla_disk::log::{Access, Log, Missed, SpaceUse, Undelivered};
+use ottla_disk::log::{Access, Health, Log, Missed, SpaceUse};
 use std::io;
-use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU32, Ordering};
 use tracing::warn;
 
@@ -54,8 +51,8 @@ pub(super) struct FollowerMemory {
     flushed_in: AtomicI32,
     /// Its leader, if that has fewer records (`log_comparison.rs`). The leader epoch may change meanwhile, as at the end of a reassignment.
     pub ahead_of: AtomicI32,
-    /// See `verification.rs`.
-    pub repair: Repair,
+    /// Only to show how far a copy has come.
+    pub leaders_high_watermark: AtomicI64,
     /// Whether a `FetcherClaim` exists.
     is_claimed: AtomicBool,
 }
@@ -81,7 +78,7 @@ impl FollowerMemory {
             uncommitted_cut_in: AtomicI32::new(-1),
             flushed_in: AtomicI32::new(-1),
             ahead_of: AtomicI32::new(-1),
-            repair: Repair::new(),
+            leaders_high_watermark: AtomicI64::new(-1),
             is_claimed: AtomicBool::new(false),
         }
     }
@@ -125,6 +122,9 @@ pub struct FollowerProgress {
     pub is_to_be_cut: bool,
     /// Whether the log is empty, and its start must be compared with the leader's before this replica counts as in sync.
     pub is_start_unchecked: bool,
+    /// Whether damage has hidden the state of producers. Until its repair, the log is only truncated, and does not count
+    /// as in sync.
+    pub awaits_replay: bool,
     /// Latest leader epoch in the log; -1 if there is none.
     pub last_epoch: LeaderEpoch,
     pub log_start: Offset,
@@ -139,6 +139,7 @@ impl FollowerProgress {
         end: 0,
         is_to_be_cut: false,
         is_start_unchecked: false,
+        awaits_replay: false,
         last_epoch: -1,
         log_start: 0,
         high_watermark: 0,
@@ -147,27 +148,20 @@ impl FollowerProgress {
 }
 
 /// What the leader's fetch response contains for one partition.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Fetched {
     pub records: Bytes,
     pub high_watermark: Offset,
     pub log_start: Offset,
-    /// Whether the leader has lost records. The follower then gives up none, because it might not get them back.
-    pub may_have_holes: bool,
-    /// The offsets of segments that a compacted leader has lost before these records.
-    pub hole: Option<Range<Offset>>,
+    /// Whether the leader's log is damaged. The follower then gives up no records, because the repair may need them.
+    pub is_leader_damaged: bool,
+    /// Whether the leader is known to have removed no tombstone or marker from the fetch offset on.
+    pub has_all_tombstones: bool,
+    /// Whether the leader is known to have the follower's last batch, so that their logs have not diverged.
+    pub has_last_batch: bool,
 }
 
 impl Fetched {
-    /// The records that the leader may have lost between `end` and the first batch.
-    fn hole_after(&self, end: Offset) -> Option<Undelivered> {
-        let next = self.gap_after(end).filter(|_| self.may_have_holes)?;
-        Some(match &self.hole {
-            Some(hole) => Undelivered::Segments(hole.start, hole.end.min(next)),
-            None => Undelivered::Below(next),
-        })
-    }
-
     /// The offset of the first batch, if offsets are missing between `end` and it.
     fn gap_after(&self, end: Offset) -> Option<Offset> {
         let first = batches(&self.records).next()?.header.base_offset;
@@ -182,8 +176,9 @@ pub struct Diverging {
     pub end: Offset,
     /// The leader's log start offset. It has forgotten the epochs before it.
     pub log_start: Offset,
-    /// See `Fetched::may_have_holes`.
-    pub may_have_holes: bool,
+    pub high_watermark: Offset,
+    /// See `Fetched::is_leader_damaged`.
+    pub is_leader_damaged: bool,
 }
 
 impl Partition {
@@ -234,17 +229,19 @@ impl Partition {
         fetched: &Fetched,
         now: Timestamp,
     ) -> Result<FollowerProgress, Rejection> {
-        self.observations.note_committed(fetched.high_watermark);
+        self.as_follower
+            .leaders_high_watermark
+            .store(fetched.high_watermark, Ordering::Relaxed);
         let mut must_flush = false;
         let standing = self.change(epoch, now, |held| {
             let log = &held.log;
+            check_replayed(log)?;
             if self.drop_outdated(held, fetched, now)? {
                 return Ok(());
             }
-            // Markers may use the whole reserve, and a repair makes room by deleting its spares.
+            // Markers may use the whole reserve.
             if let Err(full) = log.check_room(SpaceUse::Copy)
                 && batches(&fetched.records).any(|batch| !batch.header.is_control())
-                && log.end_of_spares().is_none()
             {
                 // Only the leader's deletions can make room here.
                 log.advance_high_watermark(fetched.high_watermark);
@@ -252,20 +249,12 @@ impl Partition {
                 return Err(full);
             }
             self.check_epochs(held, &fetched.records)?;
-            if let Some(hole) = fetched.hole_after(log.end_offset())
-                && append_spare(log, hole, epoch, now)?
-            {
-                return Ok(());
-            }
             if !fetched.records.is_empty() && log.append_as_follower(&fetched.records, epoch, now)?.is_some() {
                 self.as_follower.note_progress(log, now);
                 obey_flush_messages(log, now)?;
             }
             must_flush = is_unflushed_copy(held);
             let committed = log.advance_high_watermark(fetched.high_watermark);
-            if self.as_follower.repair.is_copying() && committed >= fetched.high_watermark {
-                self.as_follower.repair.end();
-            }
             // Reaching the high watermark is not enough, because that of a leader that has just started may be far behind.
             if held.is_in_isr && committed >= fetched.high_watermark {
                 self.as_follower.copies_begun.store(0, Ordering::Relaxed);
@@ -284,7 +273,7 @@ impl Partition {
     }
 
     /// No checksum covers the leader epoch of a batch, and one that goes back would wipe the list of epochs. The repeated fetch makes
-    /// the leader step aside. If it cannot, a replica that is not electable accepts the batch in the end.
+    /// the leader repair it. If it cannot, a replica that is not electable accepts the batch in the end.
     fn check_epochs(&self, held: &Held, records: &[u8]) -> Result<(), Rejection> {
         let go_back = |own: Option<LeaderEpoch>| {
             let fetched = batches(records).map(|batch| batch.header.leader_epoch);
@@ -303,8 +292,8 @@ impl Partition {
         Ok(())
     }
 
-    /// The next fetch may take this replica into the ISR. Its spares are then deleted, or the old replicas of a reassignment. Without this
-    /// flush, a power failure could take records that were flushed there long ago.
+    /// The next fetch may take this replica into the ISR. The old replicas of a reassignment are then deleted. Without this
+    /// flush, a power failure could take records that were flushed there or here long ago.
     fn flush_once_caught_up(&self, epoch: LeaderEpoch, committed: Offset, now: Timestamp) -> Result<(), Rejection> {
         let log = self.log();
         let (end, flushed_in) = (log.end_offset(), &self.as_follower.flushed_in);
@@ -327,11 +316,11 @@ impl Partition {
         if is_unconfirmed && is_beyond_comparison(log, log.end_offset(), start) {
             may_take_long(|| self.begin_anew(log, epoch, start, now))?;
         }
-        if fetched.may_have_holes {
+        if fetched.is_leader_damaged {
             return Ok(false);
         }
         if is_unconfirmed && self.may_have_diverged_unseen(held, fetched) {
-            may_take_long(|| log.truncate_to_copy(log.high_watermark(), now))?;
+            may_take_long(|| log.truncate_to(log.high_watermark(), now))?;
             self.as_follower.uncommitted_cut_in.store(epoch, Ordering::Relaxed);
             return Ok(true);
         }
@@ -341,7 +330,7 @@ impl Partition {
                 self.topic, self.index
             );
             log.allow_gaps()?;
-            may_take_long(|| log.truncate_fully_to_copy(start, now))?;
+            may_take_long(|| log.truncate_fully_and_start_at(start, now))?;
             return Ok(true);
         }
         Ok(false)
@@ -360,28 +349,10 @@ impl Partition {
         let is_first =
             !fetched.records.is_empty() && self.as_follower.end_checked_in.swap(epoch, Ordering::Relaxed) != epoch;
         log.high_watermark() < end
+            && !fetched.has_last_batch
             && !held.may_be_elected
             && self.as_follower.uncommitted_cut_in.load(Ordering::Relaxed) != epoch
             && (is_behind || (is_first && fetched.gap_after(end).is_some()))
-    }
-
-    /// The leader cannot deliver the next batch, so it is taken from a spare segment. `records` is what it has sent. Fails
-    /// with `damage` if there is no spare.
-    pub(crate) fn pass_damage(
-        &self,
-        epoch: LeaderEpoch,
-        records: &[u8],
-        damage: Rejection,
-        now: Timestamp,
-    ) -> Result<FollowerProgress, Rejection> {
-        let damaged = batches(records).find(|batch| !batch.is_intact());
-        let undelivered = damaged.map_or(Undelivered::Unknown, |batch| {
-            Undelivered::Batch(batch.header.base_offset)
-        });
-        self.follow(epoch, |Held { log, .. }| {
-            let has_passed = log.doubtful_from().is_none() && append_spare(log, undelivered, epoch, now)?;
-            has_passed.then_some(()).ok_or(damage)
-        })
     }
 
     /// Whether the log must begin anew, because it has records whose tombstones or markers the leader has removed.
@@ -397,7 +368,11 @@ impl Partition {
             return Ok(false);
         }
         let copies = self.as_follower.copies_begun.load(Ordering::Relaxed);
-        let missed = log.missed_in(&fetched.records, now);
+        let missed = match log.missed_in(&fetched.records, now) {
+            // Clients choose the timestamps, so these count only if the leader cannot tell.
+            Missed::Perhaps if fetched.has_all_tombstones => Missed::Recent,
+            missed => missed,
+        };
         let has_missed = match missed {
             Missed::Nothing | Missed::Recent => false,
             // Every copy of a compacted log meets such gaps. They do no harm if it began only recently, and has not stood still.
@@ -433,19 +408,29 @@ impl Partition {
             if is_beyond_comparison(log, at, theirs.log_start) {
                 return self.begin_anew(log, epoch, at, now);
             }
+            // A log that awaits its repair gets only such responses (`fetcher/requests.rs`).
+            if log.needs_replay() && theirs.log_start > at {
+                return self.begin_anew(log, epoch, theirs.log_start, now);
+            } else if log.needs_replay() && at == log.end_offset() && log.latest_epoch() == Some(theirs.epoch) {
+                log.advance_high_watermark(theirs.high_watermark);
+                log.advance_log_start(theirs.log_start)?;
+                return check_replayed(log);
+            }
             let was_compacted = at < log.end_offset() && log.may_have_replaced_earlier(at);
             log.truncate_to(at, now)?;
             // After an unclean election, the removed records may have replaced earlier ones that the leader still has.
-            if was_compacted && !held.may_be_elected && !theirs.may_have_holes {
-                log.truncate_fully_to_copy(log.log_start(), now)?;
+            if was_compacted && !held.may_be_elected && !theirs.is_leader_damaged {
+                log.truncate_fully_and_start_at(log.log_start(), now)?;
             }
             Ok(())
         })
     }
 
-    /// The leader has answered, so records that are missing or damaged here can be truncated and copied again.
+    /// The leader has answered, so a lost or doubtful end can be truncated and copied again.
     pub(crate) fn copy_again(&self, epoch: LeaderEpoch, now: Timestamp) -> Result<FollowerProgress, Rejection> {
-        self.follow(epoch, |held| self.cut_doubtful(held, now))
+        self.follow(epoch, |held| {
+            self.cut_doubtful(held, now).and_then(|()| check_replayed(&held.log))
+        })
     }
 
     /// The leader has confirmed `epoch`, but the log ends with a later one. That is damage which no checksum covers, so
@@ -453,7 +438,7 @@ impl Partition {
     pub(crate) fn doubt_later_epochs(&self, epoch: LeaderEpoch) -> Result<FollowerProgress, Rejection> {
         let standing = self.follow(epoch, |Held { log, .. }| {
             let from = log.epoch_end_offset(epoch).map_or(log.log_start(), |(_, end)| end);
-            log.doubt(from).map_err(storage_error)
+            log.degrade(Health::doubtful(from)).map_err(storage_error)
         });
         self.brokers.damage_found.notify_one();
         standing
@@ -533,36 +518,17 @@ impl Partition {
                 let message = "its log was truncated after the request";
                 return Err(Rejection::new(ErrorCode::OffsetOutOfRange, message));
             }
-            let done = act(held);
-            self.report_doubt(&held.log);
-            done
+            act(held)
         })
     }
 
     fn cut_doubtful(&self, held: &Held, now: Timestamp) -> Result<(), Rejection> {
         self.leader_serves();
-        if self.must_wait(held) {
+        if must_wait(held) {
             let message = "it has lost records, and copies them again once the controller does not elect it any more";
             return Err(Rejection::new(ErrorCode::ReplicaNotAvailable, message));
         }
-        held.log.copy_again(now)?;
-        self.report_doubt(&held.log);
-        Ok(())
-    }
-
-    /// Whether a follower must not truncate its doubtful records yet. The controller could still elect it, and a replica
-    /// with a truncated log must never be elected. If it was complete a moment ago, it may be in the ISR without knowing.
-    fn must_wait(&self, held: &Held) -> bool {
-        let log = &held.log;
-        let is_unreported = self.as_follower.repair.is_copying() && held.directory != Some(directory::LOST);
-        (held.may_be_elected || is_unreported) && log.doubtful_from().is_some_and(|from| from < log.end_offset())
-    }
-
-    /// Call this after a truncation, which may have met damage.
-    fn report_doubt(&self, log: &Log) {
-        if log.doubtful_from().is_some() {
-            self.brokers.damage_found.notify_one();
-        }
+        held.log.follow(now)
     }
 
     /// Runs `act` under the lock on the role if this broker still follows in `epoch`, and returns the state of the log
@@ -580,7 +546,8 @@ impl Partition {
             ));
         }
         let done = act(&held);
-        self.observations.forget_truncated(&held.log);
+        // A truncation may have met damage.
+        self.request_repair(&held.log);
         // Consumers may read from this follower.
         self.waiters.wake();
         done?;
@@ -593,8 +560,9 @@ impl Partition {
         };
         Ok(FollowerProgress {
             end,
-            is_to_be_cut: doubtful_from.is_some() && !self.must_wait(&held),
+            is_to_be_cut: doubtful_from.is_some() && !must_wait(&held),
             is_start_unchecked: self.is_start_unchecked(&held),
+            awaits_replay: log.needs_replay(),
             last_epoch: last_epoch.unwrap_or(-1),
             log_start: log.log_start(),
             high_watermark: log.high_watermark(),
@@ -603,12 +571,12 @@ impl Partition {
     }
 }
 
-pub(super) fn storage_error(error: io::Error) -> Rejection {
+fn storage_error(error: io::Error) -> Rejection {
     Rejection::new(ErrorCode::KafkaStorageError, error.to_string())
 }
 
 /// A replica in the ISR keeps its committed records, because it may be elected at any moment. A leader that asks for such a cut is
-/// damaged. If it does not step aside, it will remove this replica from the ISR.
+/// damaged. If it is not repaired, it will remove this replica from the ISR.
 fn check_cut(held: &Held, at: Offset) -> Result<(), Rejection> {
     if held.is_in_isr && at < held.log.high_watermark() {
         let message = format!("the leader wants committed records cut from offset {at} on");
@@ -623,10 +591,24 @@ fn is_beyond_comparison(log: &Log, end: Offset, start: Offset) -> bool {
     end == start && log.high_watermark() < end && holds(Rule::DropUnconfirmed)
 }
 
-/// Continues the log from a spare segment. Returns whether it has grown.
-fn append_spare(log: &Log, undelivered: Undelivered, epoch: LeaderEpoch, now: Timestamp) -> Result<bool, Rejection> {
-    let has_grown = may_take_long(|| log.append_spare(undelivered, epoch, now));
-    obey_flush_messages(log, now).map(|()| has_grown)
+/// Whether a follower must not truncate its doubtful records yet. The controller could still elect it, and a replica
+/// with a truncated log must never be elected.
+fn must_wait(held: &Held) -> bool {
+    held.may_be_elected
+        && held
+            .log
+            .doubtful_from()
+            .is_some_and(|from| from < held.log.end_offset())
+}
+
+fn check_replayed(log: &Log) -> Result<(), Rejection> {
+    if log.needs_replay() {
+        return Err(Rejection::new(
+            ErrorCode::KafkaStorageError,
+            "its log is repaired first",
+        ));
+    }
+    Ok(())
 }
 
 /// Whether the log must be flushed before it joins the ISR, because it then replaces records that were flushed long ago.

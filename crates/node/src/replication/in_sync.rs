@@ -173,16 +173,10 @@ impl Partition {
 
     /// Refuses a fetch by a broker that has no replica of this partition, with Kafka's errors. If the request names a
     /// leader epoch, this broker's metadata may be outdated.
-    pub(super) fn check_follower(&self, id: NodeId, named: LeaderEpoch, offset: Offset) -> Result<(), ErrorCode> {
+    pub(super) fn check_follower(&self, id: NodeId, named: LeaderEpoch) -> Result<(), ErrorCode> {
         let held = self.held();
         match held.leader.as_ref().map(Mutex::lock) {
-            Some(mut leader) if leader.has_follower(id) => {
-                if leader.admits(id, offset, || self.brokers.now()) {
-                    return Ok(());
-                }
-                self.lower_floor(&held, &mut leader);
-                Err(ErrorCode::NotLeaderOrFollower)
-            }
+            Some(leader) if leader.has_follower(id) => Ok(()),
             _ if named >= 0 => Err(ErrorCode::UnknownLeaderEpoch),
             _ => Err(ErrorCode::NotLeaderOrFollower),
         }
@@ -199,14 +193,7 @@ impl Partition {
         self.is_throttled() && self.brokers.throttles.leader.free_at(now) > now && {
             let held = self.held();
             let leader = held.leader.as_ref();
-            leader.is_some_and(|leader| leader.lock().hold_back(follower))
-        }
-    }
-
-    /// Call this if other partitions have left no room for records in the response to a follower.
-    pub(super) fn had_no_room_for(&self, follower: NodeId) {
-        if let Some(leader) = &self.held().leader {
-            leader.lock().had_no_room_for(follower, || self.brokers.now());
+            leader.is_some_and(|leader| !leader.lock().is_in_sync(follower))
         }
     }
 
@@ -236,14 +223,12 @@ impl Partition {
             let ends_idle = !leader.knows_position(fetch) && leader.end_idle(fetch.id);
             let cut = leader.fetched(fetch, end, &self.brokers.active(), self.brokers.now())?;
             let high_watermark = held.log.high_watermark();
-            // If it were elected before the response has moved its log start offset, deleted records would return. A doubtful
-            // log does not name its own start to followers.
-            let has_deleted_records =
-                || (0..held.log.log_start()).contains(&fetch.log_start) && held.log.doubtful_from().is_none();
+            // If it were elected before the response has moved its log start offset, deleted records would return.
+            let has_deleted_records = || (0..held.log.log_start()).contains(&fetch.log_start);
             let is_too_new = || leader.is_too_new(fetch.id, self.terms(&held.log.settings()), self.brokers.now());
             let may_join = !leader.is_in_sync(fetch.id) && !has_deleted_records() && !is_too_new();
-            // If this log is damaged, the follower is not to blame, and has to take over.
-            let may_be_stuck = is_repeated && held.log.doubtful_from().is_none();
+            // If this log is damaged, the follower is not to blame.
+            let may_be_stuck = is_repeated && !held.log.is_damaged();
             let isr_wanted = (is_first && leader.expel(fetch, high_watermark))
                 || (may_be_stuck && leader.expel_stuck(fetch, self.terms(&held.log.settings()), self.brokers.now()))
                 || (may_join && leader.expand(fetch.id, high_watermark, &self.brokers.active()));

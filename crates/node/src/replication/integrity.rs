@@ -6,11 +6,12 @@
 use crate::replication::partition::Partition;
 use crate::replication::replica_manager::ReplicaManager;
 use ottla_base::collections::DynSort;
-use ottla_base::topics::is_internal;
+use ottla_base::locks::Mutex;
 use ottla_base::types::{NodeId, Offset};
 use ottla_disk::log::{Health, Log};
 use ottla_messages::describe_log_dirs_response::{DamagedRange, UnhealthyReplica};
-use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
+use std::ops::Range;
+use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, Ordering::Relaxed};
 
 /// Maximum number of damaged ranges that are shown for one replica. Each is a time series.
 const MAX_RANGES: usize = 10;
@@ -26,34 +27,30 @@ pub struct ScrubProgress {
     pub skipped_logs: usize,
 }
 
-/// Offsets that a partition remembers only to show them. They are -1 if there are none.
-pub(super) struct Observations {
-    /// Where the latest read began that has met damage.
-    damaged_at: AtomicI64,
-    /// The leader's high watermark, which a repair has to reach.
-    committed: AtomicI64,
+/// How far the repair of a replica has come (`background/repair.rs`).
+pub(crate) struct RepairState {
+    /// Of the segments that are being built; 0 between attempts.
+    pub remaining_offsets: AtomicI64,
+    /// A broker that the last attempt could not reach, or -1.
+    pub awaited: AtomicI32,
+    /// Whether attempts have failed for `replica.lag.time.max.ms`.
+    pub is_overdue: AtomicBool,
+    /// The offsets that an administrator has given up.
+    pub accepted_loss: Mutex<Vec<Range<Offset>>>,
 }
 
-impl Observations {
-    pub fn new() -> Observations {
-        let [damaged_at, committed] = [-1; 2].map(AtomicI64::new);
-        Observations { damaged_at, committed }
-    }
-
-    pub fn note_damage(&self, offset: Offset) {
-        self.damaged_at.store(offset, Relaxed);
-    }
-
-    pub fn note_committed(&self, offset: Offset) {
-        self.committed.store(offset, Relaxed);
-    }
-
-    /// Call this when the log may have been truncated.
-    pub fn forget_truncated(&self, log: &Log) {
-        let offset = self.damaged_at.load(Relaxed);
-        if offset >= 0 && offset >= log.end_offset() {
-            self.damaged_at.store(-1, Relaxed);
+impl RepairState {
+    pub fn new() -> RepairState {
+        RepairState {
+            remaining_offsets: AtomicI64::new(0),
+            awaited: AtomicI32::new(-1),
+            is_overdue: AtomicBool::new(false),
+            accepted_loss: Mutex::default(),
         }
+    }
+
+    pub fn awaited(&self) -> Option<NodeId> {
+        Some(self.awaited.load(Relaxed)).filter(|id| *id >= 0)
     }
 }
 
@@ -73,19 +70,28 @@ impl ReplicaManager {
 impl Partition {
     /// `None` if the replica is healthy.
     fn describe_integrity(&self, log: &Log) -> Option<UnhealthyReplica> {
-        let (health, end, mut damaged) = (log.health(), log.end_offset(), log.damaged_or_fenced_ranges());
-        let met = self.observations.damaged_at.load(Relaxed);
-        if (log.log_start()..end).contains(&met) && !damaged.iter().any(|range| range.contains(&met)) {
-            damaged.insert(damaged.partition_point(|range| range.start < met), met..met + 1);
-        }
+        let (health, end, damaged) = (log.health(), log.end_offset(), log.damaged_ranges());
         let lacks = log.doubtful_from().is_some() || self.brokers.placements.lacks(&(self.topic_id, self.index));
-        let awaited = self.awaited_broker(!damaged.is_empty());
-        if health == Health::Whole && damaged.is_empty() && !lacks && awaited.is_none() {
+        let awaited = self
+            .held
+            .try_read()
+            .and_then(|held| held.comparison.as_ref()?.awaited)
+            .or(self.repair.awaited());
+        if health == Health::Whole && !log.needs_repair() && !lacks && awaited.is_none() {
             return None;
         }
-        let committed = self.observations.committed.load(Relaxed).max(log.high_watermark());
+        let committed = self
+            .as_follower
+            .leaders_high_watermark
+            .load(Relaxed)
+            .max(log.high_watermark());
         let to_copy = committed.saturating_sub(log.doubtful_from().unwrap_or(end)).max(0);
         let is_leader = self.as_follower.leader.load(Relaxed) == self.brokers.own;
+        let to_repair = match self.repair.remaining_offsets.load(Relaxed) {
+            0 if is_leader && self.repair.is_overdue.load(Relaxed) => -1,
+            0 => damaged.iter().map(|range| range.end - range.start).sum(),
+            remaining => remaining,
+        };
         let damaged = damaged.iter().take(MAX_RANGES).map(|range| DamagedRange {
             first_offset: range.start,
             last_offset: range.end - 1,
@@ -99,24 +105,14 @@ impl Partition {
                 Health::Short { .. } => "short".into(),
             },
             damaged: damaged.collect(),
-            offsets_to_copy: if lacks && !is_leader { to_copy } else { -1 },
+            offsets_to_copy: if log.needs_repair() {
+                to_repair
+            } else if lacks && !is_leader {
+                to_copy
+            } else {
+                -1
+            },
             awaited_broker: awaited.unwrap_or(-1),
         })
-    }
-
-    /// The broker for which this leader waits without a time limit. Also `None` while the partition is locked.
-    fn awaited_broker(&self, is_damaged: bool) -> Option<NodeId> {
-        let held = self.held.try_read()?;
-        if let Some(comparison) = &held.comparison {
-            return comparison.awaited;
-        }
-        // A leader that serves may still keep its other followers, or a coordinator, from passing the damage.
-        let is_held_up = is_damaged && (held.log.missing_until().is_some() || is_internal(&self.topic));
-        if !is_held_up || !held.waits_for_lost_records(&self.brokers) {
-            return None;
-        }
-        let leader = held.leader.as_ref()?.try_lock().filter(|leader| leader.is_alone())?;
-        let mut late = leader.late_followers(self.brokers.max_lag_ms());
-        late.find(|id| self.brokers.is_registered(*id) && !self.brokers.active().contains_key(id))
     }
 }

@@ -42,49 +42,14 @@ pub struct Leader {
     followers: Vec<Follower>,
     /// End of the leader's own log, without records that still wait for a flush.
     own_end: Offset,
-    /// Set if the leader's log has a hole: see `refuse_below`.
-    floors: Option<Box<Floors>>,
-    elected_at: Uptime,
 }
 
 /// A follower is close to the end of the log if it has all records that are older than this.
 const CLOSE_BEHIND_MS: i64 = 500;
 
-/// A follower skips a hole only after it has repeated its fetch this often. Time alone proves nothing, because it may have been
-/// restarted before it could look into its spares.
-const STUCK_AFTER: u32 = 3;
-
 /// A follower cannot append if it has fetched the same records this often again, and has been behind for this long.
 const MAX_REFETCHES: u8 = 6;
 const MAX_REFETCH_LAG_MS: i64 = 1_500;
-
-/// The lowest offset that followers may fetch while the leader's log has a hole.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Floor {
-    pub offset: Offset,
-    /// The offset after the last record that may be missing.
-    pub hole_end: Offset,
-    /// Followers that may fetch below the offset, because they copy their own damage again and have spares for the hole.
-    pub exempt: Vec<NodeId>,
-    /// Followers that may have records which are known to be missing. The floor stays while they are away.
-    pub awaited: Vec<NodeId>,
-}
-
-/// The floor that applies now, and the fetches from there on.
-#[derive(Debug)]
-struct Floors {
-    current: Floor,
-    /// The floors that come next, the highest one last.
-    lower: Vec<Floor>,
-    /// Whether the log says why the floor stays.
-    has_warned: bool,
-    /// When a follower last made progress from there, or had reached the end of the log.
-    heard: Uptime,
-    /// The highest offset that was fetched.
-    furthest: Offset,
-    /// Since when a follower could have got further than that.
-    furthest_since: Uptime,
-}
 
 /// What the leader has learned from the fetches of one follower.
 #[derive(Debug)]
@@ -100,8 +65,6 @@ struct Follower {
     idle_in: Option<SessionActivity>,
     /// Whether a reassignment is adding it.
     is_being_added: bool,
-    /// Noted only while no follower is in sync.
-    progress: Option<Progress>,
     last_fetch: Option<LastFetch>,
     /// The offset of its latest fetch that found records at once.
     served_from: Option<Offset>,
@@ -121,21 +84,6 @@ impl SessionActivity {
     fn last_fetch(&self) -> Uptime {
         Uptime(self.0.load(Ordering::Relaxed))
     }
-}
-
-/// How far a follower has come, and how long it has tried in vain to get further.
-#[derive(Clone, Copy, Debug)]
-struct Progress {
-    /// The highest offset that it has asked for.
-    furthest: Offset,
-    /// The time of its latest fetch; `None` if that got no records because of the throttle or a full response.
-    latest: Option<Uptime>,
-    /// The time between its repeated fetches since it got that far. A follower that does not fetch may only be throttled, or restarting.
-    stuck_ms: i64,
-    /// The offset of its latest fetch.
-    latest_offset: Offset,
-    /// How often in a row it has repeated that fetch.
-    repeats: u32,
 }
 
 /// The time of a follower's previous fetch, and the leader's log end offset at that time.
@@ -199,8 +147,6 @@ impl Leader {
             proposed: None,
             followers: Vec::with_capacity(known.replicas.len().saturating_sub(1)),
             own_end: end,
-            floors: None,
-            elected_at: now,
         };
         leader.set_followers(known, now);
         leader
@@ -243,7 +189,6 @@ impl Leader {
                 caught_up: self.isr.contains(&id).then_some(now),
                 idle_in: None,
                 is_being_added: false,
-                progress: None,
                 last_fetch: None,
                 served_from: None,
                 refetches: 0,
@@ -259,153 +204,12 @@ impl Leader {
         (self.epoch_start, self.own_end) = (end, end);
     }
 
-    /// Refuses fetches below the last of these floors. The leader's log has a hole, so a follower that is further behind would copy it
-    /// without these records, and could then be elected.
-    pub(crate) fn refuse_below(&mut self, mut floors: Vec<Floor>, now: Uptime) {
-        self.floors = floors.pop().map(|current| {
-            Box::new(Floors {
-                furthest: current.offset,
-                furthest_since: now,
-                current,
-                lower: floors,
-                has_warned: false,
-                heard: now,
-            })
-        });
-    }
-
-    /// Removes the floors if the hole lies below this offset, because no records are missing there any more.
-    pub(crate) fn forget_holes_below(&mut self, offset: Offset) {
-        self.floors.take_if(|floors| floors.current.hole_end <= offset);
-    }
-
-    /// Goes on to the next floor if no follower has made progress above this one for `max_lag_ms`, and none is awaited that
-    /// `may_return`. The first time that it stays only for such a follower, that one is returned.
-    pub(crate) fn lower_floor(
-        &mut self,
-        max_lag_ms: i64,
-        now: Uptime,
-        may_return: impl Fn(NodeId) -> bool,
-    ) -> Option<NodeId> {
-        let floors = self.floors.as_ref().filter(|floors| now - floors.heard > max_lag_ms)?;
-        let is_awaited = |id: &NodeId| floors.current.awaited.contains(id) && may_return(*id);
-        let awaited = self.late_followers(max_lag_ms).find(is_awaited);
-        if awaited.is_none() {
-            let lower = self.floors.take()?.lower;
-            self.refuse_below(lower, now);
-        }
-        awaited.filter(|_| {
-            self.floors
-                .as_mut()
-                .is_some_and(|floors| !std::mem::replace(&mut floors.has_warned, true))
-        })
-    }
-
-    /// Keeps the floors if this broker has also led the previous leader epoch. The hole in its log is still there.
-    pub(crate) fn with_floors_of(self, previous: Option<Leader>) -> Leader {
-        let floors = previous.and_then(|previous| previous.floors);
-        Leader { floors, ..self }
-    }
-
-    /// Whether a follower may fetch from this offset now.
-    pub(crate) fn admits(&mut self, id: NodeId, offset: Offset, now: impl Fn() -> Uptime) -> bool {
-        // Noted here, because a fetch that meets damage does not get as far as `fetched`.
-        let reached = if offset <= self.own_end { offset } else { 0 };
-        if !self.has_followers_in_sync()
-            && let Some(follower) = self.followers.iter_mut().find(|follower| follower.id == id)
-        {
-            match &mut follower.progress {
-                Some(known) if reached <= known.furthest => {
-                    let is_repeated = std::mem::replace(&mut known.latest_offset, reached) == reached;
-                    known.repeats = if is_repeated {
-                        known.repeats.saturating_add(1)
-                    } else {
-                        0
-                    };
-                    let waited = known.latest.replace(now()).map_or(0, |latest| now() - latest);
-                    // It may have been away before it repeats a fetch for the first time, and may have lost its latest records.
-                    if known.repeats > 1 {
-                        known.stuck_ms += waited;
-                    }
-                }
-                progress => {
-                    *progress = Some(Progress {
-                        furthest: reached,
-                        latest: Some(now()),
-                        stuck_ms: 0,
-                        latest_offset: reached,
-                        repeats: 0,
-                    })
-                }
-            }
-        }
-        let Some(floor) = &mut self.floors else { return true };
-        let now = now();
-        if offset < floor.current.offset && !floor.current.exempt.contains(&id) {
-            return false;
-        }
-        // A follower that is stuck at the damage must not keep out one that could repair it from its spares.
-        if reached > floor.furthest || reached == self.own_end {
-            floor.heard = now;
-        }
-        if reached > floor.furthest {
-            (floor.furthest, floor.furthest_since) = (reached, now);
-        }
-        true
-    }
-
-    /// Whether complete replicas may still join the ISR: this broker has led only for a short time, or a follower is catching
-    /// up from beyond a hole.
-    pub(crate) fn expects_followers(&self, max_lag_ms: i64, now: Uptime) -> bool {
-        let since = self
-            .floors
-            .as_ref()
-            .map_or(self.elected_at, |floor| floor.furthest_since);
-        now - since < max_lag_ms
-    }
-
-    /// The followers that may still join the ISR, because they have not fetched in vain for this long.
-    pub(crate) fn late_followers(&self, max_lag_ms: i64) -> impl Iterator<Item = NodeId> {
-        let is_late = move |follower: &&Follower| follower.progress.is_none_or(|known| known.stuck_ms < max_lag_ms);
-        self.followers.iter().filter(is_late).map(|follower| follower.id)
-    }
-
-    /// Whether all followers have fetched in vain for this long, and none from beyond this offset.
-    pub(crate) fn are_all_stuck_by(&self, offset: Offset, for_ms: i64) -> bool {
-        let is_stuck =
-            |known: Progress| known.furthest <= offset && known.stuck_ms >= for_ms && known.repeats >= STUCK_AFTER;
-        self.is_alone()
-            && self
-                .followers
-                .iter()
-                .all(|follower| follower.progress.is_some_and(is_stuck))
-    }
-
-    /// Call this if records were withheld from a follower. Its wait then does not count as being stuck. Returns `false` if it has
-    /// already fetched in vain, because it would not get further with these records.
-    fn excuse(&mut self, id: NodeId) -> bool {
-        let follower = self.followers.iter_mut().find(|follower| follower.id == id);
-        let progress = follower.and_then(|follower| follower.progress.as_mut());
-        let Some(untried) = progress.filter(|known| known.stuck_ms == 0) else {
-            return false;
-        };
-        untried.latest = None;
-        true
-    }
-
-    /// Call this if other partitions have filled the response to a follower. Its turn will come, so clients keep waiting for it.
-    pub(crate) fn had_no_room_for(&mut self, id: NodeId, now: impl Fn() -> Uptime) {
-        if self.excuse(id)
-            && let Some(floors) = &mut self.floors
-        {
-            floors.furthest_since = now();
-        }
-    }
-
-    /// Call this if the throttle is exceeded. Returns whether it applies to this follower.
-    pub(crate) fn hold_back(&mut self, id: NodeId) -> bool {
-        self.excuse(id);
-        !self.is_in_sync(id)
+    /// The log end offset of the followers in the ISR, if there are any and all have the same.
+    pub(crate) fn common_end_of_isr(&self) -> Option<Offset> {
+        let in_sync = self.followers.iter().filter(|follower| self.is_in_sync(follower.id));
+        in_sync
+            .map(Follower::end)
+            .reduce(|one, other| one.filter(|_| one == other))?
     }
 
     /// Notes that a follower gets records from this offset on. Returns whether it has got them before.
@@ -525,8 +329,7 @@ impl Leader {
         let Some(follower) = self.followers.iter_mut().find(|follower| follower.id == fetch.id) else {
             return false;
         };
-        let is_idle =
-            follower.log == Some((self.own_end, fetch.log_start)) && !may_be_proposed && self.floors.is_none();
+        let is_idle = follower.log == Some((self.own_end, fetch.log_start)) && !may_be_proposed;
         // The last request of a closed connection may still be waiting in an older session.
         if is_idle
             && follower

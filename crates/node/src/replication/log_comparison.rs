@@ -19,7 +19,7 @@ pub(super) use verdict::Comparison;
 
 use crate::replication::fetch_tags::{LogReport, Question};
 use crate::replication::follower::FollowerProgress;
-use crate::replication::leader::{FollowerFetch, Leader};
+use crate::replication::leader::FollowerFetch;
 use crate::replication::partition::{Follower, Held, Partition};
 use crate::replication::session::FetchPartition;
 use ottla_base::clock::Uptime;
@@ -52,31 +52,12 @@ fn own_log(log: &Log, accepts_loss: bool) -> OwnLog {
         // The files of such a log may come from a copy, and have other records than those that the checkpoint means.
         high_watermark: if is_suspect { start } else { log.high_watermark() },
         is_empty: last_epoch.is_none(),
-        hole: log.first_lost().filter(|_| certain < end),
+        is_doubtful: certain < end,
         missing_until: missing_until.filter(|_| !accepts_loss),
     }
 }
 
 impl Partition {
-    /// Call this when this replica is elected without having been in sync. It may be in the middle of a copy.
-    pub(super) fn take_back_spares(&self, leader_epoch: LeaderEpoch) {
-        let log = {
-            let mut held = self.held.write();
-            if held.role.leads || held.role.leader_epoch >= leader_epoch || held.log.end_of_spares().is_none() {
-                return;
-            }
-            // This takes long, so the lock is released. Late responses of the former leader must not change the log meanwhile.
-            held.role.leader_epoch = -1;
-            held.log.clone()
-        };
-        if let Err(rejection) = log.take_back_spares(leader_epoch, self.brokers.date()) {
-            error!(
-                "{}-{} cannot use its old segments: {}",
-                self.topic, self.index, rejection.message
-            );
-        }
-    }
-
     /// Begins or drops the comparison when the metadata changes. `lacks` tells whether the replica is known to lack
     /// records.
     pub(super) fn update_comparison(&self, held: &mut Held, known: &metadata::Partition, lacks: bool) {
@@ -142,8 +123,8 @@ impl Partition {
     /// Describes the log for the controller while there is no leader. `None` if it lacks more than an unflushed end.
     pub(crate) fn offer_log(&self, leader_epoch: LeaderEpoch) -> Option<alter_partition_request::PartitionData> {
         let log = self.log();
-        let has_hole = log.doubtful_from().is_some() && log.lost_end().is_none();
-        if has_hole || log.missing_until().is_some() || log.end_of_spares().is_some() {
+        let has_doubtful_records = log.doubtful_from().is_some() && log.lost_end().is_none();
+        if has_doubtful_records || log.missing_until().is_some() || log.needs_replay() {
             return None;
         }
         self.held.write().offered_in = Some(leader_epoch);
@@ -169,7 +150,6 @@ impl Partition {
                 && let Some(comparison) = &mut held.comparison
             {
                 comparison.note(fetch, wanted.last_fetched_epoch, report, self.brokers.now());
-                comparison.note_divergence(fetch.id, |epoch| Some(held.log.epoch_end_offset(epoch)?.1));
                 question = Some(comparison.question());
             }
         });
@@ -194,13 +174,7 @@ impl Partition {
             && log
                 .epoch_at(log.high_watermark() - 1)
                 .is_some_and(|later| theirs.last_epoch < later && later < epoch);
-        // This replica may be in the middle of a copy. If it is elected, it takes its spares back.
-        let is_whole = log.doubtful_from().is_none_or(|from| from >= log.end_offset());
-        let spares_go_on = is_whole
-            && log
-                .epoch_in_spares(theirs.end.saturating_sub(1), epoch)
-                .is_some_and(|found| is_prefix || found == theirs.last_epoch);
-        let has_all = is_prefix || is_overruled || spares_go_on;
+        let has_all = is_prefix || is_overruled;
         // Deleted records must not return if this replica takes over.
         let start = if has_all { theirs.start } else { 0 };
         let standing = self.follow(epoch, |held| held.log.advance_log_start(start))?;
@@ -210,30 +184,27 @@ impl Partition {
         if are_both_empty && self.is_established(&log) && holds(Rule::CountEmptyLogs) {
             return reporting(Some(LogReport::Empty { end: standing.end }));
         }
-        // If this replica takes over, the leader keeps what it has of the missing records, and then gets the later ones.
-        let complements = is_prefix && log.has_lost_records() && holds(Rule::NameEndBehindHole);
-        // A log with a hole is still better than an empty one, and so are spares.
-        let end = if spares_go_on || complements || theirs.start == theirs.end {
-            log.end_with_spares(epoch)
+        // Doubtful records are still better than none.
+        let end = if (is_prefix && log.has_lost_records()) || theirs.start == theirs.end {
+            log.end_as_leader()
         } else {
             standing.end
         };
         let overruled_offsets = if is_overruled { theirs.end - common_end } else { 0 };
-        if end.saturating_add(overruled_offsets) <= theirs.end {
-            // The leader must learn that this log has more than it names, even before the controller knows of its damage.
-            // From then on, each fetch says so.
-            let is_untold = log.doubtful_from().is_some() && !standing.is_to_be_cut;
-            return reporting(is_untold.then_some(LogReport::Unconfirmed));
+        let is_longer = end.saturating_add(overruled_offsets) > theirs.end;
+        if is_longer {
+            self.follow(epoch, |_| {
+                let leader = self.as_follower.leader.load(Ordering::Relaxed);
+                self.as_follower.ahead_of.store(leader, Ordering::Relaxed);
+                Ok(())
+            })?;
+        } else if !standing.awaits_replay || log.doubtful_from().is_some() {
+            return reporting(None);
         }
-        self.follow(epoch, |_| {
-            let leader = self.as_follower.leader.load(Ordering::Relaxed);
-            self.as_follower.ahead_of.store(leader, Ordering::Relaxed);
-            Ok(())
-        })?;
-        reporting(Some(LogReport::Longer {
+        reporting(Some(LogReport::Reaches {
             end,
             last_epoch: log.epoch_at(end - 1).or(log.latest_epoch()).unwrap_or(0),
-            has_leaders_records: has_all,
+            has_leaders_records: has_all && is_longer,
             overruled_offsets,
         }))
     }
@@ -241,7 +212,7 @@ impl Partition {
     /// Whether this replica is neither new nor in the middle of a repair.
     fn is_established(&self, log: &Log) -> bool {
         let was_lost = self.brokers.placements.lacks(&(self.topic_id, self.index));
-        !was_lost && log.doubtful_from().is_none() && log.end_of_spares().is_none() && !self.held().is_being_added
+        !was_lost && log.doubtful_from().is_none() && !self.held().is_being_added
     }
 
     /// Call this when the leader has served a fetch. It will not make way for this follower any more.
@@ -329,7 +300,7 @@ impl Partition {
         {
             error!(
                 "{}-{} is unavailable until broker {awaited} fetches it, because that broker may have records that were lost \
-                 here. To give them up, set unclean.leader.election.enable=true for the topic",
+                 here. To give them up, run `ottla partitions accept-loss`",
                 self.topic, self.index
             );
         }
@@ -360,32 +331,13 @@ impl Partition {
         }
     }
 
-    /// Call this after a fetch below the floor was refused.
-    pub(super) fn lower_floor(&self, held: &Held, leader: &mut Leader) {
-        leader.forget_holes_below(held.log.doubtful_from().unwrap_or(Offset::MAX));
-        let may_return = |id| held.waits_for_lost_records(&self.brokers) && self.brokers.is_registered(id);
-        if let Some(awaited) = leader.lower_floor(self.brokers.max_lag_ms(), self.brokers.now(), may_return) {
-            error!(
-                "{}-{} gets no other replica in sync until broker {awaited} fetches it, because that broker may have records that \
-                 were lost here. To give them up, set unclean.leader.election.enable=true for the topic",
-                self.topic, self.index
-            );
-        }
-    }
-
     fn begin_to_serve(&self, held: &mut Held) {
-        let comparison = held.comparison.take();
+        held.comparison = None;
         held.role.leads = true;
         self.begin_epoch(&held.log, held.role.leader_epoch);
-        let was_given_up = comparison.as_ref().is_some_and(|ended| !ended.misses_records());
-        if was_given_up || held.log.settings().unclean_leader_election {
-            held.log.give_up_missing();
-        }
-        let floors = comparison.map(|comparison| comparison.floors());
         if let Some(leader) = &held.leader {
             let mut leader = leader.lock();
             leader.begin_at(held.log.end_offset());
-            leader.refuse_below(floors.unwrap_or_default(), self.brokers.now());
             self.advance(held, &leader);
         }
     }

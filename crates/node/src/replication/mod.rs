@@ -1,8 +1,8 @@
 //! The partitions that this broker hosts: their leaders and followers, replication, and requests that wait for records.
 //!
 //! Begin with `partition`, which is one replica with its role and its log. `in_sync` and `leader` are its leader's
-//! side, and `follower` is its follower's side. `log_comparison` and `damage` let a leader whose log is incomplete make way for
-//! a follower, and `verification` looks for damage that no client has read. `replicas` finds a partition for a request,
+//! side, and `follower` is its follower's side. `log_comparison` lets a leader that lacks its end make way for
+//! a follower. `damage` notices losses inside a log, and `loss` gives them up. `replicas` finds a partition for a request,
 //! and `replica_manager` creates and removes partitions when the metadata changes. `fetch` reads the partitions of a Fetch
 //! request, and `session` keeps them until the next one. `fetch_tags` has what Ottla adds to Kafka's Fetch.
 //! `integrity` describes unhealthy replicas for operators.
@@ -18,6 +18,7 @@ pub(crate) mod in_sync;
 pub(crate) mod integrity;
 pub mod leader;
 mod log_comparison;
+pub(crate) mod loss;
 pub mod partition;
 pub(crate) mod placements;
 pub(crate) mod quota;
@@ -30,5 +31,4 @@ mod suspension;
 pub(crate) mod throttles;
 pub(crate) mod traffic;
 pub(crate) mod transactions;
-mod verification;
 pub(crate) mod waiters;

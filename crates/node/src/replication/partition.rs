@@ -10,10 +10,10 @@
 
 use crate::replication::brokers::Brokers;
 use crate::replication::damage::LastFetched;
-use crate::replication::fetch_tags::{Question, describe_hole, describe_start};
+use crate::replication::fetch_tags::{Question, describe_log};
 use crate::replication::follower::FollowerMemory;
 use crate::replication::in_sync::Uncommitted;
-use crate::replication::integrity::Observations;
+use crate::replication::integrity::RepairState;
 use crate::replication::leader::{FollowerFetch, Leader};
 use crate::replication::log_comparison::Comparison;
 use crate::replication::session::FetchPartition;
@@ -32,6 +32,7 @@ use ottla_decisions::metadata::directory;
 pub use ottla_disk::log::Appended;
 use ottla_disk::log::{Access, AppendOptions, Log, LogSettings, LogSlice, Proof, ReadError, TimedOffset};
 use ottla_messages::fetch_response::{AbortedTransaction, EpochEndOffset, PartitionData};
+use ottla_messages::file_range::FileRange;
 use ottla_messages::writer::Records;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -55,7 +56,7 @@ pub struct Partition {
     pub(super) suspension: Suspension,
     pub(super) as_follower: FollowerMemory,
     pub(super) last_fetched: LastFetched,
-    pub(super) observations: Observations,
+    pub(crate) repair: RepairState,
     /// See `flush_together`.
     pub(super) flush_queue: tokio::sync::Mutex<()>,
 }
@@ -195,7 +196,7 @@ impl Partition {
             suspension: Suspension::default(),
             as_follower: FollowerMemory::new(),
             last_fetched: LastFetched::new(),
-            observations: Observations::new(),
+            repair: RepairState::new(),
             flush_queue: tokio::sync::Mutex::default(),
         }
     }
@@ -247,21 +248,8 @@ impl Partition {
     /// broker, or to join the ISR again.
     pub(super) fn apply_metadata(&self, known: &metadata::Partition) {
         let is_elected = known.leader == self.brokers.own;
-        let repair = &self.as_follower.repair;
-        let lacks = is_elected && (repair.is_copying() || self.brokers.placements.still_lacks(self.topic_id, known));
-        let is_last_in_sync = known.isr.len() == 1;
-        // A replica that a leader of last resort has taken into the ISR may be elected before that one has left it.
-        let is_successor = self.as_follower.ahead_of.load(Ordering::Relaxed) >= 0 && holds(Rule::TakeBackInHandover);
-        if is_elected && (is_last_in_sync || is_successor || repair.is_copying()) {
-            self.take_back_spares(known.leader_epoch);
-        }
+        let lacks = is_elected && self.brokers.placements.still_lacks(self.topic_id, known);
         let mut held = self.held.write();
-        if is_elected {
-            repair.interrupt(&held.log);
-        }
-        if is_elected || known.isr.len() < known.replicas.len() {
-            repair.postpone();
-        }
         self.update_comparison(&mut held, known, lacks);
         let role = Role {
             leads: is_elected && held.comparison.is_none(),
@@ -291,7 +279,7 @@ impl Partition {
                 leader.lock().update(known, now);
                 Some(leader)
             }
-            previous => {
+            _ => {
                 // An only replica acknowledges records once they are flushed. Those that still wait for that are committed
                 // now, so that no follower joins the ISR and takes over without them.
                 if !is_new && role.leads && holds(Rule::CommitUnflushed) {
@@ -302,8 +290,7 @@ impl Partition {
                 } else {
                     held.log.high_watermark()
                 };
-                let leader = Leader::begin(self.brokers.own, known, begins, now);
-                Some(Mutex::new(leader.with_floors_of(previous.map(Mutex::into_inner))))
+                Some(Mutex::new(Leader::begin(self.brokers.own, known, begins, now)))
             }
         };
         if let Some(leader) = &held.leader {
@@ -315,13 +302,14 @@ impl Partition {
         } else if is_new && role.leads {
             self.commit(&held, held.log.end_offset());
         }
+        self.request_repair(&held.log);
         drop(held);
         if holds(Rule::WakeAfterMetadata) {
             self.wake_all();
         }
     }
 
-    /// Notes whether this replica is in the ISR. One that joins it has usually finished its copy, and drops its spares.
+    /// Notes whether this replica is in the ISR.
     fn follow_isr(&self, held: &mut Held, known: &metadata::Partition) {
         let was_in_isr = held.is_in_isr;
         held.is_in_isr = known.isr.contains(&self.brokers.own);
@@ -330,23 +318,13 @@ impl Partition {
             self.as_follower.copies_begun.store(0, Ordering::Relaxed);
             self.as_follower.refusals.store(0, Ordering::Relaxed);
         }
-        if !held.is_in_isr || was_in_isr {
-            return;
-        }
-        if self.as_follower.repair.is_copying() {
-            // It may have caught up without a response that shows this. The fetcher then gets one in a new session.
-            self.brokers.repair_events.fetch_add(1, Ordering::Release);
-        } else if known.isr.len() > 1 && !self.is_ahead_of(known.leader) {
-            // A follower that is about to take over from a leader of last resort may not have copied anything yet. Neither may a
-            // replica that is alone in the ISR after a restart.
-            held.log.drop_spares();
-        }
     }
 
     /// Lets the leader epoch begin at the end of the log. Followers use that offset to find where they diverge.
     pub(super) fn begin_epoch(&self, log: &Log, epoch: LeaderEpoch) {
         log.lead(self.brokers.date());
         log.assign_epoch_start(epoch);
+        self.request_repair(log);
     }
 
     /// The log dir of this replica according to the controller.
@@ -442,7 +420,7 @@ impl Partition {
     fn admit(&self, wants_all: bool, proof: Proof) -> Result<(RwLockReadGuard<'_, Held>, AppendOptions), Rejection> {
         // Held until the batch is written, so that the leadership cannot change during an append.
         let held = self.held();
-        if self.is_suspended() || !held.accepts_writes(&self.brokers) {
+        if self.is_suspended() || !held.accepts_writes() {
             return Err(Rejection::new(
                 ErrorCode::NotLeaderOrFollower,
                 "this broker does not lead the partition",
@@ -467,7 +445,7 @@ impl Partition {
         now: Timestamp,
     ) -> Result<Option<Uncommitted>, Rejection> {
         let held = self.held();
-        if !held.accepts_writes(&self.brokers) || held.role.leader_epoch != how.leader_epoch {
+        if !held.accepts_writes() || held.role.leader_epoch != how.leader_epoch {
             return Err(Rejection::new(
                 ErrorCode::NotLeaderOrFollower,
                 "this broker does not lead the partition any more",
@@ -556,63 +534,113 @@ impl Partition {
             self.check_may_serve_as_follower(reading)?;
         }
         let log = if let Some(follower) = reading.follower {
-            self.check_follower(follower.id, wanted.current_leader_epoch, wanted.offset)?;
+            self.check_follower(follower.id, wanted.current_leader_epoch)?;
             self.log()
         } else {
             self.log_for_clients()?
         };
         // Taken before the read: a follower is caught up if it has everything that was there when its fetch began.
         let end = log.end_offset();
-        let (mut answer, mut from) = (offsets_of(&log), wanted.offset);
-        if reading.follower.is_some() {
-            from = self.past_hole(&log, from);
-            describe_start(&log, wanted, &mut answer);
-        }
-        let follower_id = reading.follower.map(|follower| follower.id);
+        let mut answer = offsets_of(&log);
         if let Some(diverging) = divergence(&log, wanted)?
-            && self.confirms_divergence(&log, follower_id, wanted.last_fetched_epoch, wanted.offset)?
+            && self.confirms_divergence(
+                &log,
+                reading.follower.map(|follower| follower.id),
+                wanted.last_fetched_epoch,
+                wanted.offset,
+            )?
         {
+            // The start may have rebuilt the leader epochs without the missing batches.
+            if log.needs_replay() && log.damage_in(diverging.end_offset - 1..end).is_some() {
+                return Err(ErrorCode::KafkaStorageError);
+            }
             answer.diverging_epoch = diverging;
-            return self.check_role(role).map(|()| answer);
+            self.check_role(role)?;
+        } else {
+            let range = match reading.follower {
+                Some(follower) => self.read_for_follower(&log, reading, follower, role, end)?,
+                None => self.read_for_consumer(&log, reading, role, &mut answer)?,
+            };
+            answer.records = Some(Records::Files(range.into_iter().collect()));
         }
-        let upto = reading.upto.offset_in(&log);
-        let slice = log.read(from, reading.max_bytes, reading.at_least_one, upto);
-        let failed = |error| self.read_failed(error, wanted.offset);
-        let slice = slice.or_else(|error| self.check_role(role).and_then(|()| Err(failed(error))))?;
-        let is_damaged = |range| match reading.follower {
-            // It would take a wrong base offset for a gap.
-            Some(_) => slice.has_wrong_offset(),
-            None => self.is_stuck_at_damage(&log, wanted.offset, range),
+        if reading.follower.is_some() {
+            answer.ottla_leader_log = describe_log(&log, wanted, answer.log_start_offset);
+        }
+        Ok(answer)
+    }
+
+    fn read_for_follower(
+        &self,
+        log: &Log,
+        reading: &ReadRequest,
+        follower: Follower,
+        role: Role,
+        end: Offset,
+    ) -> Result<Option<FileRange>, ErrorCode> {
+        let offset = reading.wanted.offset;
+        let read = match log.read(
+            offset,
+            reading.max_bytes,
+            reading.at_least_one,
+            reading.upto.offset_in(log),
+        ) {
+            // The follower would take a wrong base offset for a gap.
+            Ok(slice) if reading.reports && slice.has_wrong_offset() => Err(ReadError::Corrupt),
+            read => read.map(|slice| slice.range.filter(|_| !self.is_held_back(follower.id))),
         };
-        if reading.reports && slice.range.as_ref().is_some_and(is_damaged) {
-            return Err(failed(ReadError::Corrupt));
+        if !matches!(read, Ok(None)) {
+            self.check_role(role)?;
         }
-        describe_hole(&log, wanted.offset..slice.first_offset, &mut answer);
+        // A follower that has reached damage has made progress, too.
+        if reading.reports && read.as_ref().err().is_none_or(ReadError::is_damage) {
+            let (fetch, range) = (
+                follower.fetching(&reading.wanted),
+                read.as_ref().ok().and_then(Option::as_ref),
+            );
+            let is_repeated = self.follower_fetched(role.leader_epoch, &fetch, end, range.is_some())?;
+            if is_repeated && range.is_some_and(|range| self.finds_damage(offset, range.length)) {
+                return Err(self.read_failed(ReadError::Corrupt, offset));
+            }
+        }
+        read.map_err(|error| self.read_failed(error, offset))
+    }
+
+    fn read_for_consumer(
+        &self,
+        log: &Log,
+        reading: &ReadRequest,
+        role: Role,
+        answer: &mut PartitionData,
+    ) -> Result<Option<FileRange>, ErrorCode> {
+        let (offset, upto) = (reading.wanted.offset, reading.upto.offset_in(log));
+        let read = || {
+            let slice = log.read(offset, reading.max_bytes, reading.at_least_one, upto);
+            slice.or_else(|error| {
+                self.check_role(role)
+                    .and_then(|()| Err(self.read_failed(error, offset)))
+            })
+        };
+        let mut slice = read()?;
+        if reading.reports
+            && slice
+                .range
+                .as_ref()
+                .is_some_and(|range| self.is_stuck_at_damage(log, offset, range))
+        {
+            // This read ends before the damage.
+            slice = read()?;
+        }
         if reading.upto == FetchIsolation::LastStableOffset {
-            answer.aborted_transactions = Some(self.aborted_in(&log, &slice, wanted.offset)?);
+            answer.aborted_transactions = Some(self.aborted_in(log, &slice, offset)?);
         }
         if slice.range.is_some() {
             self.check_role(role)?;
-            // A follower also cuts its log within one leader epoch, to copy it again.
-            if !role.leads && reading.upto.offset_in(&log) < upto {
+            // A follower also cuts its log within one leader epoch, and a repair may just have replaced segments.
+            if (!role.leads && reading.upto.offset_in(log) < upto) || (log.needs_replay() && holds(Rule::AwaitRepair)) {
                 return Err(ErrorCode::NotLeaderOrFollower);
             }
         }
-        if let Some(id) = follower_id.filter(|_| slice.range.is_none() && from < end && !reading.at_least_one) {
-            self.had_no_room_for(id);
-        }
-        let is_held_back = follower_id.is_some_and(|id| self.is_held_back(id));
-        let range = slice.range.filter(|_| !is_held_back);
-        if let Some(follower) = reading.follower.filter(|_| reading.reports) {
-            let fetch = follower.fetching(wanted);
-            let is_repeated = self.follower_fetched(role.leader_epoch, &fetch, end, range.is_some())?;
-            let is_damaged = |range| self.finds_damage(&log, wanted.offset, range);
-            if is_repeated && range.as_ref().is_some_and(is_damaged) {
-                return Err(self.read_failed(ReadError::Corrupt, wanted.offset));
-            }
-        }
-        answer.records = Some(Records::Files(range.into_iter().collect()));
-        Ok(answer)
+        Ok(slice.range)
     }
 
     fn check_may_serve_as_follower(&self, reading: &ReadRequest) -> Result<(), ErrorCode> {
@@ -731,7 +759,16 @@ impl Partition {
 
     /// The first record with this or a later timestamp.
     pub fn at_time(&self, timestamp: Timestamp, upto: FetchIsolation) -> Result<Option<Position>, ErrorCode> {
-        self.seen(self.log().offset_for_timestamp(timestamp)?, upto)
+        let log = self.log();
+        let found = log.offset_for_timestamp(timestamp)?;
+        // The record may be among missing ones.
+        if let Some(damaged) = found
+            .as_ref()
+            .and_then(|found| log.damage_in(found.offset - 1..found.offset))
+        {
+            return Err(self.read_failed(ReadError::Corrupt, damaged.start));
+        }
+        self.seen(found, upto)
     }
 
     /// The record with the largest timestamp.

@@ -53,16 +53,12 @@ pub struct Placed {
 pub struct OwnLog {
     /// The id of the log dir that holds the log, or that it is about to move to.
     pub directory: Option<Uuid>,
-    /// Whether records are still missing or damaged in it.
+    /// Whether its lost or doubtful end was not cut off yet.
     pub is_doubtful: bool,
     /// Whether it has no records at all.
     pub is_empty: bool,
-    /// Whether it keeps old segments while it copies their records again.
-    pub has_spares: bool,
     /// Whether it has more records than the leader, which makes way for it.
     pub is_ahead: bool,
-    /// Whether it is known not to have caught up, even if it is in the ISR (`verification.rs`).
-    pub is_copying: bool,
 }
 
 impl Placements {
@@ -135,11 +131,11 @@ impl Placements {
         // If this replica leads, its records are all that is left, unless a follower in the ISR has what is damaged here.
         let steps_aside = known.isr.len() > 1 && own.is_some_and(|log| log.is_doubtful);
         let leads = known.leader == self.node_id && !steps_aside;
-        let has_copied = loss.is_out && known.isr.contains(&self.node_id) && own.is_some_and(|log| !log.is_copying);
+        let has_copied = loss.is_out && known.isr.contains(&self.node_id);
         let is_whole = (leads || has_copied) && own.is_some_and(|log| !log.is_doubtful);
         // If two replicas have lost records, one whose log was truncated or created anew waits for the other, which may
-        // have more. One with spares takes them back if it is elected.
-        let is_cut = own.is_none_or(|log| !log.is_doubtful && !log.has_spares);
+        // have more.
+        let is_cut = own.is_none_or(|log| !log.is_doubtful);
         let may_have_more = |rival: NodeId| is_active(rival).is_some() && (is_cut || !known.is_lost(rival));
         // An empty log is worse than any other, even one that is not in sync. It may be elected only when all of them are
         // there, so that the best one takes over (`log_comparison.rs`).
@@ -158,10 +154,7 @@ impl Placements {
         let is_news = told != Some(directory::LOST);
         // The controller cannot elect a last leader that has a new disk. The others must learn that, or they would wait for it.
         let has_new_disk = own.is_some_and(|log| log.directory != told);
-        // One that is being repaired may have joined the ISR since this metadata.
-        let is_copying = own.is_some_and(|log| log.is_copying);
-        let must_be_kept_out =
-            may_be_elected || (is_news && (is_copying || (is_last_leader && (is_worst || has_new_disk))));
+        let must_be_kept_out = may_be_elected || (is_news && is_last_leader && (is_worst || has_new_disk));
         loss.is_reported = is_lost && (must_be_kept_out || told == Some(directory::LOST));
         if is_whole {
             lacking.remove(&replica);

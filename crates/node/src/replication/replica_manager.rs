@@ -18,7 +18,7 @@ use ottla_base::config::{BrokerConfig, LiveConfig, Properties, TopicConfig};
 use ottla_base::locks::Mutex;
 use ottla_base::record::validate::Rejection;
 use ottla_base::topics;
-use ottla_base::types::{ErrorCode, NodeId, Offset, PartitionId, Timestamp, Uuid};
+use ottla_base::types::{ErrorCode, NodeId, PartitionId, Timestamp, Uuid};
 use ottla_decisions::metadata;
 use ottla_decisions::metadata::{Changes, Image, ResourceKind, Topic, directory};
 use ottla_disk::log::{Catalogue, Choice, Copied, FailedDir, Health, LoadReport, LogDirs, LogSettings, Move};
@@ -303,7 +303,7 @@ impl ReplicaManager {
                 && known.is_some_and(|known| self.has_led_last(known));
             if (hosted.dir.is_backup() || is_old)
                 && known.is_some_and(|known| known.replicas.len() > 1 && self.may_lead(known))
-                && let Err(error) = log.degrade(Health::Short { until: Offset::MAX })
+                && let Err(error) = log.degrade(Health::OLD_COPY)
             {
                 warn!(
                     "The next start will not know that {} is a backup: {error}",
@@ -356,7 +356,7 @@ impl ReplicaManager {
             // The controller's record may be that of an earlier move. So it is unknown how much the copy lacks.
             let known = image.partition(copy.log.topic_id(), copy.log.partition());
             if known.is_some_and(|known| known.replicas.len() > 1)
-                && let Err(error) = copy.log.degrade(Health::Short { until: Offset::MAX })
+                && let Err(error) = copy.log.degrade(Health::OLD_COPY)
             {
                 error!("the copy of {name} cannot be marked as incomplete: {error}");
                 continue;
@@ -488,11 +488,9 @@ impl ReplicaManager {
         let partition = partition.as_deref();
         let own = hosted.map(|hosted| OwnLog {
             is_ahead: partition.is_some_and(|partition| partition.is_ahead_of(known.leader)),
-            is_copying: partition.is_some_and(|partition| partition.as_follower.repair.is_copying()),
             directory: target.or(hosted.dir.id()),
             is_doubtful: hosted.log.doubtful_from().is_some(),
             is_empty: hosted.log.size() == 0,
-            has_spares: hosted.log.end_of_spares().is_some(),
         });
         let placements = &self.brokers.placements;
         placements.follow(topic.id, known, image.offset, own, is_active)

@@ -162,12 +162,7 @@ impl Work<'_> {
         let cleanable = &cleanable[..below(end).min(cleanable.len())];
         let sizes: Vec<Sizes> = cleanable.iter().map(|segment| sizes(segment)).collect();
         let (max_log, max_index) = (self.settings.segment_bytes, self.settings.index_bytes);
-        // A fetch reads from one segment, so a follower is told of a hole only if that lies between two.
-        let has_no_hole =
-            |one: &Sizes, next: &Sizes| self.log.missing_between(one.base_offset, next.base_offset).is_none();
-        let parts = sizes.chunk_by(has_no_hole);
-        let counts = parts.flat_map(|part| groups(part, max_log.into(), max_index.into(), dirt.first_uncleanable));
-        let counts = Vec::from_iter(counts);
+        let counts = groups(&sizes, max_log.into(), max_index.into(), dirt.first_uncleanable);
         // Producers can write during the round, but only after the part that is being compacted.
         let producers = self.log.last_of_producers();
         let round = Round {
@@ -276,6 +271,9 @@ impl Work<'_> {
             transactions.expect(self.log.aborted_transactions(segment.base_offset, until)?);
             self.each_batch(segment, 0, |work, batch| {
                 let before = cleaned.size();
+                if batch.header.delete_horizon().is_some_and(|horizon| horizon <= work.now) {
+                    work.log.note_purged(batch.header.next_offset());
+                }
                 write_batch(batch, round, horizon, transactions, cleaned)?;
                 work.log.count_written(cleaned.size() - before);
                 if cleaned.size() > before && !work.log.has_room(SpaceUse::Copy) {
@@ -360,7 +358,7 @@ impl Work<'_> {
         let keeps_more = !now.batches.compacted
             || now.min_compaction_lag_ms > self.settings.min_compaction_lag_ms
             || now.delete_retention_ms > self.settings.delete_retention_ms;
-        keeps_more || self.log.usable().is_err() || !self.log.cleaning.is_current(self.cuts)
+        keeps_more || self.log.usable().is_err() || self.log.needs_repair() || !self.log.cleaning.is_current(self.cuts)
     }
 }
 

@@ -106,7 +106,7 @@ impl LogDirs {
 /// Reserves the log and returns it with its dirty ratio, if it is compacted and dirty enough below `end`.
 fn grab(log: &Arc<Log>, end: Offset, now: Timestamp) -> Option<(f64, Dirty)> {
     let settings = log.settings();
-    if !settings.batches.compacted || log.usable().is_err() || !log.cleaning.grab(now) {
+    if !settings.batches.compacted || log.usable().is_err() || log.needs_repair() || !log.cleaning.grab(now) {
         return None;
     }
     let mut dirty = Dirty {

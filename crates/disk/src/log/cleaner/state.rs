@@ -12,6 +12,8 @@ const NEVER: Offset = -1;
 pub struct CleanerState {
     /// End offset of the last round, or -1.
     cleaned_to: AtomicI64,
+    /// See `Log::purged_below`.
+    purged_below: AtomicI64,
     /// No cleaner selects this log before this time.
     rests_until: AtomicI64,
     /// Whether a cleaner has reserved the log.
@@ -30,6 +32,7 @@ impl Default for CleanerState {
     fn default() -> CleanerState {
         CleanerState {
             cleaned_to: AtomicI64::new(NEVER),
+            purged_below: AtomicI64::new(0),
             rests_until: AtomicI64::new(Timestamp::MIN),
             busy: AtomicBool::new(false),
             owes_retention: AtomicBool::new(false),
@@ -61,7 +64,12 @@ impl CleanerState {
     /// compacted now.
     pub(crate) fn grab(&self, now: Timestamp) -> bool {
         let may_begin = now >= self.rests_until.load(Ordering::Acquire) && self.copies.load(Ordering::Acquire) == 0;
-        may_begin && !self.busy.swap(true, Ordering::AcqRel)
+        may_begin && self.reserve()
+    }
+
+    /// Like `grab`, for a repair.
+    pub(crate) fn reserve(&self) -> bool {
+        !self.busy.swap(true, Ordering::AcqRel)
     }
 
     /// Returns whether a cleaner is at work, and will apply retention afterwards. A deleted segment would void its round, and a log
@@ -90,6 +98,17 @@ impl CleanerState {
 }
 
 impl Log {
+    /// Tombstones and markers may have been removed below this offset, here or on the replica that was copied. This is not
+    /// stored, so a start assumes it of all records of a compacted log.
+    pub fn purged_below(&self) -> Offset {
+        self.cleaning.purged_below.load(Ordering::Acquire)
+    }
+
+    /// Call this before readers can see the gap.
+    pub(crate) fn note_purged(&self, below: Offset) {
+        self.cleaning.purged_below.fetch_max(below, Ordering::AcqRel);
+    }
+
     /// Call this before a copy of the log begins in another log dir, and `copy_ended` if that copy is given up.
     pub(crate) fn copy_begins(&self) {
         // Waits for a compacted segment that is just replacing the old ones.

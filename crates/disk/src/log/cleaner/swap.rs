@@ -29,14 +29,14 @@ impl Log {
             let _flushing = self.flushing.lock();
             let mut writer = self.writer();
             let place = self.place_of(old).filter(|_| self.cleaning.is_current(cuts));
-            let Some(place) = place.filter(|_| self.usable().is_ok()) else {
+            let Some(place) = place.filter(|_| self.usable().is_ok() && !self.needs_repair()) else {
                 return self.guarded(cleaned.discard()).map(|()| false);
             };
             let folder = match self.prepare_swap(&place, &cleaned) {
                 Ok(folder) => folder,
                 Err(error) => return self.guarded_unless_full(cleaned.discard().and(Err(error))),
             };
-            self.guarded(self.swap(&mut writer, &folder, place, cleaned, now))?;
+            self.guarded(self.swap(&mut writer, &folder, place, vec![cleaned], now))?;
             folder
         };
         self.guarded(flush_folder(&folder)).map(|()| true)
@@ -65,7 +65,7 @@ impl Log {
     }
 
     /// Indexes of these segments in the list, if they are all still in it.
-    fn place_of(&self, old: &[Arc<Segment>]) -> Option<Range<usize>> {
+    pub(in crate::log) fn place_of(&self, old: &[Arc<Segment>]) -> Option<Range<usize>> {
         let segments = self.segments();
         let first = old.first()?;
         let from = segments.iter().position(|segment| Arc::ptr_eq(segment, first))?;
@@ -75,25 +75,28 @@ impl Log {
         (same && from + old.len() < segments.len()).then_some(from..from + old.len())
     }
 
-    /// Puts the compacted segment in place of those at the indexes `place`. It renames `.cleaned` to `.swap`, then the
+    /// Puts new segments in place of those at the indexes `place`. It renames `.cleaned` to `.swap`, then the
     /// old files to `.deleted`, and then `.swap` to the final names.
-    fn swap(
+    pub(in crate::log) fn swap(
         &self,
         writer: &mut Writer,
         folder: &File,
         place: Range<usize>,
-        cleaned: CleanedSegment,
+        cleaned: Vec<CleanedSegment>,
         now: Timestamp,
     ) -> io::Result<()> {
         // Sets the extent to what the next start will find at least, no matter where a kill interrupts the replacement.
         let segments = self.segments();
         let outside = segments.iter().enumerate().filter(|(index, _)| !place.contains(index));
         self.expect_extent(outside.map(|(_, segment)| segment), &cleaned);
-        cleaned.announce()?;
         // A power failure may keep any subset of renames that were not flushed. So each step is flushed before the next
         // one. Otherwise neither the old segments nor the compacted one might be left. Only writers of this partition
-        // wait for these flushes.
-        flush_folder(folder)?;
+        // wait for these flushes. A start discards all new segments as long as the first one is not announced.
+        let (first, later) = cleaned.split_at(cleaned.len().min(1));
+        for part in [later, first].into_iter().filter(|part| !part.is_empty()) {
+            part.iter().try_for_each(CleanedSegment::announce)?;
+            flush_folder(folder)?;
+        }
         for (index, segment) in segments.iter().enumerate().take(place.end).skip(place.start) {
             let mut files = segment.set_aside()?;
             if index > place.start {
@@ -102,9 +105,11 @@ impl Log {
             self.remove_later(writer, files, now);
         }
         flush_folder(folder)?;
-        let cleaned = Arc::new(cleaned.settle(&self.place.pool)?);
+        let settled = cleaned
+            .into_iter()
+            .map(|new| new.settle(&self.place.pool).map(Arc::new));
         let mut list = segments.to_vec();
-        list.splice(place, [cleaned]);
+        list.splice(place, settled.collect::<io::Result<Vec<_>>>()?);
         self.set_segments(list);
         self.tell_extent();
         writer.folder_changed = true;

@@ -1,17 +1,19 @@
 //! Gathers the evidence for `verdict::assess` while a log is opened, and stores the verdict.
 
 use crate::log::epochs::Epochs;
-use crate::log::health::Event;
+use crate::log::health::{Event, Health, Integrity};
 use crate::log::inventory::{Inventory, remove_indexes};
 use crate::log::open::LogOpener;
 use crate::log::replica::segment_of;
 use crate::log::start;
-use crate::log::verdict::{self, Evidence, SegmentState, Stop};
+use crate::log::verdict::{self, Evidence, SegmentScan, SegmentState, Stop};
 use crate::storage::replace::{rename_if_there, sync_folder};
+use crate::storage::scan::LARGE_WINDOW;
 use crate::storage::segment::{Segment, SegmentError};
 use crate::storage::{folder, limits, partition_metadata};
 use ottla_base::collections::CollectBTree;
 use ottla_base::system::rules::{Rule, holds};
+use ottla_base::topics::is_internal;
 use ottla_base::types::Offset;
 use std::collections::BTreeMap;
 use std::io;
@@ -129,19 +131,19 @@ impl LogOpener<'_> {
             }
             first = segments.len() - usize::from(!is_whole);
         }
-        // The part that will be copied again is scanned, too, so that readers get an error at its damage meanwhile.
         if self.how.replicated {
             first = self.first_suspect(segments, evidence, first);
             if !self.how.clean {
                 first = self.first_recently_damaged(segments, first)?.unwrap_or(first);
             }
         }
-        let doubtful = self
-            .manifest
-            .integrity
-            .doubtful_from
-            .map(|from| from.max(self.how.log_start));
-        first = first.min(doubtful.map_or(first, |from| segment_of(segments, from)));
+        let Integrity {
+            health, replay_from, ..
+        } = &self.manifest.integrity;
+        let known = health.certain_below().min(replay_from.unwrap_or(Offset::MAX));
+        if known < Offset::MAX {
+            first = first.min(segment_of(segments, known.max(self.how.log_start)));
+        }
         Ok((first < segments.len()).then_some(first))
     }
 
@@ -203,13 +205,19 @@ impl LogOpener<'_> {
     /// have reached that far.
     pub(super) fn doubts_last_gap(&self, end: Offset) -> bool {
         let is_unconfirmed = self.how.lost_power() && end > self.how.recovery_point.max(self.how.high_watermark);
-        self.how.replicated && (!self.settings.batches.compacted || self.has_grown_to(end) || is_unconfirmed)
+        self.how.replicated && (!self.was_compacted() || self.has_grown_to(end) || is_unconfirmed)
     }
 
     /// Stores the verdict. Only then may the traces of a loss be removed.
     pub(super) fn store_verdict(&mut self, mut evidence: Evidence, segments: &[Arc<Segment>]) -> io::Result<()> {
         let first_base = segments.first().map_or(0, |first| first.base_offset);
         evidence.known = self.manifest.integrity.clone();
+        for segment in segments {
+            let base = segment.base_offset;
+            if evidence.segments.get(&base) == Some(&SegmentState::Different) {
+                evidence.scans.entry(base).or_insert_with(|| scan_headers(segment));
+            }
+        }
         let verdict = verdict::assess(&evidence);
         if let Some(first) = verdict.losses.iter().map(|lost| lost.start).min() {
             self.warn(format!("records are missing or damaged from offset {first} on"));
@@ -223,6 +231,15 @@ impl LogOpener<'_> {
         self.report.has_wrong_size = evidence.has_wrong_size();
         self.has_lost_records |= !verdict.losses.is_empty();
         self.manifest.integrity = verdict.integrity;
+        // A lone coordinator skips damage, and a controller has its own checks.
+        let skips_damage = self.settings.is_metadata_log || (!self.how.replicated && is_internal(&self.place.topic));
+        if skips_damage || !holds(Rule::CopyDoubtful) {
+            let health = self.manifest.integrity.health.min(Health::Unproven);
+            self.manifest.integrity = Integrity {
+                health,
+                ..Integrity::default()
+            };
+        }
         self.store_manifest()?;
         if !evidence.has_identity {
             self.warn(
@@ -264,7 +281,7 @@ impl LogOpener<'_> {
         self.has_lost_records = true;
         self.manifest
             .integrity
-            .apply(Event::Doubted(offset.max(self.how.log_start)));
+            .apply(Event::Degraded(Health::doubtful(offset.max(self.how.log_start))));
         self.store_manifest()
     }
 
@@ -274,5 +291,19 @@ impl LogOpener<'_> {
             self.stored.clone_from(&self.manifest);
         }
         Ok(())
+    }
+}
+
+/// Finds out where a segment ends, without rebuilding anything.
+fn scan_headers(segment: &Segment) -> SegmentScan {
+    let mut end = segment.base_offset;
+    let walked = segment.walk(0, segment.size(), LARGE_WINDOW, |_, header| {
+        end = header.next_offset();
+        true
+    });
+    SegmentScan {
+        end,
+        is_torn: walked.is_err(),
+        ..SegmentScan::default()
     }
 }

@@ -72,7 +72,10 @@ impl LogOpener<'_> {
             let mut replay = Replay::new(producers, Epochs::default(), self.how.now);
             replay.walk(segment, 0, Offset::MAX)?;
             // A power failure may bring back segments of deleted records, in any state.
-            self.doubt_header(replay.broken.filter(|base| *base >= self.how.log_start))?;
+            if replay.broken.is_some_and(|base| base >= self.how.log_start) {
+                self.request_replay(segment.base_offset);
+                self.store_manifest()?;
+            }
             segment.txn_index.rewrite(&replay.aborted)?;
             segment.txn_index.file.create()?;
             // These segments lie below the recovery point, so no later flush would cover the index.

@@ -12,7 +12,6 @@ mod manifests;
 mod noise;
 mod producing;
 mod retaining;
-mod spares;
 mod swapping;
 mod together;
 mod world;

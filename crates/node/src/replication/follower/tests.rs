@@ -33,7 +33,7 @@ const FIRST_FETCH: FetchPartition = FetchPartition {
 };
 
 fn longer(end: Offset, last_epoch: LeaderEpoch, has_leaders_records: bool) -> Option<LogReport> {
-    Some(LogReport::Longer {
+    Some(LogReport::Reaches {
         end,
         last_epoch,
         has_leaders_records,
@@ -499,7 +499,7 @@ fn a_follower_whose_records_are_all_in_spares_is_ahead_of_an_empty_leader() {
     let partition = returning(&folder, false);
     partition.log().truncate_fully_to_copy(0, 0).unwrap();
     let standing = partition.answer_comparison(1, EMPTY_LEADER).unwrap();
-    assert!(matches!(standing.report, Some(LogReport::Longer { end: 1, .. })));
+    assert!(matches!(standing.report, Some(LogReport::Reaches { end: 1, .. })));
     assert_eq!(standing.end, 0, "spares must not take it into the ISR");
 }
 

@@ -3,7 +3,7 @@
 //! Pure: the caller passes the facts about the leader's log, the fetches of the followers, and the time.
 
 use crate::replication::fetch_tags::{LogReport, Question};
-use crate::replication::leader::{Floor, FollowerFetch};
+use crate::replication::leader::FollowerFetch;
 use ottla_base::clock::Uptime;
 use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::{LeaderEpoch, NodeId, Offset};
@@ -30,8 +30,8 @@ pub(super) struct OwnLog {
     /// A follower whose log ends below this offset was not in sync, or has lost records, too.
     pub stale_below: Offset,
     pub is_empty: bool,
-    /// The first offset before the end at which records are missing or damaged.
-    pub hole: Option<Offset>,
+    /// Whether it has records that it cannot vouch for, so that a follower's log of the same length is better.
+    pub is_doubtful: bool,
     /// The offset after the last record that is known to be missing here, unless an administrator has given these
     /// records up.
     pub missing_until: Option<Offset>,
@@ -58,6 +58,7 @@ pub(crate) struct Comparison {
     began: Uptime,
     /// The follower that is waited for beyond the time limit.
     pub awaited: Option<NodeId>,
+    is_loss_accepted: bool,
     /// The followers that have fetched, or whose broker was running at some time during the comparison.
     followers: BTreeMap<NodeId, FollowerState>,
 }
@@ -70,10 +71,6 @@ struct FollowerState {
     heard: Uptime,
     /// The leader epoch and the offset at which its log ends, if it has named them.
     end: Option<(LeaderEpoch, Offset)>,
-    /// Where the epoch of its last record ends in the leader's log. Its records from there on were never committed.
-    diverges_at: Option<Offset>,
-    /// Whether it has records that it will copy again, and so names no log end.
-    is_damaged: bool,
     /// The fetch that has shown a better log than the leader's, with the offset that this log counts as reaching.
     better: Option<FollowerFetch>,
 }
@@ -102,6 +99,7 @@ impl Comparison {
             own,
             began,
             awaited: None,
+            is_loss_accepted: false,
             followers: BTreeMap::new(),
         }
     }
@@ -109,6 +107,9 @@ impl Comparison {
     /// Whether to serve, wait or hand over. `may_join` tells whether the controller would take the sender of a fetch
     /// into the ISR.
     pub(super) fn verdict(&self, given: &Circumstances, may_join: impl Fn(&FollowerFetch) -> bool) -> Verdict {
+        if self.is_loss_accepted {
+            return self.timed_verdict(0, given.now, 0, may_join);
+        }
         let verdict = self.timed_verdict(given.followers, given.now, given.max_ms, may_join);
         let running = self.indispensable(given.witnesses, |id| given.may_return.contains(&id));
         let is_needed = |id: &NodeId| holds(Rule::AwaitMissing) && self.may_have_missing(*id, &verdict);
@@ -151,17 +152,14 @@ impl Comparison {
         // The follower's log counts as one that continues `epoch` up to `offset`.
         let (epoch, last_epoch, offset) = match stated {
             None => (epoch, epoch, fetch.offset),
-            Some(LogReport::Unconfirmed) => {
-                report.is_damaged = true;
-                return;
-            }
+            Some(LogReport::Unconfirmed) => return,
             Some(LogReport::Empty { end }) => {
                 report.end = report
                     .end
                     .or((self.own.is_empty && end == self.own.end).then_some((-1, end)));
                 return;
             }
-            Some(LogReport::Longer {
+            Some(LogReport::Reaches {
                 end,
                 last_epoch,
                 has_leaders_records,
@@ -179,23 +177,15 @@ impl Comparison {
         // No checksum covers the epoch of a batch, and no record has the leader's new epoch or a later one yet.
         let is_valid = |epoch| (0..self.leader_epoch).contains(&epoch);
         if !is_valid(epoch) {
-            report.is_damaged |= offset > self.own.end;
             return;
         }
         let has_all = epoch == self.own.epoch || (self.own.is_empty && epoch > self.own.epoch);
-        let has_more = offset > self.own.end || (offset == self.own.end && self.own.hole.is_some());
+        let has_more = offset > self.own.end || (offset == self.own.end && self.own.is_doubtful);
         if has_all && has_more {
             report.better = Some(FollowerFetch { offset, ..fetch });
         }
         if report.better.is_none() || (has_all && has_more) {
             report.end = Some((if is_valid(last_epoch) { last_epoch } else { epoch }, offset));
-        }
-    }
-
-    /// Call this after `note`. `end_of` returns the end offset of a leader epoch in the leader's log.
-    pub(super) fn note_divergence(&mut self, follower: NodeId, end_of: impl Fn(LeaderEpoch) -> Option<Offset>) {
-        if let Some(report) = self.followers.get_mut(&follower) {
-            report.diverges_at = report.end.and_then(|(epoch, _)| end_of(epoch));
         }
     }
 
@@ -220,7 +210,7 @@ impl Comparison {
         let (successor, reached) = match verdict {
             Verdict::Wait | Verdict::WaitFor(_) => return false,
             Verdict::HandOver(fetch) => (self.followers.get(&fetch.id), fetch.offset),
-            Verdict::Serve => (None, self.best().map_or(0, |(_, end)| end)),
+            Verdict::Serve => (None, 0),
         };
         let has_more =
             |report: &FollowerState| report.better.is_some() && report.end > successor.and_then(|best| best.end);
@@ -256,48 +246,9 @@ impl Comparison {
         }
     }
 
-    /// If the leader's log has a hole: the follower that most likely has these records, and how far it has come.
-    fn best(&self) -> Option<(NodeId, Offset)> {
-        let ends = self.followers.iter().filter_map(|(id, report)| {
-            let (epoch, end) = report.end?;
-            Some((epoch, end.min(report.diverges_at.unwrap_or(end)), *id))
-        });
-        let (_, end, id) = ends.max().filter(|_| self.own.hole.is_some())?;
-        Some((id, end.min(self.own.end)))
-    }
-
-    /// The offsets below which followers must not fetch at first, so that none copies the hole and is elected. If no
-    /// intact follower has all missing records, a damaged one may still have them, and goes first.
-    pub(super) fn floors(&self) -> Vec<Floor> {
-        let Some(hole) = self.own.hole else { return Vec::new() };
-        let hole_end = self.own.missing_until.map(|until| until.min(self.own.end));
-        let mut floors = Vec::from_iter(self.best().map(|(id, offset)| Floor {
-            offset,
-            hole_end: hole_end.unwrap_or(self.own.end),
-            exempt: Vec::new(),
-            awaited: Vec::from_iter((offset > hole && hole_end.is_some()).then_some(id)),
-        }));
-        let damaged = self.followers.iter().filter(|(_, report)| report.is_damaged);
-        let damaged = Vec::from_iter(damaged.map(|(id, _)| *id));
-        if let Some(offset) = hole_end
-            && floors.iter().all(|best| best.offset < offset)
-            && !damaged.is_empty()
-        {
-            // A log that ends before the hole has nothing to add.
-            floors.retain(|best| best.offset > hole);
-            floors.push(Floor {
-                offset,
-                hole_end: offset,
-                exempt: damaged.clone(),
-                awaited: damaged,
-            });
-        }
-        floors
-    }
-
-    /// Whether records are known to be missing here, and were not given up.
-    pub(super) fn misses_records(&self) -> bool {
-        self.own.missing_until.is_some()
+    /// Ends the wait for absent followers, because an administrator has given their records up.
+    pub(in crate::replication) fn accept_loss(&mut self) {
+        self.is_loss_accepted = true;
     }
 
     /// The response to a follower.
@@ -344,7 +295,7 @@ mod tests {
         };
         let stated = match offset {
             Offset::MAX => Some(LogReport::Unconfirmed),
-            end if end > 100 || own_epoch > 4 => Some(LogReport::Longer {
+            end if end > 100 || own_epoch > 4 => Some(LogReport::Reaches {
                 end,
                 last_epoch: own_epoch,
                 has_leaders_records: named == 4,
@@ -401,7 +352,7 @@ mod tests {
     #[test]
     fn a_follower_counts_by_its_report_or_else_by_kafkas_fields() {
         let longer = |end, overruled_offsets| {
-            Some(LogReport::Longer {
+            Some(LogReport::Reaches {
                 end,
                 last_epoch: 5,
                 has_leaders_records: true,

@@ -1,0 +1,227 @@
+//! Finds damage inside an open log, and marks it. No reader passes a damaged range until `repair.rs` has replaced it.
+
+use crate::log::health::Event;
+use crate::log::read::ReadError;
+use crate::log::repair::has_changed;
+use crate::log::replica::{Log, segment_of};
+use crate::storage::limits::is_bad_sector;
+use bytes::Bytes;
+use ottla_base::blocking::may_take_long;
+use ottla_base::locks::atomic::Ordering;
+use ottla_base::record::batch::batches;
+use ottla_base::record::header::{BatchHeader, MAGIC};
+use ottla_base::types::Offset;
+use std::fs::File;
+use std::io;
+use std::ops::Range;
+use tracing::{error, warn};
+
+/// How many bytes `read_intact` returns, unless one batch is larger.
+const READ_AT_ONCE: u32 = 1 << 20;
+
+/// Result of `Log::verify`.
+pub struct Verified {
+    /// Where to continue.
+    pub next_offset: Offset,
+    pub bytes: usize,
+    /// Whether the check has ended at damage.
+    pub is_damaged: bool,
+}
+
+impl Log {
+    /// Whether the log has damaged ranges. This takes no lock.
+    pub fn is_damaged(&self) -> bool {
+        self.summary.is_damaged.load(Ordering::Acquire)
+    }
+
+    /// Whether the state of producers and transactions may be wrong until `replay_producers`. This takes no lock.
+    pub fn needs_replay(&self) -> bool {
+        self.summary.needs_replay.load(Ordering::Acquire)
+    }
+
+    pub fn needs_repair(&self) -> bool {
+        self.is_damaged() || self.needs_replay()
+    }
+
+    pub fn damaged_ranges(&self) -> Vec<Range<Offset>> {
+        self.manifest.lock().integrity.damaged.clone()
+    }
+
+    /// The first damaged range that overlaps these offsets.
+    pub fn damage_in(&self, offsets: Range<Offset>) -> Option<Range<Offset>> {
+        if !self.is_damaged() || offsets.is_empty() {
+            return None;
+        }
+        let manifest = self.manifest.lock();
+        let first = manifest
+            .integrity
+            .damaged
+            .iter()
+            .find(|range| range.end > offsets.start);
+        first.filter(|range| range.start < offsets.end).cloned()
+    }
+
+    /// Call this if a transaction index cannot be read for this offset.
+    pub fn request_replay(&self, from: Offset) -> io::Result<()> {
+        self.change_integrity(&Event::ProducersUnknown(from))
+    }
+
+    /// Reads the first batches at these offsets, up to any damage. Fails if the very first one is damaged. A damaged range
+    /// may still have intact batches, but a gap in it counts as a loss.
+    pub fn read_intact(&self, offsets: Range<Offset>) -> Result<Bytes, ReadError> {
+        let mut max_bytes = READ_AT_ONCE;
+        let (slice, bytes) = loop {
+            let slice = self.read_unchecked(offsets.start, max_bytes, true, offsets.end)?;
+            match slice.bytes() {
+                Err(error) if is_bad_sector(&error) && max_bytes > 0 => max_bytes /= 16,
+                bytes => break (slice, bytes?),
+            }
+        };
+        let end = offsets.end.min(self.end_offset());
+        let limit = slice.next_segment().unwrap_or_else(|| self.end_offset());
+        let (mut rest, mut next, mut length) = (batches(&bytes), offsets.start, 0);
+        while let Some(batch) = rest
+            .next()
+            .filter(|batch| batch.header.magic == MAGIC && batch.is_intact())
+        {
+            // No checksum covers the base offset.
+            let (base, is_first) = (batch.header.base_offset, length == 0);
+            let is_in_order = if is_first {
+                base == slice.first_offset
+            } else {
+                (next..limit).contains(&base)
+            };
+            let is_real_gap =
+                || rest.confirms_gap(next, &batch.header, is_first) && self.damage_in(next..base).is_none();
+            if !is_in_order || (base > next && !is_real_gap()) {
+                break;
+            }
+            (next, length) = (batch.header.next_offset(), length + batch.size());
+        }
+        if length == 0 && (!slice.is_empty() || self.damage_in(next..end).is_some()) {
+            return Err(ReadError::Corrupt);
+        }
+        Ok(bytes.slice(..length))
+    }
+
+    /// Reads about `max_bytes` at these offsets, and marks the first damage. No checksum covers the leader epoch of a batch.
+    /// With `checks_epochs` it has to match the list of epochs; only another replica can tell which of the two is wrong.
+    pub fn verify(&self, offsets: Range<Offset>, max_bytes: usize, checks_epochs: bool) -> Result<Verified, ReadError> {
+        let (cuts, mut next, mut bytes) = (self.cleaning.cuts(), offsets.start, 0);
+        let end = offsets.end.min(self.doubtful_from().unwrap_or(Offset::MAX));
+        let mut damaged = self.damage_in(next..next.saturating_add(1));
+        while damaged.is_none() && next < offsets.end && bytes < max_bytes {
+            let read = match self.read_intact(next..end) {
+                Err(error) if error.is_damage() => Err(next),
+                read => Ok(read?),
+            };
+            let checked = read.and_then(|records| {
+                bytes += records.len();
+                batches(&records).try_fold(offsets.end, |_, batch| {
+                    let is_wrong = checks_epochs && self.has_wrong_epoch(&batch.header);
+                    if is_wrong {
+                        Err(batch.header.base_offset)
+                    } else {
+                        Ok(batch.header.next_offset())
+                    }
+                })
+            });
+            match checked {
+                Ok(after) => next = after,
+                Err(offset) => damaged = Some(self.mark_damage(offset, cuts)?),
+            }
+        }
+        Ok(Verified {
+            is_damaged: damaged.is_some(),
+            next_offset: damaged.map_or(next, |range| range.end),
+            bytes,
+        })
+    }
+
+    pub(super) fn has_wrong_epoch(&self, header: &BatchHeader) -> bool {
+        let listed = self.epoch_at(header.last_offset());
+        header.leader_epoch != -1 && listed.is_some_and(|listed| listed != header.leader_epoch)
+    }
+
+    /// `cuts` is `CleanerState::cuts` from before the read that has failed at this offset.
+    fn mark_damage(&self, offset: Offset, cuts: u64) -> io::Result<Range<Offset>> {
+        let _writer = self.writer();
+        if self.cleaning.cuts() != cuts || self.usable().is_err() {
+            return Err(has_changed());
+        }
+        let start = offset.max(self.log_start());
+        let damaged = start..self.end_of_damage(start)?;
+        warn!("{}: offsets {start} to {} are damaged", self.name, damaged.end - 1);
+        // After an error, the damage has to be found again after the next start.
+        let _ = self.change_integrity(&Event::Damaged(damaged.clone()));
+        Ok(damaged)
+    }
+
+    /// The next offset after this damaged one that may be readable.
+    pub(super) fn end_of_damage(&self, offset: Offset) -> io::Result<Offset> {
+        let until = self.segment_end(offset);
+        match self.fence(offset) {
+            Ok(next) if next > offset => return Ok(next.min(until)),
+            Err(error) if !is_bad_sector(&error) => return Err(error),
+            _ => {}
+        }
+        // The index leads past a bad sector.
+        let probes = (0..32)
+            .map(|shift| offset.saturating_add(1 << shift))
+            .take_while(|probe| *probe < until);
+        let mut found = probes.filter_map(|probe| Some(self.header_at(probe)?.base_offset));
+        Ok(found.find(|base| (offset + 1..until).contains(base)).unwrap_or(until))
+    }
+
+    /// Skips damage at `offset` without marking it, for a coordinator that has no other replica. Returns the offset at
+    /// which to continue.
+    pub fn skip_damage(&self, offset: Offset) -> io::Result<Offset> {
+        self.has_lost_records.store(true, Ordering::Release);
+        let next = self.fence(offset)?;
+        self.forget_losses(&Event::Repaired(offset..next)).map(|()| next)
+    }
+
+    /// Lets searches in the segment step over the damaged bytes at this offset.
+    fn fence(&self, offset: Offset) -> io::Result<Offset> {
+        let segments = self.segments();
+        segments[segment_of(&segments, offset)].fence(offset, self.segment_end(offset))
+    }
+
+    /// If `error` says that a file is missing, this puts empty files in the place of closed segments that were deleted from outside.
+    /// From then on, the loss is handled like any other damage. Returns whether there was such a segment.
+    pub(super) fn replace_deleted_files(&self, error: &io::Error) -> bool {
+        if error.kind() != io::ErrorKind::NotFound {
+            return false;
+        }
+        may_take_long(|| {
+            // Files are renamed and removed only under this lock.
+            let _writer = self.writer();
+            let mut has_replaced = false;
+            for pair in self.segments().windows(2).rev().filter(|_| self.usable().is_ok()) {
+                let [path, next] = [0, 1].map(|index| pair[index].log_path());
+                if let Ok(file) = File::create_new(&path) {
+                    error!("{} was deleted while it was in use", path.display());
+                    // Retention judges it by this time. If that cannot be set, it only deletes the segment later.
+                    let _ = next.metadata().and_then(|next| file.set_modified(next.modified()?));
+                    pair[0].forget_deleted_indexes();
+                    has_replaced = true;
+                }
+            }
+            has_replaced
+        })
+    }
+
+    /// Turns the error of a missing file into damage if a transaction index was deleted from outside.
+    pub(super) fn as_damage_if_deleted(&self, error: io::Error) -> io::Error {
+        let is_deleted = || {
+            // Files are renamed and removed only under this lock.
+            let (_writer, segments) = (self.writer(), self.segments());
+            let mut indexes = segments.iter().map(|segment| &segment.txn_index.file);
+            self.usable().is_ok() && indexes.any(|index| index.count() > 0 && !index.path().exists())
+        };
+        if error.kind() == io::ErrorKind::NotFound && may_take_long(is_deleted) {
+            return io::Error::new(io::ErrorKind::InvalidData, "a transaction index was deleted");
+        }
+        error
+    }
+}

@@ -1,0 +1,132 @@
+//! Keeps the `Health` of an open log, and cuts off an end that is lost or doubtful once it is known who leads.
+
+use crate::log::health::{Event, Health};
+use crate::log::replica::{Log, segment_of};
+use ottla_base::blocking::may_take_long;
+use ottla_base::locks::atomic::Ordering;
+use ottla_base::record::validate::Rejection;
+use ottla_base::types::{Offset, Timestamp};
+use std::io;
+use tracing::{error, warn};
+
+impl Log {
+    pub fn health(&self) -> Health {
+        self.manifest.lock().integrity.health
+    }
+
+    /// Whether the log is not `Health::Whole`. This takes no lock.
+    pub fn is_end_unproven(&self) -> bool {
+        self.summary.is_end_unproven.load(Ordering::Acquire)
+    }
+
+    /// The offset from which on a short log must not claim to have anything. This takes no lock.
+    pub fn doubtful_from(&self) -> Option<Offset> {
+        Some(self.summary.certain_below.load(Ordering::Acquire)).filter(|from| *from != Offset::MAX)
+    }
+
+    /// The offset that a short log is known to have reached. Unflushed records that a power failure has taken do not
+    /// count. `Offset::MAX` if the log is an old copy.
+    pub fn missing_until(&self) -> Option<Offset> {
+        match self.health() {
+            Health::Short { until, .. } if until > 0 => Some(until),
+            _ => None,
+        }
+    }
+
+    /// Whether the start has found records missing or damaged, or some were given up since.
+    pub fn has_lost_records(&self) -> bool {
+        self.has_lost_records.load(Ordering::Acquire)
+    }
+
+    /// When this log was last opened after a power failure, in which all replicas may have lost the same unflushed records.
+    /// Known only for the logs of transaction coordinators.
+    pub fn power_failed_at(&self) -> Option<Timestamp> {
+        self.manifest.lock().power_failed_at
+    }
+
+    /// Makes the health no better than this. After an error, that holds only until the next start.
+    pub fn degrade(&self, health: Health) -> io::Result<()> {
+        self.change_integrity(&Event::Degraded(health))
+    }
+
+    /// Call this at the start if the log may have taken the place of a longer one.
+    pub fn note_unproven_end(&self) {
+        // This changes nothing in the manifest's file.
+        let _ = self.degrade(Health::Unproven);
+    }
+
+    /// Marks the log as short, so that another replica leads if it can. Returns `false` if that cannot be stored.
+    pub fn doubt_end(&self) -> bool {
+        self.degrade(Health::doubtful(self.end_offset()))
+            .inspect_err(|error| error!("{} cannot be marked as short: {error}", self.name))
+            .is_ok()
+    }
+
+    /// Applies an event even if it cannot be stored.
+    pub(super) fn change_integrity(&self, event: &Event) -> io::Result<()> {
+        let stored = self.force_manifest(|manifest| manifest.integrity.apply(event.clone()));
+        // The roster has the health, too.
+        self.note_new_setting();
+        stored
+    }
+
+    /// Like `change_integrity`, for events that mean nothing to a healthy log.
+    pub(super) fn forget_losses(&self, event: &Event) -> io::Result<()> {
+        if self.is_end_unproven() || self.needs_repair() {
+            self.change_integrity(event)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Truncates a doubtful end, so that it is fetched again. Call this only when another replica leads and has answered.
+    pub fn follow(&self, now: Timestamp) -> Result<(), Rejection> {
+        self.accept_end(self.doubtful_from(), now)
+    }
+
+    /// Call this when the replica becomes leader. It continues after its last record, as in Kafka, even a doubtful one.
+    pub fn lead(&self, now: Timestamp) {
+        if let Err(rejection) = self.accept_end(self.lost_end(), now) {
+            warn!("{}: {}", self.name, rejection.message);
+        }
+    }
+
+    fn accept_end(&self, cut: Option<Offset>, now: Timestamp) -> Result<(), Rejection> {
+        if !self.is_end_unproven() {
+            return Ok(());
+        }
+        if let Some(end) = cut {
+            warn!(
+                "{}: records may be missing from offset {end} on; the log continues from there",
+                self.name
+            );
+            may_take_long(|| {
+                if self.has_lost_records() && end > 0 && end <= self.log_start() {
+                    // The damage may lie among deleted records. So the first segment is not read, and the producers are forgotten.
+                    self.truncate_fully_and_start_at(end, now)
+                } else {
+                    self.truncate_to(end, now)
+                }
+            })?;
+        }
+        self.guarded(self.change_integrity(&Event::Compared))
+    }
+
+    /// The end offset that the log would have after `lead`.
+    pub fn end_as_leader(&self) -> Offset {
+        self.lost_end().unwrap_or_else(|| self.end_offset())
+    }
+
+    /// `doubtful_from`, if no records are left after it. A last batch with a wrong base offset does not count.
+    pub fn lost_end(&self) -> Option<Offset> {
+        let (from, segments) = (self.doubtful_from()?, self.segments());
+        let mut rest = segments.iter().skip(segment_of(&segments, from));
+        let is_empty = rest.all(|segment| match segment.locate(from, segment.size()) {
+            Ok(Some((_, last))) => {
+                self.has_lost_records() && last.base_offset > from && last.next_offset() == self.end_offset()
+            }
+            found => found.is_ok(),
+        });
+        is_empty.then_some(from)
+    }
+}

@@ -1,0 +1,378 @@
+//! Builds damaged segments anew beside the old ones, and replaces these at the very end. A repair that fails has
+//! changed nothing.
+//!
+//! Usually one segment is built, from the log's own intact batches and those of any other replicas. But the replicas of
+//! a compacted log differ: one may still have a record whose tombstone or marker another has removed. So all segments
+//! are built then, and their beginning comes from a single replica.
+
+use crate::log::health::Event;
+use crate::log::read::ReadError;
+use crate::log::replica::{Log, segment_of};
+use crate::log::space::SpaceUse;
+use crate::storage::cleaned::CleanedSegment;
+use crate::storage::replace;
+use crate::storage::segment::Segment;
+use crate::storage::txn_index::AbortedTxn;
+use ottla_base::locks::atomic::Ordering;
+use ottla_base::record::batch::{Batch, batches};
+use ottla_base::record::build::{BatchBuilder, BatchSpec};
+use ottla_base::record::compress::Compression;
+use ottla_base::record::control::EndMarker;
+use ottla_base::record::header::BatchHeader;
+use ottla_base::record::retain;
+use ottla_base::record::validate::Rejection;
+use ottla_base::types::{LeaderEpoch, Offset, Timestamp};
+use std::io;
+use std::ops::Range;
+use std::sync::Arc;
+use tracing::error;
+
+/// The write buffer of each new segment.
+const BUFFER_BYTES: usize = 64 << 10;
+
+/// The replica from which batches were read.
+#[derive(Clone, Copy)]
+pub struct RepairSource {
+    pub is_in_sync: bool,
+    /// Whether it stops at records that it has lost. Kafka skips them.
+    pub detects_holes: bool,
+}
+
+/// A repair that is under way. The log is not compacted meanwhile.
+pub struct Repair {
+    log: Arc<Log>,
+    /// `CleanerState::cuts` at the beginning.
+    cuts: u64,
+    old: Vec<Arc<Segment>>,
+    /// Each base offset of `old` begins one of these, so that a start can complete the replacement by their names.
+    new: Vec<CleanedSegment>,
+    /// The offsets that are still to be written.
+    rest: Range<Offset>,
+    /// The entries of the old transaction indexes.
+    aborted: Vec<AbortedTxn>,
+    /// The batches that the list of leader epochs is wrong about.
+    corrected: Vec<(LeaderEpoch, Range<Offset>)>,
+    /// The offset after the last gap, or after the last batch that lacks records.
+    gaps_below: Offset,
+    /// Whether `aborted` may not fit the new batches.
+    needs_replay: bool,
+    now: Timestamp,
+}
+
+impl Log {
+    /// If pieces of different replicas must not be mixed: the offset that a copy of another one has to reach, before the own
+    /// records may follow.
+    pub fn copy_must_reach(&self) -> Option<Offset> {
+        let may_differ = self.settings().batches.compacted || (self.was_compacted() && self.has_transactions());
+        let damaged_until = self.damaged_ranges().last().filter(|_| may_differ)?.end;
+        Some(damaged_until.max(self.purged_below()).min(self.end_offset()))
+    }
+
+    /// The offset after the segment that holds this one.
+    pub fn segment_end(&self, offset: Offset) -> Offset {
+        let segments = self.segments();
+        let next = segments.get(segment_of(&segments, offset) + 1);
+        next.map_or_else(|| self.end_offset(), |next| next.base_offset)
+    }
+
+    /// Begins to rebuild the segments that hold these offsets.
+    pub fn begin_repair(self: &Arc<Log>, offsets: Range<Offset>, now: Timestamp) -> io::Result<Repair> {
+        let mut writer = self.writer();
+        self.usable().map_err(failed)?;
+        let (cuts, end) = (self.cleaning.cuts(), self.end_offset());
+        if offsets.is_empty() || offsets.end > end || self.end_as_leader() < end {
+            return Err(has_changed());
+        }
+        if self
+            .segments()
+            .last()
+            .is_some_and(|active| active.base_offset < offsets.end)
+        {
+            self.roll_at(&mut writer, end, now)?;
+        }
+        let segments = self.segments();
+        let place = segment_of(&segments, offsets.start)..segment_of(&segments, offsets.end - 1) + 1;
+        let next = segments.get(place.end).ok_or_else(has_changed)?;
+        let rest = self.segment_start(offsets.start)..next.base_offset;
+        drop(writer);
+        self.flush_for_good(rest.end, now).map_err(failed)?;
+        let (old, mut aborted) = (segments[place].to_vec(), Vec::new());
+        let needs_replay = old
+            .iter()
+            .any(|old| old.txn_index.collect(rest.start, Offset::MAX, &mut aborted).is_err());
+        if !self.cleaning.reserve() {
+            return Err(io::Error::other("the log is being compacted"));
+        }
+        Ok(Repair {
+            log: self.clone(),
+            cuts,
+            old,
+            new: Vec::new(),
+            rest,
+            aborted,
+            corrected: Vec::new(),
+            gaps_below: 0,
+            needs_replay,
+            now,
+        })
+    }
+}
+
+impl Repair {
+    /// The offsets that are still to be written.
+    pub fn rest(&self) -> Range<Offset> {
+        self.rest.clone()
+    }
+
+    pub fn written_bytes(&self) -> u64 {
+        self.new.iter().map(CleanedSegment::size).sum()
+    }
+
+    /// Continues with the log's own batches. Returns `false` if the next one is damaged.
+    pub fn take_own(&mut self, checks_epochs: bool) -> io::Result<bool> {
+        let (log, from) = (self.log.clone(), self.rest.start);
+        let records = match log.read_intact(self.rest()) {
+            Ok(records) => records,
+            Err(error) if error.is_damage() => return Ok(false),
+            Err(ReadError::Io(error)) => return Err(error),
+            Err(_) => return Err(has_changed()),
+        };
+        if records.is_empty() {
+            self.skip_to(self.rest.end);
+        }
+        for batch in batches(&records).take_while(|batch| !(checks_epochs && log.has_wrong_epoch(&batch.header))) {
+            self.push(&batch)?;
+        }
+        Ok(self.rest.start > from)
+    }
+
+    /// Continues with batches that another replica has returned for `rest().start`. Returns `false` if the first one
+    /// cannot be proven to belong to this log.
+    pub fn take(&mut self, records: &[u8], source: RepairSource) -> io::Result<bool> {
+        let (log, from) = (self.log.clone(), self.rest.start);
+        let (mut rest, was_compacted) = (batches(records), log.was_compacted());
+        while let Some(batch) = rest
+            .next()
+            .filter(|batch| batch.header.is_plausible(0) && batch.is_intact())
+        {
+            let (header, next) = (&batch.header, self.rest.start);
+            let continues = if header.base_offset > next {
+                (source.detects_holes || was_compacted) && rest.confirms_gap(next, header, next == from)
+            } else {
+                // The log may begin inside a batch.
+                header.base_offset == next
+                    || (self.new.is_empty() && next == log.log_start() && header.last_offset() >= next)
+            };
+            if continues && header.base_offset >= self.rest.end {
+                self.skip_to(self.rest.end);
+            }
+            if !continues || header.next_offset() > self.rest.end || !self.accept_epoch(header, source, next == from) {
+                break;
+            }
+            self.needs_replay |= was_compacted && header.is_transactional();
+            self.push(&batch)?;
+        }
+        self.needs_replay |= was_compacted && !self.aborted.is_empty();
+        Ok(self.rest.start > from)
+    }
+
+    /// An offset and a leader epoch identify a batch. But the list of epochs may be damaged, too, so an in-sync replica
+    /// overrules it for committed records.
+    fn accept_epoch(&mut self, header: &BatchHeader, source: RepairSource, is_first: bool) -> bool {
+        let (epoch, offsets) = (header.leader_epoch, header.base_offset..header.next_offset());
+        if self.log.epoch_at(header.last_offset()).unwrap_or(-1) == epoch {
+            return true;
+        }
+        if !source.is_in_sync || offsets.end > self.log.high_watermark() || Some(epoch) > self.log.latest_epoch() {
+            return false;
+        }
+        match self.corrected.last_mut() {
+            Some((known, range)) if *known == epoch => range.end = offsets.end,
+            _ if is_first => self.corrected.push((epoch, offsets)),
+            // The other replica may be damaged here, so the own batch is tried first.
+            _ => return false,
+        }
+        true
+    }
+
+    /// Leaves a gap up to the next batch that this log still has, but not beyond `limit`.
+    pub fn give_up(&mut self, limit: Offset) -> io::Result<()> {
+        let (log, from) = (self.log.clone(), self.rest.start);
+        let writer = log.writer();
+        self.check_current()?;
+        let lost = from..log.end_of_damage(from)?.min(limit).min(self.rest.end);
+        drop(writer);
+        error!("{}: offsets {from} to {} are given up", log.name, lost.end - 1);
+        log.has_lost_records.store(true, Ordering::Release);
+        let spec = |base_offset| BatchSpec {
+            base_offset,
+            leader_epoch: log.epoch_at(base_offset).unwrap_or(-1),
+            ..BatchSpec::default()
+        };
+        // Without its marker, consumers would take the producer's later transactions for aborted, too.
+        for txn in Vec::from_iter(
+            self.aborted
+                .iter()
+                .copied()
+                .filter(|txn| lost.contains(&txn.last_offset)),
+        ) {
+            let first = log
+                .header_at(txn.first_offset)
+                .filter(|first| first.base_offset < from && first.producer_id == txn.producer_id);
+            let marker = EndMarker {
+                commit: false,
+                coordinator_epoch: 0,
+                timestamp: first.map_or(self.now, |first| first.max_timestamp),
+            };
+            let marker = marker.batch(BatchSpec {
+                producer_id: txn.producer_id,
+                producer_epoch: first.map_or(0, |first| first.producer_epoch),
+                ..spec(txn.last_offset)
+            });
+            batches(&marker).try_for_each(|marker| self.push(&marker))?;
+        }
+        // Readers could not reach the end of a log that ends with a gap.
+        if self.rest.start < lost.end && lost.end == self.rest.end {
+            let mut last = BatchBuilder::new(spec(lost.end - 1));
+            last.push(-1, None, None, &[]);
+            for Batch { header, .. } in batches(&last.finish(Compression::NONE)) {
+                self.push(&Batch {
+                    header: retain::emptied(&header),
+                    body: &[],
+                })?;
+            }
+        }
+        self.skip_to(lost.end);
+        Ok(())
+    }
+
+    fn skip_to(&mut self, offset: Offset) {
+        if offset > self.rest.start {
+            (self.rest.start, self.gaps_below) = (offset, offset);
+        }
+    }
+
+    fn push(&mut self, batch: &Batch<'_>) -> io::Result<()> {
+        let (header, size) = (&batch.header, batch.size() as u64);
+        self.check_current()?;
+        self.log.count_written(size);
+        // The reserve of the disk is left to the followers.
+        if !self.log.has_room(SpaceUse::NewRecords) {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        self.begin_segments_up_to(header.base_offset)?;
+        let max_bytes = self.old[segment_of(&self.old, header.base_offset)]
+            .size()
+            .max(self.log.settings().segment_bytes.into());
+        if self.new.last().is_none_or(|last| !last.has_room_for(header, max_bytes)) {
+            self.begin_segment(header.base_offset)?;
+        }
+        self.new
+            .last_mut()
+            .map_or(Ok(()), |last| last.push(header, batch.body))?;
+        if header.base_offset > self.rest.start || header.count <= header.last_offset_delta {
+            self.gaps_below = header.next_offset();
+        }
+        self.rest.start = header.next_offset();
+        Ok(())
+    }
+
+    /// Begins a segment for each old one that begins after the last batch, and not after `offset`.
+    fn begin_segments_up_to(&mut self, offset: Offset) -> io::Result<()> {
+        let passed = self
+            .new
+            .last()
+            .map_or(Offset::MIN, |last| last.next_offset().max(last.base_offset() + 1));
+        let [first, end] = [passed, offset + 1].map(|offset| self.old.partition_point(|old| old.base_offset < offset));
+        (first..end).try_for_each(|index| self.begin_segment(self.old[index].base_offset))
+    }
+
+    fn begin_segment(&mut self, base: Offset) -> io::Result<()> {
+        let interval = self.log.settings().index_interval_bytes;
+        self.new
+            .push(CleanedSegment::create(&self.log.folder, base, interval, BUFFER_BYTES)?);
+        Ok(())
+    }
+
+    fn check_current(&self) -> io::Result<()> {
+        self.log.usable().map_err(failed)?;
+        (self.log.cleaning.cuts() == self.cuts)
+            .then_some(())
+            .ok_or_else(has_changed)
+    }
+
+    /// Flushes the new segments, and puts them in the place of the old ones. Call this when `rest` is empty.
+    pub fn finish(mut self) -> io::Result<()> {
+        let (log, offsets) = (self.log.clone(), self.old[0].base_offset..self.rest.end);
+        self.begin_segments_up_to(offsets.end)?;
+        for new in self.new.iter_mut().rev() {
+            let first = self.aborted.partition_point(|txn| txn.last_offset < new.base_offset());
+            self.aborted.drain(first..).for_each(|txn| new.push_aborted(txn));
+            let old = &self.old[segment_of(&self.old, new.base_offset())];
+            new.finish(old.file()?.metadata()?.modified()?, &log.place.pool)?;
+        }
+        let (_flushing, mut writer) = (log.flushing.lock(), log.writer());
+        self.check_current()?;
+        let place = log.place_of(&self.old).ok_or_else(has_changed)?;
+        let folder = replace::open(&log.path())?;
+        self.prepare_swap(&offsets)?;
+        let swapped = log.swap(&mut writer, &folder, place, std::mem::take(&mut self.new), self.now);
+        log.guarded(swapped.and_then(|()| replace::flush_folder(&folder)))
+            .map_err(failed)?;
+        // A reader of the old segments must not mark their damage again.
+        log.cleaning.cut_to(offsets.start);
+        log.note_cut(offsets.start);
+        let segments = log.segments();
+        log.force_manifest(|manifest| {
+            manifest.list(&segments, log.recovery_point());
+            manifest.integrity.apply(Event::Repaired(offsets.clone()));
+        })
+    }
+
+    /// Makes all other files fit both the old segments and the new ones.
+    fn prepare_swap(&self, offsets: &Range<Offset>) -> io::Result<()> {
+        let (log, segments) = (&self.log, self.log.segments());
+        log.forget_cleaned(offsets.start)?;
+        log.note_purged(self.gaps_below);
+        if offsets.start < log.log_start() {
+            // The deleted batches are left out, and may have ended transactions of this snapshot.
+            replace::remove_if_there(&self.old[0].snapshot_path())?;
+        }
+        if !self.corrected.is_empty() {
+            let mut epochs = log.epochs_mut();
+            self.corrected
+                .iter()
+                .for_each(|(epoch, offsets)| epochs.correct(*epoch, offsets));
+            log.write_epochs(&epochs, true)?;
+        }
+        log.update_manifest(|manifest| {
+            manifest.list(&segments, manifest.listed_end());
+            manifest.segments.retain(|base, _| !offsets.contains(base));
+            manifest.local_start = self
+                .new
+                .iter()
+                .map(CleanedSegment::base_offset)
+                .fold(manifest.local_start, Offset::min);
+            manifest.has_gaps |= self.gaps_below > 0;
+            if self.needs_replay {
+                manifest.integrity.apply(Event::ProducersUnknown(offsets.start));
+            }
+        })
+    }
+}
+
+impl Drop for Repair {
+    fn drop(&mut self) {
+        // Files that cannot be removed now are removed at the next start.
+        self.new.drain(..).for_each(|new| drop(new.discard()));
+        self.log.cleaning.let_go();
+    }
+}
+
+pub(super) fn has_changed() -> io::Error {
+    io::Error::other("the log has changed")
+}
+
+fn failed(rejection: Rejection) -> io::Error {
+    io::Error::other(rejection.message)
+}

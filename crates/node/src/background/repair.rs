@@ -1,0 +1,365 @@
+//! Repairs damaged logs with batches of their other replicas, one log at a time (`log/repair.rs`).
+//!
+//! Any replica can be the source, whatever its role. One of Kafka's is read as by a consumer, which needs the Read right.
+
+use crate::quorum::observer::Published;
+use crate::replication::fetch_tags::repair_request;
+use crate::replication::partition::Partition;
+use crate::replication::replica_manager::ReplicaManager;
+use bytes::Bytes;
+use ottla_base::blocking::may_take_long;
+use ottla_base::clock::{Uptime, milliseconds};
+use ottla_base::collections::DynSort;
+use ottla_base::config::BrokerConfig;
+use ottla_base::system::rules::{Rule, holds};
+use ottla_base::system::spawn_blocking;
+use ottla_base::types::{ErrorCode, NodeId, Offset, PartitionId, Timestamp, Uuid};
+use ottla_client::peers::broker::RemoteBroker;
+use ottla_decisions::metadata::{Image, MetadataVersion};
+use ottla_disk::log::{Log, Repair, RepairSource};
+use ottla_messages::fetch_response::FetchResponse;
+use ottla_messages::writer::Records;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+use tracing::{error, info};
+
+/// Pause after the first failed attempt. It doubles with each further one.
+const FIRST_PAUSE_MS: i64 = 50;
+const MAX_PAUSE_MS: i64 = 2_000;
+/// An attempt that has written this much in vain adds a millisecond, which doubles, too.
+const WASTED_BYTES_PER_MS: u64 = 1 << 20;
+
+/// The failed attempts for one log.
+struct Retry {
+    since: Uptime,
+    due: Uptime,
+    failures: u32,
+    /// Whether the last one was allowed to give records up.
+    had_consent: bool,
+}
+
+/// The other brokers during one round over the damaged logs.
+struct Peers {
+    config: Arc<BrokerConfig>,
+    timeout: Duration,
+    connections: BTreeMap<NodeId, RemoteBroker>,
+    /// These are not asked again in this round.
+    unreachable: BTreeSet<NodeId>,
+}
+
+/// One attempt to repair all damage of a log.
+struct Attempt<'a> {
+    partition: &'a Partition,
+    log: Arc<Log>,
+    image: Arc<Image>,
+    peers: &'a mut Peers,
+    /// The offsets that may be given up.
+    accepted_loss: Vec<Range<Offset>>,
+    /// The highest log start offset that another replica has named.
+    deleted_below: Offset,
+    /// Why each replica has last failed to deliver.
+    refusals: BTreeMap<NodeId, String>,
+    wasted_bytes: u64,
+    now: Timestamp,
+}
+
+/// Runs until `stop` changes.
+pub async fn run(
+    replica_manager: Arc<ReplicaManager>,
+    published: Arc<Published>,
+    config: impl Fn() -> Arc<BrokerConfig> + Sync,
+    mut stop: watch::Receiver<bool>,
+) {
+    let (brokers, mut retries) = (&replica_manager.brokers, BTreeMap::new());
+    let repair = async {
+        while holds(Rule::RepairDamage) {
+            repair_due(&replica_manager, &published, config(), &mut retries).await;
+            let due = retries.values().map(|retry| retry.due).min();
+            tokio::select! {
+                () = brokers.repair_wanted.notified() => {}
+                () = sleep(brokers.now().until(due.unwrap_or_default())), if due.is_some() => {}
+            }
+        }
+    };
+    tokio::select! {
+        () = repair => {}
+        _ = stop.wait_for(|stopping| *stopping) => {}
+    }
+}
+
+async fn repair_due(
+    replica_manager: &ReplicaManager,
+    published: &Published,
+    config: Arc<BrokerConfig>,
+    retries: &mut BTreeMap<(Uuid, PartitionId), Retry>,
+) {
+    let (brokers, replicas) = (&replica_manager.brokers, &replica_manager.replicas);
+    let timeout = milliseconds(brokers.max_lag_ms() / 4);
+    let mut peers = Peers {
+        config,
+        timeout,
+        connections: BTreeMap::new(),
+        unreachable: BTreeSet::new(),
+    };
+    let mut damaged = Vec::from_iter(brokers.to_repair.lock().iter().copied());
+    // Clients wait for the leaders.
+    let image = published.image();
+    damaged.dyn_sort_by_key(|key| {
+        image
+            .partition(key.0, key.1)
+            .is_none_or(|known| known.leader != brokers.own)
+    });
+    for key in damaged {
+        let (now, partition) = (brokers.now(), replicas.get(key.0, key.1));
+        let retry = retries.entry(key).or_insert(Retry {
+            since: now,
+            due: now,
+            failures: 0,
+            had_consent: false,
+        });
+        if let Some(partition) = &partition
+            && !partition.is_suspended()
+        {
+            let has_consent = !partition.repair.accepted_loss.lock().is_empty();
+            if std::mem::replace(&mut retry.had_consent, has_consent) == has_consent && retry.due > now {
+                continue;
+            }
+            let mut attempt = Attempt::new(partition, published.image(), &mut peers, brokers.date());
+            match attempt.run(brokers.own).await {
+                Ok(()) => partition.end_repair(),
+                Err(error) => {
+                    may_take_long(|| attempt.failed(&error, brokers.now() - retry.since > brokers.max_lag_ms()));
+                    let (wasted_ms, shift) = (
+                        (attempt.wasted_bytes / WASTED_BYTES_PER_MS) as i64,
+                        retry.failures.min(8),
+                    );
+                    retry.due = brokers.now() + ((FIRST_PAUSE_MS << shift).min(MAX_PAUSE_MS) + (wasted_ms << shift));
+                    retry.failures = shift + 1;
+                    continue;
+                }
+            }
+        } else if image
+            .topic_by_id(key.0)
+            .is_some_and(|topic| replica_manager.dirs.get(&topic.name, key.1).is_some())
+        {
+            // Its disk has stalled, or requests do not find it yet.
+            retry.due = now + MAX_PAUSE_MS;
+            continue;
+        } else {
+            brokers.to_repair.lock().remove(&key);
+        }
+        retries.remove(&key);
+    }
+}
+
+impl<'a> Attempt<'a> {
+    fn new(partition: &'a Partition, image: Arc<Image>, peers: &'a mut Peers, now: Timestamp) -> Attempt<'a> {
+        let (log, state) = (partition.log(), &partition.repair);
+        let accepted_loss = if !partition.is_elected() {
+            state.accepted_loss.lock().clear();
+            Vec::new()
+        } else if log.settings().unclean_leader_election
+            && partition.directory_on_record().is_some()
+            && state.is_overdue.load(Relaxed)
+        {
+            log.damaged_ranges()
+        } else {
+            state.accepted_loss.lock().clone()
+        };
+        Attempt {
+            partition,
+            log,
+            image,
+            peers,
+            accepted_loss,
+            deleted_below: 0,
+            refusals: BTreeMap::new(),
+            wasted_bytes: 0,
+            now,
+        }
+    }
+
+    async fn run(&mut self, own: NodeId) -> io::Result<()> {
+        let known = self
+            .image
+            .partition(self.partition.topic_id, self.partition.index)
+            .ok_or(io::ErrorKind::NotFound)?;
+        let mut others = Vec::from_iter(known.replicas.iter().copied().filter(|id| *id != own));
+        others.dyn_sort_by_key(|id| (*id != known.leader, !known.isr.contains(id)));
+        if self.log.is_damaged() {
+            let is_compacted = self.log.copy_must_reach().is_some() && holds(Rule::CopyFromOneReplica);
+            // If the loss is accepted, pieces of different replicas are still better than a gap.
+            if is_compacted && !others.is_empty() && self.accepted_loss.is_empty() {
+                self.copy_from_any(&others).await?;
+            } else {
+                self.mend_segments(&others).await?;
+            }
+        }
+        let (log, now) = (self.log.clone(), self.now);
+        spawn_blocking(move || log.replay_producers(now))
+            .await
+            .map_err(|_| io::ErrorKind::Interrupted)??;
+        info!("{}-{} has no damage left", self.partition.topic, self.partition.index);
+        Ok(())
+    }
+
+    /// A segment without a source does not hold up the others.
+    async fn mend_segments(&mut self, others: &[NodeId]) -> io::Result<()> {
+        let (mut result, mut from) = (Ok(()), 0);
+        while let Some(range) = self.log.damage_in(from..Offset::MAX) {
+            let offset = range.start.max(from);
+            from = self.log.segment_end(offset).max(offset + 1);
+            result = result.and(self.mend_segment(offset, others).await);
+        }
+        result
+    }
+
+    /// Rebuilds the segment with this offset. Each batch comes from the first replica that has it.
+    async fn mend_segment(&mut self, damaged: Offset, others: &[NodeId]) -> io::Result<()> {
+        // Nothing is written as long as the attempt is sure to fail.
+        let mut has_source =
+            !self.accepted_loss.is_empty() || may_take_long(|| self.log.read_intact(damaged..Offset::MAX)).is_ok();
+        for other in others {
+            has_source = has_source || self.read(*other, damaged).await.is_some();
+        }
+        if !has_source {
+            return Err(self.no_source(damaged));
+        }
+        let mut repair = may_take_long(|| self.log.begin_repair(damaged..damaged + 1, self.now))?;
+        let checks_epochs = self.partition.has_others_in_sync() && self.accepted_loss.is_empty();
+        while let Some(next) = self.next_offset(&repair).await {
+            let mut has_grown = may_take_long(|| repair.take_own(checks_epochs))?;
+            for other in others {
+                has_grown = has_grown || self.take(&mut repair, *other).await?;
+            }
+            if !has_grown {
+                let accepted = self.accepted_loss.iter().find(|range| range.contains(&next));
+                let limit = accepted.ok_or_else(|| self.no_source(next))?.end;
+                may_take_long(|| repair.give_up(limit))?;
+            }
+        }
+        may_take_long(|| repair.finish())
+    }
+
+    async fn copy_from_any(&mut self, others: &[NodeId]) -> io::Result<()> {
+        let mut result = Ok(());
+        for other in others {
+            if let Some(until) = self.log.copy_must_reach() {
+                result = self.copy_from(*other, until).await;
+            }
+        }
+        result
+    }
+
+    /// Rebuilds a compacted log with all that one other replica has, which must reach `until`, and then the own batches.
+    async fn copy_from(&mut self, other: NodeId, until: Offset) -> io::Result<()> {
+        let offsets = self.log.log_start()..self.log.end_offset();
+        for needed in [
+            self.log
+                .damage_in(offsets.clone())
+                .map_or(offsets.start, |damaged| damaged.start),
+            until - 1,
+        ] {
+            self.read(other, needed).await.ok_or_else(|| self.no_source(needed))?;
+        }
+        let mut repair = may_take_long(|| self.log.begin_repair(offsets, self.now))?;
+        while self.next_offset(&repair).await.is_some() && self.take(&mut repair, other).await? {}
+        while let Some(next) = self.next_offset(&repair).await {
+            if next < until || !may_take_long(|| repair.take_own(true))? {
+                return Err(self.no_source(next));
+            }
+        }
+        may_take_long(|| repair.finish())
+    }
+
+    /// Publishes the progress, and lets a stop interrupt the repair.
+    async fn next_offset(&mut self, repair: &Repair) -> Option<Offset> {
+        let mut rest = repair.rest();
+        self.partition
+            .repair
+            .remaining_offsets
+            .store(rest.end - rest.start, Relaxed);
+        self.wasted_bytes = repair.written_bytes();
+        tokio::task::yield_now().await;
+        rest.next()
+    }
+
+    /// Returns whether the other replica had the next batch.
+    async fn take(&mut self, repair: &mut Repair, other: NodeId) -> io::Result<bool> {
+        let Some((records, source)) = self.read(other, repair.rest().start).await else {
+            return Ok(false);
+        };
+        self.refusals.insert(other, "other records".into());
+        may_take_long(|| repair.take(&records, source))
+    }
+
+    async fn read(&mut self, other: NodeId, offset: Offset) -> Option<(Bytes, RepairSource)> {
+        let (peers, topic_id, index) = (&mut *self.peers, self.partition.topic_id, self.partition.index);
+        self.refusals.insert(other, "no response".into());
+        if !peers.unreachable.insert(other) {
+            return None;
+        }
+        let connect = || RemoteBroker::new(other, format!("broker-{}-repair", peers.config.node_id));
+        let (peer, request) = (
+            peers.connections.entry(other).or_insert_with(connect),
+            repair_request(topic_id, index, offset),
+        );
+        let asking = peer.ask(
+            &self.image,
+            &peers.config,
+            MetadataVersion::replica_fetch_version,
+            &request,
+        );
+        let response: FetchResponse = timeout(peers.timeout, asking).await.ok()?.ok()?;
+        peers.unreachable.remove(&other);
+        let answer = response.responses.into_iter().next()?.partitions.pop()?;
+        let error = Some(ErrorCode::from_code(answer.error_code)).filter(|error| *error != ErrorCode::None);
+        self.refusals
+            .insert(other, error.map_or("no records".into(), |error| error.name()));
+        let theirs = answer.ottla_leader_log.as_deref();
+        self.deleted_below = self.deleted_below.max(theirs.map_or(0, |log| log.start));
+        let source = RepairSource {
+            is_in_sync: self.image.partition(topic_id, index)?.isr.contains(&other),
+            detects_holes: theirs.is_some(),
+        };
+        match answer.records? {
+            Records::Bytes(records) if !records.is_empty() => Some((records, source)),
+            _ => None,
+        }
+    }
+
+    fn no_source(&self, offset: Offset) -> io::Error {
+        // The repair may have met further damage, which an administrator has to see.
+        self.partition.finds_damage(offset, 1);
+        let refusals = String::from_iter(self.refusals.iter().map(|(id, why)| format!("; broker {id}: {why}")));
+        io::Error::other(format!(
+            "no replica delivers offset {offset}{refusals}. To give the records up, run `ottla partitions accept-loss`"
+        ))
+    }
+
+    fn failed(&self, error: &io::Error, is_overdue: bool) {
+        let (partition, log, state) = (self.partition, &self.log, &self.partition.repair);
+        let absent = self.refusals.keys().find(|id| self.peers.unreachable.contains(id));
+        state.awaited.store(absent.copied().unwrap_or(-1), Relaxed);
+        state.remaining_offsets.store(0, Relaxed);
+        if (is_overdue || partition.directory_on_record().is_none()) && !state.is_overdue.swap(true, Relaxed) {
+            error!(
+                "{}-{} cannot be repaired yet: {error}",
+                partition.topic, partition.index
+            );
+        }
+        // This replica may have lost its log start offset, so that it misses records which were deleted on purpose.
+        if let Some(last) = log.damaged_ranges().pop()
+            && log.advance_log_start(self.deleted_below.min(last.end)).is_ok()
+        {
+            partition.wake_all();
+        }
+        partition.step_aside_if_stuck();
+    }
+}
