@@ -50,7 +50,6 @@ const RULES_OF_SCENARIOS: &[(&str, &str)] = &[
     ("DropAbandonedRequests", "large-commit-is-overtaken"),
     ("DropAbandonedRequests", "forwarded-change-outlasts-a-pause"),
     ("ExpectSmallerExtent", "kill-at-each-change-of-a-log"),
-    ("RemoveUnfinishedLogs", "kill-at-each-change-of-a-log"),
     ("DoubtOrphans", "orphaned-copy-has-a-hole"),
     ("RefuseLaterBatches", "topic-appears-between-batches"),
     ("FlushShareEpoch", "share-reset-after-power-failure"),

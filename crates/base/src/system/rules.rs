@@ -31,8 +31,6 @@ pub enum Rule {
     DoubtOrphans,
     /// A kill during a compaction that makes a segment larger does not look like a loss.
     ExpectSmallerExtent,
-    /// Neither does a kill during the creation of a log.
-    RemoveUnfinishedLogs,
     /// A response that waits for a slow client is not sent from a part of a file that was cut and written again.
     RefuseCutRanges,
     /// A disk that dies while nothing is written to it is noticed, so that its replicas leave the ISR.

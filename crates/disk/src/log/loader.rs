@@ -24,7 +24,6 @@ use ottla_base::system::crash_point;
 use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::{Offset, PartitionId, Timestamp, Uuid};
 use std::collections::{BTreeSet, HashMap, HashSet};
-use std::fs::DirEntry;
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -150,18 +149,6 @@ impl FoundFolder {
         Some(Extent { bytes, end, aborted })
     }
 
-    /// Whether the last process was killed while it created this log. The folder would otherwise seem to have lost its segments.
-    fn is_unfinished(&self, path: &Path, topic_id: Uuid) -> io::Result<bool> {
-        if self.is_future || self.dir.last_stop.clean || !self.dir.extents.excludes(topic_id, self.partition) {
-            return Ok(false);
-        }
-        // The file may still have its temporary name.
-        let is_identity = |file: io::Result<DirEntry>| {
-            file.is_ok_and(|file| file.file_name().to_string_lossy().starts_with(folder::METADATA))
-        };
-        Ok(std::fs::read_dir(path)?.all(is_identity))
-    }
-
     /// For a folder without a topic id: whether the notes of the last process show that it held another topic.
     fn had_other_topic(&self, key: &TopicPartition, topic_id: Uuid) -> bool {
         let was_killed = !self.dir.last_stop.clean;
@@ -192,8 +179,6 @@ enum Opened {
     Log(Box<Log>, OpenReport),
     /// The folder belongs to no topic of this cluster and was renamed to this path.
     Stray(PathBuf),
-    /// The folder never had a log, and was removed.
-    Unfinished,
 }
 
 /// Content of the checkpoint files of one log dir.
@@ -547,7 +532,6 @@ impl LogDirs {
                 }
             }
             Ok(Opened::Stray(renamed)) => report.strays.push(renamed),
-            Ok(Opened::Unfinished) => {}
             Err(error) => {
                 let reason = format!("{} cannot be opened: {error}", path.display());
                 if limits::is_of_disk(&error) && found.dir.set_offline() {
@@ -678,11 +662,6 @@ impl LogDirs {
         let Some(topic_id) = known else {
             return self.rename_folder(found, STRAY).map(Opened::Stray);
         };
-        if found.is_unfinished(path, topic_id)? && holds(Rule::RemoveUnfinishedLogs) {
-            crash_point::reached();
-            std::fs::remove_dir_all(path)?;
-            return Ok(Opened::Unfinished);
-        }
         let place = self.place(
             &found.dir,
             found.name.clone(),
