@@ -17,6 +17,7 @@ use crate::topics;
 use crate::topics::{LONG, NUMBERS, PARTS};
 use crate::transactions::Transactional;
 use ottla_base::system::simulated::{disk, net};
+use ottla_disk::storage::folder::MANIFEST;
 use ottla_messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreateTopicsRequest};
 use ottla_messages::create_topics_response::CreateTopicsResponse;
 use ottla_messages::offset_commit_request::{OffsetCommitRequest, OffsetCommitRequestTopic};
@@ -442,6 +443,8 @@ async fn emptied_index_returns(stage: &Stage) {
     lose_unflushed_changes(&folder).expect("the folder of a node that does not run");
     // As after a power failure, the start must not know how many aborted transactions the log had.
     std::fs::remove_file(folder.with_file_name(".ottla_roster")).expect("the sizes of a clean stop");
+    // Without the checksums in the manifest, the start believes the index, as Kafka would.
+    std::fs::remove_file(folder.join(MANIFEST)).expect("a log with closed segments");
     stage.cluster.start(3);
     stage.let_lead(3).await;
     let read = timeout(TIMEOUT, read_all(partition, &stage.history)).await;
