@@ -16,6 +16,7 @@ use crate::scenarios::{ALONE, CLUSTER, Scenario, Stage, TIMEOUT, scenario};
 use crate::topics;
 use crate::topics::{LONG, NUMBERS, PARTS};
 use crate::transactions::Transactional;
+use ottla_base::system::simulated::hosts::HostId;
 use ottla_base::system::simulated::{disk, net};
 use ottla_disk::storage::folder::MANIFEST;
 use ottla_messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreateTopicsRequest};
@@ -463,11 +464,10 @@ async fn slow_coordinator_and_new_topic(stage: &Stage) {
     stage.let_lead(1).await;
     create_parts_again().await;
     let while_slow = async {
-        let coordinator = stage.cluster.life(1).expect("a node that runs");
         sleep(Duration::from_secs(1)).await;
-        coordinator.slowness_ms.store(3_000, Ordering::Relaxed);
+        delay_images(stage, 1, 3_000);
         create_parts_again().await;
-        coordinator.slowness_ms.store(0, Ordering::Relaxed);
+        delay_images(stage, 1, 0);
     };
     let is_committed = producer
         .abort_then_commit(partition, async {}, while_slow, async {})
@@ -483,10 +483,9 @@ async fn commit_beside_deleted_topic(stage: &Stage) {
     stage.commit(1).await;
     stage.let_lead(1).await;
     stage.commit(2).await;
-    let coordinator = stage.cluster.life(1).expect("a node that runs");
-    coordinator.slowness_ms.store(3_000, Ordering::Relaxed);
+    delay_images(stage, 1, 3_000);
     create_parts_again().await;
-    coordinator.slowness_ms.store(0, Ordering::Relaxed);
+    delay_images(stage, 1, 0);
     let topic = |name: &str| OffsetCommitRequestTopic {
         name: name.into(),
         partitions: vec![Default::default()],
@@ -516,8 +515,7 @@ async fn replaced_coordinator_and_new_topic(stage: &Stage) {
     admin.move_all_to(&[2, 3, 1]).await;
     sleep(Duration::from_secs(1)).await;
     for (broker, slowness_ms) in [(1, 3_000), (2, 20_000), (3, 20_000)] {
-        let life = stage.cluster.life(broker).expect("a node that runs");
-        life.slowness_ms.store(slowness_ms, Ordering::Relaxed);
+        delay_images(stage, broker, slowness_ms);
     }
     // The brokers are busy with this change while the next two arrive.
     admin.move_to(NUMBERS.partition(0), &[3, 2, 1]).await;
@@ -535,6 +533,13 @@ async fn replaced_coordinator_and_new_topic(stage: &Stage) {
     if ends() != before {
         stage.history.wrong("the old coordinator has written the offset");
     }
+}
+
+/// Makes a broker slow to apply metadata. If its metadata log were slow, too, it would not even learn of the changes.
+fn delay_images(stage: &Stage, broker: HostId, slowness_ms: u64) {
+    let life = stage.cluster.life(broker).expect("a node that runs");
+    *life.slow_module.lock() = "quorum::observer";
+    life.slowness_ms.store(slowness_ms, Ordering::Relaxed);
 }
 
 /// Replaces the topic with one that has a single partition on brokers 2 and 3.

@@ -32,6 +32,8 @@ pub struct Life {
     pub fatal_change: AtomicU64,
     /// The longest time that blocking work waits before it begins, and again before it ends.
     pub slowness_ms: AtomicU64,
+    /// Only the blocking work of modules whose path contains this text is slow.
+    pub slow_module: Mutex<&'static str>,
 }
 
 #[derive(Default)]
@@ -56,6 +58,7 @@ pub fn boot(host: HostId) -> Arc<Life> {
         skew: AtomicI64::new(0),
         fatal_change: AtomicU64::new(0),
         slowness_ms: AtomicU64::new(0),
+        slow_module: Mutex::new(""),
     });
     HOSTS.lock().insert(host, life.clone());
     life

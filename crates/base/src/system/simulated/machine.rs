@@ -55,6 +55,9 @@ pub fn spawn_blocking<T: Send + 'static>(act: impl FnOnce() -> T + Send + 'stati
 }
 
 async fn slowly<T>(act: impl FnOnce() -> T) -> T {
+    if !std::any::type_name_of_val(&act).contains(*own().slow_module.lock()) {
+        return act();
+    }
     wait_if_slow().await;
     let result = act();
     wait_if_slow().await;
