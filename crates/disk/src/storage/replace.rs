@@ -5,7 +5,7 @@ use ottla_base::system::crash_point;
 use ottla_base::system::crash_point::half;
 use std::fs::File;
 use std::io;
-use std::io::Write;
+use std::io::{Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 
 pub(crate) const TEMPORARY: &str = ".tmp";
@@ -46,7 +46,11 @@ pub(crate) fn overwrite(path: &Path, bytes: &[u8]) -> io::Result<()> {
     crash_point::before_opening()?;
     let mut file = File::options().write(true).create(true).truncate(false).open(path)?;
     file.write_all(bytes)?;
-    file.set_len(bytes.len() as u64)
+    // On ext4, a truncation is costly even if it removes nothing.
+    if file.seek(SeekFrom::End(0))? > bytes.len() as u64 {
+        file.set_len(bytes.len() as u64)?;
+    }
+    Ok(())
 }
 
 /// Flushes a file that was written without `durable`. A missing file is not an error.
@@ -133,6 +137,16 @@ pub(crate) fn read_if_small(path: &Path, limit: u64) -> io::Result<Option<Vec<u8
 mod tests {
     use super::*;
     use tempfile::TempDir;
+
+    #[test]
+    fn overwriting_a_file_leaves_no_old_content() {
+        let folder = TempDir::new().unwrap();
+        let path = folder.path().join("note");
+        for text in ["first", "a longer one", "short"] {
+            overwrite(&path, text.as_bytes()).unwrap();
+            assert_eq!(std::fs::read_to_string(&path).unwrap(), text);
+        }
+    }
 
     #[test]
     fn replacing_a_file_leaves_no_old_content_and_no_temporary_file() {
