@@ -8,7 +8,7 @@ use crate::storage::{folder, txn_index};
 use ottla_base::system::crash_point;
 use ottla_base::types::Offset;
 use std::collections::BTreeMap;
-use std::fs::File;
+use std::fs::{DirEntry, File, Metadata};
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -30,6 +30,8 @@ pub struct Inventory {
     /// Whether `leader-epoch-checkpoint` exists.
     pub has_epochs: bool,
     pub has_manifest: bool,
+    /// Whether the file with the log start offset exists.
+    pub has_start: bool,
     /// Base offsets of segments whose `.log` file is missing although other files of the segment exist, and no deletion
     /// was under way.
     pub missing: Vec<Offset>,
@@ -94,8 +96,7 @@ impl Inventory {
             leftovers.any |= [folder::DELETED, folder::CLEANED, folder::SWAP]
                 .iter()
                 .any(|kind| suffix.ends_with(kind));
-            // Unlike `entry.metadata()`, this follows symbolic links.
-            let length = || match std::fs::metadata(entry.path())? {
+            let length = || match metadata_of(&entry)? {
                 file if file.is_dir() && suffix == folder::LOG => Err(io::Error::new(
                     io::ErrorKind::InvalidData,
                     format!("{name} is a folder"),
@@ -131,11 +132,9 @@ impl Inventory {
             self.has_epochs = true;
         } else if name == folder::MANIFEST {
             self.has_manifest = true;
-        } else if name != folder::METADATA
-            && name != folder::START
-            && name != "quorum-state"
-            && !is_raft_snapshot(&name)
-        {
+        } else if name == folder::START {
+            self.has_start = true;
+        } else if name != folder::METADATA && name != "quorum-state" && !is_raft_snapshot(&name) {
             self.strange.push(name);
         }
     }
@@ -200,6 +199,16 @@ impl Leftovers {
 
 /// The files that compaction writes for a segment, in the order in which they are renamed.
 const SWAPPABLE: [&str; 4] = [folder::LOG, folder::INDEX, folder::TIME_INDEX, folder::TXN_INDEX];
+
+/// Follows a symbolic link. Other files are looked up in the open folder, which is faster than by their path.
+fn metadata_of(entry: &DirEntry) -> io::Result<Metadata> {
+    let found = entry.metadata()?;
+    if found.is_symlink() {
+        std::fs::metadata(entry.path())
+    } else {
+        Ok(found)
+    }
+}
 
 /// Snapshots of the metadata log are in its folder, too: `<offset>-<epoch>.checkpoint`, and unfinished ones.
 fn is_raft_snapshot(name: &str) -> bool {

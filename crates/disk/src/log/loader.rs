@@ -106,7 +106,7 @@ impl FoundFolder {
         }
     }
 
-    fn how_to_open(&self, topic_id: Uuid, replicated: bool, now: Timestamp) -> LogOpenOptions {
+    fn how_to_open(&self, topic_id: Uuid, has_topic_id: bool, replicated: bool, now: Timestamp) -> LogOpenOptions {
         let (key, checkpoints) = ((self.topic.clone(), self.partition), &self.checkpoints);
         let offset = |offsets: &Offsets| offsets.get(&key).copied().filter(|_| !self.is_future);
         let (entry, closed) = (checkpoints.roster.replicas.get(&key), checkpoints.closed(&key));
@@ -131,6 +131,7 @@ impl FoundFolder {
             high_watermark: offset(&checkpoints.high_watermarks).unwrap_or(0),
             replicated,
             extent_at_stop: self.extent_at_stop(&key, topic_id),
+            has_topic_id,
             is_own: self.dir.last_stop.known_here,
             is_foreign,
             is_backup: self.dir.is_backup(),
@@ -388,20 +389,20 @@ impl LogDirs {
             .map(|(key, entry)| (key, &entry.flushed_to))
             .chain(&checkpoints.recovery_points);
         for (key @ (topic, partition), _) in flushed.filter(|(_, end)| **end > 0 && checkpoints_tell) {
+            // The log may have moved to another log dir.
+            if self.hosted(topic, *partition).is_some() || self.table().broken.contains_key(key) {
+                continue;
+            }
             let Some(id) = catalogue.topic_id(topic, *partition, None) else {
                 continue;
             };
-            let table = self.table();
-            // The log may have moved to another log dir.
-            let is_here = table.logs.get(topic, *partition).is_some() || table.broken.contains_key(key);
             // A folder with another topic id was set aside. That is a loss if the roster has the current topic.
             let was_listed = checkpoints
                 .roster
                 .replicas
                 .get(key)
                 .is_some_and(|entry| entry.topic_id == id);
-            let is_gone = !folders.contains(key) || was_listed;
-            if is_gone && !is_here {
+            if !folders.contains(key) || was_listed {
                 lost.push((id, *partition));
             }
         }
@@ -459,7 +460,7 @@ impl LogDirs {
         for entry in std::fs::read_dir(dir.path())? {
             let entry = entry?;
             let name = entry.file_name().to_string_lossy().into_owned();
-            if !is_folder(&entry.path())? {
+            if !entry.file_type().is_ok_and(|kind| kind.is_dir()) && !is_folder(&entry.path())? {
                 continue;
             }
             let (topic, partition, is_future) = match FolderName::parse(&name) {
@@ -683,7 +684,7 @@ impl LogDirs {
         // A copy that may take the place of its log needs the same checks, because it may never have been flushed.
         let replicated =
             (!found.is_future || holds(Rule::DoubtOrphans)) && catalogue.is_replicated(&found.topic, found.partition);
-        let how = found.how_to_open(topic_id, replicated, now);
+        let how = found.how_to_open(topic_id, told == Some(topic_id), replicated, now);
         let (log, report) = Log::open(place, settings, &how)?;
         Ok(Opened::Log(Box::new(log), report))
     }

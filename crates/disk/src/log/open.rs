@@ -56,6 +56,8 @@ pub struct LogOpenOptions {
     pub txn_checksum_at_stop: Option<u32>,
     /// The health that the roster has for this replica.
     pub health: Health,
+    /// Whether the caller has already found the right topic id in `partition.metadata`.
+    pub has_topic_id: bool,
     /// Whether Ottla has used the log dir before.
     pub is_own: bool,
     /// Whether the folder was put here by hand, so that its recovery point is unknown. All its records count as flushed.
@@ -121,7 +123,11 @@ impl Log {
         let how = &how.with_possible_recovery_point();
         let folder = Arc::new(Folder::new(place.folder.clone()));
         let inventory = Inventory::take(&folder)?;
-        let stored_start = start::read(&folder, &place)?;
+        let stored_start = if inventory.has_start {
+            start::read(&folder, &place)?.map(|(start, _)| start)
+        } else {
+            Some(0)
+        };
         let manifest = if inventory.has_manifest {
             Manifest::read(&folder, &place)?
         } else {
@@ -139,7 +145,7 @@ impl Log {
             has_lost_records: how.replicated && manifest.integrity.health.certain_below() < Offset::MAX,
             epochs_are_new: false,
             flushed_to: how.recovery_point.max(manifest.listed_end()),
-            stored_start: stored_start.map_or(0, |(start, _)| start),
+            stored_start: stored_start.unwrap_or(0),
             has_foreign_start: stored_start.is_none(),
             is_imported,
             stored: manifest.clone(),

@@ -103,6 +103,9 @@ impl LogOpener<'_> {
 
     /// Whether `partition.metadata` has the expected topic id. Fails if it has another one.
     fn has_topic_id(&self, is_new: bool) -> io::Result<bool> {
+        if self.how.has_topic_id {
+            return Ok(true);
+        }
         let path = self.folder.named(folder::METADATA);
         match partition_metadata::read(&path)? {
             partition_metadata::MetadataContent::TopicId(id) if id == self.place.topic_id => Ok(true),
