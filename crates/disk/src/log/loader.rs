@@ -114,13 +114,12 @@ impl FoundFolder {
         let is_foreign = replicated && entry.is_none() && checkpoints.is_own_stop;
         let was_broken = entry.is_some() && closed.is_none() && checkpoints.is_own_stop;
         let entry = entry.filter(|entry| entry.topic_id == topic_id && !self.is_future);
-        // Kafka's checkpoint has no checksum. With too high a number, an only replica would fence off offsets for good.
-        let max_flushed = entry
-            .filter(|_| !replicated && !checkpoints.may_be_from_kafka)
-            .map_or(Offset::MAX, |entry| entry.flushed_to);
         LogOpenOptions {
             clean: self.dir.last_stop.clean && !was_broken && !is_foreign,
-            recovery_point: offset(&checkpoints.recovery_points).unwrap_or(0).min(max_flushed),
+            recovery_point: offset(&checkpoints.recovery_points).unwrap_or(0),
+            roster_recovery_point: entry
+                .filter(|_| !checkpoints.may_be_from_kafka)
+                .map(|entry| entry.flushed_to),
             txn_checksum_at_stop: closed.map(|(_, closed)| closed.txn_checksum),
             health: if entry.is_none_or(|entry| entry.is_whole) {
                 Health::Whole

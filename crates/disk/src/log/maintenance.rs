@@ -134,6 +134,12 @@ impl LogDirs {
         self.checkpoint(&RECOVERY_POINTS)
     }
 
+    /// Called after each roll. The roster is much larger than Kafka's checkpoint, and gets these offsets later.
+    pub fn checkpoint_flushed_segments(&self) {
+        self.in_each_dir(|dir| self.refresh_roster(dir, false));
+        self.checkpoint(&RECOVERY_POINTS)
+    }
+
     /// Called every 5 s and at shutdown. This also adds new logs to the roster.
     pub fn checkpoint_high_watermarks(&self) {
         self.checkpoint(&HIGH_WATERMARKS);

@@ -44,6 +44,8 @@ pub struct LogOpenOptions {
     pub clean: bool,
     /// All records below this offset were flushed to disk.
     pub recovery_point: Offset,
+    /// The same from the roster, which has a checksum, but may lack the latest closed segments.
+    pub roster_recovery_point: Option<Offset>,
     /// The log start offset that DeleteRecords has set, or 0.
     pub log_start: Offset,
     pub high_watermark: Offset,
@@ -104,9 +106,13 @@ pub struct Damaged {
 
 impl LogOpenOptions {
     /// A recovery point beyond the known end of the log is damaged. An only replica would fence off the offsets up to it for good.
-    fn with_possible_recovery_point(mut self) -> LogOpenOptions {
+    fn with_possible_recovery_point(mut self, inventory: &Inventory) -> LogOpenOptions {
         if let Some(had) = self.extent_at_stop.filter(|_| !self.replicated) {
             self.recovery_point = self.recovery_point.min(had.end);
+        }
+        if let Some(confirmed) = self.roster_recovery_point.filter(|_| !self.replicated) {
+            let active = inventory.segments.keys().next_back().copied().unwrap_or(0);
+            self.recovery_point = self.recovery_point.min(confirmed.max(active));
         }
         self
     }
@@ -120,9 +126,9 @@ impl LogOpenOptions {
 impl Log {
     /// Opens the folder of a replica. An error takes only this replica offline.
     pub fn open(place: LogLocation, settings: Arc<LogSettings>, how: &LogOpenOptions) -> io::Result<(Log, OpenReport)> {
-        let how = &how.with_possible_recovery_point();
         let folder = Arc::new(Folder::new(place.folder.clone()));
         let inventory = Inventory::take(&folder)?;
+        let how = &how.with_possible_recovery_point(&inventory);
         let stored_start = if inventory.has_start {
             start::read(&folder, &place)?.map(|(start, _)| start)
         } else {

@@ -27,7 +27,7 @@ pub async fn full_segments(replica_manager: Arc<ReplicaManager>, clock: SharedCl
         let (dirs, now) = (replica_manager.dirs.clone(), clock.now());
         let flush = move || {
             dirs.flush(now);
-            dirs.checkpoint_recovery_points();
+            dirs.checkpoint_flushed_segments();
         };
         // If this panics, the periodic tasks fail at the same log and report it.
         let _ = spawn_blocking(flush).await;

@@ -87,6 +87,19 @@ fn a_segment_that_was_put_back_is_served_by_an_only_replica_and_set_aside_by_oth
 }
 
 #[test]
+fn a_roll_leaves_the_roster_alone_and_its_flush_counts_after_a_power_failure() {
+    let broker = with_records(3);
+    broker.dirs.checkpoint_recovery_points();
+    let roster = fs::read(broker.path("one").join(ROSTER)).unwrap();
+    log_of(&broker).roll(NOW).unwrap();
+    broker.dirs.flush(NOW);
+    broker.dirs.checkpoint_flushed_segments();
+    assert_eq!(fs::read(broker.path("one").join(ROSTER)).unwrap(), roster);
+    fs::remove_file(broker.path("one/t-0").join(MANIFEST)).unwrap();
+    assert_eq!(log_of(&broker.restart(false).0).recovery_point(), 3);
+}
+
+#[test]
 fn a_flipped_bit_in_the_recovery_point_does_not_turn_a_torn_end_into_damage() {
     let broker = with_records(3);
     broker.dirs.checkpoint_recovery_points();
