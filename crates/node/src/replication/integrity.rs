@@ -72,11 +72,13 @@ impl Partition {
     fn describe_integrity(&self, log: &Log) -> Option<UnhealthyReplica> {
         let (health, end, damaged) = (log.health(), log.end_offset(), log.damaged_ranges());
         let lacks = log.doubtful_from().is_some() || self.brokers.placements.lacks(&(self.topic_id, self.index));
+        let is_leader = self.as_follower.leader.load(Relaxed) == self.brokers.own;
+        let is_stuck = is_leader && self.repair.is_overdue.load(Relaxed);
         let awaited = self
             .held
             .try_read()
             .and_then(|held| held.comparison.as_ref()?.awaited)
-            .or(self.repair.awaited());
+            .or(self.repair.awaited().filter(|_| is_stuck));
         if health == Health::Whole && !log.needs_repair() && !lacks && awaited.is_none() {
             return None;
         }
@@ -86,9 +88,8 @@ impl Partition {
             .load(Relaxed)
             .max(log.high_watermark());
         let to_copy = committed.saturating_sub(log.doubtful_from().unwrap_or(end)).max(0);
-        let is_leader = self.as_follower.leader.load(Relaxed) == self.brokers.own;
         let to_repair = match self.repair.remaining_offsets.load(Relaxed) {
-            0 if is_leader && self.repair.is_overdue.load(Relaxed) => -1,
+            0 if is_stuck => -1,
             0 => damaged.iter().map(|range| range.end - range.start).sum(),
             remaining => remaining,
         };
