@@ -141,16 +141,19 @@ class Cluster:
     def bootstrap(self):
         return ",".join(broker.address for broker in self.brokers)
 
-    def partitions(self):
-        """Returns all partitions, as reported by the first broker that answers."""
-        for broker in self.brokers:
+    def partitions(self, *brokers):
+        """Returns all partitions, as reported by the first that answers of these brokers, or of all."""
+        for broker in brokers or self.brokers:
             seen = broker.process.poll() is None and self.metadata(broker)
             if seen:
                 return [p for t in seen["topics"] for p in t["partitions"]]
         return []
 
-    def all_in_sync(self):
-        wait("all replicas are in sync", lambda: (seen := self.partitions()) and all(len(p["isrs"]) == len(p["replicas"]) for p in seen), 60)
+    def all_in_sync(self, *brokers):
+        def in_sync():
+            seen = self.partitions(*brokers)
+            return seen and all(len(p["isrs"]) == len(p["replicas"]) for p in seen)
+        wait("all replicas are in sync", in_sync, 60)
 
     def same_bytes(self, *topics):
         """Checks that the replicas of these topics are identical on all brokers, which must be stopped."""

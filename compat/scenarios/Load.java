@@ -37,6 +37,10 @@ public class Load {
             last = now;
         }
 
+        boolean isBelow(long end) {
+            return records.keySet().stream().allMatch(offset -> offset < end);
+        }
+
         synchronized long longestSilence() {
             long longest = silence;
             silence = 0;
@@ -66,7 +70,7 @@ public class Load {
         }
     }
 
-    static String judge(String brokers, Acknowledged[] partitions) {
+    static String judge(String brokers, Acknowledged[] partitions) throws InterruptedException {
         int read = 0;
         Map<String, Object> properties = Map.of("bootstrap.servers", brokers, "auto.offset.reset", "none");
         try (KafkaConsumer<byte[], String> consumer = new KafkaConsumer<>(properties, new ByteArrayDeserializer(), new StringDeserializer())) {
@@ -75,7 +79,7 @@ public class Load {
                 all.add(new TopicPartition(topic, partition));
             consumer.assign(all);
             consumer.seekToBeginning(all);
-            Map<TopicPartition, Long> ends = consumer.endOffsets(all, Duration.ofSeconds(60));
+            Map<TopicPartition, Long> ends = endOffsets(consumer, partitions);
             List<Map<Long, String>> missing = new ArrayList<>();
             List<Map<String, Integer>> latest = new ArrayList<>();
             for (Acknowledged partition : partitions) {
@@ -100,6 +104,22 @@ public class Load {
                         + Collections.min(missing.get(partition).keySet()) + "; it ends at " + ends.get(all.get(partition)));
         }
         return "ok " + read;
+    }
+
+    /**
+     * Asks for the end offsets until they cover all acknowledged records, for 30 seconds at most. A replaced leader
+     * answers with its old high watermark until it hears from the controller, in Kafka too. A real loss stays.
+     */
+    static Map<TopicPartition, Long> endOffsets(Consumer<?, ?> consumer, Acknowledged[] partitions)
+            throws InterruptedException {
+        long deadline = System.nanoTime() + 30_000_000_000L;
+        while (true) {
+            Map<TopicPartition, Long> ends = consumer.endOffsets(consumer.assignment(), Duration.ofSeconds(60));
+            boolean covered = ends.keySet().stream().allMatch(of -> partitions[of.partition()].isBelow(ends.get(of)));
+            if (covered || System.nanoTime() > deadline)
+                return ends;
+            Thread.sleep(100);
+        }
     }
 
     public static void main(String[] arguments) throws Exception {
