@@ -6,7 +6,6 @@ os.environ.setdefault("KAFKA_OPTS", "-XX:TieredStopAtLevel=1 -XX:-UseG1GC -XX:+U
 HERE = pathlib.Path(__file__).resolve().parent
 KAFKA = HERE / "kafka"
 CLASSES = dict(line.split() for line in subprocess.run([KAFKA, "cmd"], capture_output=True, text=True).stdout.splitlines())
-SMALL = ["internal.segment.bytes=4000", "index.interval.bytes=500"]
 PROPERTIES = ["offsets.topic.num.partitions=2", "transaction.state.log.num.partitions=2", "log.cleaner.backoff.ms=100", "metadata.log.max.record.bytes.between.snapshots=4000", "log.flush.start.offset.checkpoint.interval.ms=200", "log.initial.task.delay.ms=100",
               "group.initial.rebalance.delay.ms=0", "offsets.topic.replication.factor=1",
               "transaction.state.log.replication.factor=1", "transaction.state.log.min.isr=1"]
@@ -173,6 +172,10 @@ class Node:
     def check(self, ok, what, detail=""):
         check(ok, f"{self.name}: {what}:", detail)
 
+    def is_before(self, release):
+        """Whether an older release than this one was chosen for Kafka's broker."""
+        return self.release is not None and self.release < release
+
     def properties(self):
         """Writes a server.properties that works for both brokers, if `kafka broker start` has not written one."""
         self.home.mkdir(exist_ok=True)
@@ -260,8 +263,11 @@ class Node:
                   ("topics", "topics --entity-name codecs --all", "brokers", "brokers --entity-name 1 --all", "users", "clients")]
         if self.release:  # Releases know different configs.
             tools = [call for call in tools if not call.endswith("--all")]
-        seen = dict(zip(tools, map(normal, self.tools(*tools)))) | {f"records of {t}": r for t, r in self.records().items()}
-        return seen
+        return dict(zip(tools, self.shown(*tools))) | {f"records of {t}": r for t, r in self.records().items()}
+
+    def shown(self, *calls):
+        """Runs Kafka's tools. Returns the normalized output of each."""
+        return [normal(of_any_release(text) if self.is_before("4.3") else text) for text in self.tools(*calls)]
 
     def same(self, before, step, but=()):
         """Compares everything with the state before a hand-over, with a separate check for each part."""
@@ -306,6 +312,12 @@ class Node:
 def without_latest_level(text):
     """Removes the highest supported metadata.version and share.version from the output of `features describe`, because Ottla's are those of Kafka 4.4."""
     return re.sub(r"(Feature: (?:metadata|share)\.version\s.*SupportedMaxVersion: ).*?(?=FinalizedVersionLevel)", r"\1", text)
+
+
+def of_any_release(text):
+    """Removes what older releases show differently: unused features, supported levels, and the order of configs."""
+    text = re.sub(r"Feature: .*FinalizedVersionLevel: 0\s.*\n|SupportedMinVersion: .*(?=FinalizedVersion)", "", text)
+    return re.sub(r"(?<=\tConfigs: ).*", lambda configs: ",".join(sorted(configs[0].split(","))), text)
 
 
 def normal(text):
