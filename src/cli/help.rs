@@ -2,7 +2,7 @@
 
 use crate::cli::{cluster, completions, storage};
 use crate::tools;
-use crate::tools::{TOOLS, Tool, doctor, similar};
+use crate::tools::{TOOLS, Tool, doctor, partitions, similar};
 use std::ffi::OsString;
 use std::path::Path;
 use std::process::ExitCode;
@@ -34,7 +34,14 @@ const TYPO: usize = 4;
 
 /// The names of all commands, sorted.
 pub fn commands() -> Vec<&'static str> {
-    let own = [cluster::NAME, completions::NAME, doctor::NAME, NAME, storage::NAME];
+    let own = [
+        cluster::NAME,
+        completions::NAME,
+        doctor::NAME,
+        NAME,
+        partitions::NAME,
+        storage::NAME,
+    ];
     let mut commands: Vec<&str> = own.into_iter().chain(TOOLS.iter().map(|tool| tool.name)).collect();
     commands.sort_unstable();
     commands.dedup();

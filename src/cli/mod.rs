@@ -19,7 +19,7 @@ mod storage;
 pub use crate::cli::start::StartOptions;
 use crate::local_cluster::ClusterOptions;
 use crate::tools;
-use crate::tools::{TOOLS, Tool, doctor};
+use crate::tools::{TOOLS, Tool, doctor, partitions};
 use clap::Command;
 use clap::error::ErrorKind;
 use std::ffi::OsString;
@@ -52,6 +52,9 @@ pub fn parse(arguments: impl Iterator<Item = OsString>) -> Action {
     if arguments.get(1).is_some_and(|first| first == doctor::NAME) {
         return Action::Done(doctor::run(&arguments[1..]));
     }
+    if arguments.get(1).is_some_and(|first| first == partitions::NAME) {
+        return Action::Done(partitions::run(&arguments[1..]));
+    }
     if let Some(code) = help::answer(&arguments) {
         return Action::Done(code);
     }
@@ -65,6 +68,7 @@ pub fn parse(arguments: impl Iterator<Item = OsString>) -> Action {
         .subcommand(cluster::command())
         .subcommand(completions::command())
         .subcommand(doctor::command())
+        .subcommand(partitions::command())
         .subcommands(tools)
         .try_get_matches_from(arguments)
     {

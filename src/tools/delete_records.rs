@@ -136,7 +136,7 @@ async fn delete_once(client: &mut Client, wanted: &Offsets) -> Outcomes {
 }
 
 /// The leader of a partition, from the lookup of its topic. If the lookup has failed, that is the partition's error.
-fn leader_of(partition: &TopicPartition, leaders: &Result<Leaders, Failure>) -> Result<NodeId, Failure> {
+pub(super) fn leader_of(partition: &TopicPartition, leaders: &Result<Leaders, Failure>) -> Result<NodeId, Failure> {
     let code = match leaders.as_ref().map_err(Failure::clone)?.get(partition) {
         Some(Some(leader)) => return Ok(*leader),
         Some(None) => ErrorCode::LeaderNotAvailable,
@@ -151,6 +151,7 @@ fn request(partitions: Vec<(&TopicPartition, i64)>) -> DeleteRecordsRequest {
         let partitions = partitions.map(|(partition_index, offset)| DeleteRecordsPartition {
             partition_index,
             offset,
+            ottla_accepted_loss: None,
         });
         DeleteRecordsTopic {
             name: name.into(),

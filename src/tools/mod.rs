@@ -6,7 +6,7 @@
 //! early, it returns a `ToolExit` with the last message and the exit code.
 //! `log_dirs.rs` is a short example to begin with.
 //!
-//! `doctor/` is not among `TOOLS`, because Kafka has no such tool.
+//! `doctor/` and `partitions.rs` are not among `TOOLS`, because Kafka has no such tools.
 //!
 //! The other modules are shared:
 //! - `options.rs` and `commands.rs` parse the two styles of command line that Kafka's tools have. Both read the
@@ -54,6 +54,7 @@ mod metadata_quorum;
 mod numbers;
 mod options;
 mod output;
+pub mod partitions;
 mod producer_perf_test;
 mod progress;
 pub mod properties;

@@ -58,6 +58,7 @@ fn delete_records(client: &mut Client, before: i64, timeout_ms: i32) -> (i16, i6
     let partition = delete::DeleteRecordsPartition {
         partition_index: 0,
         offset: before,
+        ottla_accepted_loss: None,
     };
     let request = DeleteRecordsRequest {
         topics: vec![delete::DeleteRecordsTopic {

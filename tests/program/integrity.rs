@@ -82,8 +82,11 @@ fn a_leader_that_waits_for_an_absent_replica_is_reported_with_the_command_that_e
     let report = await_report(port, &format!("{PATIENT} --output json"), &["waiting leaders"]);
     let findings = Json::parse(&report).unwrap();
     let command = findings.list().unwrap()[0].field("command").unwrap().as_text().unwrap();
-    let ran = tool::run(command.strip_prefix("ottla ").unwrap());
+    let ran = tool::run(&format!("{} --force", command.strip_prefix("ottla ").unwrap()));
     assert_eq!(ran.code, Some(0), "{command}: {ran:?}");
+    for text in ["offsets 2-3: missing at the end", "Broker 2 may have these records"] {
+        assert!(ran.output.contains(text), "{ran:?}");
+    }
     await_texts(&browser, "/metrics", &[ALL_HEALTHY]);
     fill(&mut cluster.client(1), "t");
 }

@@ -1,6 +1,7 @@
 //! Tests of the whole program: each starts real processes and uses them as clients and operators do. They share one
 //! binary, so that it is linked only once. `cargo test --test program groups::` runs a part of them.
 
+mod accept_loss;
 mod access;
 mod addresses;
 mod bearer;

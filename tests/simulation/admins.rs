@@ -11,8 +11,10 @@ use ottla_messages::alter_partition_reassignments_request::{
     AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
 };
 use ottla_messages::alter_partition_reassignments_response::AlterPartitionReassignmentsResponse;
-use ottla_messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
-use ottla_messages::delete_records_response::DeleteRecordsResponse;
+use ottla_messages::delete_records_request::{
+    AcceptedLoss, AcceptedRange, DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
+};
+use ottla_messages::delete_records_response::{DeleteRecordsResponse, LossAtStake, LostRange};
 use ottla_messages::describe_producers_request::{DescribeProducersRequest, TopicRequest};
 use ottla_messages::describe_producers_response::{DescribeProducersResponse, ProducerState};
 use ottla_messages::elect_leaders_request::ElectLeadersRequest;
@@ -98,6 +100,7 @@ impl Admin {
                 partitions: vec![DeleteRecordsPartition {
                     partition_index: partition.index,
                     offset,
+                    ottla_accepted_loss: None,
                 }],
             }],
             timeout_ms: 3_000,
@@ -114,6 +117,50 @@ impl Admin {
             "records of {partition} below {offset} are deleted: {code:?}"
         ));
         code == Some(0)
+    }
+
+    /// Waits until the leader shows a loss, and accepts what it shows until nothing is at stake, as `ottla partitions
+    /// accept-loss` does.
+    pub async fn accept_loss(&mut self, partition: Partition) {
+        // The administrator's own client knows only the leaders of its topic.
+        let mut client = Client::new("admin", partition.topic.name);
+        let mut has_seen_loss = false;
+        loop {
+            match Admin::send_loss(&mut client, partition, AcceptedLoss::default()).await {
+                Some(loss) if !loss.damaged.is_empty() || loss.lost_end_from >= 0 => {
+                    has_seen_loss = true;
+                    self.history.note(format_args!("{partition} gives up {loss:?}"));
+                    let range = |&LostRange { start, end }| AcceptedRange { start, end };
+                    let accepted = AcceptedLoss {
+                        damaged: loss.damaged.iter().map(range).collect(),
+                        lost_end_from: loss.lost_end_from,
+                        lost_end_until: loss.lost_end_until,
+                    };
+                    Admin::send_loss(&mut client, partition, accepted).await;
+                }
+                Some(_) if has_seen_loss => return,
+                _ => client.forget_leaders(),
+            }
+            sleep(Duration::from_millis(500)).await;
+        }
+    }
+
+    /// Returns what was at stake before, or `None` if the leader does not tell.
+    async fn send_loss(client: &mut Client, partition: Partition, accepted: AcceptedLoss) -> Option<Box<LossAtStake>> {
+        let request = DeleteRecordsRequest {
+            topics: vec![DeleteRecordsTopic {
+                name: partition.topic.name.into(),
+                partitions: vec![DeleteRecordsPartition {
+                    partition_index: partition.index,
+                    offset: 0,
+                    ottla_accepted_loss: Some(Box::new(accepted)),
+                }],
+            }],
+            timeout_ms: 3_000,
+        };
+        let leader = client.leader(partition.index).await;
+        let mut answer: DeleteRecordsResponse = client.ask(leader, &request, 2).await.ok()?;
+        answer.topics.pop()?.partitions.pop()?.ottla_loss
     }
 
     /// Reassigns one partition to two or three replicas in random order.

@@ -393,6 +393,7 @@ impl<S: Read + Write> Client<S> {
         let partition = delete_records::DeleteRecordsPartition {
             partition_index: partition,
             offset: before,
+            ottla_accepted_loss: None,
         };
         let topic = delete_records::DeleteRecordsTopic {
             name: topic.into(),

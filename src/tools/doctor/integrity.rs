@@ -10,11 +10,9 @@ pub fn check<'a>(
     cluster: &Cluster,
     answers: impl Iterator<Item = (NodeId, &'a DescribeLogDirsResponse)>,
 ) -> Vec<Finding> {
-    let command = || cluster.command("topics", "--describe --under-replicated-partitions");
-    let advice = "Start the absent replicas. If there are none, consumers have to skip these offsets. Check the disk.";
-    let mut damaged = Finding::error("damaged records", advice, command());
+    let command = cluster.command("topics", "--describe --under-replicated-partitions");
     let advice = "They recover by themselves from the other replicas. Keep those running, or start them.";
-    let mut recovering = Finding::warning("recovering replicas", advice, command());
+    let mut recovering = Finding::warning("recovering replicas", advice, command);
     let mut scrubs = Finding {
         severity: Severity::Info,
         problem: "running scrubs",
@@ -22,13 +20,15 @@ pub fn check<'a>(
         advice: "This is routine.".to_owned(),
         command: None,
     };
-    let mut waiting = None;
+    let (mut waiting, mut damaged) = (None, None);
     for (id, answer) in answers {
         for replica in &answer.ottla_unhealthy_replicas {
             let finding = if replica.awaited_broker >= 0 {
-                waiting.get_or_insert_with(|| waiting_leaders(cluster, &replica.topic))
+                let advice = "Start the awaited broker. If it is lost, give up its records:";
+                waiting.get_or_insert_with(|| Finding::error("waiting leaders", advice, accept_loss(cluster, replica)))
             } else if replica.offsets_to_copy < 0 && !replica.damaged.is_empty() {
-                &mut damaged
+                let advice = "Check the disk, and start absent replicas. If there are none, give up these records:";
+                damaged.get_or_insert_with(|| Finding::error("damaged records", advice, accept_loss(cluster, replica)))
             } else {
                 &mut recovering
             };
@@ -39,15 +39,17 @@ pub fn check<'a>(
             scrubs.affected.push(format!("broker {id} ({left} MiB left)"));
         }
     }
-    waiting.into_iter().chain([damaged, recovering, scrubs]).collect()
+    waiting.into_iter().chain(damaged).chain([recovering, scrubs]).collect()
 }
 
-/// The command is for one topic only, because it gives up records.
-fn waiting_leaders(cluster: &Cluster, topic: &str) -> Finding {
-    let advice = "Start the awaited broker. If it is lost, this gives up its records (delete the setting afterwards):";
-    let topic = shell_word(topic);
-    let arguments = format!("--alter --topic {topic} --add-config unclean.leader.election.enable=true");
-    Finding::error("waiting leaders", advice, cluster.command("configs", &arguments))
+/// The command is for one partition only, because it gives up records.
+fn accept_loss(cluster: &Cluster, replica: &UnhealthyReplica) -> String {
+    let arguments = format!(
+        "--topic {} --partition {}",
+        shell_word(&replica.topic),
+        replica.partition
+    );
+    cluster.command("partitions accept-loss", &arguments)
 }
 
 fn describe(broker: NodeId, replica: &UnhealthyReplica) -> String {

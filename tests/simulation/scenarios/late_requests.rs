@@ -205,6 +205,7 @@ async fn purge_waits_for_a_disk(stage: &Stage) {
     let all_of = |partition_index| purge::DeleteRecordsPartition {
         partition_index,
         offset: -1,
+        ottla_accepted_loss: None,
     };
     let request = purge::DeleteRecordsRequest {
         topics: vec![purge::DeleteRecordsTopic {

@@ -6,6 +6,10 @@
 //! The request takes three steps: move the log start offset of each partition, write the checkpoint once for all of
 //! them, and wait until the followers have moved theirs. The response has the low watermark, which is the lowest log
 //! start offset of all live replicas.
+//!
+//! A request with Ottla's tagged field does something else; see `loss`.
+
+mod loss;
 
 use crate::replication::partition::Partition;
 use crate::services::{Metadata, Partitions};
@@ -37,6 +41,9 @@ pub async fn handle(
     partitions: &Partitions,
     request: DeleteRecordsRequest,
 ) -> DeleteRecordsResponse {
+    if loss::is_requested(&request) {
+        return loss::handle(cx, &metadata.image(), partitions, request).await;
+    }
     let deadline = Instant::now() + milliseconds(request.timeout_ms);
     let (mut response, deletions) = check_all(cx, &metadata.image(), partitions, request);
     // The partitions whose followers have to be waited for, with their new log start offsets.
@@ -91,6 +98,7 @@ fn check_all(
                 partition_index,
                 low_watermark: -1,
                 error_code: checked.err().map_or(0, ErrorCode::code),
+                ottla_loss: None,
             });
         }
         response.topics.push(DeleteRecordsTopicResult {

@@ -39,7 +39,9 @@ export function brokersView() {
     { title: 'Damaged offsets', value: replica => replica.damaged.join(', ') || '–' },
     { title: 'Repair', value: replica => replica.remaining, cell: repair },
   ], {})
-  const integrity = make('div', { hidden: true }, make('h2', {}, 'Unhealthy replicas'), unhealthy.element)
+  const advice = make('p', { class: 'soft' }, 'Start absent replicas. If none has the records, give them up with ',
+    make('code', {}, 'ottla partitions accept-loss'), '.')
+  const integrity = make('div', { hidden: true }, make('h2', {}, 'Unhealthy replicas'), unhealthy.element, advice)
   const draw = () => map.show(topics.filter(topic => words.finds(topic.name)))
   const words = search('Find a topic', draw)
 
