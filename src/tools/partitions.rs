@@ -1,4 +1,4 @@
-//! `ottla partitions accept-loss`: shows the records of a partition that are lost, and gives them up if the user agrees.
+//! `ottla partitions accept-loss`: shows the lost records of a partition, and gives them up if the user agrees.
 //!
 //! It sends tagged fields in a DeleteRecords request for offset 0. Kafka skips the fields and deletes nothing.
 

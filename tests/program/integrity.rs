@@ -21,31 +21,28 @@ const IN_VALUE: u64 = 150;
 const ALL_HEALTHY: &str = "\nottla_unhealthy_replicas 0\n";
 
 #[test]
-fn each_round_of_the_scrub_repairs_new_damage_although_another_log_has_to_wait() {
+fn each_round_of_the_scrub_repairs_new_damage_although_a_replica_is_absent() {
     let (mut cluster, browser) = (Cluster::start(&LONG_TIMEOUTS), Browser::on_free_port());
-    cluster.create_topic("waiting", &[1, 2, 3]);
-    fill(&mut cluster.client(1), "waiting");
+    cluster.create_topic("t", &[1, 2, 3]);
     assert!(cluster.take(3).stop().0 && cluster.take(2).stop().0);
     cluster.start_broker_with(2, |start| {
         let start = browser.served_by(start).set("log.initial.task.delay.ms", "0");
         start.set("ottla.log.verify.interval.ms", "100")
     });
-    await_texts(&browser, "/metrics", &["\nottla_scrub_skipped_logs 1\n", ALL_HEALTHY]);
-    cluster.create_topic("t", &[1, 2]);
     fill(&mut cluster.client(1), "t");
     cluster.until_same(1, 2, "t");
     let damage = || overwrite(&cluster.dirs(2, "t")[0], IN_VALUE);
 
-    // Without the controller, the follower cannot leave the ISR, so its repair stands still.
-    cluster.controller.suspended(|| {
+    // Without a source, the repair stands still.
+    cluster.broker(1).suspended(|| {
         damage();
         let expected = [
             r#"ottla_replica_damaged_offsets{topic="t",partition="0",first_offset="0"} 1"#,
-            r#"ottla_replica_repair_remaining_offsets{topic="t",partition="0"} 4"#,
+            r#"ottla_replica_repair_remaining_offsets{topic="t",partition="0"} 1"#,
         ];
         await_texts(&browser, "/metrics", &expected);
-        let expected = "recovering replicas (1): t-0 on broker 2 (damaged at 0-0, 4 offsets to copy)";
-        await_report(cluster.broker(1).port, "--timeout-ms 500", &[expected]);
+        let expected = "recovering replicas (1): t-0 on broker 2 (damaged at 0-0, 1 offsets to copy)";
+        await_report(cluster.broker(2).port, "--timeout-ms 500", &[expected]);
     });
     cluster.until_same(1, 2, "t");
     await_texts(&browser, "/metrics", &[ALL_HEALTHY]);
@@ -65,18 +62,21 @@ fn a_leader_that_waits_for_an_absent_replica_is_reported_with_the_command_that_e
     first_segment(&cluster.dirs(1, "t")[0]).set_len(half).unwrap();
     cluster.start_broker_with(1, |start| {
         let start = browser.served_by(start).set("log.initial.task.delay.ms", "0");
-        start.set("replica.lag.time.max.ms", "500")
+        start
+            .set("replica.lag.time.max.ms", "500")
+            .set("ottla.log.verify.interval.ms", "100")
     });
     let expected = [
         r#"ottla_replica_health{topic="t",partition="0",health="short"} 1"#,
         r#"ottla_replica_waiting{topic="t",partition="0",broker="2"} 1"#,
+        "\nottla_scrub_skipped_logs 1\n",
         &format!("\nottla_scrub_remaining_bytes {half}\n"),
     ];
     await_texts(&browser, "/metrics", &expected);
     let expected = [r#""awaited":2"#, &format!(r#""unverified":{half}"#)];
     await_texts(&browser, "/api/brokers", &expected);
     let port = cluster.broker(1).port;
-    let expected = "ERROR    waiting leaders (1): t-0 on broker 1 (short, damaged at 2-3, waits for broker 2)";
+    let expected = "ERROR    waiting leaders (1): t-0 on broker 1 (short, waits for broker 2)";
     await_report(port, PATIENT, &[expected]);
 
     let report = await_report(port, &format!("{PATIENT} --output json"), &["waiting leaders"]);

@@ -32,6 +32,8 @@ use tracing::{error, info};
 /// Pause after the first failed attempt. It doubles with each further one.
 const FIRST_PAUSE_MS: i64 = 50;
 const MAX_PAUSE_MS: i64 = 2_000;
+/// The time limit for one read. It is lower if followers would leave the ISR meanwhile.
+const MAX_READ_MS: i64 = 5_000;
 /// An attempt that has written this much in vain adds a millisecond, which doubles, too.
 const WASTED_BYTES_PER_MS: u64 = 1 << 20;
 
@@ -100,7 +102,7 @@ async fn repair_due(
     retries: &mut BTreeMap<(Uuid, PartitionId), Retry>,
 ) {
     let (brokers, replicas) = (&replica_manager.brokers, &replica_manager.replicas);
-    let timeout = milliseconds(brokers.max_lag_ms() / 4);
+    let timeout = milliseconds(MAX_READ_MS.min(brokers.max_lag_ms() / 4));
     let mut peers = Peers {
         config,
         timeout,

@@ -134,11 +134,12 @@ impl Unverified {
         let partition = replica_manager.replicas.find_existing(self.topic_id, self.index).ok()?;
         let offsets = self.offsets.clone();
         let verify = move || {
+            let log = Some(partition.log()).filter(|log| log.doubtful_from().is_none())?;
             // The log may have changed since the offsets were chosen.
-            let log = partition.log();
-            partition.check(offsets.start.max(log.log_start()).min(log.end_offset())..offsets.end, 1)
+            let from = offsets.start.max(log.log_start()).min(log.end_offset());
+            partition.check(from..offsets.end, 1).ok()
         };
-        let verified = spawn_blocking(verify).await.ok()?.ok()?;
+        let verified = spawn_blocking(verify).await.ok()??;
         self.offsets.start = verified.next_offset;
         Some(verified.bytes)
     }
