@@ -172,7 +172,8 @@ impl Repair {
             self.needs_replay |= was_compacted && header.is_transactional();
             self.push(&batch)?;
         }
-        self.needs_replay |= was_compacted && !self.aborted.is_empty();
+        // The other replica may have removed the records of a transaction that is aborted or still open here.
+        self.needs_replay |= was_compacted && log.has_transactions();
         Ok(self.rest.start > from)
     }
 
