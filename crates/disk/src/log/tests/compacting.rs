@@ -648,7 +648,7 @@ fn a_copy_keeps_its_log_start_offset_if_its_first_batch_is_too_far_away_for_the_
         ..world.known()
     };
     world.reopen(false, known);
-    assert_eq!((world.log.log_start(), world.log.doubtful_from()), (0, None));
+    assert_eq!((world.log.log_start(), world.first_loss()), (0, None));
     assert_eq!(world.read_from(1).unwrap(), [FAR]);
 }
 
@@ -729,7 +729,7 @@ fn copied_gaps_are_no_losses_after_a_power_failure_although_the_topic_is_not_com
             ..world.known()
         },
     );
-    assert_eq!(world.log.doubtful_from(), None);
+    assert_eq!(world.first_loss(), None);
 }
 
 #[test]
@@ -755,6 +755,7 @@ fn an_older_version_of_a_closed_segment_is_noticed_after_a_power_failure() {
     world.log.roll(NOW).unwrap();
     world.put("third", Some("value"));
     world.log.flush(Offset::MAX, NOW).unwrap();
+    let intact = world.replica();
     std::fs::write(world.path("00000000000000000000.log"), older).unwrap();
     world.reopen(
         false,
@@ -763,7 +764,8 @@ fn an_older_version_of_a_closed_segment_is_noticed_after_a_power_failure() {
             ..world.known()
         },
     );
-    assert!(world.log.doubtful_from().is_some());
+    world.expect_damage(1..2);
+    world.expect_repair(&intact);
 }
 
 #[test]
@@ -782,7 +784,7 @@ fn listed_segments_that_were_deleted_are_not_missing_even_without_the_leader_epo
     };
     std::fs::remove_file(world.path("leader-epoch-checkpoint")).unwrap();
     world.reopen(true, known);
-    assert_eq!(world.log.doubtful_from(), None);
+    assert_eq!(world.first_loss(), None);
 }
 
 #[test]

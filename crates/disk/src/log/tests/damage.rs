@@ -1,6 +1,8 @@
 //! Recovery after crashes, with lost or damaged index files and flipped bits.
 
+use crate::log::manifest::ListedSegment;
 use crate::log::read::ReadError;
+use crate::log::tests::replicas::IN_SYNC;
 use crate::log::tests::world::{Known, NOW, World, batch, marker, produced, transactional, unverified};
 use crate::log::{AppendOptions, Log};
 use bytes::Bytes;
@@ -357,30 +359,50 @@ fn unknown_files_in_a_partition_folder_are_ignored_with_a_warning() {
 
 #[test]
 fn a_restart_completes_an_interrupted_compaction_and_removes_temporary_files() {
-    let mut world = World::small_segments();
-    world.fill(20);
-    let known = world.stop();
-    let second = world
-        .names()
-        .into_iter()
-        .filter(|name| name.ends_with(".log"))
-        .nth(1)
-        .unwrap();
-    let (first, second) = (world.path(&format!("{FIRST}.log")), world.path(&second));
-    // The state after a crash between the renames of a compaction that has merged the first two segments.
-    let merged = [std::fs::read(&first).unwrap(), std::fs::read(&second).unwrap()].concat();
-    std::fs::write(world.path(&format!("{FIRST}.log.swap")), merged).unwrap();
-    std::fs::write(world.path("00000000000000000900.log.cleaned"), b"half").unwrap();
-    std::fs::write(world.path("00000000000000000001.log.deleted"), b"old").unwrap();
-    world.reopen(false, known);
-    assert!(!second.exists(), "covered by the merged segment");
-    assert_eq!(world.read_from(0).unwrap(), (0..20).collect::<Vec<_>>());
-    let left = |name: &&String| {
-        [".swap", ".cleaned", ".deleted"]
-            .iter()
-            .any(|suffix| name.ends_with(suffix))
-    };
-    assert_eq!(world.kafkas_names().iter().filter(left).count(), 0);
+    for manifest in ["names the swap", "removed by Kafka", "outdated"] {
+        let mut world = World::small_segments();
+        world.fill(20);
+        let known = world.stop();
+        let second = world
+            .names()
+            .into_iter()
+            .filter(|name| name.ends_with(".log"))
+            .nth(1)
+            .unwrap();
+        let (first, second) = (world.path(&format!("{FIRST}.log")), world.path(&second));
+        // The state after a crash between the renames of a compaction that has merged the first two segments.
+        let merged = [std::fs::read(&first).unwrap(), std::fs::read(&second).unwrap()].concat();
+        let listed = ListedSegment {
+            end: 10,
+            size: merged.len() as u64,
+            txn_checksum: 0,
+        };
+        match manifest {
+            "names the swap" => world
+                .log
+                .update_manifest(|stored| stored.swap = Some((0, listed)))
+                .unwrap(),
+            "removed by Kafka" => std::fs::remove_file(world.path(".ottla_manifest.deleted")).unwrap(),
+            _ => {}
+        }
+        std::fs::write(world.path(&format!("{FIRST}.log.swap")), merged).unwrap();
+        std::fs::write(world.path("00000000000000000900.log.cleaned"), b"half").unwrap();
+        std::fs::write(world.path("00000000000000000001.log.deleted"), b"old").unwrap();
+        world.reopen(false, known);
+        if manifest == "outdated" {
+            // The second segment seems to be missing, but its repair needs no other replica.
+            world.repair_from(&World::new(), IN_SYNC).unwrap();
+            world.log.delete_expired_files(i64::MAX).unwrap();
+        }
+        assert!(!second.exists(), "covered by the merged segment");
+        assert_eq!(world.read_from(0).unwrap(), (0..20).collect::<Vec<_>>());
+        let left = |name: &&String| {
+            [".swap", ".cleaned", ".deleted"]
+                .iter()
+                .any(|suffix| name.ends_with(suffix))
+        };
+        assert_eq!(world.kafkas_names().iter().filter(left).count(), 0);
+    }
 }
 
 #[test]
@@ -666,16 +688,18 @@ fn a_truncation_notices_a_flipped_bit_that_leaves_a_transaction_open() {
     let marker_at = transactional(7, 0, 0).len() as u64;
     // The producer id of the record, and the control flag of its marker.
     for (position, bit) in [(50, 4), (marker_at + 22, 32)] {
-        let world = World::new();
+        let mut world = World::new();
         world.append(&transactional(7, 0, 0)).unwrap();
         world
             .log
             .append(&marker(7, 0, true), &AppendOptions::coordinator(0), NOW)
             .unwrap();
         world.fill(3);
+        let intact = world.replica_with(&world.all_batches()[..4]);
         flip(&world.path(&format!("{FIRST}.log")), position, bit);
         world.log.truncate_to(4, NOW).unwrap();
-        assert_eq!(world.log.doubtful_from(), Some(0), "{position}");
+        world.expect_damage(0..4);
+        world.expect_repair(&intact);
     }
 }
 
@@ -711,12 +735,14 @@ fn a_flipped_bit_in_an_old_sequence_number_does_not_make_a_new_batch_a_duplicate
 
 #[test]
 fn a_truncation_notices_a_flipped_bit_in_the_last_sequence_number_of_a_producer() {
-    let world = World::new();
+    let mut world = World::new();
     world.append(&produced(5, 0, 0)).unwrap();
     world.fill(3);
+    let intact = world.replica_with(&world.all_batches()[..3]);
     flip(&world.path(&format!("{FIRST}.log")), 56, 1);
     world.log.truncate_to(3, NOW).unwrap();
-    assert_eq!(world.log.doubtful_from(), Some(0));
+    world.expect_damage(0..3);
+    world.expect_repair(&intact);
 }
 
 #[test]
@@ -779,9 +805,11 @@ fn a_leader_epoch_that_goes_back_is_doubtful_and_removes_no_other_epochs() {
 #[test]
 fn a_batch_with_offsets_of_the_next_segment_is_damaged() {
     let (mut world, known, size) = three_segments_in_one_epoch();
+    let intact = world.replica();
     flip(&world.path(&format!("{FIRST}.log")), size + 5, 1);
     world.reopen(false, known);
-    assert_eq!((world.log.doubtful_from(), world.log.end_offset()), (Some(1), 6));
+    world.expect_damage(1..2);
+    world.expect_repair(&intact);
 }
 
 #[test]
@@ -800,7 +828,7 @@ fn a_leader_epoch_that_is_listed_too_late_is_corrected() {
     std::fs::write(world.path("leader-epoch-checkpoint"), "0\n2\n2 0\n3 4\n").unwrap();
     world.reopen(true, known);
     assert_eq!(
-        (world.log.doubtful_from(), world.log.epoch_end_offset(2)),
+        (world.first_loss(), world.log.epoch_end_offset(2)),
         (None, Some((2, 0)))
     );
 }
@@ -823,7 +851,7 @@ fn a_leader_epoch_that_is_listed_too_high_is_corrected() {
     world.stop();
     std::fs::write(world.path("leader-epoch-checkpoint"), "0\n1\n7 0\n").unwrap();
     world.reopen(true, known);
-    assert_eq!((world.log.doubtful_from(), world.log.latest_epoch()), (None, Some(3)));
+    assert_eq!((world.first_loss(), world.log.latest_epoch()), (None, Some(3)));
 }
 
 #[test]

@@ -4,7 +4,7 @@ use crate::log::dirs::Choice;
 use crate::log::replica::half_done;
 use crate::log::roster::Roster;
 use crate::log::tests::world::{NOW, TOPIC_ID, batch, marker, produced, transactional, unverified};
-use crate::log::{AppendOptions, Catalogue, Copied, LoadReport, Log, LogDirs, LogSettings, Move};
+use crate::log::{AppendOptions, Catalogue, Copied, Health, LoadReport, Log, LogDirs, LogSettings, Move};
 use crate::storage::file_pool::FilePool;
 use crate::storage::meta_properties::MetaProperties;
 use crate::storage::segment::Segment;
@@ -92,14 +92,17 @@ impl Broker {
         removed.for_each(|file| std::fs::remove_file(file).unwrap());
     }
 
+    /// Expects no damage inside the log, of which the report would say nothing.
     pub fn restart_replicated(self, clean: bool) -> (Broker, LoadReport) {
-        self.restart_with(
+        let (broker, report) = self.restart_with(
             clean,
             &OneTopic {
                 is_replicated: true,
                 ..ONLY_REPLICA
             },
-        )
+        );
+        assert!(broker.dirs.get("t", 0).is_none_or(|log| !log.needs_repair()));
+        (broker, report)
     }
 
     pub fn create(&self, partition: PartitionId) {
@@ -1236,11 +1239,11 @@ fn a_copy_of_a_log_that_may_lack_records_is_marked_in_the_same_way() {
     let broker = Broker::start();
     broker.create(0);
     broker.fill(0, 20);
-    broker.dirs.get("t", 0).unwrap().doubt(7).unwrap();
+    broker.dirs.get("t", 0).unwrap().degrade(Health::doubtful(7)).unwrap();
     broker.dirs.begin_move(("t", 0), &broker.path("two"), NOW).unwrap();
     let (broker, _) = broker.restart(false);
     let log = broker.dirs.get("t", 0).unwrap();
-    log.doubt(7).unwrap();
+    log.degrade(Health::doubtful(7)).unwrap();
     broker.copy();
     assert_eq!(broker.finish_move().doubtful_from(), Some(7));
 }
@@ -1522,10 +1525,9 @@ fn a_copy_is_no_longer_doubtful_once_its_log_is_complete_again() {
     broker.create(0);
     broker.fill(0, 7);
     let log = broker.dirs.get("t", 0).unwrap();
-    // The copy has no record from this offset on, so no truncation removes its doubt.
-    log.doubt(7).unwrap();
+    assert!(log.doubt_end());
     broker.copy_to_second_dir();
-    log.copy_again(NOW).unwrap();
+    log.follow(NOW).unwrap();
     broker.fill(0, 5);
     broker.copy();
     let moved = broker.finish_move();
@@ -1668,7 +1670,8 @@ fn a_folder_from_a_retired_log_dir_is_checked_but_not_cut() {
             NOW,
         );
         let log = dirs.get("t", 0).unwrap();
-        assert_eq!((log.doubtful_from(), log.end_offset()), (is_damaged.then_some(5), 20));
+        assert_eq!((log.doubtful_from(), log.end_offset()), (None, 20));
+        assert_eq!(log.damaged_ranges(), Vec::from_iter(is_damaged.then_some(5..10)));
     }
 }
 
@@ -1812,11 +1815,7 @@ fn a_segment_that_kafka_has_emptied_is_no_loss() {
     for name in [".kafka_cleanshutdown", ".ottla_running", ".ottla_extents"] {
         let _ = std::fs::remove_file(broker.path("one").join(name));
     }
-    let replicated = OneTopic {
-        is_replicated: true,
-        ..ONLY_REPLICA
-    };
-    assert_eq!(broker.restart_with(false, &replicated).1.doubtful, []);
+    assert_eq!(broker.restart_replicated(false).1.doubtful, []);
 }
 
 #[test]

@@ -74,10 +74,7 @@ fn a_segment_that_was_put_back_is_served_by_an_only_replica_and_set_aside_by_oth
         let known = if clean { world.stop() } else { world.known() };
         fs::write(world.path(FIRST), &backup).unwrap();
         world.reopen(clean, Known { replicated, ..known });
-        assert_eq!(
-            (world.log.apply_retention(NOW).unwrap(), world.log.doubtful_from()),
-            (0, None)
-        );
+        assert_eq!((world.log.apply_retention(NOW).unwrap(), world.first_loss()), (0, None));
         if replicated {
             assert_eq!(fs::read(world.path(FIRST).with_extension("stray")).unwrap(), backup);
         } else {

@@ -184,6 +184,7 @@ fn the_stored_log_start_offset_of_another_partition_deletes_nothing() {
         };
         world.reopen(false, known);
         assert_eq!((world.log.log_start(), world.log.doubtful_from()), expected, "{case}");
+        assert!(!world.log.needs_repair(), "{case}");
     }
 }
 

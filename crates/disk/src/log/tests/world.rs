@@ -24,7 +24,7 @@ pub struct World {
     folder: TempDir,
     pub settings: LogSettings,
     pub now: Timestamp,
-    pub log: Log,
+    pub log: Arc<Log>,
 }
 
 /// A client's batch. Its transaction needs no verification with the coordinator.
@@ -85,7 +85,7 @@ impl World {
             folder,
             settings,
             now: NOW,
-            log,
+            log: Arc::new(log),
         }
     }
 
@@ -186,7 +186,7 @@ impl World {
             ..LogOpenOptions::default()
         };
         let (log, report) = Log::open(place(&self.folder), Arc::new(self.settings.clone()), &how).unwrap();
-        self.log = log;
+        self.log = Arc::new(log);
         report
     }
 

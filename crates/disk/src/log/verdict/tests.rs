@@ -95,7 +95,7 @@ impl Case {
             Stop::PowerFailure,
         ][choose(4)];
         let is_flushed = choose(2) == 1 || matches!(stop, Stop::Clean(_));
-        let health = [Health::Whole, Health::Unproven, Health::Short { until: Offset::MAX }][choose(3)];
+        let health = [Health::Whole, Health::Unproven, Health::OLD_COPY][choose(3)];
         let evidence = Evidence {
             stop,
             is_imported: choose(2) == 1 && listed == 0,
@@ -151,13 +151,17 @@ fn no_intact_record_counts_as_lost() {
             );
         }
         if case.evidence.has_identity && case.fates.iter().all(|fate| *fate == Fate::Intact) {
-            assert_eq!((integrity.doubtful_from, losses), (None, vec![]), "{case:?}");
+            assert_eq!(
+                (integrity.health.certain_below(), integrity.replay_from, losses),
+                (Offset::MAX, None, vec![]),
+                "{case:?}"
+            );
         }
     }
 }
 
 #[test]
-fn each_safe_record_that_is_gone_is_awaited_and_copied_unless_kafka_may_have_removed_it() {
+fn each_safe_record_that_is_gone_is_repaired_or_awaited_unless_kafka_may_have_removed_it() {
     for (case, Verdict { integrity, losses }) in all_cases().filter(|(case, _)| !case.evidence.is_imported) {
         for offset in case.safe().filter(|offset| case.is_lost(*offset)) {
             assert!(
@@ -165,20 +169,33 @@ fn each_safe_record_that_is_gone_is_awaited_and_copied_unless_kafka_may_have_rem
                 "{offset} of {} in {case:?}",
                 case.listed
             );
-            let is_copied = integrity.doubtful_from.is_some_and(|from| from <= offset);
-            let is_awaited = integrity.missing_until() > Some(offset);
-            assert_eq!(
-                [is_copied, is_awaited],
-                [case.evidence.is_replicated; 2],
-                "{offset} in {case:?}"
-            );
+            let is_damaged = integrity.damaged.iter().any(|range| range.contains(&offset));
+            let is_replayed = integrity.replay_from.is_some_and(|from| from <= offset);
+            let is_awaited =
+                matches!(integrity.health, Health::Short { until, from } if (from..until).contains(&offset));
+            let is_inside = offset < case.evidence.end;
+            if case.evidence.is_replicated {
+                assert_eq!(is_damaged, is_inside, "{offset} in {case:?}");
+                assert!(if is_inside { is_replayed } else { is_awaited }, "{offset} in {case:?}");
+            } else {
+                // Without another replica, a gap that the manifest does not contradict may come from compaction.
+                let is_unlisted_gap = offset / LENGTH >= case.listed as Offset
+                    && case.fates[(offset / LENGTH) as usize] != Fate::BadBatch;
+                let is_excused = case.evidence.was_compacted && is_unlisted_gap && !is_damaged;
+                let follows_a_record = (0..offset).any(|earlier| !case.is_lost(earlier));
+                assert_eq!(
+                    [is_damaged, is_replayed, is_awaited],
+                    [is_inside && follows_a_record && !is_excused, false, false],
+                    "{offset} in {case:?}"
+                );
+            }
         }
     }
 }
 
 #[test]
 fn a_replica_is_short_if_it_lacks_a_safe_end_and_whole_only_if_nothing_can_be_missing() {
-    for (case, Verdict { integrity, .. }) in all_cases() {
+    for (case, Verdict { integrity, losses }) in all_cases() {
         let Evidence {
             known,
             stop,
@@ -187,8 +204,12 @@ fn a_replica_is_short_if_it_lacks_a_safe_end_and_whole_only_if_nothing_can_be_mi
         } = &case.evidence;
         if *is_replicated && known.health == Health::Whole {
             let is_short = !case.safe().is_empty() && case.evidence.end < case.safe().end;
-            assert_eq!(integrity.health > Health::Unproven, is_short, "{case:?}");
-            let is_whole = *stop != Stop::PowerFailure && integrity.missing_until().is_none();
+            let awaits_records = matches!(integrity.health, Health::Short { until, .. } if until > 0);
+            assert_eq!(awaits_records, is_short, "{case:?}");
+            let lacks_end = losses.iter().any(|lost| lost.end > case.evidence.end);
+            let is_cut = is_short || lacks_end || !case.evidence.has_identity;
+            assert_eq!(integrity.health > Health::Unproven, is_cut, "{case:?}");
+            let is_whole = *stop != Stop::PowerFailure && !is_cut;
             assert_eq!(integrity.health == Health::Whole, is_whole, "{case:?}");
         }
     }
@@ -207,7 +228,9 @@ fn a_start_that_finds_no_trace_of_an_earlier_loss_keeps_the_verdict() {
             ..case.evidence.clone()
         });
         assert_eq!(second.integrity, first.integrity, "{case:?}");
-        assert!(first.integrity.health >= case.evidence.known.health, "{case:?}");
+        let mut with_known = first.integrity.clone();
+        with_known.apply(Event::Degraded(case.evidence.known.health));
+        assert_eq!(with_known, first.integrity, "{case:?}");
     }
 }
 
