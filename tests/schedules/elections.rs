@@ -174,7 +174,8 @@ fn fetch(own: &Partition, leader: &Partition, broker: i32) {
             log_start: 0,
             epoch: answer.diverging_epoch.epoch,
             end: answer.diverging_epoch.end_offset,
-            may_have_holes: false,
+            high_watermark: answer.high_watermark,
+            is_leader_damaged: false,
         };
         let _ = own.cut_diverging(epoch, theirs, NOW);
         return;
@@ -183,8 +184,7 @@ fn fetch(own: &Partition, leader: &Partition, broker: i32) {
         records: bytes_of(answer.records.as_ref()),
         high_watermark: answer.high_watermark,
         log_start: answer.log_start_offset,
-        may_have_holes: false,
-        hole: None,
+        ..Fetched::default()
     };
     let _ = own.append_fetched(epoch, &fetched, NOW);
 }

@@ -211,8 +211,7 @@ fn append_to_active(partition: &Partition, epoch: i32, number: i64, high_waterma
         records: transaction(number, epoch),
         high_watermark,
         log_start: 0,
-        may_have_holes: false,
-        hole: None,
+        ..Fetched::default()
     };
     partition
         .append_fetched(epoch, &fetched, NOW)

@@ -289,7 +289,13 @@ mod tests {
     /// The producers whose transactions end when this log is replayed, and whether they are committed.
     fn ended_in(log: Log) -> Vec<(ProducerId, bool)> {
         let brokers = Arc::new(Brokers::new(1, Arc::new(ManualClock::at(0))));
-        let partition = Partition::new("t".into(), Uuid::ONE, 0, Arc::new(log), brokers);
+        let partition = Partition::new(
+            ottla_base::topics::TRANSACTION_STATE.into(),
+            Uuid::ONE,
+            0,
+            Arc::new(log),
+            brokers,
+        );
         partition.follow_metadata(&metadata::Partition::new(0, vec![1], vec![Uuid::ONE], vec![1]));
         let mut ended = Vec::new();
         let note = |_, event: Event<'_, <Groups as Machine>::Record>| {
@@ -328,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broken_header_after_a_wrong_checksum_is_fenced_off_before_the_leader_waits_for_followers() {
+    fn a_broken_header_after_a_wrong_checksum_is_marked_before_the_leader_waits_for_the_repair() {
         let folder = Scratch::make().unwrap();
         let log = empty_log(&folder);
         (0..4).for_each(|offset| append_record(&log, offset, 7));
@@ -341,6 +347,7 @@ mod tests {
         let partition = Partition::new("t".into(), Uuid::ONE, 0, log.clone(), brokers);
         partition.follow_metadata(&metadata::Partition::new(0, vec![1, 2], vec![Uuid::ONE; 2], vec![1]));
         assert!(skip_damage(&partition, &log, 1).is_err_and(|why| why.contains("waits")));
+        assert_eq!(log.damage_in(0..4), Some(1..3));
         assert_eq!(log.read(3, 1, true, 4).unwrap().first_offset, 3);
     }
 

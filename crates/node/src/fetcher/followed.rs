@@ -340,6 +340,7 @@ mod tests {
 
     fn at(end: Offset) -> FollowerProgress {
         FollowerProgress {
+            awaits_replay: false,
             end,
             is_to_be_cut: false,
             is_start_unchecked: false,
@@ -392,8 +393,7 @@ mod tests {
             records: records.clone(),
             high_watermark: 8,
             log_start: 2,
-            is_leader_damaged: false,
-            hole: None,
+            ..Fetched::default()
         };
         let answer = PartitionData {
             high_watermark: 8,
@@ -415,6 +415,7 @@ mod tests {
         let cut = Diverging {
             epoch: 3,
             end: 7,
+            high_watermark: 8,
             is_leader_damaged: false,
             log_start: 2,
         };
@@ -469,7 +470,7 @@ mod tests {
     }
 
     #[test]
-    fn the_tagged_struct_of_the_leader_brings_its_question_or_its_holes() {
+    fn the_tagged_struct_of_the_leader_brings_its_question_or_facts_about_its_log() {
         let read = |answer| followed().read(&KEY, &asked(10), answer);
         let question = Question {
             start: 1,
@@ -478,25 +479,27 @@ mod tests {
             high_watermark: 8,
         };
         assert_eq!(read(question.encode()), NextAction::Compare(question));
-        let log = LeaderLog {
-            start: 2,
-            is_leader_damaged: true,
-            hole_start: 10,
-            hole_end: 15,
-            ..LeaderLog::default()
-        };
-        let answer = PartitionData {
-            ottla_leader_log: Some(Box::new(log)),
-            ..PartitionData::default()
-        };
-        let fetched = Fetched {
-            records: Bytes::new(),
-            high_watermark: 0,
-            log_start: 2,
-            is_leader_damaged: true,
-            hole: Some(10..15),
-        };
-        assert_eq!(read(answer), NextAction::Append(fetched));
+        for [is_damaged, has_all_tombstones, has_last_batch] in
+            [[true, false, false], [false, true, false], [false, false, true]]
+        {
+            let log = LeaderLog {
+                is_damaged,
+                has_all_tombstones,
+                has_last_batch,
+                ..LeaderLog::default()
+            };
+            let answer = PartitionData {
+                ottla_leader_log: Some(Box::new(log)),
+                ..PartitionData::default()
+            };
+            let fetched = Fetched {
+                is_leader_damaged: is_damaged,
+                has_all_tombstones,
+                has_last_batch,
+                ..Fetched::default()
+            };
+            assert_eq!(read(answer), NextAction::Append(fetched));
+        }
     }
 
     #[test]

@@ -162,6 +162,7 @@ mod tests {
             (true, longer, OUT_OF_RANGE, -1, longer),
         ] {
             let standing = FollowerProgress {
+                awaits_replay: false,
                 end: 7,
                 is_to_be_cut,
                 is_start_unchecked: false,

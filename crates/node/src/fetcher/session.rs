@@ -102,6 +102,7 @@ mod tests {
 
     fn at(index: i32, end: i64) -> (Key, RequestedPartition) {
         let standing = FollowerProgress {
+            awaits_replay: false,
             end,
             is_to_be_cut: false,
             is_start_unchecked: false,

@@ -249,7 +249,8 @@ impl Held {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::replication::leader::{Floor, Leader};
+    use crate::replication::brokers::Brokers;
+    use crate::replication::leader::FollowerFetch;
     use ottla_base::clock::ManualClock;
     use ottla_base::record::build::{BatchBuilder, BatchSpec};
     use ottla_base::record::compress::Compression;
@@ -257,6 +258,7 @@ mod tests {
     use ottla_base::types::Uuid;
     use ottla_decisions::metadata;
     use ottla_disk::log::LogLocation;
+    use std::os::unix::fs::FileExt;
 
     const EIO: i32 = 5;
     #[cfg(target_os = "linux")]
@@ -286,6 +288,34 @@ mod tests {
         std::fs::File::options().write(true).open(path).unwrap()
     }
 
+    fn lead(partition: &Partition, isr: Vec<NodeId>) {
+        partition.follow_metadata(&metadata::Partition {
+            leader_epoch: 4,
+            ..metadata::Partition::new(0, vec![1, 2], vec![Uuid::ONE; 2], isr)
+        });
+    }
+
+    /// Damages the second of three batches, and lets a repair fail while the follower stands at this offset.
+    fn fail_repair(partition: &Partition, file: &std::fs::File, offset: Offset) {
+        file.write_all_at(b"?", partition.log().size() / 3 * 2 - 2).unwrap();
+        assert!(partition.finds_damage(1, 1));
+        let fetch = FollowerFetch {
+            id: 2,
+            broker_epoch: -1,
+            offset,
+            log_start: 0,
+        };
+        let (held, brokers) = (partition.held(), &partition.brokers);
+        held.leader
+            .as_ref()
+            .unwrap()
+            .lock()
+            .fetched(&fetch, 3, &brokers.active(), brokers.now())
+            .unwrap();
+        drop(held);
+        partition.step_aside_if_stuck();
+    }
+
     #[test]
     fn a_repeated_fetch_is_noticed_among_those_of_other_readers() {
         let fetched = LastFetched::new();
@@ -300,24 +330,30 @@ mod tests {
 
     #[test]
     fn a_wrong_checksum_is_found_anywhere_in_a_response() {
-        let (_folder, partition) = partition();
-        let log = partition.log();
-        let file = fill(&log, 3);
-        assert!(!is_damaged(&log, 0, 1_000));
-        file.write_all_at(b"?", log.size() - 2).unwrap();
-        assert!(is_damaged(&log, 0, 1_000));
-        file.write_all_at(&vec![0; log.size() as usize], 0).unwrap();
-        assert!(is_damaged(&log, 0, 1_000), "only zeros");
+        for has_only_zeros in [false, true] {
+            let (_folder, partition) = partition();
+            let log = partition.log();
+            let file = fill(&log, 3);
+            assert!(!partition.finds_damage(0, 1_000));
+            let (bytes, position, damaged) = if has_only_zeros {
+                (vec![0; log.size() as usize], 0, 0..3)
+            } else {
+                (vec![b'?'], log.size() - 2, 2..3)
+            };
+            file.write_all_at(&bytes, position).unwrap();
+            assert!(partition.finds_damage(0, 1_000));
+            assert_eq!(log.damaged_ranges(), [damaged]);
+        }
     }
 
     #[test]
     fn a_leader_epoch_that_is_too_low_or_too_high_is_damage() {
-        let (_folder, partition) = partition();
-        let log = partition.log();
-        let file = fill(&log, 1);
         for epoch in [2, 3, 7] {
+            let (_folder, partition) = partition();
+            let file = fill(&partition.log(), 1);
+            lead(&partition, vec![1, 2]);
             file.write_all_at(&[epoch], 15).unwrap();
-            assert_eq!(is_damaged(&log, 0, 1_000), epoch != 3, "{epoch}");
+            assert_eq!(partition.finds_damage(0, 1_000), epoch != 3, "{epoch}");
         }
     }
 
@@ -326,14 +362,13 @@ mod tests {
         let (_folder, partition) = partition();
         let log = partition.log();
         fill(&log, 2).write_all_at(&[3], log.size() / 2 + 16).unwrap();
-        assert!(is_damaged(&log, 0, 1_000));
+        assert!(partition.finds_damage(0, 1_000));
     }
 
     #[test]
-    fn checks_of_only_replicas_do_not_use_up_the_turns_of_others() {
+    fn repeated_fetches_are_not_checked_without_a_pause() {
         let brokers = Brokers::new(1, Arc::new(ManualClock::at(0)));
-        let turns = [false, false, true, true].map(|has_followers| brokers.may_check(1, has_followers));
-        assert_eq!(turns, [true, false, true, false]);
+        assert_eq!([brokers.may_check(1), brokers.may_check(1)], [true, false]);
     }
 
     #[test]
@@ -355,30 +390,15 @@ mod tests {
             partition
                 .brokers
                 .set_metadata_version(Some(metadata::MetadataVersion::MINIMUM));
+            let file = fill(&partition.log(), 3);
             if lacks_records {
                 partition.log().doubt_end();
             }
-            partition.follow_metadata(&metadata::Partition::new(0, vec![1, 2], vec![Uuid::ONE; 2], vec![1, 2]));
-            assert!(!partition.step_aside(0).unwrap());
-            assert_eq!(partition.held().accepts_writes(&partition.brokers), !lacks_records);
+            lead(&partition, vec![1, 2]);
+            fail_repair(&partition, &file, 1);
+            assert_eq!(partition.log().doubtful_from().is_some(), lacks_records);
+            assert_eq!(partition.held().accepts_writes(), !lacks_records);
         }
-    }
-
-    #[test]
-    fn a_new_leader_epoch_does_not_let_a_stale_follower_copy_a_hole() {
-        let (_folder, partition) = partition();
-        let mut known = metadata::Partition::new(0, vec![1, 2, 3], vec![Uuid::ONE; 3], vec![1]);
-        partition.follow_metadata(&known);
-        let now = partition.brokers.now();
-        let floor = || Floor {
-            offset: 5,
-            ..Floor::default()
-        };
-        let with_leader = |act: &dyn Fn(&mut Leader)| act(&mut partition.held().leader.as_ref().unwrap().lock());
-        with_leader(&|leader| leader.refuse_below(vec![floor()], now));
-        known.leader_epoch += 1;
-        partition.follow_metadata(&known);
-        with_leader(&|leader| assert!(!leader.admits(3, 0, || now)));
     }
 
     #[test]
@@ -392,7 +412,7 @@ mod tests {
 
     #[test]
     #[cfg(target_os = "linux")]
-    fn a_log_goes_offline_if_a_read_fails_and_its_disk_takes_no_writes() {
+    fn a_failed_read_takes_a_read_only_log_offline_and_is_remembered_on_a_full_disk() {
         for errno in [EIO, EROFS] {
             let (_folder, partition) = partition();
             partition.follow_metadata(&metadata::Partition::new(0, vec![1, 2], vec![Uuid::ONE; 2], vec![1, 2]));
@@ -400,22 +420,42 @@ mod tests {
                 std::os::unix::fs::symlink("/dev/full", partition.log().path().join(name)).unwrap();
             }
             partition.read_failed(io::Error::from_raw_os_error(errno).into(), 0);
-            assert!(partition.log().flush(0, 0).is_err(), "{errno}");
+            if errno == EROFS {
+                assert!(partition.log().flush(0, 0).is_err());
+            } else {
+                assert!(partition.log().needs_repair());
+            }
         }
     }
 
     #[test]
-    fn a_leader_steps_aside_after_a_bad_sector_if_another_replica_is_in_sync() {
-        for (errno, isr, steps_aside) in [
-            (EIO, vec![1, 2], true),
-            (EIO, vec![1], false),
-            (EMFILE, vec![1, 2], false),
+    fn a_leader_keeps_its_role_after_a_bad_sector_and_asks_for_a_repair() {
+        for (errno, isr) in [(EIO, vec![1, 2]), (EIO, vec![1]), (EMFILE, vec![1, 2])] {
+            let (_folder, partition) = partition();
+            lead(&partition, isr);
+            let code = partition.read_failed(io::Error::from_raw_os_error(errno).into(), 0);
+            assert_eq!(code, ErrorCode::KafkaStorageError, "{errno}");
+            assert_eq!(partition.brokers.to_repair.lock().len(), usize::from(errno == EIO));
+            assert!(
+                partition.role().leads && partition.log().doubtful_from().is_none(),
+                "{errno}"
+            );
+        }
+    }
+
+    #[test]
+    fn after_a_failed_repair_a_leader_steps_aside_only_if_its_isr_stands_at_the_damage() {
+        for (isr, offset, steps_aside) in [
+            (vec![1, 2], 0, false),
+            (vec![1, 2], 1, true),
+            (vec![1, 2], 3, false),
+            (vec![1], 1, false),
         ] {
             let (_folder, partition) = partition();
-            partition.follow_metadata(&metadata::Partition::new(0, vec![1, 2], vec![Uuid::ONE; 2], isr));
-            let code = partition.read_failed(io::Error::from_raw_os_error(errno).into(), 0);
-            assert_eq!(code == ErrorCode::NotLeaderOrFollower, steps_aside, "{errno}");
-            assert_eq!(partition.log().doubtful_from().is_some(), steps_aside, "{errno}");
+            let file = fill(&partition.log(), 3);
+            lead(&partition, isr);
+            fail_repair(&partition, &file, offset);
+            assert_eq!(partition.log().doubtful_from().is_some(), steps_aside, "{offset}");
         }
     }
 }

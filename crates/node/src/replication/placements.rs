@@ -229,9 +229,7 @@ mod tests {
         directory: Some(REAL),
         is_doubtful: false,
         is_empty: false,
-        has_spares: false,
         is_ahead: false,
-        is_copying: false,
     };
 
     fn partition(directory: Uuid, leader: NodeId, isr: &[NodeId], eligible: &[NodeId]) -> Partition {
@@ -316,19 +314,6 @@ mod tests {
         let known = partition(directory::LOST, OTHER, &[OTHER, OWN], &[]);
         for _ in 0..2 {
             assert_eq!(told_after(&placements, &known, WHOLE), Some(directory::LOST));
-        }
-    }
-
-    #[test]
-    fn a_replica_that_joins_the_isr_in_the_middle_of_its_copy_is_reported_as_lost_again() {
-        let placements = lacking();
-        let copying = OwnLog {
-            is_copying: true,
-            ..WHOLE
-        };
-        for (isr, told) in [(&[OTHER][..], None), (&[OTHER, OWN], Some(directory::LOST))] {
-            let known = partition(directory::LOST, OTHER, isr, &[]);
-            assert_eq!(told_after(&placements, &known, copying), told);
         }
     }
 

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::replication::brokers::Brokers;
-use crate::replication::fetch_tags::{Question, describe_start};
+use crate::replication::fetch_tags::{Question, describe_log};
 use crate::replication::partition::Follower;
 use crate::replication::session::FetchPartition;
 use ottla_base::clock::ManualClock;
@@ -10,7 +10,7 @@ use ottla_base::record::build::{BatchBuilder, BatchSpec};
 use ottla_base::record::compress::Compression;
 use ottla_base::system::Scratch;
 use ottla_base::types::Uuid;
-use ottla_decisions::metadata;
+use ottla_decisions::metadata::{self, directory};
 use ottla_disk::log::{LogLocation, LogOpenOptions, LogSettings};
 use std::sync::Arc;
 
@@ -46,8 +46,7 @@ fn response(records: Bytes, high_watermark: Offset, log_start: Offset) -> Fetche
         records,
         high_watermark,
         log_start,
-        may_have_holes: false,
-        hole: None,
+        ..Fetched::default()
     }
 }
 
@@ -65,7 +64,7 @@ fn intact(folder: &Scratch) -> Partition {
 /// A log of ten records, of which the last five are doubtful.
 fn doubtful(folder: &Scratch) -> Partition {
     let partition = intact(folder);
-    partition.log().doubt(5).unwrap();
+    partition.log().degrade(Health::doubtful(5)).unwrap();
     partition
 }
 
@@ -152,6 +151,35 @@ fn a_follower_that_may_have_missed_a_tombstone_copies_the_compacted_log_again_on
 }
 
 #[test]
+fn an_odd_timestamp_causes_no_copy_if_the_leader_has_all_tombstones() {
+    // The record before the gap seems to be very old, or to come from the future.
+    for now in [Timestamp::MAX, -1] {
+        for (has_all_tombstones, end) in [(true, 6), (false, 0)] {
+            let folder = Scratch::make().unwrap();
+            let partition = returning(&folder, true);
+            partition.log().advance_high_watermark(1);
+            let fetched = Fetched {
+                has_all_tombstones,
+                ..response(record_at(5), 6, 0)
+            };
+            assert_eq!(partition.append_fetched(1, &fetched, now).unwrap().end, end, "{now}");
+        }
+    }
+}
+
+#[test]
+fn a_leader_has_all_tombstones_only_after_the_last_gap_that_it_has_copied() {
+    let folder = Scratch::make().unwrap();
+    let log = returning(&folder, true).log();
+    for offset in [5, 6] {
+        log.append_as_follower(&record_at(offset), 0, 0).unwrap();
+    }
+    log.advance_high_watermark(7);
+    let sent = [1, 6].map(|offset| describe_log(&log, &FetchPartition { offset, ..FIRST_FETCH }, 0).unwrap());
+    assert_eq!(sent.map(|sent| sent.has_all_tombstones), [false, true]);
+}
+
+#[test]
 fn a_copy_that_has_stood_still_for_longer_than_tombstones_are_kept_begins_anew() {
     let folder = Scratch::make().unwrap();
     let partition = returning(&folder, true);
@@ -187,10 +215,10 @@ fn responses_that_a_copy_cannot_append_do_not_count_as_progress() {
 
 #[test]
 fn records_that_a_leader_appends_after_a_lost_log_end_do_not_count_as_lost() {
-    for (from, remains) in [(10, None), (5, Some(5))] {
+    for from in [10, 5] {
         let folder = Scratch::make().unwrap();
         let partition = intact(&folder);
-        partition.log().doubt(from).unwrap();
+        partition.log().degrade(Health::doubtful(from)).unwrap();
         partition.follow_metadata(&metadata::Partition {
             leader_epoch: 1,
             ..metadata::Partition::new(0, vec![OWN, LEADER], vec![Uuid::ONE; 2], vec![OWN])
@@ -202,7 +230,10 @@ fn records_that_a_leader_appends_after_a_lost_log_end_do_not_count_as_lost() {
         for _ in 0..3 {
             partition.compare_with(follower, &FIRST_FETCH);
         }
-        assert_eq!(partition.log().doubtful_from(), remains);
+        assert_eq!(
+            (partition.log().doubtful_from(), partition.log().end_offset()),
+            (None, 10)
+        );
     }
 }
 
@@ -234,10 +265,11 @@ fn uncommitted_records_below_the_start_of_the_leader_leave_no_open_transaction_b
         let (epoch, end, log_start) = (0, 3, 3);
         if own_end > end {
             let theirs = Diverging {
+                high_watermark: 0,
                 epoch,
                 end,
                 log_start,
-                may_have_holes: false,
+                is_leader_damaged: false,
             };
             partition.cut_diverging(1, theirs, 0).unwrap();
         } else {
@@ -293,9 +325,10 @@ fn a_follower_truncates_to_the_smaller_end_offset_of_the_common_epoch() {
         ("nothing known here", None, (3, 15), 15),
     ] {
         let theirs = Diverging {
+            high_watermark: 0,
             epoch: theirs.0,
             end: theirs.1,
-            may_have_holes: false,
+            is_leader_damaged: false,
             log_start: 0,
         };
         assert_eq!(parting(own, theirs), expected, "{case}");
@@ -304,13 +337,13 @@ fn a_follower_truncates_to_the_smaller_end_offset_of_the_common_epoch() {
 
 #[test]
 fn a_follower_gives_up_no_records_for_a_leader_that_lacks_some() {
-    for (case, may_have_holes, kept) in [("complete", false, 0), ("with holes", true, 1)] {
+    for (case, is_leader_damaged, kept) in [("complete", false, 0), ("with holes", true, 1)] {
         let folder = Scratch::make().unwrap();
         let partition = returning(&folder, true);
         partition.log().advance_high_watermark(1);
         // The gap is older than `delete.retention.ms`.
         let fetched = Fetched {
-            may_have_holes,
+            is_leader_damaged,
             ..response(record_at(5), 6, 0)
         };
         partition.append_fetched(1, &fetched, Timestamp::MAX).unwrap();
@@ -394,15 +427,12 @@ fn a_follower_that_begins_anew_flushes_the_snapshots_of_share_groups_before_it_j
 #[test]
 fn a_leader_with_holes_still_passes_on_what_was_deleted() {
     let (own, theirs) = (Scratch::make().unwrap(), Scratch::make().unwrap());
-    let (partition, leader) = (returning(&own, false), doubtful(&theirs).log());
-    let mut answer = partition.offsets();
-    answer.log_start_offset = 2;
-    describe_start(&leader, &FIRST_FETCH, &mut answer);
-    assert_eq!(answer.log_start_offset, -1, "Kafka's followers delete nothing");
-    let sent = answer.ottla_leader_log.unwrap();
-    assert!(sent.may_have_holes);
+    let (partition, leader) = (returning(&own, false), damaged(&theirs, 5, 65));
+    assert!(leader.finds_damage(5, 1));
+    let sent = describe_log(&leader.log(), &FIRST_FETCH, 2).unwrap();
+    assert!(sent.is_damaged);
     let fetched = Fetched {
-        may_have_holes: true,
+        is_leader_damaged: true,
         ..response(record_at(1), 2, sent.start)
     };
     assert_eq!(partition.append_fetched(1, &fetched, 0).unwrap().log_start, 2);
@@ -412,9 +442,8 @@ fn a_leader_with_holes_still_passes_on_what_was_deleted() {
 fn an_intact_leader_sends_no_tagged_struct() {
     let folder = Scratch::make().unwrap();
     let leader = intact(&folder);
-    let mut answer = leader.offsets();
-    describe_start(&leader.log(), &FIRST_FETCH, &mut answer);
-    assert_eq!((answer.log_start_offset, answer.ottla_leader_log), (0, None));
+    leader.log().advance_high_watermark(10);
+    assert_eq!(describe_log(&leader.log(), &FIRST_FETCH, 0), None);
 }
 
 #[test]
@@ -436,24 +465,6 @@ fn an_empty_log_forgets_a_transaction_whose_marker_it_may_have_missed() {
     let fetched = response(record_at(5), 6, 2);
     partition.append_fetched(1, &fetched, Timestamp::MAX).unwrap();
     assert_eq!(log.ongoing_transactions(), []);
-}
-
-#[test]
-fn a_replica_that_was_in_sync_takes_nothing_back_from_its_spares() {
-    for (isr, end) in [(&[LEADER][..], 10), (&[OWN], 10), (&[LEADER, OWN], 5)] {
-        let folder = Scratch::make().unwrap();
-        let partition = doubtful(&folder);
-        let with = |leader, leader_epoch, isr: &[NodeId]| metadata::Partition {
-            leader,
-            leader_epoch,
-            ..metadata::Partition::new(0, vec![OWN, LEADER], vec![Uuid::ONE; 2], isr.to_vec())
-        };
-        partition.follow_metadata(&with(LEADER, 1, &[LEADER]));
-        partition.copy_again(1, 0).unwrap();
-        partition.follow_metadata(&with(-1, 1, isr));
-        partition.follow_metadata(&with(OWN, 2, &[OWN]));
-        assert_eq!(partition.log().end_offset(), end, "{isr:?}");
-    }
 }
 
 #[test]
@@ -494,65 +505,24 @@ fn an_eligible_replica_waits_for_newer_metadata_before_it_accepts_a_gap() {
 }
 
 #[test]
-fn a_follower_whose_records_are_all_in_spares_is_ahead_of_an_empty_leader() {
+fn a_follower_whose_records_are_all_doubtful_is_ahead_of_an_empty_leader() {
     let folder = Scratch::make().unwrap();
     let partition = returning(&folder, false);
-    partition.log().truncate_fully_to_copy(0, 0).unwrap();
+    partition.log().degrade(Health::doubtful(0)).unwrap();
     let standing = partition.answer_comparison(1, EMPTY_LEADER).unwrap();
     assert!(matches!(standing.report, Some(LogReport::Reaches { end: 1, .. })));
-    assert_eq!(standing.end, 0, "spares must not take it into the ISR");
+    assert_eq!(standing.end, 0, "these records must not take it into the ISR");
 }
 
 #[test]
-fn a_log_that_has_got_spares_during_its_move_is_not_replaced() {
+fn a_log_in_which_damage_is_found_during_its_move_is_not_replaced() {
     let folder = Scratch::make().unwrap();
-    let partition = returning(&folder, false);
+    let partition = damaged(&folder, 5, 65);
     let log = partition.log();
     let replace = || partition.replace_log(|| Ok::<_, ()>(Some(log.clone())));
     assert_eq!(replace(), Ok(true));
-    log.truncate_fully_to_copy(0, 0).unwrap();
+    assert!(partition.finds_damage(5, 1));
     assert_eq!(replace(), Ok(false));
-}
-
-#[test]
-fn a_follower_keeps_its_spares_if_the_handover_to_it_completes_a_reassignment() {
-    for replicas in [vec![OWN, LEADER], vec![OWN]] {
-        let folder = Scratch::make().unwrap();
-        let partition = returning(&folder, false);
-        partition.log().truncate_fully_to_copy(0, 0).unwrap();
-        partition.answer_comparison(1, EMPTY_LEADER).unwrap();
-        let with = |leader, leader_epoch, isr: &[NodeId]| metadata::Partition {
-            leader,
-            leader_epoch,
-            ..metadata::Partition::new(0, replicas.clone(), vec![Uuid::ONE; replicas.len()], isr.to_vec())
-        };
-        if replicas.contains(&LEADER) {
-            partition.follow_metadata(&with(LEADER, 2, &replicas));
-        }
-        partition.follow_metadata(&with(OWN, 3, &replicas));
-        assert_eq!(partition.log().end_offset(), 1, "{replicas:?}");
-    }
-}
-
-#[test]
-fn spares_count_in_a_comparison_only_if_they_continue_the_log_of_the_leader() {
-    for (leaders_epoch, report) in [(0, longer(3, 0, true)), (1, None)] {
-        let folder = Scratch::make().unwrap();
-        let partition = returning(&folder, false);
-        for offset in [1, 2] {
-            partition
-                .log()
-                .append_as_follower(&record_of_epoch(offset, 0), 0, 0)
-                .unwrap();
-        }
-        partition.log().truncate_fully_to_copy(0, 0).unwrap();
-        let theirs = Question {
-            last_epoch: leaders_epoch,
-            end: 2,
-            ..EMPTY_LEADER
-        };
-        assert_eq!(partition.answer_comparison(1, theirs).unwrap().report, report);
-    }
 }
 
 #[test]
@@ -650,7 +620,7 @@ fn batches_before_a_bad_one_are_flushed_before_the_next_fetch_confirms_them() {
 
 #[test]
 fn a_log_that_is_cut_within_its_compacted_part_is_copied_again() {
-    for (cleaned_to, may_have_holes, end) in [(1, false, 1), (2, false, 0), (2, true, 1)] {
+    for (cleaned_to, is_leader_damaged, end) in [(1, false, 1), (2, false, 0), (2, true, 1)] {
         let folder = Scratch::make().unwrap();
         let partition = returning(&folder, true);
         let log = partition.log();
@@ -670,10 +640,11 @@ fn a_log_that_is_cut_within_its_compacted_part_is_copied_again() {
         let reopen = || Log::open(place, log.settings(), &how).map(|(log, _)| Some(Arc::new(log)));
         partition.replace_log(reopen).unwrap();
         let theirs = Diverging {
+            high_watermark: 0,
             epoch: 0,
             end: 1,
             log_start: 0,
-            may_have_holes,
+            is_leader_damaged,
         };
         assert_eq!(partition.cut_diverging(1, theirs, 0).unwrap().end, end);
     }
@@ -683,7 +654,7 @@ fn a_log_that_is_cut_within_its_compacted_part_is_copied_again() {
 fn a_replica_cuts_committed_records_only_after_it_has_left_the_isr() {
     let folder = Scratch::make().unwrap();
     let partition = doubtful(&folder);
-    partition.log().copy_again(0).unwrap();
+    partition.log().follow(0).unwrap();
     partition.log().advance_high_watermark(4);
     for (isr, end, expected) in [
         (vec![LEADER, OWN], 4, 4),
@@ -698,10 +669,11 @@ fn a_replica_cuts_committed_records_only_after_it_has_left_the_isr() {
         let _ = partition.cut_diverging(
             1,
             Diverging {
+                high_watermark: 0,
                 epoch: 0,
                 end,
                 log_start: 0,
-                may_have_holes: false,
+                is_leader_damaged: false,
             },
             0,
         );
@@ -715,7 +687,7 @@ fn a_copy_of_flushed_records_is_flushed_before_the_replica_joins_the_isr() {
     let partition = returning(&folder, false);
     let log = partition.log();
     log.flush(1, 0).unwrap();
-    log.truncate_fully_to_copy(0, 0).unwrap();
+    log.truncate_fully_and_start_at(0, 0).unwrap();
     let flushed = [0, 1, 2].map(|offset| {
         let fetched = response(record_at(offset), 2, 0);
         partition.append_fetched(1, &fetched, 0).unwrap();
@@ -756,7 +728,7 @@ fn damaged(folder: &Scratch, offset: u64, position: u64) -> Partition {
         .write(true)
         .open(log.path().join("00000000000000000000.log"));
     std::os::unix::fs::FileExt::write_all_at(&file.unwrap(), &[64], offset * log.size() / 10 + position).unwrap();
-    partition.follow_metadata(&follows_with(directory::LOST, vec![LEADER, OWN]));
+    partition.follow_metadata(&follows_with(Uuid::ONE, vec![LEADER, OWN]));
     partition
 }
 
@@ -769,34 +741,6 @@ fn follows_with(directory: Uuid, isr: Vec<NodeId>) -> metadata::Partition {
 }
 
 #[test]
-fn a_damaged_follower_keeps_its_spares_if_a_late_request_takes_it_into_the_isr() {
-    let folder = Scratch::make().unwrap();
-    let partition = damaged(&folder, 5, 65);
-    assert!(partition.verify_beginning(0..10).is_none());
-    assert_eq!(
-        partition.standing(1).unwrap().end,
-        10,
-        "the leader has not answered yet"
-    );
-    assert_eq!(partition.begin_repair(1).unwrap().end, 0);
-    partition.follow_metadata(&follows_with(Uuid::ONE, vec![LEADER]));
-    assert!(
-        partition.copy_again(1, 0).is_err(),
-        "the controller does not know of the damage"
-    );
-    partition.follow_metadata(&follows_with(directory::LOST, vec![LEADER]));
-    partition.copy_again(1, 0).unwrap();
-    partition.follow_metadata(&follows_with(directory::LOST, vec![LEADER, OWN]));
-    assert!(partition.log().end_of_spares().is_some());
-    for (offset, is_copying) in [(0, true), (1, false)] {
-        partition
-            .append_fetched(1, &response(record_of_epoch(offset, 0), 2, 0), 0)
-            .unwrap();
-        assert_eq!(partition.as_follower.repair.is_copying(), is_copying);
-    }
-}
-
-#[test]
 fn verification_does_not_skip_records_after_a_raised_base_offset() {
     let folder = Scratch::make().unwrap();
     let partition = damaged(&folder, 9, 7);
@@ -805,39 +749,23 @@ fn verification_does_not_skip_records_after_a_raised_base_offset() {
     for offset in 10..100 {
         log.append_as_follower(&record_of_epoch(offset, 0), 0, 0).unwrap();
     }
-    let mut from = 0;
-    while let Some(verified) = partition.verify_beginning(from..100) {
-        from = verified.next_offset;
-        assert!(from < 10);
-    }
+    let verified = partition.check(0..100, u32::MAX).unwrap();
+    assert_eq!((verified.next_offset, log.damage_in(0..100)), (10, Some(9..10)));
 }
 
 #[test]
-fn a_follower_that_is_elected_during_its_repair_knows_that_its_last_batch_is_missing() {
+fn a_follower_that_is_elected_during_its_repair_knows_that_its_last_batch_is_damaged() {
     let folder = Scratch::make().unwrap();
     let partition = damaged(&folder, 9, 65);
     partition.log().advance_high_watermark(10);
-    partition.verify_beginning(0..10);
-    partition.begin_repair(1).unwrap();
-    partition.follow_metadata(&follows_with(directory::LOST, vec![LEADER]));
-    partition.copy_again(1, 0).unwrap();
+    assert!(partition.finds_damage(0, u32::MAX));
+    assert_eq!(partition.standing(1).unwrap().end, 10);
     partition.follow_metadata(&metadata::Partition {
         leader: OWN,
         leader_epoch: 2,
         ..follows_with(Uuid::ONE, vec![OWN])
     });
-    assert_eq!(partition.log().missing_until(), Some(10));
-    assert!(!partition.role().leads);
-}
-
-#[test]
-fn a_repair_does_not_begin_if_another_replica_has_left_the_isr() {
-    let folder = Scratch::make().unwrap();
-    let partition = damaged(&folder, 5, 65);
-    partition.verify_beginning(0..10);
-    let mut known = follows_with(Uuid::ONE, vec![LEADER, OWN]);
-    known.replicas.push(3);
-    known.directories.push(Uuid::ONE);
-    partition.follow_metadata(&known);
-    assert_eq!(partition.begin_repair(1).unwrap().end, 10);
+    let log = partition.log();
+    assert_eq!((log.damage_in(0..10), log.end_offset()), (Some(9..10), 10));
+    assert!(log.read(9, 1, true, 10).is_err_and(|error| error.is_damage()));
 }

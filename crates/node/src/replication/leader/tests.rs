@@ -295,99 +295,6 @@ fn a_replica_that_is_being_added_must_be_close_to_the_end_if_the_high_watermark_
 }
 
 #[test]
-fn a_follower_may_still_join_as_long_as_it_makes_progress() {
-    let World {
-        mut leader, mut now, ..
-    } = World::new(&[1]);
-    for offset in [Offset::MAX, 10, 20, 30] {
-        now = now + LAG / 2;
-        leader.admits(2, offset, || now);
-        leader.admits(3, 10, || now);
-    }
-    assert_eq!(Vec::from_iter(leader.late_followers(LAG)), [2]);
-    leader.hold_back(2);
-    leader.admits(2, 30, || now + LAG);
-    assert_eq!(Vec::from_iter(leader.late_followers(LAG)), [2], "it was only throttled");
-    leader.admits(2, 30, || now + 2 * LAG);
-    assert_eq!(leader.late_followers(LAG).count(), 0);
-    assert!(!leader.are_all_stuck_by(30, LAG), "it may have been restarted");
-    leader.admits(2, 30, || now + 2 * LAG);
-    assert_eq!(
-        [10, 30].map(|offset| leader.are_all_stuck_by(offset, LAG)),
-        [false, true]
-    );
-}
-
-#[test]
-fn a_follower_that_returns_and_fetches_records_again_is_not_stuck() {
-    for again in [&[30][..], &[10, 11, 12, 13]] {
-        let World {
-            mut leader, mut now, ..
-        } = World::new(&[1]);
-        leader.admits(2, 30, || now);
-        for offset in again {
-            now = now + LAG;
-            leader.admits(2, *offset, || now);
-        }
-        assert!(leader.late_followers(LAG).any(|id| id == 2), "{again:?}");
-    }
-}
-
-#[test]
-fn clients_keep_waiting_for_a_follower_whose_responses_are_filled_by_other_partitions() {
-    let World {
-        mut leader, mut now, ..
-    } = World::new(&[1]);
-    let floor = Floor {
-        offset: 50,
-        hole_end: 40,
-        ..Floor::default()
-    };
-    leader.refuse_below(vec![floor], now);
-    for _ in 0..5 {
-        now = now + LAG / 2;
-        leader.admits(2, 50, || now);
-        leader.had_no_room_for(2, || now);
-    }
-    assert!(leader.expects_followers(LAG, now));
-    assert!(leader.late_followers(LAG).any(|id| id == 2));
-}
-
-#[test]
-fn a_floor_stays_while_its_follower_is_away_but_not_while_that_is_stuck() {
-    for (is_stuck, may_return, stays) in [(true, true, false), (false, true, true), (false, false, false)] {
-        let World { mut leader, now, .. } = World::new(&[1]);
-        let floor = Floor {
-            offset: 50,
-            hole_end: 40,
-            exempt: Vec::new(),
-            awaited: vec![2],
-        };
-        leader.refuse_below(vec![floor], now);
-        for (later, is_admitted) in [(0, false), (0, false), (LAG, false), (LAG + 1, !stays)] {
-            assert!(!is_stuck || leader.admits(2, 50, || now + later));
-            leader.lower_floor(LAG, now + later, |_| may_return);
-            assert_eq!(leader.admits(3, 10, || now + later), is_admitted);
-        }
-    }
-}
-
-#[test]
-fn a_floor_ends_once_the_records_of_the_hole_are_deleted() {
-    let World { mut leader, now, .. } = World::new(&[1]);
-    let floor = Floor {
-        offset: 50,
-        hole_end: 40,
-        ..Floor::default()
-    };
-    leader.refuse_below(vec![floor], now);
-    for (deleted_below, is_admitted) in [(39, false), (40, true)] {
-        leader.forget_holes_below(deleted_below);
-        assert_eq!(leader.admits(3, 10, || now), is_admitted);
-    }
-}
-
-#[test]
 fn a_restarted_follower_outside_the_isr_is_not_waited_for_before_it_has_caught_up() {
     let mut world = World::new(&[1]);
     world.fetch(2, 100).unwrap();
@@ -402,4 +309,20 @@ fn a_restarted_follower_outside_the_isr_is_not_waited_for_before_it_has_caught_u
     };
     world.leader.fetched(&fetch, 110, &world.active, world.now).unwrap();
     assert_eq!(world.committed(), Some(110));
+}
+
+#[test]
+fn the_isr_has_a_common_end_only_if_all_its_followers_have_fetched_the_same_offset() {
+    for (isr, expected) in [
+        (&[1][..], [None; 3]),
+        (&[1, 2], [Some(90); 3]),
+        (&[1, 2, 3], [None, None, Some(90)]),
+    ] {
+        let mut world = World::new(isr);
+        let ends = [(2, 90), (3, 80), (3, 90)].map(|(id, offset)| {
+            world.fetch(id, offset).unwrap();
+            world.leader.common_end_of_isr()
+        });
+        assert_eq!(ends, expected, "{isr:?}");
+    }
 }

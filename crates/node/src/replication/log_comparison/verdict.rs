@@ -277,7 +277,7 @@ mod tests {
             high_watermark: 100,
             stale_below: 90,
             is_empty: false,
-            hole: None,
+            is_doubtful: false,
             missing_until: None,
         };
         Comparison::new(own, 9, Uptime(0))
@@ -362,7 +362,7 @@ mod tests {
         for (case, epoch, offset, stated, expected) in [
             ("Kafka's, longer", 4, 101, None, 2),
             ("Kafka's, equal", 4, 100, None, 1),
-            ("all records are in spares", -1, 0, longer(101, 0), 2),
+            ("all records are doubtful", -1, 0, longer(101, 0), 2),
             ("shorter, but it overrules the leader", 5, 95, longer(95, 10), 2),
             ("damaged", 4, 101, Some(LogReport::Unconfirmed), 1),
         ] {
@@ -380,42 +380,13 @@ mod tests {
     }
 
     #[test]
-    fn an_equal_log_is_better_than_one_with_a_hole() {
+    fn an_equal_log_is_better_than_a_doubtful_one() {
         let mut comparison = comparison();
-        comparison.own.hole = Some(40);
+        comparison.own.is_doubtful = true;
         [(2, 4, 4, 50), (3, 4, 4, 100)]
             .into_iter()
             .for_each(|one| answer(&mut comparison, one, 0));
         assert_eq!(next_leader(&comparison, 0), Some(3));
-    }
-
-    #[test]
-    fn the_follower_that_can_fill_a_hole_may_fetch_after_it_has_cut_its_uncommitted_end() {
-        let mut comparison = comparison();
-        comparison.own.hole = Some(40);
-        answer(&mut comparison, (2, 3, 3, 70), 0);
-        comparison.note_divergence(2, |_| Some(60));
-        assert_eq!(comparison.floors()[0].offset, 60);
-    }
-
-    #[test]
-    fn a_damaged_follower_goes_first_unless_an_intact_one_has_all_missing_records() {
-        for (intact_end, expected) in [
-            (40, vec![(60, vec![3])]),
-            (50, vec![(50, vec![2]), (60, vec![3])]),
-            (70, vec![(70, vec![2])]),
-        ] {
-            let mut comparison = comparison();
-            comparison.own.hole = Some(40);
-            comparison.own.missing_until = Some(60);
-            answer(&mut comparison, (2, 4, 4, intact_end), 0);
-            answer(&mut comparison, (3, -1, -1, Offset::MAX), 0);
-            let floors = comparison.floors().into_iter();
-            assert_eq!(
-                Vec::from_iter(floors.map(|floor| (floor.offset, floor.awaited))),
-                expected
-            );
-        }
     }
 
     #[test]
@@ -444,12 +415,9 @@ mod tests {
             ("the end is lost on both", Some(200), 100, true),
             ("the other has a part of the end", Some(200), 150, true),
             ("the other has the end", Some(200), 200, false),
-            ("the other ends in the hole", Some(60), 50, true),
-            ("the other ends after the hole", Some(60), 60, false),
         ] {
             let mut comparison = comparison();
             comparison.own.missing_until = missing_until;
-            comparison.own.hole = (missing_until == Some(60)).then_some(40);
             answer(&mut comparison, (3, 4, 4, other_end), MAX_DELAY_MS);
             let verdict = comparison.timed_verdict(2, Uptime(MAX_DELAY_MS), MAX_DELAY_MS, |_| true);
             assert_eq!(comparison.may_have_missing(2, &verdict), is_awaited, "{case}");

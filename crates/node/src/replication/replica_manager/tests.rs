@@ -4,7 +4,7 @@ use ottla_base::record::build::{BatchBuilder, BatchSpec};
 use ottla_base::record::compress::Compression;
 use ottla_base::system::Scratch;
 use ottla_decisions::metadata::{MetadataRecord, Replay};
-use ottla_disk::log::FilePool;
+use ottla_disk::log::{FilePool, RepairSource};
 use ottla_messages::partition_record::PartitionRecord;
 use ottla_messages::register_broker_record::RegisterBrokerRecord;
 use ottla_messages::topic_record::TopicRecord;
@@ -146,7 +146,7 @@ async fn a_log_may_be_outdated_if_the_log_dir_on_record_is_gone() {
     assert_eq!(broker.placed().await, [directory::LOST]);
     after(&broker, directory::LOST, vec![OTHER]).await;
     // The fetcher does this when the leader has answered.
-    broker.replica_manager.dirs.get("t", 0).unwrap().copy_again(0).unwrap();
+    broker.replica_manager.dirs.get("t", 0).unwrap().follow(0).unwrap();
     assert_eq!(after(&broker, directory::LOST, vec![OTHER, NODE]).await, [ONE]);
 }
 
@@ -291,7 +291,7 @@ async fn about_to_move(folder: &Scratch) -> Broker {
 }
 
 #[tokio::test]
-async fn a_log_with_a_hole_is_moved_only_after_its_repair() {
+async fn a_log_is_moved_only_after_its_repair() {
     let folder = Scratch::make().unwrap();
     let broker = Broker::start(&folder, &[("one", ONE), ("two", TWO)], ONE);
     broker.placed().await;
@@ -301,16 +301,19 @@ async fn a_log_with_a_hole_is_moved_only_after_its_repair() {
     let batch = batch.finish(Compression::NONE);
     log.append_as_follower(&batch, 0, 0).unwrap();
     log.advance_high_watermark(1);
-    log.doubt(0).unwrap();
-    log.degrade(Health::Short { until: 1 }).unwrap();
+    std::fs::write(log.path().join("00000000000000000000.log"), vec![0; batch.len()]).unwrap();
+    assert!(log.verify(0..1, 1, true).unwrap().is_damaged);
     let target = folder.path().join("two");
     broker.replica_manager.begin_move("t", 0, &target, 0).unwrap();
     assert_eq!(broker.replica_manager.move_on(0), 0);
-    log.copy_again(0).unwrap();
-    broker.replica_manager.move_on(0);
-    assert_eq!(broker.placed().await, [], "its spare would be lost");
-    log.append_as_follower(&batch, 0, 0).unwrap();
-    log.advance_high_watermark(1);
+    assert_eq!(broker.placed().await, []);
+    let mut repair = log.begin_repair(0..1, 0).unwrap();
+    let source = RepairSource {
+        is_in_sync: true,
+        detects_holes: true,
+    };
+    assert!(repair.take(&batch, source).unwrap());
+    repair.finish().unwrap();
     assert!(broker.replica_manager.move_on(0) > 0);
 }
 
