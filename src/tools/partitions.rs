@@ -151,7 +151,9 @@ fn show(partition: &TopicPartition, loss: &LossAtStake) {
         ));
     }
     if !loss.transactions.is_empty() {
-        say("A transaction whose marker is lost stays open, or ends with its producer's next transaction.");
+        say(
+            "They count as aborted if a segment is missing. Otherwise a committed one may stay open, or end with its producer's next one.",
+        );
     }
     if let broker @ 0.. = loss.awaited_broker {
         say(format!(

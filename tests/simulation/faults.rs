@@ -114,12 +114,13 @@ const BETWEEN_NODES: [i16; 9] = [
 
 /// Each run uses only some kinds of faults. Too many kinds hide each other's effects, and make a failure harder to
 /// understand.
-fn some_kinds() -> Vec<Kind> {
+fn some_kinds(keeps_records: bool) -> Vec<Kind> {
     let needs_others = [Kind::LateRequests, Kind::ReturnAlone, Kind::Damage, Kind::ChangedDisk];
     let needs_dirs = [Kind::FailedDir, Kind::ChangedDisk];
     let needs_quorum = [Kind::ControllersLosePower, Kind::ChangedVoters];
     // A voter of a static quorum must keep its metadata log.
     let loses_metadata = [Kind::Damage];
+    let loses_records = [Kind::PowerFailure, Kind::PowerFailureWithinAChange, Kind::FailedDir];
     let voters = Voters::of_this_run();
     let all: &[Kind] = match Focus::of_this_run() {
         Focus::Partitions => &KINDS,
@@ -131,6 +132,7 @@ fn some_kinds() -> Vec<Kind> {
         .copied()
         .filter(|kind| voters.can_change() || !needs_quorum.contains(kind))
         .filter(|kind| voters != Voters::Combined || !loses_metadata.contains(kind))
+        .filter(|kind| !keeps_records || !loses_records.contains(kind))
         .filter(|kind| !is_alone() || !needs_others.contains(kind))
         .filter(|kind| log_dirs::are_several() || !needs_dirs.contains(kind));
     let mut kinds: Vec<Kind> = possible.filter(|_| random::once_in(2)).collect();
@@ -151,6 +153,9 @@ pub struct Faults {
     /// The only broker whose power or disks may fail. Records are acknowledged once two brokers have them in the page
     /// cache, so they would be lost if both lost power.
     pub weak: HostId,
+    /// Whether no broker may lose its unflushed records. A change of `min.insync.replicas` clears the eligible replicas,
+    /// so that nothing waits for an absent one that has them (row C1).
+    pub keeps_records: bool,
     /// Whether voters change by new disks, or by removals.
     pub replaces_disks_of_voters: bool,
     /// Held during a change of the voters.
@@ -172,7 +177,7 @@ impl Faults {
         let until = Instant::now() + time;
         let mut under_way = JoinSet::new();
         let own = hosts::current().expect("the host of the clients");
-        let kinds = some_kinds();
+        let kinds = some_kinds(this.keeps_records);
         this.history.fault(format_args!("what goes wrong: {kinds:?}"));
         if Focus::of_this_run() == Focus::Flips {
             let this = this.clone();

@@ -263,6 +263,7 @@ async fn live(cluster: Arc<Cluster>, history: Arc<History>, scenario: Option<&Sc
         cluster: cluster.clone(),
         history: history.clone(),
         quorum,
+        keeps_records: switches_min_isr(seed),
         weak: brokers()[random::below(brokers().len() as u64) as usize],
         replaces_disks_of_voters: random::once_in(2),
         changing_voters: tokio::sync::Mutex::default(),
@@ -423,7 +424,7 @@ impl Clients {
         match seed % 11 {
             _ if Focus::of_this_run() == Focus::Quorum => {}
             2..4 => self.add("fetchers".into(), keep_switching_fetchers(history, stopping)),
-            4..7 => self.add("min ISR".into(), keep_switching_min_isr(history, stopping)),
+            _ if switches_min_isr(seed) => self.add("min ISR".into(), keep_switching_min_isr(history, stopping)),
             7.. => self.add("policy".into(), keep_switching_compaction(history, stopping)),
             _ => {}
         }
@@ -587,4 +588,8 @@ fn compare(history: &History, ends_of_coordinators: &BTreeMap<String, i64>) {
     for (folder, end) in ends_of_coordinators {
         replicas::compare_below(*end, folder, true, history);
     }
+}
+
+fn switches_min_isr(seed: u64) -> bool {
+    matches!(seed % 11, 4 | 5) && !is_alone() && Focus::of_this_run() != Focus::Quorum
 }

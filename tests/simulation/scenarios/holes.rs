@@ -362,7 +362,7 @@ async fn hole_in_compacted_log(stage: &Stage) {
     stage.judge(partition).await;
 }
 
-/// The last leader has lost a segment. Clients try to use it while the complete follower cannot join the ISR yet.
+/// The last leader has lost a segment. Clients try to use it while the complete follower is out of reach.
 async fn hole_is_not_skipped(stage: &Stage) {
     let partition = NUMBERS.partition(0);
     stop_under_load(stage, partition).await;
@@ -589,7 +589,7 @@ async fn only_good_copy_is_fetched_again(stage: &Stage) {
     stage.judge(partition).await;
 }
 
-/// As `hole_is_not_skipped`, but the comparison takes its full time, because broker 1 stays away.
+/// As `hole_is_not_skipped`, but broker 1 stays away.
 async fn hole_and_absent_broker(stage: &Stage) {
     let partition = NUMBERS.partition(0);
     stop_under_load(stage, partition).await;
@@ -696,11 +696,11 @@ async fn unclean_election_of_a_backup(stage: &Stage) {
     stage.judge(partition).await;
 }
 
-/// Starts all brokers, so that broker 3 leads for a while before the others can join the ISR.
+/// Starts all brokers, so that broker 3 leads for a while before the others can repair it or join the ISR.
 async fn start_with_late_isr(stage: &Stage) {
     stage.cluster.start(3);
     sleep(Duration::from_millis(500)).await;
-    net::cut(3, CONTROLLER);
+    [CONTROLLER, 1, 2].into_iter().for_each(|other| net::cut(3, other));
     [1, 2].into_iter().for_each(|broker| stage.cluster.start(broker));
     sleep(Duration::from_millis(1_500)).await;
     net::heal_all();

@@ -83,9 +83,14 @@ async fn kill_at_each_change(stage: &Stage) {
             return stage.history.note(format_args!("the log survives {change} changes"));
         }
         let path = folder.clone();
-        let report = hosts::boot(HOST).run(async move { start(&path).1 }).await;
-        let report = report.expect("a start");
-        if !(report.doubtful.is_empty() && report.broken.is_empty()) {
+        let report = hosts::boot(HOST)
+            .run(async move {
+                let (dirs, report) = start(&path);
+                (report, dirs.all().iter().any(|hosted| hosted.log.needs_repair()))
+            })
+            .await;
+        let (report, is_damaged) = report.expect("a start");
+        if is_damaged || !(report.doubtful.is_empty() && report.broken.is_empty()) {
             let warnings = report.warnings.join("; ");
             stage.history.wrong(format_args!("after change {change}: {warnings}"));
         }

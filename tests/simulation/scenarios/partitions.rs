@@ -23,6 +23,7 @@ use bytes::Bytes;
 use ottla_base::record::build::BatchSpec;
 use ottla_base::system::simulated::{disk, net, random};
 use ottla_base::types::ErrorCode;
+use ottla_disk::storage::folder::MANIFEST;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -478,6 +479,8 @@ async fn orphaned_copy_has_a_hole(stage: &Stage) {
     stage.fail_in_turn([3]).await;
     let folder = stage.cluster.folder(3).join(partition.to_string());
     let lost = std::fs::remove_file(folder.join(format!("{:020}.log", 2)));
+    // A copy that was never flushed lists no segments.
+    let lost = lost.and(std::fs::remove_file(folder.join(MANIFEST)));
     let renamed = std::fs::rename(&folder, folder.with_extension(format!("{:032}-future", 1)));
     lost.and(renamed).expect("the folder of a node that does not run");
     stage.cluster.start(3);

@@ -21,7 +21,7 @@ use ottla_base::record::control::EndMarker;
 use ottla_base::record::header::BatchHeader;
 use ottla_base::record::retain;
 use ottla_base::record::validate::Rejection;
-use ottla_base::types::{LeaderEpoch, Offset, Timestamp};
+use ottla_base::types::{LeaderEpoch, Offset, ProducerId, Timestamp};
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
@@ -210,25 +210,21 @@ impl Repair {
             leader_epoch: log.epoch_at(base_offset).unwrap_or(-1),
             ..BatchSpec::default()
         };
-        // Without its marker, consumers would take the producer's later transactions for aborted, too.
-        for txn in Vec::from_iter(
-            self.aborted
-                .iter()
-                .copied()
-                .filter(|txn| lost.contains(&txn.last_offset)),
-        ) {
+        for (offset, (first, producer_id)) in self.lost_aborts(&lost)? {
             let first = log
-                .header_at(txn.first_offset)
-                .filter(|first| first.base_offset < from && first.producer_id == txn.producer_id);
+                .header_at(first)
+                .filter(|first| first.base_offset < from && first.producer_id == producer_id);
+            let (producer_epoch, timestamp) =
+                first.map_or((0, self.now), |first| (first.producer_epoch, first.max_timestamp));
             let marker = EndMarker {
                 commit: false,
                 coordinator_epoch: 0,
-                timestamp: first.map_or(self.now, |first| first.max_timestamp),
+                timestamp,
             };
             let marker = marker.batch(BatchSpec {
-                producer_id: txn.producer_id,
-                producer_epoch: first.map_or(0, |first| first.producer_epoch),
-                ..spec(txn.last_offset)
+                producer_id,
+                producer_epoch,
+                ..spec(offset)
             });
             batches(&marker).try_for_each(|marker| self.push(&marker))?;
         }
@@ -245,6 +241,23 @@ impl Repair {
         }
         self.skip_to(lost.end);
         Ok(())
+    }
+
+    /// The ABORT markers to write among these offsets, each with the first offset and the producer of its transaction.
+    /// Without them, the producer's next marker would decide two transactions.
+    fn lost_aborts(&mut self, lost: &Range<Offset>) -> io::Result<Vec<(Offset, (Offset, ProducerId))>> {
+        let listed = self.aborted.iter().filter(|txn| lost.contains(&txn.last_offset));
+        let listed = Vec::from_iter(listed.map(|txn| (txn.last_offset, (txn.first_offset, txn.producer_id))));
+        let old = &self.old[segment_of(&self.old, lost.start)];
+        let has_bytes = old.damage().iter().any(|damage| damage.next_offset > lost.start)
+            || !matches!(old.locate(lost.start, old.size()), Ok(None));
+        if has_bytes || !listed.is_empty() {
+            return Ok(listed);
+        }
+        // A missing segment has taken its index along. Any open transaction may have been aborted in it.
+        let open = self.log.transactions_at(lost.start, self.now)?;
+        self.needs_replay |= !open.is_empty();
+        Ok(lost.clone().zip(open).collect())
     }
 
     fn skip_to(&mut self, offset: Offset) {

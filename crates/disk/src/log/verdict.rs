@@ -115,7 +115,8 @@ pub(super) fn assess(evidence: &Evidence) -> Verdict {
     if end.max(log_start) < former_end {
         holes.push(end..former_end);
     }
-    if holes.is_empty() && suspect.is_empty() && evidence.has_wrong_size() {
+    let is_unexplained = holes.is_empty() && suspect.is_empty() && evidence.has_wrong_size();
+    if is_unexplained {
         let unlisted = evidence.spans().find(|(_, state)| *state == SegmentState::Unlisted);
         suspect.push(unlisted.map_or(log_start, |(offsets, _)| offsets.start)..end);
     }
@@ -136,6 +137,9 @@ pub(super) fn assess(evidence: &Evidence) -> Verdict {
                 0
             };
             integrity.apply(Event::Degraded(Health::Short { until, from }));
+        }
+        if is_unexplained {
+            integrity.apply(Event::Degraded(Health::doubtful(end)));
         }
         if !evidence.has_identity {
             integrity.apply(Event::Degraded(Health::doubtful(log_start)));
