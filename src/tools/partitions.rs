@@ -157,7 +157,7 @@ fn show(partition: &TopicPartition, loss: &LossAtStake) {
     }
     if let broker @ 0.. = loss.awaited_broker {
         say(format!(
-            "Broker {broker} may have these records. If you can, bring it back instead."
+            "Broker {broker} may have these records. If you can, bring it back instead. If it runs, see the leader's log."
         ));
     }
 }

@@ -24,10 +24,10 @@ pub fn check<'a>(
     for (id, answer) in answers {
         for replica in &answer.ottla_unhealthy_replicas {
             let finding = if replica.awaited_broker >= 0 {
-                let advice = "Start the awaited broker. If it is lost, give up its records:";
+                let advice = "Start the awaited broker, or see the leader's log. If it is lost, give up its records:";
                 waiting.get_or_insert_with(|| Finding::error("waiting leaders", advice, accept_loss(cluster, replica)))
             } else if replica.offsets_to_copy < 0 && !replica.damaged.is_empty() {
-                let advice = "Check the disk, and start absent replicas. If there are none, give up these records:";
+                let advice = "The broker's log says why the repair fails. If no replica has the records, give them up:";
                 damaged.get_or_insert_with(|| Finding::error("damaged records", advice, accept_loss(cluster, replica)))
             } else {
                 &mut recovering

@@ -1,7 +1,7 @@
 //! Scenarios about the repair itself: what it leaves untouched, and what happens if it fails.
 
 use crate::admins::Admin;
-use crate::configs::{TOPIC, set_config};
+use crate::configs::{BROKER, TOPIC, set_config};
 use crate::damage::{Damage, flip_bit, flip_bits_at, segments};
 use crate::fault_model::Row;
 use crate::readers::{read_all, read_past_damage};
@@ -29,6 +29,9 @@ pub const ALL: &[Scenario] = &[
     }),
     scenario("damaged-marker-is-compacted-elsewhere", Row::A5, CLUSTER, |stage| {
         Box::pin(damaged_marker_is_compacted_elsewhere(stage))
+    }),
+    scenario("cleaner-meets-damage", Row::A5, CLUSTER, |stage| {
+        Box::pin(cleaner_meets_damage(stage))
     }),
     scenario("lost-end-is-given-up", Row::B2, CLUSTER, |stage| {
         Box::pin(lost_end_is_given_up(stage))
@@ -82,10 +85,11 @@ async fn power_fails_during_repair(stage: &Stage, partition: Partition) {
     }
 }
 
-/// The ABORT marker of broker 3 is damaged, which stops its cleaner. The others remove the marker and the aborted record.
+/// The ABORT marker of broker 3 is damaged while its cleaner pauses. The others remove the marker and the aborted record.
 async fn damaged_marker_is_compacted_elsewhere(stage: &Stage) {
     let partition = PARTS.partition(0);
     stage.let_lead(1).await;
+    set_config(BROKER, "3", "log.cleaner.backoff.ms", "60000").await;
     let flip_marker = async {
         sleep(Duration::from_millis(200)).await;
         for file in segments(&stage.cluster.folder(3).join(partition.to_string())).expect("a folder") {
@@ -112,6 +116,17 @@ async fn damaged_marker_is_compacted_elsewhere(stage: &Stage) {
     if has("aborted") || !has("committed") {
         stage.history.wrong("the two transactions have the same outcome");
     }
+}
+
+/// Nothing but its cleaner reads the log of a follower.
+async fn cleaner_meets_damage(stage: &Stage) {
+    let partition = PARTS.partition(0);
+    stage.let_lead(1).await;
+    stage.write_sized(partition, 1, PARTS.largest, TIMEOUT).await;
+    damage(stage, (3, partition), 0, flip_bit);
+    stage.write_sized(partition, 3, PARTS.largest, TIMEOUT).await;
+    let _ = timeout(TIMEOUT, common_end(&partition.to_string(), &stage.history)).await;
+    compare(&partition.to_string(), true, &stage.history);
 }
 
 /// The last leader has lost its end, and the other brokers stay away.

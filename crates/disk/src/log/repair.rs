@@ -2,12 +2,12 @@
 //! changed nothing.
 //!
 //! Usually one segment is built, from the log's own intact batches and those of any other replicas. But the replicas of
-//! a compacted log differ: one may still have a record whose tombstone or marker another has removed. So all segments
-//! are built then, and their beginning comes from a single replica.
+//! a compacted log differ: one may still have a record whose tombstone or marker another has removed. So the log's
+//! whole beginning is built then, from a single replica.
 
 use crate::log::health::Event;
 use crate::log::read::ReadError;
-use crate::log::replica::{Log, segment_of};
+use crate::log::replica::{Log, bytes_of, segment_of};
 use crate::log::space::SpaceUse;
 use crate::storage::cleaned::CleanedSegment;
 use crate::storage::replace;
@@ -75,6 +75,12 @@ impl Log {
         next.map_or_else(|| self.end_offset(), |next| next.base_offset)
     }
 
+    fn check_room_for_repair(&self, bytes: u64) -> io::Result<()> {
+        self.has_room(SpaceUse::Repair(bytes))
+            .then_some(())
+            .ok_or_else(|| io::ErrorKind::StorageFull.into())
+    }
+
     /// Begins to rebuild the segments that hold these offsets.
     pub fn begin_repair(self: &Arc<Log>, offsets: Range<Offset>, now: Timestamp) -> io::Result<Repair> {
         let mut writer = self.writer();
@@ -97,6 +103,7 @@ impl Log {
         drop(writer);
         self.flush_for_good(rest.end, now).map_err(failed)?;
         let (old, mut aborted) = (segments[place].to_vec(), Vec::new());
+        self.check_room_for_repair(bytes_of(&old))?;
         let needs_replay = old
             .iter()
             .any(|old| old.txn_index.collect(rest.start, Offset::MAX, &mut aborted).is_err());
@@ -269,11 +276,8 @@ impl Repair {
     fn push(&mut self, batch: &Batch<'_>) -> io::Result<()> {
         let (header, size) = (&batch.header, batch.size() as u64);
         self.check_current()?;
+        self.log.check_room_for_repair(size)?;
         self.log.count_written(size);
-        // The reserve of the disk is left to the followers.
-        if !self.log.has_room(SpaceUse::NewRecords) {
-            return Err(io::ErrorKind::StorageFull.into());
-        }
         self.begin_segments_up_to(header.base_offset)?;
         let max_bytes = self.old[segment_of(&self.old, header.base_offset)]
             .size()

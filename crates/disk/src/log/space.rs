@@ -25,6 +25,8 @@ const MAX_BYTES: u64 = 1 << 60;
 /// The purpose of a write, which decides how much of the reserve it may use.
 #[derive(Clone, Copy)]
 pub enum SpaceUse {
+    /// A repair stops before producers are refused, with this many bytes still to write.
+    Repair(u64),
     /// Producers, and moves from other log dirs, use none.
     NewRecords,
     /// Followers and compaction may use half. So a follower has room for what a leader with an equal disk accepts, and
@@ -95,6 +97,7 @@ impl Space {
     fn has_room(&self, purpose: SpaceUse) -> bool {
         let reserve = self.reserve();
         let floor = match purpose {
+            SpaceUse::Repair(bytes) => reserve + reserve / 8 + bytes.min(MAX_BYTES) as i64,
             SpaceUse::NewRecords => reserve,
             SpaceUse::Copy => reserve / 2,
             SpaceUse::Truncation => 0,

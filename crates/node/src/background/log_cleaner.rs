@@ -14,7 +14,7 @@ use ottla_base::locks::Mutex;
 use ottla_base::system;
 use ottla_base::system::rules::{Rule, holds};
 use ottla_base::system::{Instant, Tasks, spawn_blocking};
-use ottla_disk::log::{CleanError, Cleanable, CleanerLimits, CleanerThrottle, Dirty};
+use ottla_disk::log::{CleanError, Cleanable, CleanerLimits, CleanerThrottle, Dirty, Log};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -134,11 +134,25 @@ impl<C: Fn() -> Arc<BrokerConfig> + Send + Sync + 'static> Cleaners<C> {
             Err(CleanError::Stopped) => {}
             Err(error) => warn!("{name} cannot be compacted: {error}"),
         }
+        if let Err(CleanError::Damaged { .. }) = cleaned {
+            self.mark_damage(dirty.log());
+        }
         // Retention may have waited for the end of the round.
         if dirty.log().log_start() != start {
             wake_readers(&self.replica_manager, dirty.log());
         }
         matches!(cleaned, Ok(_) | Err(CleanError::Stopped))
+    }
+
+    /// Verifies the log as the scrub does, which has it repaired.
+    fn mark_damage(&self, log: &Log) -> Option<()> {
+        let partition = self.replica_manager.replicas.get(log.topic_id(), log.partition())?;
+        let mut rest = log.log_start()..log.end_offset();
+        while !rest.is_empty() {
+            let checked = partition.check(rest.clone(), 1).ok()?;
+            rest.start = self.moved(checked.bytes as u64).then_some(checked.next_offset)?;
+        }
+        Some(())
     }
 }
 

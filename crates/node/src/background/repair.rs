@@ -65,8 +65,8 @@ struct Attempt<'a> {
     accepted_loss: Vec<Range<Offset>>,
     /// The highest log start offset that another replica has named.
     deleted_below: Offset,
-    /// Why each replica has last failed to deliver.
-    refusals: BTreeMap<NodeId, String>,
+    /// The error of the last read from each replica.
+    errors: BTreeMap<NodeId, ErrorCode>,
     wasted_bytes: u64,
     now: Timestamp,
 }
@@ -181,7 +181,7 @@ impl<'a> Attempt<'a> {
             peers,
             accepted_loss,
             deleted_below: 0,
-            refusals: BTreeMap::new(),
+            errors: BTreeMap::new(),
             wasted_bytes: 0,
             now,
         }
@@ -259,9 +259,9 @@ impl<'a> Attempt<'a> {
         result
     }
 
-    /// Rebuilds a compacted log with all that one other replica has, which must reach `until`, and then the own batches.
+    /// Rebuilds the segments of a compacted log up to `until` from one other replica. Own batches may fill the last one.
     async fn copy_from(&mut self, other: NodeId, until: Offset) -> io::Result<()> {
-        let offsets = self.log.log_start()..self.log.end_offset();
+        let offsets = self.log.log_start()..until;
         for needed in [
             self.log
                 .damage_in(offsets.clone())
@@ -297,13 +297,12 @@ impl<'a> Attempt<'a> {
         let Some((records, source)) = self.read(other, repair.rest().start).await else {
             return Ok(false);
         };
-        self.refusals.insert(other, "other records".into());
         may_take_long(|| repair.take(&records, source))
     }
 
     async fn read(&mut self, other: NodeId, offset: Offset) -> Option<(Bytes, RepairSource)> {
         let (peers, topic_id, index) = (&mut *self.peers, self.partition.topic_id, self.partition.index);
-        self.refusals.insert(other, "no response".into());
+        self.errors.insert(other, ErrorCode::NetworkException);
         if !peers.unreachable.insert(other) {
             return None;
         }
@@ -321,9 +320,7 @@ impl<'a> Attempt<'a> {
         let response: FetchResponse = timeout(peers.timeout, asking).await.ok()?.ok()?;
         peers.unreachable.remove(&other);
         let answer = response.responses.into_iter().next()?.partitions.pop()?;
-        let error = Some(ErrorCode::from_code(answer.error_code)).filter(|error| *error != ErrorCode::None);
-        self.refusals
-            .insert(other, error.map_or("no records".into(), |error| error.name()));
+        self.errors.insert(other, ErrorCode::from_code(answer.error_code));
         let theirs = answer.ottla_leader_log.as_deref();
         self.deleted_below = self.deleted_below.max(theirs.map_or(0, |log| log.start));
         let source = RepairSource {
@@ -339,16 +336,18 @@ impl<'a> Attempt<'a> {
     fn no_source(&self, offset: Offset) -> io::Error {
         // The repair may have met further damage, which an administrator has to see.
         self.partition.finds_damage(offset, 1);
-        let refusals = String::from_iter(self.refusals.iter().map(|(id, why)| format!("; broker {id}: {why}")));
+        let errors = self.errors.iter().filter(|(_, error)| **error != ErrorCode::None);
+        let errors = String::from_iter(errors.map(|(id, error)| format!("; broker {id}: {}", error.name())));
         io::Error::other(format!(
-            "no replica delivers offset {offset}{refusals}. To give the records up, run `ottla partitions accept-loss`"
+            "no replica delivers offset {offset}{errors}. If the leader lacks it, `ottla partitions accept-loss` gives it up"
         ))
     }
 
     fn failed(&self, error: &io::Error, is_overdue: bool) {
         let (partition, log, state) = (self.partition, &self.log, &self.partition.repair);
-        let absent = self.refusals.keys().find(|id| self.peers.unreachable.contains(id));
-        state.awaited.store(absent.copied().unwrap_or(-1), Relaxed);
+        let out_of_reach = [ErrorCode::NetworkException, ErrorCode::TopicAuthorizationFailed];
+        let awaited = self.errors.iter().find(|(_, error)| out_of_reach.contains(error));
+        state.awaited.store(awaited.map_or(-1, |(id, _)| *id), Relaxed);
         state.remaining_offsets.store(0, Relaxed);
         if (is_overdue || partition.directory_on_record().is_none()) && !state.is_overdue.swap(true, Relaxed) {
             error!(

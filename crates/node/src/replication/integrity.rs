@@ -73,12 +73,12 @@ impl Partition {
         let (health, end, damaged) = (log.health(), log.end_offset(), log.damaged_ranges());
         let lacks = log.doubtful_from().is_some() || self.brokers.placements.lacks(&(self.topic_id, self.index));
         let is_leader = self.as_follower.leader.load(Relaxed) == self.brokers.own;
-        let is_stuck = is_leader && self.repair.is_overdue.load(Relaxed);
+        let is_stuck = self.repair.is_overdue.load(Relaxed);
         let awaited = self
             .held
             .try_read()
             .and_then(|held| held.comparison.as_ref()?.awaited)
-            .or(self.repair.awaited().filter(|_| is_stuck));
+            .or(self.repair.awaited().filter(|_| is_leader && is_stuck));
         if health == Health::Whole && !log.needs_repair() && !lacks && awaited.is_none() {
             return None;
         }

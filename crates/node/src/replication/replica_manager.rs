@@ -5,7 +5,9 @@
 //! writes.
 //!
 //! Begin with `ReplicaManager::apply`. `load` opens the existing logs at the start and finds those that have lost records.
-//! `begin_move` and `move_on` move a log to another log dir.
+//! `moves.rs` moves a log to another log dir.
+
+mod moves;
 
 use crate::replication::brokers::Brokers;
 use crate::replication::partition::Partition;
@@ -21,10 +23,9 @@ use ottla_base::topics;
 use ottla_base::types::{ErrorCode, NodeId, PartitionId, Timestamp, Uuid};
 use ottla_decisions::metadata;
 use ottla_decisions::metadata::{Changes, Image, ResourceKind, Topic, directory};
-use ottla_disk::log::{Catalogue, Choice, Copied, FailedDir, Health, LoadReport, LogDirs, LogSettings, Move};
+use ottla_disk::log::{Catalogue, Choice, FailedDir, Health, LoadReport, LogDirs, LogSettings};
 use std::collections::BTreeSet;
 use std::collections::HashMap;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
@@ -32,10 +33,6 @@ use tracing::{error, warn};
 
 pub use ottla_disk::log::DirInfo;
 
-/// How many bytes of a moving log are copied before it is the next one's turn.
-const MOVED_AT_ONCE: u32 = 4 << 20;
-/// A copy that is larger than this is flushed before it replaces its log.
-const FLUSHED_FIRST: u64 = 64 << 20;
 /// How long a replica stays in the ISR while its log cannot be created.
 const CREATION_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -672,16 +669,6 @@ impl ReplicaManager {
         self.report_current_dir(&partition.topic, partition.index);
     }
 
-    /// Starts to move a log to another log dir of this broker. A refusal has the same error code as in Kafka.
-    pub fn begin_move(&self, topic: &str, partition: PartitionId, to: &Path, now: Timestamp) -> Result<(), Rejection> {
-        let before = self.dirs.target_of(topic, partition);
-        let begun = self.dirs.begin_move((topic, partition), to, now);
-        if before.is_some() && before != self.dirs.target_of(topic, partition) {
-            self.report_current_dir(topic, partition);
-        }
-        begun
-    }
-
     /// Tells the controller that a log stays where it is. The log dir of its copy may have been reported already, even
     /// if the metadata does not show that yet.
     fn report_current_dir(&self, topic: &str, partition: PartitionId) {
@@ -713,94 +700,6 @@ impl ReplicaManager {
         if failed_for >= timeout && !self.brokers.placements.lacks(&replica) {
             self.brokers.placements.place(replica, directory::LOST);
         }
-    }
-
-    /// Whether any log is being moved to another log dir, so that `move_on` has work to do.
-    pub fn is_moving(&self) -> bool {
-        self.dirs.is_moving()
-    }
-
-    /// Copies the next piece of each moving log, and replaces logs whose copies are complete. Returns the number of
-    /// copied bytes.
-    pub fn move_on(&self, now: Timestamp) -> u64 {
-        let mut copied = 0;
-        for moving in self.dirs.moves() {
-            let name = || format!("{}-{}", moving.log.log.topic(), moving.log.log.partition());
-            match self.move_one(&moving, now) {
-                Ok(bytes) => copied += u64::from(bytes),
-                Err(rejection) => match self.dirs.abandon_move(&moving, now) {
-                    Ok(true) => {
-                        error!("{} is not moved: {}", name(), rejection.message);
-                        self.report_current_dir(moving.log.log.topic(), moving.log.log.partition());
-                    }
-                    // The copy failed because the move was cancelled.
-                    Ok(false) => {}
-                    Err(remains) => error!("the copy of {} was not removed: {}", name(), remains.message),
-                },
-            }
-        }
-        copied
-    }
-
-    /// One step of a move (KIP-113): copies a piece, or lets the complete copy replace the log. Returns the number of
-    /// copied bytes.
-    fn move_one(&self, moving: &Move, now: Timestamp) -> Result<u32, Rejection> {
-        let (log, copy) = (&moving.log.log, &moving.copy.log);
-        let partition = self.replicas.get(log.topic_id(), log.partition());
-        if partition
-            .as_ref()
-            .is_some_and(|partition| partition.held().is_being_repaired())
-        {
-            return Ok(0);
-        }
-        let committed = log.high_watermark();
-        let copied = self.dirs.copy_some(moving, MOVED_AT_ONCE, now)?;
-        // A large copy is flushed once, when it has nearly reached the end of the log. A power failure after the
-        // replacement can then only destroy what was written since. A small copy replaces the log immediately, because
-        // more records could arrive during a flush than the copy can catch up with.
-        let was_flushed = copy.recovery_point() > copy.log_start() || copy.recovery_point() == copy.end_offset();
-        if copy.size() > FLUSHED_FIRST && copy.end_offset() >= committed && !was_flushed {
-            copy.flush(copy.end_offset(), now)?;
-        }
-        if let Copied::Bytes(bytes) = copied {
-            return Ok(bytes);
-        }
-        let Some(partition) = partition else {
-            return Ok(0);
-        };
-        let (replica, directory) = ((partition.topic_id, partition.index), moving.copy.dir.id());
-        if let Some(directory) = directory.filter(|directory| partition.is_expected_elsewhere(*directory)) {
-            // The controller must know the new log dir first. Otherwise, if that dir is lost after the replacement,
-            // this replica would begin anew in the old one and could be elected without its records. The other replicas
-            // would then truncate theirs.
-            // From then on the copy takes the place of a lost log, so it must survive a power failure.
-            copy.flush(copy.end_offset(), now)?;
-            self.report_dir(replica, directory);
-            // If the log's dir has failed meanwhile, that report has replaced the one of `lose`, and the controller would elect this replica.
-            if !moving.log.dir.is_online() {
-                self.report_current_dir(log.topic(), log.partition());
-            }
-            return Ok(0);
-        }
-        let replaced = partition.replace_log(|| {
-            let placed = self.dirs.take_place(moving, now)?;
-            Ok(placed.then(|| moving.copy.log.clone()))
-        });
-        if !replaced? {
-            return Ok(0);
-        }
-        if let Some(directory) = directory {
-            self.report_dir(replica, directory);
-        }
-        if let Err(rejection) = self.dirs.finish_move(moving, now) {
-            let old = log.path();
-            warn!(
-                "{} has moved, but was not removed: {}",
-                old.display(),
-                rejection.message
-            );
-        }
-        Ok(0)
     }
 
     /// Applies changed configs to the logs. Broker configs can change every topic, because they are the defaults.

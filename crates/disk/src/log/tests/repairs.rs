@@ -284,6 +284,20 @@ fn an_abort_marker_that_is_given_up_is_written_anew() {
 }
 
 #[test]
+fn a_transaction_that_reaches_into_a_missing_segment_is_not_committed_with_the_next_one() {
+    let mut world = with_transactions();
+    lose_files(&mut world, &["00000000000000000002."]);
+    world.accept_loss();
+    world.expect_over_restarts("given up", |world| {
+        let aborted = world.log.aborted_transactions(0, 8).unwrap();
+        assert_eq!(
+            Vec::from_iter(aborted.iter().map(|txn| (txn.first_offset, txn.last_offset))),
+            [(1, 2)]
+        );
+    });
+}
+
+#[test]
 fn a_segment_that_is_put_back_needs_no_other_replica() {
     for name in ["00000000000000000000.", "00000000000000000002."] {
         let mut world = with_transactions();

@@ -59,9 +59,7 @@ impl World {
 
     pub fn repair_from(&self, other: &World, source: RepairSource) -> io::Result<()> {
         if let Some(until) = self.log.copy_must_reach() {
-            let mut repair = self
-                .log
-                .begin_repair(self.log.log_start()..self.log.end_offset(), self.now)?;
+            let mut repair = self.log.begin_repair(self.log.log_start()..until, self.now)?;
             while !repair.rest().is_empty() && repair.take(&other.serve(repair.rest().start), source)? {}
             while let Some(next) = repair.rest().next() {
                 if next < until || !repair.take_own(true)? {

@@ -1,0 +1,182 @@
+//! Reads one partition for the fetch of a consumer or a follower.
+
+use crate::replication::fetch_tags::{Question, describe_log};
+use crate::replication::partition::{FetchIsolation, Follower, Partition, ReadRequest, Role, offsets_of};
+use crate::replication::session::FetchPartition;
+use ottla_base::system::rules::{Rule, holds};
+use ottla_base::types::{ErrorCode, Offset};
+use ottla_disk::log::{Log, LogSlice, ReadError};
+use ottla_messages::fetch_response::{AbortedTransaction, EpochEndOffset, PartitionData};
+use ottla_messages::file_range::FileRange;
+use ottla_messages::writer::Records;
+
+impl Partition {
+    /// Reads one partition for a fetch, without waiting. The records are ranges of files, which are read only when the
+    /// response is sent. The fetch of a follower also reports its progress, which may move the high watermark or add it
+    /// to the ISR.
+    pub fn read(&self, reading: &ReadRequest) -> Result<PartitionData, ErrorCode> {
+        let read = self.read_log(reading);
+        if reading.follower.is_none() {
+            self.traffic.fetched.add(reading.reports.into());
+            self.traffic.failed_to_fetch.add(read.is_err().into());
+        }
+        read
+    }
+
+    /// Checks the epoch and the role, then divergence, and reads. A diverging reader gets no records and reports no
+    /// progress.
+    fn read_log(&self, reading: &ReadRequest) -> Result<PartitionData, ErrorCode> {
+        let wanted = &reading.wanted;
+        let role = self.check_epoch(wanted.current_leader_epoch)?;
+        if !role.leads {
+            if let Some(follower) = reading.follower {
+                let question = self.compare_with(follower, wanted);
+                return question.map(Question::encode).ok_or(ErrorCode::NotLeaderOrFollower);
+            }
+            self.check_may_serve_as_follower(reading)?;
+        }
+        let log = if let Some(follower) = reading.follower {
+            self.check_follower(follower.id, wanted.current_leader_epoch)?;
+            self.log()
+        } else {
+            self.log_for_clients()?
+        };
+        // Taken before the read: a follower is caught up if it has everything that was there when its fetch began.
+        let end = log.end_offset();
+        let mut answer = offsets_of(&log);
+        if let Some(diverging) = divergence(&log, wanted)?
+            && self.confirms_divergence(
+                &log,
+                reading.follower.map(|follower| follower.id),
+                wanted.last_fetched_epoch,
+                wanted.offset,
+            )?
+        {
+            // The start may have rebuilt the leader epochs without the missing batches.
+            if log.needs_replay() && log.damage_in(diverging.end_offset - 1..end).is_some() {
+                return Err(ErrorCode::KafkaStorageError);
+            }
+            answer.diverging_epoch = diverging;
+            self.check_role(role)?;
+        } else {
+            let range = match reading.follower {
+                Some(follower) => self.read_for_follower(&log, reading, follower, role, end)?,
+                None => self.read_for_consumer(&log, reading, role, &mut answer)?,
+            };
+            answer.records = Some(Records::Files(range.into_iter().collect()));
+        }
+        if reading.follower.is_some() {
+            answer.ottla_leader_log = describe_log(&log, wanted, answer.log_start_offset);
+        }
+        Ok(answer)
+    }
+
+    fn read_for_follower(
+        &self,
+        log: &Log,
+        reading: &ReadRequest,
+        follower: Follower,
+        role: Role,
+        end: Offset,
+    ) -> Result<Option<FileRange>, ErrorCode> {
+        let offset = reading.wanted.offset;
+        let read = match log.read(
+            offset,
+            reading.max_bytes,
+            reading.at_least_one,
+            reading.upto.offset_in(log),
+        ) {
+            // The follower would take a wrong base offset for a gap.
+            Ok(slice) if reading.reports && slice.has_wrong_offset() => Err(ReadError::Corrupt),
+            read => read.map(|slice| slice.range.filter(|_| !self.is_held_back(follower.id))),
+        };
+        if !matches!(read, Ok(None)) {
+            self.check_role(role)?;
+        }
+        // A follower that has reached damage has made progress, too.
+        if reading.reports && read.as_ref().err().is_none_or(ReadError::is_damage) {
+            let (fetch, range) = (
+                follower.fetching(&reading.wanted),
+                read.as_ref().ok().and_then(Option::as_ref),
+            );
+            let is_repeated = self.follower_fetched(role.leader_epoch, &fetch, end, range.is_some())?;
+            if is_repeated && range.is_some_and(|range| self.finds_damage(offset, range.length)) {
+                return Err(self.read_failed(ReadError::Corrupt, offset));
+            }
+        }
+        read.map_err(|error| self.read_failed(error, offset))
+    }
+
+    fn read_for_consumer(
+        &self,
+        log: &Log,
+        reading: &ReadRequest,
+        role: Role,
+        answer: &mut PartitionData,
+    ) -> Result<Option<FileRange>, ErrorCode> {
+        let (offset, upto) = (reading.wanted.offset, reading.upto.offset_in(log));
+        let read = || {
+            let slice = log.read(offset, reading.max_bytes, reading.at_least_one, upto);
+            slice.or_else(|error| {
+                self.check_role(role)
+                    .and_then(|()| Err(self.read_failed(error, offset)))
+            })
+        };
+        let mut slice = read()?;
+        if reading.reports
+            && slice
+                .range
+                .as_ref()
+                .is_some_and(|range| self.is_stuck_at_damage(log, offset, range))
+        {
+            // This read ends before the damage.
+            slice = read()?;
+        }
+        if reading.upto == FetchIsolation::LastStableOffset {
+            answer.aborted_transactions = Some(self.aborted_in(log, &slice, offset)?);
+        }
+        if slice.range.is_some() {
+            self.check_role(role)?;
+            // A follower also cuts its log within one leader epoch, and a repair may just have replaced segments.
+            if (!role.leads && reading.upto.offset_in(log) < upto) || (log.needs_replay() && holds(Rule::AwaitRepair)) {
+                return Err(ErrorCode::NotLeaderOrFollower);
+            }
+        }
+        Ok(slice.range)
+    }
+
+    fn check_may_serve_as_follower(&self, reading: &ReadRequest) -> Result<(), ErrorCode> {
+        // During a comparison or a copy, an offset that is missing here must not make a consumer reset its position.
+        // Neither must the high watermark go back because a damaged replica is copied again.
+        let lacks_records = self.brokers.placements.lacks(&(self.topic_id, self.index));
+        let held = self.held();
+        let is_behind = !held.is_in_isr && (lacks_records || reading.wanted.offset > held.log.end_offset());
+        if !reading.any_replica || held.comparison.is_some() || is_behind {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
+        Ok(())
+    }
+
+    /// A `read_committed` consumer gets the records of aborted transactions, too, and uses this list to drop them.
+    fn aborted_in(&self, log: &Log, slice: &LogSlice, from: Offset) -> Result<Vec<AbortedTransaction>, ErrorCode> {
+        let aborted = log.aborted_in(slice, from);
+        let aborted = aborted.map_err(|error| self.read_failed(error.into(), from))?;
+        let told = aborted.into_iter().map(|transaction| AbortedTransaction {
+            producer_id: transaction.producer_id,
+            first_offset: transaction.first_offset,
+        });
+        Ok(told.collect())
+    }
+}
+
+/// Where the follower's log diverges from this one, if it does (KIP-595).
+fn divergence(log: &Log, wanted: &FetchPartition) -> Result<Option<EpochEndOffset>, ErrorCode> {
+    if wanted.last_fetched_epoch < 0 || !holds(Rule::CutByEpoch) {
+        return Ok(None);
+    }
+    let Some((epoch, end_offset)) = log.epoch_end_offset(wanted.last_fetched_epoch) else {
+        return Err(ErrorCode::OffsetOutOfRange);
+    };
+    let parted = epoch < wanted.last_fetched_epoch || end_offset < wanted.offset;
+    Ok(parted.then_some(EpochEndOffset { epoch, end_offset }))
+}
