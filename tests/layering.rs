@@ -112,7 +112,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     (
         "background",
-        &["controller", "metadata", "replication", "log", "quorum"],
+        &["controller", "metadata", "peers", "replication", "log", "quorum"],
     ),
     ("peers", &["auth", "metadata", "protocol"]),
     ("fetcher", &["metadata", "peers", "replication"]),

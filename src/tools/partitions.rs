@@ -152,7 +152,8 @@ fn show(partition: &TopicPartition, loss: &LossAtStake) {
     }
     if !loss.transactions.is_empty() {
         say(
-            "They count as aborted if a segment is missing. Otherwise a committed one may stay open, or end with its producer's next one.",
+            "A transaction whose marker is lost may be aborted, or stay open. End open ones with `ottla transactions \
+             abort`, or their producer's next transaction decides them.",
         );
     }
     if let broker @ 0.. = loss.awaited_broker {
@@ -196,7 +197,7 @@ async fn wait(
             _ => {
                 return Err(ToolExit::failed(format!(
                     "The leader of {partition} has not given up the records yet, but may still do so. See that \
-                     broker's log: it needs room to rewrite a segment. Then run the command again."
+                     broker's log: it needs room for a segment, and the right to read from Kafka. Then run the command again."
                 )));
             }
         }

@@ -10,9 +10,9 @@ use crate::log::read::ReadError;
 use crate::log::replica::{Log, bytes_of, segment_of};
 use crate::log::space::SpaceUse;
 use crate::storage::cleaned::CleanedSegment;
-use crate::storage::replace;
 use crate::storage::segment::Segment;
 use crate::storage::txn_index::AbortedTxn;
+use crate::storage::{limits, replace};
 use ottla_base::locks::atomic::Ordering;
 use ottla_base::record::batch::{Batch, batches};
 use ottla_base::record::build::{BatchBuilder, BatchSpec};
@@ -36,6 +36,14 @@ pub struct RepairSource {
     pub is_in_sync: bool,
     /// Whether it stops at records that it has lost. Kafka skips them.
     pub detects_holes: bool,
+}
+
+/// A marker that is written anew, for the transaction that begins at `first`.
+struct LostMarker {
+    offset: Offset,
+    first: Offset,
+    producer_id: ProducerId,
+    commit: bool,
 }
 
 /// A repair that is under way. The log is not compacted meanwhile.
@@ -217,14 +225,20 @@ impl Repair {
             leader_epoch: log.epoch_at(base_offset).unwrap_or(-1),
             ..BatchSpec::default()
         };
-        for (offset, (first, producer_id)) in self.lost_aborts(&lost)? {
+        for LostMarker {
+            offset,
+            first,
+            producer_id,
+            commit,
+        } in self.lost_markers(&lost)?
+        {
             let first = log
                 .header_at(first)
                 .filter(|first| first.base_offset < from && first.producer_id == producer_id);
             let (producer_epoch, timestamp) =
                 first.map_or((0, self.now), |first| (first.producer_epoch, first.max_timestamp));
             let marker = EndMarker {
-                commit: false,
+                commit,
                 coordinator_epoch: 0,
                 timestamp,
             };
@@ -250,21 +264,44 @@ impl Repair {
         Ok(())
     }
 
-    /// The ABORT markers to write among these offsets, each with the first offset and the producer of its transaction.
-    /// Without them, the producer's next marker would decide two transactions.
-    fn lost_aborts(&mut self, lost: &Range<Offset>) -> io::Result<Vec<(Offset, (Offset, ProducerId))>> {
-        let listed = self.aborted.iter().filter(|txn| lost.contains(&txn.last_offset));
-        let listed = Vec::from_iter(listed.map(|txn| (txn.last_offset, (txn.first_offset, txn.producer_id))));
+    /// The markers to write among these offsets. Without them, the producer's next marker would decide two transactions.
+    fn lost_markers(&mut self, lost: &Range<Offset>) -> io::Result<Vec<LostMarker>> {
+        let marker = |offset, (first, producer_id), commit| LostMarker {
+            offset,
+            first,
+            producer_id,
+            commit,
+        };
+        // A bad sector must not keep the administrator from giving it up.
+        let mut open = match self.log.transactions_at(lost.start, self.now) {
+            Err(error) if limits::is_bad_sector(&error) => Vec::new(),
+            open => open?,
+        };
+        let mut markers = Vec::new();
+        for txn in self.aborted.iter().filter(|txn| lost.contains(&txn.last_offset)) {
+            let earlier = open.extract_if(.., |(_, id)| *id == txn.producer_id).next();
+            if txn.first_offset < lost.start {
+                markers.push(marker(txn.last_offset, (txn.first_offset, txn.producer_id), false));
+            } else {
+                // The producer's previous transaction has ended here, too, and is not listed as aborted.
+                markers.extend(earlier.map(|earlier| marker(txn.last_offset, earlier, true)));
+            }
+        }
+        self.aborted
+            .retain(|txn| !(lost.contains(&txn.first_offset) && lost.contains(&txn.last_offset)));
         let old = &self.old[segment_of(&self.old, lost.start)];
         let has_bytes = old.damage().iter().any(|damage| damage.next_offset > lost.start)
             || !matches!(old.locate(lost.start, old.size()), Ok(None));
-        if has_bytes || !listed.is_empty() {
-            return Ok(listed);
+        if has_bytes || !markers.is_empty() {
+            return Ok(markers);
         }
         // A missing segment has taken its index along. Any open transaction may have been aborted in it.
-        let open = self.log.transactions_at(lost.start, self.now)?;
         self.needs_replay |= !open.is_empty();
-        Ok(lost.clone().zip(open).collect())
+        Ok(lost
+            .clone()
+            .zip(open)
+            .map(|(offset, txn)| marker(offset, txn, false))
+            .collect())
     }
 
     fn skip_to(&mut self, offset: Offset) {

@@ -115,7 +115,8 @@ pub(super) fn assess(evidence: &Evidence) -> Verdict {
     if end.max(log_start) < former_end {
         holes.push(end..former_end);
     }
-    let is_unexplained = holes.is_empty() && suspect.is_empty() && evidence.has_wrong_size();
+    let is_unexplained =
+        holes.is_empty() && suspect.is_empty() && evidence.known.damaged.is_empty() && evidence.has_wrong_size();
     if is_unexplained {
         let unlisted = evidence.spans().find(|(_, state)| *state == SegmentState::Unlisted);
         suspect.push(unlisted.map_or(log_start, |(offsets, _)| offsets.start)..end);

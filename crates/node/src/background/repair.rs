@@ -241,7 +241,15 @@ impl<'a> Attempt<'a> {
                 has_grown = has_grown || self.take(&mut repair, *other).await?;
             }
             if !has_grown {
-                let accepted = self.accepted_loss.iter().find(|range| range.contains(&next));
+                // A replica that runs but may not be read most likely has the records.
+                let lacks_right = self
+                    .errors
+                    .values()
+                    .any(|error| *error == ErrorCode::TopicAuthorizationFailed);
+                let accepted = self
+                    .accepted_loss
+                    .iter()
+                    .find(|range| range.contains(&next) && !lacks_right);
                 let limit = accepted.ok_or_else(|| self.no_source(next))?.end;
                 may_take_long(|| repair.give_up(limit))?;
             }

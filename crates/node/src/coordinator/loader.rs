@@ -147,7 +147,7 @@ fn replay<R: Written>(partition: &Partition, mut apply: impl FnMut(Offset, Event
 
 /// The offset after the damage at this one. Fails if another replica may have these records.
 fn skip_damage(partition: &Partition, log: &Log, offset: Offset) -> Result<Offset, String> {
-    if partition.skips_damage() {
+    if partition.directory_on_record().is_none() {
         return log.skip_damage(offset).map_err(|error| error.to_string());
     }
     partition.finds_damage(offset, 1);

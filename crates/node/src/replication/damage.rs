@@ -58,7 +58,7 @@ impl Partition {
     }
 
     /// A coordinator without other replicas goes on with the records that it has.
-    pub(crate) fn skips_damage(&self) -> bool {
+    fn skips_damage(&self) -> bool {
         is_internal(&self.topic) && self.held().directory.is_none()
     }
 

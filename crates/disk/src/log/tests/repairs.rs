@@ -298,6 +298,27 @@ fn a_transaction_that_reaches_into_a_missing_segment_is_not_committed_with_the_n
 }
 
 #[test]
+fn an_aborted_transaction_that_is_lost_as_a_whole_does_not_abort_the_one_before_it() {
+    let world = World::new();
+    for (sequence, commit) in [(0, true), (1, false)] {
+        world.append(&transactional(7, 0, sequence)).unwrap();
+        end_transaction(&world, commit);
+    }
+    world.fill(1);
+    let [first, .., last] = &world.all_batches()[..] else {
+        panic!()
+    };
+    let path = world.path("00000000000000000000.log");
+    let zeros = vec![0; world.log.size() as usize - first.len() - last.len()];
+    fs::write(path, [&first[..], &zeros, last].concat()).unwrap();
+    world.log.verify(0..5, usize::MAX, false).unwrap();
+    world.accept_loss();
+    for log in [&world.log, &world.replica().log] {
+        assert_eq!((log.listed_aborted(), log.ongoing_transactions()), (0, vec![]));
+    }
+}
+
+#[test]
 fn a_segment_that_is_put_back_needs_no_other_replica() {
     for name in ["00000000000000000000.", "00000000000000000002."] {
         let mut world = with_transactions();
@@ -386,6 +407,10 @@ fn no_deleted_key_returns_from_a_source_that_is_more_or_less_compacted() {
             Vec::from_iter(expected.iter().map(|record| record.0)),
             [1, 3, 5, 7, 8, 9]
         );
+        if restarts {
+            // The copy then has to reach the end of the log.
+            lose_files(&mut world, &[]);
+        }
         damage_batch(&world, damaged);
         world.repair_from(&other, IN_SYNC).unwrap();
         let check = |world: &World| {
@@ -434,6 +459,8 @@ fn a_swap_that_is_interrupted_leaves_all_old_segments_or_all_new_ones() {
         ("snapshot.deleted", 6),
     ] {
         let mut world = with_deleted_key();
+        // After a restart, the repair replaces all segments.
+        lose_files(&mut world, &[]);
         damage_batch(&world, 1);
         let expected = if suffix == "log.swap" { &world } else { &other }.read_from(2).unwrap();
         // No file can be renamed to the name of a directory.

@@ -327,10 +327,10 @@ async fn a_coordinator_whose_log_awaits_a_repair_returns_in_the_same_leader_epoc
     let scene = Scene::with(Linger::of_ms(0)).await;
     scene.coordinators.run(0, Ask::Add(1, 0)).await.unwrap();
     let log = scene.partition.log();
-    log.doubt_end();
+    log.request_replay(0).unwrap();
     lead(&scene.partition, 1, &[1, 2]);
     scene.coordinators.run(0, Ask::Add(2, 0)).await.unwrap_err();
-    log.lead(NOW);
+    log.replay_producers(NOW).unwrap();
     assert_eq!(scene.total().await, 1);
 }
 
