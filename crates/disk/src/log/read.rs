@@ -155,9 +155,11 @@ impl Log {
     /// segment. If the first batch is larger than `max_bytes`, it is returned whole with `at_least_one`; otherwise the
     /// result is empty. The read ends before a damaged range, and fails in it.
     pub fn read(&self, from: Offset, max_bytes: u32, at_least_one: bool, up_to: Offset) -> Result<LogSlice, ReadError> {
-        let damaged = self.damage_in(from..up_to).map(|range| range.start);
-        let slice = self.read_unchecked(from, max_bytes, at_least_one, damaged.unwrap_or(up_to))?;
-        if damaged.is_some() && slice.is_empty() && (at_least_one || slice.segments.is_none()) {
+        let Some(damaged) = self.is_damaged().then(|| self.damage_in(from..up_to)).flatten() else {
+            return self.read_unchecked(from, max_bytes, at_least_one, up_to);
+        };
+        let slice = self.read_unchecked(from, max_bytes, at_least_one, damaged.start)?;
+        if slice.is_empty() && (at_least_one || slice.segments.is_none()) {
             return Err(ReadError::Corrupt);
         }
         Ok(slice)
