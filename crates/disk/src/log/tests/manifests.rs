@@ -84,6 +84,17 @@ fn a_segment_that_was_put_back_is_served_by_an_only_replica_and_set_aside_by_oth
 }
 
 #[test]
+fn a_repair_does_not_begin_on_a_disk_that_is_about_to_refuse_producers() {
+    let broker = with_records(3);
+    let log = log_of(&broker);
+    let space = log.space().unwrap();
+    space.measure(&log.path(), Some(1 << 20));
+    assert!(log.begin_repair(0..1, NOW).is_ok());
+    log.count_written((space.free() - space.reserve() - 100) as u64);
+    assert!(log.check_room(crate::log::SpaceUse::NewRecords).is_ok() && log.begin_repair(0..1, NOW).is_err());
+}
+
+#[test]
 fn a_roll_leaves_the_roster_alone_and_its_flush_counts_after_a_power_failure() {
     let broker = with_records(3);
     broker.dirs.checkpoint_recovery_points();
