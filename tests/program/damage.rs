@@ -498,7 +498,7 @@ fn a_flipped_bit_in_the_metadata_log_never_causes_wrong_metadata() {
                     stops(&case, broker);
                 }
                 Err(said) => assert!(
-                    said.contains("metadata") && !said.contains("panicked"),
+                    said.contains("metadata log") && said.contains("from a backup") && !said.contains("panicked"),
                     "{case}: {said}"
                 ),
             }

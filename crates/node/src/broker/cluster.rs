@@ -166,13 +166,15 @@ fn is_only_voter(opened: &Opened, config: &BrokerConfig) -> bool {
     voters(opened, config) == [config.node_id] && !opened.outline.is_fetched_again()
 }
 
-/// Adds the safe way back for one of several controllers. If the operator only deleted the log, the node would vote as if
-/// it had never had the records.
+/// Adds the safe way back. If the operator only deleted the log, one of several controllers would vote as if it had never
+/// had the records, and a lone one would forget all topics.
 fn with_advice(error: &StoreError, is_one_of_several: bool) -> String {
-    if error.is_damage() && is_one_of_several {
+    if !error.is_damage() {
+        error.to_string()
+    } else if is_one_of_several {
         format!("{error}; replace the folder with a copy of the active controller's, and do not just delete it")
     } else {
-        error.to_string()
+        format!("{error}; no other controller has a copy, so restore the node from a backup (docs/backup.md)")
     }
 }
 
