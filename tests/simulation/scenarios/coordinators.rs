@@ -122,7 +122,7 @@ async fn flipped_bit_in_offsets(stage: &Stage) {
     stage.cluster.stop(3).await;
     stage.damage(Damage::FlippedBit, 3, "__consumer_offsets");
     stage.cluster.start(3);
-    // The first time, the broker finds the damage and steps aside.
+    // The first time, the broker finds the damage and repairs it.
     for _ in 0..2 {
         stage.let_lead(3).await;
         sleep(Duration::from_secs(5)).await;
