@@ -70,6 +70,9 @@ pub const ALL: &[Scenario] = &[
     scenario("followers-end-within-damage", Row::B1, CLUSTER, |stage| {
         Box::pin(followers_end_within_damage(stage))
     }),
+    scenario("follower-is-damaged-within-hole", Row::B1, CLUSTER, |stage| {
+        Box::pin(follower_is_damaged_within_hole(stage))
+    }),
     scenario("hole-in-compacted-log", Row::A5, CLUSTER, |stage| {
         Box::pin(hole_in_compacted_log(stage))
     }),
@@ -322,6 +325,22 @@ async fn followers_end_within_damage(stage: &Stage) {
     }
     damage(stage, (3, partition), 0, halve);
     start_and_expect(stage, partition, &[0, 1, 2, 3, 4, 5, 6, 9, 10]).await;
+}
+
+/// The last leader has lost a segment with nine records. A follower has six of them, of which the first is damaged.
+async fn follower_is_damaged_within_hole(stage: &Stage) {
+    let partition = NUMBERS.partition(0);
+    set_config(TOPIC, NUMBERS.name, "min.insync.replicas", "1").await;
+    set_config(TOPIC, NUMBERS.name, "segment.ms", "600000").await;
+    for (broker, batches) in [(1, 2), (2, 13), (3, 5)] {
+        stage
+            .write_sized(partition, batches, NUMBERS.largest / 9, TIMEOUT)
+            .await;
+        stage.cluster.stop(broker).await;
+    }
+    damage(stage, (2, partition), 1, flip_bit);
+    damage(stage, (3, partition), 1, remove);
+    start_and_expect(stage, partition, &Vec::from_iter((0..9).chain(10..15).chain(18..20))).await;
 }
 
 /// For scenarios in which all replicas have lost some records: starts the brokers, gives these up, and checks what is left.

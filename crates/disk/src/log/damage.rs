@@ -157,7 +157,16 @@ impl Log {
         Ok(damaged)
     }
 
-    /// The next offset after this damaged one that may be readable.
+    /// The next offset that may be readable, if this one is known to be damaged.
+    pub fn damaged_until(&self, offset: Offset) -> Option<Offset> {
+        self.damage_in(offset..offset.saturating_add(1))?;
+        may_take_long(|| {
+            let _writer = self.writer();
+            self.end_of_damage(offset).ok()
+        })
+    }
+
+    /// The next offset after this damaged one that may be readable. Call this with the writer lock.
     pub(super) fn end_of_damage(&self, offset: Offset) -> io::Result<Offset> {
         let until = self.segment_end(offset);
         match self.fence(offset) {

@@ -11,6 +11,7 @@ use ottla_base::blocking::may_take_long;
 use ottla_base::clock::{Uptime, milliseconds};
 use ottla_base::collections::DynSort;
 use ottla_base::config::BrokerConfig;
+use ottla_base::record::batch::{Batch, batches};
 use ottla_base::system::rules::{Rule, holds};
 use ottla_base::system::spawn_blocking;
 use ottla_base::types::{ErrorCode, NodeId, Offset, PartitionId, Timestamp, Uuid};
@@ -65,6 +66,8 @@ struct Attempt<'a> {
     accepted_loss: Vec<Range<Offset>>,
     /// The highest log start offset that another replica has named.
     deleted_below: Offset,
+    /// For each replica: where its intact batches begin, as far as the last read has shown.
+    intact_from: BTreeMap<NodeId, Offset>,
     /// The error of the last read from each replica.
     errors: BTreeMap<NodeId, ErrorCode>,
     wasted_bytes: u64,
@@ -181,6 +184,7 @@ impl<'a> Attempt<'a> {
             peers,
             accepted_loss,
             deleted_below: 0,
+            intact_from: BTreeMap::new(),
             errors: BTreeMap::new(),
             wasted_bytes: 0,
             now,
@@ -251,7 +255,9 @@ impl<'a> Attempt<'a> {
                     .iter()
                     .find(|range| range.contains(&next) && !lacks_right);
                 let limit = accepted.ok_or_else(|| self.no_source(next))?.end;
-                may_take_long(|| repair.give_up(limit))?;
+                // Another replica's damage may end earlier.
+                let later = self.intact_from.values().copied().filter(|from| *from > next);
+                may_take_long(|| repair.give_up(later.fold(limit, Offset::min)))?;
             }
         }
         may_take_long(|| repair.finish())
@@ -335,10 +341,16 @@ impl<'a> Attempt<'a> {
             is_in_sync: self.image.partition(topic_id, index)?.isr.contains(&other),
             detects_holes: theirs.is_some(),
         };
-        match answer.records? {
-            Records::Bytes(records) if !records.is_empty() => Some((records, source)),
-            _ => None,
-        }
+        let records = match answer.records {
+            Some(Records::Bytes(records)) => records,
+            _ => Bytes::new(),
+        };
+        // Kafka sends damaged batches, too.
+        let sent = batches(&records).find(Batch::is_intact);
+        let sent = sent.map(|batch| batch.header.base_offset);
+        self.intact_from
+            .extend(sent.or(theirs.map(|log| log.damaged_until)).map(|from| (other, from)));
+        (!records.is_empty()).then_some((records, source))
     }
 
     fn no_source(&self, offset: Offset) -> io::Error {

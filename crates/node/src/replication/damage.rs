@@ -176,11 +176,13 @@ impl Partition {
         let read = log
             .read_intact(offset..certain_below)
             .map_err(|error| self.read_failed(error, offset));
+        let damaged_until = read.is_err().then(|| log.damaged_until(offset)).flatten();
         PartitionData {
             error_code: read.as_ref().err().map_or(0, |error| error.code()),
             records: Some(Records::Bytes(read.unwrap_or_default())),
             ottla_leader_log: Some(Box::new(LeaderLog {
                 start: log.log_start().min(certain_below),
+                damaged_until: damaged_until.unwrap_or(-1),
                 ..LeaderLog::default()
             })),
             ..PartitionData::default()
