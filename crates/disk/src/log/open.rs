@@ -426,10 +426,12 @@ impl LogOpener<'_> {
                 preallocate: None,
                 ..self.settings.layout()
             };
-            segments.insert(
-                0,
-                Arc::new(Segment::create(self.folder, base, &layout, &self.place.pool)?),
-            );
+            let empty = Segment::create(self.folder, base, &layout, &self.place.pool)?;
+            // If the loss is accepted, retention judges it by this time.
+            empty
+                .file()?
+                .set_modified(segments[0].file()?.metadata()?.modified()?)?;
+            segments.insert(0, Arc::new(empty));
         }
         Ok(())
     }

@@ -319,6 +319,19 @@ fn an_aborted_transaction_that_is_lost_as_a_whole_does_not_abort_the_one_before_
 }
 
 #[test]
+fn a_first_segment_that_was_given_up_does_not_delay_retention() {
+    let mut world = with_epochs(&[0, 0, 0]);
+    let second = fs::File::open(world.path("00000000000000000003.log")).unwrap();
+    second.set_modified(std::time::UNIX_EPOCH).unwrap();
+    lose_files(&mut world, &["00000000000000000000."]);
+    assert_eq!(world.log.damage_in(0..9), Some(0..3));
+    world.accept_loss();
+    world.set(|settings| settings.retention_ms = 1);
+    world.log.apply_retention(NOW + 10).unwrap();
+    assert_eq!(world.log.log_start(), 9);
+}
+
+#[test]
 fn a_segment_that_is_put_back_needs_no_other_replica() {
     for name in ["00000000000000000000.", "00000000000000000002."] {
         let mut world = with_transactions();
