@@ -120,7 +120,12 @@ fn some_kinds(keeps_records: bool) -> Vec<Kind> {
     let needs_quorum = [Kind::ControllersLosePower, Kind::ChangedVoters];
     // A voter of a static quorum must keep its metadata log.
     let loses_metadata = [Kind::Damage];
-    let loses_records = [Kind::PowerFailure, Kind::PowerFailureWithinAChange, Kind::FailedDir];
+    let loses_records = [
+        Kind::PowerFailure,
+        Kind::PowerFailureWithinAChange,
+        Kind::ReturnAlone,
+        Kind::FailedDir,
+    ];
     let voters = Voters::of_this_run();
     let all: &[Kind] = match Focus::of_this_run() {
         Focus::Partitions => &KINDS,
