@@ -5,7 +5,7 @@ use crate::client::Client;
 use crate::cluster::brokers;
 use crate::history::History;
 use crate::repairs::Open;
-use crate::topics::{ALL, INTERNAL, NUMBERS, Partition, Topic};
+use crate::topics::{ALL, INTERNAL, LONG, NUMBERS, Partition, Topic};
 use ottla_base::system::simulated::random;
 use ottla_messages::alter_partition_reassignments_request::{
     AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
@@ -188,8 +188,12 @@ impl Admin {
     pub async fn move_all_to(&mut self, replicas: &[i32]) {
         loop {
             if let Some(mut partitions) = self.partitions().await {
+                // Replicas are listed while they are still being added. As in Kafka, a move that replaces such a one may never end.
+                let is_in_sync = partitions
+                    .iter()
+                    .all(|(_, partition)| partition.isr_nodes.len() == replicas.len());
                 partitions.retain(|(_, partition)| partition.replica_nodes != replicas);
-                if partitions.is_empty() {
+                if partitions.is_empty() && is_in_sync {
                     return;
                 }
                 let names = partitions.into_iter();
@@ -246,7 +250,7 @@ impl Admin {
 
     /// Notes the leader and ISR of each partition, to help find the cause of a failure.
     pub async fn describe(&mut self) {
-        self.others.push(again::NAME);
+        self.others.extend([again::NAME, LONG.name]);
         let partitions = timeout(Duration::from_secs(10), self.partitions()).await;
         let Ok(Some(partitions)) = partitions else {
             return self.history.note("nobody tells who leads");
