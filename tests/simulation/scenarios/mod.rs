@@ -118,7 +118,7 @@ pub fn all() -> impl Iterator<Item = &'static Scenario> {
         repairs::ALL,
         slow_readers::ALL,
         tools::ALL,
-        &[OUTAGE, FULL_STOP, BUSY_FULL_STOP, RESIZING],
+        &[OUTAGE, FULL_STOP, BUSY_FULL_STOP, RESIZING, only_replicas::SLOW_DISK],
     ]
     .into_iter()
     .flatten()

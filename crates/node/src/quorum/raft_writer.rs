@@ -27,6 +27,9 @@ const UPKEEP_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const SHORTAGE_PAUSE: Duration = Duration::from_millis(100);
 /// A node that has no file descriptor for this long ends, because it would be given partitions and not know it.
 const MAX_WAIT_FOR_FILES: Duration = Duration::from_secs(5);
+/// Limits for `join_appends`.
+const MAX_JOINED_ACTIONS: usize = 64;
+const MAX_JOINED_BYTES: usize = 1 << 20;
 
 /// An action of the state machine that must keep its place among the writes.
 pub(super) enum OrderedAction {
@@ -66,16 +69,22 @@ impl RaftWriter {
         if self.shared.core.lock().replica.voters().iter().len() > 1 {
             self.access(|store, _| store.flush_folder()).await?;
         }
-        loop {
+        let mut queued = Vec::new();
+        'running: loop {
             // A cleaning that is due stays so while a snapshot is being written. Appends must not wait for that job.
             let wake_at = match self.upkeep {
                 Some(_) => self.next_clean.max(Instant::now() + UPKEEP_CHECK_INTERVAL),
                 None => self.next_clean,
             };
-            match timeout_at(wake_at, ordered_actions.recv()).await {
-                Ok(None | Some(OrderedAction::Stop)) => break,
-                Ok(Some(ordered)) => self.carry_out(ordered).await?,
-                Err(_) => {}
+            let received = timeout_at(wake_at, ordered_actions.recv_many(&mut queued, MAX_JOINED_ACTIONS)).await;
+            if received == Ok(0) {
+                break;
+            }
+            for ordered in join_appends(queued.drain(..)) {
+                if let OrderedAction::Stop = ordered {
+                    break 'running;
+                }
+                self.carry_out(ordered).await?;
             }
             self.keep_up();
         }
@@ -234,6 +243,24 @@ impl RaftWriter {
             }
         }));
     }
+}
+
+/// Turns each run of appends and commits into one append and one commit. A broker fetches without waiting for its disk,
+/// so on a slow one it would otherwise fall ever further behind.
+fn join_appends(queued: impl Iterator<Item = OrderedAction>) -> Vec<OrderedAction> {
+    use OrderedAction::{Commit, Write as Change};
+    let mut joined = Vec::new();
+    for action in queued {
+        match (&mut joined[..], action) {
+            ([.., Commit(end)], Commit(later)) => *end = later,
+            (
+                [.., Change(Write::Append(batches))] | [.., Change(Write::Append(batches)), Commit(_)],
+                Change(Write::Append(more)),
+            ) if batches.len() + more.len() <= MAX_JOINED_BYTES => *batches = [&batches[..], &more].concat().into(),
+            (_, action) => joined.push(action),
+        }
+    }
+    joined
 }
 
 /// Waits until a job has ended, if one is running. It has logged its errors itself.
