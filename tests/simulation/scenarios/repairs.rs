@@ -2,12 +2,14 @@
 
 use crate::admins::Admin;
 use crate::configs::{BROKER, TOPIC, set_config};
-use crate::damage::{Damage, flip_bit, flip_bits_at, segments};
+use crate::damage::{Damage, flip_bit, flip_bits_at, nth_segment, segments};
 use crate::fault_model::Row;
+use crate::log_dirs;
+use crate::movers::Mover;
 use crate::readers::{read_all, read_past_damage};
 use crate::replicas::{common_end, compare};
 use crate::scenarios::holes::{damage, remove};
-use crate::scenarios::{CLUSTER, Scenario, Stage, TIMEOUT, scenario};
+use crate::scenarios::{CLUSTER, Layout, Scenario, Stage, TIMEOUT, scenario};
 use crate::topics::{LONG, NUMBERS, PARTS, Partition};
 use crate::transactions::Transactional;
 use ottla_base::record::batch::batches;
@@ -33,6 +35,12 @@ pub const ALL: &[Scenario] = &[
     scenario("cleaner-meets-damage", Row::A5, CLUSTER, |stage| {
         Box::pin(cleaner_meets_damage(stage))
     }),
+    scenario(
+        "move-meets-damage",
+        Row::A5,
+        Layout { log_dirs: 2, ..CLUSTER },
+        |stage| Box::pin(move_meets_damage(stage)),
+    ),
     scenario("lost-end-is-given-up", Row::B2, CLUSTER, |stage| {
         Box::pin(lost_end_is_given_up(stage))
     }),
@@ -127,6 +135,26 @@ async fn cleaner_meets_damage(stage: &Stage) {
     stage.write_sized(partition, 3, PARTS.largest, TIMEOUT).await;
     let _ = timeout(TIMEOUT, common_end(&partition.to_string(), &stage.history)).await;
     compare(&partition.to_string(), true, &stage.history);
+}
+
+/// Nothing but a move to another log dir reads the log of a follower.
+async fn move_meets_damage(stage: &Stage) {
+    let (partition, name) = (NUMBERS.partition(0), "numbers-0");
+    stage.let_lead(1).await;
+    stage.write_sized(partition, 4, NUMBERS.largest, TIMEOUT).await;
+    let old = log_dirs::folders_of(3, name).remove(0);
+    nth_segment(&old, 1)
+        .and_then(|file| flip_bit(&file))
+        .expect("a segment");
+    let target = log_dirs::all(3).into_iter().find(|dir| !old.starts_with(dir));
+    let (target, mut mover) = (target.expect("two log dirs"), Mover::new(stage.history.clone()));
+    mover.move_to(3, &target, 1).await;
+    let _ = timeout(TIMEOUT, mover.await_moves(3)).await;
+    if !target.join(name).is_dir() {
+        stage.history.wrong("the log has not moved");
+    }
+    stage.let_lead(3).await;
+    stage.judge(partition).await;
 }
 
 /// The last leader has lost its end, and the other brokers stay away.

@@ -1,5 +1,6 @@
 //! Moves logs to another log dir, and keeps the controller's record in step (KIP-113).
 
+use crate::replication::partition::Partition;
 use crate::replication::replica_manager::ReplicaManager;
 use ottla_base::record::validate::Rejection;
 use ottla_base::types::{PartitionId, Timestamp};
@@ -62,7 +63,12 @@ impl ReplicaManager {
             return Ok(0);
         }
         let committed = log.high_watermark();
-        let copied = self.dirs.copy_some(moving, MOVED_AT_ONCE, now)?;
+        let is_damaged = |partition: &Partition| partition.finds_damage(copy.end_offset(), MOVED_AT_ONCE);
+        let copied = match self.dirs.copy_some(moving, MOVED_AT_ONCE, now) {
+            // The move goes on after the repair.
+            Err(_) if partition.as_deref().is_some_and(is_damaged) => return Ok(0),
+            copied => copied?,
+        };
         // A large copy is flushed once, when it has nearly reached the end of the log. A power failure after the
         // replacement can then only destroy what was written since. A small copy replaces the log immediately, because
         // more records could arrive during a flush than the copy can catch up with.
