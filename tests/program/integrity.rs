@@ -92,6 +92,20 @@ fn a_leader_that_waits_for_an_absent_replica_is_reported_with_the_command_that_e
 }
 
 #[test]
+fn a_replica_that_has_lost_its_folder_is_shown_as_short_until_it_is_copied() {
+    let (mut cluster, browser) = (Cluster::start(&LONG_TIMEOUTS), Browser::on_free_port());
+    cluster.create_topic("t", &[1, 2]);
+    fill(&mut cluster.client(1), "t");
+    assert!(cluster.take(2).stop().0 && cluster.take(1).stop().0);
+    fs::remove_dir_all(cluster.dirs(2, "t")[0].join("t-0")).unwrap();
+    cluster.start_broker_with(2, |start| browser.served_by(start));
+    let expected = r#"ottla_replica_health{topic="t",partition="0",health="short"} 1"#;
+    await_texts(&browser, "/metrics", &[expected]);
+    cluster.start_broker_with(1, |start| start);
+    await_texts(&browser, "/metrics", &[ALL_HEALTHY]);
+}
+
+#[test]
 fn a_running_scrub_is_shown_but_is_no_problem() {
     let mut cluster = Cluster::start(&LONG_TIMEOUTS);
     // This round never gets past the first of the two logs.

@@ -27,7 +27,8 @@ pub fn check<'a>(
                 let advice = "Start the awaited broker, or see the leader's log. If it is lost, give up its records:";
                 waiting.get_or_insert_with(|| Finding::error("waiting leaders", advice, accept_loss(cluster, replica)))
             } else if replica.offsets_to_copy < 0 && !replica.damaged.is_empty() {
-                let advice = "The broker's log says why the repair fails. If no replica has the records, give them up:";
+                let advice =
+                    "The broker's log says why the repair fails. If it leads and no replica has them, give them up:";
                 damaged.get_or_insert_with(|| Finding::error("damaged records", advice, accept_loss(cluster, replica)))
             } else {
                 &mut recovering

@@ -101,9 +101,10 @@ impl Partition {
             topic: self.topic.clone(),
             partition: self.index,
             health: match health {
-                Health::Whole => "whole".into(),
-                Health::Unproven => "unproven".into(),
-                Health::Short { .. } => "short".into(),
+                // A log that was truncated or created anew looks whole before it has caught up.
+                Health::Whole if !lacks => "whole".into(),
+                Health::Unproven if !lacks => "unproven".into(),
+                _ => "short".into(),
             },
             damaged: damaged.collect(),
             offsets_to_copy: if log.needs_repair() {
