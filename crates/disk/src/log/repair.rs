@@ -22,6 +22,7 @@ use ottla_base::record::header::BatchHeader;
 use ottla_base::record::retain;
 use ottla_base::record::validate::Rejection;
 use ottla_base::types::{LeaderEpoch, Offset, ProducerId, Timestamp};
+use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
@@ -38,13 +39,10 @@ pub struct RepairSource {
     pub detects_holes: bool,
 }
 
-/// A marker that is written anew, for the transaction that begins at `first`.
-struct LostMarker {
-    offset: Offset,
-    first: Offset,
-    producer_id: ProducerId,
-    commit: bool,
-}
+/// The offset of a batch of a transaction, and its producer.
+type OpenTransaction = (Offset, ProducerId);
+/// The offset of a marker that is written anew, its transaction, and whether it commits.
+type LostMarker = (Offset, OpenTransaction, bool);
 
 /// A repair that is under way. The log is not compacted meanwhile.
 pub struct Repair {
@@ -58,6 +56,8 @@ pub struct Repair {
     rest: Range<Offset>,
     /// The entries of the old transaction indexes.
     aborted: Vec<AbortedTxn>,
+    /// The last transactional batch that was written for each producer; `None` if that is a marker.
+    transactions: BTreeMap<ProducerId, Option<BatchHeader>>,
     /// The batches that the list of leader epochs is wrong about.
     corrected: Vec<(LeaderEpoch, Range<Offset>)>,
     /// The offset after the last gap, or after the last batch that lacks records.
@@ -125,6 +125,7 @@ impl Log {
             new: Vec::new(),
             rest,
             aborted,
+            transactions: BTreeMap::new(),
             corrected: Vec::new(),
             gaps_below: 0,
             needs_replay,
@@ -211,13 +212,25 @@ impl Repair {
         true
     }
 
-    /// Leaves a gap up to the next batch that this log still has, but not beyond `limit`.
-    pub fn give_up(&mut self, limit: Offset) -> io::Result<()> {
+    /// Leaves a gap up to the next batch that this log still has, or that another replica has at `offered_from`. The gap
+    /// does not reach beyond `limit`.
+    pub fn give_up(&mut self, limit: Offset, offered_from: Offset) -> io::Result<()> {
         let (log, from) = (self.log.clone(), self.rest.start);
         let writer = log.writer();
         self.check_current()?;
-        let lost = from..log.end_of_damage(from)?.min(limit).min(self.rest.end);
+        let damaged = from..log.end_of_damage(from)?.min(limit).min(self.rest.end);
         drop(writer);
+        let open = self.open_transactions()?;
+        let (lost, markers) = if self.knows_aborted(&damaged) {
+            let lost = from..damaged.end.min(offered_from);
+            (lost.clone(), self.listed_markers(&lost, open))
+        } else {
+            // Any open transaction may have been aborted in the gap, which needs an offset for each marker.
+            let lost = from..damaged.end.min(offered_from.max(from + open.len() as Offset));
+            self.needs_replay |= !open.is_empty();
+            let markers = lost.clone().zip(open).map(|(offset, txn)| (offset, txn, false));
+            (lost, markers.collect())
+        };
         error!("{}: offsets {from} to {} are given up", log.name, lost.end - 1);
         log.has_lost_records.store(true, Ordering::Release);
         let spec = |base_offset| BatchSpec {
@@ -225,18 +238,12 @@ impl Repair {
             leader_epoch: log.epoch_at(base_offset).unwrap_or(-1),
             ..BatchSpec::default()
         };
-        for LostMarker {
-            offset,
-            first,
-            producer_id,
-            commit,
-        } in self.lost_markers(&lost)?
-        {
-            let first = log
-                .header_at(first)
-                .filter(|first| first.base_offset < from && first.producer_id == producer_id);
+        for (offset, (first, producer_id), commit) in markers {
+            let written = self.transactions.get(&producer_id).copied().flatten();
+            let is_own = |first: &BatchHeader| first.base_offset < from && first.producer_id == producer_id;
+            let batch = written.or_else(|| log.header_at(first).filter(is_own));
             let (producer_epoch, timestamp) =
-                first.map_or((0, self.now), |first| (first.producer_epoch, first.max_timestamp));
+                batch.map_or((0, self.now), |batch| (batch.producer_epoch, batch.max_timestamp));
             let marker = EndMarker {
                 commit,
                 coordinator_epoch: 0,
@@ -264,44 +271,43 @@ impl Repair {
         Ok(())
     }
 
-    /// The markers to write among these offsets. Without them, the producer's next marker would decide two transactions.
-    fn lost_markers(&mut self, lost: &Range<Offset>) -> io::Result<Vec<LostMarker>> {
-        let marker = |offset, (first, producer_id), commit| LostMarker {
-            offset,
-            first,
-            producer_id,
-            commit,
-        };
+    /// The transactions that are open after the batches written so far. The old segments may lack these batches.
+    fn open_transactions(&self) -> io::Result<Vec<OpenTransaction>> {
+        let begins = self.log.segment_start(self.old[0].base_offset);
         // A bad sector must not keep the administrator from giving it up.
-        let mut open = match self.log.transactions_at(lost.start, self.now) {
+        let mut open = match self.log.transactions_at(begins, self.now) {
             Err(error) if limits::is_bad_sector(&error) => Vec::new(),
             open => open?,
         };
+        open.retain(|(_, id)| !self.transactions.contains_key(id));
+        let written = self.transactions.values().flatten();
+        open.extend(written.map(|batch| (batch.base_offset, batch.producer_id)));
+        Ok(open)
+    }
+
+    /// Whether the old transaction indexes cover these offsets. A missing segment usually takes its index along.
+    fn knows_aborted(&self, damaged: &Range<Offset>) -> bool {
+        let old = &self.old[segment_of(&self.old, damaged.start)];
+        old.damage().iter().any(|damage| damage.next_offset > damaged.start)
+            || !matches!(old.locate(damaged.start, old.size()), Ok(None))
+            || self.aborted.iter().any(|txn| damaged.contains(&txn.last_offset))
+    }
+
+    /// The markers to write among these offsets. Without them, the producer's next marker would decide two transactions.
+    fn listed_markers(&mut self, lost: &Range<Offset>, mut open: Vec<OpenTransaction>) -> Vec<LostMarker> {
         let mut markers = Vec::new();
         for txn in self.aborted.iter().filter(|txn| lost.contains(&txn.last_offset)) {
             let earlier = open.extract_if(.., |(_, id)| *id == txn.producer_id).next();
             if txn.first_offset < lost.start {
-                markers.push(marker(txn.last_offset, (txn.first_offset, txn.producer_id), false));
+                markers.push((txn.last_offset, (txn.first_offset, txn.producer_id), false));
             } else {
                 // The producer's previous transaction has ended here, too, and is not listed as aborted.
-                markers.extend(earlier.map(|earlier| marker(txn.last_offset, earlier, true)));
+                markers.extend(earlier.map(|earlier| (txn.last_offset, earlier, true)));
             }
         }
         self.aborted
             .retain(|txn| !(lost.contains(&txn.first_offset) && lost.contains(&txn.last_offset)));
-        let old = &self.old[segment_of(&self.old, lost.start)];
-        let has_bytes = old.damage().iter().any(|damage| damage.next_offset > lost.start)
-            || !matches!(old.locate(lost.start, old.size()), Ok(None));
-        if has_bytes || !markers.is_empty() {
-            return Ok(markers);
-        }
-        // A missing segment has taken its index along. Any open transaction may have been aborted in it.
-        self.needs_replay |= !open.is_empty();
-        Ok(lost
-            .clone()
-            .zip(open)
-            .map(|(offset, txn)| marker(offset, txn, false))
-            .collect())
+        markers
     }
 
     fn skip_to(&mut self, offset: Offset) {
@@ -327,6 +333,10 @@ impl Repair {
             .map_or(Ok(()), |last| last.push(header, batch.body))?;
         if header.base_offset > self.rest.start || header.count <= header.last_offset_delta {
             self.gaps_below = header.next_offset();
+        }
+        if header.is_transactional() {
+            let open = Some(*header).filter(|header| !header.is_control());
+            self.transactions.insert(header.producer_id, open);
         }
         self.rest.start = header.next_offset();
         Ok(())

@@ -66,8 +66,8 @@ struct Attempt<'a> {
     accepted_loss: Vec<Range<Offset>>,
     /// The highest log start offset that another replica has named.
     deleted_below: Offset,
-    /// For each replica: where its intact batches begin, as far as the last read has shown.
-    intact_from: BTreeMap<NodeId, Offset>,
+    /// For each replica: where to ask it again if the last read was of no use.
+    offered_from: BTreeMap<NodeId, Offset>,
     /// The error of the last read from each replica.
     errors: BTreeMap<NodeId, ErrorCode>,
     wasted_bytes: u64,
@@ -184,7 +184,7 @@ impl<'a> Attempt<'a> {
             peers,
             accepted_loss,
             deleted_below: 0,
-            intact_from: BTreeMap::new(),
+            offered_from: BTreeMap::new(),
             errors: BTreeMap::new(),
             wasted_bytes: 0,
             now,
@@ -255,9 +255,8 @@ impl<'a> Attempt<'a> {
                     .iter()
                     .find(|range| range.contains(&next) && !lacks_right);
                 let limit = accepted.ok_or_else(|| self.no_source(next))?.end;
-                // Another replica's damage may end earlier.
-                let later = self.intact_from.values().copied().filter(|from| *from > next);
-                may_take_long(|| repair.give_up(later.fold(limit, Offset::min)))?;
+                let offered_from = self.offered_from.values().copied().filter(|from| *from > next).min();
+                may_take_long(|| repair.give_up(limit, offered_from.unwrap_or(limit)))?;
             }
         }
         may_take_long(|| repair.finish())
@@ -345,11 +344,15 @@ impl<'a> Attempt<'a> {
             Some(Records::Bytes(records)) => records,
             _ => Bytes::new(),
         };
-        // Kafka sends damaged batches, too.
-        let sent = batches(&records).find(Batch::is_intact);
-        let sent = sent.map(|batch| batch.header.base_offset);
-        self.intact_from
-            .extend(sent.or(theirs.map(|log| log.damaged_until)).map(|from| (other, from)));
+        let after_first = batches(&records).next().map(|Batch { header, .. }| {
+            if header.base_offset > offset {
+                header.base_offset
+            } else {
+                header.next_offset()
+            }
+        });
+        let offered_from = after_first.or(theirs.map(|log| log.damaged_until));
+        self.offered_from.extend(offered_from.map(|from| (other, from)));
         (!records.is_empty()).then_some((records, source))
     }
 

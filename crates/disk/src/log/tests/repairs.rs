@@ -319,6 +319,36 @@ fn an_aborted_transaction_that_is_lost_as_a_whole_does_not_abort_the_one_before_
 }
 
 #[test]
+fn transactions_that_begin_in_a_missing_segment_are_aborted_where_the_other_replica_is_damaged() {
+    let mut world = World::new();
+    world.fill(1);
+    world.log.roll(NOW).unwrap();
+    for producer in [6, 7] {
+        world.append(&transactional(producer, 0, 0)).unwrap();
+    }
+    // Only this marker, at offset 3, has no copy.
+    end_transaction(&world, false);
+    world.fill(2);
+    world.log.roll(NOW).unwrap();
+    world.append(&transactional(7, 0, 1)).unwrap();
+    end_transaction(&world, true);
+    let other = world.replica();
+    lose_files(&mut world, &["00000000000000000001."]);
+    let mut repair = world.log.begin_repair(1..2, NOW).unwrap();
+    assert!(repair.take_own(true).unwrap());
+    assert!(repair.take(&other.log.read_intact(1..3).unwrap(), IN_SYNC).unwrap());
+    repair.give_up(6, 4).unwrap();
+    assert!(repair.take(&other.serve(5), IN_SYNC).unwrap());
+    repair.finish().unwrap();
+    world.log.replay_producers(NOW).unwrap();
+    for log in [&world.log, &world.replica().log] {
+        let aborted = log.aborted_transactions(0, Offset::MAX).unwrap();
+        let aborted = Vec::from_iter(aborted.iter().map(|txn| (txn.producer_id, txn.first_offset)));
+        assert_eq!(aborted, [(6, 1), (7, 2)]);
+    }
+}
+
+#[test]
 fn a_first_segment_that_was_given_up_does_not_delay_retention() {
     let mut world = with_epochs(&[0, 0, 0]);
     let second = fs::File::open(world.path("00000000000000000003.log")).unwrap();

@@ -86,7 +86,10 @@ impl World {
                 match other {
                     Some((other, source)) if repair.take(&other.serve(next), source)? => {}
                     Some(_) => return Err(no_source(next)),
-                    None => repair.give_up(self.log.damage_in(next..next + 1).ok_or_else(|| no_source(next))?.end)?,
+                    None => repair.give_up(
+                        self.log.damage_in(next..next + 1).ok_or_else(|| no_source(next))?.end,
+                        Offset::MAX,
+                    )?,
                 }
                 assert!(repair.rest().start > next);
             }
