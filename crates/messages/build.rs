@@ -165,6 +165,11 @@ impl Message {
         } else {
             ""
         };
+        let first_error = if self.name.ends_with("Response") {
+            "#[inline] fn first_error(&self) -> Option<i16> { self.error() }"
+        } else {
+            ""
+        };
         writeln!(
             out,
             "    impl Message for {name} {{
@@ -175,6 +180,7 @@ impl Message {
         fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {{ Self::read(reader, version) }}
         fn encode(&self, writer: &mut Writer, version: i16) {{ self.write(writer, version) }}
         {throttle}
+        {first_error}
     }}",
             name = self.name
         )
@@ -397,7 +403,27 @@ impl Struct {
         let flexible = message.flexible.test();
         self.write_read(out, &flexible, message.name.ends_with("Request"));
         self.write_write(out, &flexible);
+        if message.name.ends_with("Response") {
+            self.write_first_error(out);
+        }
         writeln!(out, "    }}").unwrap();
+    }
+
+    fn write_first_error(&self, out: &mut String) {
+        let mut code = String::from("None");
+        for field in &self.fields {
+            let name = &field.name;
+            if name.ends_with("error_code") {
+                write!(code, ".or(Some(self.{name}).filter(|code| *code != 0))").unwrap();
+            } else if field.is_struct() && field.array && field.nullable.is_none() {
+                write!(code, ".or_else(|| self.{name}.iter().find_map({}::error))", field.base).unwrap();
+            }
+        }
+        writeln!(
+            out,
+            "        #[inline] #[allow(dead_code)] fn error(&self) -> Option<i16> {{ {code} }}"
+        )
+        .unwrap();
     }
 
     fn write_read(&self, out: &mut String, flexible: &str, is_request: bool) {

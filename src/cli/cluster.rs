@@ -2,18 +2,24 @@
 //!
 //! This file only reads the options. The cluster itself is run by `local_cluster`.
 
-use crate::local_cluster::{ClusterOptions, MAX_BROKERS, MAX_CONTROLLERS};
+use crate::cli::{start, testing};
+use crate::local_cluster::ClusterOptions;
 use clap::{Arg, ArgMatches, Command};
+use ottla_embedded::{Cluster, MAX_BROKERS, MAX_CONTROLLERS};
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::PathBuf;
 
 /// Name of the subcommand. Kafka's tool `kafka-cluster` has the same name; `cli::tool` tells the two apart.
 pub const NAME: &str = "cluster";
 
+/// The port of the page if the user names none. It is not 8080, which the application under test is likely to need.
+const PAGE_PORT: u16 = 9080;
+
 const ABOUT: &str = "Run a local multi-broker cluster, to test what happens when a node fails";
 const MORE: &str = "Run a local multi-broker cluster, to test what happens when a node fails.
 
-Each node is a separate process. Topics get replication factor 3 and min.insync.replicas=2.
+Each node is a separate process, unless there are test controls or chaos.
+Topics get replication factor 3 and min.insync.replicas=2.
 Standard input takes one command per line: kill, restart, pause, resume, isolate or heal with a
 node id, and status, help or quit.
 
@@ -46,6 +52,7 @@ pub fn command() -> Command {
                 .long("dir")
                 .value_name("DIR")
                 .default_value("./ottla-cluster")
+                .conflicts_with_all(["memory", "fixture"])
                 .value_parser(clap::value_parser!(PathBuf))
                 .help("Directory for the data and the log output of all nodes"),
         )
@@ -56,7 +63,9 @@ pub fn command() -> Command {
                 .value_parser(loopback_address)
                 .help("Address of the web page [default: 127.0.0.1:9080, or a free port]"),
         )
-        .arg(super::start::overrides())
+        .arg(start::overrides())
+        .args(start::lifetime())
+        .args(testing::arguments())
 }
 
 /// The page of this cluster needs no login and may make changes, so it is only for this machine.
@@ -68,14 +77,26 @@ fn loopback_address(text: &str) -> Result<SocketAddr, String> {
 }
 
 /// Collects the parsed options. Fails only if an `--override` has no `=`.
-pub fn feature_options(matches: &ArgMatches) -> Result<ClusterOptions, String> {
+pub fn options(matches: &ArgMatches) -> Result<ClusterOptions, String> {
     let number = |name| matches.get_one(name).copied().unwrap_or_default();
+    let mut builder = Cluster::builder()
+        .brokers(number("brokers"))
+        .controllers(number("controllers"))
+        .port(number("port"));
+    builder = builder.page(&testing::addresses(matches.get_one("http"), PAGE_PORT));
+    if let Some(folder) = matches
+        .get_one::<PathBuf>("dir")
+        .filter(|_| !testing::is_in_memory(matches))
+    {
+        builder = builder.directory(folder);
+    }
+    for (key, value) in start::overridden(matches)? {
+        builder = builder.set(&key, value);
+    }
+    let (tests, until_input_ends) = (testing::options(matches), matches.get_flag("until-input-ends"));
     Ok(ClusterOptions {
-        brokers: number("brokers"),
-        controllers: number("controllers"),
-        port: number("port"),
-        http: matches.get_one("http").copied(),
-        folder: matches.get_one::<PathBuf>("dir").cloned().unwrap_or_default(),
-        overrides: super::start::overridden(matches)?,
+        builder,
+        tests,
+        until_input_ends,
     })
 }

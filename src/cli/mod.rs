@@ -15,6 +15,7 @@ mod image;
 mod providers;
 mod start;
 mod storage;
+mod testing;
 
 pub use crate::cli::start::StartOptions;
 use crate::local_cluster::ClusterOptions;
@@ -30,8 +31,8 @@ use std::process::ExitCode;
 pub enum Action {
     /// Run a node with this configuration, which has been checked.
     Start(Box<StartOptions>),
-    /// Run several nodes as separate processes (`ottla cluster`).
-    Cluster(ClusterOptions),
+    /// Run several nodes (`ottla cluster`).
+    Cluster(Box<ClusterOptions>),
     /// Nothing is left to do: the command has run, or the arguments were wrong. Contains the exit code.
     Done(ExitCode),
 }
@@ -80,7 +81,7 @@ pub fn parse(arguments: impl Iterator<Item = OsString>) -> Action {
             print!("{}", completions::script(matches));
             return Action::Done(ExitCode::SUCCESS);
         }
-        Some((cluster::NAME, matches)) => cluster::feature_options(matches).map(Action::Cluster),
+        Some((cluster::NAME, matches)) => cluster::options(matches).map(|options| Action::Cluster(Box::new(options))),
         Some((name, _)) => Err(format!("the command must come first, as in: ottla {name} --help")),
         None => start::wanted(&matches).map(|wanted| Action::Start(Box::new(wanted))),
     };

@@ -1,7 +1,8 @@
 //! Starting a broker: its configuration file, and values from the command line, which win over the file.
 
-use crate::cli::{image, providers};
+use crate::cli::{image, providers, testing};
 use crate::containers::logging::ImageLogging;
+use crate::run::TestOptions;
 use crate::tools::shell_word;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use ottla_base::config::broker::HTTP_LISTENER;
@@ -62,18 +63,24 @@ pub fn command() -> Command {
                 .value_name("HOST:PORT")
                 .help("Serve the web page, /metrics and /health on this address"),
         )
+        .args(lifetime())
+        .args(testing::arguments())
+        // `ottla cluster` passes this to its brokers.
         .arg(
-            Arg::new("memory")
-                .long("memory")
-                .action(ArgAction::SetTrue)
-                .help("Keep all data in memory; it is lost when the broker stops"),
+            Arg::new("brokers-for-topics")
+                .long("brokers-for-topics")
+                .value_parser(clap::value_parser!(usize))
+                .hide(true),
         )
-        .arg(
-            Arg::new("until-input-ends")
-                .long("until-input-ends")
-                .action(ArgAction::SetTrue)
-                .help("Stop when standard input is closed, as when the parent process exits"),
-        )
+}
+
+/// Declares how long the data and the process last. `ottla cluster` has these options, too.
+pub fn lifetime() -> [Arg; 2] {
+    let flag = |name: &'static str| Arg::new(name).long(name).action(ArgAction::SetTrue);
+    [
+        flag("memory").help("Keep all data in memory; it is lost when the broker stops"),
+        flag("until-input-ends").help("Stop when standard input is closed, as when the parent process exits"),
+    ]
 }
 
 /// Declares `--override`, which `ottla cluster` has, too.
@@ -104,6 +111,7 @@ pub struct StartOptions {
     pub scratch: Option<Scratch>,
     /// Start-up lines and log levels of the image that this program stands in for. Outside of images it is the default.
     pub image_logging: ImageLogging,
+    pub tests: TestOptions,
 }
 
 /// Returns the checked options for starting a broker. The error is one line for the user.
@@ -116,6 +124,7 @@ pub fn wanted(matches: &ArgMatches) -> Result<StartOptions, String> {
         config,
         scratch,
         image_logging: ImageLogging::default(),
+        tests: testing::options(matches),
     })
 }
 
@@ -123,7 +132,11 @@ pub fn wanted(matches: &ArgMatches) -> Result<StartOptions, String> {
 /// mounted. The images are exempt: those that they replace format at each start, too.
 pub fn require_formatted(matches: &ArgMatches, config: &BrokerConfig) -> Result<(), String> {
     let Some(file) = file(matches) else { return Ok(()) };
-    if matches.get_flag("format") || matches.get_flag("memory") || image::is_inside() || !would_create_cluster(config) {
+    if matches.get_flag("format")
+        || testing::is_in_memory(matches)
+        || image::is_inside()
+        || !would_create_cluster(config)
+    {
         return Ok(());
     }
     let remedy = match format_command(file, config) {
@@ -170,7 +183,7 @@ pub fn unchecked_properties(matches: &ArgMatches) -> Result<(Properties, Option<
     }
     // Kafka waits three seconds for more members before a new group gets its partitions. That saves rebalances in
     // production, but only delays experiments and tests. The nodes of `ottla cluster` have no file either.
-    if file.is_none() || matches.get_flag("memory") {
+    if file.is_none() || testing::is_in_memory(matches) {
         let delay = given.entry("group.initial.rebalance.delay.ms".to_owned());
         delay.or_insert_with(|| "0".to_owned());
     }
@@ -180,7 +193,7 @@ pub fn unchecked_properties(matches: &ArgMatches) -> Result<(Properties, Option<
     if matches.get_flag("until-input-ends") {
         system::stop_when_input_ends().map_err(|error| format!("nobody can listen to the input: {error}"))?;
     }
-    let scratch = if matches.get_flag("memory") {
+    let scratch = if testing::is_in_memory(matches) {
         Some(in_memory(&mut given)?)
     } else {
         None

@@ -1,6 +1,7 @@
 //! Commands for a running test cluster, one per line.
 
 use ottla_base::types::NodeId;
+use ottla_embedded::NodeAction;
 
 pub const HELP: &str = "\
 kill ID      as kill -9: it flushes nothing and takes leave of nobody
@@ -21,22 +22,6 @@ pub enum Command {
     Status,
     Help,
     Quit,
-}
-
-/// An action on one node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NodeAction {
-    /// Send SIGKILL, so that the node stops without a clean shutdown.
-    Kill,
-    /// Stop the node cleanly if it still runs, and start it again.
-    Restart,
-    /// Send SIGSTOP. The node's connections stay open, but it does not answer.
-    Pause,
-    Resume,
-    /// Hold back all traffic between this node and the others. Clients still reach it.
-    Isolate,
-    /// End the isolation, and deliver what was held back.
-    Heal,
 }
 
 /// Parses a line. Returns `None` for an empty line; an error tells the user what is wrong.

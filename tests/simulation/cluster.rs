@@ -10,7 +10,6 @@ use ottla::cli;
 use ottla_base::system::simulated::hosts::{HostId, Life};
 use ottla_base::system::simulated::{disk, hosts};
 use ottla_node::broker;
-use ottla_node::broker::startup_lines::StartupLines;
 use ottla_node::logging::Logging;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -294,7 +293,8 @@ impl Cluster {
             let stop = async move {
                 let _ = stopping.wait_for(|stopping| *stopping).await;
             };
-            let served = broker::serve(wanted.config, Logging::start(None), StartupLines::Ottla, stop).await;
+            let options = broker::NodeOptions::new(wanted.config, Logging::start(None).into());
+            let served = broker::serve(options, &watch::Sender::default(), stop).await;
             served.map_err(|error| error.to_string())
         });
         let process = Process { life, stop, ended };

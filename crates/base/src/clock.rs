@@ -9,7 +9,7 @@ use crate::system::{Instant, Next, Worker};
 use crate::types::Timestamp;
 use std::ops::{Add, Sub};
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 /// Source of the time.
@@ -28,6 +28,13 @@ pub trait Clock: Send + Sync {
         self.uptime();
         self.suspended_ms()
     }
+
+    /// How far tests have advanced the time of data.
+    fn advances(&self) -> ClockAdvances {
+        ClockAdvances::default()
+    }
+
+    fn set_advances(&self, _: ClockAdvances) {}
 }
 
 /// The clock of a node, which all its parts share.
@@ -87,6 +94,38 @@ impl ClockStep {
     }
 }
 
+/// The times at which a test has advanced the clock, and by how many milliseconds.
+///
+/// No clock really moves, because those of clients would not follow, and their next records would look old. Instead,
+/// everything that is older than an advance counts as older by that much.
+#[derive(Clone, Debug, Default)]
+pub struct ClockAdvances(Option<Arc<[(Timestamp, i64)]>>);
+
+/// Beyond this number, the oldest advances are joined.
+const MAX_ADVANCES: usize = 4_096;
+
+impl ClockAdvances {
+    /// Adds an advance, which is not earlier than the others. A negative one takes time back.
+    pub fn with(&self, at: Timestamp, by_ms: i64) -> ClockAdvances {
+        let mut all = Vec::from_iter(self.iter().chain([(at, by_ms)]));
+        if all.len() > MAX_ADVANCES {
+            let (_, oldest) = all.remove(0);
+            all[0].1 = all[0].1.saturating_add(oldest);
+        }
+        ClockAdvances(Some(all.into()))
+    }
+
+    pub fn iter(&self) -> impl DoubleEndedIterator<Item = (Timestamp, i64)> {
+        self.0.as_deref().unwrap_or_default().iter().copied()
+    }
+
+    /// The time from which the age of something with this timestamp counts.
+    pub fn backdate(&self, time: Timestamp) -> Timestamp {
+        let later = self.iter().rev().take_while(|(at, _)| *at >= time);
+        later.fold(time, |time, (_, by_ms)| time.saturating_sub(by_ms))
+    }
+}
+
 /// Detects jumps of the wall clock.
 pub struct WallWatch {
     /// The wall clock at uptime 0.
@@ -136,24 +175,39 @@ pub struct SystemClock {
     min: AtomicI64,
     /// Held while a suspension is subtracted, so that two threads do not subtract the same one.
     waking: Mutex<()>,
+    advances: Mutex<ClockAdvances>,
+    thread: OnceLock<Worker>,
+}
+
+/// Ends the thread at once.
+impl Drop for SystemClock {
+    fn drop(&mut self) {
+        self.thread.get().inspect(|thread| thread.wake());
+    }
 }
 
 impl SystemClock {
-    /// Starts a thread that reads the clock regularly, as long as the clock is in use.
-    pub fn start() -> std::io::Result<Arc<SystemClock>> {
-        let clock = Arc::new(SystemClock {
+    fn new() -> SystemClock {
+        SystemClock {
             began: Instant::now(),
             looked: AtomicI64::new(0),
             lost: AtomicI64::new(0),
             min: AtomicI64::new(-GRACE),
             waking: Mutex::new(()),
-        });
+            advances: Mutex::default(),
+            thread: OnceLock::new(),
+        }
+    }
+
+    /// Starts a thread that reads the clock regularly, as long as the clock is in use.
+    pub fn start() -> std::io::Result<Arc<SystemClock>> {
+        let clock = Arc::new(SystemClock::new());
         let watched: Weak<SystemClock> = Arc::downgrade(&clock);
         let watch = move || match watched.upgrade() {
             Some(clock) => Next::After(clock.look()),
             None => Next::Ends,
         };
-        Worker::start("clock", watch)?;
+        let _ = clock.thread.set(Worker::start("clock", watch)?);
         Ok(clock)
     }
 
@@ -221,6 +275,14 @@ impl Clock for SystemClock {
     fn suspended_ms(&self) -> i64 {
         self.lost.load(Ordering::Acquire)
     }
+
+    fn advances(&self) -> ClockAdvances {
+        self.advances.lock().clone()
+    }
+
+    fn set_advances(&self, advances: ClockAdvances) {
+        *self.advances.lock() = advances;
+    }
 }
 
 /// A clock for tests. Both times change only when a test sets them.
@@ -286,14 +348,15 @@ mod tests {
     }
 
     #[test]
+    fn an_advance_ages_only_what_is_older() {
+        let advances = ClockAdvances::default().with(1_000, 500).with(2_000, 30);
+        let backdated = [900, 1_000, 1_001, 2_000, 2_001].map(|time| advances.backdate(time));
+        assert_eq!(backdated, [370, 470, 971, 1_970, 2_001]);
+    }
+
+    #[test]
     fn a_suspension_does_not_count_towards_timeouts() {
-        let clock = SystemClock {
-            began: Instant::now(),
-            looked: AtomicI64::new(0),
-            lost: AtomicI64::new(0),
-            min: AtomicI64::new(-GRACE),
-            waking: Mutex::new(()),
-        };
+        let clock = SystemClock::new();
         let mut passed = 0;
         // Reads the clock like the clock's thread, after a suspension of this many milliseconds.
         let mut run = |suspended: i64, milliseconds: i64| {

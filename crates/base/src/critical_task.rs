@@ -1,4 +1,4 @@
-//! Tasks that a node cannot work without. If one of them panics, the process ends.
+//! Tasks that a node cannot work without. If one of them panics, the node ends.
 
 use crate::system;
 use crate::system::JoinHandle;
@@ -6,7 +6,6 @@ use std::future::poll_fn;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::pin;
 use std::task::Poll;
-use tracing::error;
 
 /// A task has panicked. The panic itself has already been logged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -24,12 +23,10 @@ pub async fn run<T>(task: impl Future<Output = T>) -> Result<T, TaskPanicked> {
     .await
 }
 
-/// Runs a task that the node depends on. If the task panics, the process ends with status 1. `what` names the task in
-/// the log.
+/// Runs a task that the node depends on. If the task panics, the node ends. `what` names the task in the log.
 pub async fn watch(what: &'static str, task: impl Future<Output = ()>) {
     if let Err(broken) = run(task).await {
-        error!("{what}: {broken}, and the node ends");
-        system::end(1);
+        system::fail(format!("{what}: {broken}, and the node ends"));
     }
 }
 

@@ -33,7 +33,7 @@ impl Json {
     }
 
     /// Like `parse`, but also returns `None` if there is text after the value.
-    pub(crate) fn parse_whole(text: &str) -> Option<Json> {
+    pub fn parse_whole(text: &str) -> Option<Json> {
         let mut parser = serde_json::Deserializer::from_str(text);
         let value = Builder { depth: 0 }.deserialize(&mut parser).ok()?;
         parser.end().is_ok().then_some(value)
@@ -109,6 +109,24 @@ impl Json {
             _ => None,
         };
         number.ok_or_else(|| format!("Expected `{kind}` value, received {self}"))
+    }
+}
+
+impl From<&str> for Json {
+    fn from(text: &str) -> Json {
+        Json::text(text)
+    }
+}
+
+impl<T: Into<Json>> From<Option<T>> for Json {
+    fn from(value: Option<T>) -> Json {
+        value.map_or(Json::Null, T::into)
+    }
+}
+
+impl FromIterator<Json> for Json {
+    fn from_iter<I: IntoIterator<Item = Json>>(values: I) -> Json {
+        Json::List(values.into_iter().collect())
     }
 }
 

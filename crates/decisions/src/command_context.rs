@@ -31,6 +31,11 @@ impl<'a, M: Machine> CommandContext<'a, M> {
         self.world.now
     }
 
+    /// The milliseconds that have passed since this time, for expiry.
+    pub fn age(&self, since: Timestamp) -> i64 {
+        self.world.now.saturating_sub(self.world.advances.backdate(since))
+    }
+
     /// Value of an integer key in the broker's configuration.
     pub fn int(&self, key: &str) -> i32 {
         self.world.config.values().int(key)

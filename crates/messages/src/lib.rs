@@ -28,6 +28,11 @@ pub trait Message: Sized + Default + Send + Sync + 'static {
         None
     }
 
+    /// The first error code of a response, at any depth.
+    fn first_error(&self) -> Option<i16> {
+        None
+    }
+
     /// Encodes the message without a header, as the value of a record. Strings that are too long are cut.
     fn to_bytes(&self, version: i16) -> Bytes {
         let mut writer = Writer::with_capacity(128);

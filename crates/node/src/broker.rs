@@ -7,23 +7,34 @@
 //! 2. It opens the metadata log, finds or elects the leader of the quorum, and reads the log to its end.
 //! 3. A controller begins to serve its listeners. If it is not the only voter, it has done so before step 2.
 //! 4. A broker registers, opens its logs, and waits until the controller has unfenced it.
-//! 5. The listeners for clients are served, and the start-up lines are printed.
+//! 5. It creates the topics that it was asked for, and serves the listeners for clients.
+//!
+//! `Node` runs all this on threads of its own. `NodeAccess` and `Interceptor` are for test controls.
 
+mod access;
 mod background_tasks;
 mod changes;
 mod cluster;
 mod error;
 mod folders;
+mod initial_topics;
+mod interception;
 mod listeners;
 mod metadata_publisher;
 mod monitoring_listener;
+mod node;
 mod ready_lines;
 mod registration;
 mod sockets;
 mod stalled_disks;
 pub mod startup_lines;
 
+pub use access::{ClockAdvance, NodeAccess};
 pub use error::NodeError;
+pub use initial_topics::InitialTopics;
+pub use interception::{Answer, Intercepted, Interceptor};
+pub use node::{Node, NodeOptions, Progress};
+pub use ready_lines::Listening;
 
 use crate::api;
 use crate::background::dir_assignments;
@@ -35,12 +46,10 @@ use crate::broker::monitoring_listener::HttpListener;
 use crate::broker::ready_lines::Announcement;
 use crate::broker::registration::{register_controller, registration, stay_registered};
 use crate::broker::sockets::Bound;
-use crate::broker::startup_lines::StartupLines;
 use crate::coordinator::groups::GroupCoordinators;
 use crate::coordinator::shares::ShareCoordinators;
 use crate::coordinator::transactions::TransactionCoordinators;
 use crate::fetcher::Fetchers;
-use crate::logging::Logging;
 use crate::quorum::observer::Observer;
 use crate::quorum::replica::{Quorum, QuorumHandle};
 use crate::replication::replica_manager::ReplicaManager;
@@ -63,15 +72,13 @@ use ottla_base::types::Uuid;
 use ottla_client::peers::security::ConnectionSecurity;
 use ottla_decisions::auth::authorizer::Authorizer;
 use ottla_decisions::metadata::Image;
-use ottla_disk::storage::limits;
-use ottla_disk::storage::limits::OpenFiles;
 use ottla_messages::broker_registration_request::BrokerRegistrationRequest;
 use std::path::Path;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
-use tokio::sync::{Notify, oneshot, watch};
+use tokio::sync::{Notify, Semaphore, oneshot, watch};
 use tokio::time::timeout_at;
 use tracing::{error, warn};
 
@@ -82,58 +89,25 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 /// Additional time for each replica of the broker, because each takes a record that all brokers must apply first.
 const SHUTDOWN_TIMEOUT_PER_REPLICA: Duration = Duration::from_micros(250);
 
-/// Threads that a node starts besides its workers, including some that wait for disks.
-const OTHER_THREADS: usize = 8;
-
-/// Runs a node until it is told to stop. `startup_lines`: the log lines by which test tools and scripts recognize that
-/// it is ready.
-pub fn run(config: BrokerConfig, logging: Logging, startup_lines: StartupLines) -> Result<(), NodeError> {
-    let threads = std::thread::available_parallelism().map_or(1, |cores| cores.get());
-    let workers = workers(&config, threads);
-    system::check_threads(workers + OTHER_THREADS).map_err(NodeError::System)?;
-    let runtime = system::runtime("worker", workers)
-        .map_err(|error| NodeError::System(format!("no threads to work with: {error}")))?;
-    // Signals are handled from the beginning, because a program that waits for the line "listens" may stop this node
-    // right after it.
-    let ended = runtime.block_on(async {
-        let stop = system::asked_to_stop().map_err(NodeError::System)?;
-        serve(config, logging, startup_lines, stop).await
-    });
-    // All data is on disk by now, so the threads that are still blocked need not be awaited.
-    runtime.shutdown_background();
-    ended
-}
-
-/// Runs a node until it is told to `stop`, which may come at any time. Unlike `run`, this uses the caller's runtime and
-/// handles no signals.
+/// Runs a node on the caller's runtime until it is told to `stop`, which may come at any time.
 pub async fn serve(
-    config: BrokerConfig,
-    logging: Logging,
-    startup_lines: StartupLines,
+    options: NodeOptions,
+    progress: &watch::Sender<Progress>,
     stop: impl Future<Output = ()>,
 ) -> Result<(), NodeError> {
     let mut stop = pin!(stop);
-    notify("STATUS=Starting: opens its logs, and waits for a majority of the controllers");
     let node = tokio::select! {
-        node = Node::start(config, logging, startup_lines) => node?,
+        node = RunningNode::start(options, progress) => node?,
         () = &mut stop => return Ok(()),
     };
-    notify("READY=1\nSTATUS=Serving");
+    progress.send_modify(|progress| progress.services = Some(Arc::downgrade(&node.services)));
     tokio::select! {
         () = stop => {}
         () = node.cut_off() => {}
         failure = failed(&node.quorum) => return Err(failure),
     }
-    notify("STOPPING=1\nSTATUS=Stopping: hands over its partitions, and flushes its logs");
     node.stop().await;
     Ok(())
-}
-
-/// Reports the node's state to systemd. A failure is only logged, because the node works without it.
-fn notify(state: &str) {
-    if let Err(error) = system::notify_service_manager(state) {
-        warn!("cannot report to the service manager at NOTIFY_SOCKET: {error}");
-    }
 }
 
 /// Checks the credentials that this node uses to log in to controllers and other brokers. This runs on a blocking
@@ -148,15 +122,8 @@ async fn check_logins(config: &BrokerConfig) -> Result<(), NodeError> {
     checked.map_err(NodeError::Security)
 }
 
-/// Number of worker threads. A node that is only a controller handles one command after the other, and waking a second
-/// thread costs more than it helps. A broker has more threads than cores, because they may wait for a socket or for a
-/// page of a file.
-fn workers(config: &BrokerConfig, threads: usize) -> usize {
-    if config.roles.broker { (2 * threads).max(4) } else { 1 }
-}
-
-/// A running node.
-struct Node {
+/// The parts of a node that serves.
+struct RunningNode {
     listening: ListenerTask,
     /// The HTTP listener for monitoring, if one is configured.
     http_listener: Option<HttpListener>,
@@ -185,21 +152,31 @@ struct Broker {
     shares: Arc<ShareCoordinators>,
 }
 
-impl Node {
+impl RunningNode {
     /// Resolves when the node serves its clients. The module comment lists the steps.
-    async fn start(config: BrokerConfig, logging: Logging, startup_lines: StartupLines) -> Result<Node, NodeError> {
-        let open_files = OpenFiles::share(limits::raise_open_files());
-        let clock: SharedClock =
-            SystemClock::start().map_err(|error| NodeError::System(format!("no thread for the clock: {error}")))?;
+    async fn start(options: NodeOptions, progress: &watch::Sender<Progress>) -> Result<RunningNode, NodeError> {
+        let process = process(&options)?;
+        let NodeOptions {
+            config,
+            open_files,
+            startup_lines,
+            say,
+            ..
+        } = options;
+        let clock = process.clock.clone();
+        let announce = |what: &Announcement| {
+            progress.send_modify(|progress| progress.listening = Some(what.listening(clock.now())))
+        };
         let authorizer = Authorizer::wanted(config.given()).map_err(NodeError::Security)?;
         let lacks_keys = lacks_keys(&config)?;
         if !config.roles.controller {
             check_logins(&config).await?;
         }
-        let sockets = sockets::bind(&config)?;
-        let watchers = monitoring_listener::bind(&config)?;
+        let sockets = sockets::bind(&config, &options.ports)?;
+        let watchers = monitoring_listener::bind(&config, &options.ports)?;
         let http = watchers.as_ref().map(|socket| socket.address);
-        let folders = Folders::open(&config, open_files.logs, clock.now())?;
+        let folders = Folders::open(&config, open_files.logs, clock.now(), say)?;
+        folders.dirs.set_advances(&clock.advances());
         let opened = Opened {
             config,
             folders,
@@ -208,13 +185,7 @@ impl Node {
         let (opened, quorum) = start_quorum(opened, clock.clone()).await?;
         let (config, folders) = (opened.config, opened.folders);
         let timing = timing(&config);
-        let services = Arc::new(services(
-            &config,
-            authorizer,
-            process(&config, clock, logging),
-            &folders,
-            quorum.handle(),
-        ));
+        let services = Arc::new(services(&config, authorizer, process, &folders, quorum.handle()));
         let (of_controller, of_broker): (Vec<_>, Vec<_>) =
             opened.sockets.into_iter().partition(|bound| bound.controller);
         let as_controller = Announcement::new(&config, &of_controller, http, startup_lines);
@@ -222,7 +193,8 @@ impl Node {
         let joining = async {
             let listen = ListenerTask::start(of_controller, &services, open_files.connections);
             let follow = follow_metadata(&services, timing.register_until, lacks_keys, unopened);
-            let (listening, (mut publisher, fetchers)) = join_quorum(&services, listen, follow, as_controller).await?;
+            let (listening, (mut publisher, fetchers)) =
+                join_quorum(&services, listen, follow, || announce(&as_controller)).await?;
             let config = services.metadata.config();
             let sockets = sockets::follow(of_broker, &config);
             let announcement = Announcement::new(&config, &sockets, http, startup_lines);
@@ -234,17 +206,18 @@ impl Node {
                 Some(request) => Some(Broker::start(request, timing, &services, &mut publisher, &fetchers).await?),
                 None => None,
             };
+            options.topics.create(&services).await?;
             listening.serve_clients(sockets).await;
             http_listener.iter().for_each(|listener| listener.is_open(true));
             if config.roles.broker {
-                announcement.say(services.process.clock.now());
+                announce(&announcement);
             }
             Ok((listening, http_listener, broker, publisher, fetchers))
         };
         let (listening, http_listener, broker, publisher, fetchers) =
             unless_logs_fail(joining, &quorum, logs_failed).await?;
         let stay_registered = || critical_task::spawn("registering the controller", stay_registered(services.clone()));
-        Ok(Node {
+        Ok(RunningNode {
             listening,
             http_listener,
             broker,
@@ -516,12 +489,12 @@ async fn join_quorum<T>(
     services: &Services,
     listen: impl Future<Output = ListenerTask>,
     follow: impl Future<Output = Result<T, NodeError>>,
-    as_controller: Announcement,
+    announce: impl Fn(),
 ) -> Result<(ListenerTask, T), NodeError> {
     let roles = services.metadata.config().roles;
     let announce = || {
         if !roles.broker {
-            as_controller.say(services.process.clock.now());
+            announce();
         }
     };
     if roles.controller && !services.controller.quorum.is_only_voter() {
@@ -538,16 +511,23 @@ async fn join_quorum<T>(
     }
 }
 
-fn process(config: &BrokerConfig, clock: SharedClock, logging: Logging) -> Process {
-    Process {
+fn process(options: &NodeOptions) -> Result<Process, NodeError> {
+    let clock: SharedClock =
+        SystemClock::start().map_err(|error| NodeError::System(format!("no thread for the clock: {error}")))?;
+    clock.set_advances(options.advances.clone());
+    Ok(Process {
         clock,
         fresh_id: || Uuid::from_random(random()),
-        loggers: Box::new(logging),
+        loggers: options.logging.clone(),
         warnings: Default::default(),
-        request_times: config.http_listener().map(|_| RequestTimes::new(api::name_of)),
-        client_metrics: ClientMetrics::new(config),
+        request_times: options.config.http_listener().map(|_| RequestTimes::new(api::name_of)),
+        client_metrics: ClientMetrics::new(&options.config),
         connections: Default::default(),
-    }
+        request_memory: Default::default(),
+        unread: Default::default(),
+        large_push: Semaphore::new(1),
+        interception: options.interceptor.clone().map(interception::with),
+    })
 }
 
 /// Creates the services that request handlers use.
@@ -584,6 +564,7 @@ fn services(
         sessions: Sessions::new(slots, STALE_SESSION_MS),
         session_seed: AtomicU64::new(u64::from_be_bytes(random())),
         clock,
+        limits: Default::default(),
     };
     Services {
         process,
@@ -622,13 +603,10 @@ async fn start_quorum(opened: Opened, clock: SharedClock) -> Result<(Opened, Quo
         .map_err(|error| NodeError::MetadataLog(format!("the metadata log: {error}")))?
 }
 
-/// Random bytes for ids and nonces. The process ends if the system has none, because ids could repeat.
+/// Random bytes for ids and nonces. This panics if the system has none, because ids could repeat.
 fn random<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
-    if let Err(error) = system::fill_random(&mut bytes) {
-        error!("this machine gives no random bytes: {error}");
-        system::end(1);
-    }
+    system::fill_random(&mut bytes).expect("this machine gives random bytes");
     bytes
 }
 

@@ -34,16 +34,24 @@ pub struct Logging {
 impl Logging {
     /// Starts the log. Called once. `root` is the level of all modules without a level of their own.
     pub fn start(root: Option<LevelFilter>) -> Logging {
-        let set = [(ROOT, root.unwrap_or(DEFAULT_LEVEL)), AUDIT].map(|(module, level)| (module.to_owned(), level));
-        let set = BTreeMap::from(set);
-        let (layer, handle) = reload::Layer::new(targets(&set));
+        let (logging, filter) = Logging::new(root);
         let lines = tracing_subscriber::fmt::layer().with_writer(|| Lines);
         // A second start, as in tests, keeps the first log.
-        let _ = tracing_subscriber::registry().with(layer).with(lines).try_init();
-        Logging {
-            handle,
-            set: Mutex::new(set),
-        }
+        let _ = tracing_subscriber::registry().with(filter).with(lines).try_init();
+        logging
+    }
+
+    /// Levels without a log, for a node inside of another program.
+    pub fn detached() -> Logging {
+        Logging::new(None).0
+    }
+
+    fn new(root: Option<LevelFilter>) -> (Logging, reload::Layer<Targets, Registry>) {
+        let set = [(ROOT, root.unwrap_or(DEFAULT_LEVEL)), AUDIT].map(|(module, level)| (module.to_owned(), level));
+        let set = BTreeMap::from(set);
+        let (filter, handle) = reload::Layer::new(targets(&set));
+        let set = Mutex::new(set);
+        (Logging { handle, set }, filter)
     }
 
     /// Changes the levels, and applies them to the running log.

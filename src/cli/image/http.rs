@@ -46,6 +46,7 @@ pub async fn serve(socket: TcpListener, cluster: Cluster, tls: Option<Arc<Secure
         max_body_bytes: MAX_REQUEST_BYTES,
         headers: &[],
         tls,
+        timeout: http_server::TIMEOUT,
     };
     let user_requests = Semaphore::new(MAX_USER_REQUESTS);
     http_server::serve(Arc::new(socket), options, Box::new(AdminApi { cluster, user_requests })).await;

@@ -1,7 +1,7 @@
 //! `kafka-server-start` and `kafka-server-stop`: start and stop brokers like Kafka's scripts.
 
 use crate::cli::image::{environment, port};
-use crate::cli::{Action, StartOptions, explain, start};
+use crate::cli::{Action, StartOptions, explain, start, testing};
 use crate::containers::logging::ImageLogging;
 use crate::containers::{security_keys, zookeeper_config};
 use crate::tools::Tool;
@@ -39,9 +39,10 @@ pub fn start(words: &[String]) -> Result<Action, String> {
         Err(error) => return Ok(Action::Done(explain(&error))),
     };
     let (given, scratch) = start::unchecked_properties(&matches)?;
-    let action = as_kafka(given, scratch, StartupLines::Kafka)?;
+    let mut action = as_kafka(given, scratch, StartupLines::Kafka)?;
     // The packages have this command, too.
-    if let Action::Start(options) = &action {
+    if let Action::Start(options) = &mut action {
+        options.tests = testing::options(&matches);
         start::require_formatted(&matches, &options.config)?;
     }
     Ok(action)
@@ -89,6 +90,7 @@ pub fn as_kafka(
         config,
         scratch,
         image_logging: ImageLogging::new(startup_lines, &environment),
+        tests: Default::default(),
     };
     Ok(Action::Start(Box::new(wanted)))
 }

@@ -1,7 +1,7 @@
 //! One connection: hyper reads its request and writes the response, while a watchdog checks that the client keeps up.
 
 use crate::http_server::transport::Transport;
-use crate::http_server::{BUSY_REQUEST_TIMEOUT, Request, Response, Server, TIMEOUT, unless_crowded};
+use crate::http_server::{BUSY_REQUEST_TIMEOUT, Request, Response, Server, unless_crowded};
 use crate::system::TcpStream;
 use crate::tls::Stream;
 use bytes::Bytes;
@@ -95,7 +95,7 @@ impl Connection<'_> {
     async fn respond(&self, request: hyper::Request<Incoming>) -> io::Result<hyper::Response<WholeBody>> {
         let response = match self.read(request).await {
             Ok(request) => {
-                self.step_timeout.send_replace(TIMEOUT);
+                self.step_timeout.send_replace(self.server.options.timeout);
                 self.server.handler.handle(request, self.server).await?
             }
             Err(refusal) => refusal,

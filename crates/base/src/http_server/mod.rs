@@ -27,8 +27,8 @@ use tokio::time::{sleep, timeout};
 const MAX_SILENT: u64 = 1_024;
 /// Maximum number of connections whose request is being read or answered.
 const MAX_CONNECTIONS: usize = 64;
-/// Time limit for a whole request and its response.
-const TIMEOUT: Duration = Duration::from_secs(10);
+/// The usual time limit for a whole request and its response.
+pub const TIMEOUT: Duration = Duration::from_secs(10);
 /// Time limit for sending a request, and for waiting to be handled, while all connections are in use. A health probe
 /// sends its request as soon as it connects, and never waits. So it gets through among thousands of clients per second.
 const BUSY_REQUEST_TIMEOUT: Duration = Duration::from_millis(10);
@@ -45,6 +45,8 @@ pub struct Options {
     pub headers: &'static [(&'static str, &'static str)],
     /// `None` for plain HTTP.
     pub tls: Option<Arc<Secured>>,
+    /// Time limit for a whole request and its response.
+    pub timeout: Duration,
 }
 
 /// A complete request. It may contain a password, so it has no `Debug`.
@@ -142,7 +144,7 @@ pub async fn serve(listener: Arc<TcpListener>, options: Options, handler: Box<dy
                 connection::serve(socket, peer.ip().to_canonical(), &server).await
             };
             // An error concerns only this client: it has disconnected, is too slow, or does not speak HTTP.
-            let _ = timeout(TIMEOUT, serving).await;
+            let _ = timeout(server.options.timeout, serving).await;
         });
     }
 }

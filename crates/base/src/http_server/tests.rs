@@ -38,6 +38,7 @@ fn start(tls: Option<Arc<Secured>>) -> u16 {
     let listener = system::bind(([127, 0, 0, 1], 0).into(), small_buffer).unwrap();
     let port = listener.local_addr().unwrap().port();
     let options = Options {
+        timeout: TIMEOUT,
         max_head_bytes: 1024,
         max_body_bytes: 4,
         headers: &[("x-extra", "1")],

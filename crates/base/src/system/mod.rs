@@ -14,9 +14,11 @@ mod heap;
 pub mod kernel_tls;
 mod line_writer;
 mod names;
+mod node_threads;
 mod output;
 mod page_cache;
 pub mod pauses;
+mod port_reservation;
 mod portable;
 #[cfg(not(feature = "simulation"))]
 mod real;
@@ -41,8 +43,10 @@ pub use container::Container;
 pub use enough_threads::check_threads;
 pub use heap::{give_back_memory, held_memory};
 pub use names::look_up_without_modules;
+pub use node_threads::{NodeThreads, login_turns};
 pub use output::{announce, complain, finish, say};
 pub use page_cache::read_cached;
+pub use port_reservation::PortReservation;
 pub use portable::portable_io;
 #[cfg(not(feature = "simulation"))]
 pub use real::*;
@@ -58,7 +62,7 @@ pub use simulated::machine::*;
 pub use socket_options::SocketOptions;
 pub use turns::Turns;
 pub(crate) use workers::wait_for_lock;
-pub use workers::{are_threads_scarce, may_block, runtime, yield_briefly};
+pub use workers::{are_threads_scarce, may_block, yield_briefly};
 
 use std::time::Duration;
 

@@ -1,6 +1,7 @@
 //! The real operating system. `simulated/machine.rs` has the same functions for a simulation.
 
 use crate::system::Lane;
+use crate::system::node_threads::Shared;
 use crate::system::{Container, Next, SocketOptions, finish, workers};
 use std::fs::File;
 use std::io;
@@ -9,12 +10,11 @@ use std::net::SocketAddr;
 #[cfg(target_os = "linux")]
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::sync::OnceLock;
 use std::thread;
 use std::thread::Thread;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::net::TcpSocket;
-use tokio::runtime::{Handle, Runtime, RuntimeFlavor};
+use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::watch;
 use tokio::task::block_in_place;
 
@@ -99,6 +99,12 @@ pub fn end(code: i32) -> ! {
     std::process::exit(code)
 }
 
+/// Ends the node that this task belongs to, because it cannot go on. The process and its other nodes keep running.
+pub fn fail(reason: String) {
+    tracing::error!("{reason}");
+    Shared::with(|node| node.fail(reason));
+}
+
 /// Blocks this thread. Must not be called on a thread that serves clients.
 pub fn pause(time: Duration) {
     thread::sleep(time);
@@ -134,21 +140,12 @@ pub fn side_by_side(threads: usize, act: impl Fn() + Sync) {
 /// Runs expensive work on the threads of its lane, so that other clients are served meanwhile. `None` if the work
 /// panicked. The work is cancelled when the caller stops waiting.
 pub async fn aside<T: Send + 'static>(lane: Lane, work: impl Future<Output = T> + Send + 'static) -> Option<T> {
-    static LARGE_REQUESTS: OnceLock<Option<Runtime>> = OnceLock::new();
-    static HUGE_REQUESTS: OnceLock<Option<Runtime>> = OnceLock::new();
-    static PAGE: OnceLock<Option<Runtime>> = OnceLock::new();
-    // There are few threads, because their number also limits the memory that such work uses at the same time.
-    let (runtime, name, count) = match lane {
-        Lane::LargeRequests => (&LARGE_REQUESTS, "large-requests", 2),
-        Lane::HugeRequests => (&HUGE_REQUESTS, "huge-requests", 2),
-        Lane::Page => (&PAGE, "page", 1),
-    };
     // If the extra threads cannot be started, do the work here.
-    let Some(runtime) = runtime.get_or_init(|| workers::runtime(name, count).ok()) else {
+    let Some(runtime) = Shared::with(|node| node.lane(lane)).flatten() else {
         return Some(work.await);
     };
     let mut tasks = Tasks::new();
-    tasks.spawn_on(work, runtime.handle());
+    tasks.spawn_on(work, &runtime);
     tasks.join_next().await?.ok()
 }
 

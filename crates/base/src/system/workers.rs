@@ -6,7 +6,9 @@
 //! permits stay in use, the other workers move their tasks to a new thread before they take such a step.
 
 use super::may_take_long;
-use std::cell::Cell;
+use super::node_threads::Shared;
+use std::cell::{Cell, OnceCell};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 use std::{io, thread};
@@ -21,19 +23,17 @@ const WATCHDOG_ROUNDS: usize = 10;
 /// A quarter of tokio's limit for blocking threads. Without a free one, tasks could not move to another thread.
 const MANY_THREADS: usize = 128;
 
-/// Number of threads that are in `may_take_long`.
-static HANDED_OFF: AtomicUsize = AtomicUsize::new(0);
-
 thread_local! {
     static ROLE: Cell<Role> = const { Cell::new(Role::MayWait) };
+    static PERMITS: OnceCell<Arc<Permits>> = const { OnceCell::new() };
 }
 
 #[derive(Clone, Copy)]
 enum Role {
     /// No task depends on this thread.
     MayWait,
-    Worker(&'static Permits),
-    WorkerWithPermit(&'static Permits),
+    Worker,
+    WorkerWithPermit,
 }
 
 /// The permits of one runtime.
@@ -46,15 +46,21 @@ struct Permits {
     has_watchdog: AtomicBool,
 }
 
-/// Builds a runtime that lasts as long as the process.
-pub fn runtime(name: &str, workers: usize) -> io::Result<Runtime> {
-    let permits: &Permits = Box::leak(Box::new(Permits {
+/// Builds one of the runtimes of a node.
+pub(super) fn runtime(name: &str, workers: usize, node: &Arc<Shared>) -> io::Result<Runtime> {
+    let permits = Arc::new(Permits {
         max: (workers * 3 / 4).max(1),
         ..Permits::default()
-    }));
+    });
+    let node = node.clone();
+    let start = move || {
+        node.adopt_thread();
+        PERMITS.with(|own| drop(own.set(permits.clone())));
+        ROLE.set(Role::Worker);
+    };
     let mut builder = Builder::new_multi_thread();
     builder.worker_threads(workers).thread_name(name).enable_all();
-    builder.on_thread_start(move || ROLE.set(Role::Worker(permits))).build()
+    builder.on_thread_start(start).build()
 }
 
 /// Runs a step that is quick unless a disk stalls. Call this before taking the locks that the step needs.
@@ -85,7 +91,7 @@ pub async fn yield_briefly() {
 
 /// Whether so many threads are blocked that further requests for a slow disk must wait without one.
 pub fn are_threads_scarce() -> bool {
-    HANDED_OFF.load(Relaxed) >= MANY_THREADS
+    Shared::with(|node| node.handed_off.load(Relaxed)) >= Some(MANY_THREADS)
 }
 
 /// Lets this thread wait without a permit, until the result is dropped.
@@ -100,33 +106,19 @@ pub(super) fn note_handoff() -> impl Sized {
     struct Counted;
     impl Drop for Counted {
         fn drop(&mut self) {
-            HANDED_OFF.fetch_sub(1, Relaxed);
+            Shared::with(|node| node.handed_off.fetch_sub(1, Relaxed));
         }
     }
-    HANDED_OFF.fetch_add(1, Relaxed);
+    Shared::with(|node| node.handed_off.fetch_add(1, Relaxed));
     (Counted, allow_waiting())
 }
 
 /// Returns `None` if this thread needs a permit, and none becomes free in time or before `is_done` returns `true`.
 fn take_permit(is_done: &mut dyn FnMut() -> bool) -> Option<RestoreRole> {
     let role = ROLE.get();
-    let Role::Worker(permits) = role else {
-        return Some(RestoreRole(role));
-    };
-    let (add_one, mut began) = (|used| (used < permits.max).then_some(used + 1), None);
-    while permits.used.fetch_update(Relaxed, Relaxed, add_one).is_err() {
-        if began.get_or_insert_with(Instant::now).elapsed() > PERMIT_TIMEOUT {
-            permits.are_stuck.store(true, Relaxed);
-        }
-        if is_done() || permits.are_stuck.load(Relaxed) {
-            return None;
-        }
-        thread::sleep(PERMIT_POLL_INTERVAL);
-    }
-    permits.are_stuck.store(false, Relaxed);
-    ROLE.set(Role::WorkerWithPermit(permits));
-    if !permits.has_watchdog.load(Relaxed) {
-        permits.start_watchdog();
+    if let Role::Worker = role {
+        PERMITS.with(|permits| permits.get().filter(|permits| permits.take(is_done)).map(drop))?;
+        ROLE.set(Role::WorkerWithPermit);
     }
     Some(RestoreRole(role))
 }
@@ -134,10 +126,11 @@ fn take_permit(is_done: &mut dyn FnMut() -> bool) -> Option<RestoreRole> {
 /// Returns the previous role of this thread.
 fn set_role(new: Role) -> Role {
     let old = ROLE.replace(new);
+    let count = |change: fn(&AtomicUsize) -> usize| PERMITS.with(|own| own.get().map(|own| change(&own.used)));
     match (old, new) {
-        (Role::WorkerWithPermit(_), Role::WorkerWithPermit(_)) => {}
-        (Role::WorkerWithPermit(permits), _) => _ = permits.used.fetch_sub(1, Relaxed),
-        (_, Role::WorkerWithPermit(permits)) => _ = permits.used.fetch_add(1, Relaxed),
+        (Role::WorkerWithPermit, Role::WorkerWithPermit) => {}
+        (Role::WorkerWithPermit, _) => _ = count(|used| used.fetch_sub(1, Relaxed)),
+        (_, Role::WorkerWithPermit) => _ = count(|used| used.fetch_add(1, Relaxed)),
         _ => {}
     }
     old
@@ -152,10 +145,28 @@ impl Drop for RestoreRole {
 }
 
 impl Permits {
+    fn take(self: &Arc<Self>, is_done: &mut dyn FnMut() -> bool) -> bool {
+        let (add_one, mut began) = (|used| (used < self.max).then_some(used + 1), None);
+        while self.used.fetch_update(Relaxed, Relaxed, add_one).is_err() {
+            if began.get_or_insert_with(Instant::now).elapsed() > PERMIT_TIMEOUT {
+                self.are_stuck.store(true, Relaxed);
+            }
+            if is_done() || self.are_stuck.load(Relaxed) {
+                return false;
+            }
+            thread::sleep(PERMIT_POLL_INTERVAL);
+        }
+        self.are_stuck.store(false, Relaxed);
+        if !self.has_watchdog.load(Relaxed) {
+            self.clone().start_watchdog();
+        }
+        true
+    }
+
     /// Only one of tokio's workers watches sockets and timers. If that one blocks, the others sleep on until a task
     /// is started. So the watchdog starts an empty one whenever it finds a permit in use.
     #[cold]
-    fn start_watchdog(&'static self) {
+    fn start_watchdog(self: Arc<Self>) {
         let Ok(runtime) = Handle::try_current() else { return };
         if self.has_watchdog.swap(true, Relaxed) {
             return;
@@ -166,10 +177,12 @@ impl Permits {
                 if round == WATCHDOG_ROUNDS {
                     self.has_watchdog.store(false, Relaxed);
                 }
-                thread::sleep(WATCHDOG_INTERVAL);
+                if Shared::with(|node| node.sleep(WATCHDOG_INTERVAL)) != Some(true) {
+                    return;
+                }
                 if self.used.load(Relaxed) > 0 {
                     tokio::spawn(async {});
-                    self.start_watchdog();
+                    self.clone().start_watchdog();
                 }
             }
         });
@@ -180,11 +193,11 @@ impl Permits {
 mod tests {
     use super::*;
     use crate::locks::Mutex;
-    use std::sync::{Arc, mpsc};
+    use std::sync::mpsc;
 
     #[test]
     fn timers_fire_however_many_tasks_wait_for_a_lock() {
-        let (runtime, lock) = (runtime("test", 4).unwrap(), Arc::new(Mutex::new(())));
+        let (runtime, lock) = (runtime("test", 4, &Arc::default()).unwrap(), Arc::new(Mutex::new(())));
         let held = lock.lock();
         let (fired, timers) = mpsc::channel();
         for task in 1..=10 {

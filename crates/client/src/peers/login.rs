@@ -26,14 +26,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 #[cfg(feature = "gssapi")]
-use tokio::sync::Semaphore;
-#[cfg(feature = "gssapi")]
 use tokio::time::timeout;
-
-/// Maximum number of Kerberos logins at the same time. They can wait for a name server and a KDC for much longer than
-/// their callers do, and blocking threads are also needed for disk access.
-#[cfg(feature = "gssapi")]
-static ASKING: Semaphore = Semaphore::const_new(8);
 
 /// Version of SaslHandshake. From version 1 on, the exchange is wrapped in SaslAuthenticate requests (KIP-152).
 const HANDSHAKE: i16 = 1;
@@ -184,7 +177,7 @@ impl Login {
             Login::Gssapi { credentials, service } => {
                 let (credentials, service, host) = (credentials.clone(), service.clone(), host.to_owned());
                 let begun = async {
-                    let turn = ASKING.acquire().await.map_err(io::Error::other)?;
+                    let turn = system::login_turns().acquire_owned().await.map_err(io::Error::other)?;
                     let begin = move || {
                         // The thread keeps the permit, because it goes on even if the caller has timed out.
                         let _turn = turn;

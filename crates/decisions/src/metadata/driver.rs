@@ -42,6 +42,7 @@ where
         let mut driver = Driver {
             machine: M::default(),
             world: CoordinatorInputs {
+                advances: Default::default(),
                 now: 1_000_000,
                 uptime: Uptime::default(),
                 image: Arc::new(Image::default()),

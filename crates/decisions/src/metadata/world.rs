@@ -1,7 +1,7 @@
 //! The view of the cluster that a coordinator gets with each command.
 
 use crate::metadata::Image;
-use ottla_base::clock::Uptime;
+use ottla_base::clock::{ClockAdvances, Uptime};
 use ottla_base::config::BrokerConfig;
 use ottla_base::record::compress::{Codec, Compression};
 use ottla_base::types::Timestamp;
@@ -14,6 +14,7 @@ pub struct CoordinatorInputs {
     pub now: Timestamp,
     /// Monotonic time, for timeouts.
     pub uptime: Uptime,
+    pub advances: ClockAdvances,
     pub image: Arc<Image>,
     pub config: Arc<BrokerConfig>,
     /// Whether the coordinator's partition has enough in-sync replicas to accept records.

@@ -22,7 +22,7 @@ impl Transactions {
         let unused_ms = i64::from(context.int("transactional.id.expiration.ms"));
         let all = self.known.range::<str, _>((Bound::Included(from), Bound::Unbounded));
         for (seen, (id, known)) in all.enumerate() {
-            let is_unused = !known.is_under_way() && context.now().saturating_sub(known.updated) >= unused_ms;
+            let is_unused = !known.is_under_way() && context.age(known.updated) >= unused_ms;
             let is_full = is_unused && context.forget(id).is_err() && !context.decision.records.is_empty();
             if seen >= MAX_AT_ONCE || is_full {
                 return context.set_timer(Timer::Expiry(id.clone()), 1);

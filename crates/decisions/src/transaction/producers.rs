@@ -133,7 +133,7 @@ impl Transactions {
             }
             let next = known.with_partitions(more, version, context.now());
             let left = next
-                .time_left(context.now())
+                .time_left(context.age(next.started))
                 .filter(|_| known.state != TransactionStatus::Ongoing);
             context.write(&id, next, false)?;
             if let Some(left) = left {

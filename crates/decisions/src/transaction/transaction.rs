@@ -129,10 +129,10 @@ impl Transaction {
         self.state == TransactionStatus::Ongoing || self.state.is_prepared()
     }
 
-    /// Time until the transaction times out. `None` if it has no timeout.
-    pub fn time_left(&self, now: Timestamp) -> Option<i64> {
+    /// Time until a transaction of this age times out. `None` if it has no timeout.
+    pub fn time_left(&self, age_ms: i64) -> Option<i64> {
         let timeout = i64::from(self.timeout_ms);
-        let left = timeout.saturating_sub(now.saturating_sub(self.started));
+        let left = timeout.saturating_sub(age_ms);
         (self.timeout_ms != NO_TIMEOUT).then(|| left.clamp(0, timeout.max(0)))
     }
 

@@ -231,7 +231,7 @@ impl Machine for Transactions {
         let context = &mut CommandContext::new(world);
         for (id, known) in &self.known {
             if known.state == TransactionStatus::Ongoing
-                && let Some(left) = known.time_left(context.now())
+                && let Some(left) = known.time_left(context.age(known.started))
             {
                 context.time_out(id.clone(), left);
             }

@@ -431,7 +431,7 @@ impl Log {
     }
 
     /// Seed for the jitter of `segment.ms`. It differs between segments and partitions, but is the same at every call.
-    fn jitter_seed(&self, base_offset: Offset) -> u64 {
+    pub(super) fn jitter_seed(&self, base_offset: Offset) -> u64 {
         let name = u64::from(crc32c::crc32c(self.name.as_bytes()));
         (name ^ base_offset as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 1
     }

@@ -14,6 +14,7 @@ use crate::storage::directory_hints::spread_folders;
 use crate::storage::meta_properties::MetaProperties;
 use crate::storage::replace::{remove_if_there, sync_folder};
 use crate::storage::{checkpoint, limits, meta_properties};
+use ottla_base::clock::ClockAdvances;
 use ottla_base::locks::Mutex;
 use ottla_base::system::crash_point;
 use ottla_base::types::{Offset, PartitionId, Uuid};
@@ -60,6 +61,7 @@ pub struct Dir {
     pub(crate) extents: Extents,
     pub space: Arc<Space>,
     pub(super) schedule: Schedule,
+    pub(super) advances: Mutex<ClockAdvances>,
     /// Held while the offsets of its logs are collected for a checkpoint and written. Each dir has its own lock, so that a disk that
     /// hangs does not block the logs of the others.
     pub(crate) keeping: Mutex<()>,
@@ -138,6 +140,7 @@ impl Dir {
             path: path.to_path_buf(),
             meta: None,
             lock: Mutex::new(None),
+            advances: Mutex::default(),
             offline: AtomicBool::new(true),
             activity: Arc::default(),
             last_stop: LastStop::default(),

@@ -15,6 +15,7 @@
 //! `schedule` tells the periodic tasks which logs they must visit. `space` keeps a reserve on each disk.
 
 mod activity;
+mod advances;
 mod append;
 mod cleaner;
 mod damage;

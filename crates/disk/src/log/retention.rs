@@ -145,7 +145,7 @@ impl Log {
             let below_start = end <= start && (next.is_some() || self.space().is_some_and(Space::is_low));
             let size = segment.size() as i64;
             let too_much = surplus >= size && surplus > 0;
-            if !(below_start || too_much || (settings.delete && is_too_old(segment, settings, now)?)) {
+            if !(below_start || too_much || (settings.delete && self.is_too_old(segment, settings, now)?)) {
                 break;
             }
             surplus -= size;
@@ -175,7 +175,8 @@ impl Log {
         } else if settings.retention_ms < 0 {
             NEVER
         } else {
-            latest_time(first).map_or(NEXT_RUN, |time| time.saturating_add(settings.retention_ms))
+            let expires = |time| self.advances().backdate(time).saturating_add(settings.retention_ms);
+            latest_time(first).map_or(NEXT_RUN, expires)
         }
     }
 
@@ -227,19 +228,20 @@ impl Log {
         }
         Ok(due.len())
     }
-}
 
-fn is_too_old(segment: &Segment, settings: &LogSettings, now: Timestamp) -> io::Result<bool> {
-    let is_expired = |time: Timestamp| now.saturating_sub(time) > settings.retention_ms;
-    let seems_so = || latest_time(segment).map(is_expired);
-    if settings.retention_ms < 0 || !seems_so()? {
-        return Ok(false);
+    fn is_too_old(&self, segment: &Segment, settings: &LogSettings, now: Timestamp) -> io::Result<bool> {
+        let advances = self.advances();
+        let is_expired = |time: Timestamp| now.saturating_sub(advances.backdate(time)) > settings.retention_ms;
+        let seems_so = || latest_time(segment).map(is_expired);
+        if settings.retention_ms < 0 || !seems_so()? {
+            return Ok(false);
+        }
+        // Usually the time of the file confirms the index, and the segment need not be read.
+        let is_file_young = segment.modified().is_ok_and(|time| !is_expired(time));
+        // A segment that cannot be read must expire, too.
+        let _ = segment.confirm_largest(is_file_young);
+        seems_so()
     }
-    // Usually the time of the file confirms the index, and the segment need not be read.
-    let is_file_young = segment.modified().is_ok_and(|time| !is_expired(time));
-    // A segment that cannot be read must expire, too.
-    let _ = segment.confirm_largest(is_file_young);
-    seems_so()
 }
 
 /// The time from which a segment's age counts. Without any timestamp, that is the modification time of its file.

@@ -17,6 +17,12 @@ pub fn raise_open_files() -> u64 {
     allowed.unwrap_or(u64::MAX)
 }
 
+/// The limit of open files.
+pub fn max_open_files() -> u64 {
+    let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile);
+    limit.current.unwrap_or(u64::MAX)
+}
+
 /// How the allowed number of open files is divided. Many client connections must not prevent logs from opening their
 /// files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,7 +5,6 @@
 
 use crate::services::Coordination;
 use crate::session::context::Context;
-use crate::session::memory::turn_to_collect;
 use compact_str::CompactString;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::group::Filter;
@@ -19,7 +18,7 @@ pub async fn handle(cx: &Context, coordinators: &Coordination, request: ListGrou
         Arc::new(names.collect())
     };
     let (states, types) = (lower(&request.states_filter), lower(&request.types_filter));
-    let _collecting = turn_to_collect().await;
+    let _collecting = coordinators.limits.listings.acquire().await;
     let mut response = ListGroupsResponse::default();
     match coordinators.list_groups(states, types).await {
         Ok(groups) => response.groups = groups,

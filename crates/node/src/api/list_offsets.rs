@@ -19,10 +19,6 @@ use std::sync::Arc;
 use tokio::sync::Semaphore;
 use tokio::task::coop::consume_budget;
 
-/// Maximum number of searches at the same time. A batch that decompresses to gigabytes keeps a thread busy for a while.
-/// Kafka, too, has eight threads for requests by default.
-static SEARCHES: Semaphore = Semaphore::const_new(8);
-
 /// First version whose clients know OFFSET_NOT_AVAILABLE.
 const FIRST_TO_KNOW_UNAVAILABLE: i16 = 5;
 
@@ -139,7 +135,9 @@ impl ClientView {
         if self.upto != FetchIsolation::LogEnd {
             partition.log_for_clients()?;
         }
-        let found = self.at(partition.clone(), wanted.timestamp).await;
+        let found = self
+            .at(&partitions.limits.searches, partition.clone(), wanted.timestamp)
+            .await;
         partition.check_role(role)?;
         match found {
             Err(ErrorCode::OffsetNotAvailable) if self.version < FIRST_TO_KNOW_UNAVAILABLE => {
@@ -150,7 +148,7 @@ impl ClientView {
     }
 
     /// The offset for a timestamp or for a special value.
-    async fn at(&self, partition: Arc<Partition>, timestamp: i64) -> FoundOffset {
+    async fn at(&self, searches: &Semaphore, partition: Arc<Partition>, timestamp: i64) -> FoundOffset {
         match timestamp {
             special::EARLIEST | special::EARLIEST_LOCAL => Ok(Some(partition.earliest())),
             special::LATEST => partition.latest(self.upto).map(Some),
@@ -159,7 +157,7 @@ impl ClientView {
             _ => {
                 let upto = self.upto;
                 // The semaphore is never closed.
-                let _turn = SEARCHES.acquire().await;
+                let _turn = searches.acquire().await;
                 let search = spawn_blocking(move || match timestamp {
                     special::MAX_TIMESTAMP => partition.at_max_time(upto),
                     _ => partition.at_time(timestamp, upto),

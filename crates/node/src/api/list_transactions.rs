@@ -5,7 +5,6 @@
 
 use crate::services::Coordination;
 use crate::session::context::Context;
-use crate::session::memory::turn_to_collect;
 use ottla_base::blocking::may_take_long;
 use ottla_base::system::spawn_blocking;
 use ottla_base::types::ErrorCode;
@@ -15,11 +14,6 @@ use ottla_decisions::transaction::{Filter, Listed, TransactionStatus};
 use ottla_messages::list_transactions_request::ListTransactionsRequest;
 use ottla_messages::list_transactions_response::{ListTransactionsResponse, TransactionState};
 use std::sync::Arc;
-use tokio::sync::Semaphore;
-
-/// Compiling a pattern and matching it against many long ids can take long, so only one such request runs at a time, on a blocking
-/// thread.
-static MATCHING: Semaphore = Semaphore::const_new(1);
 
 pub async fn handle(
     cx: &Context,
@@ -33,7 +27,7 @@ pub async fn handle(
     let pattern = request.transactional_id_pattern.filter(|pattern| !pattern.is_empty());
     // The semaphore is never closed.
     let turn = match &pattern {
-        Some(_) => MATCHING.acquire().await.ok(),
+        Some(_) => coordinators.limits.matching.clone().acquire_owned().await.ok(),
         None => None,
     };
     let Ok(pattern) = pattern
@@ -53,7 +47,7 @@ pub async fn handle(
         producer_ids: request.producer_id_filters.into_iter().collect(),
         longer_than_ms: (request.duration_filter >= 0).then_some(request.duration_filter),
     };
-    let _collecting = turn_to_collect().await;
+    let _collecting = coordinators.limits.listings.acquire().await;
     let mut listed = Vec::new();
     let show = |part: Listed| listed.extend(part.transactions);
     if let Err(error) = coordinators.transactions.list(Arc::new(filter), show).await {

@@ -112,6 +112,7 @@ use crate::session::memory::LARGE_FRAME;
 use crate::session::outcome::{Outcome, Reply, encoded};
 use crate::session::peer::Peer;
 use bytes::Bytes;
+use ottla_base::protocol::any_request::AnyRequest;
 use ottla_base::protocol::header;
 use ottla_base::protocol::header::Prefix;
 use ottla_base::system::{Instant, Lane, aside};
@@ -121,6 +122,7 @@ use ottla_messages::envelope_request::EnvelopeRequest;
 use ottla_messages::fetch_request::FetchRequest;
 use ottla_messages::produce_request::ProduceRequest;
 use ottla_messages::wire::{DecodeError, Reader};
+use ottla_messages::writer::Writer;
 use ottla_messages::{Failing, Message};
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
@@ -437,9 +439,22 @@ pub async fn answer(
     frame: Bytes,
     is_abandoned: Option<IsAbandoned>,
 ) -> Outcome {
+    match &services.process.interception {
+        Some(intercept) if !peer.controller => intercept(services.clone(), peer.clone(), frame).await,
+        _ => dispatch(services, peer, frame, is_abandoned).await,
+    }
+}
+
+/// Like `answer`, without any interception.
+pub(crate) async fn dispatch(
+    services: &Arc<Services>,
+    peer: &Arc<Peer>,
+    frame: Bytes,
+    is_abandoned: Option<IsAbandoned>,
+) -> Outcome {
     if frame.len() <= LARGE_FRAME {
         let _memory = if memory::is_needed(&frame) {
-            memory::share(peer, &frame).await
+            services.process.request_memory.share(peer, &frame).await
         } else {
             None
         };
@@ -466,7 +481,7 @@ pub async fn answer(
         Lane::LargeRequests
     };
     let mut answering = Box::pin(async move {
-        let _memory = memory::share(&peer, &frame).await;
+        let _memory = services.process.request_memory.share(&peer, &frame).await;
         answer_here(&services, &peer, frame).await
     });
     // Each step may have waited for a thread, while small requests from a new connection of the client have overtaken it.
@@ -485,6 +500,28 @@ async fn answer_here(services: &Services, peer: &Arc<Peer>, frame: Bytes) -> Out
         Ok(answering) => answering.await,
         Err(outcome) => outcome,
     }
+}
+
+/// Handles a request from this process, in the latest version and with all rights.
+pub(crate) async fn answer_own(services: &Services, peer: Peer, request: &dyn AnyRequest) -> Option<(Prefix, Outcome)> {
+    let api = find(request.key(), peer.controller)?;
+    let prefix = Prefix {
+        key: api.key,
+        version: api.advertised.1,
+        correlation_id: 0,
+    };
+    let mut body = Writer::with_capacity(256);
+    request.write(&mut body, prefix.version);
+    let cx = Context {
+        access: None,
+        usage: services.security.usage.clone(),
+        peer: Arc::new(peer),
+        prefix,
+        client_id: None,
+        size: 0,
+    };
+    let answering = (api.run)(services, cx, Reader::new(body.into_bytes().ok()?)).ok()?;
+    Some((prefix, answering.await))
 }
 
 /// Why the work on a request has not begun.

@@ -21,7 +21,6 @@ use ottla_messages::offset_fetch_response::{
     OffsetFetchResponseTopic, OffsetFetchResponseTopics,
 };
 use std::collections::{HashMap, HashSet};
-use tokio::sync::Semaphore;
 
 /// First version that can ask for several groups at once (KIP-709).
 const FIRST_VERSION_WITH_GROUPS: i16 = 8;
@@ -32,7 +31,6 @@ const FIRST_VERSION_WITH_ERROR: i16 = 2;
 /// A small request for several groups may collect most of the state of their coordinators. So only a few responses at a time may
 /// grow beyond this size.
 const LARGE_RESPONSE: usize = 1 << 20;
-static LARGE_RESPONSES: Semaphore = Semaphore::const_new(8);
 
 pub async fn handle(
     cx: &Context,
@@ -62,7 +60,7 @@ pub async fn handle(
     let (mut bytes, mut turn) = (0, None);
     for mut group in request.groups {
         if bytes > LARGE_RESPONSE && turn.is_none() {
-            turn = LARGE_RESPONSES.acquire().await.ok();
+            turn = coordinators.limits.large_responses.acquire().await.ok();
         }
         if asked.is_new(&mut group) {
             let found = fetch(cx, metadata, coordinators, group, stability).await;

@@ -20,7 +20,7 @@ use crate::api_common::leaders::Leaders;
 use crate::replication::in_sync::Uncommitted;
 use crate::replication::partition::{Appended, Partition};
 use crate::replication::transactions::Proof;
-use crate::services::{Coordination, Metadata, Partitions};
+use crate::services::{Coordination, Metadata, PartitionLimits, Partitions};
 use crate::session::context::Context;
 use crate::session::outcome::{Reply, encoded};
 use crate::session::peer::Peer;
@@ -44,7 +44,6 @@ use ottla_messages::produce_response::{
 };
 use ottla_messages::writer::Records;
 use std::sync::Arc;
-use tokio::sync::Semaphore;
 use tokio::time::timeout_at;
 
 /// Value of `acks` that waits for all in-sync replicas.
@@ -204,28 +203,22 @@ fn refuse_whole(request: &ProduceRequest, rejection: &Rejection) -> Reply<Produc
     }
 }
 
-/// Semaphores for validating batches that may take long, each with the maximum work that it allows for one batch (see
-/// `validate::validate_within`).
-///
-/// A malicious batch of some kilobytes can take seconds to validate. So each batch is first tried with a limit that is
-/// enough for honest producers. A batch that needs more starts again under the second semaphore, where expensive
-/// batches delay only each other. Each validation may use 128 MiB of memory.
-static TURNS: [(Semaphore, u64); 2] = [
-    (Semaphore::const_new(8), 64 << 20),
-    (Semaphore::const_new(2), validate::ANY_WORK),
-];
-
 /// Validates a batch on a blocking thread, so that a closed connection or a stopping node does not have to wait for the
 /// end of the validation.
-async fn validate_aside(partition: &Arc<Partition>, records: &Bytes, now: Timestamp) -> Result<Accepted, Rejection> {
-    for (turns, max) in &TURNS {
+async fn validate_aside(
+    limits: &PartitionLimits,
+    partition: &Arc<Partition>,
+    records: &Bytes,
+    now: Timestamp,
+) -> Result<Accepted, Rejection> {
+    for (turns, max) in &limits.validations {
         // The semaphores are never closed, so this always returns a permit.
-        let turn = turns.acquire().await;
+        let (turn, max) = (turns.clone().acquire_owned().await, *max);
         let (partition, records) = (partition.clone(), records.clone());
         let validating = spawn_blocking(move || {
             // The permit is held until the validation ends, even if the connection closes earlier.
             let _turn = turn;
-            partition.validate_within(*max, &records, now)
+            partition.validate_within(max, &records, now)
         });
         match validating.await {
             Ok(Some(judged)) => return judged,
@@ -478,7 +471,7 @@ impl Appender<'_> {
     /// checks its role again.
     async fn append_large(&mut self, large: &ToAppend) -> Result<Appended, Refusal> {
         let now = self.partitions.clock.now();
-        let accepted = validate_aside(&large.partition, &large.records, now).await;
+        let accepted = validate_aside(&self.partitions.limits, &large.partition, &large.records, now).await;
         large.partition.wait_for_disk().await;
         let append = |accepted| {
             let partition = &large.partition;

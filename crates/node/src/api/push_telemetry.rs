@@ -12,10 +12,6 @@ use ottla_base::record::compress::{Codec, decompress};
 use ottla_base::types::ErrorCode;
 use ottla_messages::push_telemetry_request::PushTelemetryRequest;
 use ottla_messages::push_telemetry_response::PushTelemetryResponse;
-use tokio::sync::Semaphore;
-
-/// Large pushes are read one at a time. A small request may contain one, because it is compressed.
-static LARGE_PUSH: Semaphore = Semaphore::const_new(1);
 
 pub async fn handle(
     cx: &Context,
@@ -59,6 +55,6 @@ async fn push(
     if metrics.len() <= LARGE_FRAME {
         return export();
     }
-    let _turn = LARGE_PUSH.acquire().await;
+    let _turn = process.large_push.acquire().await;
     may_take_long(export)
 }

@@ -15,7 +15,7 @@ use tokio::sync::Notify;
 use tokio::time::timeout;
 use tracing::error;
 
-/// Runs until it is dropped. If the log dir `metadata` fails, the process ends. `cut_off` is notified if the controller could
+/// Runs until it is dropped. If the log dir `metadata` fails, the node ends. `cut_off` is notified if the controller could
 /// not be told of a failure within `time_limit`.
 ///
 /// This task does nothing else, because the others that work on logs may hang on the same disk.
@@ -34,8 +34,7 @@ pub async fn run(
             error!("log dir {} is offline: {}", failed.dir.path().display(), failed.reason);
             let told = lifecycle.directories_failed(failed.dir.id().as_slice());
             if let Some(reason) = reason_to_end(&replica_manager.dirs, &metadata) {
-                error!("{reason}");
-                system::end(1);
+                return system::fail(reason.into());
             }
             let (cut_off, dir) = (cut_off.clone(), failed.dir.clone());
             telling.spawn(async move {

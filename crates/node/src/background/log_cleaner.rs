@@ -175,7 +175,7 @@ impl<C: Fn() -> Arc<BrokerConfig> + Send + Sync + 'static> CleanerThrottle for C
 }
 
 /// Limits for one cleaner. The configured memory is divided among all cleaners.
-fn limits(config: &BrokerConfig) -> CleanerLimits {
+pub(crate) fn limits(config: &BrokerConfig) -> CleanerLimits {
     let threads = i64::from(config.log_cleaner_threads().max(1));
     // Halved, because as in Kafka a cleaner's share is for reading and writing together.
     let buffer = i64::from(config.log_cleaner_io_buffer_size()) / threads / 2;

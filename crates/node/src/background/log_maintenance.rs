@@ -60,7 +60,7 @@ fn tasks(now: Uptime, config: &BrokerConfig) -> Vec<PeriodicTask> {
     ]
 }
 
-fn apply_retention(replica_manager: &ReplicaManager, now: Timestamp) {
+pub(crate) fn apply_retention(replica_manager: &ReplicaManager, now: Timestamp) {
     for log in replica_manager.dirs.apply_retention(now) {
         wake_readers(replica_manager, &log);
     }

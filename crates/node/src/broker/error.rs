@@ -38,6 +38,12 @@ pub enum NodeError {
     /// The controller has refused this broker, or has not accepted it in time.
     #[error("{0}")]
     Registration(String),
+    /// One of the `InitialTopics` cannot be created.
+    #[error("the topic {name} cannot be created: {reason}")]
+    Topic { name: String, reason: String },
+    /// A task that the node depends on has panicked, or a log dir that it needs has failed.
+    #[error("{0}")]
+    Failed(String),
     /// The operating system refuses a resource, such as a thread or a signal handler.
     #[error("{0}")]
     System(String),

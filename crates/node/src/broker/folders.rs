@@ -4,7 +4,6 @@ use crate::broker::{NodeError, absolute, random};
 use crate::format::{FormatError, World, start};
 use compact_str::CompactString;
 use ottla_base::config::BrokerConfig;
-use ottla_base::system::announce;
 use ottla_base::types::{Timestamp, Uuid};
 use ottla_decisions::metadata::Broker;
 use ottla_disk::log::FilePool;
@@ -37,7 +36,12 @@ pub fn know_a_cluster(config: &BrokerConfig) -> bool {
 
 impl Folders {
     /// Locks and checks the log dirs. `open_files`: maximum number of files that all logs together keep open.
-    pub fn open(config: &BrokerConfig, open_files: usize, now: Timestamp) -> Result<Folders, NodeError> {
+    pub fn open(
+        config: &BrokerConfig,
+        open_files: usize,
+        now: Timestamp,
+        say: fn(String),
+    ) -> Result<Folders, NodeError> {
         let paths: Vec<PathBuf> = config.log_dirs().iter().map(|path| absolute(path)).collect();
         let metadata = absolute(config.metadata_log_dir());
         let lock = |paths: &[PathBuf]| {
@@ -55,7 +59,7 @@ impl Folders {
         if metadata.exists() {
             drop(lock_separate()?);
         }
-        prepare(config, now)?;
+        prepare(config, now)?.into_iter().for_each(say);
         check_metadata_place(&paths, &metadata)?;
         // The log dirs are opened again, because formatting may have created their `meta.properties`.
         let dirs = lock(&paths)?;
@@ -144,8 +148,8 @@ fn check_metadata_place(log_dirs: &[PathBuf], metadata: &Path) -> Result<(), Nod
 }
 
 /// Formats empty log dirs if this node is a cluster by itself. A node of a larger cluster has to be formatted with the
-/// id of its cluster.
-fn prepare(config: &BrokerConfig, now: Timestamp) -> Result<(), NodeError> {
+/// id of its cluster. Returns a line that says what was done.
+fn prepare(config: &BrokerConfig, now: Timestamp) -> Result<Option<String>, NodeError> {
     let mut fill = |bytes: &mut [u8]| {
         for chunk in bytes.chunks_mut(16) {
             let drawn: [u8; 16] = random();
@@ -153,9 +157,5 @@ fn prepare(config: &BrokerConfig, now: Timestamp) -> Result<(), NodeError> {
         }
     };
     let mut world = World { now, random: &mut fill };
-    let done = start::prepare(config, &mut world)?;
-    if let Some(line) = done {
-        announce(line);
-    }
-    Ok(())
+    Ok(start::prepare(config, &mut world)?)
 }

@@ -39,7 +39,7 @@ pub struct HttpListener {
 
 /// Opens the socket, if one is configured. This happens together with the other sockets, so that a port in use ends the
 /// start at once.
-pub fn bind(config: &BrokerConfig) -> Result<Option<HttpSocket>, NodeError> {
+pub fn bind(config: &BrokerConfig, ports: &sockets::Ports) -> Result<Option<HttpSocket>, NodeError> {
     let Some(address) = config.http_listener() else {
         return Ok(None);
     };
@@ -57,7 +57,11 @@ pub fn bind(config: &BrokerConfig) -> Result<Option<HttpSocket>, NodeError> {
         protocol: SecurityProtocol::Plaintext,
     };
     check_client_listener(config)?;
-    let socket = sockets::listen(HTTP_LISTENER, &endpoint, sockets::options(config))?;
+    let socket = sockets::listen(
+        HTTP_LISTENER,
+        &sockets::with_port(&endpoint, ports),
+        sockets::options(config),
+    )?;
     let bound = socket
         .local_addr()
         .map_err(|error| NodeError::System(format!("{HTTP_LISTENER}: {error}")))?;

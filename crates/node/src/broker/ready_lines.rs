@@ -7,15 +7,25 @@ use crate::broker::startup_lines::{StartedNode, StartupLines};
 use ottla_base::calendar;
 use ottla_base::config::BrokerConfig;
 use ottla_base::config::broker::Roles;
-use ottla_base::system::announce;
 use ottla_base::types::{NodeId, Timestamp};
 use std::net::SocketAddr;
+
+/// Where a node listens.
+#[derive(Clone, Debug)]
+pub struct Listening {
+    /// The listeners for clients, or the controller's if the node is no broker.
+    pub addresses: Vec<SocketAddr>,
+    pub http: Option<SocketAddr>,
+    /// The lines by which scripts recognize that clients can connect.
+    pub lines: Vec<String>,
+}
 
 /// What to print when the node is ready.
 pub struct Announcement {
     startup_lines: StartupLines,
     id: NodeId,
     roles: Roles,
+    addresses: Vec<SocketAddr>,
     listeners: String,
     /// Ottla's own line.
     line: String,
@@ -31,8 +41,8 @@ impl Announcement {
         http: Option<SocketAddr>,
         startup_lines: StartupLines,
     ) -> Announcement {
-        let told = sockets.iter().filter_map(|bound| bound.socket.local_addr().ok());
-        let told: Vec<String> = told.map(|address| address.to_string()).collect();
+        let addresses = Vec::from_iter(sockets.iter().filter_map(|bound| bound.socket.local_addr().ok()));
+        let told: Vec<String> = addresses.iter().map(|address| address.to_string()).collect();
         let (id, listeners) = (config.node_id, told.join(", "));
         let (data, metadata) = (config.log_dirs().join(", "), config.metadata_log_dir());
         let line = if config.roles.broker {
@@ -46,31 +56,35 @@ impl Announcement {
             startup_lines,
             id,
             roles: config.roles,
+            addresses,
             listeners,
             line,
             http,
         }
     }
 
-    /// Prints the lines. Call this only when clients can connect, because scripts take the lines as the signal to do
-    /// so.
-    pub fn say(&self, now: Timestamp) {
+    pub fn listening(&self, now: Timestamp) -> Listening {
         let node = StartedNode {
             id: self.id,
             roles: self.roles,
             listeners: &self.listeners,
             date: &calendar::log_date(now),
         };
-        announce(&self.line);
+        let mut lines = vec![self.line.clone()];
         let is_public = self.http.is_some_and(|http| http.ip().is_unspecified());
         let reach = if is_public { ", on all addresses" } else { "" };
         match self.http.map(reachable) {
-            Some(http) if self.roles.broker => announce(format!(
+            Some(http) if self.roles.broker => lines.push(format!(
                 "The page is at http://{http}/ with /metrics and /health{reach}"
             )),
-            Some(http) => announce(format!("The metrics are at http://{http}/metrics{reach}")),
+            Some(http) => lines.push(format!("The metrics are at http://{http}/metrics{reach}")),
             None => {}
         }
-        self.startup_lines.lines(&node).iter().for_each(announce);
+        lines.extend(self.startup_lines.lines(&node));
+        Listening {
+            addresses: self.addresses.clone(),
+            http: self.http,
+            lines,
+        }
     }
 }

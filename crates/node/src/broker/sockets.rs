@@ -7,6 +7,7 @@ use ottla_base::config::BrokerConfig;
 use ottla_base::config::listener::Endpoint;
 use ottla_base::system;
 use ottla_base::system::{SocketOptions, TcpListener};
+use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
 use tracing::error;
@@ -20,14 +21,34 @@ pub struct Bound {
 }
 
 /// Opens the sockets of all listeners in the configuration file.
-pub fn bind(config: &BrokerConfig) -> Result<Vec<Bound>, NodeError> {
+pub fn bind(config: &BrokerConfig, ports: &Ports) -> Result<Vec<Bound>, NodeError> {
     let controllers = config.controller_listeners().map(|endpoint| (endpoint, true));
     let all = config
         .broker_listeners()
         .map(|endpoint| (endpoint, false))
         .chain(controllers);
-    all.map(|(endpoint, controller)| open(endpoint, controller, config))
-        .collect()
+    all.map(|(endpoint, controller)| {
+        let socket = open(&with_port(endpoint, ports), controller, config)?.socket;
+        Ok(Bound {
+            socket,
+            endpoint: endpoint.clone(),
+            controller,
+        })
+    })
+    .collect()
+}
+
+/// See `NodeOptions::ports`.
+pub type Ports = BTreeMap<String, u16>;
+
+pub fn with_port(endpoint: &Endpoint, ports: &Ports) -> Endpoint {
+    let port = ports
+        .get(&endpoint.listener)
+        .map_or(endpoint.port, |port| (*port).into());
+    Endpoint {
+        port,
+        ..endpoint.clone()
+    }
 }
 
 /// Opens the socket of one listener, after checking its SASL configuration.

@@ -11,7 +11,7 @@ use crate::replication::transactions::MarkerRequest;
 use ottla_base::clock::milliseconds;
 use ottla_base::topics::CONSUMER_OFFSETS;
 use ottla_base::types::{ErrorCode, PartitionId};
-use ottla_decisions::group::{Command, DeletedTopics, Groups, Reply};
+use ottla_decisions::group::{Command, DeletedTopics, Groups, Reply, Timer};
 use ottla_decisions::metadata::{Changes, Image, offsets_compression};
 
 /// All group coordinators of this broker.
@@ -95,6 +95,15 @@ impl GroupCoordinators {
         ending: &MarkerRequest,
     ) -> Result<Option<Uncommitted>, ErrorCode> {
         self.topic.coordinators.end_transaction(partition, ending)
+    }
+
+    /// Removes expired offsets now, after the sessions of all members were made shorter by this time.
+    pub async fn advance(&self, sessions_by_ms: i64) {
+        let left = |timer: &Timer, left: i64| match timer {
+            Timer::Expiry(_) => 0,
+            _ => left - sessions_by_ms,
+        };
+        self.topic.coordinators.move_timers(left).await;
     }
 
     /// Stops all coordinators; waiting requests get an error.

@@ -21,4 +21,4 @@ pub(crate) mod transactional;
 pub(crate) mod transactions;
 pub(crate) mod txn_verification;
 
-pub use topic::Host;
+pub use topic::{Host, partition_of};

@@ -179,6 +179,25 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
         }
     }
 
+    /// Changes the time that the timers have left, because a test has advanced the clock. Returns when the work that
+    /// is due then is committed.
+    pub(crate) async fn move_timers(&self, left: impl Fn(&M::Timer, i64) -> i64) {
+        let shards = Vec::from_iter(self.shards().values().cloned());
+        for shard in &shards {
+            let is_loading = || shard.lock().machine().err() == Some(ErrorCode::CoordinatorLoadInProgress);
+            while is_loading() {
+                tokio::time::sleep(REST).await;
+            }
+            shard.lock().move_timers(self.clock.uptime(), &left);
+            shard.timers_changed.notify_one();
+        }
+        for shard in &shards {
+            while shard.partition.has_enough_in_sync() && !shard.lock().is_idle(self.clock.uptime()) {
+                tokio::time::sleep(REST).await;
+            }
+        }
+    }
+
     /// Call this when this broker becomes leader of the partition. Starts to load its coordinator.
     pub fn elected(self: &Arc<Self>, partition: Arc<Partition>, epoch: LeaderEpoch) {
         let mut shards = self.shards.write();

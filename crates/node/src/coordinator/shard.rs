@@ -413,6 +413,19 @@ impl<M: Machine> State<M> {
         }
     }
 
+    /// Gives each timer the number of milliseconds that `left` returns for those that it has left.
+    pub fn move_timers(&mut self, now: Uptime, left: &impl Fn(&M::Timer, i64) -> i64) {
+        for (timer, at) in self.timers.clone() {
+            let at = now + left(&timer, at - now).max(0);
+            self.set_timer(timer, Some(at));
+        }
+    }
+
+    /// Whether no timer is due, or about to continue its work, and all records are committed.
+    pub fn is_idle(&self, now: Uptime) -> bool {
+        self.first_due().is_none_or(|due| due > now + 1) && self.batch.is_none() && self.uncommitted.is_empty()
+    }
+
     /// When the earliest timer is due; `None` if none is set.
     pub fn first_due(&self) -> Option<Uptime> {
         self.by_time.first().map(|(at, _)| *at)

@@ -40,6 +40,7 @@ impl Host {
         CoordinatorInputs {
             now: self.clock.now(),
             uptime: self.clock.uptime(),
+            advances: self.clock.advances(),
             // A coordinator takes topics that are missing in its image for deleted ones and drops their offsets. So the
             // image must be at least as new as the one that made this broker the leader.
             image: self.published.newest(),
@@ -222,7 +223,7 @@ impl<M: Machine<Record: Written>> Topic<M> {
 }
 
 /// The partition for a name, with Kafka's hash. `i32::MIN` has no absolute value; Kafka uses 0 for it.
-fn partition_of(name: &str, count: i32) -> Option<PartitionId> {
+pub fn partition_of(name: &str, count: i32) -> Option<PartitionId> {
     hash::of_string(name).checked_abs().unwrap_or(0).checked_rem(count)
 }
 

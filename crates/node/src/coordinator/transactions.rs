@@ -16,7 +16,7 @@ use ottla_base::types::{ErrorCode, LeaderEpoch, NodeId, PartitionId};
 use ottla_decisions::metadata;
 use ottla_decisions::metadata::{Changes, Image};
 use ottla_decisions::transaction::{
-    Command, ExpectedOutcome, Filter, Listed, OWN_EPOCHS, OpenTransaction, Reply, Transactions,
+    Command, ExpectedOutcome, Filter, Listed, OWN_EPOCHS, OpenTransaction, Reply, Timer, Transactions,
 };
 use ottla_messages::add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction};
 use ottla_messages::add_partitions_to_txn_response::{
@@ -228,6 +228,16 @@ impl TransactionCoordinators {
     /// Starts and stops coordinators after a change of the partition leaders.
     pub fn follow(&self, image: &Image, changes: &Changes) {
         self.topic.follow(image, changes);
+    }
+
+    /// Lets time pass for open transactions, and removes expired transactional ids. A transaction whose timeout is over is
+    /// aborted now, without the `grace_ms` that its timer includes.
+    pub async fn advance(&self, by_ms: i64, grace_ms: i64) {
+        let left = |timer: &Timer, left: i64| match timer {
+            Timer::Timeout(_) if left - by_ms > grace_ms => left - by_ms,
+            _ => 0,
+        };
+        self.topic.coordinators.move_timers(left).await;
     }
 
     /// Stops all coordinators; waiting requests get an error.

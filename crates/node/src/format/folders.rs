@@ -253,6 +253,20 @@ fn only_readable(permissions: &mut fs::Permissions) {
     permissions.set_readonly(true);
 }
 
+/// Deletes all that a node has written to one of its folders since it was formatted. The node must not run.
+pub fn erase(folder: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(folder)? {
+        let entry = entry?;
+        match entry.file_name().to_str() {
+            Some(METADATA_LOG) => erase(&entry.path())?,
+            Some(meta_properties::NAME | BOOTSTRAP_FILE | FIRST_SNAPSHOT | "lost+found") => {}
+            _ if entry.file_type()?.is_dir() => fs::remove_dir_all(entry.path())?,
+            _ => fs::remove_file(entry.path())?,
+        }
+    }
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -122,6 +122,7 @@ pub async fn serve(socket: Arc<TcpListener>, site: impl Site, mut stop: watch::R
         max_body_bytes: MAX_BODY_BYTES,
         headers: RESPONSE_HEADERS,
         tls: None,
+        timeout: http_server::TIMEOUT,
     };
     let handler = GuardedSite {
         site,

@@ -13,7 +13,7 @@ use crate::net::disconnect::Departure;
 use crate::net::listener::Refused;
 use crate::net::pending_responses::PendingResponses;
 use crate::net::responses::Responses;
-use crate::net::{overflow, send, unread};
+use crate::net::{overflow, send};
 use crate::services::Services;
 use crate::session::access::Access;
 use crate::session::authentication::{Authentication, LoginStep, Session};
@@ -430,7 +430,7 @@ impl Connection {
     async fn send(&self, responses: &mut Responses) -> io::Result<()> {
         let times = self.services.process.request_times.as_ref();
         let measuring = times.map(|times| (times, Instant::now()));
-        send::send(&self.stream, std::mem::take(&mut responses.parts), self.limits.idle).await?;
+        self.write(std::mem::take(&mut responses.parts)).await?;
         if let Some((times, sending)) = measuring {
             let sent = Instant::now();
             for timing in responses.timings.drain(..) {
@@ -438,6 +438,10 @@ impl Connection {
             }
         }
         Ok(())
+    }
+
+    fn write(&self, parts: Vec<Part>) -> impl Future<Output = io::Result<()>> {
+        send::send(&self.stream, parts, self.limits.idle, &self.services.process.unread)
     }
 
     /// Waits for the oldest pending response and sends it, together with those that are ready behind it.
@@ -457,7 +461,7 @@ impl Connection {
     /// Sends to a client that may not have authenticated. Such a client might never read the response, so there is a
     /// deadline. Bytes that are already in the socket buffer are sent even after the deadline.
     async fn send_until(&self, deadline: Instant, parts: Vec<Part>) -> Result<(), Failure> {
-        let sent = timeout_at(deadline, send::send(&self.stream, parts, self.limits.idle)).await;
+        let sent = timeout_at(deadline, self.write(parts)).await;
         Ok(sent.map_err(|_| Failure::Idle)??)
     }
 
@@ -505,7 +509,7 @@ impl Connection {
         timing: &mut Option<Timing>,
     ) -> Result<Outcome, Failure> {
         if api::may_answer_much(&frame) {
-            unread::ANSWERS.has_room().await;
+            self.services.process.unread.answers.has_room().await;
         }
         let risk = departure.risk;
         let needs_client = risk == Some(StaleRisk::UsesUpDelivery);

@@ -3,7 +3,7 @@
 //!
 //! Begin with `listener`, which accepts connections, and `connection`, which serves one of them and passes its frames
 //! to `api`. `send` writes the responses. The other files limit connections (`connection_limits`, `connection_rate`) and memory
-//! (`budget`, `buffers`, `unread`).
+//! (`budget`, `buffers`).
 
 pub mod budget;
 pub mod buffers;
@@ -16,4 +16,3 @@ mod overflow;
 mod pending_responses;
 mod responses;
 pub mod send;
-mod unread;

@@ -7,8 +7,7 @@
 //! A response is a list of `Part`s: bytes in memory, and ranges of files. Small parts are collected in one buffer, so
 //! that they need few system calls.
 
-use crate::net::unread;
-use crate::net::unread::UnreadBytes;
+use crate::session::unread::{UnreadBytes, UnreadResponses};
 use bytes::{Buf, Bytes, BytesMut};
 use ottla_base::system;
 use ottla_base::system::{Instant, TcpStream, portable_io, read_cached, spawn_blocking};
@@ -43,7 +42,7 @@ pub fn is_small(parts: &[Part]) -> bool {
 }
 
 /// Sends a response. Fails if the client reads nothing for as long as `idle`.
-pub async fn send(stream: &Stream, parts: Vec<Part>, idle: Duration) -> io::Result<()> {
+pub async fn send(stream: &Stream, parts: Vec<Part>, idle: Duration, unread: &UnreadResponses) -> io::Result<()> {
     let (mut own, mut files) = (0, 0);
     for part in &parts {
         match part {
@@ -60,7 +59,12 @@ pub async fn send(stream: &Stream, parts: Vec<Part>, idle: Duration) -> io::Resu
         None => 2 * PIECE as usize,
     };
     let bytes = own + encrypted;
-    let client = Client { stream, idle, bytes };
+    let client = Client {
+        stream,
+        idle,
+        unread,
+        bytes,
+    };
     let mut staged = BytesMut::new();
     for part in parts {
         match part {
@@ -91,6 +95,7 @@ pub async fn send(stream: &Stream, parts: Vec<Part>, idle: Duration) -> io::Resu
 struct Client<'a> {
     stream: &'a Stream,
     idle: Duration,
+    unread: &'a UnreadResponses,
     /// Memory of this process that the response uses.
     bytes: usize,
 }
@@ -106,7 +111,7 @@ const MAX_ATTEMPTS: usize = 60;
 impl Client<'_> {
     /// Waits until the socket accepts more bytes.
     async fn wait(&self) -> io::Result<()> {
-        let answer = unread::ANSWERS.hold(self.bytes);
+        let answer = self.unread.answers.hold(self.bytes);
         if let Ok(writable) = timeout(SOON, self.stream.socket().writable()).await {
             return writable;
         }
@@ -119,7 +124,7 @@ impl Client<'_> {
 
     /// Waits for a client that reads slowly, and disconnects it if it reads too little. The socket becomes writable
     /// only after a third of its buffer was read, so this looks at the number of unread bytes instead.
-    async fn wait_for_slow_one(&self, mut _answer: UnreadBytes) -> io::Result<()> {
+    async fn wait_for_slow_one<'a>(&'a self, mut _answer: UnreadBytes<'a>) -> io::Result<()> {
         let socket = self.stream.socket();
         let mut until = Instant::now() + self.idle;
         let mut untaken = system::untaken(socket);
@@ -133,12 +138,15 @@ impl Client<'_> {
             let taken = before.saturating_sub(untaken);
             let ends = if taken > 0 && taken.saturating_mul(MAX_ATTEMPTS) >= untaken {
                 until = Instant::now() + self.idle;
-                (_answer, _sent) = (unread::READ_SLOWLY.hold(self.bytes), None);
-                unread::READ_SLOWLY.is_overdrawn()
+                (_answer, _sent) = (self.unread.read_slowly.hold(self.bytes), None);
+                self.unread.read_slowly.is_overdrawn()
             } else {
                 let memory = system::memory_of_socket(socket);
-                (_answer, _sent) = (unread::ANSWERS.hold(self.bytes), Some(unread::SOCKETS.hold(memory)));
-                step == until || unread::ANSWERS.is_overdrawn() || unread::SOCKETS.is_overdrawn()
+                (_answer, _sent) = (
+                    self.unread.answers.hold(self.bytes),
+                    Some(self.unread.sockets.hold(memory)),
+                );
+                step == until || self.unread.answers.is_overdrawn() || self.unread.sockets.is_overdrawn()
             };
             if ends {
                 system::forget_unsent(socket);

@@ -14,11 +14,15 @@ use ottla_base::types::{NodeId, PartitionId, Timestamp, Uuid};
 use ottla_decisions::metadata::{Image, MetadataVersion};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore};
 
 /// Pause after a check of records that were fetched twice, for each MiB or part of one. Many consumers of one partition often
 /// repeat each other's fetches, and each check reads the records.
 const CHECK_PAUSE_MS: i64 = 100;
+
+/// Maximum number of partitions that flush for producers at the same time. Each uses a blocking thread, and some must remain for
+/// other work such as the controller's.
+const MAX_FLUSHING: usize = 128;
 
 /// Shared state of all partitions on this broker.
 pub struct Brokers {
@@ -52,6 +56,7 @@ pub struct Brokers {
     next_check: AtomicI64,
     pub(crate) placements: Placements,
     pub(crate) scrub: Mutex<ScrubProgress>,
+    pub(super) flushing: Semaphore,
     pub throttles: Throttles,
     /// The traffic counters of each topic, for metrics.
     pub topics: Topics,
@@ -79,6 +84,7 @@ impl Brokers {
             next_check: AtomicI64::new(0),
             placements: Placements::new(own),
             scrub: Mutex::default(),
+            flushing: Semaphore::new(MAX_FLUSHING),
             throttles: Throttles::default(),
             topics: Topics::default(),
         }

@@ -182,6 +182,14 @@ impl Sessions {
         Ok(Fetch { kind, partitions })
     }
 
+    /// The partitions of a session. There are none while it is being answered.
+    pub fn partitions(&self, id: i32) -> Vec<Key> {
+        let cache = self.cache.lock();
+        let partitions = cache.held.get(&id).and_then(|session| session.partitions.as_ref());
+        let entries = partitions.iter().flat_map(|partitions| &partitions.entries);
+        entries.map(|entry| entry.key.clone()).collect()
+    }
+
     /// Takes the partitions out of a session, and returns them with the session's next epoch.
     fn take(&self, now: Uptime, opening: &SessionRequest) -> Result<(FetchSet, i32), ErrorCode> {
         let mut cache = self.cache.lock();

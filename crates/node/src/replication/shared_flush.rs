@@ -4,11 +4,6 @@ use crate::replication::partition::Partition;
 use ottla_base::system::spawn_blocking;
 use ottla_base::types::{ErrorCode, Timestamp};
 use std::sync::Arc;
-use tokio::sync::Semaphore;
-
-/// Maximum number of partitions that flush at the same time. Each uses a blocking thread, and some must remain for
-/// other work such as the controller's.
-static FLUSHING: Semaphore = Semaphore::const_new(128);
 
 impl Partition {
     /// Like `flush`, but callers queue up without a thread. The first whose records are still unflushed at its turn
@@ -26,7 +21,7 @@ impl Partition {
             return Ok(());
         }
         // The semaphore is never closed.
-        let _thread = FLUSHING.acquire().await;
+        let _thread = self.brokers.flushing.acquire().await;
         let partition = self.clone();
         let flush = async { spawn_blocking(move || partition.flush(now)).await };
         let is_flushed = tokio::select! {

@@ -10,6 +10,7 @@ use crate::coordinator::txn_verification::TxnVerifier;
 use crate::quorum::controller_channel::ControllerChannel;
 use crate::replication::replicas::Replicas;
 use crate::services::Metadata;
+use crate::services::limits::CoordinatorLimits;
 use crate::share_fetch::SharePartitionManager;
 use ottla_base::clock::SharedClock;
 use ottla_base::config::BrokerConfig;
@@ -32,6 +33,7 @@ pub struct Coordination {
     /// Writes transaction markers to the partitions that this broker leads.
     pub markers: Arc<MarkerWriter>,
     pub clock: SharedClock,
+    pub limits: CoordinatorLimits,
     producer_ids: ProducerIds,
     metadata: Arc<Metadata>,
     channel: Arc<dyn ControllerChannel>,
@@ -69,6 +71,7 @@ impl Coordination {
             sharing,
             markers: Arc::new(markers),
             clock: clock.clone(),
+            limits: CoordinatorLimits::default(),
             producer_ids: ProducerIds::default(),
             metadata: metadata.clone(),
             channel,

@@ -4,6 +4,7 @@
 
 mod controller;
 mod coordinators;
+mod limits;
 mod metadata;
 mod partitions;
 mod recent_warnings;
@@ -11,21 +12,29 @@ mod recent_warnings;
 pub use controller::{ControllerAccess, ControllerRequest};
 pub use coordinators::Coordination;
 pub(crate) use coordinators::only;
+pub use limits::PartitionLimits;
 pub use metadata::Metadata;
 pub use partitions::Partitions;
 pub use recent_warnings::RecentWarnings;
 
 use crate::session::connections::OpenConnections;
 use crate::session::logins::Logins;
+use crate::session::memory::RequestMemory;
+use crate::session::outcome::Outcome;
+use crate::session::peer::Peer;
 use crate::session::request_times::RequestTimes;
 use crate::session::throttle::Usage;
+use crate::session::unread::UnreadResponses;
 use crate::session::users::UserSources;
 use crate::telemetry::ClientMetrics;
+use bytes::Bytes;
 use ottla_base::clock::SharedClock;
 use ottla_base::config::loggers::Loggers;
 use ottla_base::types::Uuid;
 use ottla_decisions::auth::authorizer::Authorizer;
+use std::pin::Pin;
 use std::sync::Arc;
+use tokio::sync::Semaphore;
 
 /// All services of a node. The table in `api/mod.rs` names these fields to pass them to a handler.
 pub struct Services {
@@ -37,18 +46,29 @@ pub struct Services {
     pub security: ClientSecurity,
 }
 
-/// The services of this process alone: its clock, its random ids, its log levels and its metrics.
+/// The services of this node alone: its clock, random ids, log levels, metrics and memory limits.
 pub struct Process {
     pub clock: SharedClock,
     /// Returns a new random id.
     pub fresh_id: fn() -> Uuid,
-    pub loggers: Box<dyn Loggers + Send + Sync>,
+    pub loggers: Arc<dyn Loggers + Send + Sync>,
     /// `None` if there is no HTTP listener that could report them.
     pub request_times: Option<RequestTimes>,
     pub warnings: RecentWarnings,
     pub client_metrics: ClientMetrics,
     pub connections: OpenConnections,
+    pub request_memory: RequestMemory,
+    pub unread: UnreadResponses,
+    /// Large pushes of metrics are read one at a time. A small request may contain one, because it is compressed.
+    pub large_push: Semaphore,
+    /// Gets the requests of clients in place of their handlers. Only tests have one.
+    pub interception: Option<Interception>,
 }
+
+/// Answers a request frame.
+pub type Interception = Box<dyn Fn(Arc<Services>, Arc<Peer>, Bytes) -> FutureOutcome + Send + Sync>;
+
+type FutureOutcome = Pin<Box<dyn Future<Output = Outcome> + Send>>;
 
 /// Decides which clients may log in, what they may do, and how much of this node they may use.
 pub struct ClientSecurity {

@@ -3,6 +3,7 @@
 use crate::replication::replica_manager::ReplicaManager;
 use crate::replication::replicas::Replicas;
 use crate::replication::session::Sessions;
+use crate::services::PartitionLimits;
 use ottla_base::clock::SharedClock;
 use ottla_base::system::seeded::SplitMix;
 use std::sync::Arc;
@@ -19,6 +20,7 @@ pub struct Partitions {
     /// State of the generator for fetch session ids. It starts with a random number.
     pub session_seed: AtomicU64,
     pub clock: SharedClock,
+    pub limits: PartitionLimits,
 }
 
 impl Partitions {

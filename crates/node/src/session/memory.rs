@@ -54,12 +54,24 @@ const PER_BYTE_OF_CONFIGS: usize = 400;
 const FEW_CONFIGS: usize = 512;
 
 /// Memory that is not reserved, in KiB.
-static FREE: Semaphore = Semaphore::const_new(ALL);
-/// The same for requests that reserve at most `LITTLE`. They would otherwise wait behind a slow one that has reserved everything.
-static FREE_FOR_SMALL: Semaphore = Semaphore::const_new(ALL / 4);
-/// The same for requests that the controller handles. If there is no controller, they hold their memory for long, and
-/// must not delay other requests.
-static FREE_FOR_CHANGES: Semaphore = Semaphore::const_new(ALL);
+pub struct RequestMemory {
+    free: Semaphore,
+    /// For requests that reserve at most `LITTLE`. They would otherwise wait behind a slow one that has reserved everything.
+    free_for_small: Semaphore,
+    /// For requests that the controller handles. If there is no controller, they hold their memory for long, and
+    /// must not delay other requests.
+    free_for_changes: Semaphore,
+}
+
+impl Default for RequestMemory {
+    fn default() -> RequestMemory {
+        RequestMemory {
+            free: Semaphore::new(ALL),
+            free_for_small: Semaphore::new(ALL / 4),
+            free_for_changes: Semaphore::new(ALL),
+        }
+    }
+}
 
 /// Requests that the controller handles.
 const CHANGES: [i16; 13] = [
@@ -104,39 +116,33 @@ pub fn is_needed(frame: &[u8]) -> bool {
     is_large && !WAITING.iter().any(is_of)
 }
 
-/// Reserves memory for a request until its response is encoded. Requests of other nodes to a controller reserve none,
-/// so that they never wait.
-pub async fn share(peer: &Peer, frame: &[u8]) -> Option<SemaphorePermit<'static>> {
-    let key = Prefix::read(frame)?.key;
-    if peer.controller || !is_needed(frame) {
-        return None;
+impl RequestMemory {
+    /// Reserves memory for a request until its response is encoded. Requests of other nodes to a controller reserve none,
+    /// so that they never wait.
+    pub async fn share(&self, peer: &Peer, frame: &[u8]) -> Option<SemaphorePermit<'_>> {
+        let key = Prefix::read(frame)?.key;
+        if peer.controller || !is_needed(frame) {
+            return None;
+        }
+        self.reserve(key, frame.len()).await
     }
-    reserve(key, frame.len()).await
-}
 
-async fn reserve(key: i16, length: usize) -> Option<SemaphorePermit<'static>> {
-    let per_byte = match key {
-        DescribeConfigsRequest::KEY => PER_BYTE_OF_CONFIGS,
-        _ => PER_BYTE,
-    };
-    let size = (length * per_byte / 1024).clamp(1, ALL);
-    let free = if CHANGES.contains(&key) {
-        &FREE_FOR_CHANGES
-    } else if size <= LITTLE {
-        &FREE_FOR_SMALL
-    } else {
-        &FREE
-    };
-    // The semaphore is never closed.
-    free.acquire_many(size as u32).await.ok()
-}
-
-/// Limits how many requests collect a response from all coordinators at the same time. Such a request is small, but its
-/// response may hold most of their state.
-pub async fn turn_to_collect() -> Option<SemaphorePermit<'static>> {
-    static TURNS: Semaphore = Semaphore::const_new(8);
-    // The semaphore is never closed.
-    TURNS.acquire().await.ok()
+    async fn reserve(&self, key: i16, length: usize) -> Option<SemaphorePermit<'_>> {
+        let per_byte = match key {
+            DescribeConfigsRequest::KEY => PER_BYTE_OF_CONFIGS,
+            _ => PER_BYTE,
+        };
+        let size = (length * per_byte / 1024).clamp(1, ALL);
+        let free = if CHANGES.contains(&key) {
+            &self.free_for_changes
+        } else if size <= LITTLE {
+            &self.free_for_small
+        } else {
+            &self.free
+        };
+        // The semaphore is never closed.
+        free.acquire_many(size as u32).await.ok()
+    }
 }
 
 #[cfg(test)]
@@ -147,8 +153,9 @@ mod tests {
 
     #[tokio::test]
     async fn a_small_request_does_not_wait_for_one_that_has_reserved_everything() {
-        let _everything = reserve(DescribeConfigsRequest::KEY, 10 << 20).await;
-        let small = reserve(DescribeConfigsRequest::KEY, 1_000);
+        let memory = RequestMemory::default();
+        let _everything = memory.reserve(DescribeConfigsRequest::KEY, 10 << 20).await;
+        let small = memory.reserve(DescribeConfigsRequest::KEY, 1_000);
         assert!(timeout(Duration::from_secs(60), small).await.is_ok());
     }
 }

@@ -16,4 +16,5 @@ pub(crate) mod request_times;
 pub(crate) mod stale_requests;
 pub(crate) mod telemetry;
 pub(crate) mod throttle;
+pub mod unread;
 pub(crate) mod users;

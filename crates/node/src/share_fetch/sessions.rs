@@ -166,6 +166,13 @@ impl SharePartitionManager {
         }
     }
 
+    /// The partitions in the session of a member.
+    pub fn session_partitions(&self, key: &MemberKey) -> Vec<TopicPartition> {
+        let sessions = self.sessions.lock();
+        let session = sessions.by_member.get(key).into_iter();
+        session.flat_map(|session| session.partitions.keys().copied()).collect()
+    }
+
     /// Opens or continues the session of a ShareFetch.
     pub fn update_session(
         &self,

@@ -146,6 +146,11 @@ pub fn end(_code: i32) -> ! {
     own().die_now()
 }
 
+pub fn fail(reason: String) {
+    tracing::error!("{reason}");
+    own().die_now()
+}
+
 /// There is only one thread, so a blocking pause would stop all hosts.
 pub fn pause(_: Duration) {}
 

@@ -70,6 +70,7 @@ impl GroupHarness {
             self.image = Some(Arc::new(self.cluster.image()));
         }
         CoordinatorInputs {
+            advances: Default::default(),
             now: self.now,
             uptime: Uptime(self.now),
             image: self.image.clone().unwrap(),

@@ -42,9 +42,9 @@ impl Groups {
             }
             seen += 1 + self.offsets.count(id);
             let keys = match group {
-                Group::Classic(group) => expired(group, self.offsets.of(id), (context.now(), retention_ms)),
+                Group::Classic(group) => expired(group, self.offsets.of(id), context, retention_ms),
                 Group::Consumer(_) | Group::Streams(_) => {
-                    Some(unread(group, self.offsets.of(id), (context.now(), retention_ms)))
+                    Some(unread(group, self.offsets.of(id), context, retention_ms))
                 }
                 // Share groups never expire.
                 Group::Share(_) => None,
@@ -122,10 +122,15 @@ impl Group {
 type Keys<'a> = Vec<(&'a CompactString, PartitionId)>;
 
 /// The expired offsets of topics that no member of a consumer group or a streams group reads.
-fn unread<'a>(group: &Group, offsets: Option<&'a ByTopic>, (now, retention_ms): (Timestamp, i64)) -> Keys<'a> {
+fn unread<'a>(
+    group: &Group,
+    offsets: Option<&'a ByTopic>,
+    context: &CommandContext<'_>,
+    retention_ms: i64,
+) -> Keys<'a> {
     let is_over = |committed: &Committed| match committed.expire_timestamp {
-        Some(at) => now >= at,
-        None => now.saturating_sub(committed.commit_timestamp) >= retention_ms,
+        Some(at) => context.now() >= at,
+        None => context.age(committed.commit_timestamp) >= retention_ms,
     };
     let topics = offsets.into_iter().flatten();
     let read_no_more = topics.filter(|(topic, _)| !group.is_subscribed_to(topic));
@@ -140,7 +145,8 @@ fn unread<'a>(group: &Group, offsets: Option<&'a ByTopic>, (now, retention_ms): 
 fn expired<'a>(
     group: &ClassicGroup,
     offsets: Option<&'a ByTopic>,
-    (now, retention_ms): (Timestamp, i64),
+    context: &CommandContext<'_>,
+    retention_ms: i64,
 ) -> Option<Keys<'a>> {
     let Some(offsets) = offsets else {
         return Some(Vec::new());
@@ -155,10 +161,8 @@ fn expired<'a>(
         _ => return None,
     };
     let is_over = |committed: &Committed| match committed.expire_timestamp {
-        Some(at) => now >= at,
-        None => {
-            now.saturating_sub(committed.commit_timestamp.max(since_empty.unwrap_or(Timestamp::MIN))) >= retention_ms
-        }
+        Some(at) => context.now() >= at,
+        None => context.age(committed.commit_timestamp.max(since_empty.unwrap_or(Timestamp::MIN))) >= retention_ms,
     };
     let mut keys = Vec::new();
     for (topic, partitions) in offsets.iter().filter(|(topic, _)| !group.is_subscribed_to(topic)) {

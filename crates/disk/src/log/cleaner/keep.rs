@@ -24,7 +24,8 @@ pub struct Round<'a> {
     pub first_dirty: Offset,
     /// The first offset that the round does not touch.
     pub upper_bound: Offset,
-    pub now: Timestamp,
+    /// Whether a delete horizon has passed.
+    pub has_passed: &'a dyn Fn(Timestamp) -> bool,
 }
 
 /// How compaction treats a whole batch.
@@ -65,7 +66,7 @@ impl Round<'_> {
 
     /// Whether the batch's delete horizon has passed, so that its tombstones or its marker may go.
     fn is_over(&self, header: &BatchHeader) -> bool {
-        !self.is_dirty(header) && header.delete_horizon().is_some_and(|horizon| horizon <= self.now)
+        !self.is_dirty(header) && header.delete_horizon().is_some_and(self.has_passed)
     }
 
     /// Whether this replica has not compacted the batch yet. A delete horizon in it was then set by another replica or by a client.
@@ -155,7 +156,7 @@ mod tests {
                 map: &map,
                 producers: &HashMap::new(),
                 upper_bound: 500,
-                now: NOW,
+                has_passed: &|horizon| horizon <= NOW,
             };
             let bytes = batch();
             let batch = Batch::parse(&bytes).unwrap();
@@ -193,7 +194,7 @@ mod tests {
                 map: &map,
                 producers: &producers,
                 upper_bound,
-                now: NOW,
+                has_passed: &|horizon| horizon <= NOW,
             };
             assert_eq!(round.batch(&header, false).stays, stays, "{case}");
         }
@@ -218,7 +219,7 @@ mod tests {
                 map: &map,
                 producers: &HashMap::new(),
                 upper_bound: 500,
-                now: NOW,
+                has_passed: &|horizon| horizon <= NOW,
             };
             let batch_retention = BatchRetention {
                 records_go,

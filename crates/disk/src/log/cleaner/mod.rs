@@ -165,12 +165,18 @@ impl Work<'_> {
         let counts = groups(&sizes, max_log.into(), max_index.into(), dirt.first_uncleanable);
         // Producers can write during the round, but only after the part that is being compacted.
         let producers = self.log.last_of_producers();
+        let (advances, delay_ms, now) = (self.log.advances(), self.settings.delete_retention_ms, self.now);
         let round = Round {
             map: &map,
             producers: &producers,
             first_dirty: dirt.first_dirty,
             upper_bound: dirt.first_uncleanable,
-            now: self.now,
+            has_passed: &|horizon| {
+                advances
+                    .backdate(horizon.saturating_sub(delay_ms))
+                    .saturating_add(delay_ms)
+                    <= now
+            },
         };
         let mut transactions = Transactions::default();
         let mut rest = cleanable;
@@ -271,7 +277,7 @@ impl Work<'_> {
             transactions.expect(self.log.aborted_transactions(segment.base_offset, until)?);
             self.each_batch(segment, 0, |work, batch| {
                 let before = cleaned.size();
-                if batch.header.delete_horizon().is_some_and(|horizon| horizon <= work.now) {
+                if batch.header.delete_horizon().is_some_and(round.has_passed) {
                     work.log.note_purged(batch.header.next_offset());
                 }
                 write_batch(batch, round, horizon, transactions, cleaned)?;

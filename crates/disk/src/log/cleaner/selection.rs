@@ -37,6 +37,11 @@ impl Dirty {
         &self.log.name
     }
 
+    /// Whether the log is dirty enough for a round of compaction.
+    pub fn is_enough(&self) -> bool {
+        self.dirt.is_enough(self.log.settings().min_cleanable_dirty_ratio)
+    }
+
     /// Runs one round. After an I/O error or damage, the log is not selected again for a while, or until it is
     /// truncated or opened again.
     pub fn clean(
@@ -89,42 +94,41 @@ impl LogDirs {
         let are_outcomes_needed = LazyCell::new(|| self.all().iter().any(|hosted| hosted.log.holds_transactions()));
         let must_wait =
             |log: &Log| log.holds_transactions() || (&**log.topic() == TRANSACTION_STATE && *are_outcomes_needed);
-        let mut dirtiest: Option<(f64, Dirty)> = None;
+        let mut dirtiest: Option<Dirty> = None;
         for (log, end) in &among.0 {
             let log = log.upgrade().filter(|log| !must_wait(log));
-            let Some((ratio, dirty)) = log.and_then(|log| grab(&log, *end, now)) else {
+            let Some(dirty) = log.and_then(|log| log.grab(*end, now)).filter(Dirty::is_enough) else {
                 continue;
             };
-            if dirtiest.as_ref().is_none_or(|(max, _)| ratio > *max) {
-                dirtiest = Some((ratio, dirty));
+            if dirtiest
+                .as_ref()
+                .is_none_or(|max| dirty.dirt.ratio() > max.dirt.ratio())
+            {
+                dirtiest = Some(dirty);
             }
         }
-        dirtiest.map(|(_, dirty)| dirty)
+        dirtiest
     }
-}
-
-/// Reserves the log and returns it with its dirty ratio, if it is compacted and dirty enough below `end`.
-fn grab(log: &Arc<Log>, end: Offset, now: Timestamp) -> Option<(f64, Dirty)> {
-    let settings = log.settings();
-    if !settings.batches.compacted || log.usable().is_err() || log.needs_repair() || !log.cleaning.grab(now) {
-        return None;
-    }
-    let mut dirty = Dirty {
-        log: log.clone(),
-        dirt: DirtyRange::default(),
-    };
-    // A log whose files cannot be read is skipped. Other code reports the error.
-    let mut facts = log.facts(&settings).ok()?;
-    facts.stable = facts.stable.min(end);
-    dirty.dirt = DirtyRange::of(&facts, now)?;
-    let ratio = dirty.dirt.ratio();
-    dirty
-        .dirt
-        .is_enough(settings.min_cleanable_dirty_ratio)
-        .then_some((ratio, dirty))
 }
 
 impl Log {
+    /// Reserves the log for a round below `end`, however clean it is. `None` if it cannot be compacted now.
+    pub fn grab(self: &Arc<Self>, end: Offset, now: Timestamp) -> Option<Dirty> {
+        let settings = self.settings();
+        if !settings.batches.compacted || self.usable().is_err() || self.needs_repair() || !self.cleaning.grab(now) {
+            return None;
+        }
+        let mut dirty = Dirty {
+            log: self.clone(),
+            dirt: DirtyRange::default(),
+        };
+        // A log whose files cannot be read is skipped. Other code reports the error.
+        let mut facts = self.facts(&settings).ok()?;
+        facts.stable = facts.stable.min(end);
+        dirty.dirt = DirtyRange::of(&facts, now)?;
+        Some(dirty)
+    }
+
     /// `NEXT_RUN` if the log is dirty enough. Otherwise, when the next dirty segment reaches a compaction lag.
     fn next_compaction(&self, now: Timestamp) -> Timestamp {
         let settings = self.settings();
@@ -174,6 +178,8 @@ impl Log {
         let cleaned_to = self.cleaned_to().filter(|cleaned_to| *cleaned_to <= end);
         let sealed = segments.len().saturating_sub(1);
         let dirty_from = cleaned_to.unwrap_or(start).max(start);
+        let advances = self.advances();
+        let backdate = |time| advances.backdate(time);
         let mut facts = Vec::with_capacity(segments.len());
         for (index, segment) in segments.iter().enumerate() {
             let ends = segments.get(index + 1).map_or(i64::MAX, |next| next.base_offset);
@@ -184,8 +190,12 @@ impl Log {
             facts.push(SegmentFacts {
                 base_offset: segment.base_offset,
                 bytes: segment.size(),
-                first_timestamp: first.then(|| segment.first_timestamp()).flatten(),
-                largest_timestamp: if largest { Some(latest_time(segment)?) } else { None },
+                first_timestamp: first.then(|| segment.first_timestamp().map(backdate)).flatten(),
+                largest_timestamp: if largest {
+                    Some(backdate(latest_time(segment)?))
+                } else {
+                    None
+                },
             });
         }
         Ok(LogFacts {

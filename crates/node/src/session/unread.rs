@@ -1,7 +1,7 @@
 //! Counts the memory used by responses that clients have not read yet.
 //!
 //! A client that sends requests and never reads could otherwise fill the memory. While an account is over its limit,
-//! `send.rs` disconnects clients that make it wait, and requests with large responses are delayed.
+//! `net/send.rs` disconnects clients that make it wait, and requests with large responses are delayed.
 
 use ottla_base::system;
 use std::sync::LazyLock;
@@ -24,17 +24,30 @@ pub struct Account {
     max: LazyLock<usize>,
 }
 
-/// Memory of this process for responses that clients have not read.
-pub static ANSWERS: Account = Account::new(|| 256 << 20);
-/// The same for clients that read slowly. They are counted separately, so that they are not disconnected because others
-/// read nothing.
-pub static READ_SLOWLY: Account = Account::new(|| 256 << 20);
-/// Memory of the kernel for data that was sent to clients that have read nothing for a while. All sockets of the
-/// machine share this memory, and all slow down when it is used up.
-pub static SOCKETS: Account = Account::new(|| (system::memory_of_all_sockets() / 2).min(512 << 20));
+/// The accounts of one node.
+pub struct UnreadResponses {
+    /// Memory of this node for responses that clients have not read.
+    pub answers: Account,
+    /// The same for clients that read slowly. They are counted separately, so that they are not disconnected because others
+    /// read nothing.
+    pub read_slowly: Account,
+    /// Memory of the kernel for data that was sent to clients that have read nothing for a while. All sockets of the
+    /// machine share this memory, and all slow down when it is used up.
+    pub sockets: Account,
+}
+
+impl Default for UnreadResponses {
+    fn default() -> UnreadResponses {
+        UnreadResponses {
+            answers: Account::new(|| 256 << 20),
+            read_slowly: Account::new(|| 256 << 20),
+            sockets: Account::new(|| (system::memory_of_all_sockets() / 2).min(512 << 20)),
+        }
+    }
+}
 
 impl Account {
-    const fn new(max: fn() -> usize) -> Account {
+    fn new(max: fn() -> usize) -> Account {
         Account {
             held: AtomicUsize::new(0),
             max: LazyLock::new(max),
@@ -42,7 +55,7 @@ impl Account {
     }
 
     /// Counts these bytes until the returned value is dropped.
-    pub fn hold(&'static self, bytes: usize) -> UnreadBytes {
+    pub fn hold(&self, bytes: usize) -> UnreadBytes<'_> {
         self.held.fetch_add(bytes, Ordering::Relaxed);
         UnreadBytes { account: self, bytes }
     }
@@ -65,12 +78,12 @@ impl Account {
 }
 
 /// Bytes that count towards an account until this is dropped.
-pub struct UnreadBytes {
-    account: &'static Account,
+pub struct UnreadBytes<'a> {
+    account: &'a Account,
     bytes: usize,
 }
 
-impl UnreadBytes {
+impl UnreadBytes<'_> {
     /// Whether these bytes must be given up at once, because they are many and the others are already far over the limit.
     pub fn is_unaffordable(&self) -> bool {
         let others = self.account.held.load(Ordering::Relaxed).saturating_sub(self.bytes);
@@ -78,7 +91,7 @@ impl UnreadBytes {
     }
 }
 
-impl Drop for UnreadBytes {
+impl Drop for UnreadBytes<'_> {
     fn drop(&mut self) {
         self.account.held.fetch_sub(self.bytes, Ordering::Relaxed);
     }
@@ -90,9 +103,9 @@ mod tests {
 
     #[test]
     fn a_large_response_is_given_up_only_while_others_are_far_over_the_limit() {
-        static ACCOUNT: Account = Account::new(|| 10 << 20);
-        let huge = ACCOUNT.hold(100 << 20);
-        let (small, large) = (ACCOUNT.hold(1 << 10), ACCOUNT.hold(2 << 20));
+        let account = Account::new(|| 10 << 20);
+        let huge = account.hold(100 << 20);
+        let (small, large) = (account.hold(1 << 10), account.hold(2 << 20));
         assert_eq!(
             [&huge, &small, &large].map(UnreadBytes::is_unaffordable),
             [false, false, true]

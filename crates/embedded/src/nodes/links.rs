@@ -51,7 +51,7 @@ pub struct Links {
 pub struct Proxy {
     /// The port that the node advertises to the other nodes.
     pub port: u16,
-    /// Where the proxy forwards to. `Node` updates it whenever the process starts or is killed.
+    /// Where the proxy forwards to. `Member` updates it whenever the node starts or is killed.
     pub place: Arc<watch::Sender<NodeAddress>>,
 }
 

@@ -3,20 +3,19 @@
 //! Each broker serves the page on a port of its own. This proxy forwards each connection to a broker that runs and
 //! reaches the other nodes, because only such a broker knows the current leaders.
 
-use crate::local_cluster::links::HOST;
+use crate::Error;
+use crate::nodes::links::HOST;
 use ottla_base::system;
-use ottla_base::system::{SocketOptions, TcpListener, TcpStream};
+use ottla_base::system::{TcpListener, TcpStream};
 use ottla_base::types::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::io::copy_bidirectional;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-/// The port if the user names none. It is not 8080, which the application under test is likely to need.
-const DEFAULT_PORT: u16 = 9080;
 /// How long a connection waits for a broker that can serve it.
 const WAIT_FOR_BROKER: Duration = Duration::from_secs(1);
 /// Time limit for a connection. Brokers close theirs earlier, unless they are paused.
@@ -47,22 +46,9 @@ impl Brokers {
 }
 
 impl Page {
-    /// Listens on the given address. Without one, it uses the usual port, or any other if that is taken.
-    pub fn open(wanted: Option<SocketAddr>) -> Result<Page, String> {
-        let options = SocketOptions {
-            backlog: 128,
-            send_buffer: None,
-            receive_buffer: None,
-        };
-        let on_port = |port: u16| system::bind((Ipv4Addr::LOCALHOST, port).into(), options);
-        let socket = match wanted {
-            Some(address) => system::bind(address, options),
-            None => on_port(DEFAULT_PORT).or_else(|_| on_port(0)),
-        };
-        let failure = |error: io::Error| format!("no port for the page: {error}");
-        let socket = socket.map_err(failure)?;
+    pub fn open(socket: TcpListener) -> Result<Page, Error> {
         let page = Page {
-            address: socket.local_addr().map_err(failure)?,
+            address: socket.local_addr().map_err(Error::io("no port for the page"))?,
             brokers: watch::Sender::default(),
         };
         system::spawn(serve(socket, page.brokers.subscribe()));

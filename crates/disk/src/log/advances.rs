@@ -1,0 +1,39 @@
+//! Makes records older when a test advances the clock. Retention and compaction read their ages through `Log::advances`.
+
+use crate::log::dirs::LogDirs;
+use crate::log::replica::Log;
+use ottla_base::clock::ClockAdvances;
+use ottla_base::record::validate::Rejection;
+use ottla_base::types::Timestamp;
+
+impl LogDirs {
+    pub fn set_advances(&self, advances: &ClockAdvances) {
+        self.dirs.iter().for_each(|dir| *dir.advances.lock() = advances.clone());
+        self.all().iter().for_each(|hosted| hosted.log.note_new_setting());
+    }
+}
+
+impl Log {
+    pub(super) fn advances(&self) -> ClockAdvances {
+        self.place
+            .dir()
+            .map(|dir| dir.advances.lock().clone())
+            .unwrap_or_default()
+    }
+
+    /// Starts a new segment if the active one has reached `segment.ms`, or with `always` if it has any records. An append
+    /// would not notice an advance, because it compares the timestamps of records.
+    pub fn roll_if_old(&self, always: bool, now: Timestamp) -> Result<(), Rejection> {
+        self.usable()?;
+        let segments = self.segments();
+        let Some(active) = segments.last().filter(|active| active.size() > 0) else {
+            return Ok(());
+        };
+        let began = active.first_timestamp().unwrap_or_else(|| self.writer().active_since);
+        let max_age_ms = self.settings().segment_age_ms(self.jitter_seed(active.base_offset));
+        if always || now.saturating_sub(self.advances().backdate(began)) > max_age_ms {
+            self.guarded_unless_full(self.roll(now))?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,158 @@
+//! The options of a cluster.
+
+use crate::{Cluster, Error, Supervisor};
+use ottla_messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use ottla_node::broker::NodeOptions;
+use ottla_node::logging::Logging;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
+use std::sync::Arc;
+
+/// Maximum number of brokers. Their ids start at 1 and must stay below those of the controllers.
+pub const MAX_BROKERS: u16 = 99;
+/// Maximum number of controllers. Their ids start at 100.
+pub const MAX_CONTROLLERS: u16 = 9;
+
+/// Describes a cluster. Without any option it is one broker on a free port of `127.0.0.1`, with its data in memory.
+#[derive(Default)]
+#[must_use]
+pub struct Builder {
+    pub(crate) brokers: Option<u16>,
+    pub(crate) controllers: Option<u16>,
+    pub(crate) port: u16,
+    pub(crate) directory: Option<PathBuf>,
+    pub(crate) settings: Vec<(String, String)>,
+    pub(crate) topics: Vec<String>,
+    pub(crate) fixture: Option<PathBuf>,
+    /// The first address that is free is used. Without any, there are no controls. The same holds for the page.
+    pub(crate) controls: Vec<SocketAddr>,
+    pub(crate) page: Vec<SocketAddr>,
+    pub(crate) chaos: Option<u64>,
+    pub(crate) node: Option<NodeOptions>,
+    pub(crate) logging: Option<Arc<Logging>>,
+    pub(crate) program: Option<PathBuf>,
+}
+
+impl Builder {
+    /// The number of brokers, with node ids from 1. Topics get up to three replicas.
+    pub fn brokers(mut self, count: u16) -> Builder {
+        self.brokers = Some(count);
+        self
+    }
+
+    /// The number of separate controllers, with node ids from 100. By default several brokers have one, and a single
+    /// broker is its own controller.
+    pub fn controllers(mut self, count: u16) -> Builder {
+        self.controllers = Some(count);
+        self
+    }
+
+    /// The port of the first broker. The others use the next ports.
+    pub fn port(mut self, port: u16) -> Builder {
+        self.port = port;
+        self
+    }
+
+    /// Keeps the data in this directory. A later start with the same directory continues with it.
+    pub fn directory(mut self, path: impl Into<PathBuf>) -> Builder {
+        self.directory = Some(path.into());
+        self
+    }
+
+    /// Sets a key of Kafka's `server.properties` for all nodes.
+    pub fn set(mut self, key: &str, value: impl ToString) -> Builder {
+        self.settings.push((key.to_owned(), value.to_string()));
+        self
+    }
+
+    /// A topic that exists from the start, and after each reset: `orders`, `orders:6` with six partitions, or
+    /// `prices:1:cleanup.policy=compact` with any number of configs.
+    pub fn topic(mut self, topic: impl Into<String>) -> Builder {
+        self.topics.push(topic.into());
+        self
+    }
+
+    /// Starts from a copy of a snapshot that was saved to this directory. A reset returns to it.
+    pub fn fixture(mut self, path: impl Into<PathBuf>) -> Builder {
+        self.fixture = Some(path.into());
+        self
+    }
+
+    /// Turns on the control API, on a free port of `127.0.0.1`.
+    pub fn test_controls(self) -> Builder {
+        self.test_controls_at(&[(Ipv4Addr::LOCALHOST, 0).into()])
+    }
+
+    /// Turns on the control API, on the first of these addresses that is free. It has no logins.
+    pub fn test_controls_at(mut self, addresses: &[SocketAddr]) -> Builder {
+        self.controls = addresses.to_vec();
+        self
+    }
+
+    /// Injects faults that a correct application survives. The seed decides which.
+    pub fn chaos(mut self, seed: u64) -> Builder {
+        self.chaos = Some(seed);
+        self
+    }
+
+    /// Serves the web page of several brokers on the first of these addresses that is free.
+    pub fn page(mut self, addresses: &[SocketAddr]) -> Builder {
+        self.page = addresses.to_vec();
+        self
+    }
+
+    /// Runs just this node, which may belong to a cluster elsewhere. Its configuration replaces the options for brokers,
+    /// controllers, port, directory and settings.
+    pub fn node(mut self, node: NodeOptions) -> Builder {
+        self.node = Some(node);
+        self
+    }
+
+    /// The log whose levels clients can change. The nodes write to the `tracing` subscriber of the process, if it has one.
+    pub fn logging(mut self, logging: Arc<Logging>) -> Builder {
+        self.logging = Some(logging);
+        self
+    }
+
+    /// Runs each node of a cluster as a process of this program, which must be `ottla`. The control API and chaos need
+    /// the nodes in this process, so this has no effect with them.
+    pub fn processes_of(mut self, program: impl Into<PathBuf>) -> Builder {
+        self.program = Some(program.into());
+        self
+    }
+
+    /// Starts the cluster on threads of its own, and returns when clients can connect. It may be called in a task, too.
+    pub fn start(self) -> Result<Cluster, Error> {
+        Cluster::with(self)
+    }
+
+    /// Opens the ports and prepares the directories, on the caller's tokio runtime. No node runs yet.
+    pub async fn prepare(self) -> Result<Supervisor, Error> {
+        Supervisor::prepare(self).await
+    }
+}
+
+/// Reads the notation of [`Builder::topic`].
+pub fn parse_topic(text: &str) -> Result<CreatableTopic, Error> {
+    let invalid = |what: &str| Error::Option(format!("the topic {text}: {what}"));
+    let mut parts = text.split(':');
+    let name = parts.next().unwrap_or_default().into();
+    let count = parts
+        .next()
+        .map_or(Some(-1), |count| count.parse().ok().filter(|count| *count > 0));
+    let config = |part: &str| {
+        let (name, value) = part.split_once('=')?;
+        Some(CreatableTopicConfig {
+            name: name.into(),
+            value: Some(value.into()),
+        })
+    };
+    Ok(CreatableTopic {
+        name,
+        num_partitions: count.ok_or_else(|| invalid("a number of partitions must follow the name, as in orders:6"))?,
+        replication_factor: -1,
+        assignments: Vec::new(),
+        configs: (parts.map(config).collect::<Option<_>>())
+            .ok_or_else(|| invalid("only configs can follow the partitions, as in prices:1:cleanup.policy=compact"))?,
+    })
+}

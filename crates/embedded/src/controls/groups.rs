@@ -1,0 +1,427 @@
+//! Describes groups of all types, waits for their state or lag, and evicts their members.
+
+use crate::Error;
+use crate::controls::Answer;
+use crate::controls::actions::{Key, coordinator};
+use crate::controls::input::{Input, Refusal};
+use crate::nodes::{Nodes, retry};
+use compact_str::CompactString;
+use ottla_base::json::Json;
+use ottla_base::record::batch::batches;
+use ottla_base::types::{NodeId, Offset, PartitionId};
+use ottla_decisions::metadata::Topic;
+use ottla_messages::Message;
+use ottla_messages::consumer_group_describe_request::ConsumerGroupDescribeRequest;
+use ottla_messages::consumer_protocol_assignment::ConsumerProtocolAssignment;
+use ottla_messages::describe_groups_request::DescribeGroupsRequest;
+use ottla_messages::describe_share_group_offsets_request::{
+    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
+};
+use ottla_messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
+use ottla_messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
+use ottla_messages::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestGroup};
+use ottla_messages::share_group_describe_request::ShareGroupDescribeRequest;
+use ottla_messages::streams_group_describe_request::StreamsGroupDescribeRequest;
+use ottla_messages::wire::Reader;
+use ottla_messages::writer::Records;
+use ottla_node::broker::NodeAccess;
+use std::collections::{BTreeMap, BTreeSet};
+
+const STATES: [&str; 7] = [
+    "Stable",
+    "Empty",
+    "PreparingRebalance",
+    "CompletingRebalance",
+    "Assigning",
+    "Reconciling",
+    "NotReady",
+];
+/// The timestamps with which ListOffsets asks for the start and the end of a log.
+const EARLIEST: i64 = -2;
+const LATEST: i64 = -1;
+/// How much is read at a time to see whether only markers and aborted records are left.
+const PEEK_BYTES: i32 = 64 << 10;
+
+/// A group of any type.
+#[derive(Default)]
+struct Group {
+    kind: &'static str,
+    state: CompactString,
+    members: Vec<Member>,
+    /// The topics that its members read, or for which it has offsets.
+    topics: BTreeSet<CompactString>,
+    /// The next offset that it has to process, by topic and partition.
+    offsets: BTreeMap<(CompactString, PartitionId), Offset>,
+    /// The partitions with a lag. It is `None` if the leader does not answer.
+    lags: Vec<(String, Option<i64>)>,
+}
+
+struct Member {
+    id: CompactString,
+    client_id: CompactString,
+    partitions: Vec<String>,
+}
+
+pub async fn wait(nodes: &Nodes, id: &str, input: Input) -> Answer {
+    let input = input.only(&["state", "members", "lag", "topic", "wait_ms"])?;
+    let (members, max_lag) = (
+        input.number("members", 0..=i32::MAX as usize)?,
+        input.number("lag", 0..=i64::MAX)?,
+    );
+    let (state, topic) = (input.text("state")?, input.text("topic")?);
+    if state.is_some_and(|state| !STATES.iter().any(|known| known.eq_ignore_ascii_case(state))) {
+        return Err(input.invalid("state", format!("must be one of: {}", STATES.join(", "))));
+    }
+    let is_met = |group: &Group| {
+        // The members and the topics are known only when the rebalance is over.
+        let is_settled = matches!(&*group.state, "Stable" | "Empty") || (members.is_none() && max_lag.is_none());
+        state.map_or(is_settled, |state| group.state.eq_ignore_ascii_case(state))
+            && members.is_none_or(|count| group.members.len() == count)
+            && max_lag.is_none_or(|max| !group.topics.is_empty() && group.lag().is_some_and(|lag| lag <= max))
+    };
+    // The lag costs requests for each partition, so it is left out while it does not matter.
+    let attempt = || async { Ok(look(nodes, id, topic, max_lag.is_some()).await.filter(is_met)) };
+    let (met, with_lag) = (retry(input.wait()?, attempt).await?, || look(nodes, id, topic, true));
+    match met {
+        Some(group) if max_lag.is_some() => Ok(group.to_json(id)),
+        Some(group) => Ok(Group {
+            lags: with_lag().await.unwrap_or_default().lags,
+            ..group
+        }
+        .to_json(id)),
+        None => Err(match with_lag().await {
+            Some(group) => {
+                Refusal::new(408, format!("The group {id} is not as expected")).with("group", group.to_json(id))
+            }
+            None => Refusal::new(if input.has("wait_ms") { 408 } else { 404 }, no_group(id)),
+        }),
+    }
+}
+
+fn no_group(id: &str) -> String {
+    format!("There is no group {id}, or its coordinator is not available")
+}
+
+/// Evicts the members with this member id or client id, or all.
+pub async fn evict_members(nodes: &Nodes, input: &Input) -> Answer {
+    let (id, member_id, client_id) = (
+        input.required_text("group")?,
+        input.text("member_id")?,
+        input.text("client_id")?,
+    );
+    let (coordinator, group) = find(nodes, id).await.ok_or_else(|| Error::NotFound(no_group(id)))?;
+    let is_meant = |member: &&Member| {
+        member_id.is_none_or(|id| id == member.id) && client_id.is_none_or(|id| id == member.client_id)
+    };
+    let mut evicted = Vec::new();
+    for member in group.members.iter().filter(is_meant) {
+        let (group, member_id) = (id.into(), member.id.clone());
+        if nodes
+            .run(coordinator, |node| async move { node.evict(group, member_id).await })
+            .await
+            == Some(true)
+        {
+            evicted.push(Json::text(member.id.as_str()));
+        }
+    }
+    if evicted.is_empty() {
+        return Err(Refusal::new(404, format!("The group {id} has no such member")).with("group", group.to_json(id)));
+    }
+    Ok(Json::of([("evicted", Json::List(evicted))]))
+}
+
+async fn find(nodes: &Nodes, id: &str) -> Option<(NodeId, Group)> {
+    let (coordinator, id) = (coordinator(nodes, Key::Group(id)).await?, CompactString::from(id));
+    Some((coordinator, nodes.run(coordinator, |node| describe(node, id)).await??))
+}
+
+/// `only` replaces the group's own topics.
+async fn look(nodes: &Nodes, id: &str, only: Option<&str>, with_lag: bool) -> Option<Group> {
+    let ((_, mut group), (_, image)) = (find(nodes, id).await?, nodes.image().await.ok()?);
+    if let Some(topic) = only {
+        group.topics = [topic.into()].into();
+    }
+    group.topics.retain(|name| image.topic(name).is_some());
+    for topic in group
+        .topics
+        .iter()
+        .filter_map(|name| image.topic(name))
+        .filter(|_| with_lag)
+    {
+        let (starts, ends) = (
+            list_offsets(nodes, topic, EARLIEST).await,
+            list_offsets(nodes, topic, LATEST).await,
+        );
+        for index in topic.partitions().iter().map(|partition| partition.index) {
+            let committed = group.offsets.get(&(topic.name.clone(), index)).copied().unwrap_or(0);
+            let lag = match starts
+                .get(&index)
+                .zip(ends.get(&index))
+                .map(|(start, end)| committed.max(*start)..*end)
+            {
+                Some(rest)
+                    if rest.is_empty() || has_no_records(nodes, topic, index, rest.clone()).await == Some(true) =>
+                {
+                    continue;
+                }
+                rest => rest.map(|rest| rest.end - rest.start),
+            };
+            group.lags.push((format!("{}-{index}", topic.name), lag));
+        }
+    }
+    Some(group)
+}
+
+/// Describes a group on its coordinator, with its offsets.
+async fn describe(node: NodeAccess, id: CompactString) -> Option<Group> {
+    let mut group = describe_members(&node, &id).await?;
+    if group.kind == "share" {
+        let groups = vec![DescribeShareGroupOffsetsRequestGroup {
+            group_id: id,
+            topics: None,
+        }];
+        let response = node
+            .ask(DescribeShareGroupOffsetsRequest { groups })
+            .await
+            .filter(|it| it.first_error().is_none())?;
+        for topic in response.groups.into_iter().flat_map(|group| group.topics) {
+            group.offsets.extend(
+                topic
+                    .partitions
+                    .iter()
+                    .map(|it| ((topic.topic_name.clone(), it.partition_index), it.start_offset)),
+            );
+        }
+    } else {
+        let groups = vec![OffsetFetchRequestGroup {
+            group_id: id,
+            topics: None,
+            ..Default::default()
+        }];
+        let response = node
+            .ask(OffsetFetchRequest {
+                groups,
+                ..Default::default()
+            })
+            .await
+            .filter(|it| it.first_error().is_none())?;
+        let image = node.image();
+        for topic in response.groups.into_iter().flat_map(|group| group.topics) {
+            let Some(name) = image.topic_by_id(topic.topic_id).map(|topic| &topic.name) else {
+                continue;
+            };
+            group.offsets.extend(
+                topic
+                    .partitions
+                    .iter()
+                    .map(|it| ((name.clone(), it.partition_index), it.committed_offset)),
+            );
+        }
+    }
+    group
+        .topics
+        .extend(group.offsets.keys().map(|(topic, _)| topic.clone()));
+    Some(group)
+}
+
+/// Each type of group has a request of its own, which fails for the other types.
+async fn describe_members(node: &NodeAccess, id: &CompactString) -> Option<Group> {
+    let mut group = Group::default();
+    macro_rules! ask {
+        ($kind:literal, $request:ident, $ids:ident) => {{
+            let response = node
+                .ask($request {
+                    $ids: vec![id.clone()],
+                    ..Default::default()
+                })
+                .await?;
+            let found = response.groups.into_iter().find(|found| found.error_code == 0);
+            found.inspect(|found| (group.kind, group.state) = ($kind, found.group_state.clone()))
+        }};
+    }
+    if let Some(found) = ask!("classic", DescribeGroupsRequest, groups) {
+        for member in found.members {
+            let mut reader = Reader::new(member.member_assignment);
+            let assignment = reader
+                .i16()
+                .and_then(|_| ConsumerProtocolAssignment::decode(&mut reader, 0))
+                .unwrap_or_default();
+            let assigned = assignment
+                .assigned_partitions
+                .into_iter()
+                .filter(|_| found.protocol_type == "consumer");
+            group.add(
+                member.member_id,
+                member.client_id,
+                assigned.map(|it| (it.topic, it.partitions)),
+            );
+        }
+    } else if let Some(found) = ask!("consumer", ConsumerGroupDescribeRequest, group_ids) {
+        for member in found.members {
+            let assigned = member.assignment.topic_partitions.into_iter();
+            group.add(
+                member.member_id,
+                member.client_id,
+                assigned.map(|it| (it.topic_name, it.partitions)),
+            );
+        }
+    } else if let Some(found) = ask!("share", ShareGroupDescribeRequest, group_ids) {
+        for member in found.members {
+            let assigned = member.assignment.topic_partitions.into_iter();
+            group.add(
+                member.member_id,
+                member.client_id,
+                assigned.map(|it| (it.topic_name, it.partitions)),
+            );
+        }
+    } else {
+        let found = ask!("streams", StreamsGroupDescribeRequest, group_ids)?;
+        let parts = found
+            .topology
+            .and_then(|topology| topology.subtopologies)
+            .unwrap_or_default();
+        group
+            .topics
+            .extend(parts.into_iter().flat_map(|part| part.source_topics));
+        for member in found.members {
+            group.add(member.member_id, member.client_id, std::iter::empty());
+        }
+    }
+    Some(group)
+}
+
+/// Partitions whose leader does not answer are left out.
+async fn list_offsets(nodes: &Nodes, topic: &Topic, timestamp: i64) -> BTreeMap<PartitionId, Offset> {
+    let mut offsets = BTreeMap::new();
+    for broker in nodes.broker_ids() {
+        let led = topic.partitions().iter().filter(|partition| partition.leader == broker);
+        let partitions = led.map(|partition| ListOffsetsPartition {
+            partition_index: partition.index,
+            timestamp,
+            ..Default::default()
+        });
+        let topics = vec![ListOffsetsTopic {
+            name: topic.name.clone(),
+            partitions: partitions.collect(),
+        }];
+        let response = nodes
+            .ask(
+                broker,
+                ListOffsetsRequest {
+                    replica_id: -1,
+                    topics,
+                    ..Default::default()
+                },
+            )
+            .await;
+        let rows = response
+            .into_iter()
+            .flat_map(|response| response.topics)
+            .flat_map(|topic| topic.partitions);
+        offsets.extend(
+            rows.filter(|row| row.error_code == 0)
+                .map(|row| (row.partition_index, row.offset)),
+        );
+    }
+    offsets
+}
+
+/// Whether these offsets have only transaction markers and aborted records. A consumer does not commit past them.
+async fn has_no_records(
+    nodes: &Nodes,
+    topic: &Topic,
+    index: PartitionId,
+    mut rest: std::ops::Range<Offset>,
+) -> Option<bool> {
+    while !rest.is_empty() {
+        let partitions = vec![FetchPartition {
+            partition: index,
+            fetch_offset: rest.start,
+            partition_max_bytes: PEEK_BYTES,
+            ..Default::default()
+        }];
+        let topics = vec![FetchTopic {
+            topic_id: topic.id,
+            partitions,
+            ..Default::default()
+        }];
+        let response = nodes
+            .ask(
+                topic.partition(index)?.leader,
+                FetchRequest {
+                    isolation_level: 1,
+                    topics,
+                    ..Default::default()
+                },
+            )
+            .await?;
+        let data = response.responses.first()?.partitions.first()?;
+        let Some(Records::Bytes(records)) = &data.records else {
+            return None;
+        };
+        let (mut aborted, from) = (data.aborted_transactions.clone().unwrap_or_default(), rest.start);
+        for header in batches(records).map(|batch| batch.header) {
+            let has_begun = |producer, first| producer == header.producer_id && first <= header.base_offset;
+            if header.is_control() {
+                aborted.retain(|txn| !has_begun(txn.producer_id, txn.first_offset));
+            } else if !aborted.iter().any(|txn| has_begun(txn.producer_id, txn.first_offset)) {
+                return Some(false);
+            }
+            rest.start = header.next_offset();
+        }
+        if rest.start <= from {
+            return Some(false);
+        }
+    }
+    Some(true)
+}
+
+impl Group {
+    fn add(
+        &mut self,
+        id: CompactString,
+        client_id: CompactString,
+        assigned: impl Iterator<Item = (CompactString, Vec<i32>)>,
+    ) {
+        let mut partitions = Vec::new();
+        for (topic, indexes) in assigned {
+            partitions.extend(indexes.iter().map(|index| format!("{topic}-{index}")));
+            self.topics.insert(topic);
+        }
+        self.members.push(Member {
+            id,
+            client_id,
+            partitions,
+        });
+    }
+
+    fn lag(&self) -> Option<i64> {
+        self.lags.iter().map(|(_, lag)| *lag).sum()
+    }
+
+    fn to_json(&self, id: &str) -> Json {
+        let members = self.members.iter().map(|member| {
+            Json::of([
+                ("member_id", member.id.as_str().into()),
+                ("client_id", member.client_id.as_str().into()),
+                ("partitions", member.partitions.iter().map(Json::text).collect()),
+            ])
+        });
+        let lags = self
+            .lags
+            .iter()
+            .map(|(partition, lag)| (partition.clone(), lag.map(Json::number).into()));
+        Json::of([
+            ("group", id.into()),
+            ("type", self.kind.into()),
+            ("state", self.state.as_str().into()),
+            ("members", members.collect()),
+            (
+                "topics",
+                self.topics.iter().map(|topic| topic.as_str().into()).collect(),
+            ),
+            ("lag", self.lag().map(Json::number).into()),
+            ("lag_by_partition", Json::Object(lags.collect())),
+        ])
+    }
+}

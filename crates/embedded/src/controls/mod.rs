@@ -1,0 +1,277 @@
+//! The control API: HTTP and JSON, as `openapi.json` describes it.
+//!
+//! `route` has all paths. `input.rs` reads their parameters and refuses unknown ones, because a test with a mistyped
+//! fault would pass and prove nothing. The work is done in `faults.rs`, `actions.rs`, `groups.rs`, and by `Nodes`.
+
+mod actions;
+mod faults;
+mod groups;
+mod input;
+
+pub use faults::random_seed;
+
+use crate::controls::input::{Input, Refusal};
+use crate::nodes::{MAX_ADVANCE_MS, NodeState, Nodes};
+use crate::{Error, nodes};
+use ottla_base::http_server::{Handler, Options, Request, Response, ResponseFuture, Server};
+use ottla_base::json::Json;
+use ottla_base::system::TcpListener;
+use ottla_base::{http_server, percent, system};
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::Semaphore;
+
+const OPENAPI: &str = include_str!("openapi.json");
+const MAX_REQUEST_BYTES: usize = 64 << 10;
+/// Longer than any wait, so that no change is cut off half way.
+const TIMEOUT: Duration = Duration::from_secs(600);
+/// Fewer than the server's connections, so that the call that ends a wait always gets one.
+const MAX_WAITS: usize = 48;
+
+/// The listener of the control API.
+pub struct Controls {
+    socket: Arc<TcpListener>,
+    address: SocketAddr,
+    api: Api,
+}
+
+#[derive(Clone)]
+struct Api {
+    nodes: Arc<Nodes>,
+    waits: Arc<Semaphore>,
+    /// Whether it listens on loopback only.
+    is_local: bool,
+}
+
+type Answer = Result<Json, Refusal>;
+
+impl Controls {
+    pub fn bind(addresses: &[SocketAddr]) -> Result<Option<TcpListener>, Error> {
+        nodes::bind(addresses, "the test controls")
+    }
+
+    pub fn new(socket: TcpListener, nodes: Arc<Nodes>) -> Result<Controls, Error> {
+        let address = socket
+            .local_addr()
+            .map_err(Error::io("no port for the test controls"))?;
+        let api = Api {
+            nodes,
+            waits: Arc::new(Semaphore::new(MAX_WAITS)),
+            is_local: address.ip().is_loopback(),
+        };
+        Ok(Controls {
+            socket: Arc::new(socket),
+            address,
+            api,
+        })
+    }
+
+    pub fn url(&self) -> String {
+        if self.address.ip().is_unspecified() {
+            format!("http://localhost:{}/v1", self.address.port())
+        } else {
+            format!("http://{}/v1", self.address)
+        }
+    }
+
+    /// Accepts connections for as long as the runtime lives.
+    pub fn serve(&self) {
+        let options = Options {
+            max_head_bytes: MAX_REQUEST_BYTES,
+            max_body_bytes: MAX_REQUEST_BYTES,
+            headers: &[],
+            tls: None,
+            timeout: TIMEOUT,
+        };
+        system::spawn(http_server::serve(
+            self.socket.clone(),
+            options,
+            Box::new(self.api.clone()),
+        ));
+    }
+
+    /// Answers a call from this process.
+    pub async fn call(&self, method: &str, target: &str, body: &str) -> Result<String, Error> {
+        let (path, query) = target.split_once('?').unwrap_or((target, ""));
+        match self.api.answer(method, path, query, body.as_bytes()).await {
+            (status @ 400.., body) => Err(Error::Refused { status, body }),
+            (_, body) => Ok(body),
+        }
+    }
+}
+
+impl Handler for Api {
+    fn handle<'a>(&'a self, request: Request, _: &'a Server) -> ResponseFuture<'a> {
+        Box::pin(async move {
+            let (status, body) = match self.check_origin(&request) {
+                Ok(()) => {
+                    self.answer(&request.method, &request.path, &request.query, &request.body)
+                        .await
+                }
+                Err(refusal) => refusal.into_response(),
+            };
+            Ok(Response {
+                status,
+                kind: "application/json",
+                body: (body + "\n").into_bytes(),
+            })
+        })
+    }
+}
+
+impl Api {
+    /// Keeps web pages out. A browser sends JSON to another site only if that agrees, and names the site in `Origin`. A page
+    /// can also make its own name resolve to this machine, which shows in `Host`.
+    fn check_origin(&self, request: &Request) -> Result<(), Refusal> {
+        let host = request.header("host").unwrap_or("localhost");
+        let name = host
+            .rsplit_once(':')
+            .filter(|(_, port)| !port.ends_with(']'))
+            .map_or(host, |(name, _)| name);
+        let is_own = name.eq_ignore_ascii_case("localhost") || name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
+        if request.header("origin").is_some() || (self.is_local && !is_own) {
+            return Err(Refusal::new(
+                403,
+                "Web pages may not use the test controls. Call localhost or an IP address, without Origin",
+            ));
+        }
+        let kind = request
+            .header("content-type")
+            .unwrap_or_default()
+            .split(';')
+            .next()
+            .unwrap_or_default();
+        if (request.method == "POST" || !request.body.is_empty())
+            && !kind.trim().eq_ignore_ascii_case("application/json")
+        {
+            return Err(Refusal::new(
+                415,
+                "The header Content-Type: application/json is needed, even without a body",
+            ));
+        }
+        Ok(())
+    }
+
+    /// Returns the status and the body.
+    async fn answer(&self, method: &str, path: &str, query: &str, body: &[u8]) -> (u16, String) {
+        let parts = Vec::from_iter(path.trim_matches('/').split('/').map(percent::decode_leniently));
+        let parts = Vec::from_iter(parts.iter().map(String::as_str));
+        let method = if method == "HEAD" { "GET" } else { method };
+        let answering = async { self.route(method, &parts, Input::of(method, query, body)?).await };
+        match (method, &parts[..]) {
+            ("GET", ["v1"] | ["v1", "openapi.json"]) => (200, OPENAPI.trim_end().to_owned()),
+            _ => match answering.await {
+                Ok(json) if (method, &parts[..]) == ("POST", &["v1", "faults"]) => (201, json.to_string()),
+                Ok(json) => (200, json.to_string()),
+                Err(refusal) => refusal.into_response(),
+            },
+        }
+    }
+
+    async fn route(&self, method: &str, parts: &[&str], input: Input) -> Answer {
+        let nodes = &*self.nodes;
+        let unknown = || {
+            Refusal::new(
+                404,
+                format!(
+                    "There is no {method} /{}. GET /v1/openapi.json lists all calls",
+                    parts.join("/")
+                ),
+            )
+        };
+        let ["v1", parts @ ..] = parts else {
+            return Err(unknown());
+        };
+        let busy = |_| Refusal::new(429, format!("{MAX_WAITS} calls are waiting already"));
+        let _waiting = input
+            .has("wait_ms")
+            .then(|| self.waits.try_acquire().map_err(busy))
+            .transpose()?;
+        match (method, parts) {
+            ("POST", ["faults"]) => return faults::add(nodes, input),
+            ("GET", ["faults", id]) => return faults::wait(nodes, id, input).await,
+            ("GET", ["requests"]) => return faults::journal(nodes, input),
+            ("GET", ["groups", group]) => return groups::wait(nodes, group, input).await,
+            ("POST", ["actions", name]) => return actions::act(nodes, name, input).await,
+            ("POST", ["clock"]) => return advance_clock(nodes, input).await,
+            ("POST", ["snapshots", name, "save"]) => return save_snapshot(nodes, name, input).await,
+            _ => {}
+        }
+        let no_input = || input.only(&[]).map(drop);
+        match (method, parts) {
+            ("GET", ["faults"]) => no_input().and_then(|()| faults::list(nodes)),
+            ("DELETE", ["faults"]) => no_input().and_then(|()| faults::remove(nodes, None)),
+            ("DELETE", ["faults", id]) => no_input().and_then(|()| faults::remove(nodes, Some(id))),
+            ("GET", ["chaos"]) => no_input().and_then(|()| faults::chaos(nodes)),
+            ("GET", ["cluster"]) => no_input().map(|()| cluster(nodes)),
+            ("GET", ["clock"]) => no_input().map(|()| clock(nodes)),
+            ("GET", ["snapshots"]) => no_input().map(|()| snapshots(nodes)),
+            ("GET", ["topics", topic]) => after(no_input(), actions::topic(nodes, topic)).await,
+            ("POST", ["reset"]) => after(no_input(), nodes.reset()).await.map(|()| cluster(nodes)),
+            ("PUT", ["snapshots", name]) => after(no_input(), nodes.take_snapshot(name))
+                .await
+                .map(|()| snapshots(nodes)),
+            ("POST", ["snapshots", name, "restore"]) => {
+                after(no_input(), nodes.restore(name)).await.map(|()| cluster(nodes))
+            }
+            ("DELETE", ["snapshots", name]) => no_input()
+                .and_then(|()| Ok(nodes.delete_snapshot(name)?))
+                .map(|()| snapshots(nodes)),
+            _ => Err(unknown()),
+        }
+    }
+}
+
+/// Does the work unless the check has failed.
+async fn after<T>(check: Result<(), Refusal>, work: impl Future<Output = Result<T, Error>>) -> Result<T, Refusal> {
+    check?;
+    Ok(work.await?)
+}
+
+fn cluster(nodes: &Nodes) -> Json {
+    let statuses = nodes.statuses().into_iter().map(|node| {
+        let state = match node.state {
+            NodeState::Running => "running",
+            NodeState::Paused => "paused",
+            NodeState::Dead => "dead",
+        };
+        Json::of([
+            ("id", Json::number(node.id)),
+            ("address", node.address.as_deref().into()),
+            ("state", state.into()),
+            ("isolated", Json::Bool(node.is_isolated)),
+        ])
+    });
+    Json::of([
+        ("bootstrap_servers", Json::text(nodes.bootstrap_servers())),
+        ("nodes", statuses.collect()),
+    ])
+}
+
+async fn advance_clock(nodes: &Nodes, input: Input) -> Answer {
+    let input = input.only(&["advance_ms", "expire_sessions"])?;
+    let by_ms = input
+        .number("advance_ms", 0..=MAX_ADVANCE_MS)?
+        .ok_or_else(|| input.missing("advance_ms"))?;
+    nodes.advance_clock(by_ms, input.flag("expire_sessions")?).await?;
+    Ok(clock(nodes))
+}
+
+fn clock(nodes: &Nodes) -> Json {
+    Json::of([("advanced_ms", Json::number(nodes.advanced_ms()))])
+}
+
+async fn save_snapshot(nodes: &Nodes, name: &str, input: Input) -> Answer {
+    let directory = input.only(&["directory"])?.required_text("directory")?;
+    let directory = std::path::absolute(directory).map_err(Error::io("directory"))?;
+    nodes.save_snapshot(name, directory.clone()).await?;
+    Ok(Json::of([("directory", Json::text(directory.display().to_string()))]))
+}
+
+fn snapshots(nodes: &Nodes) -> Json {
+    Json::of([(
+        "snapshots",
+        nodes.snapshot_names().into_iter().map(Json::Text).collect(),
+    )])
+}

@@ -1,0 +1,77 @@
+//! The errors of this crate.
+
+use ottla_base::config::ConfigError;
+use ottla_base::types::NodeId;
+use ottla_node::broker::NodeError;
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+/// Why a cluster does not start, or does not do what it is told. It prints as one line.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// A broker config has an invalid value.
+    #[error("invalid configuration: {0}")]
+    Config(#[from] ConfigError),
+    /// An option of the builder is invalid, or does not fit the data that is there.
+    #[error("{0}")]
+    Option(String),
+    /// A node does not start, or has failed.
+    #[error("{error}")]
+    Node {
+        /// The node's id.
+        id: NodeId,
+        /// What has happened to it.
+        error: Arc<NodeError>,
+    },
+    /// A fixture cannot be read or written, or belongs to another kind of cluster.
+    #[error("the fixture {}: {reason}", path.display())]
+    Fixture {
+        /// Its directory.
+        path: PathBuf,
+        /// What is wrong with it.
+        reason: String,
+    },
+    /// The node, topic, group or other thing that was named does not exist.
+    #[error("{0}")]
+    NotFound(String),
+    /// The cluster cannot do this in its current state, for example because a node is dead.
+    #[error("{0}")]
+    Conflict(String),
+    /// The cluster has not done it in time.
+    #[error("{0}")]
+    Timeout(String),
+    /// The control API has refused a request of [`Cluster::control`](crate::Cluster::control).
+    #[error("status {status}: {body}")]
+    Refused {
+        /// The HTTP status.
+        status: u16,
+        /// The JSON that says why.
+        body: String,
+    },
+    /// The operating system refuses a port, a thread or a file.
+    #[error("{what}: {error}")]
+    Io {
+        /// What was needed.
+        what: String,
+        /// The system's answer.
+        error: io::Error,
+    },
+}
+
+impl Error {
+    pub(crate) fn io(what: impl Into<String>) -> impl FnOnce(io::Error) -> Error {
+        |error| Error::Io {
+            what: what.into(),
+            error,
+        }
+    }
+
+    pub(crate) fn of_node<E: Into<Arc<NodeError>>>(id: NodeId) -> impl FnOnce(E) -> Error {
+        move |error| Error::Node {
+            id,
+            error: error.into(),
+        }
+    }
+}

@@ -1,0 +1,281 @@
+//! Turns the options of a builder into the configuration of each node.
+
+use crate::nodes::links::{HOST, Links, Proxy};
+use crate::nodes::member::Member;
+use crate::{Builder, Error, MAX_BROKERS, MAX_CONTROLLERS};
+use ottla_base::config::broker::{HTTP_CLIENT_LISTENER, HTTP_LISTENER};
+use ottla_base::config::{BrokerConfig, Properties};
+use ottla_base::system::{PortReservation, Scratch, Tasks};
+use ottla_base::types::NodeId;
+use ottla_node::broker::NodeOptions;
+use ottla_node::format::{FormatError, Plan, World, folders, format_folders};
+use ottla_node::logging::Logging;
+use std::path::Path;
+
+/// Node id of the first controller.
+const CONTROLLER: NodeId = 100;
+/// Limits for a node that shares its process with others, whatever the size of the machine.
+const MAX_WORKERS: usize = 4;
+const SHARE_OF_LOG_FILES: usize = 8;
+
+/// The nodes of a cluster, before their start.
+pub struct Layout {
+    pub members: Vec<Member>,
+    pub links: Option<Links>,
+    pub scratch: Option<Scratch>,
+}
+
+impl Layout {
+    /// `has_faults`: whether the nodes must run in this process.
+    pub fn of(builder: &Builder, has_faults: bool) -> Result<Layout, Error> {
+        if let Some(node) = &builder.node {
+            let members = vec![single(node.clone(), has_faults)?];
+            return Ok(Layout {
+                members,
+                links: None,
+                scratch: None,
+            });
+        }
+        let (brokers, controllers) = (builder.brokers.unwrap_or(1), builder.controllers.unwrap_or(1));
+        if !(1..=MAX_BROKERS).contains(&brokers) || !(1..=MAX_CONTROLLERS).contains(&controllers) {
+            return Err(Error::Option(format!(
+                "a cluster has 1 to {MAX_BROKERS} brokers, and 1 to {MAX_CONTROLLERS} controllers"
+            )));
+        }
+        if builder.port.checked_add(brokers - 1).is_none() {
+            return Err(Error::Option(format!(
+                "there are no {brokers} ports from {} on",
+                builder.port
+            )));
+        }
+        let (folder, scratch) = match &builder.directory {
+            Some(folder) => (folder.clone(), None),
+            None => {
+                let scratch = Scratch::make().map_err(Error::io("no directory for the data"))?;
+                (scratch.path().to_owned(), Some(scratch))
+            }
+        };
+        if brokers == 1 && builder.controllers.is_none() {
+            let listeners = [("listeners", format!("PLAINTEXT://{HOST}:{}", builder.port))];
+            let members = vec![single(options(builder, &folder, properties(listeners))?, true)?];
+            return Ok(Layout {
+                members,
+                links: None,
+                scratch,
+            });
+        }
+        check_controllers(&folder, controllers)?;
+        let links = Links::default();
+        let mut members = cluster(builder, &folder, &links)?;
+        if let Some(program) = builder.program.as_ref().filter(|_| !has_faults) {
+            members
+                .iter_mut()
+                .for_each(|member| member.program = Some(program.clone()));
+        }
+        Ok(Layout {
+            members,
+            links: Some(links),
+            scratch,
+        })
+    }
+}
+
+/// A node without others in this process. If it `may_restart`, it keeps the ports that the system chooses.
+fn single(mut options: NodeOptions, may_restart: bool) -> Result<Member, Error> {
+    let free = options.config.listeners.iter().filter(|endpoint| endpoint.port == 0);
+    let http = options
+        .config
+        .http_listener()
+        .filter(|address| address.trim().ends_with(":0"));
+    let names = free
+        .map(|endpoint| endpoint.listener.as_str())
+        .chain(http.map(|_| "HTTP"));
+    let mut reservations = Vec::new();
+    for name in names.filter(|_| may_restart) {
+        let reserved = reserve()?;
+        options.ports.insert(name.to_owned(), reserved.port);
+        reservations.push(reserved);
+    }
+    Ok(Member::new(
+        format!("Node {}", options.config.node_id),
+        options,
+        None,
+        reservations,
+    ))
+}
+
+/// The last listener of each node is for the other nodes, which connect through its proxy.
+fn cluster(builder: &Builder, folder: &Path, links: &Links) -> Result<Vec<Member>, Error> {
+    let proxy = |id| links.proxy_of(id).map_err(Error::io(format!("no port for node {id}")));
+    // The controllers' proxies come first, because their ports are part of every node's configuration.
+    let ids = (CONTROLLER..).take(builder.controllers.unwrap_or(1).into());
+    let controllers = ids.map(|id| Ok((id, proxy(id)?))).collect::<Result<Vec<_>, Error>>()?;
+    let brokers = builder.brokers.unwrap_or(1);
+    let (common, has_one_controller) = (common(brokers, &controllers), controllers.len() == 1);
+    let options = |id: NodeId, mut own: Properties| {
+        own.insert("node.id".into(), id.to_string());
+        own.extend(common.clone());
+        options(builder, &folder.join(folder_of(id)), own)
+    };
+    let mut members = Vec::new();
+    for (id, number) in (1..).zip(0..brokers) {
+        let (proxy, reserved) = (proxy(id)?, (builder.port == 0).then(reserve).transpose()?);
+        let port = reserved
+            .as_ref()
+            .map_or(builder.port + number, |reserved| reserved.port);
+        let mut own = properties([
+            ("process.roles", "broker".to_owned()),
+            ("listeners", format!("PLAINTEXT://localhost:{port},NODES://{HOST}:0")),
+            (
+                "advertised.listeners",
+                format!("PLAINTEXT://localhost:{port},NODES://{HOST}:{}", proxy.port),
+            ),
+            ("inter.broker.listener.name", "NODES".to_owned()),
+        ]);
+        if !builder.page.is_empty() {
+            // The page reaches the brokers as clients do, so an isolated broker does not make it wait.
+            own.extend(properties([
+                (HTTP_LISTENER, format!("{HOST}:0")),
+                (HTTP_CLIENT_LISTENER, "PLAINTEXT".into()),
+            ]));
+        }
+        members.push(Member::new(
+            format!("Broker {id}"),
+            options(id, own)?,
+            Some(proxy),
+            Vec::from_iter(reserved),
+        ));
+    }
+    for (id, proxy) in controllers {
+        let own = properties([
+            ("process.roles", "controller".to_owned()),
+            ("listeners", format!("CONTROLLER://{HOST}:0")),
+            ("advertised.listeners", format!("CONTROLLER://{HOST}:{}", proxy.port)),
+        ]);
+        let name = if has_one_controller {
+            format!("The controller, {id},")
+        } else {
+            format!("Controller {id}")
+        };
+        members.push(Member::new(name, options(id, own)?, Some(proxy), Vec::new()));
+    }
+    Ok(members)
+}
+
+/// Adds the log dir, the defaults for tests, and the user's settings, which win.
+fn options(builder: &Builder, log_dir: &Path, mut given: Properties) -> Result<NodeOptions, Error> {
+    given.insert("log.dirs".into(), log_dir.display().to_string());
+    given.insert("group.initial.rebalance.delay.ms".into(), "0".into());
+    if builder.directory.is_none() {
+        given.insert("log.segment.delete.delay.ms".into(), "1000".into());
+    }
+    given.extend(builder.settings.iter().cloned());
+    let config = BrokerConfig::from_properties(&given)?;
+    if let [key, ..] = config.unknown_keys()[..] {
+        // The program only warns, as Kafka does. A library has no place for that, and a test would prove nothing.
+        if builder.logging.is_none() {
+            return Err(Error::Option(format!("{key} is no broker config")));
+        }
+        tracing::warn!(
+            "unknown configuration keys are ignored: {}",
+            config.unknown_keys().join(", ")
+        );
+    }
+    let logging = builder.logging.clone().unwrap_or_else(|| Logging::detached().into());
+    let mut options = NodeOptions::new(config, logging);
+    options.workers = options.workers.min(MAX_WORKERS);
+    options.open_files.logs = (options.open_files.logs / SHARE_OF_LOG_FILES).max(16);
+    Ok(options)
+}
+
+fn properties<const N: usize>(pairs: [(&str, String); N]) -> Properties {
+    pairs.map(|(key, value)| (key.to_owned(), value)).into()
+}
+
+fn reserve() -> Result<PortReservation, Error> {
+    PortReservation::new().map_err(Error::io("no free port"))
+}
+
+/// Configuration that all nodes share. Topics get three replicas, or as many as there are brokers, and one replica may
+/// be out of sync unless it is the only one.
+fn common(brokers: u16, controllers: &[(NodeId, Proxy)]) -> Properties {
+    let replicas = brokers.min(3).to_string();
+    let in_sync = brokers.min(3).saturating_sub(1).max(1).to_string();
+    let (quorum, addresses) = if let [(_, proxy)] = controllers {
+        ("controller.quorum.bootstrap.servers", format!("{HOST}:{}", proxy.port))
+    } else {
+        // The quorum is static, because a dynamic one would remember the ports of an earlier run.
+        let voters = controllers
+            .iter()
+            .map(|(id, proxy)| format!("{id}@{HOST}:{}", proxy.port));
+        ("controller.quorum.voters", voters.collect::<Vec<_>>().join(","))
+    };
+    let common = [
+        ("controller.listener.names", "CONTROLLER"),
+        (
+            "listener.security.protocol.map",
+            "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,NODES:PLAINTEXT",
+        ),
+        (quorum, &addresses),
+        ("default.replication.factor", &replicas),
+        ("min.insync.replicas", &in_sync),
+        ("offsets.topic.replication.factor", &replicas),
+        ("transaction.state.log.replication.factor", &replicas),
+        ("transaction.state.log.min.isr", &in_sync),
+        ("share.coordinator.state.topic.replication.factor", &replicas),
+        ("share.coordinator.state.topic.min.isr", &in_sync),
+        // After a crash, other brokers take over the partitions after three seconds instead of nine.
+        ("broker.session.timeout.ms", "3000"),
+        ("broker.heartbeat.interval.ms", "500"),
+    ];
+    common.map(|(key, value)| (key.to_owned(), value.to_owned())).into()
+}
+
+/// Name of a node's log dir.
+fn folder_of(id: NodeId) -> String {
+    match id {
+        ..CONTROLLER => id.to_string(),
+        CONTROLLER => "controller".to_owned(),
+        _ => format!("controller-{id}"),
+    }
+}
+
+/// Refuses a folder that was used with another number of controllers. Empty controllers could outvote those that have
+/// the metadata.
+fn check_controllers(folder: &Path, controllers: u16) -> Result<(), Error> {
+    let exists = |id: &NodeId| folder.join(folder_of(*id)).exists();
+    let before = (CONTROLLER..).take(MAX_CONTROLLERS.into()).filter(exists).last();
+    match before.map(|last| last - CONTROLLER + 1) {
+        Some(before) if before != NodeId::from(controllers) => Err(Error::Option(format!(
+            "{} was used with --controllers {before}; give the same number, or another --dir",
+            folder.display()
+        ))),
+        _ => Ok(()),
+    }
+}
+
+/// Formats all nodes in parallel, because each waits for the disk.
+pub async fn format(members: &[Member]) -> Result<(), Error> {
+    // If the folder was used before, keep its cluster id, so that brokers that are added now join the same cluster.
+    let controller = members.iter().filter(|member| member.id == CONTROLLER);
+    let known = folders::look(controller.flat_map(|member| member.config().log_dirs()));
+    let cluster_id = known.formatted.into_values().next().map_or_else(
+        || World::with(|world| world.fresh_id().to_string()),
+        |known| known.cluster_id,
+    );
+    let mut formatting = Tasks::new();
+    for member in members {
+        let (config, cluster_id) = (member.config().clone(), cluster_id.clone());
+        formatting.spawn_blocking(move || {
+            let formatted: Result<_, FormatError> = World::with(|world| {
+                let plan = Plan::of_its_own(&config, world)?;
+                format_folders(&Plan { cluster_id, ..plan }, world, &mut |_| ())
+            });
+            formatted.map_err(|error| Error::of_node(config.node_id)(crate::NodeError::from(error)))
+        });
+    }
+    while let Some(formatted) = formatting.join_next().await {
+        formatted.map_err(|error| Error::io("the folders are not formatted")(error.into()))??;
+    }
+    Ok(())
+}

@@ -1,0 +1,267 @@
+//! Reset, snapshots and fixtures. Each stops the nodes, replaces or copies their log dirs, and starts them again.
+//!
+//! A snapshot is a directory with a copy of each log dir, named `NODE-NUMBER`, and the file `fixture.properties`. A fixture
+//! is a snapshot in a directory of the user. The files are real copies, because nodes change them in place.
+
+use crate::Error;
+use crate::nodes::clock::last_millisecond;
+use crate::nodes::{NodeState, Nodes, STOP_TIMEOUT};
+use ottla_base::clock::ClockAdvances;
+use ottla_base::config::properties;
+use ottla_base::system;
+use ottla_base::system::Scratch;
+use ottla_decisions::metadata::{Image, Partition};
+use ottla_messages::elect_leaders_request::ElectLeadersRequest;
+use ottla_node::format::folders;
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::{fs, io};
+use tokio::time::timeout;
+
+const DESCRIPTION: &str = "fixture.properties";
+const MAX_SNAPSHOTS: usize = 100;
+
+/// The snapshots by name. Each is deleted with its last user.
+pub type Snapshots = BTreeMap<String, Arc<Scratch>>;
+
+impl Nodes {
+    /// Returns to the state of a first start: empty or from the fixture, and with the initial topics.
+    pub async fn reset(&self) -> Result<(), Error> {
+        self.replace_data(self.fixture.as_deref(), &self.topics).await
+    }
+
+    pub async fn restore(&self, name: &str) -> Result<(), Error> {
+        self.replace_data(Some(self.snapshot(name)?.path()), &[]).await
+    }
+
+    async fn replace_data(&self, snapshot: Option<&Path>, topics: &[String]) -> Result<(), Error> {
+        let _changing = self.change().await?;
+        self.check_is_whole_cluster().await?;
+        let advances = snapshot.map(|snapshot| self.read_description(snapshot)).transpose()?;
+        self.kill_and_wait().await;
+        self.steer_page(None);
+        self.faults.iter().for_each(|faults| faults.clear());
+        self.load(snapshot).await?;
+        *self.advances.lock() = advances.unwrap_or_default();
+        self.start_all(topics).await?;
+        if snapshot.is_some() {
+            self.settle().await;
+        }
+        Ok(())
+    }
+
+    /// Fills the log dirs before the first start.
+    pub(super) async fn load_first(&self, fixture: &Path) -> Result<(), Error> {
+        *self.advances.lock() = self.read_description(fixture)?;
+        let is_used = |dir: &Path| fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_some());
+        if let Some((dir, _)) = self.log_dirs().iter().find(|(dir, _)| is_used(dir)) {
+            return Err(unusable(
+                fixture,
+                format!("it would replace the data in {}", dir.display()),
+            ));
+        }
+        self.load(Some(fixture)).await
+    }
+
+    async fn load(&self, snapshot: Option<&Path>) -> Result<(), Error> {
+        let (dirs, snapshot) = (self.log_dirs(), snapshot.map(Path::to_owned));
+        let load = move || {
+            dirs.iter().try_for_each(|(dir, name)| {
+                fs::create_dir_all(dir)?;
+                folders::erase(dir)?;
+                snapshot.iter().try_for_each(|snapshot| copy(&snapshot.join(name), dir))
+            })
+        };
+        blocking(load)
+            .await
+            .map_err(Error::io("the log dirs cannot be replaced"))
+    }
+
+    pub async fn take_snapshot(&self, name: &str) -> Result<(), Error> {
+        let _changing = self.change().await?;
+        self.check_is_whole_cluster().await?;
+        if let Some(node) = self
+            .statuses()
+            .iter()
+            .find(|node| node.state != NodeState::Running || node.is_isolated)
+        {
+            return Err(Error::Conflict(format!(
+                "{} is dead, paused or isolated. A snapshot needs all nodes",
+                node.name
+            )));
+        }
+        if self.snapshot_names().len() >= MAX_SNAPSHOTS && self.snapshot(name).is_err() {
+            return Err(Error::Conflict(format!(
+                "There are {MAX_SNAPSHOTS} snapshots already. Delete one"
+            )));
+        }
+        let snapshot = Arc::new(Scratch::make().map_err(Error::io("no directory for the snapshot"))?);
+        self.stop_all(STOP_TIMEOUT).await;
+        let (dirs, path, description) = (self.log_dirs(), snapshot.path().to_owned(), self.description().await);
+        let copied = blocking(move || {
+            dirs.iter().try_for_each(|(dir, name)| copy(dir, &path.join(name)))?;
+            fs::write(path.join(DESCRIPTION), description)
+        });
+        let copied = copied.await.map_err(Error::io("the log dirs cannot be copied"));
+        if copied.is_ok() {
+            self.snapshots.lock().insert(name.to_owned(), snapshot);
+        }
+        self.start_all(&[]).await?;
+        self.settle().await;
+        copied
+    }
+
+    /// Saves a snapshot as a fixture. It never overwrites anything.
+    pub async fn save_snapshot(&self, name: &str, fixture: PathBuf) -> Result<(), Error> {
+        let snapshot = self.snapshot(name)?;
+        if fs::read_dir(&fixture).is_ok_and(|mut entries| entries.next().is_some()) {
+            return Err(unusable(&fixture, "the directory is not empty"));
+        }
+        let to = fixture.clone();
+        blocking(move || copy(snapshot.path(), &to))
+            .await
+            .map_err(|error| unusable(&fixture, error))
+    }
+
+    pub fn delete_snapshot(&self, name: &str) -> Result<(), Error> {
+        let _deleted = self.snapshot(name)?;
+        self.snapshots.lock().remove(name);
+        Ok(())
+    }
+
+    pub fn snapshot_names(&self) -> Vec<String> {
+        self.snapshots.lock().keys().cloned().collect()
+    }
+
+    fn snapshot(&self, name: &str) -> Result<Arc<Scratch>, Error> {
+        let found = self.snapshots.lock().get(name).cloned();
+        found.ok_or_else(|| Error::NotFound(format!("There is no snapshot {name}")))
+    }
+
+    /// Waits until all replicas are in sync again, and lets the preferred ones lead. If a partition does not recover, the others
+    /// can still be used.
+    pub(super) async fn settle(&self) {
+        let all = |is_settled: fn(&Partition) -> bool| {
+            move |image: &Image| {
+                image
+                    .topics()
+                    .flat_map(|topic| topic.partitions())
+                    .all(|partition| is_settled(partition))
+            }
+        };
+        let settling = async {
+            self.until_all(
+                "replicas",
+                all(|it| it.has_leader() && it.isr.len() == it.replicas.len()),
+            )
+            .await?;
+            self.ask_controller(ElectLeadersRequest {
+                topic_partitions: None,
+                ..Default::default()
+            })
+            .await;
+            self.until_all("leaders", all(|it| it.leader == it.preferred_leader()))
+                .await
+        };
+        let _ = timeout(STOP_TIMEOUT, settling).await;
+    }
+
+    /// The data of one node must not be replaced while others rely on it.
+    async fn check_is_whole_cluster(&self) -> Result<(), Error> {
+        let [only] = &self.members[..] else { return Ok(()) };
+        let (config, image) = (only.config(), self.image().await.ok());
+        let has_others = image.is_some_and(|(_, image)| image.brokers().count() > 1 || image.controllers().count() > 1);
+        if has_others || !(config.roles.broker && config.roles.controller) || config.quorum_addresses().len() > 1 {
+            return Err(Error::Conflict(
+                "This node is only a part of its cluster. Use a single node, or `ottla cluster`".into(),
+            ));
+        }
+        Ok(())
+    }
+
+    /// The log dirs of all nodes, each with the name of its copy.
+    fn log_dirs(&self) -> Vec<(PathBuf, String)> {
+        let mut all = Vec::new();
+        for member in &self.members {
+            let (config, id) = (member.config(), member.id);
+            let others = config.log_dirs().iter().filter(|dir| *dir != config.metadata_log_dir());
+            let dirs = [config.metadata_log_dir()]
+                .into_iter()
+                .chain(others.map(String::as_str));
+            all.extend(
+                dirs.enumerate()
+                    .map(|(number, dir)| (dir.into(), format!("{id}-{number}"))),
+            );
+        }
+        all
+    }
+
+    fn names_of_log_dirs(&self) -> String {
+        Vec::from_iter(self.log_dirs().into_iter().map(|(_, name)| name)).join(",")
+    }
+
+    async fn description(&self) -> String {
+        let (time, dirs) = (last_millisecond().await, self.names_of_log_dirs());
+        let advances = Vec::from_iter(self.advances.lock().iter().map(|(at, by_ms)| format!("{at}/{by_ms}"))).join(",");
+        let start = match (self.brokers().len(), self.members.len() - self.brokers().len()) {
+            (_, 0) => "ottla".to_owned(),
+            (brokers, controllers) => format!("ottla cluster --brokers {brokers} --controllers {controllers}"),
+        };
+        format!("start={start}\nlog.dirs={dirs}\ntime={time}\nadvances={advances}\n")
+    }
+
+    /// Checks that a snapshot fits these nodes. Returns the advances with which no time has passed since it was taken, so that the
+    /// records of an old fixture do not expire.
+    fn read_description(&self, snapshot: &Path) -> Result<ClockAdvances, Error> {
+        let description = properties::load(&snapshot.join(DESCRIPTION)).map_err(|error| unusable(snapshot, error))?;
+        let value = |key| description.get(key).map_or("", String::as_str);
+        if value("log.dirs") != self.names_of_log_dirs() {
+            let (start, dirs) = (value("start"), value("log.dirs"));
+            let reason = format!("it is from `{start}`, and needs the same nodes and log dirs (NODE-NUMBER): {dirs}");
+            return Err(unusable(snapshot, reason));
+        }
+        let advances = || {
+            let mut advances = ClockAdvances::default();
+            for advance in value("advances").split_terminator(',') {
+                let (at, by_ms) = advance.split_once('/')?;
+                advances = advances.with(at.parse().ok()?, by_ms.parse().ok()?);
+            }
+            let time: i64 = value("time").parse().ok()?;
+            Some(advances.with(time, time.saturating_sub(system::date()).min(0)))
+        };
+        advances().ok_or_else(|| unusable(snapshot, format!("{DESCRIPTION} is damaged")))
+    }
+}
+
+fn unusable(fixture: &Path, reason: impl ToString) -> Error {
+    Error::Fixture {
+        path: fixture.to_owned(),
+        reason: reason.to_string(),
+    }
+}
+
+async fn blocking(work: impl FnOnce() -> io::Result<()> + Send + 'static) -> io::Result<()> {
+    system::spawn_blocking(work).await?
+}
+
+/// Copies the files with their times, from which the age of records without a timestamp counts. The copies can be written to,
+/// even if the fixture cannot.
+fn copy(from: &Path, to: &Path) -> io::Result<()> {
+    fs::create_dir_all(to)?;
+    for entry in fs::read_dir(from)? {
+        let entry = entry?;
+        let (metadata, target) = (fs::metadata(entry.path())?, to.join(entry.file_name()));
+        if metadata.is_dir() {
+            copy(&entry.path(), &target)?;
+        } else {
+            // A file that is read-only can only be replaced.
+            let _ = fs::remove_file(&target);
+            let mut copied = File::create(&target)?;
+            io::copy(&mut File::open(entry.path())?, &mut copied)?;
+            copied.set_modified(metadata.modified()?)?;
+        }
+    }
+    Ok(())
+}

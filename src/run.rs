@@ -1,0 +1,113 @@
+//! Runs a node until it is told to stop. This adds what only a program does: signals, output, the log, and systemd.
+
+use crate::cli::StartOptions;
+use ottla_base::config::loggers::Loggers;
+use ottla_base::system;
+use ottla_base::system::{announce, standard_error};
+use ottla_disk::storage::limits;
+use ottla_embedded::{Builder, Cluster, Supervisor};
+use ottla_node::broker::NodeOptions;
+use ottla_node::logging::Logging;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+/// The options for tests, which a node and `ottla cluster` have in common.
+#[derive(Default)]
+pub struct TestOptions {
+    /// The addresses to try for the control API. There are none if it is off.
+    pub controls: Vec<SocketAddr>,
+    pub chaos: Option<u64>,
+    pub topics: Vec<String>,
+    pub fixture: Option<PathBuf>,
+    /// See `InitialTopics::brokers`.
+    pub brokers_for_topics: usize,
+}
+
+/// Runs one node.
+pub fn node(options: StartOptions) -> Result<(), String> {
+    // With `--memory`, `scratch` is the folder that holds the data: keep it until the broker has stopped.
+    let StartOptions {
+        config,
+        scratch: _kept,
+        image_logging,
+        tests,
+    } = options;
+    let logging = Logging::start(None);
+    for (logger, level) in &image_logging.levels {
+        logging.set(logger, level);
+    }
+    limits::raise_open_files();
+    let (id, mut node) = (config.node_id, NodeOptions::new(config, logging.into()));
+    (node.startup_lines, node.say, node.topics.brokers) =
+        (image_logging.startup_lines, announce, tests.brokers_for_topics);
+    supervise(Cluster::builder().node(node), &tests, async |supervisor| {
+        let serving = async {
+            notify("STATUS=Starting: opens its logs, and waits for a majority of the controllers");
+            supervisor.start().await?.iter().for_each(announce);
+            supervisor.until_serving(id).await?;
+            notify("READY=1\nSTATUS=Serving");
+            supervisor.ended().await
+        };
+        serving.await.map_err(|error| error.to_string())
+    })
+}
+
+/// Prepares the nodes, and runs `serve` until it ends or a signal comes. Then the nodes are stopped.
+pub(crate) fn supervise(
+    mut builder: Builder,
+    tests: &TestOptions,
+    serve: impl AsyncFnOnce(Arc<Supervisor>) -> Result<(), String>,
+) -> Result<(), String> {
+    standard_error::tell_panics();
+    limits::raise_open_files();
+    builder = tests
+        .topics
+        .iter()
+        .fold(builder, Builder::topic)
+        .test_controls_at(&tests.controls);
+    builder = tests.fixture.iter().fold(builder, Builder::fixture);
+    builder = tests.chaos.into_iter().fold(builder, Builder::chaos);
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(|error| format!("no thread to work with: {error}"))?;
+    let ended = runtime.block_on(async {
+        // Signals are handled from the beginning, because a program that waits for the line "listens" may stop this one
+        // right after it.
+        let stop = system::asked_to_stop()?;
+        let supervisor = Arc::new(builder.prepare().await.map_err(|error| error.to_string())?);
+        // These lines come first, so that a script has read them when it finds that the nodes are ready.
+        supervisor
+            .controls_url()
+            .iter()
+            .for_each(|url| announce(format!("The test controls are at {url}")));
+        tests
+            .chaos
+            .iter()
+            .for_each(|seed| announce(format!("Chaos is on, with seed {seed}")));
+        let served = tokio::select! {
+            served = serve(supervisor.clone()) => served,
+            () = stop => Ok(()),
+        };
+        // A node that has failed is not asked to stop, because it may wait for a disk. Its neighbours are.
+        let stopped = if served.is_ok() || supervisor.nodes().len() > 1 {
+            notify("STOPPING=1\nSTATUS=Stopping: hands over its partitions, and flushes its logs");
+            supervisor.stop().await.map_err(|error| error.to_string())
+        } else {
+            Ok(())
+        };
+        supervisor.chaos_report().iter().for_each(announce);
+        served.and(stopped)
+    });
+    // All data is on disk by now, so the threads that are still blocked need not be awaited.
+    runtime.shutdown_background();
+    ended
+}
+
+/// Reports the node's state to systemd. A failure is only logged, because the node works without it.
+fn notify(state: &str) {
+    if let Err(error) = system::notify_service_manager(state) {
+        standard_error::tell(&format!(
+            "ottla: warning: cannot report to the service manager at NOTIFY_SOCKET: {error}"
+        ));
+    }
+}
