@@ -2,51 +2,109 @@
 
     from ottla import Broker
 
-    with Broker() as broker:
+    with Broker(topics=["orders:6"]) as broker:
         producer = Producer({"bootstrap.servers": broker.bootstrap_servers})
+        with broker.disconnect("after", api="Produce"):
+            ...
 
-The pytest fixture `ottla` is such a broker, shared by the whole test run.
+The pytest fixture `ottla` is such a broker, shared by the whole test run. `clean_ottla` also resets it first.
 """
 
+import atexit
 import os
 import pathlib
 import re
 import subprocess
 import tempfile
 
+from ottla import _chaos
+from ottla.controls import Controls, OttlaError, Rule, WaitTimeout
+
+__all__ = ["Broker", "Controls", "OttlaError", "Rule", "WaitTimeout"]
+
 PROGRAM = pathlib.Path(__file__).with_name("ottla")
+_CONTROLS = re.compile(r"The test controls are at (\S+)")
+_READY = re.compile(r"(?:Ottla node \d+ listens on|The cluster is ready:) (\S+?),?\s")
+_UNKNOWN_KEYS = re.compile(r"unknown configuration keys are ignored: (.*)")
 
 
-class Broker:
-    """`settings` are keys of Kafka's server.properties, with underscores instead of dots: Broker(num_partitions=3)."""
+class Broker(Controls):
+    """A running broker or cluster, with the methods of `Controls`.
 
-    def __init__(self, **settings):
-        wanted = {"listeners": "PLAINTEXT://127.0.0.1:0"}
-        wanted |= {name.replace("_", "."): value for name, value in settings.items()}
-        overrides = [f"--override={name}={value}" for name, value in wanted.items()]
-        # The log is only needed if the start fails. It goes to a file, because a pipe that nobody reads would fill up.
-        self._errors = tempfile.TemporaryFile()
-        # The broker ends when its standard input closes, so it also ends if this process is killed.
-        command = [PROGRAM, "--memory", "--until-input-ends", *overrides]
+    topics: created at the start and after each reset, each as "NAME[:PARTITIONS[:KEY=VALUE]...]".
+    brokers: more than one starts a cluster.
+    fixture: a directory that `save` has written, to start from.
+    chaos: True, False or a seed. By default the environment variable OTTLA_CHAOS decides.
+    settings: keys of Kafka's server.properties, with underscores instead of dots: Broker(num_partitions=3).
+    """
+
+    def __init__(self, *, topics=(), brokers=1, fixture=None, chaos=None, **settings):
+        self.chaos_seed = _chaos.seed(chaos)
+        command = [PROGRAM, *_arguments(topics, brokers, fixture, self.chaos_seed, settings)]
+        # The log is only needed at the start. It goes to a file, because a pipe that nobody reads would fill up.
+        self._errors = tempfile.TemporaryFile("a+", errors="replace")
         self._process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=self._errors, text=True)
         # A forked child process would keep the broker's input open for as long as it lives.
         os.register_at_fork(after_in_child=self._process.stdin.close)
+        self._owner = os.getpid()
+        try:
+            self._await_start()
+        except BaseException:
+            self._end()
+            raise
+        if self.chaos_seed is not None:
+            _chaos.announce(self.chaos_seed)
+            atexit.register(self.stop)
+
+    def _await_start(self):
+        ready = None
         for line in self._process.stdout:
-            if found := re.search(r" listens on (\S+?),?(?:\s|$)", line):
-                self.bootstrap_servers = found[1]
-                return
-        self._process.wait()
+            if found := _CONTROLS.match(line):
+                super().__init__(found[1])
+            elif ready := _READY.match(line):
+                break
         self._errors.seek(0)
-        raise RuntimeError(self._errors.read().decode(errors="replace").strip() or "ottla did not start")
+        log = self._errors.read()
+        if not ready:
+            raise RuntimeError(log.strip() or "ottla did not start")
+        # The broker only warns, as Kafka does. But a test with a mistyped option would prove nothing.
+        if unknown := _UNKNOWN_KEYS.search(log):
+            raise TypeError(f"Unknown options or broker settings: {unknown[1]}")
+        self.bootstrap_servers = ready[1]
 
     def stop(self):
+        """Stops the broker, and returns when its process has ended. Its data is gone then."""
+        atexit.unregister(self.stop)
+        if self._owner == os.getpid() and not self._errors.closed:
+            _chaos.report(self._end())
+
+    def _end(self):
         self._process.stdin.close()
-        self._process.wait()
-        self._process.stdout.close()
-        self._errors.close()
+        with self._errors, self._process:
+            return self._process.stdout.read()
 
     def __enter__(self):
         return self
 
     def __exit__(self, *_):
         self.stop()
+
+
+def _arguments(topics, brokers, fixture, seed, settings):
+    if isinstance(topics, (str, dict)):
+        raise TypeError('topics must be a list, such as ["orders:6"]')
+    settings = {name.replace("_", "."): value for name, value in settings.items()}
+    if brokers == 1:
+        arguments = []
+        settings.setdefault("listeners", "PLAINTEXT://127.0.0.1:0")
+    else:
+        arguments = ["cluster", f"--brokers={brokers}", "--port=0", "--http=127.0.0.1:0"]
+    # The broker ends when its standard input closes, so it also ends if this process is killed.
+    arguments += ["--memory", "--until-input-ends", "--test-controls=127.0.0.1:0"]
+    arguments += [f"--topic={topic}" for topic in topics]
+    arguments += [f"--override={name}={value}" for name, value in settings.items()]
+    if fixture is not None:
+        arguments.append(f"--fixture={os.fspath(fixture)}")
+    if seed is not None:
+        arguments.append(f"--chaos={seed}")
+    return arguments

@@ -1,11 +1,87 @@
-"""The pytest fixture `ottla`: one broker for the whole test run."""
+"""The pytest fixtures `ottla`, `clean_ottla` and `ottla_options`, and the option --ottla-chaos."""
+
+import os
 
 import pytest
 
-from ottla import Broker
+from ottla import Broker, _chaos, controls
+
+_FLAG = "--ottla-chaos"
 
 
 @pytest.fixture(scope="session")
-def ottla():
-    with Broker() as broker:
+def ottla_options():
+    """The arguments of `Broker` for the fixture `ottla`. Override this fixture in conftest.py."""
+    return {}
+
+
+@pytest.fixture(scope="session")
+def ottla(ottla_options):
+    """One broker for the whole test run."""
+    with Broker(**ottla_options) as broker:
         yield broker
+
+
+@pytest.fixture
+def clean_ottla(ottla):
+    """The broker of the fixture `ottla`, after a reset."""
+    ottla.reset()
+    return ottla
+
+
+@pytest.fixture(autouse=True)
+def _remove_ottla_rules():
+    """Removes the rules that a test leaves behind. Fixtures of a wider scope are set up earlier, so theirs stay."""
+    before = list(controls._live_rules)
+    yield
+    for rule in [rule for rule in controls._live_rules if rule not in before]:
+        rule.remove()
+
+
+def pytest_addoption(parser):
+    about = f"inject faults that a correct application survives; {_FLAG}=SEED repeats a run"
+    parser.getgroup("ottla").addoption(_FLAG, nargs="?", const="random", metavar="SEED", help=about)
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_load_initial_conftests(early_config, args):
+    """Keeps argparse from taking the path in `--ottla-chaos tests/` for the seed."""
+    if _FLAG in args:
+        index, parsed = args.index(_FLAG), early_config.known_args_namespace
+        if args[index + 1 : index + 2] == [parsed.ottla_chaos]:
+            parsed.file_or_dir.append(parsed.ottla_chaos)
+        args[index] = f"{_FLAG}=random"
+
+
+def pytest_configure(config):
+    # The workers of pytest-xdist inherit the seed in the environment.
+    option = None if hasattr(config, "workerinput") else config.getoption(_FLAG)
+    try:
+        seed = _chaos.seed(option)
+    except ValueError as error:
+        raise pytest.UsageError(str(error)) from None
+    patch = pytest.MonkeyPatch()
+    config.add_cleanup(patch.undo)
+    patch.setattr(_chaos, "reports", [])
+    if seed is not None:
+        patch.setenv(_chaos.VARIABLE, str(seed))
+    if hasattr(config, "workeroutput"):
+        config.workeroutput["ottla_chaos"] = _chaos.reports
+
+
+def pytest_report_header():
+    if seed := os.environ.get(_chaos.VARIABLE):
+        return f"ottla: chaos is on, with seed {seed}"
+
+
+@pytest.hookimpl(optionalhook=True)
+def pytest_testnodedown(node):
+    """Collects the reports of a worker of pytest-xdist."""
+    _chaos.reports += getattr(node, "workeroutput", {}).get("ottla_chaos", [])
+
+
+def pytest_terminal_summary(terminalreporter):
+    if _chaos.reports:
+        terminalreporter.section("ottla chaos")
+        for report in _chaos.reports:
+            terminalreporter.write_line(report)
