@@ -3,19 +3,24 @@ package example;
 import static java.util.concurrent.TimeUnit.SECONDS;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import java.util.List;
+import org.junit.jupiter.api.RepeatedTest;
 import org.junit.jupiter.api.Test;
 import org.springframework.beans.factory.annotation.Autowired;
 import org.springframework.boot.SpringApplication;
 import org.springframework.boot.test.context.SpringBootTest;
 import org.springframework.kafka.core.KafkaTemplate;
+import ottla.junit.Fault;
 import ottla.junit.OttlaBroker;
 
-@SpringBootTest(properties = {"ottla.enabled=true", "ottla.broker.num.partitions=3"})
+@SpringBootTest(properties = {"ottla.enabled=true", "ottla.broker.num.partitions=3", "ottla.topics=prices:2:cleanup.policy=compact,delete, stock:4"})
 class ShopTest {
     @Autowired KafkaTemplate<String, String> kafka;
     @Autowired Shop shop;
+    @Autowired OttlaBroker shared;
 
     @Test
     void theListenerReceivesAnOrder() throws Exception {
@@ -26,13 +31,27 @@ class ShopTest {
     @Test
     void propertiesBecomeSettingsOfTheBroker() {
         assertEquals(3, kafka.partitionsFor("other").size());
+        assertEquals(2, kafka.partitionsFor("prices").size());
+        assertEquals(4, kafka.partitionsFor("stock").size());
+    }
+
+    @Test
+    void anUnknownPropertyIsRefused() {
+        assertThrows(IllegalArgumentException.class, () -> SpringApplication.run(Object.class, "--ottla.enabled=true", "--ottla.topcs=a"));
+    }
+
+    @RepeatedTest(2)
+    void rulesDoNotOutliveATest() {
+        assertEquals(List.of(), shared.rules());
+        shared.inject(Fault.count());
     }
 
     @Test
     void theBrokerStopsWithTheApplication() {
         OttlaBroker broker;
-        try (var application = SpringApplication.run(Object.class, "--ottla.enabled=true")) {
+        try (var application = SpringApplication.run(Object.class, "--ottla.enabled=true", "--ottla.chaos=8")) {
             broker = application.getBean(OttlaBroker.class);
+            assertEquals(8, broker.chaos().number("seed"));
             assertTrue(BrokerTest.listens(broker));
         }
         assertFalse(BrokerTest.listens(broker));

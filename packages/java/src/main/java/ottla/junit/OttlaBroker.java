@@ -19,43 +19,54 @@ import java.util.regex.Pattern;
  * A Kafka broker for tests: starts in milliseconds on a free port, keeps its data in memory, and ends with the JVM at the latest.
  *
  * <pre>{@code
- * try (OttlaBroker broker = OttlaBroker.start(Map.of("num.partitions", 3))) {
+ * try (OttlaBroker broker = OttlaBroker.start(new OttlaOptions().topics("orders:6"))) {
  *     properties.put("bootstrap.servers", broker.bootstrapServers());
  * }
  * }</pre>
  */
-public final class OttlaBroker implements AutoCloseable {
-    private static final Pattern LISTENS = Pattern.compile(" listens on ([^\\s,]+)");
+public final class OttlaBroker extends OttlaControls implements AutoCloseable {
+    private static final Pattern CONTROLS = Pattern.compile("^The test controls are at (\\S+)");
+    private static final Pattern READY = Pattern.compile("^(?:Ottla node \\d+ listens on|The cluster is ready:) (\\S*[^\\s,])");
+    private static final Pattern UNKNOWN_KEYS = Pattern.compile("unknown configuration keys are ignored: (.*)");
     private static final long SECONDS_TO_STOP = 30;
 
     private final Process process;
     private final String bootstrapServers;
+    /** Null if chaos is off. */
+    private Chaos chaos;
 
-    private OttlaBroker(Process process, String bootstrapServers) {
+    private OttlaBroker(Process process, String controlsUrl, String bootstrapServers) {
+        super(controlsUrl);
         this.process = process;
         this.bootstrapServers = bootstrapServers;
     }
 
     /** Starts a broker with the default settings, and returns when clients can connect. */
     public static OttlaBroker start() {
-        return start(Map.of());
+        return start(new OttlaOptions());
+    }
+
+    /** Starts a broker with these settings of Kafka's {@code server.properties}, and returns when clients can connect. */
+    public static OttlaBroker start(Map<String, ?> settings) {
+        return start(new OttlaOptions().settings(settings));
     }
 
     /**
-     * Starts a broker with these settings of Kafka's {@code server.properties}, and returns when clients can connect.
+     * Starts a broker or a cluster, and returns when clients can connect.
      *
      * @throws IllegalStateException with the broker's own message, if it does not start
+     * @throws IllegalArgumentException if the broker does not know a setting
      */
-    public static OttlaBroker start(Map<String, ?> settings) {
+    public static OttlaBroker start(OttlaOptions options) {
         try {
-            // The broker ends when its standard input closes, so it also ends if the JVM is killed.
-            List<String> command = new ArrayList<>(List.of(Program.path(), "--memory", "--until-input-ends"));
-            command.add("--override=listeners=PLAINTEXT://127.0.0.1:0");
-            settings.forEach((key, value) -> command.add("--override=" + key + "=" + value));
-            // The log is only needed if the start fails. It goes to a file, because a pipe that is not read would fill up.
+            List<String> command = new ArrayList<>(List.of(Program.path()));
+            command.addAll(options.arguments());
+            // The log is only needed at the start. It goes to a file, because a pipe that is not read would fill up.
             Path log = Files.createTempFile("ottla-", ".log");
             try {
-                return awaitStart(new ProcessBuilder(command).redirectError(log.toFile()).start(), log);
+                OttlaBroker broker = awaitStart(new ProcessBuilder(command).redirectError(log.toFile()).start(), log);
+                options.chaosSeed().ifPresent(seed -> broker.chaos = new Chaos(broker, seed));
+                return broker;
             } finally {
                 Files.delete(log);
             }
@@ -66,14 +77,28 @@ public final class OttlaBroker implements AutoCloseable {
 
     private static OttlaBroker awaitStart(Process process, Path log) throws IOException {
         BufferedReader output = new BufferedReader(new InputStreamReader(process.getInputStream(), UTF_8));
+        String controlsUrl = null;
         for (String line = output.readLine(); line != null; line = output.readLine()) {
-            Matcher listens = LISTENS.matcher(line);
-            if (listens.find()) {
-                return new OttlaBroker(process, listens.group(1));
+            Matcher controls = CONTROLS.matcher(line);
+            Matcher ready = READY.matcher(line);
+            if (controls.find()) {
+                controlsUrl = controls.group(1);
+            } else if (ready.find()) {
+                refuseUnknownKeys(process, log);
+                return new OttlaBroker(process, controlsUrl, ready.group(1));
             }
         }
         stop(process);
         throw new IllegalStateException("Ottla did not start: " + new String(Files.readAllBytes(log), UTF_8).trim());
+    }
+
+    /** The broker only warns, as Kafka does. But a test with a mistyped setting would prove nothing. */
+    private static void refuseUnknownKeys(Process process, Path log) throws IOException {
+        Matcher unknown = UNKNOWN_KEYS.matcher(new String(Files.readAllBytes(log), UTF_8));
+        if (unknown.find()) {
+            stop(process);
+            throw new IllegalArgumentException("Unknown broker settings: " + unknown.group(1));
+        }
     }
 
     /** Returns the value for {@code bootstrap.servers}, such as {@code 127.0.0.1:40123}. */
@@ -81,14 +106,21 @@ public final class OttlaBroker implements AutoCloseable {
         return bootstrapServers;
     }
 
-    boolean isRunning() {
-        return process.isAlive();
+    @Override
+    boolean hasStopped() {
+        return !process.isAlive();
     }
 
     /** Stops the broker, and returns when its process has ended. Its data is gone then. */
     @Override
     public void close() {
-        stop(process);
+        try {
+            if (chaos != null) {
+                chaos.report();
+            }
+        } finally {
+            stop(process);
+        }
     }
 
     private static void stop(Process process) {

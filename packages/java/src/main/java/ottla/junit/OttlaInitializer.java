@@ -1,7 +1,9 @@
 package ottla.junit;
 
+import java.nio.file.Path;
 import java.util.HashMap;
 import java.util.Map;
+import java.util.regex.Pattern;
 import org.springframework.beans.factory.support.DefaultSingletonBeanRegistry;
 import org.springframework.context.ApplicationContextInitializer;
 import org.springframework.context.ConfigurableApplicationContext;
@@ -15,10 +17,16 @@ import org.springframework.core.env.PropertySource;
  *
  * <p>{@code spring.kafka.bootstrap-servers} and {@code ottla.bootstrap-servers} are set to the broker's address, and the {@link OttlaBroker}
  * is a bean. Properties like {@code ottla.broker.num.partitions} become its settings. The broker stops when the application context closes.
+ *
+ * <p>{@code ottla.topics}, {@code ottla.brokers}, {@code ottla.fixture} and {@code ottla.chaos} are the {@link OttlaOptions}.
  */
 public final class OttlaInitializer implements ApplicationContextInitializer<ConfigurableApplicationContext> {
     private static final String NAME = "ottlaBroker";
     private static final String PREFIX = "ottla.broker.";
+    private static final Pattern KNOWN =
+            Pattern.compile("ottla\\.(broker\\..+|enabled|topics(\\[\\d+])?|brokers|fixture|chaos|bootstrap-servers|controls-url)");
+    /** A comma separates topics, except in {@code cleanup.policy=compact,delete}. */
+    private static final String TOPIC_SEPARATOR = "\\s*,(?!(compact|delete)(:|,|$))\\s*";
 
     @Override
     public void initialize(ConfigurableApplicationContext context) {
@@ -27,10 +35,10 @@ public final class OttlaInitializer implements ApplicationContextInitializer<Con
             return;
         }
         Map<String, String> settings = settings(environment);
-        OttlaBroker broker = OttlaBroker.start(settings);
+        OttlaBroker broker = OttlaBroker.start(options(environment).settings(settings));
         String address = broker.bootstrapServers();
         // These come first, so that a test never reaches the cluster that the application's own configuration names.
-        Map<String, Object> addresses = new HashMap<>(Map.of("ottla.bootstrap-servers", address));
+        Map<String, Object> addresses = new HashMap<>(Map.of("ottla.bootstrap-servers", address, "ottla.controls-url", broker.controlsUrl()));
         for (String client : new String[] {"", "admin.", "consumer.", "producer.", "streams."}) {
             String prefix = "spring.kafka." + client;
             addresses.put(prefix + "bootstrap-servers", address);
@@ -47,6 +55,24 @@ public final class OttlaInitializer implements ApplicationContextInitializer<Con
         ((DefaultSingletonBeanRegistry) context.getBeanFactory()).registerDisposableBean(NAME, broker::close);
     }
 
+    private static OttlaOptions options(ConfigurableEnvironment environment) {
+        OttlaOptions options = new OttlaOptions().brokers(environment.getProperty("ottla.brokers", Integer.class, 1));
+        String topics = environment.getProperty("ottla.topics", "");
+        if (!topics.isEmpty()) {
+            options = options.topics(topics.split(TOPIC_SEPARATOR));
+        }
+        // A list in YAML arrives in this form.
+        for (int index = 0; environment.containsProperty("ottla.topics[" + index + "]"); index++) {
+            options = options.topics(environment.getProperty("ottla.topics[" + index + "]"));
+        }
+        String fixture = environment.getProperty("ottla.fixture", "");
+        if (!fixture.isEmpty()) {
+            options = options.fixture(Path.of(fixture));
+        }
+        String chaos = environment.getProperty("ottla.chaos", "");
+        return chaos.isEmpty() ? options : options.chaos(chaos);
+    }
+
     private static Map<String, String> settings(ConfigurableEnvironment environment) {
         Map<String, String> settings = new HashMap<>();
         for (PropertySource<?> source : environment.getPropertySources()) {
@@ -54,6 +80,10 @@ public final class OttlaInitializer implements ApplicationContextInitializer<Con
                 for (String name : ((EnumerablePropertySource<?>) source).getPropertyNames()) {
                     if (name.startsWith(PREFIX)) {
                         settings.put(name.substring(PREFIX.length()), environment.getProperty(name));
+                    }
+                    // Builds pass system properties of their own, such as ottla.version.
+                    if (name.startsWith("ottla.") && !KNOWN.matcher(name).matches() && !System.getProperties().containsKey(name)) {
+                        throw new IllegalArgumentException("Unknown property " + name);
                     }
                 }
             }

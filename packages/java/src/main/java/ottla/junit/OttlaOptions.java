@@ -1,0 +1,93 @@
+package ottla.junit;
+
+import java.nio.file.Path;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Map;
+import java.util.OptionalLong;
+import java.util.TreeMap;
+
+/** Says what to start: {@code new OttlaOptions().brokers(3).topics("orders:6")}. Each method returns a changed copy. */
+public final class OttlaOptions {
+    private final Map<String, Object> settings = new TreeMap<>();
+    private final List<String> topics = new ArrayList<>();
+    private int brokers = 1;
+    private Path fixture;
+    private String chaos;
+
+    /** Adds settings of Kafka's {@code server.properties}. */
+    public OttlaOptions settings(Map<String, ?> settings) {
+        OttlaOptions copy = copy();
+        copy.settings.putAll(settings);
+        return copy;
+    }
+
+    /** Adds topics that exist at the start and after each reset, each as {@code NAME[:PARTITIONS[:KEY=VALUE]...]}. */
+    public OttlaOptions topics(String... topics) {
+        OttlaOptions copy = copy();
+        copy.topics.addAll(List.of(topics));
+        return copy;
+    }
+
+    /** More than one broker starts a cluster. */
+    public OttlaOptions brokers(int brokers) {
+        OttlaOptions copy = copy();
+        copy.brokers = brokers;
+        return copy;
+    }
+
+    /** Starts from a copy of a directory that {@link OttlaControls#save} has written. */
+    public OttlaOptions fixture(Path directory) {
+        OttlaOptions copy = copy();
+        copy.fixture = directory;
+        return copy;
+    }
+
+    /** Turns chaos on or off. By default, the system property {@code ottla.chaos} or else the variable {@code OTTLA_CHAOS} decides. */
+    public OttlaOptions chaos(boolean isOn) {
+        return chaos(String.valueOf(isOn));
+    }
+
+    /** Turns chaos on, with this seed. */
+    public OttlaOptions chaos(long seed) {
+        return chaos(String.valueOf(seed));
+    }
+
+    OttlaOptions chaos(String option) {
+        OttlaOptions copy = copy();
+        copy.chaos = option;
+        return copy;
+    }
+
+    OptionalLong chaosSeed() {
+        return Chaos.seed(chaos);
+    }
+
+    List<String> arguments() {
+        List<String> arguments = new ArrayList<>();
+        if (brokers == 1) {
+            arguments.add("--override=listeners=PLAINTEXT://127.0.0.1:0");
+        } else {
+            arguments.addAll(List.of("cluster", "--brokers=" + brokers, "--port=0", "--http=127.0.0.1:0"));
+        }
+        // The broker ends when its standard input closes, so it also ends if the JVM is killed.
+        arguments.addAll(List.of("--memory", "--until-input-ends", "--test-controls=127.0.0.1:0"));
+        topics.forEach(topic -> arguments.add("--topic=" + topic));
+        settings.forEach((key, value) -> arguments.add("--override=" + key + "=" + value));
+        if (fixture != null) {
+            arguments.add("--fixture=" + fixture);
+        }
+        chaosSeed().ifPresent(seed -> arguments.add("--chaos=" + seed));
+        return arguments;
+    }
+
+    private OttlaOptions copy() {
+        OttlaOptions copy = new OttlaOptions();
+        copy.settings.putAll(settings);
+        copy.topics.addAll(topics);
+        copy.brokers = brokers;
+        copy.fixture = fixture;
+        copy.chaos = chaos;
+        return copy;
+    }
+}
