@@ -1,41 +1,132 @@
 // A Kafka broker for tests: starts in milliseconds on a free port, keeps its data in memory, and ends with the process that started it.
 //
 //     const { start } = require('ottla')
-//     const broker = await start({ 'num.partitions': 3 })
-//     new Kafka({ brokers: [broker.bootstrapServers] })
+//     const broker = await start({ topics: ['orders:6'], 'num.partitions': 3 })
+//     new Kafka({ brokers: broker.brokers })
 //     await broker.stop()
+//
+// index.d.ts describes all options and methods.
 'use strict'
 const { spawn } = require('node:child_process')
+const { randomInt } = require('node:crypto')
+const fs = require('node:fs')
+const os = require('node:os')
 const path = require('node:path')
+const { Controls, OttlaError, Rule, WaitTimeout, fieldsOf } = require('./controls.js')
 
 const program = path.join(__dirname, 'bin', `ottla-${process.arch}`)
+const READY = /^(?:Ottla node \d+ listens on|The cluster is ready:) (\S+?),?\s/m
+// All brokers of a process get the same random seed, so that one number repeats the run.
+const randomSeed = randomInt(1_000_000)
 
-/** `settings` are those of Kafka's server.properties. */
-function start(settings = {}) {
-  const wanted = { listeners: 'PLAINTEXT://127.0.0.1:0', ...settings }
-  const overrides = Object.entries(wanted).map(([name, value]) => `--override=${name}=${value}`)
-  // It ends with its input, so also when this process is killed.
-  const broker = spawn(program, ['--memory', '--until-input-ends', ...overrides], { stdio: ['pipe', 'pipe', 'pipe'] })
-  const ended = new Promise(resolve => broker.once('close', resolve))
-  const stop = () => {
-    broker.stdin.end()
-    return ended
-  }
-  return new Promise((resolve, reject) => {
-    let output = ''
-    let errors = ''
-    broker.once('error', reject)
-    broker.stderr.on('data', data => { errors = (errors + data).slice(-10_000) })
-    broker.stdout.on('data', data => {
-      output = (output + data).slice(-10_000)
-      const found = / listens on ([^\s,]+)/.exec(output)
-      if (!found) return
-      // A broker alone does not keep the process that started it from ending.
-      for (const part of [broker, broker.stdin, broker.stdout, broker.stderr]) part.unref()
-      resolve({ bootstrapServers: found[1], stop })
+class Broker extends Controls {
+  #child
+
+  constructor(child, bootstrapServers, chaosSeed) {
+    super(/^The test controls are at (\S+)/m.exec(child.output)[1])
+    Object.assign(this, { bootstrapServers, brokers: bootstrapServers.split(','), chaosSeed })
+    this.#child = child
+    if (chaosSeed === undefined) return
+    process.stderr.write(`Ottla: chaos is on, with seed ${chaosSeed}\n`)
+    // The report is printed even if the tests never stop the broker.
+    const stop = () => this.stop()
+    process.once('beforeExit', stop)
+    child.ended.then(() => {
+      process.off('beforeExit', stop)
+      const report = /^Chaos has injected[^]*/m.exec(child.output)
+      if (report) process.stderr.write(`Ottla: ${report[0].replace('--chaos=', 'OTTLA_CHAOS=')}`)
     })
-    ended.then(() => reject(new Error(errors.trim() || 'ottla did not start')))
-  })
+  }
+
+  // This is bound, so that `const { stop } = await start()` works.
+  stop = () => this.#child.stop()
+}
+if (Symbol.asyncDispose) Broker.prototype[Symbol.asyncDispose] = async function () { await this.stop() }
+
+/** The process of a broker or a cluster. */
+class Child {
+  output = ''
+
+  constructor(args, log) {
+    this.process = spawn(program, args, { stdio: ['pipe', 'pipe', log] })
+    this.ended = new Promise(resolve => this.process.once('close', resolve))
+    /** Resolves to the bootstrap servers, or to undefined if the process ends first. */
+    this.ready = new Promise((resolve, reject) => {
+      this.process.once('error', reject)
+      this.process.stdout.on('data', data => {
+        this.output = (this.output + data).slice(-100_000)
+        const found = READY.exec(this.output)
+        if (found) resolve(found[1])
+      })
+      this.ended.then(() => resolve(undefined))
+    })
+  }
+
+  /** Decides whether the broker keeps the process that started it from ending. */
+  keepParentAlive(keep) {
+    for (const part of [this.process, this.process.stdin, this.process.stdout]) part[keep ? 'ref' : 'unref']()
+  }
+
+  stop() {
+    this.keepParentAlive(true)
+    this.process.stdin.end()
+    return this.ended
+  }
 }
 
-module.exports = { start }
+async function start(options) {
+  const { chaos, ...others } = fieldsOf(options)
+  const seed = chaosSeed(chaos)
+  const args = [...commandLine(others), ...(seed === undefined ? [] : [`--chaos=${seed}`])]
+  // The log goes to a file, so that all warnings of the start can be read once the broker is ready.
+  const directory = fs.mkdtempSync(path.join(os.tmpdir(), 'ottla-'))
+  const file = path.join(directory, 'log')
+  const descriptor = fs.openSync(file, 'a')
+  try {
+    const child = new Child(args, descriptor)
+    const bootstrapServers = await child.ready
+    const log = fs.readFileSync(file, 'utf8')
+    if (!bootstrapServers) throw new Error(log.trim() || 'ottla did not start')
+    // The broker only warns, as Kafka does. But a test with a mistyped option would prove nothing.
+    const unknown = /unknown configuration keys are ignored: (.*)/.exec(log)
+    if (unknown) {
+      await child.stop()
+      throw new TypeError(`Unknown options or broker settings: ${unknown[1]}`)
+    }
+    child.keepParentAlive(false)
+    return new Broker(child, bootstrapServers, seed)
+  } finally {
+    fs.closeSync(descriptor)
+    fs.rmSync(directory, { recursive: true })
+  }
+}
+
+function commandLine({ topics = [], brokers = 1, fixture, ...settings }) {
+  if (!Array.isArray(topics)) throw new TypeError("topics must be an array, such as ['orders:6']")
+  const wanted = brokers === 1 ? { listeners: 'PLAINTEXT://127.0.0.1:0', ...settings } : settings
+  return [
+    ...(brokers === 1 ? [] : ['cluster', `--brokers=${brokers}`, '--port=0', '--http=127.0.0.1:0']),
+    // The broker ends with its input, so also when this process is killed.
+    '--memory', '--until-input-ends', '--test-controls=127.0.0.1:0',
+    ...topics.map(topic => `--topic=${topic}`),
+    ...(fixture === undefined ? [] : [`--fixture=${fixture}`]),
+    ...Object.entries(wanted).map(([name, value]) => `--override=${name}=${value}`),
+  ]
+}
+
+/** Returns undefined if chaos is off. */
+function chaosSeed(option) {
+  const variable = process.env.OTTLA_CHAOS || undefined
+  const seed = option === true ? variable ?? 'random' : option ?? variable
+  if (seed === undefined || seed === false) return undefined
+  if (seed === 'random') return randomSeed
+  if (!/^\d{1,15}$/.test(seed)) throw new TypeError(`The seed of chaos must be a number or 'random', not '${seed}'`)
+  return Number(seed)
+}
+
+function attach(url = process.env.OTTLA_CONTROLS_URL) {
+  if (!url) throw new TypeError("attach() needs a URL, or OTTLA_CONTROLS_URL from Jest's preset 'ottla'")
+  return new Controls(url)
+}
+
+module.exports = { start, attach, Broker, Controls, OttlaError, Rule, WaitTimeout }

@@ -1,8 +1,13 @@
-// For Jest's `globalSetup`: a broker for the whole run, at the address in KAFKA_BOOTSTRAP_SERVERS.
+// For Jest's `globalSetup`: a broker for the whole run, at the address in KAFKA_BOOTSTRAP_SERVERS. `attach()` finds its
+// controls in OTTLA_CONTROLS_URL. The options of `start` come from `globals.ottla` in Jest's configuration.
 'use strict'
 const { start } = require('./index.js')
 
-module.exports = async () => {
-  globalThis.__ottla = await start()
-  process.env.KAFKA_BOOTSTRAP_SERVERS = globalThis.__ottla.bootstrapServers
+module.exports = async (_, project) => {
+  const broker = await start(project?.globals?.ottla)
+  globalThis.__ottla = broker
+  process.env.KAFKA_BOOTSTRAP_SERVERS = broker.bootstrapServers
+  process.env.OTTLA_CONTROLS_URL = broker.controlsUrl
+  // Brokers that the workers start get the same seed.
+  if (process.env.OTTLA_CHAOS && broker.chaosSeed !== undefined) process.env.OTTLA_CHAOS = broker.chaosSeed
 }

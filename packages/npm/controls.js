@@ -1,0 +1,168 @@
+// The client of the broker's test controls. index.d.ts describes it.
+'use strict'
+const http = require('node:http')
+const path = require('node:path')
+
+const DEFAULT_TIMEOUT_MS = 30_000
+// The rules of this process that were not removed yet. jest-each.js removes those that a test leaves behind.
+const liveRules = new Set()
+
+class OttlaError extends Error {
+  constructor(status, details) {
+    const shown = details.closest ?? (details.group ? [details.group] : [])
+    super([details.error, ...shown.map(item => JSON.stringify(item))].join('\n  '))
+    Object.assign(this, { name: new.target.name, status, field: details.field })
+    // The message shows the details already, so test runners need not print them again.
+    Object.defineProperty(this, 'details', { value: details })
+  }
+}
+
+class WaitTimeout extends OttlaError {}
+
+class Rule {
+  #controls
+  #latest
+
+  constructor(controls, added) {
+    this.#controls = controls
+    this.#latest = added
+    this.id = added.id
+    this.seed = added.seed
+    liveRules.add(this)
+  }
+
+  async hits() {
+    if (liveRules.has(this)) await this.#call('GET')
+    return this.#latest.hits
+  }
+
+  async wait(options = {}) {
+    const { hits = 1, timeoutMs = DEFAULT_TIMEOUT_MS, ...others } = fieldsOf(options)
+    if (liveRules.has(this) || this.#latest.hits < hits) await this.#call('GET', { hits, waitMs: timeoutMs, ...others })
+    return this.#latest.hits
+  }
+
+  async remove() {
+    if (!liveRules.delete(this)) return
+    try {
+      await this.#call('DELETE')
+    } catch (error) {
+      // A reset has removed the rule already, or the broker has stopped.
+      if (error.status !== 404 && error.code !== 'ECONNREFUSED') throw error
+    }
+  }
+
+  async #call(method, fields) {
+    this.#latest = await this.#controls.call(method, `/faults/${this.id}`, fields)
+  }
+}
+if (Symbol.asyncDispose) Rule.prototype[Symbol.asyncDispose] = Rule.prototype.remove
+
+class Controls {
+  constructor(url) {
+    this.controlsUrl = url.replace(/\/$/, '')
+  }
+
+  error(error, options) { return this.#addRule({ error: error ?? '' }, options) }
+  delay(delayMs, options) { return this.#addRule({ delayMs: delayMs ?? '' }, options) }
+  hold(options) { return this.#addRule({ hold: true }, options) }
+  disconnect(when, options) { return this.#addRule({ disconnect: when ?? '' }, options) }
+  count(options) { return this.#addRule({}, options) }
+
+  // Unknown options end up in `match`, where the broker refuses them. It also refuses the '' of a missing effect.
+  async #addRule(effect, options) {
+    const { when, skip, times, probability, seed, ...match } = fieldsOf(options)
+    const rule = { match, do: { ...effect, when }, skip, times, probability, seed }
+    return new Rule(this, await this.call('POST', '/faults', rule))
+  }
+
+  async rules() { return (await this.call('GET', '/faults')).faults }
+  async removeRules() { await this.call('DELETE', '/faults') }
+  async journal(filters) { return this.call('GET', '/requests', fieldsOf(filters)) }
+
+  group(group) { return this.call('GET', `/groups/${encodeURIComponent(group)}`) }
+
+  async waitForGroup(group, options) {
+    const { timeoutMs = DEFAULT_TIMEOUT_MS, ...conditions } = fieldsOf(options)
+    return this.call('GET', `/groups/${encodeURIComponent(group)}`, { waitMs: timeoutMs, ...conditions })
+  }
+
+  topic(topic) { return this.call('GET', `/topics/${encodeURIComponent(topic)}`) }
+  async leader(topic, partition = 0) { return (await this.topic(topic)).partitions[partition].leader }
+  cluster() { return this.call('GET', '/cluster') }
+
+  moveLeader(topic, options) { return this.#act('move-leader', { topic }, options) }
+  moveCoordinator(options) { return this.#act('move-coordinator', {}, options) }
+  async evictMember(group, options) { return (await this.#act('evict-member', { group }, options)).evicted }
+  fenceProducer(transactionalId) { return this.#act('fence-producer', { transactionalId }) }
+  compact(topic, options) { return this.#act('compact', { topic }, options) }
+  kill(node) { return this.#act('kill', { node }) }
+  restart(node) { return this.#act('restart', { node }) }
+  pause(node) { return this.#act('pause', { node }) }
+  resume(node) { return this.#act('resume', { node }) }
+  isolate(node) { return this.#act('isolate', { node }) }
+  heal(node) { return this.#act('heal', { node }) }
+
+  async #act(name, fields, options) {
+    return this.call('POST', `/actions/${name}`, { ...fields, ...fieldsOf(options) })
+  }
+
+  async advanceClock(advanceMs, options) {
+    return (await this.call('POST', '/clock', { advanceMs, ...fieldsOf(options) })).advancedMs
+  }
+
+  async reset() { await this.call('POST', '/reset') }
+  async snapshot(name) { await this.call('PUT', snapshotPath(name)) }
+  async restore(name) { await this.call('POST', `${snapshotPath(name)}/restore`) }
+  async save(name, directory) { await this.call('POST', `${snapshotPath(name)}/save`, { directory: path.resolve(directory) }) }
+  async snapshots() { return (await this.call('GET', '/snapshots')).snapshots }
+  async deleteSnapshot(name) { await this.call('DELETE', snapshotPath(name)) }
+  chaos() { return this.call('GET', '/chaos') }
+
+  async call(method, target, fields = {}) {
+    const given = renameKeys(fields, key => key.replace(/[A-Z]/g, letter => `_${letter.toLowerCase()}`))
+    const query = Object.entries(given).map(pair => pair.map(encodeURIComponent).join('=')).join('&')
+    const url = this.controlsUrl + target + (method !== 'POST' && query ? `?${query}` : '')
+    const { status, text } = await send(method, url, method === 'POST' ? JSON.stringify(given) : undefined)
+    const json = text.startsWith('{') ? JSON.parse(text) : { error: text.trim() || `Status ${status}` }
+    const result = renameKeys(json, key => key.replace(/_([a-z])/g, (_, letter) => letter.toUpperCase()))
+    if (status >= 400) throw new (status === 408 ? WaitTimeout : OttlaError)(status, result)
+    return result
+  }
+}
+
+function snapshotPath(name) {
+  return `/snapshots/${encodeURIComponent(name)}`
+}
+
+/** Spreading a number or a promise would give no fields, and the mistake would go unnoticed. */
+function fieldsOf(options = {}) {
+  if (Object.prototype.toString.call(options) !== '[object Object]') {
+    throw new TypeError(`The options must be an object, not ${options}`)
+  }
+  return options
+}
+
+/** Converts between JavaScript's camelCase and the snake_case of the API, and leaves out undefined values. */
+function renameKeys(value, rename) {
+  if (Array.isArray(value)) return value.map(item => renameKeys(item, rename))
+  if (value === null || typeof value !== 'object') return value
+  const entries = Object.entries(value).filter(([, item]) => item !== undefined)
+  // The keys of lag_by_partition are names of topics.
+  return Object.fromEntries(entries.map(([key, item]) => [rename(key), key === 'lag_by_partition' ? item : renameKeys(item, rename)]))
+}
+
+function send(method, url, body) {
+  return new Promise((resolve, reject) => {
+    // The global agent may use a proxy from the environment. A new one does not, and keeps no connection open.
+    const options = { method, agent: new http.Agent(), headers: { 'Content-Type': 'application/json' } }
+    const request = http.request(url, options, response => {
+      let text = ''
+      response.setEncoding('utf8').on('data', data => { text += data })
+      response.on('error', reject).on('end', () => resolve({ status: response.statusCode, text }))
+    })
+    request.on('error', reject).end(body)
+  })
+}
+
+module.exports = { Controls, OttlaError, Rule, WaitTimeout, fieldsOf, liveRules }

@@ -1,0 +1,7 @@
+// For `preset: 'ottla'` in Jest's configuration.
+'use strict'
+module.exports = {
+  globalSetup: require.resolve('./jest-setup.js'),
+  globalTeardown: require.resolve('./jest-teardown.js'),
+  setupFilesAfterEnv: [require.resolve('./jest-each.js')],
+}

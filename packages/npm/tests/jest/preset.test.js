@@ -1,0 +1,16 @@
+// Runs in Jest, with the preset and the topic that packages/test configures.
+'use strict'
+const controls = require('ottla').attach()
+
+let counter
+beforeAll(async () => { counter = await controls.count() })
+
+test('the broker has the configured options', async () => {
+  expect((await controls.cluster()).bootstrapServers).toBe(process.env.KAFKA_BOOTSTRAP_SERVERS)
+  expect((await controls.topic('orders')).partitions).toHaveLength(2)
+})
+
+test.each([1, 2])('only the rules of a test are removed after it: %i', async () => {
+  expect((await controls.rules()).map(rule => rule.id)).toEqual([counter.id])
+  await controls.hold()
+})

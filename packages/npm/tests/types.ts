@@ -1,0 +1,11 @@
+// packages/test compiles this file to check index.d.ts.
+import { start } from 'ottla'
+
+export async function lag(): Promise<number | null> {
+  await using broker = await start({ topics: ['orders:6'], chaos: 7, 'num.partitions': 3 })
+  await using rule = await broker.error('NOT_COORDINATOR', { api: 'OffsetCommit', times: 'always' })
+  await rule.wait({ hits: 2 })
+  // @ts-expect-error: the option is mistyped.
+  await start({ topcs: ['orders'] })
+  return (await broker.waitForGroup('billing', { lag: 0 })).lag
+}
