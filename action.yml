@@ -8,6 +8,15 @@ inputs:
   properties:
     description: Lines of Kafka's server.properties, such as num.partitions=3.
     default: ""
+  topics:
+    description: Topics to create, one NAME[:PARTITIONS[:KEY=VALUE]...] per line.
+    default: ""
+  test-controls:
+    description: The port for the test controls, such as 9099. Their URL is then in the environment variable OTTLA_CONTROLS_URL.
+    default: ""
+  chaos:
+    description: Injects faults that a correct application survives. The value is a seed, or random.
+    default: ""
   version:
     description: The release of Ottla, such as 0.1.0. By default it is the release that this action belongs to.
     default: ""
@@ -32,6 +41,9 @@ runs:
       env:
         INPUT_PORT: ${{ inputs.port }}
         INPUT_PROPERTIES: ${{ inputs.properties }}
+        INPUT_TOPICS: ${{ inputs.topics }}
+        INPUT_TEST_CONTROLS: ${{ inputs.test-controls }}
+        INPUT_CHAOS: ${{ inputs.chaos }}
         INPUT_VERSION: ${{ inputs.version }}
         INPUT_DOWNLOAD_URL: ${{ inputs.download-url }}
         ACTION_REPOSITORY: ${{ github.action_repository || github.repository }}
