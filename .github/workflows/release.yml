@@ -53,7 +53,7 @@ jobs:
         with: { persist-credentials: false }
       - uses: actions/setup-java@v5
         with: { distribution: temurin, java-version: 17 }
-      - run: sudo apt-get -qq update && sudo apt-get -qq install -y gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user-static
+      - run: sudo apt-get -qq update && sudo apt-get -qq install -y gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user-static kcat
       - run: scripts/release
       # One of the tests needs a user namespace, which Ubuntu restricts.
       - run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0

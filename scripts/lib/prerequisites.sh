@@ -9,7 +9,7 @@ declare -A debian_package=(
   [aarch64-linux-gnu-gcc]=crossbuild-essential-arm64 [bash-static]=bash-static [busybox]=busybox-static
   [chromium]=chromium [cmake]=cmake [go]=golang-go [ip]=iproute2 [javac]=default-jdk-headless [kcat]=kcat
   [krb5-config]=libkrb5-dev [libclang]=libclang-dev [mvn]=maven [npm]=npm [openssl]=openssl [python3]=python3-venv
-  [qemu-aarch64-static]=qemu-user-static [valgrind]=valgrind
+  [curl]=curl [qemu-aarch64-static]=qemu-user-static [valgrind]=valgrind
 )
 
 is_present() {
