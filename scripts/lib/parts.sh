@@ -140,8 +140,9 @@ run_share_groups() { compat queues $(short --faults 3); }
 part quorum default "controllers that die in turn, one of them Kafka's" "${compat[@]}"
 run_quorum() { compat quorum --controllers oko --faults "$(count 4 200)"; }
 
-part packages --all "the packages, as users install them" ottla python3 javac mvn npm dpkg-deb
-run_packages() { packages/test "$ottla"; }
+part packages default "the packages, as users install them, and the recipes for tests" \
+  ottla python3 javac mvn npm kcat curl ${all:+dpkg-deb}
+run_packages() { packages/test $(short --quick) "$ottla"; }
 
 part documents default "the commands in the documents" ottla python3 kcat openssl dpkg-deb
 run_documents() { compat documents; }
@@ -179,7 +180,7 @@ part observer --all "Rust tests that follow Kafka's controllers" ottla kafka
 run_observer() { cargo test --test program observer:: -- --ignored --test-threads 1; }
 
 part release --all "static builds for x86-64 and ARM, and the systemd service" \
-  ottla python3 javac mvn npm aarch64-linux-gnu-gcc qemu-aarch64-static root
+  ottla python3 javac mvn npm kcat curl aarch64-linux-gnu-gcc qemu-aarch64-static root
 run_release() {
   CARGO_PROFILE_DIST_LTO=off CARGO_PROFILE_DIST_CODEGEN_UNITS=16 nice scripts/release
   packages/test target/{x86_64,aarch64}-unknown-linux-gnu/dist/ottla
