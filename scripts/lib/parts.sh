@@ -27,6 +27,7 @@ download_for() {
   local name wanted=
   for name; do wanted+=" ${needs[$name]}"; done
   [[ " $* " != *" clients "* ]] || compat/run --setup-only "${clients[@]}" >/dev/null
+  [[ " $* " != *" faults "* ]] || compat/run --setup-only --client={confluent-kafka-python,java,franz-go} >/dev/null
   [[ $wanted == *kafka* ]] || return 0
   compat/run --setup-only --client={confluent-kafka-python,java} >/dev/null
   compat/kafka fetch ${all:+apps} >/dev/null
@@ -136,6 +137,9 @@ run_exactly_once() { compat exactly-once $(short --seconds 20); }
 
 part share-groups default "a share group while brokers and consumers die" "${compat[@]}"
 run_share_groups() { compat queues $(short --faults 3); }
+
+part faults default "real clients under the test controls and chaos" ottla python3 javac mvn go
+run_faults() { compat faults --seeds "$(count 1 10)"; }
 
 part quorum default "controllers that die in turn, one of them Kafka's" "${compat[@]}"
 run_quorum() { compat quorum --controllers oko --faults "$(count 4 200)"; }
