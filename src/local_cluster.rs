@@ -10,6 +10,7 @@ use crate::run::{self, TestOptions};
 use ottla_base::system;
 use ottla_base::system::{Next, Worker, announce};
 use ottla_base::types::NodeId;
+use ottla_disk::storage::limits;
 use ottla_embedded::{Builder, Error, NodeAction, NodeState, Supervisor};
 use ottla_node::logging::Logging;
 use std::io::{BufRead, IsTerminal};
@@ -27,6 +28,7 @@ pub struct ClusterOptions {
 /// Runs a cluster until it is told to stop.
 pub fn run(options: ClusterOptions) -> Result<(), String> {
     let program = std::env::current_exe().map_err(|error| format!("this program is gone: {error}"))?;
+    limits::raise_open_files();
     let builder = options
         .builder
         .processes_of(program)

@@ -1,9 +1,10 @@
 //! Runs a node until it is told to stop. This adds what only a program does: signals, output, the log, and systemd.
 
-use crate::cli::StartOptions;
+use crate::containers::logging::ImageLogging;
+use ottla_base::config::BrokerConfig;
 use ottla_base::config::loggers::Loggers;
 use ottla_base::system;
-use ottla_base::system::{announce, standard_error};
+use ottla_base::system::{Scratch, announce, standard_error};
 use ottla_disk::storage::limits;
 use ottla_embedded::{Builder, Cluster, Supervisor};
 use ottla_node::broker::NodeOptions;
@@ -11,6 +12,16 @@ use ottla_node::logging::Logging;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
+
+/// Everything needed to start a broker.
+pub struct StartOptions {
+    pub config: BrokerConfig,
+    /// The temporary folder that holds the data with `--memory`. The caller must keep it until the broker has stopped.
+    pub scratch: Option<Scratch>,
+    /// Start-up lines and log levels of the image that this program stands in for. Outside of images it is the default.
+    pub image_logging: ImageLogging,
+    pub tests: TestOptions,
+}
 
 /// The options for tests, which a node and `ottla cluster` have in common.
 #[derive(Default)]
@@ -37,6 +48,7 @@ pub fn node(options: StartOptions) -> Result<(), String> {
     for (logger, level) in &image_logging.levels {
         logging.set(logger, level);
     }
+    // The node divides the limit between logs and connections.
     limits::raise_open_files();
     let (id, mut node) = (config.node_id, NodeOptions::new(config, logging.into()));
     (node.startup_lines, node.say, node.topics.brokers) =
@@ -60,7 +72,6 @@ pub(crate) fn supervise(
     serve: impl AsyncFnOnce(Arc<Supervisor>) -> Result<(), String>,
 ) -> Result<(), String> {
     standard_error::tell_panics();
-    limits::raise_open_files();
     builder = tests
         .topics
         .iter()

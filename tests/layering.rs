@@ -145,7 +145,21 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("storage", &[]),
     ("protocol", &[]),
     ("format", &["auth", "metadata", "raft", "storage"]),
-    ("local_cluster", &["format"]),
+    ("error", &["broker"]),
+    ("builder", &["broker", "error", "logging"]),
+    ("faults", &["broker", "error", "metadata", "protocol"]),
+    (
+        "nodes",
+        &["broker", "builder", "error", "faults", "format", "logging", "metadata"],
+    ),
+    (
+        "controls",
+        &["broker", "coordinator", "error", "faults", "metadata", "nodes"],
+    ),
+    ("supervisor", &["builder", "controls", "error", "nodes"]),
+    ("cluster", &["builder", "error", "nodes", "supervisor"]),
+    ("run", &["broker", "containers", "logging", "storage"]),
+    ("local_cluster", &["logging", "run", "storage"]),
     (
         "monitoring",
         &[
@@ -185,6 +199,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "containers",
             "format",
             "local_cluster",
+            "run",
             "storage",
             "tools",
         ],

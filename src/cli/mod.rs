@@ -17,8 +17,8 @@ mod start;
 mod storage;
 mod testing;
 
-pub use crate::cli::start::StartOptions;
 use crate::local_cluster::ClusterOptions;
+use crate::run::StartOptions;
 use crate::tools;
 use crate::tools::{TOOLS, Tool, doctor, partitions};
 use clap::Command;

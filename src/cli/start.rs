@@ -2,7 +2,7 @@
 
 use crate::cli::{image, providers, testing};
 use crate::containers::logging::ImageLogging;
-use crate::run::TestOptions;
+use crate::run::StartOptions;
 use crate::tools::shell_word;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use ottla_base::config::broker::HTTP_LISTENER;
@@ -102,16 +102,6 @@ pub fn overridden(matches: &ArgMatches) -> Result<Vec<(String, String)>, String>
         )),
     };
     pairs.map(split).collect()
-}
-
-/// Everything needed to start a broker.
-pub struct StartOptions {
-    pub config: BrokerConfig,
-    /// The temporary folder that holds the data with `--memory`. The caller must keep it until the broker has stopped.
-    pub scratch: Option<Scratch>,
-    /// Start-up lines and log levels of the image that this program stands in for. Outside of images it is the default.
-    pub image_logging: ImageLogging,
-    pub tests: TestOptions,
 }
 
 /// Returns the checked options for starting a broker. The error is one line for the user.

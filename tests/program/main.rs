@@ -46,6 +46,7 @@ mod share_groups;
 mod start_up;
 mod streams_groups;
 mod telemetry;
+mod test_controls;
 mod throttling;
 mod tls;
 mod tokens;

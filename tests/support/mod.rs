@@ -4,6 +4,8 @@ pub mod certificates;
 pub mod client;
 pub mod cluster;
 pub mod combined;
+#[cfg(not(feature = "schedules"))]
+pub mod embedded;
 pub mod log;
 pub mod provider;
 pub mod random;

@@ -1,6 +1,6 @@
 //! The options of a cluster.
 
-use crate::{Cluster, Error, Supervisor};
+use crate::error::Error;
 use ottla_messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use ottla_node::broker::NodeOptions;
 use ottla_node::logging::Logging;
@@ -119,16 +119,6 @@ impl Builder {
     pub fn processes_of(mut self, program: impl Into<PathBuf>) -> Builder {
         self.program = Some(program.into());
         self
-    }
-
-    /// Starts the cluster on threads of its own, and returns when clients can connect. It may be called in a task, too.
-    pub fn start(self) -> Result<Cluster, Error> {
-        Cluster::with(self)
-    }
-
-    /// Opens the ports and prepares the directories, on the caller's tokio runtime. No node runs yet.
-    pub async fn prepare(self) -> Result<Supervisor, Error> {
-        Supervisor::prepare(self).await
     }
 }
 

@@ -1,6 +1,9 @@
 //! A cluster for callers that block, such as tests.
 
-use crate::{Builder, Error, NodeAction, NodeStatus, Supervisor};
+use crate::builder::Builder;
+use crate::error::Error;
+use crate::nodes::{NodeAction, NodeStatus};
+use crate::supervisor::Supervisor;
 use ottla_base::system::NodeThreads;
 use ottla_base::types::NodeId;
 use std::future::pending;
@@ -25,6 +28,17 @@ pub struct Cluster {
     threads: NodeThreads,
 }
 
+impl Builder {
+    /// Starts the cluster on threads of its own, and returns when clients can connect. It may be called in a task, too.
+    pub fn start(self) -> Result<Cluster, Error> {
+        let threads = NodeThreads::start(1, pending()).map_err(Error::io("no threads to work with"))?;
+        let supervisor = Arc::new(threads.block_on(self.prepare()).ok_or_else(broken)??);
+        let cluster = Cluster { supervisor, threads };
+        cluster.run(async |supervisor| supervisor.start().await.map(drop))?;
+        Ok(cluster)
+    }
+}
+
 impl Cluster {
     /// Starts one broker on a free port, with its data in memory.
     pub fn start() -> Result<Cluster, Error> {
@@ -34,14 +48,6 @@ impl Cluster {
     /// For more brokers, topics, settings, and the control API.
     pub fn builder() -> Builder {
         Builder::default()
-    }
-
-    pub(crate) fn with(builder: Builder) -> Result<Cluster, Error> {
-        let threads = NodeThreads::start(1, pending()).map_err(Error::io("no threads to work with"))?;
-        let supervisor = Arc::new(threads.block_on(builder.prepare()).ok_or_else(broken)??);
-        let cluster = Cluster { supervisor, threads };
-        cluster.run(async |supervisor| supervisor.start().await.map(drop))?;
-        Ok(cluster)
     }
 
     /// The value for `bootstrap.servers`, such as `127.0.0.1:40123`. It stays the same through restarts and resets.
@@ -59,7 +65,12 @@ impl Cluster {
         self.supervisor.nodes()
     }
 
-    /// Ends a node as a crash does. Its data stays.
+    /// Why a node has last ended by itself, for example because its disk has failed.
+    pub fn failure(&self) -> Option<Error> {
+        self.supervisor.nodes.failure()
+    }
+
+    /// Ends a node as a crash does, and returns when other brokers have taken over. Its data stays.
     pub fn kill(&self, node: NodeId) -> Result<(), Error> {
         self.act(node, NodeAction::Kill)
     }

@@ -1,8 +1,10 @@
 //! A cluster for callers with a runtime of their own.
 
+use crate::builder::Builder;
 use crate::controls::Controls;
+use crate::error::Error;
 use crate::nodes::Nodes;
-use crate::{Builder, Error, NodeAction, NodeStatus};
+use crate::nodes::{NodeAction, NodeStatus};
 use ottla_base::types::NodeId;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -14,14 +16,17 @@ pub struct Supervisor {
     controls: Option<Controls>,
 }
 
-impl Supervisor {
-    pub(crate) async fn prepare(builder: Builder) -> Result<Supervisor, Error> {
-        let socket = Controls::bind(&builder.controls)?;
-        let nodes = Arc::new(Nodes::prepare(builder).await?);
+impl Builder {
+    /// Opens the ports and prepares the directories, on the caller's tokio runtime. No node runs yet.
+    pub async fn prepare(self) -> Result<Supervisor, Error> {
+        let socket = Controls::bind(&self.controls)?;
+        let nodes = Arc::new(Nodes::prepare(self).await?);
         let controls = socket.map(|socket| Controls::new(socket, nodes.clone())).transpose()?;
         Ok(Supervisor { nodes, controls })
     }
+}
 
+impl Supervisor {
     /// Starts all nodes. Returns when clients can connect, with the lines by which the first node would announce that.
     pub async fn start(&self) -> Result<Vec<String>, Error> {
         let lines = self.nodes.start().await?;

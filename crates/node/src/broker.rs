@@ -156,13 +156,7 @@ impl RunningNode {
     /// Resolves when the node serves its clients. The module comment lists the steps.
     async fn start(options: NodeOptions, progress: &watch::Sender<Progress>) -> Result<RunningNode, NodeError> {
         let process = process(&options)?;
-        let NodeOptions {
-            config,
-            open_files,
-            startup_lines,
-            say,
-            ..
-        } = options;
+        let (config, open_files, startup_lines) = (options.config, options.open_files, options.startup_lines);
         let clock = process.clock.clone();
         let announce = |what: &Announcement| {
             progress.send_modify(|progress| progress.listening = Some(what.listening(clock.now())))
@@ -175,7 +169,7 @@ impl RunningNode {
         let sockets = sockets::bind(&config, &options.ports)?;
         let watchers = monitoring_listener::bind(&config, &options.ports)?;
         let http = watchers.as_ref().map(|socket| socket.address);
-        let folders = Folders::open(&config, open_files.logs, clock.now(), say)?;
+        let folders = Folders::open(&config, open_files.logs, clock.now(), options.say)?;
         folders.dirs.set_advances(&clock.advances());
         let opened = Opened {
             config,

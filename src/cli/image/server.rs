@@ -1,9 +1,10 @@
 //! `kafka-server-start` and `kafka-server-stop`: start and stop brokers like Kafka's scripts.
 
 use crate::cli::image::{environment, port};
-use crate::cli::{Action, StartOptions, explain, start, testing};
+use crate::cli::{Action, explain, start, testing};
 use crate::containers::logging::ImageLogging;
 use crate::containers::{security_keys, zookeeper_config};
+use crate::run::StartOptions;
 use crate::tools::Tool;
 use ottla_base::config::{Properties, jaas_file};
 use ottla_base::system::{Scratch, complain};

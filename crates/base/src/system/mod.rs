@@ -43,7 +43,7 @@ pub use container::Container;
 pub use enough_threads::check_threads;
 pub use heap::{give_back_memory, held_memory};
 pub use names::look_up_without_modules;
-pub use node_threads::{NodeThreads, login_turns};
+pub use node_threads::{NodeThreads, is_killed, login_turns};
 pub use output::{announce, complain, finish, say};
 pub use page_cache::read_cached;
 pub use port_reservation::PortReservation;

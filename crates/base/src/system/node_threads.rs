@@ -46,6 +46,9 @@ pub(super) struct Shared {
 struct State {
     is_paused: bool,
     is_ending: bool,
+    /// Tasks that run on although their thread is no worker any more. The runtime does not wait for them before it stops its
+    /// timers, and their next use of one would panic.
+    detached_tasks: usize,
     /// The runtime of each `Lane`, from its first use on.
     lanes: [Option<Runtime>; 3],
 }
@@ -83,14 +86,15 @@ impl NodeThreads {
     /// Runs a task on these threads, until the caller stops waiting. `None` if they end first, or if it panics.
     pub async fn run<T: Send + 'static>(&self, task: impl Future<Output = T> + Send + 'static) -> Option<T> {
         let mut running = tokio::task::JoinSet::new();
-        running.spawn_on(task, &self.runtime);
+        running.spawn_on(workers::tracked(Box::pin(task)), &self.runtime);
         running.join_next().await?.ok()
     }
 
     /// Like `run`, but blocks this thread. Unlike tokio's `block_on`, it may be called in a task of another runtime.
     pub fn block_on<T: Send + 'static>(&self, task: impl Future<Output = T> + Send + 'static) -> Option<T> {
         let (done, result) = std::sync::mpsc::channel();
-        self.runtime.spawn(async move { drop(done.send(task.await)) });
+        self.runtime
+            .spawn(async move { drop(done.send(workers::tracked(Box::pin(task)).await)) });
         result.recv().ok()
     }
 
@@ -150,6 +154,11 @@ impl Drop for NodeThreads {
     }
 }
 
+/// Whether this thread belongs to a node that was killed or has failed.
+pub fn is_killed() -> bool {
+    Shared::with(|node| *node.is_killed.borrow()) == Some(true)
+}
+
 /// Limits how many of this node's blocking threads wait for a login.
 pub fn login_turns() -> Arc<Semaphore> {
     let new = || Arc::new(Semaphore::new(MAX_LOGINS));
@@ -175,13 +184,28 @@ impl Shared {
                 () = crate::critical_task::watch("the main task", main) => {}
             }
         });
-        let lanes = {
-            let mut state = self.state();
-            state.is_ending = true;
-            std::mem::take(&mut state.lanes)
-        };
+        let mut state = self.state();
+        state.is_ending = true;
+        let lanes = std::mem::take(&mut state.lanes);
         self.changed.notify_all();
+        drop(self.changed.wait_while(state, |state| state.detached_tasks > 0));
         drop((lanes, runtime));
+    }
+
+    /// Returns `false` if the node is ending.
+    #[cfg_attr(feature = "simulation", allow(dead_code))]
+    pub fn add_detached_task(&self) -> bool {
+        let mut state = self.state();
+        state.detached_tasks += usize::from(!state.is_ending);
+        !state.is_ending
+    }
+
+    pub fn remove_detached_task(&self) {
+        let mut state = self.state();
+        state.detached_tasks -= 1;
+        if state.is_ending {
+            self.changed.notify_all();
+        }
     }
 
     /// Ends the node because it cannot go on. Only the first reason is kept.
@@ -226,6 +250,27 @@ mod tests {
     use super::*;
     use crate::critical_task;
     use std::future::pending;
+
+    #[cfg(not(feature = "simulation"))]
+    #[tokio::test]
+    async fn a_task_that_has_blocked_can_still_use_a_timer_while_its_node_is_killed() {
+        let (node, (step, mut steps)) = (NodeThreads::start(1, pending()).unwrap(), mpsc::unbounded_channel());
+        let task = async move {
+            crate::system::may_take_long(|| {
+                step.send(()).unwrap();
+                while Shared::with(|node| node.sleep(Duration::from_secs(60))) == Some(true) {}
+                // Without this time, the test would rarely fail.
+                thread::sleep(Duration::from_millis(50));
+            });
+            let timer = std::pin::pin!(tokio::time::sleep(Duration::from_secs(60)));
+            let _ = timer.poll(&mut std::task::Context::from_waker(std::task::Waker::noop()));
+            step.send(()).unwrap();
+        };
+        node.run(async { drop(crate::system::spawn(task)) }).await;
+        steps.recv().await;
+        node.kill();
+        assert_eq!(steps.recv().await, Some(()));
+    }
 
     #[tokio::test]
     async fn a_critical_task_that_panics_ends_only_its_own_node() {

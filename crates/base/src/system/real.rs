@@ -120,10 +120,10 @@ pub fn may_take_long<T>(act: impl FnOnce() -> T) -> T {
 
 fn run_in_place(act: &mut dyn FnMut()) {
     match Handle::try_current() {
-        Ok(runtime) if runtime.runtime_flavor() == RuntimeFlavor::MultiThread => {
-            let _handoff = workers::note_handoff();
-            block_in_place(act)
-        }
+        Ok(runtime) if runtime.runtime_flavor() == RuntimeFlavor::MultiThread => match workers::note_handoff() {
+            Some(_handoff) => block_in_place(act),
+            None => act(),
+        },
         _ => act(),
     }
 }

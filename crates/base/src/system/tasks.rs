@@ -116,7 +116,7 @@ fn erase_future<T: Send + 'static>(
 }
 
 async fn erase_result<T: Send + 'static>(task: Pin<Box<dyn Future<Output = T> + Send>>) -> AnyResult {
-    Box::new(task.await)
+    Box::new(super::workers::tracked(task).await)
 }
 
 fn erase_function<T: Send + 'static>(

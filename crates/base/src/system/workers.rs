@@ -25,6 +25,8 @@ const MANY_THREADS: usize = 128;
 
 thread_local! {
     static ROLE: Cell<Role> = const { Cell::new(Role::MayWait) };
+    /// Whether the task on this thread has handed off the other tasks since it was last woken.
+    static HAS_HANDED_OFF: Cell<bool> = const { Cell::new(false) };
     static PERMITS: OnceCell<Arc<Permits>> = const { OnceCell::new() };
 }
 
@@ -100,17 +102,39 @@ pub(super) fn allow_waiting() -> impl Sized {
     RestoreRole(set_role(Role::MayWait))
 }
 
-/// The same for a worker whose tasks move to another thread.
+/// The same for a worker whose tasks move to another thread. `None` if they must stay, because the node is ending.
 #[cfg(not(feature = "simulation"))]
-pub(super) fn note_handoff() -> impl Sized {
+pub(super) fn note_handoff() -> Option<impl Sized> {
     struct Counted;
     impl Drop for Counted {
         fn drop(&mut self) {
             Shared::with(|node| node.handed_off.fetch_sub(1, Relaxed));
         }
     }
+    if !matches!(ROLE.get(), Role::MayWait) && !HAS_HANDED_OFF.get() {
+        Shared::with(|node| node.add_detached_task()).filter(|is_added| *is_added)?;
+        HAS_HANDED_OFF.set(true);
+    }
     Shared::with(|node| node.handed_off.fetch_add(1, Relaxed));
-    (Counted, allow_waiting())
+    Some((Counted, allow_waiting()))
+}
+
+/// Runs a task, and tells its node when it has come to its next wait after a handoff.
+pub(super) async fn tracked<T>(task: impl Future<Output = T> + Unpin) -> T {
+    struct Polling;
+    impl Drop for Polling {
+        fn drop(&mut self) {
+            if HAS_HANDED_OFF.take() {
+                Shared::with(|node| node.remove_detached_task());
+            }
+        }
+    }
+    let mut task = task;
+    std::future::poll_fn(|cx| {
+        let _polling = Polling;
+        std::pin::Pin::new(&mut task).poll(cx)
+    })
+    .await
 }
 
 /// Returns `None` if this thread needs a permit, and none becomes free in time or before `is_done` returns `true`.

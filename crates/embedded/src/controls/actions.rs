@@ -1,9 +1,11 @@
 //! The calls under `/v1/actions`. Each returns once it is in effect on all brokers that serve.
 
+use crate::builder::MAX_BROKERS;
 use crate::controls::input::{Input, Refusal};
 use crate::controls::{Answer, cluster, groups};
+use crate::error::Error;
+use crate::nodes::NodeAction;
 use crate::nodes::{Nodes, TIMEOUT, retry};
-use crate::{Error, NodeAction};
 use ottla_base::json::Json;
 use ottla_base::topics::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 use ottla_base::types::{ErrorCode, NodeId, PartitionId};
@@ -30,7 +32,7 @@ pub enum Key<'a> {
     TransactionalId(&'a str),
 }
 
-pub async fn act(nodes: &Nodes, name: &str, input: Input) -> Answer {
+pub async fn act(nodes: &Nodes, name: &str, input: &Input) -> Answer {
     let action = match name {
         "move-leader" => return move_leader(nodes, input.only(&["topic", "partition", "to"])?).await,
         "move-coordinator" => return move_coordinator(nodes, input.only(&["group", "transactional_id", "to"])?).await,
@@ -65,8 +67,37 @@ pub async fn act(nodes: &Nodes, name: &str, input: Input) -> Answer {
     Ok(cluster(nodes))
 }
 
+/// Waits until a topic exists, and each partition has a leader and a certain number of in-sync replicas.
+pub async fn wait_for_topic(nodes: &Nodes, name: &str, input: &Input) -> Answer {
+    let count = input
+        .only(&["isr", "wait_ms"])?
+        .number("isr", 1..=usize::from(MAX_BROKERS))?;
+    let is_met = |image: &Image| {
+        let is_met = |partition: &Arc<Partition>| {
+            count.is_none_or(|count| partition.has_leader() && partition.isr.len() == count)
+        };
+        image
+            .topic(name)
+            .is_some_and(|topic| topic.partitions().iter().all(is_met))
+    };
+    let attempt = || async {
+        Ok(nodes
+            .images()
+            .await
+            .iter()
+            .all(|(_, image)| is_met(image))
+            .then_some(()))
+    };
+    match (retry(input.wait()?, attempt).await?, topic(nodes, name).await) {
+        (None, Ok(topic)) if count.is_some() => {
+            Err(Refusal::new(408, format!("The topic {name} is not as expected")).with("topic", topic))
+        }
+        (_, topic) => Ok(topic?),
+    }
+}
+
 /// The leaders and replicas of a topic's partitions.
-pub async fn topic(nodes: &Nodes, name: &str) -> Result<Json, Error> {
+async fn topic(nodes: &Nodes, name: &str) -> Result<Json, Error> {
     let numbers = |ids: &[NodeId]| ids.iter().map(Json::number).collect();
     let topic = find_topic(nodes, name).await?;
     let partitions = topic.partitions().iter().map(|partition| {

@@ -27,8 +27,8 @@ fn faults(nodes: &Nodes) -> Result<&Faults, Refusal> {
         .ok_or_else(|| Refusal::new(409, "The test controls are off"))
 }
 
-pub fn add(nodes: &Nodes, input: Input) -> Answer {
-    Ok(describe(&*faults(nodes)?.add(rule(&input, &nodes.broker_ids())?)?))
+pub fn add(nodes: &Nodes, input: &Input) -> Answer {
+    Ok(describe(&*faults(nodes)?.add(rule(input, &nodes.broker_ids())?)?))
 }
 
 pub fn list(nodes: &Nodes) -> Answer {
@@ -48,7 +48,7 @@ pub fn remove(nodes: &Nodes, id: Option<&str>) -> Answer {
     removed
 }
 
-pub async fn wait(nodes: &Nodes, id: &str, input: Input) -> Answer {
+pub async fn wait(nodes: &Nodes, id: &str, input: &Input) -> Answer {
     let input = input.only(&["hits", "wait_ms"])?;
     let wanted = input
         .number("hits", 0..=MAX_NUMBER)?
@@ -77,13 +77,13 @@ pub async fn wait(nodes: &Nodes, id: &str, input: Input) -> Answer {
         });
         closest.collect()
     });
-    let message = format!("Rule {id} has {hits} of {wanted} hits. The closest requests since it was added follow");
+    let message = format!("Rule {id} has {hits} of {wanted} hits");
     Err(Refusal::new(408, message)
         .with("hits", Json::number(hits))
         .with("closest", closest))
 }
 
-pub fn journal(nodes: &Nodes, input: Input) -> Answer {
+pub fn journal(nodes: &Nodes, input: &Input) -> Answer {
     let input = input.only(&["after", "api", "client_id", "topic", "group", "transactional_id"])?;
     let (after, selector) = (
         input.number("after", 0..=MAX_NUMBER)?.unwrap_or(0),

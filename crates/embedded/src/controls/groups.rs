@@ -1,6 +1,5 @@
 //! Describes groups of all types, waits for their state or lag, and evicts their members.
 
-use crate::Error;
 use crate::controls::Answer;
 use crate::controls::actions::{Key, coordinator};
 use crate::controls::input::{Input, Refusal};
@@ -62,7 +61,7 @@ struct Member {
     partitions: Vec<String>,
 }
 
-pub async fn wait(nodes: &Nodes, id: &str, input: Input) -> Answer {
+pub async fn wait(nodes: &Nodes, id: &str, input: &Input) -> Answer {
     let input = input.only(&["state", "members", "lag", "topic", "wait_ms"])?;
     let (members, max_lag) = (
         input.number("members", 0..=i32::MAX as usize)?,
@@ -93,13 +92,16 @@ pub async fn wait(nodes: &Nodes, id: &str, input: Input) -> Answer {
             Some(group) => {
                 Refusal::new(408, format!("The group {id} is not as expected")).with("group", group.to_json(id))
             }
-            None => Refusal::new(if input.has("wait_ms") { 408 } else { 404 }, no_group(id)),
+            None => Refusal::new(if input.has("wait_ms") { 408 } else { 404 }, no_group(nodes, id).await),
         }),
     }
 }
 
-fn no_group(id: &str) -> String {
-    format!("There is no group {id}, or its coordinator is not available")
+async fn no_group(nodes: &Nodes, id: &str) -> String {
+    match coordinator(nodes, Key::Group(id)).await {
+        Some(_) => format!("There is no group {id}"),
+        None => format!("The coordinator of the group {id} is not available"),
+    }
 }
 
 /// Evicts the members with this member id or client id, or all.
@@ -109,7 +111,9 @@ pub async fn evict_members(nodes: &Nodes, input: &Input) -> Answer {
         input.text("member_id")?,
         input.text("client_id")?,
     );
-    let (coordinator, group) = find(nodes, id).await.ok_or_else(|| Error::NotFound(no_group(id)))?;
+    let Some((coordinator, group)) = find(nodes, id).await else {
+        return Err(Refusal::new(404, no_group(nodes, id).await));
+    };
     let is_meant = |member: &&Member| {
         member_id.is_none_or(|id| id == member.id) && client_id.is_none_or(|id| id == member.client_id)
     };

@@ -1,6 +1,6 @@
 //! The parameters of a call, and the errors that name them.
 
-use crate::Error;
+use crate::error::Error;
 use ottla_base::json::Json;
 use ottla_base::percent;
 use std::fmt::Display;

@@ -11,8 +11,9 @@ mod input;
 pub use faults::random_seed;
 
 use crate::controls::input::{Input, Refusal};
+use crate::error::Error;
+use crate::nodes;
 use crate::nodes::{MAX_ADVANCE_MS, NodeState, Nodes};
-use crate::{Error, nodes};
 use ottla_base::http_server::{Handler, Options, Request, Response, ResponseFuture, Server};
 use ottla_base::json::Json;
 use ottla_base::system::TcpListener;
@@ -188,45 +189,44 @@ impl Api {
             .has("wait_ms")
             .then(|| self.waits.try_acquire().map_err(busy))
             .transpose()?;
-        match (method, parts) {
-            ("POST", ["faults"]) => return faults::add(nodes, input),
-            ("GET", ["faults", id]) => return faults::wait(nodes, id, input).await,
-            ("GET", ["requests"]) => return faults::journal(nodes, input),
-            ("GET", ["groups", group]) => return groups::wait(nodes, group, input).await,
-            ("POST", ["actions", name]) => return actions::act(nodes, name, input).await,
-            ("POST", ["clock"]) => return advance_clock(nodes, input).await,
-            ("POST", ["snapshots", name, "save"]) => return save_snapshot(nodes, name, input).await,
-            _ => {}
-        }
         let no_input = || input.only(&[]).map(drop);
         match (method, parts) {
+            ("POST", ["faults"]) => faults::add(nodes, &input),
             ("GET", ["faults"]) => no_input().and_then(|()| faults::list(nodes)),
             ("DELETE", ["faults"]) => no_input().and_then(|()| faults::remove(nodes, None)),
+            ("GET", ["faults", id]) => faults::wait(nodes, id, &input).await,
             ("DELETE", ["faults", id]) => no_input().and_then(|()| faults::remove(nodes, Some(id))),
+            ("GET", ["requests"]) => faults::journal(nodes, &input),
             ("GET", ["chaos"]) => no_input().and_then(|()| faults::chaos(nodes)),
+            ("GET", ["groups", group]) => groups::wait(nodes, group, &input).await,
+            ("GET", ["topics", topic]) => actions::wait_for_topic(nodes, topic, &input).await,
             ("GET", ["cluster"]) => no_input().map(|()| cluster(nodes)),
+            ("POST", ["actions", name]) => actions::act(nodes, name, &input).await,
             ("GET", ["clock"]) => no_input().map(|()| clock(nodes)),
+            ("POST", ["clock"]) => advance_clock(nodes, &input).await,
+            ("POST", ["reset"]) => change(nodes, &input, nodes.reset(), cluster).await,
             ("GET", ["snapshots"]) => no_input().map(|()| snapshots(nodes)),
-            ("GET", ["topics", topic]) => after(no_input(), actions::topic(nodes, topic)).await,
-            ("POST", ["reset"]) => after(no_input(), nodes.reset()).await.map(|()| cluster(nodes)),
-            ("PUT", ["snapshots", name]) => after(no_input(), nodes.take_snapshot(name))
-                .await
-                .map(|()| snapshots(nodes)),
-            ("POST", ["snapshots", name, "restore"]) => {
-                after(no_input(), nodes.restore(name)).await.map(|()| cluster(nodes))
+            ("PUT", ["snapshots", name]) => change(nodes, &input, nodes.take_snapshot(name), snapshots).await,
+            ("DELETE", ["snapshots", name]) => {
+                change(nodes, &input, async { nodes.delete_snapshot(name) }, snapshots).await
             }
-            ("DELETE", ["snapshots", name]) => no_input()
-                .and_then(|()| Ok(nodes.delete_snapshot(name)?))
-                .map(|()| snapshots(nodes)),
+            ("POST", ["snapshots", name, "restore"]) => change(nodes, &input, nodes.restore(name), cluster).await,
+            ("POST", ["snapshots", name, "save"]) => save_snapshot(nodes, name, &input).await,
             _ => Err(unknown()),
         }
     }
 }
 
-/// Does the work unless the check has failed.
-async fn after<T>(check: Result<(), Refusal>, work: impl Future<Output = Result<T, Error>>) -> Result<T, Refusal> {
-    check?;
-    Ok(work.await?)
+/// Makes a change that takes no input, and shows the result.
+async fn change(
+    nodes: &Nodes,
+    input: &Input,
+    work: impl Future<Output = Result<(), Error>>,
+    show: fn(&Nodes) -> Json,
+) -> Answer {
+    input.only(&[])?;
+    work.await?;
+    Ok(show(nodes))
 }
 
 fn cluster(nodes: &Nodes) -> Json {
@@ -249,7 +249,7 @@ fn cluster(nodes: &Nodes) -> Json {
     ])
 }
 
-async fn advance_clock(nodes: &Nodes, input: Input) -> Answer {
+async fn advance_clock(nodes: &Nodes, input: &Input) -> Answer {
     let input = input.only(&["advance_ms", "expire_sessions"])?;
     let by_ms = input
         .number("advance_ms", 0..=MAX_ADVANCE_MS)?
@@ -262,7 +262,7 @@ fn clock(nodes: &Nodes) -> Json {
     Json::of([("advanced_ms", Json::number(nodes.advanced_ms()))])
 }
 
-async fn save_snapshot(nodes: &Nodes, name: &str, input: Input) -> Answer {
+async fn save_snapshot(nodes: &Nodes, name: &str, input: &Input) -> Answer {
     let directory = input.only(&["directory"])?.required_text("directory")?;
     let directory = std::path::absolute(directory).map_err(Error::io("directory"))?;
     nodes.save_snapshot(name, directory.clone()).await?;

@@ -140,13 +140,13 @@ macro_rules! sent_by_member {
 }
 
 whole! {
-    JoinGroupRequest(group: group_id);
-    SyncGroupRequest(group: group_id);
+    JoinGroupRequest(group: group_id) { sent_by_member!(); };
+    SyncGroupRequest(group: group_id) { sent_by_member!(); };
     HeartbeatRequest(group: group_id) { sent_by_member!(); };
     LeaveGroupRequest(group: group_id);
     ConsumerGroupHeartbeatRequest(group: group_id) { sent_by_member!(); };
-    ShareGroupHeartbeatRequest(group: group_id);
-    StreamsGroupHeartbeatRequest(group: group_id);
+    ShareGroupHeartbeatRequest(group: group_id) { sent_by_member!(); };
+    StreamsGroupHeartbeatRequest(group: group_id) { sent_by_member!(); };
     OffsetDeleteRequest(group: group_id);
     AlterShareGroupOffsetsRequest(group: group_id);
     DeleteShareGroupOffsetsRequest(group: group_id);
@@ -254,7 +254,7 @@ by_partition! {
     OffsetCommitRequest(group: group_id) topics[name, topic_id].partitions[partition_index]
         => topics.partitions[partition_index] error_code => { sent_by_member!(); };
     TxnOffsetCommitRequest(group: group_id, transactional_id: transactional_id) topics[name, topic_id].partitions[partition_index]
-        => topics.partitions[partition_index] error_code;
+        => topics.partitions[partition_index] error_code => { sent_by_member!(); };
     AddPartitionsToTxnRequest(transactional_id: v3_and_below_transactional_id) v3_and_below_topics[name].partitions[]
         => results_by_topic_v3_and_below.results_by_partition[partition_index] partition_error_code;
     DeleteRecordsRequest() topics[name].partitions[partition_index] => topics.partitions[partition_index] error_code, low_watermark = -1;

@@ -1,7 +1,7 @@
 //! Chooses faults that a correct application survives. There is no I/O here.
 //!
-//! The requests of one API for one topic, group or transactional id form a series. A series meets its first faults within a few
-//! requests, and all kinds in turn, because most tests are short. Later the gaps grow, so that a long test is not slowed
+//! The requests of one API for one topic, group or transactional id form a series. A series meets a fault with its first or second
+//! request, and soon all other kinds, because most tests are short. Later the gaps grow, so that a long test is not slowed
 //! down much. The choice depends on the seed and on the order of requests, but not on time or on names.
 
 use crate::faults::{Action, Fault, Target};
@@ -114,7 +114,7 @@ impl Chaos {
             let mut random = SplitMix(SplitMix(self.seed).draw() ^ (*number << 8 | place as u64));
             Series {
                 requests: 0,
-                next: 1 + random.draw() % FIRST_GAP,
+                next: 1 + random.draw() % 2,
                 turn: random.draw() >> 1,
                 random,
             }
@@ -127,7 +127,14 @@ impl Chaos {
         series.next += 2 + series.random.draw() % MAX_GAP.min(FIRST_GAP + series.requests / GROWTH);
         series.turn += 1;
         let faults = FAULTS[place].1;
-        let fault = faults[(series.turn % faults.len() as u64) as usize];
+        let mut fault = faults[(series.turn % faults.len() as u64) as usize];
+        // If its only broker disconnects, librdkafka 2.16 forgets the group coordinator, and `send_offsets_to_transaction` hangs.
+        if api == "Produce"
+            && fault.action == Action::Disconnect
+            && target.is_some_and(|it| it.transactional_id.is_some())
+        {
+            fault.action = Action::Error(RequestTimedOut);
+        }
         *self.done.entry((api, fault.to_string())).or_default() += 1;
         Some(fault)
     }

@@ -16,7 +16,7 @@ pub use journal::{Entry, Journal};
 pub use request::{Api, Field, Target};
 pub use rules::{Action, Fault, Rule, Selector, Sender, When};
 
-use crate::Error;
+use crate::error::Error;
 use crate::faults::request::ClientRequest;
 use crate::faults::rules::Counts;
 use bytes::Bytes;
@@ -271,11 +271,7 @@ impl Exchange {
                     .fail(error, active.as_ref().map(|active| &active.rule.selector), answer)
                     .await;
             }
-            Action::Evict => {
-                if let Some((group, member)) = self.request.member() {
-                    self.to.node.evict(group, member).await;
-                }
-            }
+            Action::Evict => self.evict().await,
         }
         match answer {
             Some(answer) => answer,
@@ -283,8 +279,18 @@ impl Exchange {
         }
     }
 
+    async fn evict(&self) {
+        if let Some((group, member)) = self.request.member().filter(|(_, member)| !member.is_empty()) {
+            self.to.node.evict(group, member).await;
+        }
+    }
+
     /// Puts the error on the targets that the selector matches. The node handles the others as usual.
     async fn fail(&self, error: ErrorCode, selector: Option<&Selector>, mut answer: Option<Answer>) -> Answer {
+        // The client joins again with a new id, and would have to wait until the session of its old one has timed out.
+        if error == ErrorCode::UnknownMemberId {
+            self.evict().await;
+        }
         let is_hit = |target: &Target| selector.is_none_or(|selector| selector.matches(target));
         if answer.is_none() {
             let image = self.to.node.image();

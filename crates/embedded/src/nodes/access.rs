@@ -1,6 +1,6 @@
 //! Sends requests to the nodes in this process.
 
-use crate::Error;
+use crate::error::Error;
 use crate::nodes::{Nodes, TIMEOUT};
 use ottla_base::system::Instant;
 use ottla_base::types::NodeId;
@@ -32,6 +32,14 @@ impl Nodes {
     }
 
     pub async fn ask_controller<Q: Request>(&self, request: Q) -> Option<Q::Answer> {
+        match self.active_controller().await {
+            Some(id) => self.ask(id, request).await,
+            // A single node may have its controller elsewhere.
+            None => self.ask(self.image().await.ok()?.0, request).await,
+        }
+    }
+
+    pub(super) async fn active_controller(&self) -> Option<NodeId> {
         for id in self
             .members
             .iter()
@@ -39,11 +47,10 @@ impl Nodes {
             .filter(|id| !self.is_isolated(*id))
         {
             if self.run(id, async |node| node.is_active_controller()).await == Some(true) {
-                return self.ask(id, request).await;
+                return Some(id);
             }
         }
-        // A single node may have its controller elsewhere.
-        self.ask(self.image().await.ok()?.0, request).await
+        None
     }
 
     /// The metadata of each broker that serves and is not isolated.

@@ -1,6 +1,6 @@
 //! Advances the time of data on all nodes. `ClockAdvances` explains how that works.
 
-use crate::Error;
+use crate::error::Error;
 use crate::nodes::{NodeState, Nodes, TIMEOUT, retry};
 use ottla_base::system;
 use ottla_base::types::Timestamp;

@@ -1,13 +1,14 @@
 //! Turns the options of a builder into the configuration of each node.
 
+use crate::builder::{Builder, MAX_BROKERS, MAX_CONTROLLERS};
+use crate::error::Error;
 use crate::nodes::links::{HOST, Links, Proxy};
 use crate::nodes::member::Member;
-use crate::{Builder, Error, MAX_BROKERS, MAX_CONTROLLERS};
 use ottla_base::config::broker::{HTTP_CLIENT_LISTENER, HTTP_LISTENER};
 use ottla_base::config::{BrokerConfig, Properties};
 use ottla_base::system::{PortReservation, Scratch, Tasks};
 use ottla_base::types::NodeId;
-use ottla_node::broker::NodeOptions;
+use ottla_node::broker::{NodeError, NodeOptions};
 use ottla_node::format::{FormatError, Plan, World, folders, format_folders};
 use ottla_node::logging::Logging;
 use std::path::Path;
@@ -171,21 +172,25 @@ fn options(builder: &Builder, log_dir: &Path, mut given: Properties) -> Result<N
     }
     given.extend(builder.settings.iter().cloned());
     let config = BrokerConfig::from_properties(&given)?;
-    if let [key, ..] = config.unknown_keys()[..] {
-        // The program only warns, as Kafka does. A library has no place for that, and a test would prove nothing.
-        if builder.logging.is_none() {
-            return Err(Error::Option(format!("{key} is no broker config")));
-        }
-        tracing::warn!(
-            "unknown configuration keys are ignored: {}",
-            config.unknown_keys().join(", ")
-        );
-    }
     let logging = builder.logging.clone().unwrap_or_else(|| Logging::detached().into());
     let mut options = NodeOptions::new(config, logging);
     options.workers = options.workers.min(MAX_WORKERS);
     options.open_files.logs = (options.open_files.logs / SHARE_OF_LOG_FILES).max(16);
     Ok(options)
+}
+
+/// The program only warns of unknown settings, as Kafka does. A library has no place for that, and a test would prove nothing.
+pub fn check_keys(builder: &Builder, members: &[Member]) -> Result<(), Error> {
+    let first = members.first().filter(|_| builder.node.is_none());
+    let unknown = first
+        .map(|member| member.config().unknown_keys().join(", "))
+        .unwrap_or_default();
+    match &builder.logging {
+        _ if unknown.is_empty() => {}
+        Some(_) => tracing::warn!("unknown configuration keys are ignored: {unknown}"),
+        None => return Err(Error::Option(format!("unknown configuration keys: {unknown}"))),
+    }
+    Ok(())
 }
 
 fn properties<const N: usize>(pairs: [(&str, String); N]) -> Properties {
@@ -201,22 +206,20 @@ fn reserve() -> Result<PortReservation, Error> {
 fn common(brokers: u16, controllers: &[(NodeId, Proxy)]) -> Properties {
     let replicas = brokers.min(3).to_string();
     let in_sync = brokers.min(3).saturating_sub(1).max(1).to_string();
-    let (quorum, addresses) = if let [(_, proxy)] = controllers {
-        ("controller.quorum.bootstrap.servers", format!("{HOST}:{}", proxy.port))
-    } else {
-        // The quorum is static, because a dynamic one would remember the ports of an earlier run.
-        let voters = controllers
+    // The quorum is static, because a dynamic one would remember the ports of an earlier run, or of a fixture's origin.
+    let voters = Vec::from_iter(
+        controllers
             .iter()
-            .map(|(id, proxy)| format!("{id}@{HOST}:{}", proxy.port));
-        ("controller.quorum.voters", voters.collect::<Vec<_>>().join(","))
-    };
+            .map(|(id, proxy)| format!("{id}@{HOST}:{}", proxy.port)),
+    )
+    .join(",");
     let common = [
         ("controller.listener.names", "CONTROLLER"),
         (
             "listener.security.protocol.map",
             "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,NODES:PLAINTEXT",
         ),
-        (quorum, &addresses),
+        ("controller.quorum.voters", &voters),
         ("default.replication.factor", &replicas),
         ("min.insync.replicas", &in_sync),
         ("offsets.topic.replication.factor", &replicas),
@@ -271,7 +274,7 @@ pub async fn format(members: &[Member]) -> Result<(), Error> {
                 let plan = Plan::of_its_own(&config, world)?;
                 format_folders(&Plan { cluster_id, ..plan }, world, &mut |_| ())
             });
-            formatted.map_err(|error| Error::of_node(config.node_id)(crate::NodeError::from(error)))
+            formatted.map_err(|error| Error::of_node(config.node_id)(NodeError::from(error)))
         });
     }
     while let Some(formatted) = formatting.join_next().await {

@@ -1,11 +1,12 @@
 //! One node of the cluster: its settings, and its current run.
 
+use crate::builder::parse_topic;
+use crate::error::Error;
 use crate::faults::Faults;
 use crate::nodes::Ending;
 use crate::nodes::links::{NodeAddress, Proxy};
 use crate::nodes::page::Page;
 use crate::nodes::process::Process;
-use crate::{Error, parse_topic};
 use ottla_base::clock::ClockAdvances;
 use ottla_base::config::BrokerConfig;
 use ottla_base::locks::Mutex;

@@ -17,18 +17,20 @@ pub use access::retry;
 pub use clock::MAX_ADVANCE_MS;
 pub use member::{NodeState, NodeStatus};
 
+use crate::builder::{Builder, parse_topic};
+use crate::error::Error;
 use crate::faults::Faults;
 use crate::nodes::layout::Layout;
 use crate::nodes::links::Links;
 use crate::nodes::member::{Member, Start};
 use crate::nodes::page::Page;
 use crate::nodes::snapshots::Snapshots;
-use crate::{Builder, Error, parse_topic};
 use ottla_base::clock::ClockAdvances;
 use ottla_base::locks::Mutex;
 use ottla_base::system;
 use ottla_base::system::{Instant, Scratch, SocketOptions, Tasks, TcpListener};
 use ottla_base::types::NodeId;
+use ottla_decisions::metadata::Image;
 use ottla_node::broker::NodeError;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -97,6 +99,7 @@ impl Nodes {
             links,
             scratch,
         } = Layout::of(&builder, has_faults)?;
+        layout::check_keys(&builder, &members)?;
         let nodes = Nodes {
             members,
             links,
@@ -141,6 +144,14 @@ impl Nodes {
             if place == 0 {
                 lines = listening.lines;
             }
+        }
+        // A controller on its own may have to wait for the other voters, which are started only after it has announced itself.
+        for member in self
+            .members
+            .iter()
+            .filter(|member| member.config().roles.broker || self.links.is_some())
+        {
+            member.until_serving().await?;
         }
         Ok(lines)
     }
@@ -189,17 +200,23 @@ impl Nodes {
         done
     }
 
-    /// Waits for the end of a restart.
+    /// Waits until a restarted node serves, or other brokers have taken over from a killed one.
     pub async fn finish(&self, id: NodeId, action: NodeAction) -> Result<(), Error> {
-        if action != NodeAction::Restart {
-            return Ok(());
-        }
         let late = |_| {
             Error::Timeout(format!(
                 "Node {id} is still starting. It needs a majority of the controllers"
             ))
         };
-        timeout(TIMEOUT, self.until_serving(id)).await.map_err(late)?
+        match action {
+            NodeAction::Restart => timeout(TIMEOUT, self.until_serving(id)).await.map_err(late)?,
+            NodeAction::Kill if self.active_controller().await.is_some() => {
+                let is_out = |image: &Image| image.broker(id).is_none_or(|broker| broker.fenced);
+                // The kill has worked even if the controller has lost its majority, and so cannot react.
+                let _ = timeout(STOP_TIMEOUT, self.until_all("new leaders", is_out)).await;
+                Ok(())
+            }
+            _ => Ok(()),
+        }
     }
 
     pub async fn until_serving(&self, id: NodeId) -> Result<(), Error> {
@@ -207,13 +224,13 @@ impl Nodes {
     }
 
     pub async fn ended(&self) -> Result<(), Error> {
-        let mut ending = self.ending.subscribe();
-        let ending = ending
-            .wait_for(Option::is_some)
-            .await
-            .ok()
-            .and_then(|ending| ending.clone());
-        ending.map_or(Ok(()), |(id, result)| result.map_err(Error::of_node(id)))
+        let _ = self.ending.subscribe().wait_for(Option::is_some).await;
+        self.failure().map_or(Ok(()), Err)
+    }
+
+    pub fn failure(&self) -> Option<Error> {
+        let (id, result) = self.ending.borrow().clone()?;
+        result.err().map(Error::of_node(id))
     }
 
     /// Stops the nodes for good. A single node takes as long as it needs, because it may be one in production.

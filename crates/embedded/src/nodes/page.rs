@@ -3,7 +3,7 @@
 //! Each broker serves the page on a port of its own. This proxy forwards each connection to a broker that runs and
 //! reaches the other nodes, because only such a broker knows the current leaders.
 
-use crate::Error;
+use crate::error::Error;
 use crate::nodes::links::HOST;
 use ottla_base::system;
 use ottla_base::system::{TcpListener, TcpStream};

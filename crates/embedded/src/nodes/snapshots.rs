@@ -3,7 +3,7 @@
 //! A snapshot is a directory with a copy of each log dir, named `NODE-NUMBER`, and the file `fixture.properties`. A fixture
 //! is a snapshot in a directory of the user. The files are real copies, because nodes change them in place.
 
-use crate::Error;
+use crate::error::Error;
 use crate::nodes::clock::last_millisecond;
 use crate::nodes::{NodeState, Nodes, STOP_TIMEOUT};
 use ottla_base::clock::ClockAdvances;
@@ -218,8 +218,10 @@ impl Nodes {
         let description = properties::load(&snapshot.join(DESCRIPTION)).map_err(|error| unusable(snapshot, error))?;
         let value = |key| description.get(key).map_or("", String::as_str);
         if value("log.dirs") != self.names_of_log_dirs() {
-            let (start, dirs) = (value("start"), value("log.dirs"));
-            let reason = format!("it is from `{start}`, and needs the same nodes and log dirs (NODE-NUMBER): {dirs}");
+            let reason = format!(
+                "it needs the same nodes and number of log dirs as its origin, `{}`",
+                value("start")
+            );
             return Err(unusable(snapshot, reason));
         }
         let advances = || {

@@ -1,5 +1,6 @@
 //! Writes log messages to standard error, one line each.
 
+use ottla_base::system;
 use ottla_base::system::standard_error;
 use std::borrow::Cow;
 use std::io;
@@ -15,6 +16,10 @@ pub struct Lines;
 impl Write for Lines {
     /// Receives one whole message at a time, including the end of its line.
     fn write(&mut self, message: &[u8]) -> io::Result<usize> {
+        // Its tasks see each other disappear, which is no news.
+        if system::is_killed() {
+            return Ok(message.len());
+        }
         let text = String::from_utf8_lossy(message.get(..MAX_LENGTH).unwrap_or(message));
         let text = text.strip_suffix('\n').unwrap_or(&text);
         let text = &*without_crate(text);

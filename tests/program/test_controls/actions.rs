@@ -1,0 +1,264 @@
+//! Actions, and waits for groups.
+
+use crate::streams_groups;
+use crate::support::client::Client;
+use crate::support::combined::eventually;
+use crate::support::embedded::{Controlled, commit, coordinator, read, record, write};
+use crate::support::transactional::{Producer, until_ready};
+use ottla::Cluster;
+use ottla_messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
+use ottla_messages::heartbeat_request::HeartbeatRequest;
+use ottla_messages::heartbeat_response::HeartbeatResponse;
+use ottla_messages::join_group_request::{JoinGroupRequest, JoinGroupRequestProtocol};
+use ottla_messages::share_group_heartbeat_request::ShareGroupHeartbeatRequest;
+use ottla_messages::{Message, Request};
+use serde_json::{Value, json};
+
+fn leader(cluster: &Controlled) -> i32 {
+    cluster.get("/topics/t")["partitions"][0]["leader"].as_i64().unwrap() as i32
+}
+
+#[test]
+fn a_leader_moves_to_any_broker_with_its_records() {
+    let cluster = Controlled::start(Cluster::builder().brokers(4).topic("t"));
+    let first = leader(&cluster);
+    write(&mut cluster.client(first), "t", &["a=1"]);
+    cluster.call("POST /actions/move-leader", json!({"topic": "t"}));
+    assert_eq!(
+        cluster.client(first).produce("t", 0, record("b=2")).unwrap().error_code,
+        6
+    );
+    for to in 1..=4 {
+        cluster.call(
+            "POST /actions/move-leader",
+            json!({"topic": "t", "partition": 0, "to": to}),
+        );
+        assert_eq!(
+            cluster.client(1).metadata().unwrap().topics[0].partitions[0].leader_id,
+            to
+        );
+        assert_eq!(
+            eventually(|| cluster.client(to).offset_for("t", 0, -1).ok().filter(|it| it.0 == 0)),
+            (0, 1)
+        );
+    }
+    assert_eq!(
+        Controlled::single()
+            .try_call("POST /actions/move-leader", json!({"topic": "t"}))
+            .unwrap_err()
+            .0,
+        409
+    );
+}
+
+#[test]
+fn a_coordinator_moves_with_its_offsets() {
+    let cluster = Controlled::start(Cluster::builder().brokers(3).topic("t"));
+    write(&mut cluster.client(leader(&cluster)), "t", &["a=1", "b=2", "c=3"]);
+    let before = coordinator(&mut cluster.client(1));
+    commit(&mut cluster.client(before), 2);
+    let moved = cluster.call("POST /actions/move-coordinator", json!({"group": "g"}));
+    assert!(moved["from"] == before && moved["to"] != before);
+    assert_eq!(moved["to"], coordinator(&mut cluster.client(before)));
+    assert_eq!(cluster.get("/groups/g")["lag"], 1);
+    assert_eq!(
+        cluster.call(
+            "POST /actions/move-coordinator",
+            json!({"transactional_id": "x", "to": 2})
+        )["to"],
+        2
+    );
+}
+
+#[test]
+fn a_leader_that_is_killed_paused_or_isolated_is_replaced_and_comes_back() {
+    let cluster = Controlled::start(Cluster::builder().brokers(3).topic("t"));
+    for (count, (away, back)) in (1..).zip([("kill", "restart"), ("pause", "resume"), ("isolate", "heal")]) {
+        let node = leader(&cluster);
+        write(&mut cluster.client(node), "t", &["a=1"]);
+        cluster.call(&format!("POST /actions/{away}"), json!({"node": node}));
+        let wait_ms = if away == "kill" { 0 } else { 60_000 };
+        cluster.get(&format!("/topics/t?isr=2&wait_ms={wait_ms}"));
+        let next = leader(&cluster);
+        assert_ne!(next, node);
+        cluster.call(&format!("POST /actions/{back}"), json!({"node": node}));
+        cluster.get("/topics/t?isr=3&wait_ms=60000");
+        assert_eq!(read(&mut cluster.client(next), "t", 0).len(), count, "{away}");
+    }
+}
+
+fn join<Q: Request>(client: &mut Client, version: i16, request: Q) {
+    coordinator(client);
+    let send = || {
+        (
+            client
+                .call::<_, Q::Answer>(version, &request)
+                .unwrap()
+                .first_error()
+                .unwrap_or(0),
+            (),
+        )
+    };
+    assert_eq!(until_ready(send).0, 0);
+}
+
+/// Lets a member join the group `g`, which must not exist.
+pub fn join_group(client: &mut Client, kind: &str) {
+    let (group_id, member_id, topics) = ("g".into(), "m".into(), Some(vec!["t".into()]));
+    let (rebalance_timeout_ms, protocols) = (
+        600_000,
+        vec![JoinGroupRequestProtocol {
+            name: "p".into(),
+            ..Default::default()
+        }],
+    );
+    match kind {
+        "classic" => {
+            let (session_timeout_ms, protocol_type) = (600_000, "other".into());
+            join(
+                client,
+                3,
+                JoinGroupRequest {
+                    group_id,
+                    session_timeout_ms,
+                    rebalance_timeout_ms,
+                    protocol_type,
+                    protocols,
+                    ..Default::default()
+                },
+            );
+        }
+        "consumer" => {
+            let request = ConsumerGroupHeartbeatRequest {
+                group_id,
+                member_id,
+                rebalance_timeout_ms,
+                topic_partitions: Some(Vec::new()),
+                ..Default::default()
+            };
+            join(
+                client,
+                1,
+                ConsumerGroupHeartbeatRequest {
+                    subscribed_topic_names: topics,
+                    ..request
+                },
+            );
+        }
+        "share" => join(
+            client,
+            1,
+            ShareGroupHeartbeatRequest {
+                group_id,
+                member_id,
+                subscribed_topic_names: topics,
+                ..Default::default()
+            },
+        ),
+        _ => join(client, 0, streams_groups::join(Vec::new())),
+    }
+}
+
+#[test]
+fn a_member_of_each_type_of_group_is_evicted() {
+    for kind in ["classic", "consumer", "share", "streams"] {
+        let broker = Controlled::single();
+        join_group(&mut broker.client(1), kind);
+        let group = broker.get("/groups/g");
+        assert_eq!(group["type"], kind);
+        let other = broker.try_call(
+            "POST /actions/evict-member",
+            json!({"group": "g", "client_id": "other"}),
+        );
+        assert_eq!(other.unwrap_err().0, 404);
+        let evicted = broker.call("POST /actions/evict-member", json!({"group": "g", "client_id": "test"}));
+        assert_eq!(evicted["evicted"], json!([group["members"][0]["member_id"]]), "{kind}");
+        assert_eq!(broker.get("/groups/g?members=0")["state"], "Empty", "{kind}");
+    }
+}
+
+#[test]
+fn a_member_that_is_told_that_it_is_unknown_is_gone() {
+    let broker = Controlled::single();
+    let mut client = broker.client(1);
+    join_group(&mut client, "classic");
+    let member_id = broker.get("/groups/g")["members"][0]["member_id"]
+        .as_str()
+        .unwrap()
+        .into();
+    broker.rule(json!({"api": "Heartbeat"}), json!({"error": "UNKNOWN_MEMBER_ID"}));
+    let request = HeartbeatRequest {
+        group_id: "g".into(),
+        member_id,
+        ..Default::default()
+    };
+    assert_eq!(client.call::<_, HeartbeatResponse>(4, &request).unwrap().error_code, 25);
+    broker.get("/groups/g?members=0");
+}
+
+#[test]
+fn a_fenced_producer_cannot_commit_and_its_transaction_is_aborted() {
+    let broker = Controlled::single();
+    let mut client = broker.client(1);
+    let mut producer = Producer::begin(&mut client, "x");
+    assert_eq!(
+        (
+            producer.add(&mut client, "t", 0),
+            producer.send(&mut client, 11, "t", 0).0
+        ),
+        (0, 0)
+    );
+    broker.call("POST /actions/fence-producer", json!({"transactional_id": "x"}));
+    assert_eq!(
+        (
+            client.stable_offset("t", 0).unwrap(),
+            producer.end(&mut client, 4, true)
+        ),
+        (2, 90)
+    );
+    assert_eq!(
+        broker
+            .try_call("POST /actions/fence-producer", json!({"transactional_id": "y"}))
+            .unwrap_err()
+            .0,
+        404
+    );
+}
+
+#[test]
+fn the_lag_counts_partitions_without_a_commit_but_no_markers_or_aborted_records() {
+    let broker = Controlled::single();
+    let mut client = broker.client(1);
+    assert_eq!(
+        broker
+            .try_call("GET /groups/g?lag=0&wait_ms=1", Value::Null)
+            .unwrap_err()
+            .0,
+        408
+    );
+    let mut producer = Producer::begin(&mut client, "x");
+    for commits in [true, false] {
+        assert_eq!(
+            (
+                producer.add(&mut client, "t", 0),
+                producer.send(&mut client, 11, "t", 0).0
+            ),
+            (0, 0)
+        );
+        assert_eq!(producer.end(&mut client, 4, commits), 0);
+    }
+    commit(&mut client, 0);
+    assert_eq!(broker.try_call("GET /groups/g?lag=0", Value::Null).unwrap_err().0, 408);
+    std::thread::scope(|scope| {
+        scope.spawn(|| broker.get("/groups/g?lag=0&wait_ms=60000"));
+        commit(&mut client, 1);
+    });
+    client.produce("t", 1, record("a=1")).unwrap();
+    let (status, refusal) = broker
+        .try_call("GET /groups/g?lag=0&wait_ms=1", Value::Null)
+        .unwrap_err();
+    assert_eq!(
+        (status, &refusal["group"]["lag_by_partition"]),
+        (408, &json!({"t-1": 1}))
+    );
+}

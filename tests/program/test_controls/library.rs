@@ -1,0 +1,100 @@
+//! Brokers inside of the test's own process.
+
+use crate::support::TestFolder;
+use crate::support::combined::eventually;
+use crate::support::embedded::{connect, read, record, write};
+use ottla::{Cluster, Error, NodeError, NodeState};
+use std::net::{TcpListener, TcpStream};
+
+#[test]
+fn brokers_in_one_process_are_independent_and_stop_when_dropped() {
+    let [one, other] = [(); 2].map(|()| Cluster::builder().topic("t").start().unwrap());
+    let address = one.bootstrap_servers();
+    write(&mut connect(&address), "t", &["a=1"]);
+    drop(one);
+    assert!(TcpStream::connect(address).is_err());
+    assert!(read(&mut connect(&other.bootstrap_servers()), "t", 0).is_empty());
+}
+
+#[tokio::test]
+async fn a_cluster_starts_and_stops_inside_of_a_task() {
+    let cluster = Cluster::builder()
+        .brokers(3)
+        .controllers(3)
+        .topic("t:3")
+        .start()
+        .unwrap();
+    for address in cluster.bootstrap_servers().split(',') {
+        let metadata = connect(address).metadata().unwrap();
+        let mut leaders = Vec::from_iter(
+            metadata.topics[0]
+                .partitions
+                .iter()
+                .map(|partition| partition.leader_id),
+        );
+        leaders.sort();
+        assert_eq!((metadata.brokers.len(), leaders), (3, vec![1, 2, 3]));
+    }
+}
+
+#[test]
+fn errors_are_typed() {
+    let taken = TcpListener::bind("127.0.0.1:0").unwrap();
+    let of_node = |started: Result<Cluster, Error>| match started {
+        Err(Error::Node { id: 1, error }) => error,
+        other => panic!("{other:?}"),
+    };
+    let start = Cluster::builder;
+    assert!(matches!(
+        *of_node(start().port(taken.local_addr().unwrap().port()).start()),
+        NodeError::Bind { .. }
+    ));
+    assert!(matches!(
+        *of_node(start().topic("a b").start()),
+        NodeError::Topic { .. }
+    ));
+    assert!(matches!(
+        start().set("num.partitions", "x").start(),
+        Err(Error::Config(_))
+    ));
+    for builder in [
+        start().set("num.partition", 3),
+        start().brokers(0),
+        start().topic("t:x"),
+    ] {
+        assert!(matches!(builder.start(), Err(Error::Option(_))));
+    }
+    assert!(matches!(start().fixture("no/such").start(), Err(Error::Fixture { .. })));
+    assert!(matches!(Cluster::start().unwrap().kill(2), Err(Error::NotFound(_))));
+}
+
+#[test]
+fn a_node_that_loses_its_log_dir_ends_alone() {
+    let folder = TestFolder::make();
+    let cluster = Cluster::builder()
+        .directory(folder.join("data"))
+        .topic("t")
+        .start()
+        .unwrap();
+    std::fs::rename(folder.join("data"), folder.join("gone")).unwrap();
+    std::fs::write(folder.join("data"), "").unwrap();
+    let mut client = connect(&cluster.bootstrap_servers());
+    let _ = (client.create_topic("u", 1, &[]), client.produce("u", 0, record("a=1")));
+    eventually(|| (cluster.nodes()[0].state == NodeState::Dead).then_some(()));
+    assert!(matches!(eventually(|| cluster.failure()), Error::Node { id: 1, .. }));
+}
+
+#[test]
+fn the_data_in_a_directory_outlasts_a_kill_and_the_cluster() {
+    let folder = TestFolder::make();
+    let start = || Cluster::builder().directory(folder.path()).topic("t").start().unwrap();
+    let cluster = start();
+    write(&mut connect(&cluster.bootstrap_servers()), "t", &["a=1"]);
+    cluster.kill(1).unwrap();
+    assert!(TcpStream::connect(cluster.bootstrap_servers()).is_err());
+    cluster.restart(1).unwrap();
+    write(&mut connect(&cluster.bootstrap_servers()), "t", &["b=2"]);
+    drop(cluster);
+    let again = start();
+    assert_eq!(read(&mut connect(&again.bootstrap_servers()), "t", 0), ["a=1", "b=2"]);
+}

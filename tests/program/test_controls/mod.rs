@@ -1,0 +1,9 @@
+//! Tests the library and the test controls. Real clients meet them in `compat/faults`.
+
+mod actions;
+mod clock;
+mod errors;
+mod library;
+mod program;
+mod rules;
+mod snapshots;

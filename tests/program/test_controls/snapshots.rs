@@ -1,0 +1,118 @@
+//! Reset, snapshots and fixtures.
+
+use crate::support::TestFolder;
+use crate::support::embedded::{Controlled, commit, coordinator, read, write};
+use ottla::{Cluster, Error, NodeState};
+use serde_json::{Value, json};
+
+fn of_leader(cluster: &Controlled) -> crate::support::client::Client {
+    cluster.client(cluster.get("/topics/t")["partitions"][0]["leader"].as_i64().unwrap() as i32)
+}
+
+#[test]
+fn a_reset_returns_to_the_first_start_on_the_same_ports() {
+    for brokers in [1, 3] {
+        let cluster = Controlled::start(Cluster::builder().brokers(brokers).topic("t:2"));
+        let (servers, mut old) = (cluster.0.bootstrap_servers(), of_leader(&cluster));
+        let cluster_id = old.metadata().unwrap().cluster_id;
+        write(&mut old, "t", &["a=1"]);
+        old.create_topic("other", 1, &[]).unwrap();
+        cluster.rule(json!({}), json!({"hold": true}));
+        cluster.0.kill(brokers.into()).unwrap();
+        assert_eq!(cluster.call("POST /reset", Value::Null)["bootstrap_servers"], servers);
+        assert_eq!(
+            (&cluster.get("/faults")["faults"], &cluster.get("/requests")["requests"]),
+            (&json!([]), &json!([]))
+        );
+        assert!(old.metadata().is_err() && cluster.0.nodes().iter().all(|node| node.state == NodeState::Running));
+        let metadata = cluster.client(brokers.into()).metadata().unwrap();
+        assert_eq!(
+            (
+                metadata.cluster_id,
+                metadata.topics.len(),
+                metadata.topics[0].partitions.len()
+            ),
+            (cluster_id, 1, 2)
+        );
+        assert!(read(&mut of_leader(&cluster), "t", 0).is_empty());
+    }
+}
+
+#[test]
+fn a_snapshot_is_restored_again_and_again_with_its_offsets() {
+    for brokers in [1, 3] {
+        let cluster = Controlled::start(Cluster::builder().brokers(brokers).topic("t"));
+        write(&mut of_leader(&cluster), "t", &["a=1", "b=2"]);
+        commit(&mut cluster.client(coordinator(&mut cluster.client(1))), 1);
+        cluster.call("PUT /snapshots/s", Value::Null);
+        for _ in 0..2 {
+            write(&mut of_leader(&cluster), "t", &["c=3"]);
+            cluster.call("POST /snapshots/s/restore", Value::Null);
+            assert_eq!(read(&mut of_leader(&cluster), "t", 0), ["a=1", "b=2"]);
+            assert_eq!(cluster.get("/groups/g?lag=1&wait_ms=60000")["lag"], 1);
+        }
+        cluster.call("DELETE /snapshots/s", Value::Null);
+        assert_eq!(
+            cluster
+                .try_call("POST /snapshots/s/restore", Value::Null)
+                .unwrap_err()
+                .0,
+            404
+        );
+    }
+}
+
+#[test]
+fn any_number_of_clusters_start_from_a_fixture_and_reset_to_it() {
+    for brokers in [1, 3] {
+        let (folder, builder) = (TestFolder::make(), || Cluster::builder().brokers(brokers));
+        let original = Controlled::start(builder().topic("t"));
+        write(&mut of_leader(&original), "t", &["a=1"]);
+        original.call("PUT /snapshots/s", Value::Null);
+        let save = || original.try_call("POST /snapshots/s/save", json!({"directory": folder.path()}));
+        assert_eq!((save().is_ok(), save().unwrap_err().0), (true, 409));
+        let [one, other] = [(); 2].map(|()| Controlled::start(builder().fixture(folder.path())));
+        write(&mut of_leader(&one), "t", &["b=2"]);
+        assert_eq!(
+            [&one, &other, &original].map(|it| read(&mut of_leader(it), "t", 0).len()),
+            [2, 1, 1]
+        );
+        one.0.reset().unwrap();
+        assert_eq!(read(&mut of_leader(&one), "t", 0), ["a=1"]);
+        assert!(matches!(
+            Cluster::builder().brokers(2).fixture(folder.path()).start(),
+            Err(Error::Fixture { .. })
+        ));
+    }
+}
+
+#[test]
+fn no_time_passes_in_a_fixture() {
+    use crate::support::log::{FIRST_TIMESTAMP, batch};
+    let (folder, original) = (
+        TestFolder::make(),
+        Controlled::start(
+            Cluster::builder()
+                .topic("t")
+                .set("log.initial.task.delay.ms", 3_600_000),
+        ),
+    );
+    original
+        .client(1)
+        .produce("t", 0, batch("old", 1, 1, Default::default()))
+        .unwrap();
+    original.call("PUT /snapshots/s", Value::Null);
+    original.call("POST /snapshots/s/save", json!({"directory": folder.path()}));
+    // As if it had been saved years ago, when the record was new.
+    let description = std::fs::read_to_string(folder.join("fixture.properties")).unwrap();
+    std::fs::write(
+        folder.join("fixture.properties"),
+        format!("{description}time={FIRST_TIMESTAMP}\n"),
+    )
+    .unwrap();
+    let broker = Controlled::start(Cluster::builder().fixture(folder.path()));
+    for (days, left) in [(6, 1), (2, 0)] {
+        broker.call("POST /clock", json!({"advance_ms": days * 86_400_000}));
+        assert_eq!(read(&mut broker.client(1), "t", 0).len(), left);
+    }
+}
