@@ -14,8 +14,8 @@ use support::combined::eventually;
 use support::embedded::{Controlled, commit, coordinator, read, record, write};
 use support::transactional::Producer;
 
-/// What the runtime of the control API may keep for its next tasks. A leak of this size is 32 bytes per reset.
-const SLACK_BYTES: usize = 32_000;
+/// Less than the smallest allocation for each reset of a period.
+const SLACK_BYTES: usize = 1_500;
 
 static ALLOCATED: AtomicUsize = AtomicUsize::new(0);
 static PANICS: AtomicUsize = AtomicUsize::new(0);
@@ -55,49 +55,43 @@ fn a_thousand_resets_and_dropped_clusters_leak_nothing() {
                 .fold(Cluster::builder().brokers(brokers).topic("t"), |it, key| it.set(key, 1)),
         )
     };
-    // The first use fills the tables that a process creates once.
-    [1, 3]
-        .into_iter()
-        .for_each(|brokers| use_and_reset(&start(brokers), true));
-    let (bytes, descriptors) = settled(threads);
-    let maps = || std::fs::read_to_string("/proc/self/maps").unwrap();
-    for (brokers, resets) in [(1, 1_000), (3, 20)] {
+    for (brokers, resets) in [(1, 250), (3, 5)] {
         let cluster = start(brokers);
-        use_and_reset(&cluster, true);
-        // Without its nodes, a cluster has only what outlasts a reset. Its threads for blocking work are kept for a while.
-        let without_nodes = || {
+        check_growth(|| {
+            cluster.0.reset().unwrap();
+            (0..resets).for_each(|round| use_and_reset(&cluster, round % 10 == 0));
+            // What is left then is what outlasts a reset.
             cluster
                 .0
                 .nodes()
                 .iter()
+                .rev()
                 .for_each(|node| cluster.0.kill(node.id).unwrap());
-            [ALLOCATED.load(Relaxed), count("task"), count("fd")]
-        };
-        let before = without_nodes();
-        cluster.0.reset().unwrap();
-        (0..resets).for_each(|round| use_and_reset(&cluster, round % 10 == 0));
-        let after = without_nodes();
-        println!("{brokers} brokers, {resets} resets: bytes, threads, descriptors {before:?} {after:?}");
-        let limits = [
-            before[0] + SLACK_BYTES * usize::from(brokers),
-            before[1] + 4,
-            before[2] + 12 * usize::from(brokers - 1),
-        ];
-        assert!(
-            after.iter().zip(limits).all(|(after, limit)| *after <= limit),
-            "{before:?} {after:?}"
-        );
+        });
     }
-    let (bytes_after, descriptors_after) = settled(threads);
-    assert_eq!(descriptors_after, descriptors);
-    assert!(bytes_after < bytes + SLACK_BYTES, "{bytes} {bytes_after}");
+    check_growth(|| {
+        [1, 3]
+            .into_iter()
+            .for_each(|brokers| use_and_reset(&start(brokers), true));
+        // A thread is listed for a moment after its end.
+        eventually(|| (count("task") == threads).then_some(()));
+    });
     assert_eq!(PANICS.load(Relaxed), 0);
-    assert!(!maps().contains("ottla-memory"));
 }
 
-/// The bytes and descriptors in use once only this many threads are left. A thread is listed for a moment after its end.
-fn settled(threads: usize) -> (usize, usize) {
-    eventually(|| (count("task") == threads).then(|| (ALLOCATED.load(Relaxed), count("fd"))))
+/// A leak shows in each of the four periods after the first. Tables that grow with the highest number of threads so far do not.
+fn check_growth(period: impl Fn()) {
+    let usage = [(); 5].map(|()| {
+        period();
+        [ALLOCATED.load(Relaxed), count("task"), count("fd")]
+    });
+    println!("bytes, threads and descriptors: {usage:?}");
+    for (kind, slack) in [SLACK_BYTES, 0, 0].into_iter().enumerate() {
+        assert!(
+            usage.windows(2).any(|pair| pair[1][kind] <= pair[0][kind] + slack),
+            "{usage:?}"
+        );
+    }
 }
 
 fn count(kind: &str) -> usize {

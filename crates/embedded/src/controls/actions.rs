@@ -1,6 +1,5 @@
 //! The calls under `/v1/actions`. Each returns once it is in effect on all brokers that serve.
 
-use crate::builder::MAX_BROKERS;
 use crate::controls::input::{Input, Refusal};
 use crate::controls::{Answer, cluster, groups};
 use crate::error::Error;
@@ -71,7 +70,7 @@ pub async fn act(nodes: &Nodes, name: &str, input: &Input) -> Answer {
 pub async fn wait_for_topic(nodes: &Nodes, name: &str, input: &Input) -> Answer {
     let count = input
         .only(&["isr", "wait_ms"])?
-        .number("isr", 1..=usize::from(MAX_BROKERS))?;
+        .number("isr", 1..=nodes.broker_ids().len())?;
     let is_met = |image: &Image| {
         let is_met = |partition: &Arc<Partition>| {
             count.is_none_or(|count| partition.has_leader() && partition.isr.len() == count)
