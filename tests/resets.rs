@@ -60,7 +60,7 @@ fn a_thousand_resets_and_dropped_clusters_leak_nothing() {
         check_growth(|| {
             cluster.0.reset().unwrap();
             (0..resets).for_each(|round| use_and_reset(&cluster, round % 10 == 0));
-            // What is left then is what outlasts a reset.
+            // Without nodes, only the state that outlasts a reset is left.
             cluster
                 .0
                 .nodes()
@@ -83,7 +83,9 @@ fn a_thousand_resets_and_dropped_clusters_leak_nothing() {
 fn check_growth(period: impl Fn()) {
     let usage = [(); 5].map(|()| {
         period();
-        [ALLOCATED.load(Relaxed), count("task"), count("fd")]
+        // Threads free their own memory just after their node has ended.
+        let samples = (0..1_000).map(|_| [ALLOCATED.load(Relaxed), count("task"), count("fd")]);
+        samples.min().unwrap()
     });
     println!("bytes, threads and descriptors: {usage:?}");
     for (kind, slack) in [SLACK_BYTES, 0, 0].into_iter().enumerate() {

@@ -1,13 +1,15 @@
 //! The options for tests, which a node and `ottla cluster` have in common.
 
 use crate::run::TestOptions;
-use clap::{Arg, ArgAction, ArgMatches};
+use clap::{Arg, ArgAction, ArgMatches, Command};
 use ottla_embedded::{parse_topic, random_seed};
 use std::net::{Ipv4Addr, SocketAddr, ToSocketAddrs};
 use std::path::PathBuf;
 
 /// The port of the control API, unless it is in use or another one is named.
 const CONTROLS_PORT: u16 = 9099;
+/// Has these options in a container, whose scripts make up the command line.
+const VARIABLE: &str = "OTTLA_TEST_OPTIONS";
 
 pub fn arguments() -> [Arg; 4] {
     let option = |name: &'static str, value: &'static str| Arg::new(name).long(name).value_name(value);
@@ -46,6 +48,20 @@ pub fn addresses(named: Option<&SocketAddr>, usual_port: u16) -> Vec<SocketAddr>
         || [usual_port, 0].map(|port| (Ipv4Addr::LOCALHOST, port).into()).to_vec(),
         |named| vec![*named],
     )
+}
+
+/// The options in `VARIABLE`.
+pub fn words_of_environment() -> Vec<String> {
+    let text = std::env::var(VARIABLE).unwrap_or_default();
+    text.split_whitespace().map(str::to_owned).collect()
+}
+
+pub fn of_environment() -> Result<TestOptions, String> {
+    let command = Command::new(VARIABLE).no_binary_name(true).args(arguments());
+    let matches = command.try_get_matches_from(words_of_environment());
+    matches
+        .map(|matches| options(&matches))
+        .map_err(|error| format!("{VARIABLE}: {error}"))
 }
 
 pub fn is_in_memory(matches: &ArgMatches) -> bool {

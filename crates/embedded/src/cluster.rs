@@ -112,7 +112,7 @@ impl Cluster {
         self.run(|supervisor| async move { supervisor.control(&method, &path, &json).await })
     }
 
-    /// What chaos has done so far, in lines for a person. `None` without chaos.
+    /// A report of the faults that chaos has injected so far. `None` without chaos.
     pub fn chaos_report(&self) -> Option<String> {
         self.supervisor.chaos_report()
     }

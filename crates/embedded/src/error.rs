@@ -22,7 +22,7 @@ pub enum Error {
     Node {
         /// The node's id.
         id: NodeId,
-        /// What has happened to it.
+        /// The cause.
         error: Arc<NodeError>,
     },
     /// A fixture cannot be read or written, or belongs to another kind of cluster.
@@ -30,7 +30,7 @@ pub enum Error {
     Fixture {
         /// Its directory.
         path: PathBuf,
-        /// What is wrong with it.
+        /// The cause.
         reason: String,
     },
     /// The node, topic, group or other thing that was named does not exist.
@@ -53,7 +53,7 @@ pub enum Error {
     /// The operating system refuses a port, a thread or a file.
     #[error("{what}: {error}")]
     Io {
-        /// What was needed.
+        /// The step that has failed.
         what: String,
         /// The system's answer.
         error: io::Error,

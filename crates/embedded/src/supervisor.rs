@@ -74,7 +74,7 @@ impl Supervisor {
         self.controls.as_ref().map(Controls::url)
     }
 
-    /// What chaos has done so far, in lines for a person.
+    /// A report of the faults that chaos has injected so far.
     pub fn chaos_report(&self) -> Option<String> {
         self.nodes.faults.as_ref()?.chaos(|chaos| chaos.to_string())
     }

@@ -34,8 +34,8 @@ pub fn start(words: &[String]) -> Result<Action, String> {
         return in_background(&rest);
     }
     // The parser expects the name of the program as the first word.
-    let program = String::new();
-    let matches = match start::command().try_get_matches_from(std::iter::once(&program).chain(rest)) {
+    let (program, for_tests) = (String::new(), testing::words_of_environment());
+    let matches = match start::command().try_get_matches_from(std::iter::once(&program).chain(rest).chain(&for_tests)) {
         Ok(matches) => matches,
         Err(error) => return Ok(Action::Done(explain(&error))),
     };
@@ -91,7 +91,7 @@ pub fn as_kafka(
         config,
         scratch,
         image_logging: ImageLogging::new(startup_lines, &environment),
-        tests: Default::default(),
+        tests: testing::of_environment()?,
     };
     Ok(Action::Start(Box::new(wanted)))
 }

@@ -1,5 +1,6 @@
 //! The options of the program, and the control API over HTTP.
 
+use crate::support::client::Client;
 use crate::support::embedded::{connect, record};
 use crate::support::{Start, TestFolder, tool, users};
 use serde_json::{Value, json};
@@ -104,6 +105,29 @@ fn an_existing_topic_stays_as_it_is_and_an_invalid_one_ends_the_start() {
             .err()
             .unwrap()
             .contains("the topic u cannot be created: Unknown topic config name")
+    );
+}
+
+#[test]
+fn in_an_image_the_options_come_from_a_variable() {
+    let folder = TestFolder::make();
+    let start = |options| {
+        let settings = [
+            "listeners=PLAINTEXT://127.0.0.1:0".to_owned(),
+            format!("log.dirs={}", folder.path().display()),
+        ];
+        let native = settings.iter().fold(Start::named("kafka"), |start, it| {
+            start.argument(&format!("-Dkafka.{it}"))
+        });
+        native.environment("OTTLA_TEST_OPTIONS", options).try_start()
+    };
+    assert!(start("--topik t").err().unwrap().contains("OTTLA_TEST_OPTIONS"));
+    let broker = start("--topic t:3").unwrap();
+    assert_eq!(
+        Client::connect(broker.address()).unwrap().metadata().unwrap().topics[0]
+            .partitions
+            .len(),
+        3
     );
 }
 

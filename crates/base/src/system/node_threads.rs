@@ -29,7 +29,7 @@ pub struct NodeThreads {
     ended: watch::Receiver<()>,
 }
 
-/// What all threads of a node share.
+/// The state that all threads of a node share.
 #[derive(Default)]
 pub(super) struct Shared {
     state: Mutex<State>,

@@ -24,7 +24,7 @@ use std::sync::Arc;
 const NAMES: &str =
     "move-leader, move-coordinator, evict-member, fence-producer, compact, kill, restart, pause, resume, isolate, heal";
 
-/// What a coordinator is for.
+/// The group or transactional id whose coordinator is needed.
 #[derive(Clone, Copy)]
 pub enum Key<'a> {
     Group(&'a str),

@@ -62,7 +62,7 @@ struct Exchange {
     frame: Bytes,
     request: Box<dyn ClientRequest>,
     sender: Sender,
-    /// What the request names. `with_session` adds what it means without naming it.
+    /// The targets that the request names. `with_session` adds those of its session.
     targets: Vec<Target>,
 }
 
@@ -163,7 +163,7 @@ impl Faults {
         answer
     }
 
-    /// The oldest rule that applies, of those with an id above `after`. Rules that only count are in nobody's way.
+    /// The oldest rule that applies, of those with an id above `after`. A rule that only counts hides no other.
     fn choose_rule(&self, exchange: &mut Exchange, after: u64) -> Option<Chosen> {
         let may_apply = |(active, counts): &(Arc<ActiveRule>, Counts), sender: &Sender| {
             active.id > after && !counts.is_used_up(&active.rule) && active.rule.selector.is_for(sender)

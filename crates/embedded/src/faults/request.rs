@@ -48,7 +48,7 @@ type Decoded = (Box<dyn ClientRequest>, Option<CompactString>);
 /// Says whether a target is meant.
 pub type Filter<'a> = &'a mut dyn FnMut(Target) -> bool;
 
-/// What is particular to one API. `apis.rs` has the implementations.
+/// The layout of one API. `apis.rs` has the implementations.
 pub trait Faultable: Request + Clone {
     const FIELDS: &'static [Field] = &[];
     const TAKES_ERRORS: bool = true;

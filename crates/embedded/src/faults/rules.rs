@@ -34,7 +34,7 @@ pub struct Selector {
     pub transactional_id: Option<String>,
 }
 
-/// What happens to a request.
+/// A change to the way in which a request is handled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Fault {
     pub action: Action,
@@ -61,7 +61,7 @@ pub enum When {
     After,
 }
 
-/// Who has sent which kind of request to which node.
+/// The API and client id of a request, and the node that has received it.
 #[derive(Clone)]
 pub struct Sender {
     pub api: &'static Api,
@@ -70,7 +70,7 @@ pub struct Sender {
     pub node: NodeId,
 }
 
-/// What a rule has seen so far.
+/// How many requests a rule has spared and applied to.
 pub struct Counts {
     skipped: u64,
     applied: u64,

@@ -7,7 +7,7 @@ use ottla_base::types::Timestamp;
 use ottla_messages::list_transactions_request::ListTransactionsRequest;
 use ottla_node::broker::ClockAdvance;
 use std::time::Duration;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 /// An advance has several steps, because one thing leads to another: a segment is rolled, then compacted, and some time later
 /// its tombstones expire.
@@ -25,11 +25,11 @@ impl Nodes {
         }
         let _changing = self.change().await?;
         for broker in self.brokers() {
-            let is_reached = self.run(broker.id, async |_| ()).await.is_some();
+            let is_reached = !self.is_isolated(broker.id) && self.run(broker.id, async |_| ()).await.is_some();
             if !is_reached && broker.state() != NodeState::Dead {
+                let name = &broker.name;
                 return Err(Error::Conflict(format!(
-                    "{} is paused or starting, and would miss the advance",
-                    broker.name
+                    "{name} is paused, isolated or starting, and cannot follow the advance"
                 )));
             }
         }
@@ -58,7 +58,14 @@ impl Nodes {
                 sessions_by_ms,
                 compacts_all,
             };
-            self.run(broker, |node| node.advance_clock(advance)).await;
+            let late = |_| {
+                Error::Timeout(format!(
+                    "The clock has advanced only in part: broker {broker} cannot write to its followers"
+                ))
+            };
+            timeout(TIMEOUT, self.run(broker, |node| node.advance_clock(advance)))
+                .await
+                .map_err(late)?;
         }
         // The markers of a transaction cannot reach a node that is away.
         let is_whole = self

@@ -20,7 +20,7 @@ use std::sync::{Arc, OnceLock};
 use tokio::sync::{oneshot, watch};
 use tokio::time::timeout_at;
 
-/// What a node is doing.
+/// The state of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeState {
     /// It serves, or is starting.
@@ -62,7 +62,7 @@ pub struct Member {
     run: Mutex<Option<Arc<Run>>>,
 }
 
-/// What a start needs besides the node's own settings.
+/// The input of a start, besides the node's own settings.
 pub struct Start<'a> {
     pub topics: &'a [String],
     pub brokers: usize,

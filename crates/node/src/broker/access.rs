@@ -1,4 +1,4 @@
-//! What code in the same process can do with a node that serves. It needs no listener and no login.
+//! Lets code in the same process use a node that serves. This needs no listener and no login.
 
 use crate::api;
 use crate::background::{log_cleaner, log_maintenance};

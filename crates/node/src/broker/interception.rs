@@ -22,7 +22,7 @@ pub trait Interceptor: Send + Sync {
     fn answer(self: Arc<Self>, request: Intercepted, frame: Bytes) -> Pin<Box<dyn Future<Output = Answer> + Send>>;
 }
 
-/// What a client gets for a request.
+/// The result of a request.
 pub enum Answer {
     /// A response, with its length in front.
     Response(Bytes),

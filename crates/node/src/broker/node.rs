@@ -23,7 +23,7 @@ pub struct NodeOptions {
     pub logging: Arc<Logging>,
     pub open_files: OpenFiles,
     pub workers: usize,
-    /// Whose lines `Listening` has, besides Ottla's own.
+    /// The program whose start-up lines `Listening` has, besides Ottla's own.
     pub startup_lines: StartupLines,
     /// Gets a line for the user if the node formats its log dirs.
     pub say: fn(String),
