@@ -15,11 +15,11 @@ fn main() -> Result<(), Error> {
 
     // The next batch for `orders` is written, but its producer gets no response.
     let rule = r#"{"match": {"api": "Produce", "topic": "orders"}, "do": {"disconnect": "after"}}"#;
-    println!("{}", kafka.control("POST", "/v1/faults", rule)?);
+    println!("{}", kafka.control("POST", "/faults", rule)?);
 
     println!(
         "{}",
-        kafka.control("POST", "/v1/actions/move-leader", r#"{"topic": "orders", "to": 2}"#)?
+        kafka.control("POST", "/actions/move-leader", r#"{"topic": "orders", "to": 2}"#)?
     );
     kafka.kill(2)?;
     kafka.restart(2)?;

@@ -163,6 +163,12 @@ fn file(matches: &ArgMatches) -> Option<&PathBuf> {
 /// is kept in memory. With `--until-input-ends`, this also begins to watch standard input.
 pub fn unchecked_properties(matches: &ArgMatches) -> Result<(Properties, Option<Scratch>), String> {
     let file = file(matches);
+    if let Some(seed) = file
+        .and_then(|file| file.to_str()?.parse::<u64>().ok())
+        .filter(|_| matches.contains_id("chaos"))
+    {
+        return Err(format!("a seed needs an equals sign, as in --chaos={seed}"));
+    }
     let mut given = match file {
         Some(file) => read(file)?,
         None => Properties::new(),

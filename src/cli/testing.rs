@@ -25,7 +25,13 @@ pub fn arguments() -> [Arg; 4] {
         option("chaos", "SEED")
             .num_args(0..=1)
             .require_equals(true)
-            .value_parser(clap::value_parser!(u64))
+            .value_parser(|text: &str| {
+                if text == "random" {
+                    Ok(random_seed())
+                } else {
+                    text.parse::<u64>()
+                }
+            })
             .help("Inject faults that a correct application survives"),
         option("fixture", "DIR")
             .value_parser(clap::value_parser!(PathBuf))

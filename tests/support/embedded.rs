@@ -46,7 +46,7 @@ impl Controlled {
         } else {
             body.to_string()
         };
-        match self.0.control(method, &format!("/v1{path}"), &body) {
+        match self.0.control(method, path, &body) {
             Ok(answer) => Ok(serde_json::from_str(&answer).unwrap()),
             Err(Error::Refused { status, body }) => Err((status, serde_json::from_str(&body).unwrap())),
             Err(error) => panic!("{error}"),

@@ -119,10 +119,15 @@ impl ClockAdvances {
         self.0.as_deref().unwrap_or_default().iter().copied()
     }
 
-    /// The time from which the age of something with this timestamp counts.
+    /// The time from which the age of something counts that was created at this time.
     pub fn backdate(&self, time: Timestamp) -> Timestamp {
+        time.saturating_sub(self.since(time))
+    }
+
+    /// The sum of the advances from this time on.
+    pub fn since(&self, time: Timestamp) -> i64 {
         let later = self.iter().rev().take_while(|(at, _)| *at >= time);
-        later.fold(time, |time, (_, by_ms)| time.saturating_sub(by_ms))
+        later.fold(0, |sum, (_, by_ms)| sum.saturating_add(by_ms))
     }
 }
 

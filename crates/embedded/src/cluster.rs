@@ -104,7 +104,7 @@ impl Cluster {
     /// ```
     /// let cluster = ottla_embedded::Cluster::builder().test_controls().start()?;
     /// let rule = r#"{"match": {"api": "Produce"}, "do": {"disconnect": "after"}}"#;
-    /// cluster.control("POST", "/v1/faults", rule)?;
+    /// cluster.control("POST", "/faults", rule)?;
     /// # Ok::<(), ottla_embedded::Error>(())
     /// ```
     pub fn control(&self, method: &str, path: &str, json: &str) -> Result<String, Error> {

@@ -10,7 +10,11 @@ use ottla_messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequ
 use ottla_messages::heartbeat_request::HeartbeatRequest;
 use ottla_messages::heartbeat_response::HeartbeatResponse;
 use ottla_messages::join_group_request::{JoinGroupRequest, JoinGroupRequestProtocol};
+use ottla_messages::share_group_describe_request::ShareGroupDescribeRequest;
+use ottla_messages::share_group_describe_response::ShareGroupDescribeResponse;
 use ottla_messages::share_group_heartbeat_request::ShareGroupHeartbeatRequest;
+use ottla_messages::share_group_heartbeat_response::ShareGroupHeartbeatResponse;
+use ottla_messages::streams_group_heartbeat_request::{Subtopology, TopicInfo};
 use ottla_messages::{Message, Request};
 use serde_json::{Value, json};
 
@@ -178,22 +182,109 @@ fn a_member_of_each_type_of_group_is_evicted() {
 }
 
 #[test]
-fn a_member_that_is_told_that_it_is_unknown_is_gone() {
-    let broker = Controlled::single();
-    let mut client = broker.client(1);
-    join_group(&mut client, "classic");
-    let member_id = broker.get("/groups/g")["members"][0]["member_id"]
+fn a_member_is_told_that_it_is_unknown_only_by_its_coordinator_and_is_gone_then() {
+    let cluster = Controlled::start(Cluster::builder().brokers(2));
+    let own = coordinator(&mut cluster.client(1));
+    join_group(&mut cluster.client(own), "classic");
+    let member_id = cluster.get("/groups/g")["members"][0]["member_id"]
         .as_str()
         .unwrap()
         .into();
-    broker.rule(json!({"api": "Heartbeat"}), json!({"error": "UNKNOWN_MEMBER_ID"}));
+    cluster.rule(json!({"api": "Heartbeat"}), json!({"error": "UNKNOWN_MEMBER_ID"}));
     let request = HeartbeatRequest {
         group_id: "g".into(),
         member_id,
         ..Default::default()
     };
-    assert_eq!(client.call::<_, HeartbeatResponse>(4, &request).unwrap().error_code, 25);
-    broker.get("/groups/g?members=0");
+    let error = |broker| {
+        cluster
+            .client(broker)
+            .call::<_, HeartbeatResponse>(4, &request)
+            .unwrap()
+            .error_code
+    };
+    assert_eq!([3 - own, own].map(error), [16, 25]);
+    cluster.get("/groups/g?members=0");
+}
+
+#[test]
+fn a_share_group_is_ready_only_when_its_partitions_are_assigned() {
+    let broker = Controlled::single();
+    let mut client = broker.client(1);
+    join_group(&mut client, "share");
+    assert_eq!(
+        broker.try_call("GET /groups/g?members=1", Value::Null).unwrap_err().0,
+        408
+    );
+    let member_epoch = {
+        let described: ShareGroupDescribeResponse = client
+            .call(
+                1,
+                &ShareGroupDescribeRequest {
+                    group_ids: vec!["g".into()],
+                    ..Default::default()
+                },
+            )
+            .unwrap();
+        described.groups[0].members[0].member_epoch
+    };
+    let mut request = ShareGroupHeartbeatRequest {
+        group_id: "g".into(),
+        member_id: "m".into(),
+        member_epoch,
+        ..Default::default()
+    };
+    let group = eventually(|| {
+        request.member_epoch = client
+            .call::<_, ShareGroupHeartbeatResponse>(1, &request)
+            .unwrap()
+            .member_epoch;
+        broker.try_call("GET /groups/g?members=1", Value::Null).ok()
+    });
+    assert_eq!(group["members"][0]["partitions"].as_array().unwrap().len(), 2);
+}
+
+#[test]
+fn the_lag_of_a_streams_group_includes_its_repartition_topics() {
+    let broker = Controlled::start(Cluster::builder().topic("t").topic("r"));
+    let (mut client, mut request) = (broker.client(1), streams_groups::join(Vec::new()));
+    let parts = &mut request.topology.as_mut().unwrap().subtopologies;
+    parts[0].repartition_sink_topics.push("r".into());
+    let repartition_source_topics = vec![TopicInfo {
+        name: "r".into(),
+        ..Default::default()
+    }];
+    parts.push(Subtopology {
+        subtopology_id: "1".into(),
+        repartition_source_topics,
+        ..Default::default()
+    });
+    join(&mut client, 0, request);
+    write(&mut client, "r", &["a=1"]);
+    assert_eq!(broker.get("/groups/g")["lag_by_partition"], json!({"r-0": 1}));
+}
+
+#[test]
+fn the_oldest_wait_makes_room_for_a_new_one() {
+    let broker = Controlled::single();
+    let rule = broker.rule(json!({"api": "Metadata"}), json!({}));
+    let (ended, endings) = std::sync::mpsc::channel();
+    std::thread::scope(|scope| {
+        for _ in 0..49 {
+            scope.spawn(|| {
+                ended.send(
+                    broker
+                        .try_call(&format!("GET {rule}?wait_ms=60000"), Value::Null)
+                        .err()
+                        .map(|it| it.0),
+                )
+            });
+        }
+        assert_eq!(endings.recv().unwrap(), Some(429));
+        let newest = broker.try_call(&format!("GET {rule}?wait_ms=1"), Value::Null);
+        assert_eq!(newest.unwrap_err().0, 408);
+        broker.client(1).metadata().unwrap();
+    });
 }
 
 #[test]

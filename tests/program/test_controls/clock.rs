@@ -4,6 +4,9 @@ use crate::support::embedded::{Controlled, commit, read, write};
 use crate::support::transactional::Producer;
 use crate::test_controls::actions::join_group;
 use ottla::Cluster;
+use ottla_base::record::build::{BatchBuilder, BatchSpec};
+use ottla_base::record::compress::Compression;
+use ottla_base::system;
 use serde_json::{Value, json};
 
 const HOUR: i64 = 3_600_000;
@@ -29,6 +32,29 @@ fn records_expire_by_the_time_that_has_passed_since_they_were_written() {
         advance(&cluster, DAY);
         assert!(read(&mut client, "t", 0).is_empty());
     }
+}
+
+#[test]
+fn an_advance_ages_the_records_that_exist_even_if_the_clock_of_their_client_differs() {
+    let broker = Controlled::single();
+    let mut client = broker.client(1);
+    let mut write = |ahead_ms| {
+        let mut batch = BatchBuilder::new(BatchSpec::default());
+        batch.push(system::date() + ahead_ms, Some(b"k"), None, &[]);
+        assert_eq!(
+            client
+                .produce("t", 0, batch.finish(Compression::NONE))
+                .unwrap()
+                .error_code,
+            0
+        );
+    };
+    write(60_000);
+    advance(&broker, 8 * DAY);
+    assert!(read(&mut broker.client(1), "t", 0).is_empty());
+    write(-60_000);
+    advance(&broker, 6 * DAY);
+    assert_eq!(read(&mut broker.client(1), "t", 0), ["k"]);
 }
 
 #[test]
@@ -125,12 +151,6 @@ fn members_expire_only_on_request() {
             "{kind}"
         );
         broker.call("POST /clock", json!({"advance_ms": HOUR, "expire_sessions": true}));
-        // A group without members and offsets may be gone.
-        let group = broker.try_call("GET /groups/g", Value::Null);
-        assert_eq!(
-            group.map_or(json!([]), |group| group["members"].clone()),
-            json!([]),
-            "{kind}"
-        );
+        broker.get("/groups/g?members=0");
     }
 }

@@ -2,6 +2,7 @@
 
 use crate::log::dirs::LogDirs;
 use crate::log::replica::Log;
+use crate::storage::segment::Segment;
 use ottla_base::clock::ClockAdvances;
 use ottla_base::record::validate::Rejection;
 use ottla_base::types::Timestamp;
@@ -19,6 +20,15 @@ impl Log {
             .dir()
             .map(|dir| dir.advances.lock().clone())
             .unwrap_or_default()
+    }
+
+    /// The advances since the last write to a segment. The time of its file tells that, because clients choose timestamps freely.
+    pub(super) fn advanced_ms(&self, segment: &Segment) -> i64 {
+        let advances = self.advances();
+        if advances.iter().next().is_none() {
+            return 0;
+        }
+        segment.modified().map_or(0, |written| advances.since(written))
     }
 
     /// Starts a new segment if the active one has reached `segment.ms`, or with `always` if it has any records. An append

@@ -175,7 +175,10 @@ impl Log {
         } else if settings.retention_ms < 0 {
             NEVER
         } else {
-            let expires = |time| self.advances().backdate(time).saturating_add(settings.retention_ms);
+            let expires = |time: Timestamp| {
+                time.saturating_sub(self.advanced_ms(first))
+                    .saturating_add(settings.retention_ms)
+            };
             latest_time(first).map_or(NEXT_RUN, expires)
         }
     }
@@ -230,8 +233,8 @@ impl Log {
     }
 
     fn is_too_old(&self, segment: &Segment, settings: &LogSettings, now: Timestamp) -> io::Result<bool> {
-        let advances = self.advances();
-        let is_expired = |time: Timestamp| now.saturating_sub(advances.backdate(time)) > settings.retention_ms;
+        let now = now.saturating_add(self.advanced_ms(segment));
+        let is_expired = |time: Timestamp| now.saturating_sub(time) > settings.retention_ms;
         let seems_so = || latest_time(segment).map(is_expired);
         if settings.retention_ms < 0 || !seems_so()? {
             return Ok(false);

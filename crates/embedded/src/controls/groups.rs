@@ -21,6 +21,7 @@ use ottla_messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequ
 use ottla_messages::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestGroup};
 use ottla_messages::share_group_describe_request::ShareGroupDescribeRequest;
 use ottla_messages::streams_group_describe_request::StreamsGroupDescribeRequest;
+use ottla_messages::streams_group_describe_response::DescribedGroup as DescribedStreamsGroup;
 use ottla_messages::wire::Reader;
 use ottla_messages::writer::Records;
 use ottla_node::broker::NodeAccess;
@@ -46,6 +47,8 @@ const PEEK_BYTES: i32 = 64 << 10;
 struct Group {
     kind: &'static str,
     state: CompactString,
+    /// Whether subscribed partitions have no member yet. A share group calls itself stable even then.
+    awaits_assignment: bool,
     members: Vec<Member>,
     /// The topics that its members read, or for which it has offsets.
     topics: BTreeSet<CompactString>,
@@ -73,8 +76,12 @@ pub async fn wait(nodes: &Nodes, id: &str, input: &Input) -> Answer {
     }
     let is_met = |group: &Group| {
         // The members and the topics are known only when the rebalance is over.
-        let is_settled = matches!(&*group.state, "Stable" | "Empty") || (members.is_none() && max_lag.is_none());
-        state.map_or(is_settled, |state| group.state.eq_ignore_ascii_case(state))
+        let is_settled = matches!(&*group.state, "Stable" | "Empty") && !group.awaits_assignment;
+        let needs_settled = state.map_or(members.is_some() || max_lag.is_some(), |state| {
+            state.eq_ignore_ascii_case("Stable")
+        });
+        (is_settled || !needs_settled)
+            && state.is_none_or(|state| group.state.eq_ignore_ascii_case(state))
             && members.is_none_or(|count| group.members.len() == count)
             && max_lag.is_none_or(|max| !group.topics.is_empty() && group.lag().is_some_and(|lag| lag <= max))
     };
@@ -90,8 +97,14 @@ pub async fn wait(nodes: &Nodes, id: &str, input: &Input) -> Answer {
         .to_json(id)),
         None => Err(match with_lag().await {
             Some(group) => {
-                Refusal::new(408, format!("The group {id} is not as expected")).with("group", group.to_json(id))
+                let hint = if group.topics.is_empty() {
+                    ". It reads no topic that exists"
+                } else {
+                    ""
+                };
+                Refusal::new(408, format!("The group {id} is not as expected{hint}")).with("group", group.to_json(id))
             }
+
             None => Refusal::new(if input.has("wait_ms") { 408 } else { 404 }, no_group(nodes, id).await),
         }),
     }
@@ -243,6 +256,23 @@ async fn describe_members(node: &NodeAccess, id: &CompactString) -> Option<Group
             found.inspect(|found| (group.kind, group.state) = ($kind, found.group_state.clone()))
         }};
     }
+    macro_rules! add_subscribers {
+        ($found:ident) => {{
+            for member in $found.members {
+                let assigned = member.assignment.topic_partitions.into_iter();
+                group.add(
+                    member.member_id,
+                    member.client_id,
+                    assigned.map(|it| (it.topic_name, it.partitions)),
+                );
+                group.topics.extend(member.subscribed_topic_names);
+            }
+            let assigned = BTreeSet::from_iter(group.members.iter().flat_map(|member| &member.partitions));
+            let image = node.image();
+            let subscribed = group.topics.iter().filter_map(|name| image.topic(name));
+            group.awaits_assignment = assigned.len() < subscribed.map(|topic| topic.partitions().len()).sum();
+        }};
+    }
     if let Some(found) = ask!("classic", DescribeGroupsRequest, groups) {
         for member in found.members {
             let mut reader = Reader::new(member.member_assignment);
@@ -261,37 +291,36 @@ async fn describe_members(node: &NodeAccess, id: &CompactString) -> Option<Group
             );
         }
     } else if let Some(found) = ask!("consumer", ConsumerGroupDescribeRequest, group_ids) {
-        for member in found.members {
-            let assigned = member.assignment.topic_partitions.into_iter();
-            group.add(
-                member.member_id,
-                member.client_id,
-                assigned.map(|it| (it.topic_name, it.partitions)),
-            );
-        }
+        add_subscribers!(found);
     } else if let Some(found) = ask!("share", ShareGroupDescribeRequest, group_ids) {
-        for member in found.members {
-            let assigned = member.assignment.topic_partitions.into_iter();
-            group.add(
-                member.member_id,
-                member.client_id,
-                assigned.map(|it| (it.topic_name, it.partitions)),
-            );
-        }
+        add_subscribers!(found);
     } else {
-        let found = ask!("streams", StreamsGroupDescribeRequest, group_ids)?;
-        let parts = found
-            .topology
-            .and_then(|topology| topology.subtopologies)
-            .unwrap_or_default();
-        group
-            .topics
-            .extend(parts.into_iter().flat_map(|part| part.source_topics));
-        for member in found.members {
-            group.add(member.member_id, member.client_id, std::iter::empty());
-        }
+        add_streams_members(ask!("streams", StreamsGroupDescribeRequest, group_ids)?, &mut group);
     }
     Some(group)
+}
+
+fn add_streams_members(found: DescribedStreamsGroup, group: &mut Group) {
+    let parts = found
+        .topology
+        .and_then(|topology| topology.subtopologies)
+        .into_iter()
+        .flatten();
+    let inputs = BTreeMap::from_iter(parts.map(|part| {
+        let repartitioned = part.repartition_source_topics.into_iter().map(|topic| topic.name);
+        (
+            part.subtopology_id,
+            Vec::from_iter(part.source_topics.into_iter().chain(repartitioned)),
+        )
+    }));
+    group.topics.extend(inputs.values().flatten().cloned());
+    for member in found.members {
+        let assigned = member.assignment.active_tasks.iter().flat_map(|tasks| {
+            let topics = inputs.get(&tasks.subtopology_id).into_iter().flatten();
+            topics.map(|topic| (topic.clone(), tasks.partitions.clone()))
+        });
+        group.add(member.member_id, member.client_id, assigned);
+    }
 }
 
 /// Partitions whose leader does not answer are left out.

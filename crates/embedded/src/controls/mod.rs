@@ -17,13 +17,15 @@ use crate::nodes::{MAX_ADVANCE_MS, NodeState, Nodes};
 use ottla_base::http_server;
 use ottla_base::http_server::{Handler, Options, Request, Response, ResponseFuture, Server};
 use ottla_base::json::Json;
+use ottla_base::locks::Mutex;
 use ottla_base::percent;
 use ottla_base::system;
 use ottla_base::system::TcpListener;
+use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::Semaphore;
+use tokio::sync::oneshot;
 
 const OPENAPI: &str = include_str!("openapi.json");
 const MAX_REQUEST_BYTES: usize = 64 << 10;
@@ -42,7 +44,8 @@ pub struct Controls {
 #[derive(Clone)]
 struct Api {
     nodes: Arc<Nodes>,
-    waits: Arc<Semaphore>,
+    /// The calls that wait, oldest first. Dropping an entry ends its call.
+    waits: Arc<Mutex<VecDeque<oneshot::Sender<()>>>>,
     /// Whether it listens on loopback only.
     is_local: bool,
 }
@@ -60,7 +63,7 @@ impl Controls {
             .map_err(Error::io("no port for the test controls"))?;
         let api = Api {
             nodes,
-            waits: Arc::new(Semaphore::new(MAX_WAITS)),
+            waits: Arc::default(),
             is_local: address.ip().is_loopback(),
         };
         Ok(Controls {
@@ -97,6 +100,7 @@ impl Controls {
     /// Answers a call from this process.
     pub async fn call(&self, method: &str, target: &str, body: &str) -> Result<String, Error> {
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
+        let path = &format!("/v1{}", path.strip_prefix("/v1").unwrap_or(path));
         match self.api.answer(method, path, query, body.as_bytes()).await {
             (status @ 400.., body) => Err(Error::Refused { status, body }),
             (_, body) => Ok(body),
@@ -161,7 +165,14 @@ impl Api {
         let parts = Vec::from_iter(path.trim_matches('/').split('/').map(percent::decode_leniently));
         let parts = Vec::from_iter(parts.iter().map(String::as_str));
         let method = if method == "HEAD" { "GET" } else { method };
-        let answering = async { self.route(method, &parts, Input::of(method, query, body)?).await };
+        let answering = async {
+            let input = Input::of(method, query, body)?;
+            let displaced = input.has("wait_ms").then(|| self.add_wait());
+            tokio::select! {
+                answer = self.route(method, &parts, input) => answer,
+                Some(_) = async { Some(displaced?.await) } => Err(Refusal::new(429, format!("{MAX_WAITS} newer calls are waiting"))),
+            }
+        };
         match (method, &parts[..]) {
             ("GET", ["v1"] | ["v1", "openapi.json"]) => (200, OPENAPI.trim_end().to_owned()),
             _ => match answering.await {
@@ -170,6 +181,17 @@ impl Api {
                 Err(refusal) => refusal.into_response(),
             },
         }
+    }
+
+    /// Resolves when the wait has to make room. The oldest one does, because its client has most likely gone.
+    fn add_wait(&self) -> oneshot::Receiver<()> {
+        let ((entry, displaced), mut waits) = (oneshot::channel(), self.waits.lock());
+        waits.retain(|entry| !entry.is_closed());
+        if waits.len() >= MAX_WAITS {
+            waits.pop_front();
+        }
+        waits.push_back(entry);
+        displaced
     }
 
     async fn route(&self, method: &str, parts: &[&str], input: Input) -> Answer {
@@ -186,11 +208,6 @@ impl Api {
         let ["v1", parts @ ..] = parts else {
             return Err(unknown());
         };
-        let busy = |_| Refusal::new(429, format!("{MAX_WAITS} calls are waiting already"));
-        let _waiting = input
-            .has("wait_ms")
-            .then(|| self.waits.try_acquire().map_err(busy))
-            .transpose()?;
         let no_input = || input.only(&[]).map(drop);
         match (method, parts) {
             ("POST", ["faults"]) => faults::add(nodes, &input),

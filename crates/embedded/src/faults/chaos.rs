@@ -128,12 +128,10 @@ impl Chaos {
         series.turn += 1;
         let faults = FAULTS[place].1;
         let mut fault = faults[(series.turn % faults.len() as u64) as usize];
-        // If its only broker disconnects, librdkafka 2.16 forgets the group coordinator, and `send_offsets_to_transaction` hangs.
-        if api == "Produce"
-            && fault.action == Action::Disconnect
-            && target.is_some_and(|it| it.transactional_id.is_some())
-        {
-            fault.action = Action::Error(RequestTimedOut);
+        // librdkafka 2.16 does not survive the others in a transaction. After a disconnect, `send_offsets_to_transaction` may hang.
+        // And if it aborts before it has retried a batch that was written, it uses that sequence number again.
+        if api == "Produce" && target.is_some_and(|target| target.transactional_id.is_some()) {
+            fault = Fault::error(NotLeaderOrFollower);
         }
         *self.done.entry((api, fault.to_string())).or_default() += 1;
         Some(fault)
@@ -188,6 +186,17 @@ mod tests {
             assert!(met.windows(2).all(|pair| pair.contains(&None)), "{seed}");
             assert!(met.iter().flatten().count() < 150, "{seed}");
         }
+    }
+
+    #[test]
+    fn a_batch_of_a_transaction_is_only_refused() {
+        let target = Target {
+            transactional_id: Some("x".into()),
+            ..Target::default()
+        };
+        let mut chaos = Chaos::new(1);
+        let met = Vec::from_iter((0..100).filter_map(|_| chaos.choose("Produce", Some(&target))));
+        assert!(!met.is_empty() && met.iter().all(|fault| *fault == Fault::error(NotLeaderOrFollower)));
     }
 
     #[test]

@@ -172,10 +172,16 @@ impl Faults {
             return None;
         }
         exchange.with_session();
+        let is_elsewhere = (exchange.request.member()).is_some_and(|(group, _)| !exchange.to.node.coordinates(&group));
         let (mut state, mut chosen) = (self.0.lock(), None);
         for (active, counts) in state.rules.iter_mut().filter(|rule| may_apply(rule, &exchange.sender)) {
             let only_counts = active.rule.fault.action == Action::Count;
-            if (only_counts || chosen.is_none()) && active.rule.fits(&exchange.targets) && counts.applies(&active.rule)
+            // Only the coordinator can remove the member along with this error.
+            let is_possible = !is_elsewhere || active.rule.fault.action != Action::Error(ErrorCode::UnknownMemberId);
+            if (only_counts || chosen.is_none())
+                && is_possible
+                && active.rule.fits(&exchange.targets)
+                && counts.applies(&active.rule)
             {
                 if only_counts {
                     active.count_hit();

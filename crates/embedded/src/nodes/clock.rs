@@ -3,7 +3,7 @@
 use crate::error::Error;
 use crate::nodes::{NodeState, Nodes, TIMEOUT, retry};
 use ottla_base::system;
-use ottla_base::types::Timestamp;
+use ottla_base::types::{NodeId, Timestamp};
 use ottla_messages::list_transactions_request::ListTransactionsRequest;
 use ottla_node::broker::ClockAdvance;
 use std::time::Duration;
@@ -12,6 +12,8 @@ use tokio::time::{sleep, timeout};
 /// An advance has several steps, because one thing leads to another: a segment is rolled, then compacted, and some time later
 /// its tombstones expire.
 const STEPS: i64 = 8;
+/// The times of files may lag by a tick of the kernel. A record that is written after an advance must not seem older than it.
+const FILE_TIME_LAG: Duration = Duration::from_millis(10);
 /// Ten years.
 pub const MAX_ADVANCE_MS: i64 = 3_650 * 86_400_000;
 
@@ -33,12 +35,16 @@ impl Nodes {
                 )));
             }
         }
-        // Members leave before any time passes, so that their groups are empty for all of it.
-        self.step(0, if expires_sessions { by_ms } else { 0 }, false).await?;
         for step in 0..STEPS {
-            self.step(by_ms * (step + 1) / STEPS - by_ms * step / STEPS, 0, step == STEPS - 1)
+            self.step(by_ms * (step + 1) / STEPS - by_ms * step / STEPS, step == STEPS - 1)
                 .await?;
         }
+        // Members expire last. Otherwise their empty group could expire, too, which is fatal for librdkafka.
+        for broker in self.broker_ids().into_iter().filter(|_| expires_sessions) {
+            let expiring = self.run(broker, move |node| node.advance_sessions(by_ms));
+            timeout(TIMEOUT, expiring).await.map_err(|_| incomplete(broker))?;
+        }
+        sleep(FILE_TIME_LAG).await;
         Ok(())
     }
 
@@ -47,7 +53,7 @@ impl Nodes {
         self.advances.lock().iter().map(|(_, by_ms)| by_ms.max(0)).sum()
     }
 
-    async fn step(&self, by_ms: i64, sessions_by_ms: i64, compacts_all: bool) -> Result<(), Error> {
+    async fn step(&self, by_ms: i64, compacts_all: bool) -> Result<(), Error> {
         let at = last_millisecond().await;
         let all = self.advances.lock().with(at, by_ms);
         *self.advances.lock() = all.clone();
@@ -55,17 +61,10 @@ impl Nodes {
             let advance = ClockAdvance {
                 all: all.clone(),
                 by_ms,
-                sessions_by_ms,
                 compacts_all,
             };
-            let late = |_| {
-                Error::Timeout(format!(
-                    "The clock has advanced only in part: broker {broker} cannot write to its followers"
-                ))
-            };
-            timeout(TIMEOUT, self.run(broker, |node| node.advance_clock(advance)))
-                .await
-                .map_err(late)?;
+            let advancing = self.run(broker, |node| node.advance_clock(advance));
+            timeout(TIMEOUT, advancing).await.map_err(|_| incomplete(broker))?;
         }
         // The markers of a transaction cannot reach a node that is away.
         let is_whole = self
@@ -96,6 +95,12 @@ impl Nodes {
         }
         true
     }
+}
+
+fn incomplete(broker: NodeId) -> Error {
+    Error::Timeout(format!(
+        "The clock has advanced only in part: broker {broker} cannot write to its followers"
+    ))
 }
 
 /// Waits for the end of this millisecond and returns it. So it separates all earlier timestamps from all later ones.

@@ -215,7 +215,15 @@ impl Member {
     pub async fn until_serving(&self) -> Result<(), Error> {
         let run = self.run.lock().clone();
         let serving = match run.as_ref().map(|run| &run.kind) {
-            Some(RunKind::Threads(node)) => node.serving().await,
+            Some(RunKind::Threads(node)) => match node.serving().await {
+                Err(_) if run.as_ref().is_some_and(|run| run.is_ending.load(Relaxed)) => {
+                    return Err(Error::Conflict(format!(
+                        "{} was stopped again before it served",
+                        self.name
+                    )));
+                }
+                serving => serving,
+            },
             Some(RunKind::Process(process)) => process.listening().await.map(drop),
             None => Ok(()),
         };

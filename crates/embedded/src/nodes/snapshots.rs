@@ -6,7 +6,7 @@
 use crate::error::Error;
 use crate::nodes::clock::last_millisecond;
 use crate::nodes::{NodeState, Nodes, STOP_TIMEOUT};
-use ottla_base::clock::ClockAdvances;
+use ottla_base::clock::{ClockAdvances, milliseconds};
 use ottla_base::config::properties;
 use ottla_base::system;
 use ottla_base::system::Scratch;
@@ -17,6 +17,7 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::{SystemTime, UNIX_EPOCH};
 use std::{fs, io};
 use tokio::time::timeout;
 
@@ -25,6 +26,15 @@ const MAX_SNAPSHOTS: usize = 100;
 
 /// The snapshots by name. Each is deleted with its last user.
 pub type Snapshots = BTreeMap<String, Arc<Scratch>>;
+
+/// A snapshot that is about to be loaded.
+struct Description {
+    path: PathBuf,
+    /// When it was taken.
+    time: SystemTime,
+    /// With these, no time has passed since then, so that the records of an old fixture do not expire.
+    advances: ClockAdvances,
+}
 
 impl Nodes {
     /// Returns to the state of a first start: empty or from the fixture, and with the initial topics.
@@ -39,12 +49,11 @@ impl Nodes {
     async fn replace_data(&self, snapshot: Option<&Path>, topics: &[String]) -> Result<(), Error> {
         let _changing = self.change().await?;
         self.check_is_whole_cluster().await?;
-        let advances = snapshot.map(|snapshot| self.read_description(snapshot)).transpose()?;
+        let description = snapshot.map(|snapshot| self.read_description(snapshot)).transpose()?;
         self.kill_and_wait().await;
         self.steer_page(None);
         self.faults.iter().for_each(|faults| faults.clear());
-        self.load(snapshot).await?;
-        *self.advances.lock() = advances.unwrap_or_default();
+        self.load(description).await?;
         self.start_all(topics).await?;
         if snapshot.is_some() {
             self.settle().await;
@@ -54,7 +63,7 @@ impl Nodes {
 
     /// Fills the log dirs before the first start.
     pub(super) async fn load_first(&self, fixture: &Path) -> Result<(), Error> {
-        *self.advances.lock() = self.read_description(fixture)?;
+        let description = self.read_description(fixture)?;
         let is_used = |dir: &Path| fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_some());
         if let Some((dir, _)) = self.log_dirs().iter().find(|(dir, _)| is_used(dir)) {
             return Err(unusable(
@@ -62,16 +71,19 @@ impl Nodes {
                 format!("it would replace the data in {}", dir.display()),
             ));
         }
-        self.load(Some(fixture)).await
+        self.load(Some(description)).await
     }
 
-    async fn load(&self, snapshot: Option<&Path>) -> Result<(), Error> {
-        let (dirs, snapshot) = (self.log_dirs(), snapshot.map(Path::to_owned));
+    async fn load(&self, snapshot: Option<Description>) -> Result<(), Error> {
+        *self.advances.lock() = snapshot.as_ref().map(|it| it.advances.clone()).unwrap_or_default();
+        let (dirs, snapshot) = (self.log_dirs(), snapshot.map(|it| (it.path, Some(it.time))));
         let load = move || {
             dirs.iter().try_for_each(|(dir, name)| {
                 fs::create_dir_all(dir)?;
                 folders::erase(dir)?;
-                snapshot.iter().try_for_each(|snapshot| copy(&snapshot.join(name), dir))
+                snapshot
+                    .iter()
+                    .try_for_each(|(snapshot, time)| copy(&snapshot.join(name), dir, *time))
             })
         };
         blocking(load)
@@ -101,7 +113,10 @@ impl Nodes {
         self.stop_all(STOP_TIMEOUT).await;
         let (dirs, path, description) = (self.log_dirs(), snapshot.path().to_owned(), self.description().await);
         let copied = blocking(move || {
-            dirs.iter().try_for_each(|(dir, name)| copy(dir, &path.join(name)))?;
+            dirs.iter()
+                .try_for_each(|(dir, name)| copy(dir, &path.join(name), None))?;
+            // Many repositories ignore `*.log`, and would commit a fixture without its records.
+            fs::write(path.join(".gitignore"), "!*\n")?;
             fs::write(path.join(DESCRIPTION), description)
         });
         let copied = copied.await.map_err(Error::io("the log dirs cannot be copied"));
@@ -120,7 +135,7 @@ impl Nodes {
             return Err(unusable(&fixture, "the directory is not empty"));
         }
         let to = fixture.clone();
-        blocking(move || copy(snapshot.path(), &to))
+        blocking(move || copy(snapshot.path(), &to, None))
             .await
             .map_err(|error| unusable(&fixture, error))
     }
@@ -212,9 +227,8 @@ impl Nodes {
         format!("start={start}\nlog.dirs={dirs}\ntime={time}\nadvances={advances}\n")
     }
 
-    /// Checks that a snapshot fits these nodes. Returns the advances with which no time has passed since it was taken, so that the
-    /// records of an old fixture do not expire.
-    fn read_description(&self, snapshot: &Path) -> Result<ClockAdvances, Error> {
+    /// Also checks that the snapshot fits these nodes.
+    fn read_description(&self, snapshot: &Path) -> Result<Description, Error> {
         let description = properties::load(&snapshot.join(DESCRIPTION)).map_err(|error| unusable(snapshot, error))?;
         let value = |key| description.get(key).map_or("", String::as_str);
         if value("log.dirs") != self.names_of_log_dirs() {
@@ -224,16 +238,20 @@ impl Nodes {
             );
             return Err(unusable(snapshot, reason));
         }
-        let advances = || {
+        let read = || {
             let mut advances = ClockAdvances::default();
             for advance in value("advances").split_terminator(',') {
                 let (at, by_ms) = advance.split_once('/')?;
                 advances = advances.with(at.parse().ok()?, by_ms.parse().ok()?);
             }
             let time: i64 = value("time").parse().ok()?;
-            Some(advances.with(time, time.saturating_sub(system::date()).min(0)))
+            Some(Description {
+                path: snapshot.to_owned(),
+                time: UNIX_EPOCH.checked_add(milliseconds(time))?,
+                advances: advances.with(time, time.saturating_sub(system::date()).min(0)),
+            })
         };
-        advances().ok_or_else(|| unusable(snapshot, format!("{DESCRIPTION} is damaged")))
+        read().ok_or_else(|| unusable(snapshot, format!("{DESCRIPTION} is damaged")))
     }
 }
 
@@ -248,21 +266,22 @@ async fn blocking(work: impl FnOnce() -> io::Result<()> + Send + 'static) -> io:
     system::spawn_blocking(work).await?
 }
 
-/// Copies the files with their times, from which the age of records without a timestamp counts. The copies can be written to,
-/// even if the fixture cannot.
-fn copy(from: &Path, to: &Path) -> io::Result<()> {
+/// Copies the files with their times, which tell the advances that they have seen. None is after `latest`, although git gives
+/// them the time of the checkout. The copies can be written to, even if the fixture cannot.
+fn copy(from: &Path, to: &Path, latest: Option<SystemTime>) -> io::Result<()> {
     fs::create_dir_all(to)?;
     for entry in fs::read_dir(from)? {
         let entry = entry?;
         let (metadata, target) = (fs::metadata(entry.path())?, to.join(entry.file_name()));
         if metadata.is_dir() {
-            copy(&entry.path(), &target)?;
+            copy(&entry.path(), &target, latest)?;
         } else {
             // A file that is read-only can only be replaced.
             let _ = fs::remove_file(&target);
             let mut copied = File::create(&target)?;
             io::copy(&mut File::open(entry.path())?, &mut copied)?;
-            copied.set_modified(metadata.modified()?)?;
+            let modified = metadata.modified()?;
+            copied.set_modified(latest.map_or(modified, |latest| latest.min(modified)))?;
         }
     }
     Ok(())

@@ -38,8 +38,6 @@ pub struct ClockAdvance {
     /// All advances, including this one.
     pub all: ClockAdvances,
     pub by_ms: i64,
-    /// How far the timers of group members advance.
-    pub sessions_by_ms: i64,
     /// Whether compacted logs get a round even if they are not dirty enough, which removes expired tombstones.
     pub compacts_all: bool,
 }
@@ -125,7 +123,7 @@ impl NodeAccess {
         let transactions = coordinators
             .transactions
             .advance(advance.by_ms, i64::from(interval) / 2);
-        tokio::join!(coordinators.groups.advance(advance.sessions_by_ms), transactions);
+        tokio::join!(coordinators.groups.expire_offsets(), transactions);
         let work = move || {
             let (manager, now) = (&self.0.partitions.replica_manager, self.0.process.clock.now());
             manager.dirs.set_advances(&advance.all);
@@ -143,6 +141,20 @@ impl NodeAccess {
             log_maintenance::apply_retention(manager, now);
         };
         let _ = system::spawn_blocking(work).await;
+    }
+
+    /// Lets time pass for the members of groups, as if they had sent no heartbeats.
+    pub async fn advance_sessions(self, by_ms: i64) {
+        self.0.coordinators.groups.advance_sessions(by_ms).await;
+    }
+
+    /// Whether this broker leads the group's partition of `__consumer_offsets`.
+    pub fn coordinates(&self, group: &str) -> bool {
+        let (image, groups) = (self.image(), &self.0.coordinators.groups);
+        let partition = groups
+            .partition_of(&image, group)
+            .and_then(|index| image.topic(groups.topic())?.partition(index));
+        partition.is_some_and(|partition| partition.leader == self.id())
     }
 
     /// Compacts this broker's replicas of these partitions, including their active segments.

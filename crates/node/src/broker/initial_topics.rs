@@ -30,17 +30,19 @@ impl InitialTopics {
         let published = &services.metadata.published;
         let have_joined = |image: &Image| image.brokers().filter(|broker| !broker.fenced).count() >= self.brokers;
         published.wait_until(|image| have_joined(image).then_some(())).await;
-        let request = CreateTopicsRequest {
-            topics: self.topics.clone(),
-            ..CreateTopicsRequest::default()
-        };
-        let response = services.controller.channel.create_topics(request).await;
-        let response = response.map_err(|_| failure(&first.name, "the controller does not answer"))?;
-        for result in &response.topics {
+        // One request for all could have more partitions than the controller accepts at once.
+        for topic in &self.topics {
+            let request = CreateTopicsRequest {
+                topics: vec![topic.clone()],
+                ..CreateTopicsRequest::default()
+            };
+            let response = services.controller.channel.create_topics(request).await.ok();
+            let result = response.and_then(|mut response| response.topics.pop());
+            let result = result.ok_or_else(|| failure(&topic.name, "the controller does not answer"))?;
             let error = ErrorCode::from_code(result.error_code);
             if !matches!(error, ErrorCode::None | ErrorCode::TopicAlreadyExists) {
                 return Err(failure(
-                    &result.name,
+                    &topic.name,
                     result.error_message.as_deref().unwrap_or(error.text()),
                 ));
             }

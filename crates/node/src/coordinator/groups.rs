@@ -97,11 +97,20 @@ impl GroupCoordinators {
         self.topic.coordinators.end_transaction(partition, ending)
     }
 
-    /// Removes expired offsets now, after the sessions of all members were made shorter by this time.
-    pub async fn advance(&self, sessions_by_ms: i64) {
-        let left = |timer: &Timer, left: i64| match timer {
-            Timer::Expiry(_) => 0,
-            _ => left - sessions_by_ms,
+    /// Removes expired offsets now.
+    pub async fn expire_offsets(&self) {
+        let left = |timer: &Timer, left| if matches!(timer, Timer::Expiry(_)) { 0 } else { left };
+        self.topic.coordinators.move_timers(left).await;
+    }
+
+    /// Makes the sessions and other timeouts of all members shorter by this time.
+    pub async fn advance_sessions(&self, by_ms: i64) {
+        let left = |timer: &Timer, left| {
+            if matches!(timer, Timer::Expiry(_)) {
+                left
+            } else {
+                left - by_ms
+            }
         };
         self.topic.coordinators.move_timers(left).await;
     }

@@ -192,7 +192,7 @@ impl Log {
                 bytes: segment.size(),
                 first_timestamp: first.then(|| segment.first_timestamp().map(backdate)).flatten(),
                 largest_timestamp: if largest {
-                    Some(backdate(latest_time(segment)?))
+                    Some(latest_time(segment)?.saturating_sub(self.advanced_ms(segment)))
                 } else {
                     None
                 },
