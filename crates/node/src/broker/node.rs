@@ -83,7 +83,8 @@ impl Node {
         let ((report, progress), stop) = (watch::channel(Progress::default()), Arc::new(Notify::new()));
         let stopping = stop.clone();
         let main = async move {
-            let result = serve(options, &report, stopping.notified()).await;
+            // Boxed, because this future is large, and `main` is moved several times.
+            let result = Box::pin(serve(options, &report, stopping.notified())).await;
             report.send_modify(|progress| progress.result = Some(result.map_err(Arc::new)));
         };
         let threads = NodeThreads::start(workers, main);
