@@ -1,6 +1,7 @@
 //! A cluster in the process of the test, with its control API and simple clients.
 
 use crate::support::client::Client;
+use crate::support::combined::eventually;
 use crate::support::log::read_all;
 use crate::support::transactional::until_ready;
 use bytes::Bytes;
@@ -101,7 +102,8 @@ pub fn write(client: &mut Client, topic: &str, records: &[&str]) {
 /// The records of a partition, in the notation of `record`.
 pub fn read(client: &mut Client, topic: &str, partition: i32) -> Vec<String> {
     let mut found = Vec::new();
-    let mut at = read_all(client, topic, partition).unwrap().start;
+    // A new leader knows the end only when its followers have fetched.
+    let mut at = eventually(|| read_all(client, topic, partition).ok()).start;
     while let Some(ottla_messages::writer::Records::Bytes(bytes)) = client.fetch(topic, partition, at).unwrap().records
         && let Some(batch) = Batch::parse(&bytes)
     {

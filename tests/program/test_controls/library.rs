@@ -4,7 +4,11 @@ use crate::support::TestFolder;
 use crate::support::combined::eventually;
 use crate::support::embedded::{connect, read, record, write};
 use ottla::{Cluster, Error, NodeError, NodeState};
+use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
+use std::os::unix::process::CommandExt;
+use std::process::Command;
+use std::time::Duration;
 
 #[test]
 fn brokers_in_one_process_are_independent_and_stop_when_dropped() {
@@ -12,7 +16,7 @@ fn brokers_in_one_process_are_independent_and_stop_when_dropped() {
     let address = one.bootstrap_servers();
     write(&mut connect(&address), "t", &["a=1"]);
     drop(one);
-    assert!(TcpStream::connect(address).is_err());
+    eventually(|| TcpStream::connect(&address).err());
     assert!(read(&mut connect(&other.bootstrap_servers()), "t", 0).is_empty());
 }
 
@@ -91,10 +95,29 @@ fn the_data_in_a_directory_outlasts_a_kill_and_the_cluster() {
     let cluster = start();
     write(&mut connect(&cluster.bootstrap_servers()), "t", &["a=1"]);
     cluster.kill(1).unwrap();
-    assert!(TcpStream::connect(cluster.bootstrap_servers()).is_err());
+    eventually(|| TcpStream::connect(cluster.bootstrap_servers()).err());
     cluster.restart(1).unwrap();
     write(&mut connect(&cluster.bootstrap_servers()), "t", &["b=2"]);
     drop(cluster);
     let again = start();
     assert_eq!(read(&mut connect(&again.bootstrap_servers()), "t", 0), ["a=1", "b=2"]);
+}
+
+/// Between `fork` and `exec`, the child has the node's sockets and locks, too.
+#[test]
+fn a_reset_works_while_the_test_starts_another_program() {
+    let (cluster, (mut forked, forking)) = (Cluster::start().unwrap(), std::io::pipe().unwrap());
+    let mut command = Command::new("true");
+    let linger = move || {
+        (&forking)
+            .write_all(b"!")
+            .inspect(|()| std::thread::sleep(Duration::from_millis(200)))
+    };
+    // SAFETY: the function makes only two system calls.
+    unsafe { command.pre_exec(linger) };
+    std::thread::scope(|scope| {
+        scope.spawn(|| command.status().unwrap());
+        forked.read_exact(&mut [0]).unwrap();
+        cluster.reset().unwrap();
+    });
 }

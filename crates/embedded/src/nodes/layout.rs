@@ -12,12 +12,14 @@ use ottla_node::broker::{NodeError, NodeOptions};
 use ottla_node::format::{FormatError, Plan, World, folders, format_folders};
 use ottla_node::logging::Logging;
 use std::path::Path;
+use std::time::Duration;
 
 /// Node id of the first controller.
 const CONTROLLER: NodeId = 100;
 /// Limits for a node that shares its process with others, whatever the size of the machine.
 const MAX_WORKERS: usize = 4;
 const SHARE_OF_LOG_FILES: usize = 8;
+const BUSY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The nodes of a cluster, before their start.
 pub struct Layout {
@@ -174,6 +176,7 @@ fn options(builder: &Builder, log_dir: &Path, mut given: Properties) -> Result<N
     let config = BrokerConfig::from_properties(&given)?;
     let logging = builder.logging.clone().unwrap_or_else(|| Logging::detached().into());
     let mut options = NodeOptions::new(config, logging);
+    options.busy_timeout = BUSY_TIMEOUT;
     options.workers = options.workers.min(MAX_WORKERS);
     options.open_files.logs = (options.open_files.logs / SHARE_OF_LOG_FILES).max(16);
     Ok(options)

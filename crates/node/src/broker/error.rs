@@ -48,3 +48,13 @@ pub enum NodeError {
     #[error("{0}")]
     System(String),
 }
+
+impl NodeError {
+    /// Whether another process has the port or the log dir.
+    pub(super) fn is_busy(&self) -> bool {
+        match self {
+            NodeError::Bind { error, .. } => error.kind() == io::ErrorKind::AddrInUse,
+            other => matches!(other, NodeError::LogDir(DirError::Locked(_))),
+        }
+    }
+}

@@ -7,14 +7,18 @@ use crate::services::Services;
 use ottla_base::clock::ClockAdvances;
 use ottla_base::config::BrokerConfig;
 use ottla_base::system;
-use ottla_base::system::NodeThreads;
+use ottla_base::system::{Instant, NodeThreads};
 use ottla_disk::storage::limits::{OpenFiles, max_open_files};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 use tokio::sync::{Notify, watch};
+use tokio::time::sleep;
 
 /// Threads that a node starts besides its workers, including some that wait for disks.
 const OTHER_THREADS: usize = 8;
+/// Pause before a port or a log dir that is in use is tried again.
+const BUSY_PAUSE: Duration = Duration::from_millis(5);
 
 /// All that a node is started with.
 #[derive(Clone)]
@@ -29,6 +33,9 @@ pub struct NodeOptions {
     pub say: fn(String),
     /// Ports to use instead of 0, by the name of the listener. That of the web page is `HTTP`.
     pub ports: BTreeMap<String, u16>,
+    /// How long the start waits for a port or a log dir that is in use. If the process starts other programs, each of them keeps
+    /// those of the node's previous run for a moment.
+    pub busy_timeout: Duration,
     pub topics: InitialTopics,
     pub advances: ClockAdvances,
     pub interceptor: Option<Arc<dyn Interceptor>>,
@@ -44,6 +51,7 @@ impl NodeOptions {
             startup_lines: StartupLines::Ottla,
             say: drop,
             ports: BTreeMap::new(),
+            busy_timeout: Duration::ZERO,
             topics: InitialTopics::default(),
             advances: ClockAdvances::default(),
             interceptor: None,
@@ -83,8 +91,14 @@ impl Node {
         let ((report, progress), stop) = (watch::channel(Progress::default()), Arc::new(Notify::new()));
         let stopping = stop.clone();
         let main = async move {
-            // Boxed, because this future is large, and `main` is moved several times.
-            let result = Box::pin(serve(options, &report, stopping.notified())).await;
+            let deadline = Instant::now() + options.busy_timeout;
+            let result = loop {
+                // Boxed, because this future is large, and `main` is moved several times.
+                match Box::pin(serve(options.clone(), &report, stopping.notified())).await {
+                    Err(error) if error.is_busy() && Instant::now() < deadline => sleep(BUSY_PAUSE).await,
+                    result => break result,
+                }
+            };
             report.send_modify(|progress| progress.result = Some(result.map_err(Arc::new)));
         };
         let threads = NodeThreads::start(workers, main);
