@@ -80,9 +80,10 @@ fn a_node_that_loses_its_log_dir_ends_alone() {
         .topic("t")
         .start()
         .unwrap();
+    // The node may notice the loss by itself, and then accepts no connection.
+    let mut client = connect(&cluster.bootstrap_servers());
     std::fs::rename(folder.join("data"), folder.join("gone")).unwrap();
     std::fs::write(folder.join("data"), "").unwrap();
-    let mut client = connect(&cluster.bootstrap_servers());
     let _ = (client.create_topic("u", 1, &[]), client.produce("u", 0, record("a=1")));
     eventually(|| (cluster.nodes()[0].state == NodeState::Dead).then_some(()));
     assert!(matches!(eventually(|| cluster.failure()), Error::Node { id: 1, .. }));
