@@ -3,6 +3,8 @@
 pub const CONSUMER_OFFSETS: &str = "__consumer_offsets";
 pub const TRANSACTION_STATE: &str = "__transaction_state";
 pub const SHARE_GROUP_STATE: &str = "__share_group_state";
+/// Lists the segments in remote storage. As in Kafka, clients see it as an ordinary topic.
+pub const REMOTE_LOG_METADATA: &str = "__remote_log_metadata";
 
 /// Whether a coordinator keeps its state in this topic.
 pub fn is_internal(topic: &str) -> bool {

@@ -58,6 +58,7 @@ pub mod declarations {
     pub const CONTROL: &str = include_str!("../definitions/control.txt");
     pub const METADATA: &str = include_str!("../definitions/metadata.txt");
     pub const OFFSETS: &str = include_str!("../definitions/offsets.txt");
+    pub const REMOTE_LOG: &str = include_str!("../definitions/remote_log.txt");
     pub const SHARE_STATE: &str = include_str!("../definitions/share_state.txt");
     pub const TRANSACTIONS: &str = include_str!("../definitions/txn.txt");
 }

@@ -15,7 +15,7 @@ use std::path::Path;
 use std::str::FromStr;
 use std::sync::Arc;
 
-/// Listener for metrics and health checks. This key and the next four are the only ones that Apache Kafka does not have.
+/// Listener for metrics and health checks. Apache Kafka has no keys that begin with `ottla.`.
 pub const HTTP_LISTENER: &str = "ottla.http.listener";
 /// Name of the Kafka listener through which the web page reaches the brokers.
 pub const HTTP_CLIENT_LISTENER: &str = "ottla.http.client.listener.name";
@@ -34,8 +34,17 @@ const DEFAULT_VERIFY_RATE: u64 = 8 << 20;
 /// Time from the beginning of one such round to the next.
 const VERIFY_INTERVAL: &str = "ottla.log.verify.interval.ms";
 const DEFAULT_VERIFY_INTERVAL_MS: u64 = 7 * 24 * 3_600_000;
+/// Where tiered storage keeps its segments. It also switches tiered storage on.
+pub const REMOTE_STORAGE_URL: &str = "ottla.remote.storage.url";
+/// Memory for all records and indexes that are on their way to or from remote storage.
+pub const REMOTE_STORAGE_MEMORY: &str = "ottla.remote.storage.memory.bytes";
+/// Time limit for each call to remote storage.
+pub const REMOTE_STORAGE_TIMEOUT: &str = "ottla.remote.storage.timeout.ms";
 /// Keys that are not in Kafka's table of broker configs but are read by Ottla or by the authorizer.
-const OF_OTHERS: [&str; 11] = [
+const OF_OTHERS: [&str; 14] = [
+    REMOTE_STORAGE_URL,
+    REMOTE_STORAGE_MEMORY,
+    REMOTE_STORAGE_TIMEOUT,
     RESERVED_BYTES,
     VERIFY_RATE,
     VERIFY_INTERVAL,
@@ -213,7 +222,9 @@ impl BrokerConfig {
     pub fn unknown_keys(&self) -> Vec<&str> {
         let names = self.given.keys().map(String::as_str);
         let is_known = |name: &str| keys::broker(name).is_some() || is_prefixed(name) || OF_OTHERS.contains(&name);
-        names.filter(|name| !is_known(name)).collect()
+        let prefixes = [self.remote_storage_prefix(), self.remote_metadata_prefix()];
+        let is_of_tier = |name: &str| prefixes.iter().flatten().any(|prefix| name.starts_with(prefix));
+        names.filter(|name| !is_known(name) && !is_of_tier(name)).collect()
     }
 
     /// A broker connects to the controllers through the first of these listeners.

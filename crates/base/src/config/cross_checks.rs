@@ -376,13 +376,6 @@ fn warn(config: &mut BrokerConfig) {
              broker.session.timeout.ms ({session} ms), or a broker may lose its lease between two heartbeats."
         ));
     }
-    if config.remote_storage_enable() {
-        config.warnings.push(
-            "remote.log.storage.system.enable=true has no effect: Ottla has no tiered storage. All records stay on \
-             the local disk, and segments in remote storage cannot be read."
-                .to_owned(),
-        );
-    }
     let broker_only = config.roles.broker && !config.roles.controller;
     if broker_only && config.controller_listener_names().len() > 1 {
         config.warnings.push(

@@ -121,6 +121,20 @@ getters! {
     alter_log_dirs_quota_window_size_seconds: int = "alter.log.dirs.replication.quota.window.size.seconds";
 
     remote_storage_enable: boolean = "remote.log.storage.system.enable";
+    remote_storage_prefix: text = "remote.log.storage.manager.impl.prefix";
+    remote_metadata_prefix: text = "remote.log.metadata.manager.impl.prefix";
+    remote_task_interval_ms: long = "remote.log.manager.task.interval.ms";
+    remote_copier_threads: int = "remote.log.manager.copier.thread.pool.size";
+    remote_expiration_threads: int = "remote.log.manager.expiration.thread.pool.size";
+    remote_copy_rate: long = "remote.log.manager.copy.max.bytes.per.second";
+    remote_copy_quota_window_num: int = "remote.log.manager.copy.quota.window.num";
+    remote_copy_quota_window_size_seconds: int = "remote.log.manager.copy.quota.window.size.seconds";
+    remote_fetch_rate: long = "remote.log.manager.fetch.max.bytes.per.second";
+    remote_fetch_quota_window_num: int = "remote.log.manager.fetch.quota.window.num";
+    remote_fetch_quota_window_size_seconds: int = "remote.log.manager.fetch.quota.window.size.seconds";
+    remote_fetch_max_wait_ms: int = "remote.fetch.max.wait.ms";
+    remote_list_offsets_timeout_ms: long = "remote.list.offsets.request.timeout.ms";
+    follower_fetch_last_tiered_offset: boolean = "follower.fetch.last.tiered.offset.enable";
 }
 
 #[cfg(test)]

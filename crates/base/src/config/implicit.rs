@@ -3,6 +3,7 @@
 //! Kafka refuses to start without `process.roles`, so these defaults never change the meaning of a configuration that
 //! works there.
 
+use crate::config::broker::REMOTE_STORAGE_URL;
 use crate::config::listener::{Endpoint, SecurityProtocol};
 use crate::config::{Properties, value};
 
@@ -40,6 +41,9 @@ pub fn complete(given: &mut Properties) -> bool {
         }
         // With a single node, a topic can have only one replica.
         ALONE.iter().for_each(|name| default(given, name, "1"));
+    }
+    if given.contains_key(REMOTE_STORAGE_URL) {
+        default(given, "remote.log.storage.system.enable", "true");
     }
     // The two keys mean the same, so either one may be left out.
     copy(given, "broker.id", "node.id");

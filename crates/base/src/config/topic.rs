@@ -81,6 +81,7 @@ pub struct TopicConfig {
     /// Whether a replica that is not in sync may become the leader, at the price of lost records.
     pub unclean_leader_election: bool,
     pub remote_storage: bool,
+    pub remote_copy_disabled: bool,
 }
 
 impl TopicConfig {
@@ -138,6 +139,7 @@ impl TopicConfig {
             min_insync_replicas: values.int("min.insync.replicas"),
             unclean_leader_election: values.boolean("unclean.leader.election.enable"),
             remote_storage: values.boolean("remote.storage.enable"),
+            remote_copy_disabled: values.boolean("remote.log.copy.disable"),
         }
     }
 }

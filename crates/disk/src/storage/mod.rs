@@ -25,4 +25,4 @@ pub(crate) mod scan;
 pub(crate) mod segment;
 pub(crate) mod time_index;
 pub(crate) mod truncations;
-pub(crate) mod txn_index;
+pub mod txn_index;

@@ -212,7 +212,7 @@ pub fn encode(txn: &AbortedTxn) -> [u8; ENTRY] {
     bytes
 }
 
-pub(crate) fn decode(bytes: &[u8; ENTRY]) -> Option<AbortedTxn> {
+pub fn decode(bytes: &[u8; ENTRY]) -> Option<AbortedTxn> {
     let number = |at: usize| i64::from_be_bytes(part(bytes, at));
     let txn = AbortedTxn {
         producer_id: number(2),

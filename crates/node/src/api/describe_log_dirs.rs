@@ -81,6 +81,7 @@ fn describe(
             continue;
         }
         let partition = DescribeLogDirsPartition {
+            ottla_tier: None,
             partition_index: replica.partition,
             partition_size: replica.size as i64,
             offset_lag: lag(

@@ -261,6 +261,7 @@ impl Sender {
             }
         }
         ProduceRequest {
+            ottla_is_restore: false,
             transactional_id: settings.transactional_id.clone(),
             acks: settings.acks,
             timeout_ms: settings.client.request_timeout.as_millis() as i32,

@@ -86,7 +86,7 @@ pub async fn produce(cluster: &mut Cluster, form: &Form, now: Timestamp) -> Answ
             }],
             ..TopicProduceData::default()
         }],
-        transactional_id: None,
+        ..ProduceRequest::default()
     };
     let offset = send(cluster, partition.leader_id, &request).await?;
     Ok(Json::of([

@@ -1,0 +1,34 @@
+//! The description of one segment in remote storage.
+
+use compact_str::CompactString;
+use ottla_base::types::{LeaderEpoch, NodeId, Offset, PartitionId, Timestamp, Uuid};
+use ottla_disk::storage::epoch_checkpoint::EpochEntry;
+
+/// One copy of a segment. Replicas roll at different offsets, so the copies of different leaders overlap.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RemoteSegment {
+    pub topic: CompactString,
+    pub topic_id: Uuid,
+    pub partition: PartitionId,
+    pub id: Uuid,
+    pub start: Offset,
+    /// The offset after the last record. Kafka's formats have that of the last record instead.
+    pub end: Offset,
+    pub max_timestamp: Timestamp,
+    /// The leader epochs of the records, in ascending order.
+    pub epochs: Vec<EpochEntry>,
+    /// The size of the `.log` file.
+    pub size: u64,
+    /// Whether it may have a transaction index. Older releases of Kafka did not note that.
+    pub may_have_aborted: bool,
+    /// The broker that has begun the copy, and when.
+    pub broker: NodeId,
+    pub copied_at: Timestamp,
+}
+
+impl RemoteSegment {
+    pub fn epoch_at(&self, offset: Offset) -> Option<LeaderEpoch> {
+        let entry = self.epochs.iter().rfind(|entry| entry.start <= offset);
+        entry.map(|entry| entry.epoch)
+    }
+}

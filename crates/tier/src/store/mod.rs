@@ -1,0 +1,54 @@
+//! A store of immutable objects: a folder, a bucket, or one that a test breaks.
+
+use bytes::Bytes;
+use std::ops::Range;
+use std::pin::Pin;
+
+/// The size of the parts of an `Upload`. S3 accepts no smaller ones.
+pub const PART_BYTES: usize = 5 << 20;
+
+/// A call to a store. It may hang. If it fails or is dropped, it may still take effect.
+pub type Call<'a, T> = Pin<Box<dyn Future<Output = Result<T, StoreError>> + Send + 'a>>;
+
+/// Keys are relative paths with `/`. An object appears whole or not at all, and is durable when its call returns.
+pub trait Store: Send + Sync {
+    fn put<'a>(&'a self, key: &'a str, bytes: Bytes) -> Call<'a, ()>;
+
+    /// Begins an object that is larger than `PART_BYTES`.
+    fn upload<'a>(&'a self, key: &'a str) -> Call<'a, Box<dyn Upload>>;
+
+    /// Removes what unfinished writes of this key have left behind, also those of other processes.
+    fn abort_uploads<'a>(&'a self, key: &'a str) -> Call<'a, ()>;
+
+    /// Returns fewer bytes if the object ends inside the range.
+    fn get<'a>(&'a self, key: &'a str, range: Range<u64>) -> Call<'a, Bytes>;
+
+    fn size<'a>(&'a self, key: &'a str) -> Call<'a, u64>;
+
+    /// Succeeds if there is no such object.
+    fn delete<'a>(&'a self, key: &'a str) -> Call<'a, ()>;
+
+    /// The names of the objects and folders directly in `folder`, which is empty or ends with `/`.
+    fn list<'a>(&'a self, folder: &'a str) -> Call<'a, Vec<String>>;
+}
+
+/// An object that is written part by part.
+pub trait Upload: Send {
+    /// Each part but the last has `PART_BYTES`.
+    fn write(&mut self, part: Bytes) -> Call<'_, ()>;
+
+    fn finish(&mut self) -> Call<'_, ()>;
+}
+
+/// Why a call has failed. The texts have no secrets.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum StoreError {
+    #[error("the object {0} is missing")]
+    NotFound(String),
+    /// The content of an object makes no sense.
+    #[error("{0}")]
+    Damaged(String),
+    /// The store cannot be reached, or refuses the call.
+    #[error("{0}")]
+    Unavailable(String),
+}
