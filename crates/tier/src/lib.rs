@@ -2,5 +2,9 @@
 #![cfg_attr(test, allow(clippy::too_many_lines))]
 #![warn(clippy::unwrap_used)]
 
+pub mod layout;
+pub mod location;
 pub mod segment;
+pub mod settings;
+pub mod storage;
 pub mod store;

@@ -1,5 +1,8 @@
 //! A store of immutable objects: a folder, a bucket, or one that a test breaks.
 
+pub mod folder;
+pub mod memory;
+
 use bytes::Bytes;
 use std::ops::Range;
 use std::pin::Pin;
@@ -51,4 +54,9 @@ pub enum StoreError {
     /// The store cannot be reached, or refuses the call.
     #[error("{0}")]
     Unavailable(String),
+}
+
+/// Whether a key means the same in all stores, and stays inside their root.
+pub(crate) fn is_valid_key(key: &str) -> bool {
+    !key.contains(char::is_control) && key.split('/').all(|name| !matches!(name, "" | "." | ".."))
 }

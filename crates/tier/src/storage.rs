@@ -1,0 +1,204 @@
+//! Writes, reads and deletes the objects of segments, as a RemoteStorageManager does in Kafka.
+//!
+//! Each call to the store has a deadline, and nothing that the store returns is trusted.
+
+use crate::layout::{INDEXES, LOG, Layout, MANIFEST, Manifest};
+pub use crate::layout::{IndexKind, Indexes};
+use crate::segment::RemoteSegment;
+use crate::store::{Call, PART_BYTES, Store, StoreError, Upload};
+use bytes::Bytes;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Enough for a segment with 50,000 leader epochs.
+const MAX_MANIFEST_BYTES: u64 = 1 << 20;
+/// Enough for a snapshot of five million producers.
+const MAX_INDEX_BYTES: u64 = 256 << 20;
+
+/// The segments in a store.
+pub struct RemoteStorage {
+    store: Arc<dyn Store>,
+    layout: Layout,
+    timeout: Duration,
+}
+
+/// Where an index is in the store.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct IndexLocation {
+    key: String,
+    range: Range<u64>,
+}
+
+impl IndexLocation {
+    pub fn size(&self) -> u64 {
+        self.range.end - self.range.start
+    }
+}
+
+impl RemoteStorage {
+    pub fn new(store: Arc<dyn Store>, layout: Layout, timeout: Duration) -> RemoteStorage {
+        RemoteStorage { store, layout, timeout }
+    }
+
+    /// Fails if the bucket is missing or the credentials are wrong. It lists a folder that does not exist.
+    pub async fn check(&self) -> Result<(), StoreError> {
+        let folder = format!("{}ottla-check/", self.layout.prefix());
+        self.call(self.store.list(&folder)).await.map(drop)
+    }
+
+    pub async fn begin_copy(&self, segment: &RemoteSegment) -> Result<SegmentUpload<'_>, StoreError> {
+        let key = self.layout.key(segment, LOG);
+        let parts = if segment.size > PART_BYTES as u64 {
+            Some(self.call(self.store.upload(&key)).await?)
+        } else {
+            None
+        };
+        Ok(SegmentUpload {
+            storage: self,
+            segment: segment.clone(),
+            key,
+            parts,
+        })
+    }
+
+    /// Removes what unfinished writes have left behind. Whole objects stay; the next attempt replaces them.
+    pub async fn abort_copy(&self, segment: &RemoteSegment) -> Result<(), StoreError> {
+        for key in self.layout.keys(segment) {
+            self.call(self.store.abort_uploads(&key)).await?;
+        }
+        Ok(())
+    }
+
+    /// Removes all of a copy, finished or not. It can be repeated.
+    pub async fn delete(&self, segment: &RemoteSegment) -> Result<(), StoreError> {
+        self.abort_copy(segment).await?;
+        for key in self.layout.keys(segment) {
+            self.call(self.store.delete(&key)).await?;
+        }
+        Ok(())
+    }
+
+    /// Reads exactly this range of the `.log`.
+    pub async fn read(&self, segment: &RemoteSegment, range: Range<u64>) -> Result<Bytes, StoreError> {
+        self.read_exactly(&self.layout.key(segment, LOG), range).await
+    }
+
+    /// Returns `None` only for the transaction index of a complete copy that has none.
+    pub async fn locate_index(
+        &self,
+        segment: &RemoteSegment,
+        kind: IndexKind,
+    ) -> Result<Option<IndexLocation>, StoreError> {
+        let key = |suffix| self.layout.key(segment, suffix);
+        let (key, range) = match self.layout {
+            Layout::Aiven { .. } => {
+                let range = self.manifest(segment).await?.index(kind);
+                (key(INDEXES), range.map_err(|problem| damaged(&key(MANIFEST), problem))?)
+            }
+            Layout::LocalTieredStorage => match self.size(&key(kind.suffix())).await {
+                // If the whole copy is gone, "no index" would make aborted records look committed.
+                Err(StoreError::NotFound(_)) if kind == IndexKind::Transactions => {
+                    return self.size(&key(self.layout.marker())).await.map(|_| None);
+                }
+                size => (key(kind.suffix()), Some(0..size?)),
+            },
+        };
+        match range.map(|range| IndexLocation { key, range }) {
+            Some(index) if index.size() > MAX_INDEX_BYTES => Err(damaged(&index.key, "is too large for an index")),
+            index => Ok(index),
+        }
+    }
+
+    pub async fn read_index(&self, index: &IndexLocation) -> Result<Bytes, StoreError> {
+        self.read_exactly(&index.key, index.range.clone()).await
+    }
+
+    async fn manifest(&self, segment: &RemoteSegment) -> Result<Manifest, StoreError> {
+        let key = self.layout.key(segment, MANIFEST);
+        let bytes = self.call(self.store.get(&key, 0..MAX_MANIFEST_BYTES)).await?;
+        Manifest::parse(&bytes).map_err(|problem| damaged(&key, problem))
+    }
+
+    async fn read_exactly(&self, key: &str, range: Range<u64>) -> Result<Bytes, StoreError> {
+        if range.is_empty() {
+            return Ok(Bytes::new());
+        }
+        let bytes = self.call(self.store.get(key, range.clone())).await?;
+        if bytes.len() as u64 != range.end - range.start {
+            return Err(damaged(
+                key,
+                &format!("has {} bytes in the range {range:?}", bytes.len()),
+            ));
+        }
+        Ok(bytes)
+    }
+
+    async fn size(&self, key: &str) -> Result<u64, StoreError> {
+        self.call(self.store.size(key)).await
+    }
+
+    async fn verify_size(&self, key: &str, expected: u64) -> Result<(), StoreError> {
+        let size = self.size(key).await?;
+        if size != expected {
+            return Err(damaged(key, &format!("has {size} bytes instead of {expected}")));
+        }
+        Ok(())
+    }
+
+    async fn call<T>(&self, call: Call<'_, T>) -> Result<T, StoreError> {
+        let late = |_| StoreError::Unavailable(format!("the store did not answer within {:?}", self.timeout));
+        tokio::time::timeout(self.timeout, call).await.map_err(late)?
+    }
+}
+
+/// A copy under way. After an error, drop it and call `abort_copy`.
+pub struct SegmentUpload<'a> {
+    storage: &'a RemoteStorage,
+    segment: RemoteSegment,
+    key: String,
+    /// `None` if the segment is a single part.
+    parts: Option<Box<dyn Upload>>,
+}
+
+impl SegmentUpload<'_> {
+    /// Writes the next part of the `.log`. Each but the last has `PART_BYTES`.
+    pub async fn write(&mut self, part: Bytes) -> Result<(), StoreError> {
+        let call = match &mut self.parts {
+            Some(parts) => parts.write(part),
+            None => self.storage.store.put(&self.key, part),
+        };
+        self.storage.call(call).await
+    }
+
+    /// Completes the copy. The marker is written only after the store has shown the right size for all other objects.
+    pub async fn finish(mut self, indexes: Indexes) -> Result<(), StoreError> {
+        let storage = self.storage;
+        if let Some(parts) = &mut self.parts {
+            storage.call(parts.finish()).await?;
+        } else if self.segment.size == 0 {
+            self.write(Bytes::new()).await?;
+        }
+        storage.verify_size(&self.key, self.segment.size).await?;
+        for (suffix, bytes) in storage.layout.index_objects(&self.segment, &indexes) {
+            let (key, size) = (storage.layout.key(&self.segment, suffix), bytes.len() as u64);
+            // Such a copy could not be read again.
+            if size
+                > if suffix == MANIFEST {
+                    MAX_MANIFEST_BYTES
+                } else {
+                    MAX_INDEX_BYTES
+                }
+            {
+                return Err(damaged(&key, "would be too large"));
+            }
+            storage.call(storage.store.put(&key, bytes)).await?;
+            storage.verify_size(&key, size).await?;
+        }
+        Ok(())
+    }
+}
+
+fn damaged(key: &str, problem: &str) -> StoreError {
+    StoreError::Damaged(format!("the object {key} {problem}"))
+}
