@@ -251,7 +251,7 @@ impl Log {
             if batch.header.leader_epoch > leader_epoch {
                 break;
             }
-            let (start, end) = (self.log_start(), self.end_offset());
+            let (start, end) = (self.local_start(), self.end_offset());
             if batch.header.base_offset > end {
                 if !rest.confirms_gap(end, &batch.header, last.is_none()) {
                     break;
@@ -273,7 +273,7 @@ impl Log {
                 self.note_purged(batch.header.next_offset());
             }
             self.append_replicated(writer, &batch, &settings, now)?;
-            if self.log_start() < start {
+            if self.local_start() < start {
                 self.guarded(self.cut_start(writer, start))?;
             }
             last = Some(batch.header.last_offset());
@@ -423,7 +423,7 @@ impl Log {
         // New records would keep the deleted ones on the disk, because only whole segments are removed.
         let is_in_the_way =
             |space: &Space| active.size() as i64 > (space.free() - space.reserve()).max(0) && space.reserve() > 0;
-        if full || (self.log_start() >= header.base_offset && self.space().is_some_and(is_in_the_way)) {
+        if full || (self.local_start() >= header.base_offset && self.space().is_some_and(is_in_the_way)) {
             self.roll_at(writer, header.base_offset, now)
         } else {
             Ok(())

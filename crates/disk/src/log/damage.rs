@@ -149,7 +149,7 @@ impl Log {
         if self.cleaning.cuts() != cuts || self.usable().is_err() {
             return Err(has_changed());
         }
-        let start = offset.max(self.log_start());
+        let start = offset.max(self.local_start());
         let damaged = start..self.end_of_damage(start)?;
         warn!("{}: offsets {start} to {} are damaged", self.name, damaged.end - 1);
         // After an error, the damage has to be found again after the next start.

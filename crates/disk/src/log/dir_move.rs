@@ -308,10 +308,14 @@ fn copy_piece(log: &Log, copy: &Log, max_bytes: u32, upto: Offset, now: Timestam
         copy.truncate_fully_and_start_at(log_start, now)?;
         read = log.read(copy.end_offset(), max_bytes, true, upto);
     }
+    if let Err(ReadError::Tiered) = read {
+        copy.start_after_tier(&log.boundary_at(log.local_start(), now)?, now)?;
+        read = log.read(copy.end_offset(), max_bytes, true, upto);
+    }
     let slice = match read {
         Ok(slice) => slice,
         // The start of the log is still changing. The next round tries again.
-        Err(ReadError::OutOfRange { .. }) => return Ok(0),
+        Err(ReadError::OutOfRange { .. } | ReadError::Tiered) => return Ok(0),
         Err(error) => return Err(refuse(ErrorCode::from(error), "the log cannot be read")),
     };
     let bytes = slice

@@ -219,7 +219,7 @@ impl Log {
         // A follower has not flushed its log start offset, and the folder overrules the checkpoint.
         if segments
             .first()
-            .is_some_and(|first| first.base_offset < self.log_start())
+            .is_some_and(|first| first.base_offset < self.local_start())
         {
             start::flush(&self.folder)?;
         }

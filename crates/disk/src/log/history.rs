@@ -97,7 +97,7 @@ impl Log {
     }
 
     /// The state of the producers at `until`, and whether damage has hidden batches.
-    fn producers_at(&self, until: Offset, now: Timestamp) -> io::Result<(Producers, bool)> {
+    pub(super) fn producers_at(&self, until: Offset, now: Timestamp) -> io::Result<(Producers, bool)> {
         let segments = self.segments();
         let oldest = oldest_snapshot(&segments, self.end_offset(), self.was_compacted());
         let mut load = Load {
@@ -119,7 +119,7 @@ impl Log {
     /// Rebuilds the state of the producers, their snapshots and the transaction indexes, once no damage is left that has
     /// hidden them. This can take long.
     pub fn replay_producers(&self, now: Timestamp) -> io::Result<()> {
-        let (cuts, segments, start) = (self.cleaning.cuts(), self.segments(), self.log_start());
+        let (cuts, segments, start) = (self.cleaning.cuts(), self.segments(), self.local_start());
         let Some(from) = self.manifest.lock().integrity.replay_from else {
             return Ok(());
         };
@@ -132,7 +132,7 @@ impl Log {
         };
         let mut first = segment_of(&segments, from.max(start));
         let (mut producers, is_hidden) = self.producers_at(segments[first].base_offset, now)?;
-        if is_hidden || segments[first].base_offset <= start {
+        if is_hidden || segments[first].base_offset <= self.log_start() {
             // Deleted records are not repaired, so nothing must depend on them.
             first = segment_of(&segments, start);
             (producers, _) = self.producers_at(segments[first].base_offset, now)?;

@@ -471,6 +471,8 @@ impl LogDirs {
                     continue;
                 }
                 FolderName::Stray | FolderName::ClusterMetadata => continue,
+                // Kafka's cache of remote indexes.
+                FolderName::Strange if name == "remote-log-index-cache" => continue,
                 FolderName::Strange => {
                     strange.push(name);
                     continue;
@@ -717,10 +719,10 @@ fn shares_all_gaps(log: &Log, rival: &Log) -> bool {
     let is_shared = |(closed, next): (&Arc<Segment>, &Arc<Segment>)| {
         let Ok(last) = closed.last_batch() else { return false };
         let end = last.map_or(closed.base_offset, |last| last.next_offset());
-        let found = rival.read(end.max(rival.log_start()), 1, true, next.base_offset);
+        let found = rival.read(end.max(rival.local_start()), 1, true, next.base_offset);
         match found {
             Ok(found) => found.is_empty(),
-            Err(ReadError::OutOfRange { .. } | ReadError::Corrupt) => true,
+            Err(ReadError::OutOfRange { .. } | ReadError::Tiered | ReadError::Corrupt) => true,
             Err(ReadError::Io(_)) => false,
         }
     };

@@ -86,7 +86,17 @@ impl Log {
 
     /// Call this when the replica becomes leader. It continues after its last record, as in Kafka, even a doubtful one.
     pub fn lead(&self, now: Timestamp) {
-        if let Err(rejection) = self.accept_end(self.lost_end(), now) {
+        let lead = || {
+            // A truncation to this offset would give up the records in remote storage, too.
+            if let Some(end) = self
+                .lost_end()
+                .filter(|end| self.is_only_in_tier(end - 1) && *end < self.local_start())
+            {
+                may_take_long(|| self.start_after_tier(&self.boundary_at(end, now)?, now))?;
+            }
+            self.accept_end(self.lost_end(), now)
+        };
+        if let Err(rejection) = lead() {
             warn!("{}: {}", self.name, rejection.message);
         }
     }

@@ -53,7 +53,7 @@ const HIGH_WATERMARKS: Checkpoint = Checkpoint {
 const LOG_STARTS: Checkpoint = Checkpoint {
     name: checkpoint::LOG_STARTS,
     task: Task::LogStarts,
-    offset: |hosted| hosted.log.start_within_segment(),
+    offset: |hosted| hosted.log.start_for_checkpoint(),
 };
 const CLEANER_OFFSETS: Checkpoint = Checkpoint {
     name: checkpoint::CLEANER_OFFSETS,

@@ -6,7 +6,7 @@
 //! Begin with `replica`, which defines `Log`. The other files add methods to it:
 //! - `append`, `read`, `times`, `truncate` and `durable` serve requests and flush.
 //! - `producers`, `verification` and `epochs` have the state that appends are checked against.
-//! - `retention` and `cleaner` remove old records.
+//! - `retention` and `cleaner` remove old records. `tier` is for those that are in remote storage.
 //! - `open`, `inventory`, `recover` and `history` bring a log back at the start.
 //! - `manifest`, `roster`, `extents` and `last_stop` tell what it had, and `verdict` decides on its `health`.
 //! - `lost_end` is for a log that lacks its end. `damage` and `repair` are for losses inside it.
@@ -53,6 +53,7 @@ mod table;
 mod tail;
 #[cfg(test)]
 mod tests;
+mod tier;
 mod times;
 mod truncate;
 mod verdict;
@@ -62,6 +63,7 @@ mod voter_mark;
 /// The pool of open files that all logs share. `LogDirs::lock` takes it.
 pub use crate::storage::file_pool::FilePool;
 pub use crate::storage::limits::is_shortage;
+pub use crate::storage::txn_index::AbortedTxn;
 pub use activity::{Access, Activity};
 pub use append::{AppendOptions, Appended};
 pub use cleaner::{CleanError, CleanReport, Cleanable, CleanerLimits, CleanerThrottle, Dirty};
@@ -77,8 +79,9 @@ pub use open::{Damaged, LogOpenOptions, OpenReport};
 pub use read::{LogSlice, ReadError};
 pub use repair::{Repair, RepairSource};
 pub use replica::{ActiveProducer, Log, LogLocation};
-pub use settings::LogSettings;
+pub use settings::{LogSettings, Tiering};
 pub use space::{Space, SpaceUse};
-pub use times::TimedOffset;
+pub use tier::{ClosedSegment, CopyLag, TierBoundary};
+pub use times::{TimedOffset, find_record};
 pub use verification::{Proof, TxnProducer};
 pub use voter_mark::VoterMark;

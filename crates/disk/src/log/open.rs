@@ -20,8 +20,8 @@ use crate::log::producers::Producers;
 use crate::log::recover;
 use crate::log::recover::{Recovered, Replay};
 use crate::log::replica::{InitialState, Log, LogLocation, bytes_of};
-use crate::log::settings::LogSettings;
-use crate::log::start;
+use crate::log::settings::{LogSettings, Tiering};
+use crate::log::start::{self, StoredStart};
 use crate::log::verdict::Evidence;
 use crate::storage::epoch_checkpoint::EpochEntry;
 use crate::storage::folder::Folder;
@@ -130,9 +130,9 @@ impl Log {
         let inventory = Inventory::take(&folder)?;
         let how = &how.with_possible_recovery_point(&inventory);
         let stored_start = if inventory.has_start {
-            start::read(&folder, &place)?.map(|(start, _)| start)
+            start::read(&folder, &place)?
         } else {
-            Some(0)
+            Some(StoredStart::default())
         };
         let manifest = if inventory.has_manifest {
             Manifest::read(&folder, &place)?
@@ -151,7 +151,8 @@ impl Log {
             has_lost_records: how.replicated && manifest.integrity.health.certain_below() < Offset::MAX,
             epochs_are_new: false,
             flushed_to: how.recovery_point.max(manifest.listed_end()),
-            stored_start: stored_start.unwrap_or(0),
+            stored_start: stored_start.unwrap_or_default(),
+            local_start: 0,
             has_foreign_start: stored_start.is_none(),
             is_imported,
             stored: manifest.clone(),
@@ -160,9 +161,10 @@ impl Log {
         opening.manifest.integrity.apply(Event::Degraded(how.health));
         opening.note_strange(&inventory);
         opening.find_log_start(&inventory)?;
+        opening.find_local_start(&inventory);
         opening.report.deleted_below = opening.how.log_start;
         // Old damage among deleted records must not end a log that has lost its recovery point.
-        opening.raise_recovery_point(Some(opening.flushed_to.max(opening.how.log_start)));
+        opening.raise_recovery_point(Some(opening.flushed_to.max(opening.local_start)));
         let beginning = opening.begin(inventory)?;
         let is_stored = opening.manifest == opening.stored;
         let LogOpener {
@@ -197,7 +199,9 @@ struct LogOpener<'a> {
     /// The recovery point of the checkpoint or the manifest. That in `how` is raised to the log start offset.
     flushed_to: Offset,
     /// The log start offset that was stored in the folder.
-    stored_start: Offset,
+    stored_start: StoredStart,
+    /// The records below this offset were removed from this disk on purpose.
+    local_start: Offset,
     /// Whether that file belongs to another partition. So may the records.
     has_foreign_start: bool,
     /// See `Evidence::is_imported`.
@@ -234,7 +238,7 @@ impl LogOpener<'_> {
     /// Takes the higher of the log start offsets in the checkpoint and in the folder. A wrong number would make all replicas delete
     /// records, so the start of the first leader epoch has to confirm it where that is possible.
     fn find_log_start(&mut self, inventory: &Inventory) -> io::Result<()> {
-        let (claimed, stored) = (self.how.log_start, self.stored_start);
+        let (claimed, stored) = (self.how.log_start, self.stored_start.offset);
         // The metadata log begins at its oldest snapshot. If that is lost, the records before it are needed again.
         if claimed == stored || self.settings.is_metadata_log {
             self.raise_recovery_point(Some(stored));
@@ -263,6 +267,25 @@ impl LogOpener<'_> {
             self.how.log_start = stored;
         }
         Ok(())
+    }
+
+    fn find_local_start(&mut self, inventory: &Inventory) {
+        let unnoted = match self.settings.tiering {
+            Tiering::Off => 0,
+            // Kafka knows the local start only from the first segment.
+            _ if self.is_imported => inventory.segments.keys().next().copied().unwrap_or(0),
+            _ => self.manifest.local_start,
+        };
+        self.local_start = self.stored_start.local.unwrap_or(unnoted).max(self.how.log_start);
+    }
+
+    /// The log start offset, if the local records begin at this offset.
+    fn log_start_for(&self, local_start: Offset) -> Offset {
+        if self.settings.tiering == Tiering::Off && self.local_start == self.how.log_start {
+            local_start
+        } else {
+            self.how.log_start
+        }
     }
 
     /// Whether the start of the first leader epoch speaks against the log start offset in the checkpoint. A deletion makes both equal.
@@ -377,37 +400,44 @@ impl LogOpener<'_> {
         mut producers: Producers,
     ) -> io::Result<InitialState> {
         let base = segments.first().map_or(0, |first| first.base_offset);
-        let log_start = base.max(self.how.log_start);
-        if log_start > end_offset {
+        let local_start = base.max(self.local_start);
+        if local_start > end_offset {
             // The log start offset is only moved past records that were deleted on purpose, so the remaining ones can
             // go.
             for segment in &segments {
                 segment.remove()?;
             }
-            let segment = Segment::create(self.folder, log_start, &self.settings.layout(), &self.place.pool)?;
+            let segment = Segment::create(self.folder, local_start, &self.settings.layout(), &self.place.pool)?;
             segments = vec![Arc::new(segment)];
-            end_offset = log_start;
+            end_offset = local_start;
             producers = Producers::default();
         }
         // A short log may begin at its first segment only because it has lost all records.
         let on_purpose = if self.manifest.integrity.health.certain_below() == Offset::MAX {
-            log_start
+            local_start
         } else {
-            self.how.log_start
+            self.local_start
         };
+        let (stored, start) = (
+            self.stored_start,
+            StoredStart::new(self.log_start_for(on_purpose), None, on_purpose),
+        );
         // In the metadata log, a higher offset proves how far a lost snapshot reached.
-        if self.stored_start < on_purpose || (self.stored_start > on_purpose && !self.settings.is_metadata_log) {
+        let is_proof = self.settings.is_metadata_log && stored.offset > start.offset;
+        if (stored.offset, stored.local) != (start.offset, start.local) && !is_proof {
             // A power failure has lost the file, or Kafka has moved the start.
-            start::keep(self.folder, self.place, on_purpose)?;
+            start::note(self.folder, self.place, start)?;
+            start::flush(self.folder)?;
         }
-        let high_watermark = self.how.high_watermark.clamp(log_start, end_offset);
+        let high_watermark = self.how.high_watermark.clamp(local_start, end_offset);
         producers.on_high_watermark(high_watermark);
         self.update_manifest(&segments, &producers)?;
         Ok(InitialState {
             settings: self.settings.clone(),
             segments,
             end_offset,
-            log_start,
+            log_start: self.log_start_for(local_start),
+            local_start,
             high_watermark,
             recovery_point: self.flushed_to.min(end_offset),
             epochs,
@@ -443,7 +473,7 @@ impl LogOpener<'_> {
         }
         if segments.is_empty() {
             // Continues after the recovery point: offsets are never assigned twice, even if their records are lost.
-            let base = self.how.log_start.max(self.how.recovery_point).max(0);
+            let base = self.local_start.max(self.how.recovery_point).max(0);
             let segment = Segment::create(self.folder, base, &self.settings.layout(), &self.place.pool)?;
             segments.push(Arc::new(segment));
         }
@@ -586,7 +616,7 @@ impl LogOpener<'_> {
         let needed_from = if self.settings.is_metadata_log {
             self.flushed_to
         } else {
-            self.how.log_start
+            self.local_start
         };
         recover::Flushed {
             recovery_point,

@@ -109,6 +109,8 @@ pub enum ReadError {
         log_start: Offset,
         end: Offset,
     },
+    /// The offset is only in remote storage.
+    Tiered,
     /// The batch at this offset is damaged.
     Corrupt,
     Io(io::Error),
@@ -118,7 +120,7 @@ impl ReadError {
     /// Whether the records themselves are damaged or cannot be read from the disk, so that another attempt would fail, too.
     pub fn is_damage(&self) -> bool {
         match self {
-            ReadError::OutOfRange { .. } => false,
+            ReadError::OutOfRange { .. } | ReadError::Tiered => false,
             ReadError::Corrupt => true,
             ReadError::Io(error) => is_bad_sector(error) || error.kind() == io::ErrorKind::InvalidData,
         }
@@ -129,6 +131,7 @@ impl From<ReadError> for ErrorCode {
     fn from(error: ReadError) -> ErrorCode {
         match error {
             ReadError::OutOfRange { .. } => ErrorCode::OffsetOutOfRange,
+            ReadError::Tiered => ErrorCode::OffsetMovedToTieredStorage,
             ReadError::Corrupt => ErrorCode::CorruptMessage,
             ReadError::Io(_) => ErrorCode::KafkaStorageError,
         }
@@ -179,12 +182,15 @@ impl Log {
             segments: None,
         };
         let view = self.view(from, up_to);
-        let log_start = self.log_start();
-        if from < log_start || from > view.end {
-            return Err(ReadError::OutOfRange {
+        let not_here = || match self.log_start() {
+            log_start if (log_start..self.local_start()).contains(&from) => ReadError::Tiered,
+            log_start => ReadError::OutOfRange {
                 log_start,
                 end: view.end,
-            });
+            },
+        };
+        if from < self.local_start() || from > view.end {
+            return Err(not_here());
         }
         let up_to = up_to.min(view.end);
         if from >= up_to {
@@ -199,12 +205,9 @@ impl Log {
                 at_least_one,
             },
         ) {
-            // Retention may have removed the records meanwhile. It moves the log start offset before it removes any
+            // Retention may have removed the records meanwhile. It moves the local start offset before it removes any
             // segment. Records from the next segment would look as if they followed a gap.
-            _ if from < self.log_start() => Err(ReadError::OutOfRange {
-                log_start: self.log_start(),
-                end: view.end,
-            }),
+            _ if from < self.local_start() => Err(not_here()),
             Err(ReadError::Io(error)) if self.replace_deleted_files(&error) => Err(ReadError::Corrupt),
             found => found.map(|slice| slice.unwrap_or(nothing)),
         }

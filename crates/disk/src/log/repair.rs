@@ -177,7 +177,7 @@ impl Repair {
             } else {
                 // The log may begin inside a batch.
                 header.base_offset == next
-                    || (self.new.is_empty() && next == log.log_start() && header.last_offset() >= next)
+                    || (self.new.is_empty() && next == log.local_start() && header.last_offset() >= next)
             };
             if continues && header.base_offset >= self.rest.end {
                 self.skip_to(self.rest.end);
@@ -399,7 +399,7 @@ impl Repair {
         let (log, segments) = (&self.log, self.log.segments());
         log.forget_cleaned(offsets.start)?;
         log.note_purged(self.gaps_below);
-        if offsets.start < log.log_start() {
+        if offsets.start < log.local_start() {
             // The deleted batches are left out, and may have ended transactions of this snapshot.
             replace::remove_if_there(&self.old[0].snapshot_path())?;
         }

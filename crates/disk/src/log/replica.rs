@@ -17,6 +17,7 @@ use crate::log::settings::LogSettings;
 use crate::log::space::Space;
 use crate::log::start;
 use crate::log::tail::Tail;
+use crate::log::tier::TierOffsets;
 use crate::storage::cleaned::CleanedSegment;
 use crate::storage::file_pool::FilePool;
 use crate::storage::folder::Folder;
@@ -140,6 +141,7 @@ pub struct Log {
     /// Whether the latest leader epoch is still missing in `leader-epoch-checkpoint`.
     epochs_unwritten: AtomicBool,
     log_start: AtomicI64,
+    pub(super) tier: TierOffsets,
     high_watermark: AtomicI64,
     /// First offset of the earliest transaction that is open or whose marker is not below the high watermark;
     /// `i64::MAX` if there is none.
@@ -201,6 +203,7 @@ pub(crate) struct InitialState {
     pub segments: Vec<Arc<Segment>>,
     pub end_offset: Offset,
     pub log_start: Offset,
+    pub local_start: Offset,
     pub high_watermark: Offset,
     pub recovery_point: Offset,
     pub epochs: Epochs,
@@ -265,6 +268,7 @@ impl Log {
             segments: vec![Arc::new(segment)],
             end_offset: start,
             log_start: start,
+            local_start: start,
             high_watermark: start,
             recovery_point: start,
             epochs: Epochs::default(),
@@ -314,6 +318,7 @@ impl Log {
             epochs: RwLock::new(from.epochs),
             epochs_unwritten: AtomicBool::new(false),
             log_start: AtomicI64::new(from.log_start),
+            tier: TierOffsets::new(from.local_start),
             high_watermark: AtomicI64::new(from.high_watermark),
             first_unstable: AtomicI64::new(unstable.unwrap_or(i64::MAX)),
             held_below: AtomicI64::new(NOTHING_HELD),
@@ -484,6 +489,7 @@ impl Log {
     /// Moves all offsets into `start..=end` after a truncation. The high watermark may go back.
     pub(crate) fn clamp_offsets(&self, start: Offset, end: Offset) {
         self.log_start.store(start, Ordering::Release);
+        self.tier.clamp(start, end);
         self.high_watermark
             .store(self.high_watermark().clamp(start, end), Ordering::Release);
         self.recovery_point.fetch_min(end, Ordering::AcqRel);
@@ -496,11 +502,11 @@ impl Log {
         self.cut_at.fetch_min(from, Ordering::AcqRel);
     }
 
-    /// Base offset of the segment that holds this offset, but at least the log start offset.
+    /// Base offset of the segment that holds this offset, but at least the local start offset.
     pub fn segment_start(&self, offset: Offset) -> Offset {
         let segments = self.segments();
         let segment = segments.get(segment_of(&segments, offset));
-        segment.map_or(0, |segment| segment.base_offset).max(self.log_start())
+        segment.map_or(0, |segment| segment.base_offset).max(self.local_start())
     }
 
     /// Lowest offset from which records were truncated since the last call; `i64::MAX` if there was no truncation.
@@ -511,6 +517,11 @@ impl Log {
     /// Raises the log start offset in memory, and with it the high watermark and the recovery point if they are lower.
     pub(crate) fn set_log_start(&self, start: Offset) {
         self.log_start.fetch_max(start, Ordering::AcqRel);
+        self.set_local_start(start);
+    }
+
+    pub(super) fn set_local_start(&self, start: Offset) {
+        self.tier.local_start.fetch_max(start, Ordering::AcqRel);
         self.high_watermark.fetch_max(start, Ordering::AcqRel);
         self.note_change();
     }
@@ -686,14 +697,6 @@ impl Log {
         let mut epochs = self.epochs_mut();
         *epochs = entries;
         self.guarded(self.write_epochs(&epochs, true))
-    }
-
-    /// The log start offset, if it lies after the base offset of the first segment.
-    /// Only then does it need an entry in the checkpoint; otherwise the file names tell it.
-    pub(crate) fn start_within_segment(&self) -> Option<Offset> {
-        let start = self.log_start();
-        let base = self.segments().first().map_or(0, |first| first.base_offset);
-        (start > base).then_some(start)
     }
 
     /// Whether an I/O error took the log offline. The end of the file is unknown after a failed write, so nothing is

@@ -3,7 +3,7 @@
 use crate::log::health::Event;
 use crate::log::replica::{Log, Writer, bytes_of, segment_of};
 use crate::log::schedule::{NEVER, NEXT_RUN};
-use crate::log::settings::LogSettings;
+use crate::log::settings::{LogSettings, Tiering};
 use crate::log::space::Space;
 use crate::log::start;
 use crate::storage::limits;
@@ -34,14 +34,14 @@ impl Log {
             return Ok(0);
         }
         // As in Kafka, compaction comes first. Otherwise old values of a few keys could push the only values of all others out of the log.
-        let counted_below = match self.settings().retention_bytes {
+        let counted_below = match self.settings().local_limits().1 {
             // A limit that is set meanwhile applies from the next round on.
             ..0 => 0,
             _ => self.awaits_compaction_from(now).unwrap_or(Offset::MAX),
         };
         // Checked without the lock first. This reads missing timestamps from disk, so that the second check under the
         // lock is fast. An error does not fail the log here, because a truncation may be removing the files.
-        match self.expendable(&self.segments(), counted_below, now) {
+        match self.expendable(&self.segments(), &self.settings(), counted_below, now) {
             Ok(0) => return Ok(0),
             Ok(_) => {}
             Err(error) => drop(self.replace_deleted_files(&error)),
@@ -50,9 +50,13 @@ impl Log {
         if self
             .segments()
             .get(1)
-            .is_some_and(|second| second.base_offset <= self.log_start())
+            .is_some_and(|second| second.base_offset <= self.local_start())
         {
             self.flush(self.end_offset(), now)?;
+        }
+        if self.settings().tiering == Tiering::Copying {
+            // This covers the producer snapshot at the new local start, which nothing could rebuild.
+            self.flush_if_due(now)?;
         }
         let passed = self.pass_expendable(&mut self.writer(), counted_below, now);
         let Some(start) = self.guarded_unless_full(passed)? else {
@@ -78,8 +82,9 @@ impl Log {
         counted_below: Offset,
         now: Timestamp,
     ) -> io::Result<Option<Offset>> {
-        let segments = self.segments();
-        let expendable = self.expendable(&segments, counted_below, now)?;
+        // The settings are read anew, because a limit that was lifted must not apply to the records that were written since.
+        let (segments, settings) = (self.segments(), self.settings());
+        let expendable = self.expendable(&segments, &settings, counted_below, now)?;
         if expendable == 0 {
             return Ok(None);
         }
@@ -88,11 +93,15 @@ impl Log {
             self.roll_at(writer, end, now)?;
         }
         let segments = self.segments();
-        let start = segments
+        let mut start = segments
             .get(expendable)
             .map_or(self.end_offset(), |first| first.base_offset);
-        // The log start offset moves first, so that a reader that misses a segment sees why.
-        if start > self.log_start() {
+        // The start offset moves first, so that a reader that misses a segment sees why.
+        if settings.tiering == Tiering::Copying {
+            // A segment that was active a moment ago has to be copied first.
+            start = start.min(self.segment_start(self.removable_below()));
+            self.cut_local_start(writer, start)?;
+        } else if start > self.local_start() {
             self.cut_start(writer, start)?;
         }
         self.forget_losses(&Event::Deleted(start))?;
@@ -100,9 +109,9 @@ impl Log {
     }
 
     /// Deletes the segments below `start`, and returns their number.
-    fn delete_below(&self, writer: &mut Writer, start: Offset, now: Timestamp) -> io::Result<usize> {
+    pub(super) fn delete_below(&self, writer: &mut Writer, start: Offset, now: Timestamp) -> io::Result<usize> {
         // The log may have been truncated or closed while the lock was released.
-        let (segments, start) = (self.segments(), start.min(self.log_start()));
+        let (segments, start) = (self.segments(), start.min(self.local_start()));
         let (gone, kept) = segments.split_at(segment_of(&segments, start));
         if gone.is_empty() || self.usable().is_err() {
             return Ok(0);
@@ -122,15 +131,19 @@ impl Log {
     /// How many of the oldest segments can be deleted.
     /// A segment can go if it lies below the log start offset, if the log is still at least `retention.bytes` large
     /// without it, or if it is older than `retention.ms`. Only the records below `counted_below` count towards the size.
-    fn expendable(&self, segments: &[Arc<Segment>], counted_below: Offset, now: Timestamp) -> io::Result<usize> {
-        // Read anew each time, because a limit that was lifted must not apply to the records that were written since.
-        let settings = &*self.settings();
-        let (start, high_watermark) = (self.log_start(), self.high_watermark());
-        let is_follower = self.is_follower.load(Ordering::Relaxed);
+    fn expendable(
+        &self,
+        segments: &[Arc<Segment>],
+        settings: &LogSettings,
+        counted_below: Offset,
+        now: Timestamp,
+    ) -> io::Result<usize> {
+        let (max_age_ms, max_bytes) = settings.local_limits();
+        let (start, high_watermark) = (self.local_start(), self.high_watermark());
         // Bytes above `retention.bytes`; negative if there are none, or if there is no limit.
-        let mut surplus = if settings.delete && settings.retention_bytes >= 0 {
+        let mut surplus = if max_bytes >= 0 {
             // Uncommitted records may be truncated, and nothing would bring back what was deleted for them.
-            self.bytes_below(segments, high_watermark.min(counted_below)) as i64 - settings.retention_bytes
+            self.bytes_below(segments, high_watermark.min(counted_below)) as i64 - max_bytes
         } else {
             -1
         };
@@ -138,14 +151,17 @@ impl Log {
         for (index, segment) in segments.iter().enumerate() {
             let next = segments.get(index + 1).map(|next| next.base_offset);
             let end = next.unwrap_or_else(|| self.end_offset());
-            if end > high_watermark || (is_follower && end > start) || (next.is_none() && segment.size() == 0) {
+            if end > high_watermark
+                || self.must_keep(settings, end, next.is_none())
+                || (next.is_none() && segment.size() == 0)
+            {
                 break;
             }
             // As in Kafka, DeleteRecords leaves the active segment in place, unless its space is needed.
             let below_start = end <= start && (next.is_some() || self.space().is_some_and(Space::is_low));
             let size = segment.size() as i64;
             let too_much = surplus >= size && surplus > 0;
-            if !(below_start || too_much || (settings.delete && self.is_too_old(segment, settings, now)?)) {
+            if !(below_start || too_much || self.is_too_old(segment, max_age_ms, now)?) {
                 break;
             }
             surplus -= size;
@@ -157,9 +173,18 @@ impl Log {
         Ok(count)
     }
 
+    /// Whether a segment that ends at this offset waits for its copy or for the leader, however old or large the log is.
+    fn must_keep(&self, settings: &LogSettings, end: Offset, is_active: bool) -> bool {
+        if settings.tiering == Tiering::Copying {
+            !is_active && end > self.removable_below()
+        } else {
+            self.is_follower.load(Ordering::Relaxed) && end > self.local_start()
+        }
+    }
+
     /// The earliest time at which the first segment may be `expendable`, unless the log changes.
     pub(super) fn next_retention(&self) -> Timestamp {
-        let (settings, segments, start) = (self.settings(), self.segments(), self.log_start());
+        let (settings, segments, start) = (self.settings(), self.segments(), self.local_start());
         let (first, end) = match &*segments {
             [_, second, ..] if second.base_offset <= start => return NEXT_RUN,
             [first, second, ..] => (first, second.base_offset),
@@ -167,18 +192,15 @@ impl Log {
             [only] if only.size() > 0 => (only, self.end_offset()),
             _ => return NEVER,
         };
-        let waits_for_leader = self.is_follower.load(Ordering::Relaxed) && end > start;
-        if !settings.delete || end > self.high_watermark() || waits_for_leader {
+        let (max_age_ms, max_bytes) = settings.local_limits();
+        if end > self.high_watermark() || self.must_keep(&settings, end, segments.len() == 1) {
             NEVER
-        } else if (0..=bytes_of(&segments[1..]) as i64).contains(&settings.retention_bytes) {
+        } else if (0..=bytes_of(&segments[1..]) as i64).contains(&max_bytes) {
             NEXT_RUN
-        } else if settings.retention_ms < 0 {
+        } else if max_age_ms < 0 {
             NEVER
         } else {
-            let expires = |time: Timestamp| {
-                time.saturating_sub(self.advanced_ms(first))
-                    .saturating_add(settings.retention_ms)
-            };
+            let expires = |time: Timestamp| time.saturating_sub(self.advanced_ms(first)).saturating_add(max_age_ms);
             latest_time(first).map_or(NEXT_RUN, expires)
         }
     }
@@ -191,7 +213,7 @@ impl Log {
     }
 
     /// The size of the batches below this offset.
-    fn bytes_below(&self, segments: &[Arc<Segment>], offset: Offset) -> u64 {
+    pub(super) fn bytes_below(&self, segments: &[Arc<Segment>], offset: Offset) -> u64 {
         if offset >= self.end_offset() {
             return self.size();
         }
@@ -232,11 +254,11 @@ impl Log {
         Ok(due.len())
     }
 
-    fn is_too_old(&self, segment: &Segment, settings: &LogSettings, now: Timestamp) -> io::Result<bool> {
+    fn is_too_old(&self, segment: &Segment, max_age_ms: i64, now: Timestamp) -> io::Result<bool> {
         let now = now.saturating_add(self.advanced_ms(segment));
-        let is_expired = |time: Timestamp| now.saturating_sub(time) > settings.retention_ms;
+        let is_expired = |time: Timestamp| now.saturating_sub(time) > max_age_ms;
         let seems_so = || latest_time(segment).map(is_expired);
-        if settings.retention_ms < 0 || !seems_so()? {
+        if max_age_ms < 0 || !seems_so()? {
             return Ok(false);
         }
         // Usually the time of the file confirms the index, and the segment need not be read.

@@ -30,6 +30,7 @@ pub(super) enum Task {
     FlushOfSegments,
     FlushByTime,
     Compaction,
+    Tiering,
     DiskProbe,
 }
 

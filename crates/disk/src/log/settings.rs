@@ -23,6 +23,9 @@ pub struct LogSettings {
     pub is_metadata_log: bool,
     pub retention_ms: i64,
     pub retention_bytes: i64,
+    pub tiering: Tiering,
+    pub local_retention_ms: i64,
+    pub local_retention_bytes: i64,
     pub file_delete_delay_ms: i64,
     pub flush_messages: i64,
     pub flush_ms: i64,
@@ -34,6 +37,15 @@ pub struct LogSettings {
     pub min_cleanable_dirty_ratio: f64,
     pub min_insync_replicas: usize,
     pub unclean_leader_election: bool,
+}
+
+/// How a log uses remote storage.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Tiering {
+    Off,
+    Copying,
+    /// `remote.log.copy.disable`: what was copied stays readable until it expires (KIP-950).
+    ReadOnly,
 }
 
 impl Default for LogSettings {
@@ -58,6 +70,9 @@ impl Default for LogSettings {
             is_metadata_log: false,
             retention_ms: 7 * DAY_MS,
             retention_bytes: -1,
+            tiering: Tiering::Off,
+            local_retention_ms: 7 * DAY_MS,
+            local_retention_bytes: -1,
             file_delete_delay_ms: 60_000,
             flush_messages: i64::MAX,
             flush_ms: i64::MAX,
@@ -75,6 +90,15 @@ impl Default for LogSettings {
 const DAY_MS: i64 = 24 * 3_600_000;
 
 impl LogSettings {
+    /// The limits for the age and the size of the records on this disk.
+    pub(super) fn local_limits(&self) -> (i64, i64) {
+        match self.tiering {
+            Tiering::Copying => (self.local_retention_ms, self.local_retention_bytes),
+            _ if self.delete => (self.retention_ms, self.retention_bytes),
+            _ => (-1, -1),
+        }
+    }
+
     pub(crate) fn layout(&self) -> Layout {
         Layout {
             index_bytes: self.index_bytes,

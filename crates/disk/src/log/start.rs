@@ -12,9 +12,28 @@ use crate::storage::replace::{overwrite, sync, sync_file};
 use ottla_base::types::{LeaderEpoch, Offset};
 use std::io;
 
-/// Stores the offset without a flush. `epoch` is the leader epoch of the record before `start`, if that is known.
-pub(super) fn note(folder: &Folder, place: &LogLocation, start: Offset, epoch: Option<LeaderEpoch>) -> io::Result<()> {
-    let text = format!("{}{start:020} {:010}\n", place.identity_line(), epoch.unwrap_or(-1));
+/// The content of the file.
+#[derive(Clone, Copy, Default)]
+pub(super) struct StoredStart {
+    pub offset: Offset,
+    /// The leader epoch of the record before `offset`, if that is known.
+    pub epoch: Option<LeaderEpoch>,
+    /// The local start offset, if it is higher.
+    pub local: Option<Offset>,
+}
+
+impl StoredStart {
+    pub fn new(offset: Offset, epoch: Option<LeaderEpoch>, local: Offset) -> StoredStart {
+        let local = (local > offset).then_some(local);
+        StoredStart { offset, epoch, local }
+    }
+}
+
+/// Stores the offsets without a flush.
+pub(super) fn note(folder: &Folder, place: &LogLocation, start: StoredStart) -> io::Result<()> {
+    let (offset, epoch) = (start.offset, start.epoch.unwrap_or(-1));
+    let local = start.local.map(|local| format!(" {local:020}")).unwrap_or_default();
+    let text = format!("{}{offset:020} {epoch:010}{local}\n", place.identity_line());
     overwrite(&folder.named(START), &checksummed::encode(&text))
 }
 
@@ -24,17 +43,20 @@ pub(super) fn flush(folder: &Folder) -> io::Result<()> {
     sync(&folder.named(EPOCHS))
 }
 
-/// Stores the offset and flushes it.
+/// Stores the offset of a log that has all its records on this disk, and flushes it.
 pub(super) fn keep(folder: &Folder, place: &LogLocation, start: Offset) -> io::Result<()> {
-    note(folder, place, start, None).and_then(|()| flush(folder))
+    note(folder, place, StoredStart::new(start, None, start)).and_then(|()| flush(folder))
 }
 
-/// The stored offset and epoch: 0 and -1 if the file is missing or damaged, and `None` if it belongs to another
-/// partition.
-pub(super) fn read(folder: &Folder, place: &LogLocation) -> io::Result<Option<(Offset, LeaderEpoch)>> {
+/// The default if the file is missing or damaged, and `None` if it belongs to another partition.
+pub(super) fn read(folder: &Folder, place: &LogLocation) -> io::Result<Option<StoredStart>> {
     let decode = |text: String| {
-        let (start, epoch) = text.strip_prefix(&place.identity_line())?.trim_end().split_once(' ')?;
-        Some((start.parse().ok()?, epoch.parse().ok()?))
+        let mut words = text.strip_prefix(&place.identity_line())?.split_whitespace();
+        Some(StoredStart {
+            offset: words.next()?.parse().ok()?,
+            epoch: words.next()?.parse().ok().filter(|epoch| *epoch >= 0),
+            local: words.next().and_then(|local| local.parse().ok()),
+        })
     };
-    Ok(checksummed::read(&folder.named(START))?.map_or(Some((0, -1)), decode))
+    Ok(checksummed::read(&folder.named(START))?.map_or(Some(StoredStart::default()), decode))
 }

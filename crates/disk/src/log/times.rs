@@ -21,9 +21,9 @@ pub struct TimedOffset {
 }
 
 impl Log {
-    /// The first record that is not below the log start offset and has this or a later timestamp.
+    /// The first record that is not below the local start offset and has this or a later timestamp.
     pub fn offset_for_timestamp(&self, timestamp: Timestamp) -> Result<Option<TimedOffset>, ReadError> {
-        let start = self.log_start();
+        let start = self.local_start();
         for segment in self.segments().iter() {
             if segment.latest_possible_timestamp()? < timestamp {
                 continue;
@@ -101,7 +101,15 @@ fn record_in(
 ) -> Result<Option<TimedOffset>, ReadError> {
     let mut bytes = vec![0; header.size().unwrap_or(HEADER_SIZE)];
     read_at_most(&*segment.file()?, &mut bytes, position)?;
-    let batch = Batch::parse(&bytes).ok_or(ReadError::Corrupt)?;
+    find_record(&Batch::parse(&bytes).ok_or(ReadError::Corrupt)?, matches)
+}
+
+/// The first record of a batch whose timestamp and offset match.
+pub fn find_record(
+    batch: &Batch<'_>,
+    matches: &dyn Fn(Timestamp, Offset) -> bool,
+) -> Result<Option<TimedOffset>, ReadError> {
+    let header = &batch.header;
     // The batch is decompressed as a stream, because one megabyte can unpack to gigabytes.
     let found = batch.stream(|source| {
         for _ in 0..header.count {

@@ -4,7 +4,8 @@ use crate::log::dir::Dir;
 use crate::log::health::Event;
 use crate::log::read::ReadError;
 use crate::log::replica::{Log, Writer, half_done};
-use crate::log::start;
+use crate::log::settings::Tiering;
+use crate::log::start::{self, StoredStart};
 use crate::storage::checkpoint::TopicPartition;
 use crate::storage::replace;
 use crate::storage::replace::remove_if_there;
@@ -29,7 +30,8 @@ impl Log {
         }
         let begins = self.segments().first().map_or(0, |first| first.base_offset);
         if offset < begins {
-            return self.remove_all(&mut writer, offset, now);
+            // The producers at an offset in remote storage are unknown, so such a log has to begin at its start again.
+            return self.remove_all(&mut writer, offset.min(self.log_start()), now);
         }
         self.guarded(self.cut_end(&mut writer, offset, now).map_err(half_done))
     }
@@ -41,7 +43,7 @@ impl Log {
     }
 
     /// Removes all records, and with them all damage.
-    fn remove_all(&self, writer: &mut Writer, offset: Offset, now: Timestamp) -> Result<(), Rejection> {
+    pub(super) fn remove_all(&self, writer: &mut Writer, offset: Offset, now: Timestamp) -> Result<(), Rejection> {
         let removed = self
             .start_over(writer, offset, now)
             .and_then(|()| self.forget_losses(&Event::Truncated(0)));
@@ -86,15 +88,19 @@ impl Log {
 
     /// The leader epoch of the last deleted record, if it is known and the log begins at `start`. This reads a file.
     pub fn last_deleted_epoch(&self, start: Offset) -> Option<LeaderEpoch> {
-        let (stored, epoch) = start::read(&self.folder, &self.place).ok()??;
-        (stored == start && epoch >= 0).then_some(epoch)
+        let stored = start::read(&self.folder, &self.place).ok()??;
+        stored.epoch.filter(|_| stored.offset == start)
     }
 
     /// Moves the log start offset, first in the files and then in memory. Retention removes the segments below
     /// it later.
     pub(crate) fn cut_start(&self, writer: &Writer, start: Offset) -> io::Result<()> {
         let mut epochs = self.epochs_mut();
-        start::note(&self.folder, &self.place, start, epochs.at(start - 1))?;
+        start::note(
+            &self.folder,
+            &self.place,
+            StoredStart::new(start, epochs.at(start - 1), self.local_start()),
+        )?;
         // Changed only after the write, so that the next attempt repeats a write that has failed.
         let mut later = epochs.clone();
         if later.truncate_start(start) {
@@ -141,9 +147,16 @@ impl Log {
         self.raise_in_checkpoint(|dir, log| dir.raise_recovery_point(log, self.recovery_point()))
     }
 
+    /// The log start offset, unless Kafka would take it from the name of the first segment.
+    pub(crate) fn start_for_checkpoint(&self) -> Option<Offset> {
+        let start = self.log_start();
+        let base = self.segments().first().map_or(0, |first| first.base_offset);
+        (start > base || self.settings().tiering != Tiering::Off).then_some(start)
+    }
+
     /// Flushes the log start offset and stores it in the checkpoint, unless the name of the first segment tells it.
     pub(crate) fn keep_log_start(&self) -> Result<(), Rejection> {
-        let Some(start) = self.start_within_segment() else {
+        let Some(start) = self.start_for_checkpoint() else {
             return Ok(());
         };
         self.guarded(start::flush(&self.folder))?;

@@ -161,7 +161,7 @@ impl Log {
             return None;
         }
         let Ok(facts) = self.facts(&settings) else {
-            return Some(self.log_start());
+            return Some(self.local_start());
         };
         let dirt = DirtyRange::of(&facts, now)?;
         dirt.is_enough(settings.min_cleanable_dirty_ratio)
@@ -174,7 +174,7 @@ impl Log {
         let cuts = self.cleaning.cuts();
         let stable = self.last_stable_offset();
         let segments = self.segments();
-        let (start, end) = (self.log_start(), self.end_offset());
+        let (start, end) = (self.local_start(), self.end_offset());
         let cleaned_to = self.cleaned_to().filter(|cleaned_to| *cleaned_to <= end);
         let sealed = segments.len().saturating_sub(1);
         let dirty_from = cleaned_to.unwrap_or(start).max(start);

@@ -31,7 +31,7 @@ impl LogOpener<'_> {
             return Ok(true);
         }
         let start = first.start;
-        Ok(start > base.max(self.how.log_start) && first_offset(segments)?.is_some_and(|first| first < start))
+        Ok(start > base.max(self.local_start) && first_offset(segments)?.is_some_and(|first| first < start))
     }
 
     pub(super) fn rebuild_epochs(&mut self, segments: &[Arc<Segment>]) -> io::Result<Epochs> {

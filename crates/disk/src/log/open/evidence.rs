@@ -35,7 +35,7 @@ impl LogOpener<'_> {
         let local_start = self.manifest.local_start;
         for (base, state) in &mut segments {
             // Retention would delete a segment again that an administrator has put back.
-            let is_put_back = *base < local_start && local_start <= self.how.log_start;
+            let is_put_back = *base < local_start && local_start <= self.local_start;
             if (is_put_back || *state == SegmentState::Superseded) && holds(Rule::SetMergedAside) {
                 *state = SegmentState::Superseded;
                 inventory.segments.remove(base);
@@ -51,7 +51,7 @@ impl LogOpener<'_> {
             is_replicated: self.how.replicated,
             was_compacted: self.was_compacted(),
             known: Default::default(),
-            log_start: self.how.log_start,
+            log_start: self.local_start,
             flushed_to: self.flushed_to,
             segments,
             scans: BTreeMap::new(),
@@ -64,7 +64,7 @@ impl LogOpener<'_> {
 
     /// Decides whether the log lacks its beginning. The manifest cannot tell, because it is updated after a deletion.
     fn add_missing(&self, evidence: &mut Evidence, inventory: &Inventory, epochs: &Epochs) {
-        let log_start = self.how.log_start;
+        let log_start = self.local_start;
         let first = inventory
             .segments
             .keys()
@@ -84,7 +84,7 @@ impl LogOpener<'_> {
             .first()
             .map_or(0, |first| first.start)
             .max(log_start)
-            .max(self.stored_start);
+            .max(self.stored_start.offset);
         // A compacted log may have lost an empty segment.
         let has_same_size = self.how.extent_at_stop.is_some_and(|had| had.bytes == evidence.bytes);
         let is_believed =
@@ -145,7 +145,7 @@ impl LogOpener<'_> {
         } = &self.manifest.integrity;
         let known = health.certain_below().min(replay_from.unwrap_or(Offset::MAX));
         if known < Offset::MAX {
-            first = first.min(segment_of(segments, known.max(self.how.log_start)));
+            first = first.min(segment_of(segments, known.max(self.local_start)));
         }
         Ok((first < segments.len()).then_some(first))
     }
@@ -182,7 +182,7 @@ impl LogOpener<'_> {
             return Ok(None);
         };
         let since = active.modified()?.saturating_sub(RECENT_MS);
-        let (deleted, mut bytes, mut damaged) = (segment_of(segments, self.how.log_start), 0, None);
+        let (deleted, mut bytes, mut damaged) = (segment_of(segments, self.local_start), 0, None);
         for (index, segment) in segments.iter().enumerate().take(flushed).skip(deleted).rev() {
             bytes += segment.size();
             if bytes > MAX_RECENT_BYTES || segment.modified()? < since {
@@ -284,7 +284,7 @@ impl LogOpener<'_> {
         self.has_lost_records = true;
         self.manifest
             .integrity
-            .apply(Event::Degraded(Health::doubtful(offset.max(self.how.log_start))));
+            .apply(Event::Degraded(Health::doubtful(offset.max(self.local_start))));
         self.store_manifest()
     }
 

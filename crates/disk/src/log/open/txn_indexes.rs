@@ -72,7 +72,7 @@ impl LogOpener<'_> {
             let mut replay = Replay::new(producers, Epochs::default(), self.how.now);
             replay.walk(segment, 0, Offset::MAX)?;
             // A power failure may bring back segments of deleted records, in any state.
-            if replay.broken.is_some_and(|base| base >= self.how.log_start) {
+            if replay.broken.is_some_and(|base| base >= self.local_start) {
                 self.request_replay(segment.base_offset);
                 self.store_manifest()?;
             }

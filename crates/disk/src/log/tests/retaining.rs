@@ -200,7 +200,7 @@ fn deleted_records_do_not_count_as_flushed() {
 fn a_stored_log_start_offset_that_the_leader_epochs_contradict_deletes_nothing() {
     let mut world = World::new();
     world.fill(9);
-    start::note(&world.log.folder, &world.log.place, 5, None).unwrap();
+    start::note(&world.log.folder, &world.log.place, start::StoredStart::new(5, None, 5)).unwrap();
     world.crash();
     assert_eq!(world.log.log_start(), 0);
 }

@@ -1,0 +1,301 @@
+//! What tiered storage needs from a log. The log itself never calls a store.
+//!
+//! ```text
+//! log start          local start        copied end        end
+//!     │ only in the tier  │  in both tiers  │  only local  │
+//! ```
+//!
+//! The leader epochs reach back to the log start. Segments, recovery and repair only know the local start.
+
+use crate::log::dirs::LogDirs;
+use crate::log::epochs::Epochs;
+use crate::log::producers::Producers;
+use crate::log::read::ReadError;
+use crate::log::repair::has_changed;
+use crate::log::replica::{Log, Writer, bytes_of, half_done, segment_of};
+use crate::log::schedule::{NEVER, Task};
+use crate::log::settings::Tiering;
+use crate::log::start::{self, StoredStart};
+use crate::storage::epoch_checkpoint::EpochEntry;
+use crate::storage::index_builder::{DEFAULT_INTERVAL, IndexBuilder};
+use crate::storage::producer_snapshot::ProducerEntry;
+use crate::storage::{folder, producer_snapshot, replace, txn_index};
+use ottla_base::locks::atomic::{AtomicI64, Ordering};
+use ottla_base::record::batch::batches;
+use ottla_base::record::validate::Rejection;
+use ottla_base::types::{ErrorCode, LeaderEpoch, Offset, Timestamp};
+use std::io;
+use std::ops::Range;
+use std::sync::Arc;
+
+/// Both change only under the writer lock.
+pub(super) struct TierOffsets {
+    pub local_start: AtomicI64,
+    /// Not stored, so that nothing is deleted after a start or a move before the copies are known.
+    copied_end: AtomicI64,
+}
+
+impl TierOffsets {
+    pub fn new(local_start: Offset) -> TierOffsets {
+        TierOffsets {
+            local_start: AtomicI64::new(local_start),
+            copied_end: AtomicI64::new(0),
+        }
+    }
+
+    /// Call this after a truncation.
+    pub fn clamp(&self, start: Offset, end: Offset) {
+        let local_start = self.local_start.load(Ordering::Acquire);
+        self.local_start.store(local_start.clamp(start, end), Ordering::Release);
+        self.copied_end.store(0, Ordering::Release);
+    }
+}
+
+/// What a replica must know about the records that are only in remote storage, to continue after them.
+#[derive(Clone, Debug, Default)]
+pub struct TierBoundary {
+    /// From the log start offset to the local one.
+    pub offsets: Range<Offset>,
+    pub epochs: Vec<EpochEntry>,
+    pub producers: Vec<ProducerEntry>,
+}
+
+/// A segment whose batches were verified, with the files that belong to its copy.
+#[derive(Default)]
+pub struct ClosedSegment {
+    pub offsets: Range<Offset>,
+    pub size: u64,
+    pub max_timestamp: Timestamp,
+    pub offset_index: Vec<u8>,
+    pub time_index: Vec<u8>,
+    pub txn_index: Vec<u8>,
+    /// The producers at its end.
+    pub producer_snapshot: Vec<u8>,
+    /// All leader epochs of the log up to its end.
+    pub epochs: Vec<EpochEntry>,
+}
+
+/// The closed segments that are not in remote storage yet.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct CopyLag {
+    pub segments: usize,
+    pub bytes: u64,
+}
+
+impl LogDirs {
+    /// The logs with remote storage that have changed since the last call, or whose `tiering_due_at` has come.
+    pub fn take_due_for_tiering(&self, now: Timestamp) -> Vec<Arc<Log>> {
+        let mut due = Vec::new();
+        self.each_due(&self.dirs, Task::Tiering, now, |log| {
+            if log.settings().tiering != Tiering::Off || log.log_start() < log.local_start() {
+                due.push(log.clone());
+            }
+            Ok(NEVER)
+        });
+        due
+    }
+}
+
+impl Log {
+    /// The lowest offset that can be read from this disk. Without remote storage that is the log start offset.
+    pub fn local_start(&self) -> Offset {
+        self.tier.local_start.load(Ordering::Acquire)
+    }
+
+    pub fn is_only_in_tier(&self, offset: Offset) -> bool {
+        offset < self.local_start() && offset >= self.log_start()
+    }
+
+    /// The first local offset that is not known to be in remote storage.
+    pub fn copied_end(&self) -> Offset {
+        self.tier.copied_end.load(Ordering::Acquire).max(self.local_start())
+    }
+
+    /// Lets retention remove the segments below `end`, unless a truncation has taken the last record, which had this epoch.
+    pub fn set_copied_end(&self, end: Offset, last_epoch: Option<LeaderEpoch>) {
+        if end != self.copied_end() {
+            let _writer = self.writer();
+            if end <= self.end_offset() && self.epoch_at(end - 1) == last_epoch {
+                self.tier.copied_end.store(end, Ordering::Release);
+                self.note_change();
+            }
+        }
+    }
+
+    /// A replay of the producers needs the batches on this disk.
+    pub(super) fn removable_below(&self) -> Offset {
+        if self.needs_replay() {
+            self.local_start()
+        } else {
+            self.copied_end()
+        }
+    }
+
+    pub fn tiering_due_at(&self, at: Timestamp) {
+        self.place
+            .dir()
+            .inspect(|dir| dir.schedule.set_due(Task::Tiering, self, at));
+    }
+
+    pub fn leader_epochs(&self) -> Vec<EpochEntry> {
+        self.epochs().entries().to_vec()
+    }
+
+    /// Replaces the leader epochs, unless they have changed since they were `before`.
+    pub fn correct_epochs(&self, before: &[EpochEntry], corrected: &[EpochEntry]) -> Result<(), Rejection> {
+        let _writer = self.writer();
+        self.usable()?;
+        let mut epochs = self.epochs_mut();
+        if epochs.entries() != before || corrected == before {
+            return Ok(());
+        }
+        *epochs = Epochs::new(corrected.to_vec());
+        epochs.truncate_start(self.log_start());
+        self.guarded_unless_full(self.write_epochs(&epochs, false))
+    }
+
+    pub fn copy_lag(&self) -> CopyLag {
+        let segments = self.segments();
+        let waiting = &segments[segment_of(&segments, self.copied_end())..segments.len() - 1];
+        CopyLag {
+            segments: waiting.len(),
+            bytes: bytes_of(waiting),
+        }
+    }
+
+    /// The size of the committed records from this offset on.
+    pub fn committed_bytes_from(&self, offset: Offset) -> u64 {
+        let segments = self.segments();
+        let committed = self.bytes_below(&segments, self.high_watermark());
+        committed.saturating_sub(self.bytes_below(&segments, offset))
+    }
+
+    /// The offsets and the size of the first segment that is not copied yet, once it is closed and its transactions have ended.
+    pub fn next_to_copy(&self) -> Option<(Range<Offset>, u64)> {
+        let segments = self.segments();
+        let [segment, next, ..] = &segments[segment_of(&segments, self.copied_end())..] else {
+            return None;
+        };
+        let offsets = segment.base_offset.max(self.local_start())..next.base_offset;
+        let is_ready = offsets.end <= self.last_stable_offset() && !self.needs_replay();
+        (is_ready && self.settings().tiering == Tiering::Copying).then(|| (offsets, segment.size()))
+    }
+
+    /// Reads a whole segment. Its indexes are built anew, because no checksum covers those on the disk, and nothing would
+    /// repair a copy.
+    pub fn prepare_copy(&self, offsets: Range<Offset>, now: Timestamp) -> Result<ClosedSegment, ReadError> {
+        // Otherwise a power failure could give the offsets of the copy to other records.
+        self.flush(offsets.end, now).map_err(|_| has_changed())?;
+        let segments = self.segments();
+        let segment = &segments[segment_of(&segments, offsets.start)];
+        let (mut closed, mut aborted) = (self.index_batches(offsets.clone())?, Vec::new());
+        if closed.max_timestamp < 0 {
+            closed.max_timestamp = segment.modified()?;
+        }
+        let collected = segment.txn_index.collect(offsets.start, Offset::MAX, &mut aborted);
+        collected.map_err(|error| self.as_damage_if_deleted(error))?;
+        let boundary = self
+            .boundary_at(offsets.end, now)
+            .map_err(|rejection| io::Error::other(rejection.message))?;
+        Ok(ClosedSegment {
+            txn_index: aborted.iter().flat_map(txn_index::encode).collect(),
+            producer_snapshot: producer_snapshot::encode(&boundary.producers),
+            epochs: boundary.epochs,
+            ..closed
+        })
+    }
+
+    fn index_batches(&self, Range { start: mut next, end }: Range<Offset>) -> Result<ClosedSegment, ReadError> {
+        // DeleteRecords may have cut inside a batch.
+        let base = self.header_at(next).map_or(next, |first| first.base_offset.min(next));
+        let (mut closed, mut builder) = (ClosedSegment::default(), IndexBuilder::new(base, DEFAULT_INTERVAL));
+        let relative = |offset: Offset| ((offset - base) as u32).to_be_bytes();
+        while next < end {
+            let bytes = self.read_intact(std::mem::replace(&mut next, end)..end)?;
+            for batch in batches(&bytes) {
+                if self.has_wrong_epoch(&batch.header) && self.is_replicated.load(Ordering::Relaxed) {
+                    return Err(ReadError::Corrupt);
+                }
+                builder.add(closed.size, &batch.header);
+                closed.size += batch.size() as u64;
+                next = batch.header.next_offset();
+            }
+            for entry in builder.offsets.drain(..) {
+                closed
+                    .offset_index
+                    .extend([relative(entry.last_offset), entry.position.to_be_bytes()].as_flattened());
+            }
+        }
+        builder.add_time();
+        for entry in builder.times {
+            closed
+                .time_index
+                .extend(entry.timestamp.to_be_bytes().into_iter().chain(relative(entry.offset)));
+        }
+        (closed.offsets, closed.max_timestamp) = (base..end, builder.largest.timestamp);
+        Ok(closed)
+    }
+
+    /// What a replica needs that begins at the base offset of one of this log's segments.
+    pub(super) fn boundary_at(&self, offset: Offset, now: Timestamp) -> Result<TierBoundary, Rejection> {
+        let (local_start, mut epochs) = (self.local_start(), self.leader_epochs());
+        epochs.retain(|entry| entry.start < offset);
+        let producers = self.producers_at(offset, now).and_then(|(producers, is_hidden)| {
+            let is_removed = (local_start..self.local_start()).contains(&offset);
+            if is_hidden || is_removed {
+                Err(has_changed())
+            } else {
+                Ok(producers.to_snapshot())
+            }
+        });
+        Ok(TierBoundary {
+            offsets: self.log_start()..offset,
+            epochs,
+            producers: producers.map_err(|error| Rejection::new(ErrorCode::KafkaStorageError, error.to_string()))?,
+        })
+    }
+
+    /// Removes all records, and continues after those in remote storage.
+    pub fn start_after_tier(&self, boundary: &TierBoundary, now: Timestamp) -> Result<(), Rejection> {
+        self.usable()?;
+        let mut writer = self.writer();
+        self.remove_all(&mut writer, boundary.offsets.start, now)?;
+        if !boundary.offsets.is_empty() {
+            self.guarded(self.skip_tier(&mut writer, boundary, now).map_err(half_done))?;
+            drop(writer);
+            // The manifest only confirms the local start.
+            let _ = self.unlist_below(boundary.offsets.end);
+        }
+        Ok(())
+    }
+
+    /// After a crash before the local start is stored, the log ends at the gap, and is empty again.
+    fn skip_tier(&self, writer: &mut Writer, boundary: &TierBoundary, now: Timestamp) -> io::Result<()> {
+        let Range { start, end } = boundary.offsets;
+        let mut epochs = Epochs::new(boundary.epochs.clone());
+        epochs.truncate_start(start);
+        epochs.truncate_end(end);
+        self.write_epochs(&epochs, true)?;
+        *self.epochs_mut() = epochs;
+        writer.producers = Producers::from_snapshot(&boundary.producers, now);
+        self.publish_unstable(writer);
+        self.roll_at(writer, end, now)?;
+        replace::sync_file(&self.folder.file(end, folder::SNAPSHOT))?;
+        replace::sync_folder(&self.path())?;
+        self.cut_local_start(writer, end)?;
+        start::flush(&self.folder)?;
+        self.recovery_point.store(end, Ordering::Release);
+        self.delete_below(writer, end, now).map(drop)
+    }
+
+    /// Like `cut_start`, for records that stay in remote storage.
+    pub(super) fn cut_local_start(&self, _writer: &Writer, local_start: Offset) -> io::Result<()> {
+        if local_start > self.local_start() {
+            let start = self.log_start();
+            let stored = StoredStart::new(start, self.last_deleted_epoch(start), local_start);
+            start::note(&self.folder, &self.place, stored)?;
+            self.set_local_start(local_start);
+        }
+        Ok(())
+    }
+}
