@@ -57,6 +57,7 @@ fn records_without_an_open_transaction_are_refused_and_block_no_consumers() {
             ..produce::TopicProduceData::default()
         };
         let request = ProduceRequest {
+            ottla_is_restore: false,
             transactional_id: id.map(Into::into),
             acks: -1,
             timeout_ms: 10_000,

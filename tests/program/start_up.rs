@@ -129,14 +129,6 @@ fn an_unknown_config_key_causes_only_a_warning() {
 }
 
 #[test]
-fn enabling_tiered_storage_causes_a_warning() {
-    let folder = TestFolder::make();
-    let key = "remote.log.storage.system.enable";
-    let (_, said) = Start::on(folder.path()).set(key, "true").start().stop();
-    assert!(said.contains(&format!("warning: {key}=true has no effect")), "{said}");
-}
-
-#[test]
 fn the_error_for_a_port_in_use_names_the_port() {
     let folder = TestFolder::make();
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();

@@ -267,6 +267,7 @@ fn request(topic: &Topic, batches: impl IntoIterator<Item = (i32, Bytes)>) -> Pr
         records: Some(Records::Bytes(batch)),
     });
     ProduceRequest {
+        ottla_is_restore: false,
         transactional_id: None,
         acks: -1,
         timeout_ms: 3_000,

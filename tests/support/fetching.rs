@@ -129,6 +129,7 @@ impl SessionClient {
         };
         let mut fetch = self.leader.sessions.open(Uptime(0), request).expect("a valid session");
         let mut reader = FetchReader {
+            remote_max_wait: Duration::ZERO,
             replicas: &self.leader.replicas,
             brokers: &self.leader.brokers,
             view: &mut Unrestricted,

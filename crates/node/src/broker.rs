@@ -25,6 +25,7 @@ mod monitoring_listener;
 mod node;
 mod ready_lines;
 mod registration;
+mod remote_storage;
 mod sockets;
 mod stalled_disks;
 pub mod startup_lines;
@@ -54,6 +55,7 @@ use crate::quorum::observer::Observer;
 use crate::quorum::replica::{Quorum, QuorumHandle};
 use crate::replication::replica_manager::ReplicaManager;
 use crate::replication::session::Sessions;
+use crate::replication::tier::Tier;
 use crate::services::{ClientSecurity, ControllerAccess, Coordination, Metadata, Partitions, Process, Services};
 use crate::session::logins::Logins;
 use crate::session::request_times::RequestTimes;
@@ -156,6 +158,7 @@ impl RunningNode {
     /// Resolves when the node serves its clients. The module comment lists the steps.
     async fn start(options: NodeOptions, progress: &watch::Sender<Progress>) -> Result<RunningNode, NodeError> {
         let process = process(&options)?;
+        let tier = remote_storage::open(&options, &process.clock).map_err(NodeError::RemoteStorage)?;
         let (config, open_files, startup_lines) = (options.config, options.open_files, options.startup_lines);
         let clock = process.clock.clone();
         let announce = |what: &Announcement| {
@@ -179,7 +182,7 @@ impl RunningNode {
         let (opened, quorum) = start_quorum(opened, clock.clone()).await?;
         let (config, folders) = (opened.config, opened.folders);
         let timing = timing(&config);
-        let services = Arc::new(services(&config, authorizer, process, &folders, quorum.handle()));
+        let services = Arc::new(services(&config, authorizer, process, &folders, quorum.handle(), tier));
         let (of_controller, of_broker): (Vec<_>, Vec<_>) =
             opened.sockets.into_iter().partition(|bound| bound.controller);
         let as_controller = Announcement::new(&config, &of_controller, http, startup_lines);
@@ -531,9 +534,13 @@ fn services(
     process: Process,
     folders: &Folders,
     quorum: QuorumHandle,
+    tier: Option<Tier>,
 ) -> Services {
     let clock = process.clock.clone();
     let replica_manager = Arc::new(ReplicaManager::new(config.node_id, folders.dirs.clone(), clock.clone()));
+    if let Some(tier) = tier {
+        replica_manager.brokers.tier.get_or_init(|| Arc::new(tier));
+    }
     let metadata = Arc::new(Metadata {
         node_id: config.node_id,
         cluster_id: folders.cluster_id.clone(),

@@ -9,7 +9,8 @@
 //!   the controller. `share_fetch` delivers records to share groups.
 //!
 //! In the background, `fetcher` copies partitions from their leaders, and `background` sends heartbeats and applies
-//! retention and compaction. `monitoring` serves metrics, `telemetry` exports those of clients, and `format` prepares log dirs.
+//! retention and compaction. `tiering` copies segments to remote storage.
+//! `monitoring` serves metrics, `telemetry` exports those of clients, and `format` prepares log dirs.
 //!
 //! The feature `schedules` builds only the modules that `tests/schedules` needs to run tasks in a chosen order.
 #![cfg_attr(feature = "schedules", allow(dead_code, unused_imports))]
@@ -44,3 +45,5 @@ mod session;
 mod share_fetch;
 #[cfg(not(feature = "schedules"))]
 mod telemetry;
+#[cfg(not(feature = "schedules"))]
+mod tiering;

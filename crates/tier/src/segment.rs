@@ -3,6 +3,10 @@
 use compact_str::CompactString;
 use ottla_base::types::{LeaderEpoch, NodeId, Offset, PartitionId, Timestamp, Uuid};
 use ottla_disk::storage::epoch_checkpoint::EpochEntry;
+use std::fmt;
+
+/// Topic id and partition number.
+pub type PartitionKey = (Uuid, PartitionId);
 
 /// One copy of a segment. Replicas roll at different offsets, so the copies of different leaders overlap.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,7 +30,21 @@ pub struct RemoteSegment {
     pub copied_at: Timestamp,
 }
 
+impl fmt::Display for RemoteSegment {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "the remote segment {:020}-{} of {}-{}",
+            self.start, self.id, self.topic, self.partition
+        )
+    }
+}
+
 impl RemoteSegment {
+    pub fn key(&self) -> PartitionKey {
+        (self.topic_id, self.partition)
+    }
+
     pub fn epoch_at(&self, offset: Offset) -> Option<LeaderEpoch> {
         let entry = self.epochs.iter().rfind(|entry| entry.start <= offset);
         entry.map(|entry| entry.epoch)

@@ -170,6 +170,7 @@ async fn read_within_quotas(
         // More than `max_bytes` could not be reached.
         min_bytes: max_bytes.min(request.min_bytes.max(0) as u32) as usize,
         max_wait: milliseconds(request.max_wait_ms),
+        remote_max_wait: milliseconds(brokers.tier().map_or(0, |_| config.remote_fetch_max_wait_ms())),
     };
     let reading = reader.read_or_wait(&mut fetch.partitions);
     let (read, for_time_ms) = if is_consumer {

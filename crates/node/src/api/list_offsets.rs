@@ -6,7 +6,9 @@
 use crate::replication::partition::{FetchIsolation, Partition, Position};
 use crate::services::{Metadata, Partitions};
 use crate::session::context::Context;
-use ottla_base::system::spawn_blocking;
+use ottla_base::clock::milliseconds;
+use ottla_base::critical_task;
+use ottla_base::system::{Instant, Tasks, spawn_blocking};
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::metadata::Image;
@@ -16,11 +18,16 @@ use ottla_messages::list_offsets_response::{
 };
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::task::coop::consume_budget;
+use tokio::time::timeout;
 
 /// First version whose clients know OFFSET_NOT_AVAILABLE.
 const FIRST_TO_KNOW_UNAVAILABLE: i16 = 5;
+
+/// How many partitions of one request are searched in remote storage at a time.
+const MAX_REMOTE_SEARCHES: usize = 16;
 
 /// Replica id of a consumer.
 const CONSUMER: i32 = -1;
@@ -45,6 +52,7 @@ pub async fn handle(
         any_replica: request.replica_id == DEBUGGING,
     };
     let (mut response, mut denied) = (ListOffsetsResponse::default(), Vec::new());
+    let mut remote = Vec::new();
     for topic in &request.topics {
         if !cx.allows(Operation::Describe, Resource::Topic(&topic.name)) {
             let refuse = |wanted: &ListOffsetsPartition| {
@@ -78,6 +86,10 @@ pub async fn handle(
             if twice && !told.insert(wanted.partition_index) {
                 continue;
             }
+            if found.is_ok() && wanted.timestamp >= 0 {
+                let place = (response.topics.len(), results.len());
+                remote.extend(RemoteSearch::new(partitions, &image, &topic.name, wanted, place));
+            }
             results.push(encode(wanted.partition_index, requester.version, found));
         }
         response.topics.push(ListOffsetsTopicResponse {
@@ -85,8 +97,72 @@ pub async fn handle(
             partitions: results,
         });
     }
+    if !remote.is_empty() {
+        let own_ms = Some(request.timeout_ms.into()).filter(|ms| *ms > 0);
+        let time_limit = milliseconds(own_ms.unwrap_or_else(|| metadata.config().remote_list_offsets_timeout_ms()));
+        search_remote(remote, time_limit, requester.version, &mut response).await;
+    }
     response.topics.append(&mut denied);
     response
+}
+
+/// A search by time in a partition that has earlier records in remote storage (KIP-1075).
+struct RemoteSearch {
+    partition: Arc<Partition>,
+    timestamp: i64,
+    /// The indexes of the topic and the partition in the response.
+    place: (usize, usize),
+}
+
+impl RemoteSearch {
+    fn new(
+        partitions: &Partitions,
+        image: &Image,
+        topic: &str,
+        wanted: &ListOffsetsPartition,
+        place: (usize, usize),
+    ) -> Option<RemoteSearch> {
+        let partition = partitions
+            .replicas
+            .get(image.topic_id(topic)?, wanted.partition_index)?;
+        let (log, timestamp) = (partition.log(), wanted.timestamp);
+        (log.log_start() < log.local_start()).then_some(RemoteSearch {
+            partition,
+            timestamp,
+            place,
+        })
+    }
+}
+
+/// Replaces the results of the local searches where remote storage has a match.
+async fn search_remote(
+    mut searches: Vec<RemoteSearch>,
+    time_limit: Duration,
+    version: i16,
+    response: &mut ListOffsetsResponse,
+) {
+    let (began, mut running) = (Instant::now(), Tasks::new());
+    loop {
+        while running.len() < MAX_REMOTE_SEARCHES
+            && let Some(search) = searches.pop()
+        {
+            running.spawn(async move {
+                let searching = critical_task::run(search.partition.at_remote_time(search.timestamp));
+                let found = match timeout(time_limit.saturating_sub(began.elapsed()), searching).await {
+                    Ok(found) => found.unwrap_or(Err(ErrorCode::UnknownServerError)),
+                    Err(_) => Err(ErrorCode::RequestTimedOut),
+                };
+                (search.place, found)
+            });
+        }
+        let Some(Ok(((topic, partition), found))) = running.join_next().await else {
+            return;
+        };
+        if found != Ok(None) {
+            let result = &mut response.topics[topic].partitions[partition];
+            *result = encode(result.partition_index, version, found);
+        }
+    }
 }
 
 /// How often the request names each partition.
@@ -139,21 +215,17 @@ impl ClientView {
             .at(&partitions.limits.searches, partition.clone(), wanted.timestamp)
             .await;
         partition.check_role(role)?;
-        match found {
-            Err(ErrorCode::OffsetNotAvailable) if self.version < FIRST_TO_KNOW_UNAVAILABLE => {
-                Err(ErrorCode::LeaderNotAvailable)
-            }
-            found => found,
-        }
+        found
     }
 
     /// The offset for a timestamp or for a special value.
     async fn at(&self, searches: &Semaphore, partition: Arc<Partition>, timestamp: i64) -> FoundOffset {
         match timestamp {
-            special::EARLIEST | special::EARLIEST_LOCAL => Ok(Some(partition.earliest())),
+            special::EARLIEST => Ok(Some(partition.earliest())),
+            special::EARLIEST_LOCAL => Ok(Some(partition.position_of(partition.log().local_start()))),
             special::LATEST => partition.latest(self.upto).map(Some),
-            // There is no such offset without tiered storage.
-            special::LATEST_TIERED | special::EARLIEST_PENDING_UPLOAD => Ok(None),
+            special::LATEST_TIERED => Ok(partition.latest_tiered()),
+            special::EARLIEST_PENDING_UPLOAD => Ok(partition.earliest_pending_upload()),
             _ => {
                 let upto = self.upto;
                 // The semaphore is never closed.
@@ -216,6 +288,9 @@ fn encode(partition_index: i32, version: i16, found: FoundOffset) -> ListOffsets
             },
             ..nothing
         },
+        Err(ErrorCode::OffsetNotAvailable) if version < FIRST_TO_KNOW_UNAVAILABLE => {
+            encode(partition_index, version, Err(ErrorCode::LeaderNotAvailable))
+        }
         Err(error) => ListOffsetsPartitionResponse {
             error_code: error.code(),
             ..nothing

@@ -137,7 +137,7 @@ async fn fetch(
     let mut sources = share_fetch::fetch(sharing, &key, due, open, limits).await;
     let deliveries = sources.iter().filter_map(|source| source.delivery.as_ref());
     let partitions = deliveries.clone().count().max(1);
-    let records = deliveries.map(|delivery| delivery.batches.length as usize).sum();
+    let records = deliveries.map(|delivery| delivery.batches.len()).sum();
     let pause_ms = quota.map_or(0, |quota| cx.fetched(&quota, records, partitions, 0));
     if pause_ms > 0 {
         sources.iter_mut().for_each(|source| source.give_back(&key.member));
@@ -193,7 +193,7 @@ fn fetched(source: Source) -> PartitionData {
             delivery_count: acquired.delivery_count,
         });
         partition.acquired_records = acquired.collect();
-        partition.records = Some(Records::Files(vec![delivery.batches]));
+        partition.records = Some(delivery.batches);
     }
     partition
 }

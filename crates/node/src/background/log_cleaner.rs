@@ -147,7 +147,7 @@ impl<C: Fn() -> Arc<BrokerConfig> + Send + Sync + 'static> Cleaners<C> {
     /// Verifies the log as the scrub does, which has it repaired.
     fn mark_damage(&self, log: &Log) -> Option<()> {
         let partition = self.replica_manager.replicas.get(log.topic_id(), log.partition())?;
-        let mut rest = log.log_start()..log.end_offset();
+        let mut rest = log.local_start()..log.end_offset();
         while !rest.is_empty() {
             let checked = partition.check(rest.clone(), 1).ok()?;
             rest.start = self.moved(checked.bytes as u64).then_some(checked.next_offset)?;

@@ -30,6 +30,8 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tracing::{error, info};
 
+/// Stands for remote storage among the sources of a repair.
+const REMOTE_STORAGE: NodeId = -1;
 /// Pause after the first failed attempt. It doubles with each further one.
 const FIRST_PAUSE_MS: i64 = 50;
 const MAX_PAUSE_MS: i64 = 2_000;
@@ -58,7 +60,7 @@ struct Peers {
 
 /// One attempt to repair all damage of a log.
 struct Attempt<'a> {
-    partition: &'a Partition,
+    partition: &'a Arc<Partition>,
     log: Arc<Log>,
     image: Arc<Image>,
     peers: &'a mut Peers,
@@ -164,7 +166,7 @@ async fn repair_due(
 }
 
 impl<'a> Attempt<'a> {
-    fn new(partition: &'a Partition, image: Arc<Image>, peers: &'a mut Peers, now: Timestamp) -> Attempt<'a> {
+    fn new(partition: &'a Arc<Partition>, image: Arc<Image>, peers: &'a mut Peers, now: Timestamp) -> Attempt<'a> {
         let (log, state) = (partition.log(), &partition.repair);
         let accepted_loss = if !partition.is_elected() {
             state.accepted_loss.lock().clear();
@@ -204,6 +206,7 @@ impl<'a> Attempt<'a> {
             if is_compacted && !others.is_empty() && self.accepted_loss.is_empty() {
                 self.copy_from_any(&others).await?;
             } else {
+                others.extend(self.partition.tiered_log().map(|_| REMOTE_STORAGE));
                 self.mend_segments(&others).await?;
             }
         }
@@ -274,7 +277,7 @@ impl<'a> Attempt<'a> {
 
     /// Rebuilds the segments of a compacted log up to `until` from one other replica. Own batches may fill the last one.
     async fn copy_from(&mut self, other: NodeId, until: Offset) -> io::Result<()> {
-        let offsets = self.log.log_start()..until;
+        let offsets = self.log.local_start()..until;
         for needed in [
             self.log
                 .damage_in(offsets.clone())
@@ -314,6 +317,14 @@ impl<'a> Attempt<'a> {
     }
 
     async fn read(&mut self, other: NodeId, offset: Offset) -> Option<(Bytes, RepairSource)> {
+        if other == REMOTE_STORAGE {
+            let source = RepairSource {
+                is_in_sync: false,
+                detects_holes: true,
+            };
+            (offset < self.log.copied_end()).then_some(())?;
+            return Some((self.partition.remote_batches(offset).await?, source));
+        }
         let (peers, topic_id, index) = (&mut *self.peers, self.partition.topic_id, self.partition.index);
         self.errors.insert(other, ErrorCode::NetworkException);
         if !peers.unreachable.insert(other) {

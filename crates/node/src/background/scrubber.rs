@@ -80,7 +80,7 @@ fn list_logs(replica_manager: &ReplicaManager) -> Vec<Unverified> {
     let logs = replica_manager.dirs.all().into_iter().map(|hosted| Unverified {
         topic_id: hosted.log.topic_id(),
         index: hosted.log.partition(),
-        offsets: hosted.log.log_start()..hosted.log.end_offset(),
+        offsets: hosted.log.local_start()..hosted.log.end_offset(),
         bytes: hosted.log.size(),
     });
     logs.filter(|log| log.bytes > 0).collect()
@@ -136,7 +136,7 @@ impl Unverified {
         let verify = move || {
             let log = Some(partition.log()).filter(|log| log.doubtful_from().is_none())?;
             // The log may have changed since the offsets were chosen.
-            let from = offsets.start.max(log.log_start()).min(log.end_offset());
+            let from = offsets.start.max(log.local_start()).min(log.end_offset());
             partition.check(from..offsets.end, 1).ok()
         };
         let verified = spawn_blocking(verify).await.ok()??;

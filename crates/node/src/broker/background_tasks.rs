@@ -13,6 +13,7 @@ use crate::fetcher::Fetchers;
 use crate::quorum::current::CurrentMetadata;
 use crate::replication::replica_manager::ReplicaManager;
 use crate::services::Services;
+use crate::tiering;
 use ottla_base::clock::milliseconds;
 use ottla_base::critical_task;
 use ottla_base::system::Tasks;
@@ -55,6 +56,10 @@ pub fn start(
     background.spawn(critical_task::watch("pruning the states of share groups", pruning));
     if let Some(forwarding) = services.process.client_metrics.forwarding(stop.clone()) {
         background.spawn(forwarding);
+    }
+    if let Some(tier) = replica_manager.brokers.tier() {
+        let tiering = tiering::run(services.clone(), tier.clone(), stop.clone());
+        background.spawn(critical_task::watch("tiered storage", tiering));
     }
     background.spawn(memory::run(stop.clone()));
     let mut reporting = Tasks::new();

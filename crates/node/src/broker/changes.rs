@@ -117,6 +117,9 @@ impl ImageListener for Changed {
             .replica_manager
             .apply(image, changes, &live, now);
         self.fetchers.follow(image, changes);
+        if let Some(tier) = self.services.partitions.replica_manager.brokers.tier() {
+            tier.follow(image, changes);
+        }
         // Coordinators come after the partitions, because they load their state from the partitions that this broker
         // leads now.
         self.services.coordinators.groups.follow(image, changes);

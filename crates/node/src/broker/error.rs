@@ -32,6 +32,9 @@ pub enum NodeError {
     /// The logs in the log dirs cannot be opened.
     #[error("{0}")]
     Storage(String),
+    /// The settings of tiered storage cannot be used.
+    #[error("{0}")]
+    RemoteStorage(String),
     /// The metadata log cannot be opened, or has failed.
     #[error("{0}")]
     MetadataLog(String),

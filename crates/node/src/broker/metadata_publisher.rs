@@ -5,8 +5,8 @@
 //! controller in the same process serves the other brokers.
 
 use crate::background::failures;
-use crate::broker::NodeError;
 use crate::broker::changes::Changed;
+use crate::broker::{NodeError, remote_storage};
 use crate::fetcher::Fetchers;
 use crate::quorum::observer::{Observer, Published};
 use crate::services::Services;
@@ -124,6 +124,7 @@ async fn prepare(
     if !services.metadata.config().roles.broker {
         return Ok(());
     }
+    remote_storage::check_unneeded(&services.metadata.config(), &image).map_err(NodeError::RemoteStorage)?;
     open_logs(&services, &image).await?;
     if !holds(Rule::RegisterFirst) {
         return Ok(());

@@ -9,6 +9,7 @@ use ottla_base::config::BrokerConfig;
 use ottla_base::system;
 use ottla_base::system::{Instant, NodeThreads};
 use ottla_disk::storage::limits::{OpenFiles, max_open_files};
+use ottla_tier::store::Store;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -39,6 +40,8 @@ pub struct NodeOptions {
     pub topics: InitialTopics,
     pub advances: ClockAdvances,
     pub interceptor: Option<Arc<dyn Interceptor>>,
+    /// Takes the place of the configured remote storage.
+    pub store: Option<Arc<dyn Store>>,
 }
 
 impl NodeOptions {
@@ -55,6 +58,7 @@ impl NodeOptions {
             topics: InitialTopics::default(),
             advances: ClockAdvances::default(),
             interceptor: None,
+            store: None,
             config,
         }
     }

@@ -47,6 +47,8 @@ pub enum NextAction {
     Compare(Question),
     /// The leader does not have the requested offset. The start and end of its log tell what to do.
     OutOfRange,
+    /// The leader has the requested offset only in remote storage.
+    Tiered,
     /// Any other error. The partition is paused and tried again.
     Refused(ErrorCode),
 }
@@ -271,6 +273,7 @@ impl Followed {
                 NextAction::CopyAgain
             }
             ErrorCode::OffsetOutOfRange => NextAction::OutOfRange,
+            ErrorCode::OffsetMovedToTieredStorage => NextAction::Tiered,
             error => theirs
                 .and_then(Question::decode)
                 .map_or(NextAction::Refused(error), NextAction::Compare),

@@ -282,6 +282,7 @@ impl Fetcher {
                 _ => Err(Rejection::new(ErrorCode::NotLeaderOrFollower, "it does not serve yet")),
             },
             NextAction::CopyAgain => may_take_long(|| partition.copy_again(epoch, now)),
+            NextAction::Tiered => may_take_long(|| partition.start_after_tier(epoch, now)),
             NextAction::Refused(error) => Err(Rejection::new(error, error.name())),
             NextAction::Outdated | NextAction::OutOfRange => partition.standing(epoch),
         });
@@ -391,6 +392,14 @@ impl Fetcher {
                 }
                 let standing = match range.reset(asked.standing.end) {
                     Reset::CutTo(offset) => may_take_long(|| partition.cut(epoch, offset, now))?,
+                    // A new replica need not copy what is in remote storage (KIP-1023).
+                    Reset::StartAt(_)
+                        if asked.standing.end == 0
+                            && config.follower_fetch_last_tiered_offset()
+                            && partition.tiered_log().is_some() =>
+                    {
+                        return may_take_long(|| partition.start_after_tier(epoch, now));
+                    }
                     Reset::StartAt(offset) => may_take_long(|| partition.start_over(epoch, offset, now))?,
                     Reset::AskAgain if asked.standing.last_epoch > epoch => {
                         return may_take_long(|| partition.doubt_later_epochs(epoch));
@@ -460,6 +469,7 @@ fn passes(error: ErrorCode) -> bool {
             | ErrorCode::UnknownTopicOrPartition
             | ErrorCode::UnknownTopicId
             | ErrorCode::OffsetOutOfRange
+            | ErrorCode::OffsetMovedToTieredStorage
             // Reported by the code that handles failed log dirs.
             | ErrorCode::KafkaStorageError
     )

@@ -17,6 +17,7 @@ use ottla_messages::writer::Part;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::io::Interest;
 use tokio::task::coop::consume_budget;
@@ -64,6 +65,7 @@ pub async fn send(stream: &Stream, parts: Vec<Part>, idle: Duration, unread: &Un
         idle,
         unread,
         bytes,
+        has_shared: parts.iter().any(|part| matches!(part, Part::Shared(_))),
     };
     let mut staged = BytesMut::new();
     for part in parts {
@@ -98,6 +100,8 @@ struct Client<'a> {
     unread: &'a UnreadResponses,
     /// Memory of this process that the response uses.
     bytes: usize,
+    /// Whether some of it may be records from remote storage.
+    has_shared: bool,
 }
 
 /// Most clients accept more bytes within this time. Only the others are watched more closely.
@@ -148,7 +152,7 @@ impl Client<'_> {
                 );
                 step == until || self.unread.answers.is_overdrawn() || self.unread.sockets.is_overdrawn()
             };
-            if ends {
+            if ends || (self.has_shared && self.unread.starves_remote_reads.load(Ordering::Relaxed)) {
                 system::forget_unsent(socket);
                 return Err(io::ErrorKind::TimedOut.into());
             }

@@ -6,6 +6,7 @@ use crate::replication::integrity::ScrubProgress;
 use crate::replication::leader::ActiveBrokers;
 use crate::replication::placements::Placements;
 use crate::replication::throttles::Throttles;
+use crate::replication::tier::Tier;
 use crate::replication::traffic::Topics;
 use ottla_base::clock::{SharedClock, Uptime};
 use ottla_base::collections::CollectBTree;
@@ -14,6 +15,7 @@ use ottla_base::types::{NodeId, PartitionId, Timestamp, Uuid};
 use ottla_decisions::metadata::{Image, MetadataVersion};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use tokio::sync::{Notify, Semaphore};
 
 /// Pause after a check of records that were fetched twice, for each MiB or part of one. Many consumers of one partition often
@@ -60,12 +62,19 @@ pub struct Brokers {
     pub throttles: Throttles,
     /// The traffic counters of each topic, for metrics.
     pub topics: Topics,
+    /// Set at the start, if tiered storage is on.
+    pub(crate) tier: OnceLock<Arc<Tier>>,
 }
 
 impl Brokers {
+    pub(crate) fn tier(&self) -> Option<&Arc<Tier>> {
+        self.tier.get()
+    }
+
     pub fn new(own: NodeId, clock: SharedClock) -> Brokers {
         Brokers {
             own,
+            tier: OnceLock::new(),
             clock,
             active: RwLock::default(),
             registered: Mutex::default(),

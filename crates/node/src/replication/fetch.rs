@@ -13,6 +13,8 @@ use ottla_base::types::{ErrorCode, NodeId, Uuid};
 use ottla_decisions::auth::authorizer::Permissions;
 use ottla_messages::fetch_response::PartitionData;
 use ottla_messages::writer::Records;
+use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 use tokio::time::{sleep_until, timeout_at};
 
@@ -55,6 +57,8 @@ pub struct FetchReader<'a> {
     /// The request waits until there are this many bytes.
     pub min_bytes: usize,
     pub max_wait: Duration,
+    /// The request may also wait this long if records are on their way from remote storage.
+    pub remote_max_wait: Duration,
 }
 
 /// The result of reading the due partitions once.
@@ -65,6 +69,9 @@ pub struct Read {
     pub bytes: usize,
     /// The part of `bytes` that counts towards the leader's replication throttle.
     pub throttled: usize,
+    /// How many partitions have records from remote storage.
+    remote_partitions: usize,
+    awaits_remote: bool,
     /// Whether the response is sent without waiting any longer.
     is_final: bool,
     /// See `ReadRequest::reports`.
@@ -77,9 +84,16 @@ impl FetchReader<'_> {
         let (arrived, mut began) = (self.brokers.now(), Instant::now());
         let (mut deadline, mut is_first) = (began + self.max_wait, true);
         let mut is_over = self.max_wait.is_zero() || self.min_bytes == 0;
+        let remote_deadline = began + self.remote_max_wait;
         loop {
             self.prepare(set, arrived);
             let read = self.read(set, is_first, is_over);
+            let has_nothing = || read.bytes == 0 && read.answers.iter().all(|(_, answer)| answer.error_code == 0);
+            if is_over && read.awaits_remote && has_nothing() && began < remote_deadline {
+                // The last read of a request does not subscribe to its partitions, so it is repeated.
+                (deadline, is_over, is_first, self.min_bytes) = (remote_deadline, false, false, 1);
+                continue;
+            }
             if read.is_final {
                 return read;
             }
@@ -202,7 +216,7 @@ impl FetchReader<'_> {
     /// Reads one partition, and counts its bytes in `read`.
     fn read_partition(
         &self,
-        partition: &Partition,
+        partition: &Arc<Partition>,
         request: &ReadRequest,
         read: &mut Read,
     ) -> Result<PartitionData, ErrorCode> {
@@ -219,7 +233,10 @@ impl FetchReader<'_> {
                 ..partition.offsets()
             });
         }
-        let answer = partition.read(request)?;
+        let answer = match partition.read(request) {
+            Err(ErrorCode::OffsetMovedToTieredStorage) => self.read_remote(partition, request, read)?,
+            answer => answer?,
+        };
         let bytes = answer.records.as_ref().map_or(0, Records::len);
         if bytes > 0 {
             read.bytes += bytes;
@@ -229,6 +246,33 @@ impl FetchReader<'_> {
             // A read ends with its segment, so waiting would not bring more.
             read.is_final |= read.bytes < self.min_bytes && partition.is_in_older_segment(offset, request.upto);
         }
+        Ok(answer)
+    }
+
+    /// A partition whose records are not in memory yet has none in this response, and does not hold up the others.
+    fn read_remote(
+        &self,
+        partition: &Arc<Partition>,
+        request: &ReadRequest,
+        read: &mut Read,
+    ) -> Result<PartitionData, ErrorCode> {
+        if request.follower.is_some() {
+            // Kafka's followers take the log start offset from this response.
+            let error_code = ErrorCode::OffsetMovedToTieredStorage.code();
+            return Ok(PartitionData {
+                error_code,
+                ..partition.offsets()
+            });
+        }
+        let has_room = self
+            .brokers
+            .tier()
+            .is_some_and(|tier| read.remote_partitions < tier.max_partitions_per_response());
+        let Poll::Ready(answer) = partition.fetch_remote(request, if has_room { request.max_bytes } else { 0 })? else {
+            read.awaits_remote = true;
+            return Ok(partition.offsets());
+        };
+        read.remote_partitions += usize::from(answer.records.as_ref().is_some_and(|records| !records.is_empty()));
         Ok(answer)
     }
 }

@@ -505,7 +505,7 @@ impl Partition {
 
     /// Like `follow`, for changes after a response of the leader. Doubtful records are truncated instead, so that they
     /// are copied again. The response may not fit the log after that.
-    fn change(
+    pub(super) fn change(
         &self,
         epoch: LeaderEpoch,
         now: Timestamp,

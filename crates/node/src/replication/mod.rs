@@ -5,7 +5,7 @@
 //! a follower. `damage` notices losses inside a log, and `loss` gives them up. `replicas` finds a partition for a request,
 //! and `replica_manager` creates and removes partitions when the metadata changes. `fetch` reads the partitions of a Fetch
 //! request, and `session` keeps them until the next one. `fetch_tags` has what Ottla adds to Kafka's Fetch.
-//! `integrity` describes unhealthy replicas for operators.
+//! `integrity` describes unhealthy replicas for operators. `tier` reads from remote storage.
 
 mod awaited_followers;
 pub mod brokers;
@@ -29,6 +29,7 @@ pub(crate) mod settings;
 mod shared_flush;
 mod suspension;
 pub(crate) mod throttles;
+pub(crate) mod tier;
 pub(crate) mod traffic;
 pub(crate) mod transactions;
 pub(crate) mod waiters;

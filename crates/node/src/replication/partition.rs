@@ -19,6 +19,7 @@ use crate::replication::leader::{FollowerFetch, Leader};
 use crate::replication::log_comparison::Comparison;
 use crate::replication::session::FetchPartition;
 use crate::replication::suspension::Suspension;
+use crate::replication::tier::PartitionTier;
 use crate::replication::traffic::Traffic;
 use crate::replication::waiters::Waiters;
 use bytes::Bytes;
@@ -26,6 +27,7 @@ use compact_str::CompactString;
 use ottla_base::blocking::{Attempt, may_take_long};
 use ottla_base::locks::{Mutex, RwLock, RwLockReadGuard};
 use ottla_base::record::validate::{Accepted, Rejection};
+use ottla_base::system;
 use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::{ErrorCode, LeaderEpoch, NO_TIMESTAMP, NodeId, Offset, PartitionId, Timestamp, Uuid};
 use ottla_decisions::metadata;
@@ -36,6 +38,8 @@ use ottla_messages::fetch_response::PartitionData;
 use ottla_messages::writer::Records;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use tokio::time::timeout;
 
 /// A partition of which this broker has a replica.
 pub struct Partition {
@@ -57,6 +61,7 @@ pub struct Partition {
     pub(super) as_follower: FollowerMemory,
     pub(super) last_fetched: LastFetched,
     pub(crate) repair: RepairState,
+    pub(crate) tier: PartitionTier,
     /// See `flush_together`.
     pub(super) flush_queue: tokio::sync::Mutex<()>,
 }
@@ -112,6 +117,7 @@ pub enum FetchIsolation {
 }
 
 /// What a fetch request wants of one partition.
+#[derive(Clone)]
 pub struct ReadRequest {
     pub wanted: FetchPartition,
     /// Size limit for the records of this partition, after what earlier partitions have used of the response.
@@ -197,6 +203,7 @@ impl Partition {
             as_follower: FollowerMemory::new(),
             last_fetched: LastFetched::new(),
             repair: RepairState::new(),
+            tier: PartitionTier::default(),
             flush_queue: tokio::sync::Mutex::default(),
         }
     }
@@ -416,6 +423,30 @@ impl Partition {
         Ok((appended, self.appended(held, &appended)))
     }
 
+    /// Appends a batch as a producer with `acks=all` would.
+    pub(crate) async fn append_and_commit(
+        self: &Arc<Self>,
+        batch: Bytes,
+        time_limit: Duration,
+    ) -> Result<(), ErrorCode> {
+        let (writer, now) = (self.clone(), self.brokers.date());
+        let appending = system::spawn_blocking(move || {
+            let accepted = writer.validate_within(u64::MAX, &batch, now);
+            let accepted = accepted.ok_or(ErrorCode::UnknownServerError)?;
+            let appended = accepted.and_then(|accepted| writer.append_validated(accepted, true, Proof::Missing, now));
+            let (appended, uncommitted) = appended.map_err(|rejection| rejection.code)?;
+            if appended.flush_due {
+                writer.flush(now).map_err(|rejection| rejection.code)?;
+            }
+            Ok(uncommitted)
+        });
+        let Some(uncommitted) = appending.await.unwrap_or(Err(ErrorCode::UnknownServerError))? else {
+            return Ok(());
+        };
+        let committed = timeout(time_limit, self.committed(uncommitted)).await;
+        committed.unwrap_or(Err(ErrorCode::RequestTimedOut))
+    }
+
     /// Checks that a client may append now. Returns the partition's lock, and how to append under it.
     fn admit(&self, wants_all: bool, proof: Proof) -> Result<(RwLockReadGuard<'_, Held>, AppendOptions), Rejection> {
         // Held until the batch is written, so that the leadership cannot change during an append.
@@ -577,13 +608,7 @@ impl Partition {
 
     /// The log start offset, for ListOffsets.
     pub fn earliest(&self) -> Position {
-        let log = self.log();
-        let offset = log.log_start();
-        Position {
-            offset,
-            timestamp: NO_TIMESTAMP,
-            leader_epoch: log.epoch_at(offset),
-        }
+        self.position_of(self.log_start())
     }
 
     /// The latest offset, for ListOffsets. Just after an election it could be lower than one that the previous leader
@@ -628,11 +653,17 @@ impl Partition {
                 Err(ErrorCode::OffsetNotAvailable)
             };
         };
-        Ok(Some(Position {
+        Ok(Some(found.into()))
+    }
+}
+
+impl From<TimedOffset> for Position {
+    fn from(found: TimedOffset) -> Position {
+        Position {
             offset: found.offset,
             timestamp: found.timestamp,
             leader_epoch: found.leader_epoch,
-        }))
+        }
     }
 }
 

@@ -13,13 +13,12 @@ use crate::replication::brokers::Brokers;
 use crate::replication::partition::Partition;
 use crate::replication::placements::OwnLog;
 use crate::replication::replicas::{CreateLogError, Plan, Replicas};
-use crate::replication::settings::log_settings;
+use crate::replication::settings::{log_settings, protect_internal};
 use ottla_base::clock::SharedClock;
 use ottla_base::collections::CollectBTree;
 use ottla_base::config::{BrokerConfig, LiveConfig, Properties, TopicConfig};
 use ottla_base::locks::Mutex;
 use ottla_base::record::validate::Rejection;
-use ottla_base::topics;
 use ottla_base::types::{ErrorCode, NodeId, PartitionId, Timestamp, Uuid};
 use ottla_decisions::metadata;
 use ottla_decisions::metadata::{Changes, Image, ResourceKind, Topic, directory};
@@ -78,10 +77,7 @@ impl<'a> SettingsOf<'a> {
         };
         let pairs = own.iter().map(|(name, value)| (name.to_string(), value.to_string()));
         let mut settings = log_settings(&TopicConfig::new(self.broker, &pairs.collect_btree()), self.broker);
-        // The broker's `log.retention.bytes` would delete the state of quiet share groups. Coordinators shorten their logs themselves.
-        if topics::is_internal(topic) && own.get("retention.bytes").is_none() {
-            settings.retention_bytes = -1;
-        }
+        protect_internal(topic, own.get("retention.bytes").is_some(), &mut settings);
         Arc::new(settings)
     }
 

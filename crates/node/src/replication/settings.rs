@@ -7,7 +7,8 @@ use ottla_base::config::{BrokerConfig, TopicConfig};
 use ottla_base::record::compress;
 use ottla_base::record::compress::Codec;
 use ottla_base::record::validate::BatchRules;
-use ottla_disk::log::LogSettings;
+use ottla_base::topics::{REMOTE_LOG_METADATA, is_internal};
+use ottla_disk::log::{LogSettings, Tiering};
 
 /// Most values come from the topic, whose configuration already includes the broker's defaults. `broker` has those that
 /// a topic cannot set.
@@ -24,6 +25,13 @@ pub fn log_settings(topic: &TopicConfig, broker: &BrokerConfig) -> LogSettings {
         is_metadata_log: false,
         retention_ms: topic.retention_ms,
         retention_bytes: topic.retention_bytes,
+        tiering: match (topic.remote_storage, topic.remote_copy_disabled || topic.compact) {
+            (false, _) => Tiering::Off,
+            (true, false) => Tiering::Copying,
+            (true, true) => Tiering::ReadOnly,
+        },
+        local_retention_ms: topic.local_retention_ms,
+        local_retention_bytes: topic.local_retention_bytes,
         file_delete_delay_ms: topic.file_delete_delay_ms,
         flush_messages: topic.flush_messages,
         flush_ms: topic.flush_ms,
@@ -34,6 +42,21 @@ pub fn log_settings(topic: &TopicConfig, broker: &BrokerConfig) -> LogSettings {
         min_cleanable_dirty_ratio: topic.min_cleanable_dirty_ratio,
         min_insync_replicas: unsigned(topic.min_insync_replicas) as usize,
         unclean_leader_election: topic.unclean_leader_election,
+    }
+}
+
+/// Overrules configs that would harm the topics in which brokers keep their own state.
+pub fn protect_internal(topic: &str, has_own_size_limit: bool, settings: &mut LogSettings) {
+    if is_internal(topic) || topic == REMOTE_LOG_METADATA {
+        settings.tiering = Tiering::Off;
+        // The broker's `log.retention.bytes` would delete the state of quiet share groups and of old remote segments.
+        if !has_own_size_limit {
+            settings.retention_bytes = -1;
+        }
+    }
+    if topic == REMOTE_LOG_METADATA {
+        // Local segments are deleted because of these records, so they must survive a power failure.
+        settings.flush_messages = 1;
     }
 }
 

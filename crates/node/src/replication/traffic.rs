@@ -19,6 +19,35 @@ pub struct Traffic {
     /// Fetches of consumers, counted once for each partition that they read.
     pub fetched: Count,
     pub failed_to_fetch: Count,
+    pub remote: RemoteTraffic,
+}
+
+/// What this broker has asked of remote storage.
+#[derive(Debug, Default)]
+pub struct RemoteTraffic {
+    pub copies: RemoteCounts,
+    pub fetches: RemoteCounts,
+    pub deletions: RemoteCounts,
+    pub follower_starts: RemoteCounts,
+}
+
+/// The counters for one kind of operation.
+#[derive(Debug, Default)]
+pub struct RemoteCounts {
+    pub requests: Count,
+    pub errors: Count,
+    pub bytes: Count,
+}
+
+impl RemoteCounts {
+    pub fn count<T, E>(&self, result: &Result<T, E>, bytes: u64) {
+        self.requests.add(1);
+        if result.is_ok() {
+            self.bytes.add(bytes)
+        } else {
+            self.errors.add(1)
+        }
+    }
 }
 
 #[derive(Debug, Default)]

@@ -5,7 +5,7 @@
 
 use ottla_base::system;
 use std::sync::LazyLock;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -34,6 +34,8 @@ pub struct UnreadResponses {
     /// Memory of the kernel for data that was sent to clients that have read nothing for a while. All sockets of the
     /// machine share this memory, and all slow down when it is used up.
     pub sockets: Account,
+    /// Whether reads from remote storage lack memory. Responses hold some of that until they are sent.
+    pub starves_remote_reads: AtomicBool,
 }
 
 impl Default for UnreadResponses {
@@ -42,6 +44,7 @@ impl Default for UnreadResponses {
             answers: Account::new(|| 256 << 20),
             read_slowly: Account::new(|| 256 << 20),
             sockets: Account::new(|| (system::memory_of_all_sockets() / 2).min(512 << 20)),
+            starves_remote_reads: AtomicBool::new(false),
         }
     }
 }

@@ -4,7 +4,6 @@
 //! letter, but does not lose it. As in Kafka, a record whose letter cannot be written is archived without one.
 
 use crate::replication::partition::FetchIsolation;
-use crate::replication::transactions::Proof;
 use crate::share_fetch::SharePartitionManager;
 use crate::share_fetch::partition::LedPartition;
 use bytes::Bytes;
@@ -22,7 +21,7 @@ use ottla_messages::writer::Records;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 use tracing::error;
 
 /// For this long, a write is repeated while the dead-letter topic is not available.
@@ -84,7 +83,13 @@ async fn send(
         let source = source.ok_or_else(|| all_fail("the topic was deleted".into()))?;
         let (count, written) = match image.topic(&target.name) {
             Some(topic) => {
+                let is_tiered = |first: &&DeadLetter| partition.replica.log().is_only_in_tier(first.offset);
+                let remote = match letters.first().filter(is_tiered).filter(|_| target.copies_records) {
+                    Some(first) => partition.replica.remote_batches(first.offset).await,
+                    None => None,
+                };
                 let writer = LetterWriter {
+                    remote,
                     partition: partition.clone(),
                     source: source.name.clone(),
                     target,
@@ -120,6 +125,8 @@ fn is_of_content(error: ErrorCode) -> bool {
 
 /// Builds a batch of letters. That may read from the disk.
 struct LetterWriter {
+    /// The batches from the first letter on, if they are only in remote storage.
+    remote: Option<Bytes>,
     partition: Arc<LedPartition>,
     /// The name of the topic that the group consumes.
     source: CompactString,
@@ -134,6 +141,9 @@ impl LetterWriter {
         for (index, letter) in letters.iter().enumerate() {
             if self.target.copies_records && !contents.contains_key(&letter.offset) {
                 contents = self.read(letters.get(index..).unwrap_or_default()).unwrap_or_default();
+                if contents.is_empty() && index > 0 && self.remote.is_some() {
+                    break;
+                }
             }
             let texts = self.headers(letter);
             let headers = texts
@@ -179,8 +189,11 @@ impl LetterWriter {
     fn read(&self, letters: &[DeadLetter]) -> Option<BTreeMap<Offset, Content>> {
         let (log, first) = (self.partition.replica.log(), letters.first()?.offset);
         let slice = log.read(first, 1, true, FetchIsolation::HighWatermark.offset_in(&log));
-        let (bytes, mut contents) = (slice.ok()?.bytes().ok()?, BTreeMap::new());
-        let batch = batches(&bytes).next().filter(|batch| batch.is_intact())?;
+        let bytes = slice.map_or_else(|_| self.remote.clone(), |slice| slice.bytes().ok())?;
+        let mut contents = BTreeMap::new();
+        let batch = batches(&bytes)
+            .find(|batch| batch.header.next_offset() > first)
+            .filter(|batch| batch.is_intact())?;
         // Compaction may have removed some of them.
         let offsets = letters.iter().map(|letter| letter.offset);
         let offsets = offsets.take_while(|offset| *offset < batch.header.next_offset());
@@ -233,7 +246,11 @@ async fn produce(
     batch: Bytes,
 ) -> Result<(), ErrorCode> {
     if leader == sharing.host.node_id {
-        return append_here(sharing, (topic_id, index), batch).await;
+        let replica = sharing
+            .host
+            .replicas
+            .find(&sharing.host.published.image(), topic_id, index)?;
+        return replica.append_and_commit(batch, milliseconds(TIMEOUT_MS)).await;
     }
     let request = ProduceRequest {
         acks: -1,
@@ -255,31 +272,6 @@ async fn produce(
         ErrorCode::None => Ok(()),
         error => Err(error),
     }
-}
-
-async fn append_here(
-    sharing: &SharePartitionManager,
-    (topic_id, index): (Uuid, PartitionId),
-    batch: Bytes,
-) -> Result<(), ErrorCode> {
-    let (host, now) = (&sharing.host, sharing.host.clock.now());
-    let replica = host.replicas.find(&host.published.image(), topic_id, index)?;
-    let writer = replica.clone();
-    let appending = system::spawn_blocking(move || {
-        let accepted = writer.validate_within(u64::MAX, &batch, now);
-        let accepted = accepted.ok_or(ErrorCode::UnknownServerError)?;
-        let appended = accepted.and_then(|accepted| writer.append_validated(accepted, true, Proof::Missing, now));
-        let (appended, uncommitted) = appended.map_err(|rejection| rejection.code)?;
-        if appended.flush_due {
-            writer.flush(now).map_err(|rejection| rejection.code)?;
-        }
-        Ok(uncommitted)
-    });
-    let Some(uncommitted) = appending.await.unwrap_or(Err(ErrorCode::UnknownServerError))? else {
-        return Ok(());
-    };
-    let committed = timeout(milliseconds(TIMEOUT_MS), replica.committed(uncommitted)).await;
-    committed.unwrap_or(Err(ErrorCode::RequestTimedOut))
 }
 
 fn is_transient(error: ErrorCode) -> bool {

@@ -5,15 +5,19 @@
 use crate::replication::partition::FetchIsolation;
 use crate::replication::waiters::{Inbox, Subscription};
 use crate::share_fetch::{DuePartitions, Lease, MemberKey, SharePartitionManager, TopicPartition};
+use ottla_base::record::batch::batches;
 use ottla_base::record::header::BatchHeader;
 use ottla_base::system::Instant;
 use ottla_base::types::{ErrorCode, Offset};
 use ottla_decisions::share::{AcquireLimits, Acquired, BatchSpan, ShareError, ShareSettings};
-use ottla_disk::log::{Log, LogSlice, ReadError};
+use ottla_disk::log::{AbortedTxn, Log, LogSlice, ReadError};
 use ottla_messages::file_range::FileRange;
+use ottla_messages::writer::Records;
+use ottla_tier::reader::RemoteRead;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 use tokio::time::timeout_at;
 
@@ -41,7 +45,7 @@ pub struct Source {
 /// Acquired records, and the batches that contain them.
 pub struct Delivery {
     pub acquired: Vec<Acquired>,
-    pub batches: FileRange,
+    pub batches: Records,
 }
 
 /// The result of one look at a partition.
@@ -167,8 +171,8 @@ fn acquire_all(sources: &mut [Source], mut limits: FetchLimits<'_>) -> bool {
                     .iter()
                     .map(|acquired| acquired.offsets.end - acquired.offsets.start);
                 limits.records.max_records -= counts.sum::<i64>();
-                limits.max_bytes = limits.max_bytes.saturating_sub(delivery.batches.length);
-                lease.replica.traffic.bytes_out.add(delivery.batches.length.into());
+                limits.max_bytes = limits.max_bytes.saturating_sub(delivery.batches.len() as u32);
+                lease.replica.traffic.bytes_out.add(delivery.batches.len() as u64);
                 (source.delivery, is_first) = (Some(delivery), false);
             }
             Ok(Attempt::Again) => has_more = true,
@@ -189,8 +193,16 @@ fn acquire(lease: &Lease, limits: &FetchLimits<'_>, is_first: bool) -> Result<At
     };
     let upto = limits.upto().offset_in(&log);
     let failed = |error| lease.replica.read_failed(error, wanted.start);
-    let slice = match log.read(wanted.start, limits.max_bytes, is_first, upto) {
+    let mut from = wanted.start;
+    if log.is_only_in_tier(from) {
+        from = log.local_start();
+        if let Some(attempt) = acquire_remote(lease, &log, &wanted, limits, is_first)? {
+            return Ok(attempt);
+        }
+    }
+    let slice = match log.read(from, limits.max_bytes, is_first, upto) {
         Ok(slice) => slice,
+        Err(ReadError::Tiered) => return Ok(Attempt::Again),
         Err(ReadError::OutOfRange { log_start, .. }) if wanted.start < log_start => {
             lease.change(|state| state.skip_to(log_start))?;
             return Ok(Attempt::Again);
@@ -207,7 +219,24 @@ fn acquire(lease: &Lease, limits: &FetchLimits<'_>, is_first: bool) -> Result<At
     if lease.replica.is_stuck_at_damage(&log, wanted.start, range) {
         return Err(failed(ReadError::Corrupt).into());
     }
-    let spans = spans(&log, &slice, &headers, limits.settings.reads_committed).map_err(failed)?;
+    let part = |offsets| {
+        let Range { start: position, end } = covering(&headers, offsets);
+        FileRange {
+            position,
+            length: (end - position) as u32,
+            ..range.clone()
+        }
+    };
+    let mut aborted = Vec::new();
+    if limits.settings.reads_committed {
+        // The slice may be far longer than these batches, and have many more aborted transactions.
+        let mut slice = slice.clone();
+        slice.range = Some(part(Offset::MIN..Offset::MAX));
+        aborted = log
+            .aborted_in(&slice, slice.first_offset)
+            .map_err(|error| failed(error.into()))?;
+    }
+    let spans = spans(&headers, &aborted);
     // Hidden batches are not sent, so no consumer would notice damage in their headers.
     for run in spans.chunk_by(|one, next| one.is_hidden == next.is_hidden) {
         if let Some((first, last)) = run.first().filter(|first| first.is_hidden).zip(run.last()) {
@@ -216,14 +245,61 @@ fn acquire(lease: &Lease, limits: &FetchLimits<'_>, is_first: bool) -> Result<At
                 .verify(first.offsets.start.max(wanted.start)..last.offsets.end)?;
         }
     }
+    deliver(lease, wanted.start, &spans, limits, |offsets| {
+        Records::Files(vec![part(offsets)])
+    })
+}
+
+/// `None` if the next records are local.
+fn acquire_remote(
+    lease: &Lease,
+    log: &Arc<Log>,
+    wanted: &Range<Offset>,
+    limits: &FetchLimits<'_>,
+    is_first: bool,
+) -> Result<Option<Attempt>, ShareError> {
+    let read = RemoteRead {
+        offset: wanted.start,
+        until: wanted.end,
+        max_bytes: limits.max_bytes,
+        at_least_one: is_first,
+        lists_aborted: limits.settings.reads_committed,
+    };
+    let records = match lease.replica.read_remote(log, read) {
+        Poll::Ready(Ok(Some(records))) if !records.batches.is_empty() => records,
+        Poll::Ready(Ok(Some(_))) | Poll::Pending => return Ok(Some(Attempt::Nothing)),
+        Poll::Ready(Ok(None)) => return Ok(None),
+        Poll::Ready(Err(ErrorCode::OffsetOutOfRange)) => return Ok(Some(Attempt::Again)),
+        Poll::Ready(Err(error)) => return Err(error.into()),
+    };
+    let (mut headers, mut position) = (Vec::new(), 0);
+    for batch in batches(&records.batches) {
+        headers.push((position, batch.header));
+        position += batch.size() as u64;
+    }
+    let part = |offsets| {
+        let Range { start, end } = covering(&headers, offsets);
+        Records::Bytes(records.batches.slice(start as usize..end as usize))
+    };
+    deliver(lease, wanted.start, &spans(&headers, &records.aborted), limits, part).map(Some)
+}
+
+/// Acquires records of these batches. `part` returns the batches for a range of offsets.
+fn deliver(
+    lease: &Lease,
+    from: Offset,
+    spans: &[BatchSpan],
+    limits: &FetchLimits<'_>,
+    part: impl Fn(Range<Offset>) -> Records,
+) -> Result<Attempt, ShareError> {
     // If this broker became a follower meanwhile, its log may have other records now.
     lease.check_leadership()?;
-    let acquired = lease.change(|state| state.acquire(wanted.start, &spans, &limits.records, &limits.settings))?;
+    let acquired = lease.change(|state| state.acquire(from, spans, &limits.records, &limits.settings))?;
     let acquired = acquired.unwrap_or_default();
     let (Some(first), Some(last)) = (acquired.first(), acquired.last()) else {
         return Ok(Attempt::Again);
     };
-    let batches = covering(range, &headers, first.offsets.start..last.offsets.end);
+    let batches = part(first.offsets.start..last.offsets.end);
     Ok(Attempt::Delivered(Delivery { acquired, batches }))
 }
 
@@ -291,22 +367,13 @@ fn readable_bytes(sources: &[Source], limits: &FetchLimits<'_>) -> u64 {
 }
 
 /// Share consumers get no list of aborted transactions, so the broker hides their batches.
-fn spans(
-    log: &Log,
-    slice: &LogSlice,
-    headers: &[(u64, BatchHeader)],
-    hides_aborted: bool,
-) -> Result<Vec<BatchSpan>, ReadError> {
+fn spans(headers: &[(u64, BatchHeader)], aborted: &[AbortedTxn]) -> Vec<BatchSpan> {
     let mut ends = BTreeMap::new();
-    if hides_aborted {
-        // The slice may be far longer than these batches, and have many more aborted transactions.
-        let mut slice = slice.clone();
-        slice.range = slice
-            .range
-            .map(|range| covering(&range, headers, Offset::MIN..Offset::MAX));
-        let aborted = log.aborted_in(&slice, slice.first_offset)?.into_iter();
-        ends.extend(aborted.map(|aborted| ((aborted.producer_id, aborted.first_offset), aborted.last_offset)));
-    }
+    ends.extend(
+        aborted
+            .iter()
+            .map(|aborted| ((aborted.producer_id, aborted.first_offset), aborted.last_offset)),
+    );
     let is_aborted = |header: &BatchHeader| {
         let (producer, offset) = (header.producer_id, header.base_offset);
         let latest = ends.range((producer, Offset::MIN)..=(producer, offset)).next_back();
@@ -316,11 +383,11 @@ fn spans(
         offsets: header.base_offset..header.next_offset(),
         is_hidden: header.is_transactional() && is_aborted(header),
     });
-    Ok(spans.collect())
+    spans.collect()
 }
 
-/// The part of `range` with the batches that hold these offsets. If they lie in a gap, it has the next batch.
-fn covering(range: &FileRange, headers: &[(u64, BatchHeader)], offsets: Range<Offset>) -> FileRange {
+/// The positions of the batches that hold these offsets. If they lie in a gap, it has the next batch.
+fn covering(headers: &[(u64, BatchHeader)], offsets: Range<Offset>) -> Range<u64> {
     let first = headers.partition_point(|(_, header)| header.next_offset() <= offsets.start);
     let last = headers
         .partition_point(|(_, header)| header.base_offset < offsets.end)
@@ -330,9 +397,6 @@ fn covering(range: &FileRange, headers: &[(u64, BatchHeader)], offsets: Range<Of
         .take(last)
         .skip(first)
         .filter_map(|(_, header)| header.size());
-    FileRange {
-        position: headers.get(first).map_or(range.position, |(position, _)| *position),
-        length: sizes.sum::<usize>() as u32,
-        ..range.clone()
-    }
+    let position = headers.get(first).map_or(0, |(position, _)| *position);
+    position..position + sizes.sum::<usize>() as u64
 }

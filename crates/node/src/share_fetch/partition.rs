@@ -10,6 +10,7 @@ use crate::replication::partition::{FetchIsolation, Partition};
 use crate::replication::waiters::Waiters;
 use crate::share_fetch::SharePartitionManager;
 use ottla_base::clock::Uptime;
+use ottla_base::clock::milliseconds;
 use ottla_base::locks::Mutex;
 use ottla_base::system;
 use ottla_base::types::{ErrorCode, LeaderEpoch, Offset};
@@ -378,7 +379,12 @@ impl LedPartition {
                         .at_time(time, FetchIsolation::HighWatermark)?
                         .map_or(end, |found| found.offset))
                 });
-                searching.await.unwrap_or(Err(ErrorCode::UnknownServerError))
+                let local = searching.await.unwrap_or(Err(ErrorCode::UnknownServerError))?;
+                let time_limit = milliseconds((sharing.host.config)().remote_list_offsets_timeout_ms());
+                let remote = timeout(time_limit, self.replica.at_remote_time(time)).await;
+                Ok(remote
+                    .unwrap_or(Err(ErrorCode::OffsetNotAvailable))?
+                    .map_or(local, |found| found.offset))
             }
         }
     }

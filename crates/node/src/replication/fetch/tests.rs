@@ -89,6 +89,7 @@ impl World {
     async fn fetch(&mut self) -> usize {
         let mut visits = Visits(0);
         let mut reader = FetchReader {
+            remote_max_wait: Duration::ZERO,
             replicas: &self.replicas,
             brokers: &self.partition.brokers,
             view: &mut visits,

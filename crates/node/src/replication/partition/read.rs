@@ -18,7 +18,10 @@ impl Partition {
         let read = self.read_log(reading);
         if reading.follower.is_none() {
             self.traffic.fetched.add(reading.reports.into());
-            self.traffic.failed_to_fetch.add(read.is_err().into());
+            let has_failed = read
+                .as_ref()
+                .is_err_and(|error| *error != ErrorCode::OffsetMovedToTieredStorage);
+            self.traffic.failed_to_fetch.add(has_failed.into());
         }
         read
     }

@@ -72,7 +72,7 @@ impl ReplicaManager {
         // A large copy is flushed once, when it has nearly reached the end of the log. A power failure after the
         // replacement can then only destroy what was written since. A small copy replaces the log immediately, because
         // more records could arrive during a flush than the copy can catch up with.
-        let was_flushed = copy.recovery_point() > copy.log_start() || copy.recovery_point() == copy.end_offset();
+        let was_flushed = copy.recovery_point() > copy.local_start() || copy.recovery_point() == copy.end_offset();
         if copy.size() > FLUSHED_FIRST && copy.end_offset() >= committed && !was_flushed {
             copy.flush(copy.end_offset(), now)?;
         }

@@ -1,0 +1,314 @@
+//! Remote storage as requests see it. `tiering` does the work in the background, and keeps this state up to date.
+
+use crate::replication::follower::FollowerProgress;
+use crate::replication::partition::{FetchIsolation, Partition, Position, ReadRequest};
+use crate::replication::quota::Quota;
+use crate::replication::traffic::Count;
+use bytes::Bytes;
+use ottla_base::clock::{SharedClock, Uptime};
+use ottla_base::locks::Mutex;
+use ottla_base::record::validate::Rejection;
+use ottla_base::types::{ErrorCode, LeaderEpoch, NO_TIMESTAMP, Offset, Timestamp};
+use ottla_decisions::metadata::{Changes, Image};
+use ottla_disk::log::{Log, TierBoundary, Tiering};
+use ottla_messages::fetch_response::{AbortedTransaction, PartitionData};
+use ottla_messages::writer::Records;
+use ottla_tier::catalog::Catalog;
+use ottla_tier::health::{Health, Operation};
+use ottla_tier::jobs::JobQueue;
+use ottla_tier::memory::Memory;
+use ottla_tier::reader::{Reader, RemoteRead, RemoteRecords};
+use ottla_tier::remote_log::RemoteLog;
+use ottla_tier::settings::Settings;
+use ottla_tier::storage::RemoteStorage;
+use ottla_tier::store::{Store, StoreError};
+use std::sync::Arc;
+use std::task::{Poll, Wake, Waker, ready};
+use tokio::time::timeout;
+
+/// The remote storage of this broker.
+pub(crate) struct Tier {
+    pub settings: Settings,
+    pub storage: Arc<RemoteStorage>,
+    pub reader: Arc<Reader>,
+    pub copy_memory: Memory,
+    pub catalog: Mutex<Catalog>,
+    /// Partitions whose remote segments or local log have changed.
+    pub visits: JobQueue,
+    /// Followers that need a `TierBoundary`.
+    pub starts: JobQueue,
+    pub copy_quota: RemoteQuota,
+    pub fetch_quota: RemoteQuota,
+    health: Mutex<Health>,
+    clock: SharedClock,
+}
+
+/// A rate limit for the whole broker (KIP-956).
+#[derive(Default)]
+pub(crate) struct RemoteQuota {
+    pub quota: Mutex<Quota>,
+    /// How often it was found exceeded, and the sum of the times that were left then.
+    pub throttled: Count,
+    pub throttled_ms: Count,
+}
+
+/// What a partition knows about remote storage.
+#[derive(Default)]
+pub(crate) struct PartitionTier {
+    /// `None` until the metadata is loaded.
+    pub remote: Mutex<Option<Arc<RemoteLog>>>,
+    /// Held while `remote` is computed, so that an older result cannot replace a newer one.
+    pub updating: Mutex<()>,
+    /// Where this follower has to begin, according to the leader of this epoch.
+    pub boundary: Mutex<Option<Box<(LeaderEpoch, TierBoundary)>>>,
+}
+
+impl Tier {
+    pub fn new(settings: Settings, store: Arc<dyn Store>, clock: SharedClock) -> Tier {
+        let storage = Arc::new(RemoteStorage::new(store, settings.layout.clone(), settings.timeout));
+        let for_copies = settings.memory_bytes / 8 * 3;
+        Tier {
+            reader: Reader::new(storage.clone(), settings.memory_bytes - for_copies),
+            copy_memory: Memory::new(for_copies),
+            settings,
+            storage,
+            catalog: Mutex::default(),
+            visits: JobQueue::default(),
+            starts: JobQueue::default(),
+            copy_quota: RemoteQuota::default(),
+            fetch_quota: RemoteQuota::default(),
+            health: Mutex::default(),
+            clock,
+        }
+    }
+
+    /// Has the partitions with remote segments visited whose leader or configs have changed, or that were deleted.
+    pub fn follow(&self, image: &Image, changes: &Changes) {
+        let catalog = self.catalog.lock();
+        let configured = changes
+            .configs
+            .iter()
+            .filter_map(|resource| image.topic_id(&resource.name));
+        let topics = configured.chain(changes.topics_deleted.iter().map(|topic| topic.id));
+        let changed = changes
+            .partitions
+            .iter()
+            .copied()
+            .filter(|key| catalog.segments(*key).next().is_some());
+        topics
+            .flat_map(|id| catalog.keys_of(id))
+            .chain(changed)
+            .for_each(|key| self.visits.push(key));
+    }
+
+    /// Call this with the result of each operation on the store.
+    pub fn noted<T>(&self, operation: Operation, result: Result<T, StoreError>) -> Result<T, StoreError> {
+        self.health.lock().note(
+            &self.settings.location,
+            operation,
+            result.as_ref().err(),
+            self.clock.uptime(),
+        );
+        result
+    }
+
+    /// Why the store does not work at present.
+    pub fn failure(&self) -> Option<String> {
+        self.health.lock().failure(self.clock.uptime())
+    }
+
+    /// Each partition of a response holds about 1 MiB until it is sent, and memory must be left for other responses.
+    pub fn max_partitions_per_response(&self) -> usize {
+        (self.settings.memory_bytes >> 20) / 4
+    }
+}
+
+impl RemoteQuota {
+    /// When the next bytes may follow, unless they may do so now.
+    pub fn exceeded_until(&self, now: Uptime) -> Option<Uptime> {
+        let until = Some(self.quota.lock().free_at(now)).filter(|until| *until > now)?;
+        self.throttled.add(1);
+        self.throttled_ms.add((until - now) as u64);
+        Some(until)
+    }
+}
+
+/// A load from remote storage wakes the same requests as new records do.
+impl Wake for Partition {
+    fn wake(self: Arc<Self>) {
+        self.waiters.wake();
+    }
+}
+
+impl Partition {
+    /// `None` if the remote segments are not known yet. The waiters are woken once they are.
+    fn remote_log(&self, log: &Log) -> Option<(&Tier, Arc<RemoteLog>)> {
+        let (tier, local_start) = (self.brokers.tier()?, log.local_start());
+        let remote = self
+            .tier
+            .remote
+            .lock()
+            .clone()
+            .filter(|remote| remote.copied_end >= local_start);
+        if remote.is_none() {
+            tier.visits.push((self.topic_id, self.index));
+        }
+        Some((tier, remote?))
+    }
+
+    /// Reads from remote storage without waiting. The waiters are woken when the records are there. `None` means that
+    /// compaction has left none before the local start.
+    pub(crate) fn read_remote(
+        self: &Arc<Self>,
+        log: &Arc<Log>,
+        wanted: RemoteRead,
+    ) -> Poll<Result<Option<RemoteRecords>, ErrorCode>> {
+        let Some((tier, remote)) = self.remote_log(log) else {
+            return Poll::Pending;
+        };
+        let now = self.brokers.now();
+        if (wanted.max_bytes == 0 && !wanted.at_least_one) || tier.fetch_quota.exceeded_until(now).is_some() {
+            return Poll::Ready(Ok(Some(RemoteRecords::default())));
+        }
+        let read = ready!(tier.reader.read(log, &remote, wanted, &Waker::from(self.clone())));
+        if wanted.offset < log.log_start() {
+            return Poll::Ready(Err(ErrorCode::OffsetOutOfRange));
+        }
+        let bytes = read.iter().flatten().map(|records| records.batches.len() as u64).sum();
+        tier.fetch_quota.quota.lock().copied(bytes, now);
+        self.traffic.remote.fetches.count(&read, bytes);
+        Poll::Ready(tier.noted(Operation::Read, read).map_err(error_code))
+    }
+
+    /// Serves a consumer for which `Partition::read` has failed with OFFSET_MOVED_TO_TIERED_STORAGE.
+    pub(super) fn fetch_remote(
+        self: &Arc<Self>,
+        reading: &ReadRequest,
+        max_bytes: u32,
+    ) -> Poll<Result<PartitionData, ErrorCode>> {
+        let wanted = RemoteRead {
+            offset: reading.wanted.offset,
+            until: Offset::MAX,
+            max_bytes,
+            at_least_one: reading.at_least_one,
+            lists_aborted: reading.upto == FetchIsolation::LastStableOffset,
+        };
+        let log = self.log();
+        let mut local = reading.clone();
+        (local.wanted.offset, local.wanted.last_fetched_epoch) = (log.local_start(), -1);
+        let Some(RemoteRecords { batches, aborted }) = ready!(self.read_remote(&log, wanted))? else {
+            return match self.read(&local) {
+                Err(ErrorCode::OffsetMovedToTieredStorage) => Poll::Pending,
+                read => Poll::Ready(read),
+            };
+        };
+        let aborted = aborted.into_iter().map(|transaction| AbortedTransaction {
+            producer_id: transaction.producer_id,
+            first_offset: transaction.first_offset,
+        });
+        Poll::Ready(Ok(PartitionData {
+            records: Some(Records::Bytes(batches)),
+            aborted_transactions: wanted.lists_aborted.then(|| aborted.collect()),
+            ..self.offsets()
+        }))
+    }
+
+    /// Waits for the batches at this offset, if remote storage has them.
+    pub(crate) async fn remote_batches(self: &Arc<Self>, offset: Offset) -> Option<Bytes> {
+        let (log, time_limit) = (self.log(), self.brokers.tier()?.settings.timeout);
+        let wanted = RemoteRead {
+            offset,
+            until: Offset::MAX,
+            max_bytes: u32::MAX,
+            at_least_one: true,
+            lists_aborted: false,
+        };
+        let reading = timeout(time_limit, self.poll_when_woken(|| self.read_remote(&log, wanted)));
+        Some(reading.await.ok()?.ok()??.batches).filter(|batches| !batches.is_empty())
+    }
+
+    /// Like `at_time`, for the records that are only in remote storage. Call it afterwards, because retention may remove local
+    /// records during that search. The caller sets the time limit.
+    pub(crate) async fn at_remote_time(&self, timestamp: Timestamp) -> Result<Option<Position>, ErrorCode> {
+        let log = self.log();
+        let offsets = log.log_start()..log.local_start();
+        if offsets.is_empty() {
+            return Ok(None);
+        }
+        let (tier, remote) = self
+            .poll_when_woken(|| self.remote_log(&log).map_or(Poll::Pending, Poll::Ready))
+            .await;
+        let found = tier.reader.find_time(&remote, offsets.clone(), timestamp).await;
+        if found.is_err() && log.log_start() > offsets.start {
+            return Err(ErrorCode::OffsetNotAvailable);
+        }
+        Ok(tier
+            .noted(Operation::Read, found)
+            .map_err(error_code)?
+            .map(Position::from))
+    }
+
+    async fn poll_when_woken<T>(&self, poll: impl Fn() -> Poll<T>) -> T {
+        loop {
+            let waiting = self.waiters.wait();
+            if let Poll::Ready(result) = poll() {
+                return result;
+            }
+            waiting.woken().await;
+        }
+    }
+
+    /// The last offset in remote storage (KIP-1005).
+    pub(crate) fn latest_tiered(&self) -> Option<Position> {
+        let (_, remote) = self.remote_log(&*self.tiered_log()?)?;
+        Some(self.position_of(remote.last_offset()?))
+    }
+
+    /// The first offset that is not in remote storage yet (KIP-1023).
+    pub(crate) fn earliest_pending_upload(&self) -> Option<Position> {
+        Some(self.position_of(self.tiered_log()?.copied_end()))
+    }
+
+    pub(crate) fn tiered_log(&self) -> Option<Arc<Log>> {
+        Some(self.log()).filter(|log| log.settings().tiering != Tiering::Off)
+    }
+
+    pub(crate) fn position_of(&self, offset: Offset) -> Position {
+        Position {
+            offset,
+            timestamp: NO_TIMESTAMP,
+            leader_epoch: self.log().epoch_at(offset),
+        }
+    }
+
+    /// Lets a follower skip the records in remote storage. The store must not hold up the fetcher's other partitions, so
+    /// this fails until `tiering` has found out where to begin.
+    pub(crate) fn start_after_tier(&self, epoch: LeaderEpoch, now: Timestamp) -> Result<FollowerProgress, Rejection> {
+        let waits = |why: &str| {
+            Rejection::new(
+                ErrorCode::OffsetMovedToTieredStorage,
+                format!("its next records are in remote storage, {why}"),
+            )
+        };
+        let tier = self.brokers.tier().filter(|_| self.tiered_log().is_some());
+        let tier = tier.ok_or_else(|| waits("which is turned off here"))?;
+        let prepared = self.tier.boundary.lock().take();
+        match prepared.as_deref() {
+            Some((found_in, boundary)) if *found_in == epoch && boundary.offsets.end > self.log().end_offset() => {
+                self.change(epoch, now, |held| held.log.start_after_tier(boundary, now))
+            }
+            _ => {
+                tier.starts.push((self.topic_id, self.index));
+                Err(waits("which has not told yet where to go on"))
+            }
+        }
+    }
+}
+
+/// Kafka answers with UNKNOWN_SERVER_ERROR if its store fails.
+fn error_code(error: StoreError) -> ErrorCode {
+    match error {
+        StoreError::Damaged(_) => ErrorCode::CorruptMessage,
+        StoreError::NotFound(_) | StoreError::Unavailable(_) => ErrorCode::UnknownServerError,
+    }
+}

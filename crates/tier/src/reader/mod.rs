@@ -1,0 +1,302 @@
+//! Reads records from remote storage: by offset, ahead of a consumer, and by time.
+
+mod aborted;
+mod block;
+mod cache;
+
+use crate::memory::{Memory, Reservation};
+use crate::reader::aborted::{AbortedKey, AbortedList};
+use crate::reader::block::{BLOCK_BYTES, Block, BlockTable};
+use crate::reader::cache::{Cache, Load, LoadError};
+use crate::remote_log::{RemoteLog, Span};
+use crate::segment::RemoteSegment;
+use crate::storage::{IndexKind, RemoteStorage};
+use crate::store::StoreError;
+use bytes::Bytes;
+use ottla_base::record::batch::batches;
+use ottla_base::record::header::BatchHeader;
+use ottla_base::system::spawn_blocking;
+use ottla_base::types::{Offset, Timestamp, Uuid, part};
+use ottla_disk::log::{Log, TimedOffset, find_record};
+use ottla_disk::storage::txn_index::AbortedTxn;
+use std::future::poll_fn;
+use std::ops::Range;
+use std::sync::Arc;
+use std::task::{Poll, Waker, ready};
+use std::time::Duration;
+
+/// The most blocks that are loaded ahead of one reader.
+const MAX_WINDOW: usize = 64;
+/// Indexes are loaded this many times as far ahead, because they take two calls, and the blocks wait for them.
+const INDEX_LEAD: usize = 4;
+/// How long blocks and indexes stay in memory without a reader.
+const BLOCK_LIFETIME: Duration = Duration::from_secs(5);
+const INDEX_LIFETIME: Duration = Duration::from_secs(60);
+
+/// What a reader wants. `Log::read` explains the limits.
+#[derive(Clone, Copy)]
+pub struct RemoteRead {
+    pub offset: Offset,
+    /// Only the first batch may begin at this offset or later.
+    pub until: Offset,
+    pub max_bytes: u32,
+    pub at_least_one: bool,
+    pub lists_aborted: bool,
+}
+
+/// Whole batches, or none if the first one does not fit.
+#[derive(Default)]
+pub struct RemoteRecords {
+    pub batches: Bytes,
+    pub aborted: Vec<AbortedTxn>,
+}
+
+/// Reads for all partitions of a broker.
+pub struct Reader {
+    storage: Arc<RemoteStorage>,
+    /// By segment id and position.
+    blocks: Arc<Cache<(Uuid, u64), Block>>,
+    /// The part of the memory of `blocks` that may wait for a reader.
+    ahead: Memory,
+    tables: Arc<Cache<Uuid, BlockTable>>,
+    aborted: Arc<Cache<AbortedKey, AbortedList>>,
+}
+
+type Polled<T> = Poll<Result<T, StoreError>>;
+
+impl Reader {
+    pub fn new(storage: Arc<RemoteStorage>, memory_bytes: usize) -> Arc<Reader> {
+        let tenth = memory_bytes / 10;
+        Arc::new(Reader {
+            storage,
+            blocks: Cache::new(8 * tenth),
+            ahead: Memory::new(6 * tenth),
+            tables: Cache::new(tenth),
+            aborted: Cache::new(tenth),
+        })
+    }
+
+    /// `None` if compaction has left no record between the offset and `RemoteLog::copied_end`.
+    pub fn read(
+        self: &Arc<Self>,
+        log: &Arc<Log>,
+        remote: &Arc<RemoteLog>,
+        wanted: RemoteRead,
+        waker: &Waker,
+    ) -> Polled<Option<RemoteRecords>> {
+        let mut offset = wanted.offset;
+        for span in remote.spans_from(offset) {
+            let ahead =
+                |position, window| self.read_ahead(remote.spans_from(offset), position, window, wanted.lists_aborted);
+            let Some(block) = ready!(self.block_at(span, offset, waker, &ahead))? else {
+                offset = span.offsets.end;
+                continue;
+            };
+            let (batches, offsets) = block.slice(wanted, offset..span.offsets.end);
+            let mut aborted = Vec::new();
+            if wanted.lists_aborted && block.has_transactions && !batches.is_empty() {
+                // A replica that has just begun after the tier may still lack the markers.
+                if log.last_stable_offset() < block.offsets.end.min(span.offsets.end) {
+                    return Poll::Pending;
+                }
+                ready!(self.aborted_in(log, remote, span, &block, waker))?.collect(offsets, Offset::MAX, &mut aborted);
+            }
+            return Poll::Ready(Ok(Some(RemoteRecords { batches, aborted })));
+        }
+        Poll::Ready(if offset < remote.copied_end {
+            Err(missing(log, offset))
+        } else {
+            Ok(None)
+        })
+    }
+
+    /// The first record at these offsets with this or a later timestamp.
+    pub async fn find_time(
+        self: &Arc<Self>,
+        remote: &RemoteLog,
+        offsets: Range<Offset>,
+        time: Timestamp,
+    ) -> Result<Option<TimedOffset>, StoreError> {
+        for span in remote.spans.iter().filter(|span| span.segment.max_timestamp >= time) {
+            let (start, end) = (span.offsets.start.max(offsets.start), span.offsets.end.min(offsets.end));
+            if start >= end {
+                continue;
+            }
+            let mut next = self.last_indexed_before(&span.segment, time).await?.max(start);
+            while next < end
+                && let Some(block) = poll_fn(|task| self.block_at(span, next, task.waker(), &|_, _| {})).await?
+            {
+                next = block.offsets.end;
+                let search = spawn_blocking(move || {
+                    let matches = |timestamp, offset| timestamp >= time && (start..end).contains(&offset);
+                    let mut candidates = batches(&block.bytes).filter(|batch| batch.header.max_timestamp >= time);
+                    candidates
+                        .find_map(|batch| find_record(&batch, &matches).transpose())
+                        .transpose()
+                        .ok()
+                });
+                let unreadable = || StoreError::Damaged(format!("{} has records that cannot be read", span.segment));
+                if let Some(found) = search.await.ok().flatten().ok_or_else(unreadable)? {
+                    return Ok(Some(found));
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// Call this now and then.
+    pub fn evict_unused(&self) {
+        self.blocks.evict_unused(BLOCK_LIFETIME);
+        self.tables.evict_unused(INDEX_LIFETIME);
+        self.aborted.evict_unused(INDEX_LIFETIME);
+    }
+
+    /// Whether readers wait in vain for memory. Responses that clients do not read may have it.
+    pub fn is_starved(&self) -> bool {
+        self.blocks.is_starved()
+    }
+
+    /// The block with the first batch of a span from this offset on. `ahead` gets the position and the number of the blocks to
+    /// load after it.
+    fn block_at(
+        self: &Arc<Self>,
+        span: &Span,
+        offset: Offset,
+        waker: &Waker,
+        ahead: &dyn Fn(u64, usize),
+    ) -> Polled<Option<Arc<Block>>> {
+        let segment = &span.segment;
+        let table = ready!(self.table(segment, Some(waker)))?;
+        loop {
+            let (start, end) = table.find(offset);
+            if start.position >= end {
+                return Poll::Ready(Ok(None));
+            }
+            let key = (segment.id, start.position);
+            let window = self.blocks.take_window(key);
+            let block = self
+                .blocks
+                .get(key, Some(waker), || self.load_block(segment, start.position..end));
+            window.inspect(|window| ahead(end, MAX_WINDOW.min(*window)));
+            let block = ready!(block)?;
+            if start.is_from_index && block.offsets.start > start.offset {
+                return Poll::Ready(Err(StoreError::Damaged(format!("the index of {segment} is damaged"))));
+            }
+            table.learn(&block);
+            if offset < block.offsets.end {
+                let first = batches(&block.bytes).find(|batch| batch.header.next_offset() > offset);
+                let is_in_span = first.is_some_and(|first| first.header.base_offset < span.offsets.end);
+                return Poll::Ready(Ok(is_in_span.then_some(block)));
+            }
+        }
+    }
+
+    /// Begins to load `window` blocks, from this position of the first span on.
+    fn read_ahead<'a>(
+        self: &Arc<Self>,
+        spans: impl Iterator<Item = &'a Span>,
+        position: u64,
+        window: usize,
+        lists_aborted: bool,
+    ) {
+        let (mut position, mut distance) = (Some(position), 0);
+        for Span { segment, offsets } in spans {
+            let from = position.take();
+            if lists_aborted && segment.may_have_aborted {
+                let _ = self.txn_index(segment, None);
+            }
+            if let Poll::Ready(Ok(table)) = self.table(segment, None) {
+                let mut start = from.unwrap_or_else(|| table.find(offsets.start).0.position);
+                for _ in distance..window {
+                    let end = table.end_of(start);
+                    let load = || {
+                        Some((
+                            self.ahead.try_reserve(end - start)?,
+                            self.load_block(segment, start..end),
+                        ))
+                    };
+                    if start >= end || !self.blocks.load_ahead((segment.id, start), window, load) {
+                        break;
+                    }
+                    start = end;
+                }
+            }
+            distance += segment.size.saturating_sub(from.unwrap_or(0)).div_ceil(BLOCK_BYTES) as usize;
+            if distance >= INDEX_LEAD * window {
+                return;
+            }
+        }
+    }
+
+    fn table(self: &Arc<Self>, segment: &Arc<RemoteSegment>, waker: Option<&Waker>) -> Polled<Arc<BlockTable>> {
+        if segment.size <= BLOCK_BYTES {
+            return Poll::Ready(Ok(Arc::new(BlockTable::new(segment, &[], None))));
+        }
+        self.tables.get(segment.id, waker, || {
+            let (reader, segment) = (self.clone(), segment.clone());
+            Box::pin(async move {
+                let (index, memory) = reader.load_index(&segment, IndexKind::Offset, &reader.tables).await?;
+                Ok(BlockTable::new(&segment, &index, Some(memory)))
+            })
+        })
+    }
+
+    fn load_block(self: &Arc<Self>, segment: &Arc<RemoteSegment>, Range { start, end }: Range<u64>) -> Load<Block> {
+        let (reader, segment) = (self.clone(), segment.clone());
+        Box::pin(async move {
+            // The range is longer only if the index is sparse, or a batch is large.
+            let mut length = (end - start).min(2 * BLOCK_BYTES);
+            loop {
+                let memory = reader.blocks.reserve(length).await?;
+                let bytes = reader.storage.read(&segment, start..start + length).await?;
+                match BatchHeader::parse(&bytes)
+                    .and_then(|first| first.size())
+                    .map(|size| size as u64)
+                {
+                    Some(first) if length < first && first <= end - start => length = first,
+                    _ => return Ok(Block::verify(&segment, start, bytes, memory)?),
+                }
+            }
+        })
+    }
+
+    async fn load_index<K: Copy + Ord + Send + 'static, V: Send + Sync + 'static>(
+        &self,
+        segment: &RemoteSegment,
+        kind: IndexKind,
+        cache: &Cache<K, V>,
+    ) -> Result<(Bytes, Reservation), LoadError> {
+        let Some(location) = self.storage.locate_index(segment, kind).await? else {
+            return Ok((Bytes::new(), cache.reserve(0).await?));
+        };
+        if location.size() > segment.size.max(BLOCK_BYTES) {
+            return Err(StoreError::Damaged(format!("{segment} is smaller than its index")).into());
+        }
+        let memory = cache.reserve(location.size()).await?;
+        Ok((self.storage.read_index(&location).await?, memory))
+    }
+
+    /// An offset up to which all records of a segment are older than this time.
+    async fn last_indexed_before(&self, segment: &RemoteSegment, time: Timestamp) -> Result<Offset, StoreError> {
+        if segment.size <= BLOCK_BYTES {
+            return Ok(segment.start);
+        }
+        let (index, _memory) = loop {
+            match self.load_index(segment, IndexKind::Time, &self.blocks).await {
+                Ok(loaded) => break loaded,
+                Err(LoadError::Store(error)) => return Err(error),
+                Err(LoadError::Again) => {}
+            }
+        };
+        let entries = index.as_chunks::<12>().0;
+        let older = entries.partition_point(|entry| Timestamp::from_be_bytes(part(entry, 0)) < time);
+        let relative = entries[..older]
+            .last()
+            .map_or(0, |entry| u32::from_be_bytes(part(entry, 8)));
+        Ok(segment.start.saturating_add(relative.into()))
+    }
+}
+
+fn missing(log: &Log, offset: Offset) -> StoreError {
+    StoreError::NotFound(format!("with offset {offset} of {}-{}", log.topic(), log.partition()))
+}
