@@ -7,7 +7,8 @@ RUN apt-get update && apt-get install -y --no-install-recommends bash-static bus
 WORKDIR /source
 COPY . .
 # Links statically, because the image has no C library.
-RUN RUSTFLAGS='-C target-feature=+crt-static' cargo build --profile dist --locked --target "$(rustc --print host-tuple)" \
+RUN RUSTFLAGS='-C target-feature=+crt-static' cargo build --profile dist --features s3 --locked \
+    --target "$(rustc --print host-tuple)" \
     && image/lay-out /image target/*/dist/ottla
 
 FROM scratch AS common

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 pub(crate) const NO_S3: &str = "This build of Ottla has no support for S3. Use a released package or image, or build it \
-                                with `cargo build --release --features s3` (Rust 1.95 or later).";
+                                with `cargo build --release --features s3`.";
 
 /// The address of a store. It is displayed as a URL.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,6 +59,9 @@ impl Location {
     pub fn open(&self) -> Result<Arc<dyn Store>, String> {
         match self {
             Location::Folder(root) => Ok(Arc::new(FolderStore::new(root))),
+            #[cfg(feature = "s3")]
+            Location::S3(bucket) => Ok(Arc::new(crate::store::s3::S3Store::open(bucket)?)),
+            #[cfg(not(feature = "s3"))]
             Location::S3(_) => Err(NO_S3.into()),
         }
     }

@@ -202,3 +202,6 @@ impl SegmentUpload<'_> {
 fn damaged(key: &str, problem: &str) -> StoreError {
     StoreError::Damaged(format!("the object {key} {problem}"))
 }
+
+#[cfg(test)]
+mod tests;

@@ -2,6 +2,10 @@
 
 pub mod folder;
 pub mod memory;
+#[cfg(feature = "s3")]
+pub mod s3;
+#[cfg(test)]
+mod tests;
 
 use bytes::Bytes;
 use std::ops::Range;

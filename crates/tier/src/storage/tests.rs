@@ -1,0 +1,143 @@
+use super::*;
+use crate::store::memory::MemoryStore;
+use ottla_base::types::Uuid;
+use ottla_disk::storage::epoch_checkpoint::EpochEntry;
+
+fn segment(size: usize) -> RemoteSegment {
+    RemoteSegment {
+        topic: "t".into(),
+        topic_id: Uuid::ZERO,
+        partition: 3,
+        id: Uuid::ZERO,
+        start: 10,
+        end: 20,
+        max_timestamp: 7,
+        epochs: vec![EpochEntry { epoch: 2, start: 10 }],
+        size: size as u64,
+        may_have_aborted: true,
+        broker: 1,
+        copied_at: 8,
+    }
+}
+
+fn indexes(transactions: &'static str) -> Indexes {
+    Indexes {
+        offset: "".into(),
+        time: "time".into(),
+        producer_snapshot: "producers".into(),
+        leader_epochs: "epochs".into(),
+        transactions: transactions.into(),
+    }
+}
+
+fn both_layouts() -> [(MemoryStore, RemoteStorage); 2] {
+    [Layout::default(), Layout::LocalTieredStorage].map(|layout| {
+        let store = MemoryStore::default();
+        (
+            store.clone(),
+            RemoteStorage::new(Arc::new(store), layout, Duration::from_millis(1)),
+        )
+    })
+}
+
+async fn copy(
+    storage: &RemoteStorage,
+    segment: &RemoteSegment,
+    size: usize,
+    indexes: Indexes,
+) -> Result<(), StoreError> {
+    let mut upload = storage.begin_copy(segment).await?;
+    for part in vec![b'x'; size].chunks(PART_BYTES) {
+        upload.write(Bytes::copy_from_slice(part)).await?;
+    }
+    upload.finish(indexes).await
+}
+
+#[tokio::test]
+async fn a_copy_is_read_back_and_deleted() {
+    for (store, storage) in both_layouts() {
+        for (size, transactions) in [(5, ""), (PART_BYTES, "aborted"), (PART_BYTES + 1, "")] {
+            let (segment, indexes, end) = (segment(size), indexes(transactions), size as u64);
+            copy(&storage, &segment, size, indexes.clone()).await.unwrap();
+            assert_eq!(storage.read(&segment, end - 2..end).await.unwrap(), "xx");
+            assert!(matches!(
+                storage.read(&segment, 0..end + 1).await,
+                Err(StoreError::Damaged(_))
+            ));
+            for kind in IndexKind::ALL {
+                match storage.locate_index(&segment, kind).await.unwrap() {
+                    Some(index) => assert_eq!(Some(&storage.read_index(&index).await.unwrap()), indexes.get(kind)),
+                    None => assert_eq!(indexes.get(kind), None),
+                }
+            }
+            storage.delete(&segment).await.unwrap();
+            storage.delete(&segment).await.unwrap();
+            assert!(store.keys().is_empty());
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_copy_of_the_wrong_size_stays_incomplete() {
+    let folders = [
+        format!("t-{}/3", Uuid::ZERO),
+        format!("kafka-tiered-storage/t-3-{}", Uuid::ZERO),
+    ];
+    for ((store, storage), folder) in both_layouts().into_iter().zip(folders) {
+        assert!(copy(&storage, &segment(5), 4, indexes("")).await.is_err());
+        assert_eq!(
+            store.keys(),
+            [format!("{folder}/00000000000000000010-{}.log", Uuid::ZERO)]
+        );
+        let index = storage.locate_index(&segment(5), IndexKind::Transactions).await;
+        assert!(matches!(index, Err(StoreError::NotFound(_))));
+    }
+}
+
+#[test]
+fn the_marker_is_written_last_and_deleted_first() {
+    for layout in [Layout::default(), Layout::LocalTieredStorage] {
+        assert_eq!(
+            layout.index_objects(&segment(5), &indexes("a")).last().unwrap().0,
+            layout.marker()
+        );
+        assert!(layout.keys(&segment(5))[0].ends_with(layout.marker()));
+    }
+}
+
+#[tokio::test]
+async fn a_manifest_is_not_trusted() {
+    let [(store, storage), _] = both_layouts();
+    let segment = segment(8 << 20);
+    let (_, manifest) = storage.layout.index_objects(&segment, &indexes("")).remove(1);
+    let manifest = str::from_utf8(&manifest).unwrap();
+    assert!(manifest.contains(r#""finalTransformedChunkSize":4194304"#) && manifest.contains(r#""endOffset":19"#));
+    for (old, new, expected) in [
+        ("false", "true", "compressed"),
+        ("false", r#"false,"encryption":{}"#, "encrypted"),
+        (r#""1""#, r#""2""#, "version"),
+        (r#""size":4"#, r#""size":-4"#, "position"),
+        (r#""size":4"#, r#""size":2000000000"#, "too large"),
+        ("}", "", "JSON"),
+    ] {
+        store
+            .put(
+                &storage.layout.key(&segment, MANIFEST),
+                manifest.replace(old, new).into(),
+            )
+            .await
+            .unwrap();
+        let index = storage.locate_index(&segment, IndexKind::Time).await;
+        assert!(
+            matches!(&index, Err(StoreError::Damaged(text)) if text.contains(expected)),
+            "{index:?}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_call_that_hangs_fails() {
+    let [(_, storage), _] = both_layouts();
+    let result = storage.call::<()>(Box::pin(std::future::pending())).await;
+    assert!(matches!(result, Err(StoreError::Unavailable(_))));
+}
