@@ -116,7 +116,22 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     ("peers", &["auth", "metadata", "protocol"]),
     ("fetcher", &["metadata", "peers", "replication"]),
-    ("replication", &["auth", "log", "metadata"]),
+    ("replication", &["auth", "log", "metadata", "tier"]),
+    (
+        "tiering",
+        &[
+            "client",
+            "log",
+            "metadata",
+            "peers",
+            "quorum",
+            "replication",
+            "services",
+            "storage",
+            "tier",
+        ],
+    ),
+    ("tier", &["log", "storage"]),
     ("log", &["storage"]),
     ("controller", &["auth", "metadata"]),
     ("group", &["share", "metadata", "command_context"]),
@@ -135,6 +150,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "quorum",
             "replication",
             "share",
+            "tier",
         ],
     ),
     ("auth", &["metadata"]),
@@ -188,6 +204,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "metadata",
             "raft",
             "storage",
+            "tier",
         ],
     ),
     ("containers", &["broker"]),
@@ -218,7 +235,7 @@ fn modules_import_only_allowed_modules() {
         if EVERYWHERE.contains(&module.as_str()) {
             continue;
         }
-        for (number, used) in uses(&fs::read_to_string(&file).unwrap()) {
+        for (number, used) in uses(&file) {
             let known = OPEN.contains(&used.as_str()) || used == module;
             let open = allowed
                 .get(module.as_str())
@@ -236,9 +253,7 @@ fn modules_import_only_allowed_modules() {
 fn no_allowed_import_is_unused() {
     let mut used: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for file in sources() {
-        let uses = uses(&fs::read_to_string(&file).unwrap())
-            .into_iter()
-            .map(|(_, module)| module);
+        let uses = uses(&file).into_iter().map(|(_, module)| module);
         used.entry(module_of(&file)).or_default().extend(uses);
     }
     for (module, allowed) in ALLOWED {
@@ -296,11 +311,14 @@ fn threads_clocks_and_sockets_are_used_only_in_the_system_module() {
     }
 }
 
-/// The modules in `decisions` do no I/O, so that they can be simulated and tested with a fake clock.
+/// The modules that decide do no I/O, so that they can be simulated and tested with a fake clock.
 #[test]
 fn decision_modules_do_no_io() {
     for file in sources() {
-        let is_decision = file.components().any(|part| part.as_os_str() == "decisions");
+        let is_decision = file.components().any(|part| part.as_os_str() == "decisions")
+            || ["catalog", "layout", "records", "remote_log", "retention"]
+                .iter()
+                .any(|name| file.ends_with(format!("tier/src/{name}.rs")));
         let text = fs::read_to_string(&file).unwrap();
         for name in ["tokio::", "std::fs"] {
             let asks = is_decision && text.contains(name);
@@ -328,6 +346,7 @@ const CRATES: &[&str] = &[
     "ottla_disk",
     "ottla_client",
     "ottla_node",
+    "ottla_tier",
 ];
 
 /// All source files of the program and its crates.
@@ -352,16 +371,20 @@ fn files_in(folder: PathBuf) -> Vec<PathBuf> {
     found
 }
 
-/// The top-level module that a file belongs to.
+/// The top-level module that a file belongs to. `crates/tier` counts as one module.
 fn module_of(file: &Path) -> String {
     let inside = file.strip_prefix(env!("CARGO_MANIFEST_DIR")).unwrap();
+    if inside.starts_with("crates/tier") {
+        return "tier".into();
+    }
     let names = inside.iter().map(|part| part.to_str().unwrap());
     let mut names = names.skip_while(|name| *name != "src").skip(1);
     names.next().unwrap().trim_end_matches(".rs").into()
 }
 
 /// Finds the modules that a file imports, with line numbers. Comments are ignored.
-fn uses(text: &str) -> Vec<(usize, String)> {
+fn uses(file: &Path) -> Vec<(usize, String)> {
+    let text = fs::read_to_string(file).unwrap();
     let mut found = Vec::new();
     for (number, line) in text.lines().enumerate() {
         let code = line.split("//").next().unwrap_or_default();
@@ -374,7 +397,8 @@ fn uses(text: &str) -> Vec<(usize, String)> {
                     .chars()
                     .take_while(|letter| letter.is_alphanumeric() || *letter == '_')
                     .collect();
-                found.push((number + 1, module));
+                let is_of_tier = *name == "ottla_tier" || (*name == "crate" && module_of(file) == "tier");
+                found.push((number + 1, if is_of_tier { "tier".into() } else { module }));
             }
         }
     }

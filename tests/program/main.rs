@@ -48,6 +48,7 @@ mod streams_groups;
 mod telemetry;
 mod test_controls;
 mod throttling;
+mod tiered;
 mod tls;
 mod tokens;
 mod tool_connections;

@@ -366,7 +366,7 @@ impl<S: Read + Write> Client<S> {
             topics: vec![topic],
             ..ListOffsetsRequest::default()
         };
-        let answer: ListOffsetsResponse = self.call(7, &request)?;
+        let answer: ListOffsetsResponse = self.call(if timestamp < -3 { 11 } else { 7 }, &request)?;
         let mut partitions = answer.topics.into_iter().flat_map(|topic| topic.partitions);
         let found = partitions.next();
         let found = found.ok_or_else(|| io::Error::other("no answer for the partition"))?;

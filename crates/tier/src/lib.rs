@@ -23,3 +23,5 @@ pub mod segment;
 pub mod settings;
 pub mod storage;
 pub mod store;
+#[cfg(test)]
+mod tests;

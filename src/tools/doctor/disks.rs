@@ -1,8 +1,8 @@
-//! Checks that all log dirs are online and have free space. `integrity.rs` examines the same responses.
+//! Checks that all log dirs are online and have free space. `integrity.rs` and `tiers.rs` examine the same responses.
 
 use crate::tools::doctor::cluster::{BROKER, Brokers, Cluster, config_request, config_value};
-use crate::tools::doctor::integrity;
 use crate::tools::doctor::report::Finding;
+use crate::tools::doctor::{integrity, tiers};
 use ottla_base::config::reserve::{RESERVED_BYTES, default_reserve};
 use ottla_client::client::failure::Failure;
 use ottla_messages::describe_log_dirs_request::DescribeLogDirsRequest;
@@ -21,6 +21,7 @@ pub async fn check(cluster: &Cluster, brokers: &Brokers, min_free_percent: u32) 
     let answered = answers
         .iter()
         .filter_map(|(id, answer)| Some((*id, answer.as_ref().ok()?)));
+    let tiers = tiers::check(answered.clone());
     let replicas = integrity::check(cluster, answered);
     let command = || cluster.command("log-dirs", "--describe");
     let advice = "The broker's log has the cause. Repair or replace the disk, and restart the broker.";
@@ -61,6 +62,7 @@ pub async fn check(cluster: &Cluster, brokers: &Brokers, min_free_percent: u32) 
     [offline, stalled, full, nearly_full]
         .into_iter()
         .chain(replicas)
+        .chain(tiers)
         .chain(skipped)
         .collect()
 }

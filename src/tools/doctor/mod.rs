@@ -11,6 +11,7 @@ mod integrity;
 mod partitions;
 mod quorum;
 mod report;
+mod tiers;
 mod transactions;
 
 use crate::tools::doctor::cluster::Cluster;

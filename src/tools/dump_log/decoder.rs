@@ -1,6 +1,7 @@
 //! Decodes the keys and values of records, especially those of internal topics.
 
 use crate::tools::declared::MessageDeclaration;
+use crate::tools::dump_log::remote_log;
 use crate::tools::exit::ToolExit;
 use crate::tools::internal;
 use crate::tools::internal::Internal;
@@ -22,8 +23,12 @@ pub enum Decoder {
     Internal(internal::Topic),
     /// Records of the metadata log, as JSON.
     Metadata,
+    RemoteLog,
     /// Records of ordinary topics.
-    Plain { key: Plain, value: Plain },
+    Plain {
+        key: Plain,
+        value: Plain,
+    },
 }
 
 /// Kafka's decoder classes for simple keys and values.
@@ -44,9 +49,7 @@ impl Decoder {
         } else if options.has("cluster-metadata-decoder") {
             Ok(Decoder::Metadata)
         } else if options.has("remote-log-metadata-decoder") {
-            Err(ToolExit::failed(
-                "Metadata of remote logs are not read yet: there is no tiered storage.",
-            ))
+            Ok(Decoder::RemoteLog)
         } else if options.has("share-group-state-decoder") {
             Ok(Decoder::Internal(internal::Topic::ShareState))
         } else {
@@ -70,6 +73,18 @@ impl Decoder {
                 Ok(internal(*topic, key, record))
             }
             Decoder::Metadata => Ok((None, Some(metadata(record)))),
+            Decoder::RemoteLog => {
+                let skipped = || {
+                    format!(
+                        "Error at offset {}, skipping. It describes no remote segment",
+                        record.offset
+                    )
+                };
+                Ok((
+                    None,
+                    Some(record.value.and_then(remote_log::describe).unwrap_or_else(skipped)),
+                ))
+            }
             Decoder::Plain { key, value } => Ok((
                 record.key.map(|bytes| key.text(bytes)),
                 record.value.map(|bytes| value.text(bytes)),

@@ -6,6 +6,7 @@
 mod batches;
 mod decoder;
 mod indexes;
+mod remote_log;
 
 use crate::tools::dump_log::batches::DumpOptions;
 use crate::tools::dump_log::decoder::Decoder;

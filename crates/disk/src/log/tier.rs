@@ -155,12 +155,21 @@ impl Log {
     }
 
     pub fn copy_lag(&self) -> CopyLag {
+        if self.settings().tiering != Tiering::Copying {
+            return CopyLag::default();
+        }
         let segments = self.segments();
         let waiting = &segments[segment_of(&segments, self.copied_end())..segments.len() - 1];
         CopyLag {
             segments: waiting.len(),
             bytes: bytes_of(waiting),
         }
+    }
+
+    /// The size of the segment with this offset and of those after it. This reads no file.
+    pub fn size_from(&self, offset: Offset) -> u64 {
+        let segments = self.segments();
+        bytes_of(&segments[segment_of(&segments, offset)..])
     }
 
     /// The size of the committed records from this offset on.

@@ -3,7 +3,8 @@
 //! The response covers only this broker. A log that is being moved appears twice: in its current log dir, and as a
 //! future replica in the new one.
 //!
-//! With a tagged field, Ottla's own tools also ask for all unhealthy replicas, whichever partitions they name.
+//! With a tagged field, Ottla's own tools also ask for all unhealthy replicas and for the tiered partitions that this
+//! broker leads, whichever partitions they name.
 
 use crate::replication::replica_manager::DirInfo;
 use crate::services::{Metadata, Partitions};
@@ -16,7 +17,7 @@ use ottla_decisions::metadata::MetadataVersion;
 use ottla_messages::Failing;
 use ottla_messages::describe_log_dirs_request::DescribeLogDirsRequest;
 use ottla_messages::describe_log_dirs_response::{
-    DescribeLogDirsPartition, DescribeLogDirsResponse, DescribeLogDirsResult, DescribeLogDirsTopic,
+    DescribeLogDirsPartition, DescribeLogDirsResponse, DescribeLogDirsResult, DescribeLogDirsTopic, TierUsage,
 };
 use std::collections::{BTreeMap, HashSet};
 
@@ -48,6 +49,10 @@ pub async fn handle(
         let mut response = DescribeLogDirsResponse::default();
         if include_integrity {
             response.ottla_unhealthy_replicas = replica_manager.unhealthy_replicas();
+            response.ottla_tier_failure = replica_manager
+                .brokers
+                .tier()
+                .and_then(|tier| Some(tier.failure()?.into()));
             response.ottla_scrub_remaining_bytes = replica_manager.brokers.scrub.lock().remaining_bytes as i64;
         }
         (replica_manager.dirs.describe(), response)
@@ -61,7 +66,7 @@ pub async fn handle(
     });
     let results = dirs
         .iter()
-        .map(|dir| describe(metadata, partitions, dir, wanted.as_ref()));
+        .map(|dir| describe(metadata, partitions, dir, wanted.as_ref(), include_integrity));
     DescribeLogDirsResponse {
         results: results.collect(),
         ..response
@@ -74,14 +79,18 @@ fn describe(
     partitions: &Partitions,
     dir: &DirInfo,
     wanted: Option<&HashSet<(&str, i32)>>,
+    includes_tiered: bool,
 ) -> DescribeLogDirsResult {
     let mut topics: BTreeMap<CompactString, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
     for replica in &dir.replicas {
-        if wanted.is_some_and(|wanted| !wanted.contains(&(&*replica.topic, replica.partition))) {
+        let tier = (includes_tiered && !replica.is_future)
+            .then(|| tier_usage(partitions, &replica.topic, replica.partition))
+            .flatten();
+        if tier.is_none() && wanted.is_some_and(|wanted| !wanted.contains(&(&*replica.topic, replica.partition))) {
             continue;
         }
         let partition = DescribeLogDirsPartition {
-            ottla_tier: None,
+            ottla_tier: tier,
             partition_index: replica.partition,
             partition_size: replica.size as i64,
             offset_lag: lag(
@@ -114,6 +123,17 @@ fn describe(
         is_cordoned: dir.cordoned && cordons(metadata),
         ottla_is_stalled: dir.stalled,
     }
+}
+
+fn tier_usage(partitions: &Partitions, topic: &str, index: i32) -> Option<Box<TierUsage>> {
+    let topic_id = partitions.replica_manager.dirs.get(topic, index)?.topic_id();
+    let usage = partitions.replicas.find_existing(topic_id, index).ok()?.tier_usage()?;
+    Some(Box::new(TierUsage {
+        local_start_offset: usage.local_start,
+        remote_bytes: usage.remote_bytes as i64,
+        copy_lag_bytes: usage.copy_lag.bytes as i64,
+        copy_lag_segments: usage.copy_lag.segments as i32,
+    }))
 }
 
 /// Whether the cluster supports cordoned log dirs (KIP-1066). In older clusters they still get new partitions.

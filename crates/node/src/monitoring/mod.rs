@@ -4,7 +4,7 @@
 //! Begin with `answer`, which maps paths to responses. `http` checks and limits the requests.
 //!
 //! - The metrics are collected for each request, from the state of this node, so they need no login: `broker`,
-//!   `clients`, `controller`, `groups`, `process`, `quotas`, `requests` and `topics` write them through `exposition`.
+//!   `clients`, `controller`, `groups`, `process`, `quotas`, `requests`, `tier` and `topics` write them through `exposition`.
 //! - The page (`page`) shows the whole cluster. It gets its data as an ordinary Kafka client with the viewer's
 //!   password, so it shows only what ACLs allow that user to see.
 
@@ -18,6 +18,7 @@ mod page;
 mod process;
 mod quotas;
 mod requests;
+mod tier;
 mod topics;
 
 pub use page::{OwnListener, Page, Writes};
@@ -145,6 +146,7 @@ async fn metrics(watched: Arc<MonitoredNode>) -> Response {
                 &mut exposition,
             );
             groups::write(&groups, &mut exposition);
+            tier::write(&watched, &mut exposition);
             topics::write(&watched, &mut exposition);
         }
         controller::write(&watched, &mut exposition);

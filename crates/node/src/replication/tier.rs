@@ -3,28 +3,33 @@
 use crate::replication::follower::FollowerProgress;
 use crate::replication::partition::{FetchIsolation, Partition, Position, ReadRequest};
 use crate::replication::quota::Quota;
-use crate::replication::traffic::Count;
 use bytes::Bytes;
 use ottla_base::clock::{SharedClock, Uptime};
 use ottla_base::locks::Mutex;
 use ottla_base::record::validate::Rejection;
 use ottla_base::types::{ErrorCode, LeaderEpoch, NO_TIMESTAMP, Offset, Timestamp};
 use ottla_decisions::metadata::{Changes, Image};
-use ottla_disk::log::{Log, TierBoundary, Tiering};
+use ottla_disk::log::{CopyLag, Log, TierBoundary, Tiering};
 use ottla_messages::fetch_response::{AbortedTransaction, PartitionData};
 use ottla_messages::writer::Records;
-use ottla_tier::catalog::Catalog;
+use ottla_tier::catalog::{Catalog, Listed};
 use ottla_tier::health::{Health, Operation};
 use ottla_tier::jobs::JobQueue;
 use ottla_tier::memory::Memory;
 use ottla_tier::reader::{Reader, RemoteRead, RemoteRecords};
+use ottla_tier::records::State;
 use ottla_tier::remote_log::RemoteLog;
 use ottla_tier::settings::Settings;
 use ottla_tier::storage::RemoteStorage;
 use ottla_tier::store::{Store, StoreError};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::task::{Poll, Wake, Waker, ready};
 use tokio::time::timeout;
+
+/// The metrics of a quota cover at most this many throttled attempts, and this time.
+const MAX_THROTTLES: usize = 64;
+const RECENT_MS: i64 = 60_000;
 
 /// The remote storage of this broker.
 pub(crate) struct Tier {
@@ -47,9 +52,23 @@ pub(crate) struct Tier {
 #[derive(Default)]
 pub(crate) struct RemoteQuota {
     pub quota: Mutex<Quota>,
-    /// How often it was found exceeded, and the sum of the times that were left then.
-    pub throttled: Count,
-    pub throttled_ms: Count,
+    /// When it was last found exceeded, and for how many milliseconds. The latest comes first.
+    throttles: Mutex<VecDeque<(Uptime, i64)>>,
+}
+
+/// The sizes of a tiered partition, for operators.
+#[derive(Default)]
+pub(crate) struct TierUsage {
+    pub local_start: Offset,
+    pub remote_bytes: u64,
+    pub remote_segments: u64,
+    pub copy_lag: CopyLag,
+    /// The remote segments that wait for their deletion.
+    pub expired_bytes: u64,
+    pub expired_segments: u64,
+    /// The sizes in percent of `retention.bytes` and `local.retention.bytes`.
+    pub total_percent: u64,
+    pub local_percent: u64,
 }
 
 /// What a partition knows about remote storage.
@@ -127,9 +146,24 @@ impl RemoteQuota {
     /// When the next bytes may follow, unless they may do so now.
     pub fn exceeded_until(&self, now: Uptime) -> Option<Uptime> {
         let until = Some(self.quota.lock().free_at(now)).filter(|until| *until > now)?;
-        self.throttled.add(1);
-        self.throttled_ms.add((until - now) as u64);
+        let mut throttles = self.throttles.lock();
+        throttles.push_front((now, until - now));
+        throttles.truncate(MAX_THROTTLES);
         Some(until)
+    }
+
+    /// The average and the maximum.
+    pub fn recent_throttle_ms(&self, now: Uptime) -> [i64; 2] {
+        let throttles = self.throttles.lock();
+        let recent = throttles
+            .iter()
+            .take_while(|(at, _)| now - *at < RECENT_MS)
+            .map(|(_, ms)| *ms);
+        let (count, sum) = (
+            recent.clone().count() as i64,
+            recent.clone().fold(0, i64::saturating_add),
+        );
+        [sum / count.max(1), recent.max().unwrap_or(0)]
     }
 }
 
@@ -267,6 +301,33 @@ impl Partition {
     /// The first offset that is not in remote storage yet (KIP-1023).
     pub(crate) fn earliest_pending_upload(&self) -> Option<Position> {
         Some(self.position_of(self.tiered_log()?.copied_end()))
+    }
+
+    /// `None` unless the partition is tiered, and this broker leads it.
+    pub(crate) fn tier_usage(&self) -> Option<TierUsage> {
+        let (tier, log) = (self.brokers.tier()?, self.tiered_log().filter(|_| self.role().leads)?);
+        let (mut usage, settings) = (TierUsage::default(), log.settings());
+        for Listed { segment, state } in tier.catalog.lock().segments((self.topic_id, self.index)) {
+            usage.remote_segments += 1;
+            if *state != State::CopyStarted {
+                usage.remote_bytes += segment.size;
+            }
+            if *state == State::DeleteStarted || segment.end <= log.log_start() {
+                usage.expired_segments += 1;
+                usage.expired_bytes += segment.size;
+            }
+        }
+        let percent = |bytes: u64, limit: i64| (bytes * 100).checked_div(limit.max(0) as u64).unwrap_or(0);
+        Some(TierUsage {
+            local_start: log.local_start(),
+            copy_lag: log.copy_lag(),
+            total_percent: percent(
+                usage.remote_bytes + log.size_from(log.copied_end()),
+                settings.retention_bytes,
+            ),
+            local_percent: percent(log.size(), settings.local_retention_bytes),
+            ..usage
+        })
     }
 
     pub(crate) fn tiered_log(&self) -> Option<Arc<Log>> {

@@ -17,6 +17,7 @@ mod replicas;
 mod restored;
 mod retaining;
 mod swapping;
+mod tiered;
 mod together;
 mod unreadable;
 mod world;

@@ -22,11 +22,16 @@ const SET_ON_TOPIC: i8 = 1;
 const DEFAULT: i8 = 5;
 
 /// Offsets and sizes of logs, from their leaders. Partitions whose leader does not answer are missing.
+#[derive(Default)]
 struct Logs {
     starts: Offsets,
     ends: Offsets,
     /// Bytes of the leader's replica.
     sizes: BTreeMap<TopicPartition, i64>,
+    /// Only tiered partitions have these.
+    local_starts: Offsets,
+    remote_sizes: BTreeMap<TopicPartition, i64>,
+    copy_lags: BTreeMap<TopicPartition, i64>,
 }
 
 impl Logs {
@@ -35,13 +40,18 @@ impl Logs {
         let mut logs = Logs {
             starts: cluster.offsets(&leaders, EARLIEST).await,
             ends: cluster.offsets(&leaders, LATEST).await,
-            sizes: BTreeMap::new(),
+            ..Logs::default()
         };
         for (broker, dirs) in cluster.log_dirs(leaders.values().copied().collect_btree()).await {
             for topic in dirs.results.iter().flat_map(|dir| &dir.topics) {
                 for replica in topic.partitions.iter().filter(|replica| !replica.is_future_key) {
                     let partition = TopicPartition::new(topic.name.as_str(), replica.partition_index);
                     if leaders.get(&partition) == Some(&broker) {
+                        if let Some(tier) = &replica.ottla_tier {
+                            logs.local_starts.insert(partition.clone(), tier.local_start_offset);
+                            logs.remote_sizes.insert(partition.clone(), tier.remote_bytes);
+                            logs.copy_lags.insert(partition.clone(), tier.copy_lag_bytes);
+                        }
                         logs.sizes.insert(partition, replica.partition_size);
                     }
                 }
@@ -74,6 +84,8 @@ impl Logs {
             ("messages", optional(start.zip(end).map(|(start, end)| end - start))),
             ("end", optional(end)),
             ("size", optional(sum(&self.sizes))),
+            ("remoteSize", optional(sum(&self.remote_sizes))),
+            ("copyLag", optional(sum(&self.copy_lags))),
         ])
     }
 }
@@ -101,6 +113,9 @@ pub async fn describe(cluster: &mut Cluster, name: &str, with_configs: bool) -> 
             ("start", optional(logs.starts.get(&key).copied())),
             ("end", optional(logs.ends.get(&key).copied())),
             ("size", optional(logs.sizes.get(&key).copied())),
+            ("localStart", optional(logs.local_starts.get(&key).copied())),
+            ("remoteSize", optional(logs.remote_sizes.get(&key).copied())),
+            ("copyLag", optional(logs.copy_lags.get(&key).copied())),
         ])
     });
     let partitions = Json::List(partitions.collect());

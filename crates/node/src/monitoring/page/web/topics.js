@@ -18,7 +18,7 @@ export function topicsView() {
     numberColumn('Replicas', topic => topic.replicas, 'optional'),
     numberColumn('Messages', topic => topic.messages),
     numberColumn('Per second', topic => topic.rate, 'optional'),
-    numberColumn('Size', topic => topic.size, '', size),
+    { ...numberColumn('Size', topic => topic.size), cell: topic => [size(topic.size), remoteSize(topic)] },
   ], { empty: 'No topic found.', sortBy: 'Topic' })
   const draw = () => table.show(topics.filter(topic => (internal.checked || !topic.internal) && words.finds(topic.name)))
   const words = search('Find a topic', draw)
@@ -41,6 +41,15 @@ export function topicsView() {
 
   const controls = bar(make('h2', {}, 'Topics'), words, make('label', { class: 'soft' }, internal, ' Internal'), createTopicButton())
   return { element: make('div', {}, traffic.element, controls, table.element), refresh }
+}
+
+function remoteSize(topic) {
+  return topic.remoteSize != null && styled('soft', ` local, ${size(topic.remoteSize)} remote`)
+}
+
+function sizeCards({ size: local, remoteSize: remote, copyLag }) {
+  if (remote == null) return [card('Size', size(local))]
+  return [card('Local size', size(local)), card('Remote size', size(remote)), card('Copy lag', size(copyLag))]
 }
 
 function trouble({ offline, underReplicated }) {
@@ -71,7 +80,7 @@ export function topicView(name = '', wanted = '') {
     }
     const { messages, partitions, replicas } = topic.summary
     update(cards, [
-      card('Messages', number(messages)), card('Size', size(topic.summary.size)),
+      card('Messages', number(messages)), ...sizeCards(topic.summary),
       card('Partitions', number(partitions), trouble(topic.summary)), card('Replicas', number(replicas)),
     ])
     return await tab.refresh(topic) ?? topic
@@ -83,15 +92,30 @@ export function topicView(name = '', wanted = '') {
 
 function partitionsTab() {
   const replicas = ({ replicas, isr }) => replicas.map(id => isr.includes(id) ? `${id} ` : styled('warning', `${id} (out of sync) `))
-  const table = new Table([
+  const columns = [
     { title: 'Partition', value: partition => partition.index },
     { title: 'Leader', value: partition => partition.leader, cell: partition => leaderChip(partition.leader) },
     { title: 'Replicas', value: partition => partition.isr.length, cell: replicas },
     numberColumn('Start', partition => partition.start, 'optional'),
     numberColumn('End', partition => partition.end),
     numberColumn('Size', partition => partition.size, 'optional', size),
-  ], { empty: 'No partitions.' })
-  return { element: table.element, refresh: topic => table.show(topic.partitions) }
+  ]
+  const tiered = [
+    numberColumn('Local start', partition => partition.localStart, 'optional'),
+    numberColumn('Remote size', partition => partition.remoteSize, 'optional', size),
+    numberColumn('Copy lag', partition => partition.copyLag, 'optional', size),
+  ]
+  const element = make('div', {})
+  let table
+  function refresh({ partitions }) {
+    if (!table) {
+      const isTiered = partitions.some(partition => partition.remoteSize != null)
+      table = new Table(isTiered ? [...columns, ...tiered] : columns, { empty: 'No partitions.' })
+      element.append(table.element)
+    }
+    table.show(partitions)
+  }
+  return { element, refresh }
 }
 
 function consumersTab(topic) {

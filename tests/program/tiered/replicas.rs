@@ -1,0 +1,55 @@
+//! Replicas that begin after the remote records: on another broker, or in another log dir.
+
+use super::*;
+use crate::support::combined::Nodes;
+use crate::support::log::numbered;
+
+/// Also KAFKA-20732: the limit has room for all records, but not for any of them twice.
+#[test]
+fn a_follower_that_skips_the_remote_records_can_lead() {
+    let store = TestFolder::make();
+    let url = format!("ottla.remote.storage.url=file://{}", store.path().display());
+    let mut nodes = Nodes::start(&format!("{SETTINGS}\n{url}"), "");
+    nodes.create(
+        "t",
+        "1:2:3 --config remote.storage.enable=true --config retention.bytes=3100000",
+    );
+    nodes
+        .client(1)
+        .metadata_when(|metadata| metadata.topics.len() == 2)
+        .unwrap();
+    let producer = eventually(|| nodes.client(1).init_producer().ok().filter(|(id, _)| *id >= 0));
+    nodes.kill(&[2]);
+    nodes.until(1, |partition| partition.isr_nodes.len() == 2);
+    nodes.write(0, &large(numbered(producer, 0)));
+    write(&mut nodes.client(1), 0, 9);
+    await_offset(&mut nodes.client(1), EARLIEST_LOCAL, 9);
+    nodes.run(&[2]);
+    nodes.until(2, |partition| partition.isr_nodes.len() == 3);
+    nodes.kill(&[1]);
+    assert_eq!(nodes.write(0, &large(numbered(producer, 0))), 0, "a duplicate");
+    let mut client = nodes.client(2);
+    await_offset(&mut client, -1, 10);
+    write(&mut client, 0, 3);
+    await_offset(&mut client, EARLIEST_LOCAL, 12);
+    assert_serves(&mut client, 0..13);
+    assert_eq!(files(store.path(), ".log").len(), 4);
+}
+
+/// KAFKA-16711.
+#[test]
+fn copies_and_local_retention_go_on_after_a_move_to_another_log_dir() {
+    let site = Site::new();
+    let dirs = ["a", "b"].map(|name| site.folder.join(name));
+    let setting = format!("{},{}", dirs[0].display(), dirs[1].display());
+    let (broker, mut client) = site.start_with_records(&[("log.dirs", &setting)]);
+    let old = dirs.iter().position(|dir| dir.join("t-0").exists()).unwrap();
+    assert_eq!(client.move_replica("t", 0, &dirs[1 - old]).unwrap(), 0);
+    eventually(|| (!dirs[old].join("t-0").exists()).then_some(()));
+    write(&mut client, 0, 3);
+    await_offset(&mut client, EARLIEST_LOCAL, 12);
+    broker.kill();
+    let (_broker, mut client) = site.start(&[("log.dirs", &setting)]);
+    assert_serves(&mut client, 0..13);
+    assert_eq!(files(&site.store(), ".log").len(), 4);
+}
