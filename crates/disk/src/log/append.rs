@@ -3,6 +3,8 @@
 //! Duplicates are detected under the same lock that protects the write, so that two retries of one request are never
 //! both written.
 
+pub(super) mod restore;
+
 use crate::log::activity::{Access, Activity};
 use crate::log::extents::OwnExtent;
 use crate::log::producers::{Change, ValidationRules, Verdict};

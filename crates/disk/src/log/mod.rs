@@ -59,10 +59,11 @@ mod verdict;
 mod verification;
 mod voter_mark;
 
-/// The pool of open files that all logs share. `LogDirs::lock` takes it.
 pub use crate::storage::file_pool::FilePool;
 pub use crate::storage::limits::is_shortage;
 pub use activity::{Access, Activity};
+/// The pool of open files that all logs share. `LogDirs::lock` takes it.
+pub use append::restore::FIRST_RESTORED_PRODUCER_ID;
 pub use append::{AppendOptions, Appended};
 pub use cleaner::{CleanError, CleanReport, Cleanable, CleanerLimits, CleanerThrottle, Dirty};
 pub use damage::Verified;

@@ -13,6 +13,7 @@
 //! With `acks=1` the response is sent after step 3, and with `acks=0` there is none. An error in step 4 does not take
 //! the batch out of the log, so the producer cannot tell whether it will be committed.
 
+mod restore;
 mod transactional;
 
 use crate::api::produce::transactional::{Proofs, Transactional};
@@ -62,6 +63,9 @@ pub async fn handle(
     coordinators: &Coordination,
     mut request: ProduceRequest,
 ) -> Reply<ProduceResponse> {
+    if request.ottla_is_restore {
+        return Box::pin(restore::handle(cx, &metadata.image(), partitions, &request)).await;
+    }
     let transactional = match check_whole(cx, &request) {
         Ok(transactional) => transactional,
         Err(rejection) => return refuse_whole(&request, &rejection),
@@ -90,9 +94,8 @@ pub async fn handle(
         named_records: 0,
     };
     let topics = request.topic_data.iter().enumerate();
-    let topics = topics.map(|(place, topic)| appender.append_topic(place, topic));
     let mut response = ProduceResponse {
-        responses: topics.collect(),
+        responses: topics.map(|(at, topic)| appender.append_topic(at, topic)).collect(),
         throttle_time_ms: cx.produced(cx.size),
         ..ProduceResponse::default()
     };
@@ -115,22 +118,21 @@ pub async fn handle(
         cx.peer.exempt();
         return unanswered(&response);
     }
-    let version = cx.prefix.version;
     if to_commit.is_empty() {
-        name_leaders(metadata, &cx.peer, version, &image, &mut response);
+        name_leaders(metadata, &cx.peer, cx.prefix.version, &image, &mut response);
         return Reply::Send(response);
     }
     let deadline = Instant::now() + milliseconds(request.timeout_ms);
     if is_numbered || size(&response) > MAX_PENDING_RESPONSE_BYTES {
         // Boxed, so that the futures of other requests stay small.
         Box::pin(wait_for_followers(&cx.peer, to_commit, deadline, &mut response)).await;
-        name_leaders(metadata, &cx.peer, version, &metadata.image(), &mut response);
+        name_leaders(metadata, &cx.peer, cx.prefix.version, &metadata.image(), &mut response);
         return Reply::Send(response);
     }
     let (metadata, peer, prefix) = (metadata.clone(), cx.peer.clone(), cx.prefix);
     Reply::Later(Box::pin(async move {
         wait_for_followers(&peer, to_commit, deadline, &mut response).await;
-        name_leaders(&metadata, &peer, version, &metadata.image(), &mut response);
+        name_leaders(&metadata, &peer, prefix.version, &metadata.image(), &mut response);
         response.throttle_time_ms = response.throttle_time_ms.max(peer.muted_ms());
         encoded(&response, prefix)
     }))

@@ -416,6 +416,24 @@ impl Partition {
         Ok((appended, self.appended(held, &appended)))
     }
 
+    /// Appends batches at their own offsets, for `ottla restore`.
+    pub(crate) fn append_restored(
+        &self,
+        records: &[u8],
+        now: Timestamp,
+    ) -> Result<(Appended, Option<Uncommitted>), Rejection> {
+        let (held, how) = self.admit(true, Proof::Missing)?;
+        let before = held.log.end_offset();
+        let appended = held.log.append_restored(records, how.leader_epoch, now);
+        // The log may have a new start, and even after an error some new batches.
+        if appended.is_err() && held.log.end_offset() > before && !held.log.has_reached_flush_messages() {
+            self.commit(&held, held.log.end_offset());
+        }
+        let result = appended.map(|appended| (appended, self.appended(held, &appended)));
+        self.wake_all();
+        result
+    }
+
     /// Checks that a client may append now. Returns the partition's lock, and how to append under it.
     fn admit(&self, wants_all: bool, proof: Proof) -> Result<(RwLockReadGuard<'_, Held>, AppendOptions), Rejection> {
         // Held until the batch is written, so that the leadership cannot change during an append.
