@@ -2,7 +2,7 @@
 
 use crate::cli::{cluster, completions, storage};
 use crate::tools;
-use crate::tools::{TOOLS, Tool, doctor, partitions, similar};
+use crate::tools::{TOOLS, Tool, doctor, partitions, restore, similar};
 use std::ffi::OsString;
 use std::path::Path;
 use std::process::ExitCode;
@@ -40,6 +40,7 @@ pub fn commands() -> Vec<&'static str> {
         doctor::NAME,
         NAME,
         partitions::NAME,
+        restore::NAME,
         storage::NAME,
     ];
     let mut commands: Vec<&str> = own.into_iter().chain(TOOLS.iter().map(|tool| tool.name)).collect();

@@ -20,7 +20,7 @@ mod testing;
 use crate::local_cluster::ClusterOptions;
 use crate::run::StartOptions;
 use crate::tools;
-use crate::tools::{TOOLS, Tool, doctor, partitions};
+use crate::tools::{TOOLS, Tool, doctor, partitions, restore};
 use clap::Command;
 use clap::error::ErrorKind;
 use std::ffi::OsString;
@@ -56,6 +56,9 @@ pub fn parse(arguments: impl Iterator<Item = OsString>) -> Action {
     if arguments.get(1).is_some_and(|first| first == partitions::NAME) {
         return Action::Done(partitions::run(&arguments[1..]));
     }
+    if arguments.get(1).is_some_and(|first| first == restore::NAME) {
+        return Action::Done(restore::run(&arguments[1..]));
+    }
     if let Some(code) = help::answer(&arguments) {
         return Action::Done(code);
     }
@@ -70,6 +73,7 @@ pub fn parse(arguments: impl Iterator<Item = OsString>) -> Action {
         .subcommand(completions::command())
         .subcommand(doctor::command())
         .subcommand(partitions::command())
+        .subcommand(restore::command())
         .subcommands(tools)
         .try_get_matches_from(arguments)
     {

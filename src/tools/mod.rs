@@ -6,7 +6,7 @@
 //! early, it returns a `ToolExit` with the last message and the exit code.
 //! `log_dirs.rs` is a short example to begin with.
 //!
-//! `doctor/` and `partitions.rs` are not among `TOOLS`, because Kafka has no such tools.
+//! `doctor/`, `partitions.rs` and `restore/` are not among `TOOLS`, because Kafka has no such tools.
 //!
 //! The other modules are shared:
 //! - `options.rs` and `commands.rs` parse the two styles of command line that Kafka's tools have. Both read the
@@ -59,6 +59,7 @@ mod producer_perf_test;
 mod progress;
 pub mod properties;
 mod reassign_partitions;
+pub mod restore;
 pub mod scram_users;
 mod share_groups;
 pub mod similar;

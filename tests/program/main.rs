@@ -41,6 +41,7 @@ mod records;
 mod recovery;
 mod remote_log;
 mod replication;
+mod restore;
 mod rpk;
 mod share_groups;
 mod start_up;

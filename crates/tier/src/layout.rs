@@ -8,7 +8,7 @@
 use crate::segment::RemoteSegment;
 use bytes::Bytes;
 use ottla_base::json::Json;
-use ottla_base::types::{PartitionId, Uuid};
+use ottla_base::types::{Offset, PartitionId, Uuid};
 use std::ops::Range;
 
 pub(crate) const LOCAL_ROOT: &str = "kafka-tiered-storage/";
@@ -205,6 +205,12 @@ impl Manifest {
         } else {
             Ok(Manifest(json))
         }
+    }
+
+    /// The offset after the last record. Early releases of the plugin did not note it.
+    pub fn end(&self) -> Option<Offset> {
+        let metadata = self.0.field("remoteLogSegmentMetadata").ok()?;
+        metadata.field("endOffset").and_then(Json::as_long).ok()?.checked_add(1)
     }
 
     /// Where an index is in `.indexes`.

@@ -4,6 +4,7 @@
 
 pub mod layout;
 pub mod location;
+pub mod restore;
 pub mod segment;
 pub mod settings;
 pub mod storage;

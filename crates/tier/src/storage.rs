@@ -19,7 +19,7 @@ const MAX_INDEX_BYTES: u64 = 256 << 20;
 /// The segments in a store.
 pub struct RemoteStorage {
     store: Arc<dyn Store>,
-    layout: Layout,
+    pub(crate) layout: Layout,
     timeout: Duration,
 }
 
@@ -44,7 +44,7 @@ impl RemoteStorage {
     /// Fails if the bucket is missing or the credentials are wrong. It lists a folder that does not exist.
     pub async fn check(&self) -> Result<(), StoreError> {
         let folder = format!("{}ottla-check/", self.layout.prefix());
-        self.call(self.store.list(&folder)).await.map(drop)
+        self.list(&folder).await.map(drop)
     }
 
     pub async fn begin_copy(&self, segment: &RemoteSegment) -> Result<SegmentUpload<'_>, StoreError> {
@@ -114,7 +114,19 @@ impl RemoteStorage {
         self.read_exactly(&index.key, index.range.clone()).await
     }
 
-    async fn manifest(&self, segment: &RemoteSegment) -> Result<Manifest, StoreError> {
+    /// Empty if the copy has no such index.
+    pub(crate) async fn whole_index(&self, segment: &RemoteSegment, kind: IndexKind) -> Result<Bytes, StoreError> {
+        match self.locate_index(segment, kind).await? {
+            Some(index) => self.read_index(&index).await,
+            None => Ok(Bytes::new()),
+        }
+    }
+
+    pub(crate) async fn list(&self, folder: &str) -> Result<Vec<String>, StoreError> {
+        self.call(self.store.list(folder)).await
+    }
+
+    pub(crate) async fn manifest(&self, segment: &RemoteSegment) -> Result<Manifest, StoreError> {
         let key = self.layout.key(segment, MANIFEST);
         let bytes = self.call(self.store.get(&key, 0..MAX_MANIFEST_BYTES)).await?;
         Manifest::parse(&bytes).map_err(|problem| damaged(&key, problem))
@@ -134,7 +146,7 @@ impl RemoteStorage {
         Ok(bytes)
     }
 
-    async fn size(&self, key: &str) -> Result<u64, StoreError> {
+    pub(crate) async fn size(&self, key: &str) -> Result<u64, StoreError> {
         self.call(self.store.size(key)).await
     }
 
@@ -199,9 +211,9 @@ impl SegmentUpload<'_> {
     }
 }
 
-fn damaged(key: &str, problem: &str) -> StoreError {
+pub(crate) fn damaged(key: &str, problem: &str) -> StoreError {
     StoreError::Damaged(format!("the object {key} {problem}"))
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

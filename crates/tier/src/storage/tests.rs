@@ -3,7 +3,7 @@ use crate::store::memory::MemoryStore;
 use ottla_base::types::Uuid;
 use ottla_disk::storage::epoch_checkpoint::EpochEntry;
 
-fn segment(size: usize) -> RemoteSegment {
+pub fn segment(size: usize) -> RemoteSegment {
     RemoteSegment {
         topic: "t".into(),
         topic_id: Uuid::ZERO,

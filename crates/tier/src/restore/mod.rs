@@ -1,0 +1,9 @@
+//! Reads a topic from a store alone, without `__remote_log_metadata`, for `ottla restore`.
+//!
+//! `catalog` finds the complete copies, `history` chooses among them, and `batches` reads their records.
+
+pub mod batches;
+pub mod catalog;
+pub mod history;
+
+pub use ottla_disk::log::FIRST_RESTORED_PRODUCER_ID;
