@@ -6,8 +6,8 @@ use crate::tools::progress;
 use clap::ArgMatches;
 use ottla_base::types::{Offset, PartitionId, Uuid};
 use ottla_tier::location::Location;
-use ottla_tier::restore::catalog::{self, StoredTopic};
 use ottla_tier::restore::history::{self, Piece};
+use ottla_tier::restore::listing::{self, StoredTopic};
 use ottla_tier::store::StoreError;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -16,7 +16,7 @@ use std::ops::Range;
 pub async fn find(options: &ArgMatches, target: Option<Uuid>) -> Result<StoredTopic, ToolExit> {
     let location = Location::parse(text(options, "from").unwrap_or_default());
     let location = location.map_err(|problem| ToolExit::failed(format!("Invalid --from: {problem}.")))?;
-    let topics = catalog::topics(&location.open().map_err(ToolExit::failed)?).await?;
+    let topics = listing::topics(&location.open().map_err(ToolExit::failed)?).await?;
     let (name, id) = (text(options, "topic").unwrap_or_default(), text(options, "topic-id"));
     let is_meant = |topic: &StoredTopic| topic.name == name && id.is_none_or(|id| topic.id.to_string() == id);
     let (mut meant, others): (Vec<_>, Vec<_>) = topics.into_iter().partition(is_meant);
