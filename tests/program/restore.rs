@@ -112,7 +112,7 @@ fn followers_begin_at_the_restored_offset_and_a_new_leader_resumes() {
             .eq(all.iter().map(content))
     );
     cluster.start_broker(first.leader_id);
-    cluster.until_same(leader, first.leader_id, "t");
+    eventually(|| (partition(cluster.client(leader)).isr_nodes.len() == 3).then_some(()));
 }
 
 #[test]
@@ -178,7 +178,10 @@ fn the_source_must_be_clear_and_the_target_safe() {
     tier.restore(&broker, "", 1, "has no topics");
     tier.add(&[plain(0, 10), plain(2, 10)]);
     tier.restore(&broker, "--topic-id wrong", 1, &format!("t (id {})", tier.topic_id));
-    assert_eq!(client.create_topic("t", 1, &[]).unwrap(), 0);
+    assert_eq!(
+        client.create_topic("t", 1, &[("retention.bytes", "1000000")]).unwrap(),
+        0
+    );
     client.await_leaders().unwrap();
     tier.restore(&broker, "", 1, "may delete restored records");
     assert_eq!(client.produce("t", 0, plain(0, 11)).unwrap().error_code, 0);
