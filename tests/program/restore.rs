@@ -127,11 +127,9 @@ fn what_a_broker_has_tiered_is_restored_and_tiered_again() {
     ];
     let tiered_offset = |broker: &Broker| tool::ask(broker.port, "get-offsets --topic t --time -5");
     let (_old_folder, old, mut client) = single(&settings);
-    assert_eq!(
-        client
-            .create_topic("t", 1, &[("remote.storage.enable", "true"), ("retention.ms", "-1")])
-            .unwrap(),
-        0
+    tool::ask(
+        old.port,
+        "topics --create --topic t --config remote.storage.enable=true",
     );
     client.await_leaders().unwrap();
     for _ in 0..4 {

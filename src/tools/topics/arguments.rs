@@ -194,8 +194,11 @@ fn read_configs(texts: &[&str]) -> Result<Properties, ToolExit> {
         }
     }
     if !configs.is_empty() {
+        // The checks for tiered storage depend on the settings of the real brokers.
+        let mut checked = configs.clone();
+        checked.retain(|key, value| key != "remote.storage.enable" || !value.eq_ignore_ascii_case("true"));
         let judged = BrokerConfig::from_properties(&default_broker());
-        let judged = judged.and_then(|broker| topic::validate(&broker, &Properties::new(), &configs));
+        let judged = judged.and_then(|broker| topic::validate(&broker, &Properties::new(), &checked));
         judged.map_err(|error| ToolExit::failed(error.to_string()))?;
     }
     Ok(configs)
