@@ -1,6 +1,6 @@
 //! `ottla restore`: brings the tiered records of a topic into a cluster, at the same offsets. It only reads the store.
 //!
-//! `source` decides what is restored, and `topic` creates the topic. `partition` checks what each partition has already,
+//! `source` decides what is restored, and `topic` creates the topic. `partition` checks what each partition has,
 //! and sends the rest. The tool keeps no state, so running it again resumes. `requests` has the calls to the leaders.
 
 mod partition;

@@ -65,9 +65,7 @@ pub async fn create(client: &mut Client, name: &str, partitions: i32, options: &
         listed.join(", ")
     ));
     if configs["retention.ms"] == "-1" {
-        say(
-            "Retention by time is off, because the records keep their old timestamps. Set it later with `ottla configs`.",
-        );
+        say("Retention by time is off, because the records keep their timestamps. Set it later with `ottla configs`.");
     }
     Ok(())
 }
