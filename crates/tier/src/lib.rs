@@ -18,6 +18,7 @@ pub mod memory;
 pub mod reader;
 pub mod records;
 pub mod remote_log;
+pub mod restore;
 pub mod retention;
 pub mod segment;
 pub mod settings;

@@ -423,6 +423,24 @@ impl Partition {
         Ok((appended, self.appended(held, &appended)))
     }
 
+    /// Appends batches at their own offsets, for `ottla restore`.
+    pub(crate) fn append_restored(
+        &self,
+        records: &[u8],
+        now: Timestamp,
+    ) -> Result<(Appended, Option<Uncommitted>), Rejection> {
+        let (held, how) = self.admit(true, Proof::Missing)?;
+        let before = held.log.end_offset();
+        let appended = held.log.append_restored(records, how.leader_epoch, now);
+        // The log may have a new start, and even after an error some new batches.
+        if appended.is_err() && held.log.end_offset() > before && !held.log.has_reached_flush_messages() {
+            self.commit(&held, held.log.end_offset());
+        }
+        let result = appended.map(|appended| (appended, self.appended(held, &appended)));
+        self.wake_all();
+        result
+    }
+
     /// Appends a batch as a producer with `acks=all` would.
     pub(crate) async fn append_and_commit(
         self: &Arc<Self>,
