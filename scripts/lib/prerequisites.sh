@@ -2,7 +2,7 @@
 # shellcheck shell=bash
 
 tools=${XDG_CACHE_HOME:-$HOME/.cache}/ottla-tools
-PATH=$PATH:/usr/sbin:/sbin:$tools/bin
+PATH=$PATH:/usr/sbin:/sbin:$tools/bin:$tools-seaweedfs/bin
 
 # The Debian package of each prerequisite that has one. A name that `is_present` does not know is a program.
 declare -A debian_package=(
@@ -19,6 +19,7 @@ is_present() {
     ext4-or-xfs) [[ $(df --output=fstype . | tail -1) =~ ^(ext4|xfs|f2fs)$ ]] ;;
     python3) python3 -c 'import ensurepip' ;;
     libclang) compgen -G '/usr/lib/llvm-*/lib/libclang.so' ;;
+    seaweedfs) command -v weed ;;
     cargo-*) cargo "${1#cargo-}" --version ;;
     *) command -v "$1" ;;
   esac >/dev/null 2>&1
@@ -29,6 +30,8 @@ install_prerequisite() {
     # Compiling it takes minutes, so a ready build is preferred.
     if is_present micromamba && micromamba create -qy -p "$tools" -c conda-forge cargo-deny; then return; fi
     cargo install --quiet --locked --debug --root "$tools" cargo-deny@0.19.0
+  elif [[ $1 == seaweedfs ]]; then
+    is_present micromamba && micromamba create -qy -p "$tools-seaweedfs" -c conda-forge seaweedfs=4.18
   elif [[ -v debian_package[$1] ]] && is_present root && is_present apt-get; then
     [[ -v apt_is_updated ]] || apt-get -qq update
     apt_is_updated=yes
