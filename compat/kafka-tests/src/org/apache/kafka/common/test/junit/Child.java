@@ -90,6 +90,10 @@ abstract class Child {
         access.complete(values, config);
         // Classes of the tests exist only in the test's JVM, so they are removed. Authorizers among them allow everything.
         values.values().removeIf(value -> value.toString().contains("Test$"));
+        // Without this setting, LocalTieredStorage uses a temporary folder. Ottla refuses to keep records in one.
+        if (values.containsKey("remote.log.storage.manager.class.name")) {
+            values.putIfAbsent("rsm.config.dir", home.getParent().toString());
+        }
         values.forEach((key, value) -> properties.put(key, Access.text(value)));
         properties.put("replica.high.watermark.checkpoint.interval.ms", Long.toString(CHECKPOINT_MS));
         Files.createDirectories(home);
