@@ -259,6 +259,9 @@ class Partition:
 
         def is_answered():
             answers[:] = self.call("ListOffsets", 11, replica_id=-1, isolation_level=isolation_level, topics=topics, timeout_ms=30_000).topics[0].partitions
+            # Kafka 4.3.1 reports a timeout at once if a search of the tier ends just while the broker checks on it.
+            if answers[0].error_code == KafkaError.REQUEST_TIMED_OUT and self.is_on_kafka():
+                return False
             return answers[0].error_code not in (KafkaError.UNKNOWN_TOPIC_OR_PART, KafkaError.NOT_LEADER_FOR_PARTITION,
                                                  KafkaError.REPLICA_NOT_AVAILABLE, KafkaError.OFFSET_NOT_AVAILABLE)
         eventually(f"the leader of {self} answers ListOffsets {timestamp}", is_answered)
@@ -283,7 +286,7 @@ class Partition:
 
     def has_producers(self, expected):
         # A follower of Kafka 4.3.1 deletes the producer snapshot that it has just taken from the tier.
-        if self.cluster.broker(self.state().leader_id).kind == "ottla":
+        if not self.is_on_kafka():
             expect(f"producers of {self}", self.producers(), expected)
 
     def epoch_ends(self):
@@ -321,6 +324,9 @@ class Partition:
         for at in self.cluster.running():
             eventually(f"leader of {self}", lambda: (state := self.state(at)) and state.leader_id, leader)
         self.offset(LATEST)
+
+    def is_on_kafka(self):
+        return self.cluster.broker(self.state().leader_id).kind == "kafka"
 
     def state(self, at=None):
         partitions = self.cluster.call("Metadata", 9, at=at, topics=[dict(name=self.topic)]).topics[0].partitions
