@@ -37,6 +37,8 @@ jobs:
       - run: rustup toolchain install 1.95.0 --profile minimal --component clippy,rustfmt && rustup default 1.95.0
       - uses: taiki-e/install-action@v2
         with: { tool: cargo-deny }
+      # Installs SeaweedFS for the tests of tiered storage.
+      - uses: mamba-org/setup-micromamba@v2
       - name: Free disk space for the builds
         run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet /usr/local/.ghcup
       # The tests install Debian packages and create network namespaces, so they run as root.

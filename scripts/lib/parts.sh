@@ -15,6 +15,8 @@ short() { [[ -n $all ]] || printf '%s\n' "$@"; }
 count() { if [[ -z $all ]]; then echo "$1"; else echo "$2"; fi; }
 # compat SCRIPT OPTION...
 compat() { "compat/$1" --ottla "$ottla" "${@:2}"; }
+# Always with the same features, so that nothing is compiled twice.
+cargo_test() { cargo test --features s3 "$@"; }
 mapfile -t clients < <(short --client={kcat,confluent-kafka-python,java,franz-go,kafkajs})
 
 # Builds the test of this name, and prints its path.
@@ -31,20 +33,22 @@ download_for() {
   [[ $wanted == *kafka* ]] || return 0
   compat/run --setup-only --client={confluent-kafka-python,java} >/dev/null
   compat/kafka fetch ${all:+apps} >/dev/null
+  [[ " $* " != *" tiered"* ]] || compat/kafka tier-plugin >/dev/null
   [[ -z $all ]] || KAFKA_VERSION=4.4.0 compat/kafka fetch >/dev/null
 }
 
 part rust default "cargo test"
 # Most tests wait more than they compute.
-run_rust() { RUST_TEST_THREADS=$((2 * $(nproc))) cargo test --no-fail-fast; }
+run_rust() { RUST_TEST_THREADS=$((2 * $(nproc))) cargo_test --no-fail-fast; }
 
 part lints default "rustfmt and clippy" cargo-fmt cargo-clippy
 run_lints() {
   cargo fmt --all --check
   # With a directory of its own, clippy does not hold up `cargo test`.
   clippy() { nice cargo clippy --target-dir target/lints "$@" -- -D warnings; }
-  clippy --workspace --all-targets
+  clippy --workspace --all-targets --features s3
   # Each of these checks all crates once more.
+  [[ -z $all ]] || clippy -p ottla
   [[ -z $all ]] || clippy -p ottla --features simulation --test simulation
   [[ -z $all ]] || clippy -p ottla --features schedules --test schedules
   echo "1 passed"
@@ -132,6 +136,18 @@ run_secure() { compat secure $(short --client kcat --client java --scenario stor
 part replicas default "replicas that die in turn under load" "${compat[@]}"
 run_replicas() { compat replicas --scenario own; }
 
+part tiered-mixed default "one tier shared by a broker of Kafka and one of ours" "${compat[@]}"
+run_tiered_mixed() { compat tiered/run mixed; }
+
+part tiered-s3 default "tiered storage while brokers and the S3 server die" "${compat[@]}" seaweedfs
+run_tiered_s3() { compat tiered/run s3; }
+
+part tiered default "the scenarios of Kafka's tests of tiered storage" "${compat[@]}"
+run_tiered() {
+  compat tiered/run scenarios
+  [[ -z $all ]] || compat tiered/run scenarios --against-kafka
+}
+
 part exactly-once default "transactions while brokers and clients die" "${compat[@]}"
 run_exactly_once() { compat exactly-once $(short --seconds 20); }
 
@@ -162,7 +178,7 @@ run_cluster_clients() {
 }
 
 part portable-io default "recorded exchanges without the system calls of Linux" ottla
-run_portable_io() { OTTLA=$ottla OTTLA_PORTABLE_IO=1 cargo test --test exchanges; }
+run_portable_io() { OTTLA=$ottla OTTLA_PORTABLE_IO=1 cargo_test --test exchanges; }
 
 part telemetry default "metrics that clients push" "${compat[@]}"
 run_telemetry() { compat telemetry; }
@@ -173,15 +189,15 @@ run_page() { compat page; }
 part namespaces default "Rust tests that need a network or a disk of their own" ottla ip user-namespaces
 run_namespaces() {
   unshare --map-root-user --net sh -ec 'ip link set lo up; ip address add 192.0.2.2/24 dev lo
-    cargo test --offline --test program -- --ignored addresses:: monitoring::'
-  cargo test --offline --test attack -- --ignored shortages::
+    cargo test --features s3 --offline --test program -- --ignored addresses:: monitoring::'
+  cargo_test --offline --test attack -- --ignored shortages::
 }
 
 part disk --all "the tests of the log on a real file system" ottla ext4-or-xfs
-run_disk() { TMPDIR=$PWD/target/tmp cargo test --lib log:: -- --include-ignored; }
+run_disk() { TMPDIR=$PWD/target/tmp cargo_test --lib log:: -- --include-ignored; }
 
 part observer --all "Rust tests that follow Kafka's controllers" ottla kafka
-run_observer() { cargo test --test program observer:: -- --ignored --test-threads 1; }
+run_observer() { cargo_test --test program observer:: -- --ignored --test-threads 1; }
 
 part release --all "static builds for x86-64 and ARM, and the systemd service" \
   ottla python3 javac mvn npm kcat curl aarch64-linux-gnu-gcc qemu-aarch64-static root
@@ -212,11 +228,11 @@ run_kafka_exchanges() {
   old=$(mktemp -d) new=$(mktemp -d)
   trap "compat/kafka broker stop '$old' || true; compat/kafka broker stop '$new'" EXIT
   address=$(compat/kafka broker start "$old" --port 19092)
-  OTTLA=$ottla BOOTSTRAP_SERVERS=$address cargo test --test exchanges
+  OTTLA=$ottla BOOTSTRAP_SERVERS=$address cargo_test --test exchanges
   mapfile -t properties < <(grep -v '^#' protocol-tests/kafka-4.4/server.properties)
   address=$(KAFKA_VERSION=4.4.0 FORMAT_OPTS="--release-version 4.4-IV0" \
     compat/kafka broker start "$new" --port 19192 "${properties[@]}")
-  KAFKA_4_4_SERVERS=$address cargo test --test exchanges kafka_4_4
+  KAFKA_4_4_SERVERS=$address cargo_test --test exchanges kafka_4_4
 }
 
 part records --all "the same metadata records as Kafka writes" "${compat[@]}"
