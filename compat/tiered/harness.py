@@ -6,7 +6,7 @@ import concurrent.futures, contextlib, dataclasses, functools, itertools, loggin
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, Producer, TopicPartition
 
-from cluster import Cluster
+from cluster import Cluster, Process
 from node import KAFKA, check
 from wire import Connection
 
@@ -36,7 +36,8 @@ def eventually(what, look, expected=True):
 def run_scenarios(options, scenarios, *arguments, at_once=1):
     """Calls the selected functions with these arguments. Each counts as one test, and ends at its first failure."""
     def run(scenario):
-        name, began = f"{scenario.__name__}({', '.join(getattr(argument, 'name', '') for argument in arguments)})", time.monotonic()
+        name = ", ".join([scenario.__name__, *(argument.name for argument in arguments if isinstance(argument, Process))])
+        began = time.monotonic()
         try:
             scenario(*arguments)
         except Exception as error:

@@ -62,6 +62,9 @@ class S3Cluster(TieredCluster):
     def is_tidy(self):
         eventually("missing and left-over objects", self.audit, ([], []))
 
+    def logged_errors(self):
+        return [line for broker in self.brokers for line in broker.log().splitlines() if "ERROR" in line]
+
     def hides(self, secret):
         assert secret not in repr(self.configs(BROKER, 1, at=1)), "DescribeConfigs shows the secret"
         expect("logs that show the secret", [process.name for process in self.processes if secret in process.log()], [])
@@ -98,10 +101,10 @@ def wrong_settings_give_one_error_and_lose_nothing(options, store):
             ("plugin", aivens_settings(store, "plugin", wrong), {}, "credentials"),
             ("typo", ["ottla.remote.storage.url=s3://absent/typo"], aws_environment(store.port), "bucket")]:
         with S3Cluster(name, options, store, properties, environment) as cluster:
-            broker, logs = cluster.broker(1), cluster.topic([1], [1])
+            logs = cluster.topic([1], [1])
             for log in logs:
                 log.write(5)
-            eventually(f"{name}: an error is logged", lambda: "ERROR" in broker.log())
+            eventually(f"{name}: an error is logged", lambda: bool(cluster.logged_errors()))
             # Retention on another topic shows that the broker has had time to retry, and to delete segments.
             witness = cluster.partition(1, configs={"remote.storage.enable": "false", "retention.bytes": 1})
             for _ in range(5):
@@ -109,7 +112,7 @@ def wrong_settings_give_one_error_and_lose_nothing(options, store):
             for log in logs:
                 expect(f"{name}: local start and last tiered offset", (log.offset(EARLIEST_LOCAL), log.offset(LATEST_TIERED)), (0, -1))
                 log.is_readable()
-            errors = [line for line in broker.log().splitlines() if "ERROR" in line]
+            errors = cluster.logged_errors()
             assert len(errors) == 1 and cause in errors[0].lower(), f"{name}: expected one error about the {cause}, found {errors}"
             cluster.hides(wrong)
             cluster.hides(SECRET)
@@ -212,12 +215,14 @@ def crashes_lose_no_record(cluster, proxy):
                     load.goes_on(f"without broker {victims}")
                     copies_go_on(f"without broker {victims}")
 
+        errors = cluster.logged_errors()
         store.process.send_signal(signal.SIGSTOP)
         try:
-            load.goes_on("while the store is suspended", records=100)
+            load.goes_on("while the store is suspended")
             for log in small:
                 log.fetch(0)  # A read of the tier must get some answer, and must not hold up reads of the tail.
                 load.is_readable(log, log.offset(EARLIEST_LOCAL))
+            eventually("a broker reports that the store does not answer", lambda: cluster.logged_errors() != errors)
         finally:
             store.process.send_signal(signal.SIGCONT)
         copies_go_on("after the suspension")
