@@ -56,8 +56,10 @@ run_simulation() {
   nice "$simulation" $(short --seeds 4)
   nice "$simulation" --quorum $(short --from 3 --seeds 1)
   nice "$simulation" --flips $(short --seeds 4)
+  nice "$simulation" --tiered --seeds "$(count 3 500)"
   [[ -z $all ]] || nice "$simulation" --break-rules
   [[ -z $all ]] || nice "$simulation" --quorum --break-rules
+  [[ -z $all ]] || nice "$simulation" --tiered --break-rules
 }
 
 part hot-path default "instruction counts of produce and fetch" valgrind

@@ -7,6 +7,7 @@ use crate::history::History;
 use crate::repairs::Open;
 use crate::topics::{ALL, INTERNAL, LONG, NUMBERS, Partition, Topic};
 use ottla_base::system::simulated::random;
+use ottla_base::topics::REMOTE_LOG_METADATA;
 use ottla_messages::alter_partition_reassignments_request::{
     AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
 };
@@ -234,7 +235,10 @@ impl Admin {
         };
         let answer: MetadataResponse = self.client.ask(Client::anybody(), &request, 9).await.ok()?;
         let known = |name: &str| {
-            ALL.iter().any(|topic| topic.name == name) || INTERNAL.contains(&name) || self.others.contains(&name)
+            ALL.iter().any(|topic| topic.name == name)
+                || INTERNAL.contains(&name)
+                || name == REMOTE_LOG_METADATA
+                || self.others.contains(&name)
         };
         let topics = answer
             .topics

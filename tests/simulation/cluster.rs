@@ -5,6 +5,7 @@ use crate::history::History;
 use crate::log_dirs;
 use crate::replicas::{flushed_end, stored_start};
 use crate::run::Focus;
+use crate::tier::{self, store::FailingStore};
 use crate::topics::{NUMBERS, PARTS, all_partitions};
 use ottla::cli;
 use ottla_base::system::simulated::hosts::{HostId, Life};
@@ -205,6 +206,7 @@ fn arguments(node: HostId, dirs: &[PathBuf]) -> Vec<(String, String)> {
     let shared = SETTINGS
         .iter()
         .chain(of_shape)
+        .chain(tier::node_settings())
         .chain(OF_QUORUM.iter().filter(|_| Focus::of_this_run() == Focus::Quorum))
         .chain(
             SMALL_RESPONSES
@@ -293,7 +295,8 @@ impl Cluster {
             let stop = async move {
                 let _ = stopping.wait_for(|stopping| *stopping).await;
             };
-            let options = broker::NodeOptions::new(wanted.config, Logging::start(None).into());
+            let mut options = broker::NodeOptions::new(wanted.config, Logging::start(None).into());
+            options.store = Some(Arc::new(FailingStore));
             let served = broker::serve(options, &watch::Sender::default(), stop).await;
             served.map_err(|error| error.to_string())
         });

@@ -22,6 +22,10 @@ pub enum Row {
     A8,
     /// Kafka and Ottla take turns in a folder.
     A9,
+    /// Remote storage fails, hangs or is slow.
+    A10,
+    /// A copy to remote storage or a deletion there is interrupted.
+    A11,
     /// Flushed records have no intact copy in reach, or all replicas of a compacted log are damaged.
     B1,
     /// The leader has lost its end, and a replica that may have it stays away.
@@ -32,6 +36,10 @@ pub enum Row {
     B4,
     /// A log dir is foreign or not mounted, or the log of a lone controller is damaged.
     B5,
+    /// An object in remote storage is missing or damaged.
+    B6,
+    /// The credentials for remote storage are wrong, or its bucket is missing.
+    B7,
     /// Unflushed records or markers are lost on all replicas.
     C1,
     /// An only replica loses its beginning, its end, or a coordinator's records.
@@ -48,9 +56,9 @@ impl Row {
     pub fn parse(name: &str) -> Result<Row, &'static str> {
         use Row::*;
         let all = [
-            A1, A2, A3, A4, A5, A6, A7, A8, A9, B1, B2, B3, B4, B5, C1, C2, C3, C4, C5,
+            A1, A2, A3, A4, A5, A6, A7, A8, A9, A10, A11, B1, B2, B3, B4, B5, B6, B7, C1, C2, C3, C4, C5,
         ];
         let found = all.into_iter().find(|row| format!("{row:?}") == name);
-        found.ok_or("the rows are A1 to A9, B1 to B5 and C1 to C5")
+        found.ok_or("the rows are A1 to A11, B1 to B7 and C1 to C5")
     }
 }

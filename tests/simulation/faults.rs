@@ -128,7 +128,7 @@ fn some_kinds(keeps_records: bool) -> Vec<Kind> {
     ];
     let voters = Voters::of_this_run();
     let all: &[Kind] = match Focus::of_this_run() {
-        Focus::Partitions => &KINDS,
+        Focus::Partitions | Focus::Tier => &KINDS,
         Focus::Flips => &KINDS_BESIDE_FLIPS,
         Focus::Quorum => &KINDS_OF_QUORUM,
     };

@@ -209,6 +209,24 @@ impl History {
         partition.topic.loses_nothing() && !self.lock().may_begin_later.contains(&partition)
     }
 
+    /// Checks that the log start offset has not passed a record that must still be kept.
+    pub fn judge_start(&self, partition: Partition, start: i64) {
+        let state = self.lock();
+        let deleted = state.deleted.get(&partition).map_or(0, |below| *below).min(start);
+        let mut passed = state.acknowledged.range((partition, deleted)..(partition, start));
+        let is_wrong = passed.any(|(_, value)| match partition.topic.keeping {
+            Keeping::Everything => true,
+            Keeping::For(time) => state.made.get(value).is_some_and(|made| made.elapsed() <= time),
+            Keeping::LatestOfKey => false,
+        });
+        drop(state);
+        if is_wrong {
+            self.wrong(format_args!(
+                "{partition} begins at {start}, after records that it must keep"
+            ));
+        }
+    }
+
     /// Final check of one partition. `all` has all its records by offset.
     pub fn judge(&self, partition: Partition, all: &BTreeMap<i64, String>) {
         let (acknowledged, read, deleted, made) = {

@@ -6,6 +6,7 @@
 //!     cargo test --features simulation --test simulation -- --from 1000 --seeds 5000
 //!     cargo test --features simulation --test simulation -- --quorum         # longer seeds, with faults of controllers
 //!     cargo test --features simulation --test simulation -- --flips          # bits flip in the files of one broker
+//!     cargo test --features simulation --test simulation -- --tiered         # tiered topics, and a store that fails
 //!     cargo test --features simulation --test simulation -- --break-rules    # checks that the checker notices errors
 //!
 //! `scripts/simulate` runs for hours. Each seed runs in its own process, so that no state is left over from another
@@ -37,6 +38,7 @@ mod replicas;
 mod run;
 mod scenarios;
 mod seeds;
+mod tier;
 mod tools;
 mod topics;
 mod transactions;
@@ -62,6 +64,7 @@ fn options() -> ArgMatches {
         arg!(--row <ROW> "Runs the scenarios of one row of the fault model, such as A5").value_parser(Row::parse),
         arg!(--quorum "Longer seeds, with faults of controllers"),
         arg!(--flips "Flips bits in the files of one broker").conflicts_with("quorum"),
+        arg!(--tiered "Tiered topics, and a store that fails").conflicts_with_all(["quorum", "flips"]),
         arg!(--"break-rules" "Disables one safety rule after the other, and expects a failure"),
         arg!(--quiet "Prints no events"),
     ];
@@ -76,6 +79,8 @@ fn main() -> ExitCode {
         Focus::Quorum
     } else if has("flips") {
         Focus::Flips
+    } else if has("tiered") {
+        Focus::Tier
     } else {
         Focus::Partitions
     };

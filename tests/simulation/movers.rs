@@ -3,10 +3,12 @@
 use crate::client::Client;
 use crate::configs::{BROKER, set_config};
 use crate::history::History;
+use crate::tier;
 use crate::topics::{INTERNAL, NUMBERS, all_partitions};
 use crate::{again, log_dirs};
 use ottla_base::system::simulated::hosts::HostId;
 use ottla_base::system::simulated::random;
+use ottla_base::topics::REMOTE_LOG_METADATA;
 use ottla_messages::alter_replica_log_dirs_request::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,
 };
@@ -63,7 +65,8 @@ impl Mover {
     /// Like `move_some`, to a given log dir.
     pub async fn move_to(&mut self, node: HostId, target: &Path, share: u64) {
         let written = all_partitions().map(|partition| (partition.topic.name, partition.index));
-        let internal = INTERNAL.into_iter().flat_map(|topic| [(topic, 0), (topic, 1)]);
+        let internal = INTERNAL.into_iter().chain(tier::is_on().then_some(REMOTE_LOG_METADATA));
+        let internal = internal.flat_map(|topic| [(topic, 0), (topic, 1)]);
         let all = written.chain(internal).chain([(again::NAME, 0)]);
         let moved: Vec<(&str, i32)> = all.filter(|_| random::once_in(share)).collect();
         let topics = moved.iter().map(|(topic, index)| AlterReplicaLogDirTopic {

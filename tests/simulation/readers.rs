@@ -3,6 +3,7 @@
 use crate::client::Client;
 use crate::cluster::losses;
 use crate::history::History;
+use crate::tier;
 use crate::topics::Partition;
 use ottla_base::record::batch::{Batch, batches};
 use ottla_base::record::control::EndMarker;
@@ -44,7 +45,7 @@ impl From<Partition> for Source {
 }
 
 /// Fetches records from an offset on.
-async fn fetch(client: &mut Client, source: &Source, offset: i64) -> io::Result<PartitionData> {
+pub async fn fetch(client: &mut Client, source: &Source, offset: i64) -> io::Result<PartitionData> {
     let request = FetchRequest {
         isolation_level: READ_COMMITTED,
         max_wait_ms: 500,
@@ -204,6 +205,9 @@ pub async fn keep_reading(partition: Partition, history: Arc<History>, stop: wat
         if before != losses() {
             // A single node may have lost these records meanwhile.
             continue;
+        }
+        if tier::is_on() {
+            history.judge_start(partition, data.log_start_offset);
         }
         let (found, next) = records(&partition.to_string(), &data, at, &history);
         for (offset, value) in found {

@@ -161,7 +161,7 @@ fn difference(one: &Content, other: &Content, is_compacted: bool) -> Option<Stri
 
 /// The offset below which a power failure cannot lose records of the log in this folder.
 pub fn flushed_end(folder: &Path) -> i64 {
-    let mut end = 0;
+    let mut end = stored_local_start(folder);
     let mut files = disk::flushed_files(folder).unwrap_or_default();
     // A segment whose name is not flushed may be lost, too, and the log then ends before it.
     for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
@@ -177,7 +177,7 @@ pub fn flushed_end(folder: &Path) -> i64 {
         let same = flushed.iter().zip(&now).take_while(|(one, other)| one == other).count();
         end = batches(&flushed[..same])
             .last()
-            .map_or(end, |batch| batch.header.next_offset());
+            .map_or(end, |batch| end.max(batch.header.next_offset()));
         if now != flushed {
             return end;
         }
@@ -259,9 +259,18 @@ pub fn compare_metadata(history: &History) {
 
 /// The log start offset in a partition's folder, or 0 if none is stored.
 pub fn stored_start(folder: &Path) -> i64 {
+    stored_offset(folder, 0)
+}
+
+/// The end of the records that are only in remote storage, or 0 if there are none.
+fn stored_local_start(folder: &Path) -> i64 {
+    stored_offset(folder, 2)
+}
+
+fn stored_offset(folder: &Path, word: usize) -> i64 {
     let text = std::fs::read_to_string(folder.join(".ottla_start.deleted")).unwrap_or_default();
     text.lines()
         .nth(2)
-        .and_then(|line| line.get(..20)?.parse().ok())
+        .and_then(|line| line.split(' ').nth(word)?.parse().ok())
         .unwrap_or(0)
 }

@@ -24,9 +24,11 @@ use crate::replicas;
 use crate::scenarios::{
     BUSY_FULL_STOP, CLUSTER, DIFFERENT_LOSSES, FULL_STOP, LOST_MARKERS, Layout, OUTAGE, RESIZING, Scenario,
 };
+use crate::tier;
+use crate::tier::store::{self, Effect, Fault};
 use crate::tools::Tools;
 use crate::topics;
-use crate::topics::{NUMBERS, PARTS, all_partitions};
+use crate::topics::{NUMBERS, PARTS, Partition, all_partitions};
 use crate::transactions;
 use crate::transactions::{Epochs, Transactional, Written};
 use crate::wiretap;
@@ -59,6 +61,8 @@ pub enum Focus {
     Quorum,
     /// The same clients as for `Partitions`, while single bits flip in the files of one broker.
     Flips,
+    /// Like `Partitions`, with tiered topics and a store that fails. Clients that do not touch the tier are left out.
+    Tier,
 }
 
 impl Focus {
@@ -71,10 +75,18 @@ impl Focus {
         *FOCUS.get_or_init(|| Focus::Partitions)
     }
 
+    fn has_optional_clients(self) -> bool {
+        matches!(self, Focus::Partitions | Focus::Tier)
+    }
+
+    fn uses(self, partition: &Partition) -> bool {
+        self != Focus::Tier || tier::TOPICS.contains(&partition.topic)
+    }
+
     /// How long faults happen. Afterwards the cluster is healthy while it is checked.
     fn time_of_faults(self) -> Duration {
         match self {
-            Focus::Partitions | Focus::Flips => Duration::from_secs(45),
+            Focus::Partitions | Focus::Flips | Focus::Tier => Duration::from_secs(45),
             Focus::Quorum => Duration::from_secs(180),
         }
     }
@@ -82,7 +94,7 @@ impl Focus {
     /// A random pause of work that is not about the quorum.
     pub fn pause_up_to(self, max_ms: u64) -> Duration {
         Duration::from_millis(match self {
-            Focus::Partitions | Focus::Flips => random::below(max_ms),
+            Focus::Partitions | Focus::Flips | Focus::Tier => random::below(max_ms),
             Focus::Quorum => random::below(10 * max_ms),
         })
     }
@@ -118,10 +130,7 @@ pub fn run(seed: u64, loud: bool, scenario: Option<&'static Scenario>) -> ExitCo
     HAS_FAST_FAILOVER.store(scenario.is_none() && seed % 13 >= 4, Ordering::Relaxed);
     let scenario = scenario.or_else(|| scenario_of(seed));
     let layout = scenario.map_or_else(|| layout_of(seed), |scenario| scenario.layout);
-    layout.shape.choose();
-    log_dirs::choose(layout.log_dirs);
-    layout.voters.choose();
-    HAS_SMALL_RESPONSES.store(layout.has_small_responses, Ordering::Relaxed);
+    choose(layout);
     std::thread::spawn(|| {
         std::thread::sleep(WALL_TIMEOUT);
         println!("it does not come to an end");
@@ -155,7 +164,12 @@ pub fn run(seed: u64, loud: bool, scenario: Option<&'static Scenario>) -> ExitCo
     });
     // The process exits now and takes the rest of the cluster with it.
     let row = scenario.map(|scenario| format!(" (row {:?})", scenario.row));
-    println!("{name}{}: {line}", row.unwrap_or_default());
+    let counts = tier::is_on().then(|| tier::checks::describe_counts(tier::checks::counts()));
+    println!(
+        "{name}{}: {line}{}",
+        row.unwrap_or_default(),
+        counts.unwrap_or_default()
+    );
     wrong.iter().take(MAX_PRINTED).for_each(|wrong| println!("  {wrong}"));
     if wrong.len() > MAX_PRINTED {
         println!("  and {} more", wrong.len() - MAX_PRINTED);
@@ -170,12 +184,22 @@ pub fn run(seed: u64, loud: bool, scenario: Option<&'static Scenario>) -> ExitCo
     if sound { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
+fn choose(layout: Layout) {
+    layout.shape.choose();
+    log_dirs::choose(layout.log_dirs);
+    layout.voters.choose();
+    HAS_SMALL_RESPONSES.store(layout.has_small_responses, Ordering::Relaxed);
+    if layout.is_tiered || Focus::of_this_run() == Focus::Tier {
+        tier::turn_on();
+    }
+}
+
 /// Some seeds play a scenario with random details, in place of the usual faults.
 fn scenario_of(seed: u64) -> Option<&'static Scenario> {
     match (Focus::of_this_run(), seed % 10) {
-        (Focus::Partitions, 7) => Some(&OUTAGE),
-        (Focus::Partitions, 8) if seed % 20 == 18 => Some(&BUSY_FULL_STOP),
-        (Focus::Partitions, 8) => Some(&FULL_STOP),
+        (Focus::Partitions | Focus::Tier, 7) => Some(&OUTAGE),
+        (Focus::Partitions | Focus::Tier, 8) if seed % 20 == 18 => Some(&BUSY_FULL_STOP),
+        (Focus::Partitions | Focus::Tier, 8) => Some(&FULL_STOP),
         (Focus::Partitions, 6) if seed % 20 == 16 => Some(&RESIZING),
         (Focus::Partitions, 6) => Some(&DIFFERENT_LOSSES),
         (Focus::Partitions, 9) if seed % 20 == 19 => Some(&LOST_MARKERS),
@@ -204,6 +228,7 @@ fn layout_of(seed: u64) -> Layout {
     let voters = match seed % 7 {
         _ if shape == Shape::Alone => Voters::One,
         0 | 1 => Voters::One,
+        3 | 5 | 6 if Focus::of_this_run() == Focus::Tier => Voters::One,
         2 | 3 => Voters::Three,
         4 | 5 => Voters::Combined,
         _ => Voters::Five,
@@ -213,6 +238,7 @@ fn layout_of(seed: u64) -> Layout {
         log_dirs,
         voters,
         has_small_responses: seed % 11 < 3,
+        ..CLUSTER
     }
 }
 
@@ -233,7 +259,7 @@ async fn live(cluster: Arc<Cluster>, history: Arc<History>, scenario: Option<&Sc
     let quorum = Arc::new(QuorumChecks::new(history.clone()));
     wiretap::listen(quorum.clone());
     nodes().iter().for_each(|node| cluster.start(*node));
-    let has_queue = scenario.is_none() && Focus::of_this_run() == Focus::Partitions && random::once_in(2);
+    let has_queue = scenario.is_none() && Focus::of_this_run().has_optional_clients() && random::once_in(2);
     if has_queue {
         // Before the topics, so that no broker serves a ShareFetch with the default isolation level.
         queues::configure().await;
@@ -248,7 +274,7 @@ async fn live(cluster: Arc<Cluster>, history: Arc<History>, scenario: Option<&Sc
         tokio::spawn(own.own(repairs::abort_those_left_open(history.clone())));
     }
     if let Some(scenario) = scenario {
-        return scenario.play(cluster, history).await;
+        return play(scenario, cluster, history).await;
     }
     let (stop, stopping) = watch::channel(false);
     let mut clients = Clients::start(&history, &stopping);
@@ -268,7 +294,8 @@ async fn live(cluster: Arc<Cluster>, history: Arc<History>, scenario: Option<&Sc
         replaces_disks_of_voters: random::once_in(2),
         changing_voters: tokio::sync::Mutex::default(),
     };
-    faults.rage(Focus::of_this_run().time_of_faults()).await;
+    let time = Focus::of_this_run().time_of_faults();
+    tokio::join!(faults.rage(time), store::keep_failing(time, &history));
     history.note("all is well again");
     stop.send_replace(true);
     availability::check(&history).await;
@@ -289,14 +316,44 @@ async fn live(cluster: Arc<Cluster>, history: Arc<History>, scenario: Option<&Sc
     }
     leave.send_replace(true);
     await_moves(&history).await;
+    judge_tier(&history).await;
     check_quorum(&cluster, &history).await;
     let ends = ends_of_coordinators(&history, has_queue).await;
     [supervisor, disks].iter().for_each(|task| task.abort());
-    for node in nodes() {
-        cluster.stop(*node).await;
+    stop_and_compare(&cluster, &history, &ends).await;
+}
+
+async fn play(scenario: &Scenario, cluster: Arc<Cluster>, history: Arc<History>) {
+    // Scenarios about tiered storage choose the faults of the store themselves.
+    let time = if scenario.layout.is_tiered {
+        Duration::ZERO
+    } else {
+        Focus::Tier.time_of_faults()
+    };
+    tokio::join!(
+        scenario.play(cluster.clone(), history.clone()),
+        store::keep_failing(time, &history)
+    );
+    if tier::is_on() {
+        tier::checks::await_rest(&history).await;
     }
-    if !is_alone() {
-        compare(&history, &ends);
+}
+
+/// Writes must not depend on the store, and in the end it must have all records.
+async fn judge_tier(history: &Arc<History>) {
+    if !tier::is_on() {
+        return;
+    }
+    store::set_fault(Some(Fault::of_all_calls(Effect::Hangs)), history);
+    sleep(Duration::from_secs(1)).await;
+    availability::check(history).await;
+    store::set_fault(None, history);
+    tier::checks::await_rest(history).await;
+    for partition in all_partitions() {
+        match timeout(TIMEOUT, read_all(partition, history)).await {
+            Ok(all) => history.judge(partition, &all),
+            Err(_) => history.waited_for(format_args!("{partition} cannot be read from the tier")),
+        }
     }
 }
 
@@ -357,7 +414,7 @@ impl Clients {
         };
         let own = hosts::current().expect("the host of the clients");
         let max = match Focus::of_this_run() {
-            Focus::Partitions | Focus::Flips => usize::MAX,
+            Focus::Partitions | Focus::Flips | Focus::Tier => usize::MAX,
             Focus::Quorum => 1,
         };
         for (number, epochs) in TRANSACTIONAL.into_iter().enumerate().take(max) {
@@ -370,8 +427,9 @@ impl Clients {
                 .transactional
                 .spawn(own.own(writer.run(epochs, stopping.clone())));
         }
+        let used = || all_partitions().filter(|partition| Focus::of_this_run().uses(partition));
         // The first partition has two writers.
-        let written = all_partitions().filter(|partition| partition.topic != &PARTS);
+        let written = used().filter(|partition| partition.topic != &PARTS);
         for (number, partition) in [NUMBERS.partition(0)].into_iter().chain(written).take(max).enumerate() {
             let writer = Writer {
                 name: format!("w{number}"),
@@ -392,21 +450,21 @@ impl Clients {
                 write_to_all(&NUMBERS, history.clone(), stopping.clone()),
             );
         }
-        for number in (0..GROUPS).take(max) {
+        for number in (0..GROUPS).take(max).filter(|_| !tier::is_on()) {
             let committer = Committer {
                 group: format!("g{number}"),
                 history: history.clone(),
             };
             clients.add(committer.group.clone(), committer.run(stopping.clone()));
         }
-        for partition in all_partitions().take(max) {
+        for partition in used().take(max) {
             let reader = keep_reading(partition, history.clone(), stopping.clone());
             clients.add(format!("reader of {partition}"), reader);
         }
-        clients.add(
-            "decider".into(),
-            controllers::keep_deciding(history.clone(), stopping.clone()),
-        );
+        if !tier::is_on() {
+            let decider = controllers::keep_deciding(history.clone(), stopping.clone());
+            clients.add("decider".into(), decider);
+        }
         clients.add("admin".into(), Admin::new(history.clone()).run(stopping.clone()));
         clients.add(
             "recreator".into(),
@@ -425,14 +483,14 @@ impl Clients {
             _ if Focus::of_this_run() == Focus::Quorum => {}
             2..4 => self.add("fetchers".into(), keep_switching_fetchers(history, stopping)),
             _ if switches_min_isr(seed) => self.add("min ISR".into(), keep_switching_min_isr(history, stopping)),
-            7.. => self.add("policy".into(), keep_switching_compaction(history, stopping)),
+            7.. if !tier::is_on() => self.add("policy".into(), keep_switching_compaction(history, stopping)),
             _ => {}
         }
     }
 
     fn start_group(&mut self, history: &Arc<History>, stopping: &watch::Receiver<bool>) -> Arc<Group> {
         let group = Group::new(history.clone());
-        if Focus::of_this_run() != Focus::Quorum {
+        if Focus::of_this_run() != Focus::Quorum && !tier::is_on() {
             for name in ["m0", "m1", "m2"] {
                 self.add(name.into(), group.clone().consume(name.into(), stopping.clone()));
             }
@@ -442,7 +500,7 @@ impl Clients {
 
     /// Tools take part in half of the runs in which no record may be lost or changed.
     fn start_tools(&mut self, history: &Arc<History>, stopping: &watch::Receiver<bool>) -> Option<Arc<Tools>> {
-        let has_tools = Focus::of_this_run() == Focus::Partitions && !is_alone() && random::once_in(2);
+        let has_tools = Focus::of_this_run().has_optional_clients() && !is_alone() && random::once_in(2);
         let tools = has_tools.then(|| Tools::new(history.clone()))?;
         self.add("producing tool".into(), tools.clone().produce(stopping.clone()));
         for number in 0..2 {
@@ -580,7 +638,13 @@ async fn ends_of_coordinators(history: &History, has_queue: bool) -> BTreeMap<St
 }
 
 /// Checks that all replicas have the same records.
-fn compare(history: &History, ends_of_coordinators: &BTreeMap<String, i64>) {
+async fn stop_and_compare(cluster: &Cluster, history: &History, ends_of_coordinators: &BTreeMap<String, i64>) {
+    for node in nodes() {
+        cluster.stop(*node).await;
+    }
+    if is_alone() {
+        return;
+    }
     for partition in all_partitions() {
         let is_compacted = partition.topic.loses_nothing();
         replicas::compare(&partition.to_string(), is_compacted, history);

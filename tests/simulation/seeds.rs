@@ -3,6 +3,7 @@
 use crate::fault_model::Row;
 use crate::run::Focus;
 use crate::scenarios::{self, Scenario};
+use crate::tier::checks::{COUNTED, describe_counts};
 use std::ops::Range;
 use std::process::{Command, ExitCode};
 use std::sync::Mutex;
@@ -37,6 +38,8 @@ const RULES_OF_QUORUM: [&str; 8] = [
     "FlushBeforeFetching",
     "CheckDirectoryIds",
 ];
+/// The same for `Focus::Tier`.
+const RULES_OF_TIER: [&str; 2] = ["KeepUncopied", "RemoveUnfinishedCopies"];
 /// Rules that random faults violate too rarely, each with the scenario that shows the effect.
 const RULES_OF_SCENARIOS: &[(&str, &str)] = &[
     ("CheckBrokerEpochs", "isr-change-is-repeated"),
@@ -95,6 +98,10 @@ const RULES_OF_SCENARIOS: &[(&str, &str)] = &[
     ("RegisterFirst", "early-coordinator"),
     ("CopyCompacted", "marker-compacted-away"),
     ("CheckEmptyLogs", "start-above-leader"),
+    ("KeepUncopied", "store-hangs"),
+    ("RemoveUnfinishedCopies", "copy-is-interrupted"),
+    ("RestoreProducers", "retry-of-a-tiered-batch"),
+    ("ConfirmBeforeExpiry", "tier-has-outdated-retention"),
 ];
 
 /// When to stop.
@@ -108,6 +115,7 @@ fn focus_option() -> Option<&'static str> {
         Focus::Partitions => None,
         Focus::Quorum => Some("--quorum"),
         Focus::Flips => Some("--flips"),
+        Focus::Tier => Some("--tiered"),
     }
 }
 
@@ -133,10 +141,10 @@ fn run_alone(what: &[&str], without: Option<&str>) -> Result<Vec<u8>, String> {
     }
 }
 
-fn judge_twice(seed: u64) -> Result<(), String> {
+fn judge_twice(seed: u64) -> Result<Vec<u8>, String> {
     let (one, other) = (judge(seed, None)?, judge(seed, None)?);
     if one == other {
-        Ok(())
+        Ok(one)
     } else {
         Err([one, other]
             .map(|said| String::from_utf8_lossy(&said).into_owned())
@@ -155,7 +163,7 @@ fn on_all_cores(work: impl Fn() + Sync) {
 
 pub fn run(from: u64, extent: &Extent) -> ExitCode {
     let (next, done, failed) = (AtomicU64::new(from), AtomicU64::new(0), Mutex::new(Vec::new()));
-    let began = Instant::now();
+    let (began, summaries) = (Instant::now(), Mutex::new(Vec::<u8>::new()));
     on_all_cores(|| {
         loop {
             let seed = next.fetch_add(1, Ordering::Relaxed);
@@ -169,9 +177,13 @@ pub fn run(from: u64, extent: &Extent) -> ExitCode {
             let judged = if seed < from + TWICE {
                 judge_twice(seed)
             } else {
-                judge(seed, None).map(drop)
+                judge(seed, None)
             };
             done.fetch_add(1, Ordering::Relaxed);
+            summaries
+                .lock()
+                .expect("nobody panics with it")
+                .extend(judged.iter().flatten());
             if let Err(why) = judged {
                 println!("seed {seed} failed:\n{why}");
                 let focus = focus_option().unwrap_or_default();
@@ -181,16 +193,28 @@ pub fn run(from: u64, extent: &Extent) -> ExitCode {
         }
     });
     let (failed, done) = (failed.into_inner().expect("nobody panics with it"), done.into_inner());
+    let summaries = summaries.into_inner().expect("nobody panics with it");
+    let is_meaningful = Focus::of_this_run() != Focus::Tier || has_used_tier(&String::from_utf8_lossy(&summaries));
     let hours = (done * Focus::of_this_run().minutes()) as f64 / 60.0;
     println!(
         "simulation: {done} seeds, {hours:.1} hours of clusters, {} failed {failed:?}",
         failed.len()
     );
-    if failed.is_empty() {
+    if failed.is_empty() && is_meaningful {
         ExitCode::SUCCESS
     } else {
         ExitCode::FAILURE
     }
+}
+
+/// Prints the totals of the seeds that have passed. They prove little if one of these is 0.
+fn has_used_tier(summaries: &str) -> bool {
+    let totals = COUNTED.map(|name| {
+        let counts = summaries.split([',', '\n']).filter_map(|part| part.strip_suffix(name));
+        counts.filter_map(|count| count.trim().parse::<u64>().ok()).sum()
+    });
+    println!("in total{}; none may be 0", describe_counts(totals));
+    !totals.contains(&0)
 }
 
 /// Runs all scenarios, or those of one row, with each of these seeds, which decide their timing.
@@ -243,6 +267,7 @@ fn break_rules_of_scenarios() -> usize {
 pub fn break_rules(from: u64) -> ExitCode {
     let (rules, max_seeds, mut unnoticed): (&[&str], _, _) = match Focus::of_this_run() {
         Focus::Partitions | Focus::Flips => (&RULES, 400, break_rules_of_scenarios()),
+        Focus::Tier => (&RULES_OF_TIER, 100, 0),
         Focus::Quorum => (&RULES_OF_QUORUM, 100, 0),
     };
     for rule in rules {

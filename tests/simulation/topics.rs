@@ -2,6 +2,7 @@
 
 use crate::client::Client;
 use crate::cluster::brokers;
+use crate::tier;
 use ottla_messages::create_topics_request::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
 use ottla_messages::create_topics_response::CreateTopicsResponse;
 use ottla_messages::delete_topics_request::DeleteTopicsRequest;
@@ -175,7 +176,14 @@ pub fn all_partitions() -> impl Iterator<Item = Partition> {
 }
 
 /// Creates a topic and retries until it exists.
-pub async fn create(name: &str, partitions: i32, configs: Vec<CreatableTopicConfig>) {
+pub async fn create(name: &str, partitions: i32, mut configs: Vec<CreatableTopicConfig>) {
+    for (key, value) in tier::topic_configs(name) {
+        configs.retain(|own| own.name != key);
+        configs.push(CreatableTopicConfig {
+            name: key.into(),
+            value: Some(value.into()),
+        });
+    }
     let mut client = Client::new("admin", name);
     loop {
         let request = CreateTopicsRequest {

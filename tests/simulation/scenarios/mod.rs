@@ -18,6 +18,7 @@ mod outdated_configs;
 mod partitions;
 mod repairs;
 mod slow_readers;
+mod tier;
 mod tools;
 
 pub use full_stop::{BUSY_FULL_STOP, FULL_STOP};
@@ -59,6 +60,7 @@ pub struct Layout {
     pub voters: Voters,
     /// Whether a response to a follower holds only a few batches, so that partitions have to take turns.
     pub has_small_responses: bool,
+    pub is_tiered: bool,
 }
 
 pub const CLUSTER: Layout = Layout {
@@ -66,6 +68,7 @@ pub const CLUSTER: Layout = Layout {
     log_dirs: 1,
     voters: Voters::One,
     has_small_responses: false,
+    is_tiered: false,
 };
 const ALONE: Layout = Layout {
     shape: Shape::Alone,
@@ -117,6 +120,7 @@ pub fn all() -> impl Iterator<Item = &'static Scenario> {
         controllers::ALL,
         repairs::ALL,
         slow_readers::ALL,
+        tier::ALL,
         tools::ALL,
         &[OUTAGE, FULL_STOP, BUSY_FULL_STOP, RESIZING, only_replicas::SLOW_DISK],
     ]

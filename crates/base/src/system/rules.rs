@@ -111,6 +111,14 @@ pub enum Rule {
     WakeAfterMetadata,
     /// A session that subscribes to a replica after its last wake-up still learns that it is gone.
     NoticeClosedReplicas,
+    /// Local retention deletes only segments that are recorded as copied to remote storage.
+    KeepUncopied,
+    /// A follower that starts after the records in remote storage takes over their producers and open transactions.
+    RestoreProducers,
+    /// The objects of a copy to remote storage that has never finished are removed.
+    RemoveUnfinishedCopies,
+    /// A leader deletes remote segments only after it has confirmed that its metadata is current.
+    ConfirmBeforeExpiry,
     /// Elections and commits of the metadata quorum need more than half of the voters.
     NeedMajority,
     /// A voter grants one vote in each epoch.

@@ -23,6 +23,7 @@ use crate::storage::{folder, producer_snapshot, replace, txn_index};
 use ottla_base::locks::atomic::{AtomicI64, Ordering};
 use ottla_base::record::batch::batches;
 use ottla_base::record::validate::Rejection;
+use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::{ErrorCode, LeaderEpoch, Offset, Timestamp};
 use std::io;
 use std::ops::Range;
@@ -126,8 +127,10 @@ impl Log {
     pub(super) fn removable_below(&self) -> Offset {
         if self.needs_replay() {
             self.local_start()
-        } else {
+        } else if holds(Rule::KeepUncopied) {
             self.copied_end()
+        } else {
+            self.high_watermark()
         }
     }
 
@@ -277,7 +280,9 @@ impl Log {
         epochs.truncate_end(end);
         self.write_epochs(&epochs, true)?;
         *self.epochs_mut() = epochs;
-        writer.producers = Producers::from_snapshot(&boundary.producers, now);
+        if holds(Rule::RestoreProducers) {
+            writer.producers = Producers::from_snapshot(&boundary.producers, now);
+        }
         self.publish_unstable(writer);
         self.roll_at(writer, end, now)?;
         replace::sync_file(&self.folder.file(end, folder::SNAPSHOT))?;

@@ -3,6 +3,7 @@
 
 use crate::quorum::current::CurrentMetadata;
 use crate::tiering::{JobError, RemoteLogManager, TieredReplica, blocking};
+use ottla_base::system::rules::{Rule, holds};
 use ottla_disk::log::Tiering;
 use ottla_tier::catalog::Listed;
 use ottla_tier::health::Operation;
@@ -85,7 +86,9 @@ impl RemoteLogManager {
             quorum: self.services.controller.quorum.clone(),
             published: self.services.metadata.published.clone(),
         };
-        current.catch_up_with(self.clock.uptime()).await;
+        if holds(Rule::ConfirmBeforeExpiry) {
+            current.catch_up_with(self.clock.uptime()).await;
+        }
         self.topic.catch_up(key).await?;
         let replica = self.update(key).await?;
         let Some(Expiry {
