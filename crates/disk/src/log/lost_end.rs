@@ -81,7 +81,17 @@ impl Log {
 
     /// Truncates a doubtful end, so that it is fetched again. Call this only when another replica leads and has answered.
     pub fn follow(&self, now: Timestamp) -> Result<(), Rejection> {
-        self.accept_end(self.doubtful_from(), now)
+        self.accept_end(self.cut_as_follower(), now)
+    }
+
+    /// Where `follow` truncates the log. One that is cut to its start gets its producers from remote storage again.
+    pub fn cut_as_follower(&self) -> Option<Offset> {
+        let from = self.doubtful_from()?;
+        Some(if self.lacks_tiered_producers() {
+            from.min(self.log_start())
+        } else {
+            from
+        })
     }
 
     /// Call this when the replica becomes leader. It continues after its last record, as in Kafka, even a doubtful one.

@@ -168,7 +168,7 @@ impl Log {
         let beginning = opening.begin(inventory)?;
         let is_stored = opening.manifest == opening.stored;
         let LogOpener {
-            report,
+            mut report,
             has_lost_records,
             ..
         } = opening;
@@ -179,6 +179,13 @@ impl Log {
             log.note_purged(log.end_offset());
         }
         log.has_lost_records.store(has_lost_records, Ordering::Release);
+        if how.replicated && log.lacks_tiered_producers() {
+            report
+                .warnings
+                .push("the producer snapshot at the local start is lost".into());
+            // If this cannot be stored, the next start finds it again.
+            let _ = log.degrade(Health::doubtful(log.local_start()));
+        }
         Ok((log, report))
     }
 }

@@ -123,9 +123,21 @@ impl Log {
         }
     }
 
-    /// A replay of the producers needs the batches on this disk.
+    /// Whether the producer snapshot at the local start is lost. The local batches cannot replace it, because they do not
+    /// tell where a transaction has begun in remote storage. This reads a file.
+    pub(super) fn lacks_tiered_producers(&self) -> bool {
+        let local_start = self.local_start();
+        let is_lost = |bytes: Option<Vec<u8>>| bytes.and_then(|bytes| producer_snapshot::decode(&bytes)).is_none();
+        self.log_start() < local_start && {
+            let path = self.folder.file(local_start, folder::SNAPSHOT);
+            let read = replace::read_if_small(&path, producer_snapshot::MAX_BYTES);
+            read.map_or_else(|error| error.kind() == io::ErrorKind::NotFound, is_lost)
+        }
+    }
+
+    /// A replay of the producers needs the batches on this disk, and the later snapshots of a doubtful log may be wrong.
     pub(super) fn removable_below(&self) -> Offset {
-        if self.needs_replay() {
+        if self.needs_replay() || self.doubtful_from().is_some() {
             self.local_start()
         } else if holds(Rule::KeepUncopied) {
             self.copied_end()

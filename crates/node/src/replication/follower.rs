@@ -597,7 +597,7 @@ fn must_wait(held: &Held) -> bool {
     held.may_be_elected
         && held
             .log
-            .doubtful_from()
+            .cut_as_follower()
             .is_some_and(|from| from < held.log.end_offset())
 }
 
