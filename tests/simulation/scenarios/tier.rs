@@ -7,7 +7,7 @@ use crate::cluster::CONTROLLER;
 use crate::configs::{TOPIC, set_config, set_config_at};
 use crate::fault_model::Row;
 use crate::readers::{earliest, fetch, read_all};
-use crate::scenarios::{CLUSTER, Layout, Scenario, Stage, TIMEOUT, scenario};
+use crate::scenarios::{ALONE, CLUSTER, Layout, Scenario, Stage, TIMEOUT, scenario};
 use crate::tier::checks::await_rest;
 use crate::tier::store::{Access, Effect, Fault, OBJECTS, set_fault};
 use crate::topics::{NUMBERS, PARTS};
@@ -47,6 +47,15 @@ pub const ALL: &[Scenario] = &[
     scenario("retry-of-a-tiered-batch", Row::A1, TIERED, |stage| {
         Box::pin(retry_of_a_tiered_batch(stage))
     }),
+    scenario(
+        "tiered-node-loses-power",
+        Row::A2,
+        Layout {
+            is_tiered: true,
+            ..ALONE
+        },
+        |stage| Box::pin(node_loses_power(stage)),
+    ),
     scenario("tier-has-outdated-retention", Row::A1, TIERED, |stage| {
         Box::pin(outdated_retention(stage))
     }),
@@ -181,25 +190,44 @@ async fn object_is_damaged(stage: &Stage) {
 
 /// A new replica has never seen a batch, but must know it for a duplicate when it leads.
 async fn retry_of_a_tiered_batch(stage: &Stage) {
-    let (partition, mut client) = (PARTS.partition(0), Client::new("writer", PARTS.name));
     stage.let_lead(1).await;
-    Admin::new(stage.history.clone()).move_to(partition, &[1, 2]).await;
+    Admin::new(stage.history.clone())
+        .move_to(PARTS.partition(0), &[1, 2])
+        .await;
+    send_numbered(stage, 1, 0).await;
+    await_rest(&stage.history).await;
+    stage.let_lead(3).await;
+    send_numbered(stage, 3, 0).await;
+}
+
+/// Each segment is flushed before it is closed. Once it is gone from the disk, only a snapshot tells of its producer.
+async fn node_loses_power(stage: &Stage) {
+    set_config(TOPIC, PARTS.name, "flush.messages", "1").await;
+    for number in 0..4 {
+        send_numbered(stage, 1, number).await;
+        await_rest(&stage.history).await;
+        stage.cluster.lose_power(1).await;
+        stage.cluster.start(1);
+        send_numbered(stage, 1, number).await;
+    }
+}
+
+/// Sends a record with this sequence number, which must also be its offset, however often it is sent.
+async fn send_numbered(stage: &Stage, leader: i32, number: i32) {
+    sleep(Duration::from_secs(5)).await;
     let spec = BatchSpec {
         producer_id: 7,
         producer_epoch: 0,
-        base_sequence: 0,
+        base_sequence: number,
         ..BatchSpec::default()
     };
-    let batch = batch(spec, &["once".into()], None);
-    for leader in [1, 3] {
-        sleep(Duration::from_secs(1)).await;
-        let answer = produced(&mut client, leader, (partition, &batch), None).await;
-        let answer = answer.map(|answer| (answer.error_code, answer.base_offset));
-        if answer != Some((0, 0)) {
-            stage.history.wrong(format_args!("{leader} answers {answer:?}"));
-        }
-        await_rest(&stage.history).await;
-        stage.let_lead(3).await;
+    let (batch, mut client) = (batch(spec, &["once".into()], None), Client::new("writer", PARTS.name));
+    let answer = produced(&mut client, leader, (PARTS.partition(0), &batch), None).await;
+    let answer = answer.map(|answer| (answer.error_code, answer.base_offset));
+    if answer != Some((0, number.into())) {
+        stage
+            .history
+            .wrong(format_args!("{leader} answers {answer:?} to record {number}"));
     }
 }
 

@@ -55,14 +55,14 @@ impl Log {
             self.flush(self.end_offset(), now)?;
         }
         if self.settings().tiering == Tiering::Copying {
-            // This covers the producer snapshot at the new local start, which nothing could rebuild.
+            // The new local start may reach the disk at any moment, and recovery then begins there.
             self.flush_if_due(now)?;
         }
         let passed = self.pass_expendable(&mut self.writer(), counted_below, now);
         let Some(start) = self.guarded_unless_full(passed)? else {
             return Ok(0);
         };
-        let deleted = match start::flush(&self.folder) {
+        let deleted = match self.flush_boundary(start).and_then(|()| start::flush(&self.folder)) {
             // The folder was just renamed, because the log is deleted or replaced.
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(0),
             flushed => flushed.and_then(|()| self.delete_below(&mut self.writer(), start, now)),

@@ -297,12 +297,21 @@ impl Log {
         }
         self.publish_unstable(writer);
         self.roll_at(writer, end, now)?;
-        replace::sync_file(&self.folder.file(end, folder::SNAPSHOT))?;
-        replace::sync_folder(&self.path())?;
+        self.flush_boundary(end)?;
         self.cut_local_start(writer, end)?;
         start::flush(&self.folder)?;
         self.recovery_point.store(end, Ordering::Release);
         self.delete_below(writer, end, now).map(drop)
+    }
+
+    /// Flushes the producer snapshot at a new local start, which nothing could rebuild. No other flush covers it if the segment
+    /// before it was flushed while it was still active.
+    pub(super) fn flush_boundary(&self, local_start: Offset) -> io::Result<()> {
+        if self.log_start() < local_start {
+            replace::sync_file(&self.folder.file(local_start, folder::SNAPSHOT))?;
+            replace::sync_folder(&self.path())?;
+        }
+        Ok(())
     }
 
     /// Like `cut_start`, for records that stay in remote storage.
