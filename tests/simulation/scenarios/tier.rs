@@ -17,6 +17,7 @@ use ottla_base::record::build::BatchSpec;
 use ottla_base::system::simulated::{net, random};
 use ottla_tier::store::Store;
 use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
@@ -56,6 +57,9 @@ pub const ALL: &[Scenario] = &[
         },
         |stage| Box::pin(node_loses_power(stage)),
     ),
+    scenario("start-after-tier-is-interrupted", Row::A2, TIERED, |stage| {
+        Box::pin(start_is_interrupted(stage))
+    }),
     scenario("tier-has-outdated-retention", Row::A1, TIERED, |stage| {
         Box::pin(outdated_retention(stage))
     }),
@@ -198,6 +202,37 @@ async fn retry_of_a_tiered_batch(stage: &Stage) {
     await_rest(&stage.history).await;
     stage.let_lead(3).await;
     send_numbered(stage, 3, 0).await;
+}
+
+/// The same, but the new replica is killed or loses power at some change of its files.
+async fn start_is_interrupted(stage: &Stage) {
+    let (partition, mut admin) = (PARTS.partition(0), Admin::new(stage.history.clone()));
+    stage.let_lead(1).await;
+    send_numbered(stage, 1, 0).await;
+    stage.write(partition, 2).await;
+    for round in 0..8 {
+        admin.move_to(partition, &[1, 2]).await;
+        sleep(Duration::from_secs(6)).await;
+        let changes = 1 + 5 * round + random::below(5);
+        if random::once_in(2) {
+            stage.cluster.lose_power_within(3, changes);
+        }
+        let life = stage.cluster.life(3).expect("a broker that runs");
+        life.fatal_change.store(changes, Ordering::Relaxed);
+        admin.move_to(partition, &[3, 1, 2]).await;
+        sleep(Duration::from_secs(3)).await;
+        stage
+            .history
+            .fault(format_args!("3 has died at change {changes}: {}", life.is_dead()));
+        life.kill().await;
+        stage.cluster.restart_ended().await;
+        sleep(Duration::from_secs(5)).await;
+        // Its connection to broker 3 is broken.
+        admin = Admin::new(stage.history.clone());
+        admin.elect().await;
+        send_numbered(stage, 3, 0).await;
+        stage.judge(partition).await;
+    }
 }
 
 /// Each segment is flushed before it is closed. Once it is gone from the disk, only a snapshot tells of its producer.
