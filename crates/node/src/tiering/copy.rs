@@ -99,8 +99,9 @@ impl RemoteLogManager {
         quota.quota.lock().copied(bytes, self.clock.uptime());
     }
 
-    /// Another attempt at the same records keeps the segment id. So an outage piles up neither records nor objects, and a write
-    /// that the store carries out after its timeout does no harm.
+    /// Another attempt at the same records keeps the segment id. So an outage leaves few records and objects, and a write
+    /// that the store carries out after its timeout does no harm. An id is not used in the second half of its grace period,
+    /// because another broker could delete the objects while they are still being written.
     async fn begin(&self, replica: &TieredReplica, closed: &ClosedSegment) -> Result<Arc<RemoteSegment>, JobError> {
         let describe = |id, copied_at| RemoteSegment {
             topic: replica.partition.topic.clone(),
@@ -116,10 +117,11 @@ impl RemoteLogManager {
             broker: self.services.metadata.node_id,
             copied_at,
         };
+        let oldest = self.clock.now().saturating_sub(self.grace_ms() / 2);
         let unfinished = replica
             .listed
             .iter()
-            .filter(|listed| listed.state == State::CopyStarted);
+            .filter(|listed| listed.state == State::CopyStarted && listed.segment.copied_at >= oldest);
         let mut unfinished = unfinished.map(|listed| &listed.segment);
         if let Some(earlier) = unfinished.find(|earlier| ***earlier == describe(earlier.id, earlier.copied_at)) {
             self.tier.storage.abort_copy(earlier).await?;
