@@ -23,6 +23,7 @@ use crate::storage::{folder, producer_snapshot, replace, txn_index};
 use ottla_base::locks::atomic::{AtomicI64, Ordering};
 use ottla_base::record::batch::batches;
 use ottla_base::record::validate::Rejection;
+use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::{ErrorCode, LeaderEpoch, Offset, Timestamp};
 use std::io;
 use std::ops::Range;
@@ -122,12 +123,26 @@ impl Log {
         }
     }
 
-    /// A replay of the producers needs the batches on this disk.
+    /// Whether the producer snapshot at the local start is lost. The local batches cannot replace it, because they do not
+    /// tell where a transaction has begun in remote storage. This reads a file.
+    pub(super) fn lacks_tiered_producers(&self) -> bool {
+        let local_start = self.local_start();
+        let is_lost = |bytes: Option<Vec<u8>>| bytes.and_then(|bytes| producer_snapshot::decode(&bytes)).is_none();
+        self.log_start() < local_start && {
+            let path = self.folder.file(local_start, folder::SNAPSHOT);
+            let read = replace::read_if_small(&path, producer_snapshot::MAX_BYTES);
+            read.map_or_else(|error| error.kind() == io::ErrorKind::NotFound, is_lost)
+        }
+    }
+
+    /// A replay of the producers needs the batches on this disk, and the later snapshots of a doubtful log may be wrong.
     pub(super) fn removable_below(&self) -> Offset {
-        if self.needs_replay() {
+        if self.needs_replay() || self.doubtful_from().is_some() {
             self.local_start()
-        } else {
+        } else if holds(Rule::KeepUncopied) {
             self.copied_end()
+        } else {
+            self.high_watermark()
         }
     }
 
@@ -286,15 +301,26 @@ impl Log {
         epochs.truncate_end(end);
         self.write_epochs(&epochs, true)?;
         *self.epochs_mut() = epochs;
-        writer.producers = Producers::from_snapshot(&boundary.producers, now);
+        if holds(Rule::RestoreProducers) {
+            writer.producers = Producers::from_snapshot(&boundary.producers, now);
+        }
         self.publish_unstable(writer);
         self.roll_at(writer, end, now)?;
-        replace::sync_file(&self.folder.file(end, folder::SNAPSHOT))?;
-        replace::sync_folder(&self.path())?;
+        self.flush_boundary(end)?;
         self.cut_local_start(writer, end)?;
         start::flush(&self.folder)?;
         self.recovery_point.store(end, Ordering::Release);
         self.delete_below(writer, end, now).map(drop)
+    }
+
+    /// Flushes the producer snapshot at a new local start, which nothing could rebuild. No other flush covers it if the segment
+    /// before it was flushed while it was still active.
+    pub(super) fn flush_boundary(&self, local_start: Offset) -> io::Result<()> {
+        if self.log_start() < local_start {
+            replace::sync_file(&self.folder.file(local_start, folder::SNAPSHOT))?;
+            replace::sync_folder(&self.path())?;
+        }
+        Ok(())
     }
 
     /// Like `cut_start`, for records that stay in remote storage.

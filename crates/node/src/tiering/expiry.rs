@@ -3,6 +3,7 @@
 
 use crate::quorum::current::CurrentMetadata;
 use crate::tiering::{JobError, RemoteLogManager, TieredReplica, blocking};
+use ottla_base::system::rules::{Rule, holds};
 use ottla_disk::log::Tiering;
 use ottla_tier::catalog::Listed;
 use ottla_tier::health::Operation;
@@ -19,11 +20,15 @@ const TURN_INTERVALS: i64 = 2;
 const MAX_DELETIONS: usize = 200;
 
 impl RemoteLogManager {
+    pub(super) fn grace_ms(&self) -> i64 {
+        self.interval_ms().saturating_mul(GRACE_INTERVALS)
+    }
+
     /// What this broker has to delete now. It also schedules the next visit.
     pub(super) fn due_expiry(&self, key: PartitionKey, replica: Option<&TieredReplica>) -> Option<Expiry> {
         let now = self.clock.now();
         let mut retention = Retention {
-            grace_ms: self.interval_ms().saturating_mul(GRACE_INTERVALS),
+            grace_ms: self.grace_ms(),
             advances: self.clock.advances(),
             ..Retention::default()
         };
@@ -85,7 +90,9 @@ impl RemoteLogManager {
             quorum: self.services.controller.quorum.clone(),
             published: self.services.metadata.published.clone(),
         };
-        current.catch_up_with(self.clock.uptime()).await;
+        if holds(Rule::ConfirmBeforeExpiry) {
+            current.catch_up_with(self.clock.uptime()).await;
+        }
         self.topic.catch_up(key).await?;
         let replica = self.update(key).await?;
         let Some(Expiry {
