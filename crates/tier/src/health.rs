@@ -2,7 +2,7 @@
 
 use crate::store::StoreError;
 use ottla_base::clock::Uptime;
-use tracing::{error, info};
+use tracing::{error, warn};
 
 /// Failures of one kind are logged at most this often, and one that is not repeated is forgotten after this time.
 const QUIET_MS: i64 = 600_000;
@@ -38,7 +38,7 @@ impl Health {
                 .failure
                 .take_if(|(failed, ..)| [operation, Operation::Check].contains(failed));
             if is_over.is_some() && std::mem::take(&mut self.owes_good_news) {
-                info!("Remote storage at {store} works again.");
+                warn!("Remote storage at {store} works again.");
             }
             return;
         };

@@ -88,7 +88,7 @@ fn large_segments_are_searched_by_offset_and_time() {
 fn aborted_records_stay_hidden_wherever_their_marker_is() {
     let site = Site::new();
     let (_broker, mut client) = site.start(&[]);
-    create(&mut client, 1, &[]);
+    create(&mut client, 1, &[("segment.ms", &i64::MAX.to_string())]);
     let mut producers = ["remote-marker", "committed", "local-marker"].map(|name| Producer::begin(&mut client, name));
     for producer in &mut producers {
         assert_eq!(producer.send(&mut client, 12, "t", 0).0, 0);

@@ -76,6 +76,8 @@ pub(crate) struct TierUsage {
 pub(crate) struct PartitionTier {
     /// `None` until the metadata is loaded.
     pub remote: Mutex<Option<Arc<RemoteLog>>>,
+    /// The last offset that `remote` has had. As in Kafka, it stays when all remote segments are deleted.
+    pub last_offset: Mutex<Option<Offset>>,
     /// Held while `remote` is computed, so that an older result cannot replace a newer one.
     pub updating: Mutex<()>,
     /// Where this follower has to begin, according to the leader of this epoch.
@@ -294,8 +296,8 @@ impl Partition {
 
     /// The last offset in remote storage (KIP-1005).
     pub(crate) fn latest_tiered(&self) -> Option<Position> {
-        let (_, remote) = self.remote_log(&*self.tiered_log()?)?;
-        Some(self.position_of(remote.last_offset()?))
+        let offset = *self.tier.last_offset.lock();
+        self.tiered_log().and(offset).map(|offset| self.position_of(offset))
     }
 
     /// The first offset that is not in remote storage yet (KIP-1023).

@@ -225,6 +225,9 @@ impl RemoteLogManager {
         }
         // Readers must find a segment before retention removes its local records.
         let before = partition.tier.remote.lock().replace(remote.clone());
+        if let Some(last) = remote.last_offset() {
+            *partition.tier.last_offset.lock() = Some(last);
+        }
         log.set_copied_end(remote.copied_end, state.epoch_at(remote.copied_end - 1));
         drop(updating);
         if before.is_none_or(|before| before.copied_end < state.local_start) {
