@@ -15,8 +15,8 @@ short() { [[ -n $all ]] || printf '%s\n' "$@"; }
 count() { if [[ -z $all ]]; then echo "$1"; else echo "$2"; fi; }
 # compat SCRIPT OPTION...
 compat() { "compat/$1" --ottla "$ottla" "${@:2}"; }
-# Always with the same features, so that nothing is compiled twice.
-cargo_test() { cargo test --features s3 "$@"; }
+# Always with the same packages, so that the program and the tests of S3 share their build.
+test_with_s3() { cargo test -p ottla -p ottla-tier --features s3 --lib "$@"; }
 mapfile -t clients < <(short --client={kcat,confluent-kafka-python,java,franz-go,kafkajs})
 
 # Builds the test of this name, and prints its path.
@@ -39,7 +39,10 @@ download_for() {
 
 part rust default "cargo test"
 # Most tests wait more than they compute.
-run_rust() { RUST_TEST_THREADS=$((2 * $(nproc))) cargo_test --no-fail-fast; }
+run_rust() { RUST_TEST_THREADS=$((2 * $(nproc))) cargo test --no-fail-fast; }
+
+part rust-s3 default "the unit tests that need the feature s3" ottla
+run_rust_s3() { test_with_s3 -- store:: settings::; }
 
 part lints default "rustfmt and clippy" cargo-fmt cargo-clippy
 run_lints() {
@@ -180,7 +183,7 @@ run_cluster_clients() {
 }
 
 part portable-io default "recorded exchanges without the system calls of Linux" ottla
-run_portable_io() { OTTLA=$ottla OTTLA_PORTABLE_IO=1 cargo_test --test exchanges; }
+run_portable_io() { OTTLA=$ottla OTTLA_PORTABLE_IO=1 cargo test --test exchanges; }
 
 part telemetry default "metrics that clients push" "${compat[@]}"
 run_telemetry() { compat telemetry; }
@@ -191,15 +194,15 @@ run_page() { compat page; }
 part namespaces default "Rust tests that need a network or a disk of their own" ottla ip user-namespaces
 run_namespaces() {
   unshare --map-root-user --net sh -ec 'ip link set lo up; ip address add 192.0.2.2/24 dev lo
-    cargo test --features s3 --offline --test program -- --ignored addresses:: monitoring::'
-  cargo_test --offline --test attack -- --ignored shortages::
+    cargo test --offline --test program -- --ignored addresses:: monitoring::'
+  cargo test --offline --test attack -- --ignored shortages::
 }
 
 part disk --all "the tests of the log on a real file system" ottla ext4-or-xfs
-run_disk() { TMPDIR=$PWD/target/tmp cargo_test --lib log:: -- --include-ignored; }
+run_disk() { TMPDIR=$PWD/target/tmp cargo test --lib log:: -- --include-ignored; }
 
 part observer --all "Rust tests that follow Kafka's controllers" ottla kafka
-run_observer() { cargo_test --test program observer:: -- --ignored --test-threads 1; }
+run_observer() { cargo test --test program observer:: -- --ignored --test-threads 1; }
 
 part release --all "static builds for x86-64 and ARM, and the systemd service" \
   ottla python3 javac mvn npm kcat curl aarch64-linux-gnu-gcc qemu-aarch64-static root
@@ -230,11 +233,11 @@ run_kafka_exchanges() {
   old=$(mktemp -d) new=$(mktemp -d)
   trap "compat/kafka broker stop '$old' || true; compat/kafka broker stop '$new'" EXIT
   address=$(compat/kafka broker start "$old" --port 19092)
-  OTTLA=$ottla BOOTSTRAP_SERVERS=$address cargo_test --test exchanges
+  OTTLA=$ottla BOOTSTRAP_SERVERS=$address cargo test --test exchanges
   mapfile -t properties < <(grep -v '^#' protocol-tests/kafka-4.4/server.properties)
   address=$(KAFKA_VERSION=4.4.0 FORMAT_OPTS="--release-version 4.4-IV0" \
     compat/kafka broker start "$new" --port 19192 "${properties[@]}")
-  KAFKA_4_4_SERVERS=$address cargo_test --test exchanges kafka_4_4
+  KAFKA_4_4_SERVERS=$address cargo test --test exchanges kafka_4_4
 }
 
 part records --all "the same metadata records as Kafka writes" "${compat[@]}"
