@@ -1,5 +1,6 @@
 //! Limits the memory for data that is on its way to or from the store.
 
+use bytes::Bytes;
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -41,7 +42,23 @@ impl Memory {
     }
 }
 
+struct Counted {
+    bytes: Bytes,
+    _memory: Reservation,
+}
+
+impl AsRef<[u8]> for Counted {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
 impl Reservation {
+    /// Keeps the memory counted for as long as any part of the result is in use.
+    pub fn attach(self, bytes: Bytes) -> Bytes {
+        Bytes::from_owner(Counted { bytes, _memory: self })
+    }
+
     pub fn shrink_to(&mut self, bytes: u64) {
         let surplus = self
             .0

@@ -61,6 +61,7 @@ fn a_read_that_hangs_holds_up_nothing_else() {
     let site = Site::new();
     let settings = [
         ("ottla.remote.storage.timeout.ms", "600000"),
+        ("remote.fetch.max.wait.ms", "50"),
         ("remote.list.offsets.request.timeout.ms", "50"),
     ];
     let (broker, mut client) = site.start_with_records(&settings);
@@ -89,7 +90,7 @@ fn a_read_that_hangs_holds_up_nothing_else() {
     );
     write(&mut client, 0, 3);
     await_offset(&mut client, EARLIEST_LOCAL, 12);
-    assert!(bytes_in(&client.fetch("t", 0, 9).unwrap()) > 0);
+    eventually(|| (bytes_in(&client.fetch("t", 0, 9).unwrap()) > 0).then_some(()));
     assert!(broker.stop().0);
 }
 

@@ -116,6 +116,18 @@ fn retention_covers_both_tiers() {
     eventually(|| files(&site.store(), "").is_empty().then_some(()));
 }
 
+#[test]
+fn local_records_do_not_crowd_out_the_remote_ones_of_a_fetch() {
+    let site = Site::new();
+    let (_broker, mut client) = site.start(&[]);
+    create(&mut client, 2, &[]);
+    write(&mut client, 1, 1);
+    write(&mut client, 0, 4);
+    await_offset(&mut client, EARLIEST_LOCAL, 3);
+    let response: FetchResponse = client.call(12, &fetch_all(2, 0, 50 * MIB)).unwrap();
+    assert!(response.responses[0].partitions.iter().all(|data| bytes_in(data) > 0));
+}
+
 /// KAFKA-16073.
 #[test]
 fn a_reader_never_falls_between_the_tiers() {
@@ -165,16 +177,27 @@ fn remote_reads_keep_to_the_limits_of_the_request_and_of_the_memory() {
 }
 
 #[test]
-fn a_start_reads_only_new_metadata_unless_its_snapshot_is_damaged() {
+fn a_start_needs_no_old_metadata_records_unless_its_snapshot_is_damaged() {
     let site = Site::new();
     site.start_with_records(&[]).0.stop();
-    for records in [0, 6] {
-        let (broker, mut client) = site.start(&[]);
-        assert_serves(&mut client, 0..10);
-        let (_, said) = broker.stop();
-        assert!(said.contains(&format!(" {records} new records")), "{said}");
-        std::fs::write(site.folder.join("data/remote-log-metadata-snapshot"), "damaged").unwrap();
+    std::fs::write(site.folder.join("data/remote-log-metadata-snapshot"), "damaged").unwrap();
+    let (broker, mut client) = site.start(&[]);
+    assert_serves(&mut client, 0..10);
+    for partition in 0..2 {
+        client
+            .delete_records("__remote_log_metadata", partition, -1)
+            .unwrap()
+            .unwrap();
     }
+    broker.stop();
+    let (_broker, mut client) = site.start(&[]);
+    assert_serves(&mut client, 0..10);
+}
+
+#[test]
+fn dump_log_shows_the_metadata() {
+    let site = Site::new();
+    site.start_with_records(&[]).0.stop();
     let logs = files(&site.folder.join("data"), ".log")
         .into_iter()
         .map(|path| path.display().to_string());

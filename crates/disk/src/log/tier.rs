@@ -29,6 +29,9 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
+/// The indexes of a large copy are sparser than the local ones, so that they need less than 1 MiB of memory.
+const MAX_INDEX_ENTRIES: u64 = 16_000;
+
 /// Both change only under the writer lock.
 pub(super) struct TierOffsets {
     pub local_start: AtomicI64,
@@ -212,7 +215,7 @@ impl Log {
         self.flush(offsets.end, now).map_err(|_| has_changed())?;
         let segments = self.segments();
         let segment = &segments[segment_of(&segments, offsets.start)];
-        let (mut closed, mut aborted) = (self.index_batches(offsets.clone())?, Vec::new());
+        let (mut closed, mut aborted) = (self.index_batches(offsets.clone(), segment.size())?, Vec::new());
         if closed.max_timestamp < 0 {
             closed.max_timestamp = segment.modified()?;
         }
@@ -229,10 +232,15 @@ impl Log {
         })
     }
 
-    fn index_batches(&self, Range { start: mut next, end }: Range<Offset>) -> Result<ClosedSegment, ReadError> {
+    fn index_batches(
+        &self,
+        Range { start: mut next, end }: Range<Offset>,
+        size: u64,
+    ) -> Result<ClosedSegment, ReadError> {
         // DeleteRecords may have cut inside a batch.
         let base = self.header_at(next).map_or(next, |first| first.base_offset.min(next));
-        let (mut closed, mut builder) = (ClosedSegment::default(), IndexBuilder::new(base, DEFAULT_INTERVAL));
+        let interval = DEFAULT_INTERVAL.max((size / MAX_INDEX_ENTRIES) as u32);
+        let (mut closed, mut builder) = (ClosedSegment::default(), IndexBuilder::new(base, interval));
         let relative = |offset: Offset| ((offset - base) as u32).to_be_bytes();
         while next < end {
             let bytes = self.read_intact(std::mem::replace(&mut next, end)..end)?;

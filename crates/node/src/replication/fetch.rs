@@ -13,6 +13,7 @@ use ottla_base::types::{ErrorCode, NodeId, Uuid};
 use ottla_decisions::auth::authorizer::Permissions;
 use ottla_messages::fetch_response::PartitionData;
 use ottla_messages::writer::Records;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
@@ -21,6 +22,9 @@ use tokio::time::{sleep_until, timeout_at};
 /// If a waiting fetch takes longer than this to find that it still has too little, it pauses for a multiple of that time.
 const QUICK_READ: Duration = Duration::from_millis(1);
 const PAUSE_PER_READ: u32 = 4;
+
+/// How many partitions of a fetch may be loaded from remote storage at a time, each with about 1 MiB.
+const REMOTE_LOADS: RangeInclusive<u32> = 2..=16;
 
 /// Wakes a fetch without making a partition due.
 const NO_SLOT: usize = usize::MAX;
@@ -69,9 +73,9 @@ pub struct Read {
     pub bytes: usize,
     /// The part of `bytes` that counts towards the leader's replication throttle.
     pub throttled: usize,
-    /// How many partitions have records from remote storage.
-    remote_partitions: usize,
-    awaits_remote: bool,
+    /// How many partitions wait for records from remote storage, and whether any has got some.
+    remote_loads: u32,
+    has_remote: bool,
     /// Whether the response is sent without waiting any longer.
     is_final: bool,
     /// See `ReadRequest::reports`.
@@ -88,14 +92,11 @@ impl FetchReader<'_> {
         loop {
             self.prepare(set, arrived);
             let read = self.read(set, is_first, is_over);
-            let has_nothing = || read.bytes == 0 && read.answers.iter().all(|(_, answer)| answer.error_code == 0);
-            if is_over && read.awaits_remote && has_nothing() && began < remote_deadline {
-                // The last read of a request does not subscribe to its partitions, so it is repeated.
-                (deadline, is_over, is_first, self.min_bytes) = (remote_deadline, false, false, 1);
-                continue;
-            }
             if read.is_final {
-                return read;
+                if !self.waits_for_remote(&read, began < remote_deadline) {
+                    return read;
+                }
+                deadline = remote_deadline;
             }
             // Results take far more memory than the request, so none is kept during the wait.
             drop(read);
@@ -109,8 +110,25 @@ impl FetchReader<'_> {
             }
             let has_timed_out = timeout_at(deadline, set.inbox.filled()).await.is_err();
             (began, is_first) = (Instant::now(), false);
-            is_over = has_timed_out || began >= deadline;
+            is_over |= has_timed_out || began >= deadline;
         }
+    }
+
+    /// Whether a response that is otherwise complete waits for its first remote records. Without that, busy local partitions
+    /// could starve the remote ones. But local records do not keep waiting for a store that hangs.
+    fn waits_for_remote(&self, read: &Read, has_time: bool) -> bool {
+        let Some(tier) = self
+            .brokers
+            .tier()
+            .filter(|_| read.remote_loads > 0 && !read.has_remote)
+        else {
+            return false;
+        };
+        if !has_time {
+            tier.note_late();
+        }
+        let has_error = read.answers.iter().any(|(_, answer)| answer.error_code != 0);
+        has_time && !has_error && (read.bytes == 0 || !tier.is_late())
     }
 
     /// Finds the partitions that are due.
@@ -169,8 +187,9 @@ impl FetchReader<'_> {
             follower: self.mode.follower,
             reports: read.reports,
         };
-        // A partition that is certain to be in the response stays due, and needs no subscription.
-        let may_wait = !read.is_final || entry.told.is_some();
+        // A partition that is certain to be in the response stays due, and needs no subscription, unless it may
+        // be remote.
+        let may_wait = !read.is_final || entry.told.is_some() || !self.remote_max_wait.is_zero();
         let subscribe = |waiters: &Waiters| may_wait.then(|| set.inbox.subscribe(slot, &[waiters]));
         entry.subscription = None;
         let planned = (wanted.offset == 0).then(|| self.replicas.get_planned(topic_id, index));
@@ -249,7 +268,7 @@ impl FetchReader<'_> {
         Ok(answer)
     }
 
-    /// A partition whose records are not in memory yet has none in this response, and does not hold up the others.
+    /// A partition whose records are not in memory yet has none in this response.
     fn read_remote(
         &self,
         partition: &Arc<Partition>,
@@ -264,15 +283,15 @@ impl FetchReader<'_> {
                 ..partition.offsets()
             });
         }
-        let has_room = self
-            .brokers
-            .tier()
-            .is_some_and(|tier| read.remote_partitions < tier.max_partitions_per_response());
-        let Poll::Ready(answer) = partition.fetch_remote(request, if has_room { request.max_bytes } else { 0 })? else {
-            read.awaits_remote = true;
+        // Loads that the response has no room for might be evicted before their turn.
+        if read.remote_loads >= (self.max_bytes >> 20).clamp(*REMOTE_LOADS.start(), *REMOTE_LOADS.end()) {
+            return Ok(partition.offsets());
+        }
+        let Poll::Ready(answer) = partition.fetch_remote(request)? else {
+            read.remote_loads += 1;
             return Ok(partition.offsets());
         };
-        read.remote_partitions += usize::from(answer.records.as_ref().is_some_and(|records| !records.is_empty()));
+        read.has_remote |= answer.records.as_ref().is_some_and(|records| !records.is_empty());
         Ok(answer)
     }
 }

@@ -24,12 +24,15 @@ use ottla_tier::storage::RemoteStorage;
 use ottla_tier::store::{Store, StoreError};
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::task::{Poll, Wake, Waker, ready};
 use tokio::time::timeout;
 
 /// The metrics of a quota cover at most this many throttled attempts, and this time.
 const MAX_THROTTLES: usize = 64;
 const RECENT_MS: i64 = 60_000;
+/// How long `Tier::is_late` lasts.
+const LATE_MS: i64 = 5_000;
 
 /// The remote storage of this broker.
 pub(crate) struct Tier {
@@ -45,6 +48,7 @@ pub(crate) struct Tier {
     pub copy_quota: RemoteQuota,
     pub fetch_quota: RemoteQuota,
     health: Mutex<Health>,
+    late_at: Mutex<Option<Uptime>>,
     clock: SharedClock,
 }
 
@@ -80,6 +84,8 @@ pub(crate) struct PartitionTier {
     pub last_offset: Mutex<Option<Offset>>,
     /// Held while `remote` is computed, so that an older result cannot replace a newer one.
     pub updating: Mutex<()>,
+    /// Whether remote storage was turned off for the topic since the metadata was last read for it.
+    pub was_off: AtomicBool,
     /// Where this follower has to begin, according to the leader of this epoch.
     pub boundary: Mutex<Option<Box<(LeaderEpoch, TierBoundary)>>>,
 }
@@ -99,6 +105,7 @@ impl Tier {
             copy_quota: RemoteQuota::default(),
             fetch_quota: RemoteQuota::default(),
             health: Mutex::default(),
+            late_at: Mutex::default(),
             clock,
         }
     }
@@ -138,9 +145,14 @@ impl Tier {
         self.health.lock().failure(self.clock.uptime())
     }
 
-    /// Each partition of a response holds about 1 MiB until it is sent, and memory must be left for other responses.
-    pub fn max_partitions_per_response(&self) -> usize {
-        (self.settings.memory_bytes >> 20) / 4
+    /// Call this when a fetch has waited for remote records in vain.
+    pub fn note_late(&self) {
+        *self.late_at.lock() = Some(self.clock.uptime());
+    }
+
+    /// Whether that has happened recently.
+    pub fn is_late(&self) -> bool {
+        self.late_at.lock().is_some_and(|at| self.clock.uptime() - at < LATE_MS)
     }
 }
 
@@ -203,7 +215,7 @@ impl Partition {
             return Poll::Pending;
         };
         let now = self.brokers.now();
-        if (wanted.max_bytes == 0 && !wanted.at_least_one) || tier.fetch_quota.exceeded_until(now).is_some() {
+        if tier.fetch_quota.exceeded_until(now).is_some() {
             return Poll::Ready(Ok(Some(RemoteRecords::default())));
         }
         let read = ready!(tier.reader.read(log, &remote, wanted, &Waker::from(self.clone())));
@@ -211,21 +223,22 @@ impl Partition {
             return Poll::Ready(Err(ErrorCode::OffsetOutOfRange));
         }
         let bytes = read.iter().flatten().map(|records| records.batches.len() as u64).sum();
+        if bytes == 0
+            && let Ok(nothing) = read
+        {
+            return Poll::Ready(Ok(nothing));
+        }
         tier.fetch_quota.quota.lock().copied(bytes, now);
         self.traffic.remote.fetches.count(&read, bytes);
         Poll::Ready(tier.noted(Operation::Read, read).map_err(error_code))
     }
 
     /// Serves a consumer for which `Partition::read` has failed with OFFSET_MOVED_TO_TIERED_STORAGE.
-    pub(super) fn fetch_remote(
-        self: &Arc<Self>,
-        reading: &ReadRequest,
-        max_bytes: u32,
-    ) -> Poll<Result<PartitionData, ErrorCode>> {
+    pub(super) fn fetch_remote(self: &Arc<Self>, reading: &ReadRequest) -> Poll<Result<PartitionData, ErrorCode>> {
         let wanted = RemoteRead {
             offset: reading.wanted.offset,
             until: Offset::MAX,
-            max_bytes,
+            max_bytes: reading.max_bytes,
             at_least_one: reading.at_least_one,
             lists_aborted: reading.upto == FetchIsolation::LastStableOffset,
         };

@@ -20,8 +20,8 @@ use tokio::time::sleep;
 
 /// The longest pause before a quota is checked again, or a record is written again.
 const MAX_PAUSE_MS: i64 = 1_000;
-/// Bytes of a segment for each byte that its indexes need while they are built.
-const BYTES_PER_INDEX_BYTE: u64 = 100;
+/// The memory of a copy: one part, one read from the disk, and the indexes.
+const MAX_MEMORY: u64 = PART_BYTES as u64 + (2 << 20);
 
 /// A local segment that is being copied.
 struct Source {
@@ -67,12 +67,7 @@ impl RemoteLogManager {
             self.tier.storage.check().await?;
         }
         self.await_quota(size).await;
-        let buffers = size.min(PART_BYTES as u64) + size.min(1 << 20);
-        let _memory = self
-            .tier
-            .copy_memory
-            .reserve(buffers + size / BYTES_PER_INDEX_BYTE)
-            .await;
+        let _memory = self.tier.copy_memory.reserve(MAX_MEMORY.min(2 * size)).await;
         let now = self.clock.now();
         let (closed, source) = blocking(move || {
             Ok((

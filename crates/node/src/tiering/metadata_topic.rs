@@ -27,7 +27,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::time::sleep;
-use tracing::{info, warn};
+use tracing::warn;
 
 /// A cache in the first log dir. Kafka ignores it, and it may be deleted.
 const SNAPSHOT: &str = "remote-log-metadata-snapshot";
@@ -220,8 +220,7 @@ impl MetadataTopic {
     }
 
     fn note_loaded(&self, index: PartitionId) {
-        let mut loaded = self.loaded.lock();
-        if !loaded.insert(index) {
+        if !self.loaded.lock().insert(index) {
             return;
         }
         let catalog = self.tier.catalog.lock();
@@ -229,13 +228,6 @@ impl MetadataTopic {
             .keys()
             .filter(|key| self.index_for(*key) == index)
             .for_each(|key| self.tier.visits.push(key));
-        if loaded.len() == self.tier.settings.metadata_topic.partitions as usize {
-            let (location, read) = (
-                &self.tier.settings.location,
-                self.records_since_snapshot.load(Ordering::Relaxed),
-            );
-            info!("Tiered storage uses {location}. {read} new records of {REMOTE_LOG_METADATA} were read.");
-        }
     }
 
     /// Does nothing before this many records were read since the last snapshot.

@@ -23,7 +23,7 @@ use ottla_base::config::BrokerConfig;
 use ottla_base::locks::Mutex;
 use ottla_base::system::spawn_blocking;
 use ottla_base::types::ErrorCode;
-use ottla_disk::log::{Log, Tiering};
+use ottla_disk::log::Log;
 use ottla_tier::catalog::Listed;
 use ottla_tier::health::Operation;
 use ottla_tier::jobs::JobQueue;
@@ -193,19 +193,22 @@ impl RemoteLogManager {
         if !self.topic.is_loaded(key) || replicas.is_suspended(key) {
             return Err(ErrorCode::ReplicaNotAvailable);
         }
+        let Some(partition) = blocking(move || Ok(replicas.get(key.0, key.1))).await? else {
+            return Ok(None);
+        };
+        let is_off = partition.tiered_log().is_none();
+        if !is_off && partition.tier.was_off.load(Ordering::Acquire) {
+            // The leader may have deleted the copies of segments that are still on this disk.
+            self.topic.catch_up(key).await?;
+        }
+        partition.tier.was_off.store(is_off, Ordering::Release);
         let manager = self.clone();
-        blocking(move || {
-            replicas
-                .get(key.0, key.1)
-                .map(|partition| manager.update_replica(partition))
-                .transpose()
-        })
-        .await
+        blocking(move || manager.update_replica(partition, is_off).map(Some)).await
     }
 
-    fn update_replica(&self, partition: Arc<Partition>) -> Result<TieredReplica, ErrorCode> {
+    fn update_replica(&self, partition: Arc<Partition>, is_off: bool) -> Result<TieredReplica, ErrorCode> {
         let (updating, log) = (partition.tier.updating.lock(), partition.log());
-        if log.settings().tiering == Tiering::Off && log.log_start() < log.local_start() {
+        if is_off && log.log_start() < log.local_start() {
             partition.delete_records(log.local_start())?;
         }
         let mut state = LogState {
@@ -228,7 +231,8 @@ impl RemoteLogManager {
         if let Some(last) = remote.last_offset() {
             *partition.tier.last_offset.lock() = Some(last);
         }
-        log.set_copied_end(remote.copied_end, state.epoch_at(remote.copied_end - 1));
+        let copied_end = if is_off { state.local_start } else { remote.copied_end };
+        log.set_copied_end(copied_end, state.epoch_at(copied_end - 1));
         drop(updating);
         if before.is_none_or(|before| before.copied_end < state.local_start) {
             partition.wake_all();

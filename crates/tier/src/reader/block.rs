@@ -108,25 +108,13 @@ pub struct Block {
     pub has_transactions: bool,
 }
 
-/// Keeps the memory counted for as long as any response has a part of it.
-struct Counted {
-    bytes: Bytes,
-    _memory: Reservation,
-}
-
-impl AsRef<[u8]> for Counted {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
-    }
-}
-
 impl Block {
     /// Keeps the batches before any damage. Fails if there is none.
     pub fn verify(
         segment: &RemoteSegment,
         position: u64,
         bytes: Bytes,
-        _memory: Reservation,
+        memory: Reservation,
     ) -> Result<Block, StoreError> {
         let (mut first, mut next, mut length, mut has_transactions) = (None, segment.start, 0, false);
         for batch in batches(&bytes) {
@@ -143,7 +131,7 @@ impl Block {
         let first = first.ok_or_else(|| StoreError::Damaged(format!("{segment} is damaged at byte {position}")))?;
         Ok(Block {
             position,
-            bytes: Bytes::from_owner(Counted { bytes, _memory }).slice(..length),
+            bytes: memory.attach(bytes).slice(..length),
             offsets: first..next,
             has_transactions,
         })

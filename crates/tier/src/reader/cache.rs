@@ -16,6 +16,8 @@ use tokio::time::timeout;
 
 /// How long a new value waits for its reader before it may be evicted.
 const PROTECTION: Duration = Duration::from_millis(500);
+/// How long it waits if its memory is not needed. A consumer may work for long between two fetches.
+const UNREAD_LIFETIME: Duration = Duration::from_secs(60);
 /// A load gives up after this time without memory, because its reader may have left.
 const MEMORY_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often such a load looks for a value to evict.
@@ -189,9 +191,16 @@ impl<K: Copy + Ord + Send + 'static, V: Send + Sync + 'static> Cache<K, V> {
 
     pub fn evict_unused(&self, time: Duration) {
         let now = Instant::now();
-        self.entries
-            .lock()
-            .retain(|_, entry| entry.result.is_none() || now < entry.used + time);
+        self.entries.lock().retain(|_, entry| {
+            let unused = now.saturating_duration_since(entry.used);
+            // Quicker readers need the room to load ahead.
+            entry.ahead.take_if(|_| unused >= time);
+            match entry.result {
+                None => true,
+                Some(Ok(_)) if !entry.was_read => unused < UNREAD_LIFETIME,
+                Some(_) => unused < time,
+            }
+        });
     }
 
     /// Whether a load has just given up for lack of memory.

@@ -29,7 +29,7 @@ use std::time::Duration;
 const MAX_WINDOW: usize = 64;
 /// Indexes are loaded this many times as far ahead, because they take two calls, and the blocks wait for them.
 const INDEX_LEAD: usize = 4;
-/// How long blocks and indexes stay in memory without a reader.
+/// How long blocks and indexes stay in memory after their last use.
 const BLOCK_LIFETIME: Duration = Duration::from_secs(5);
 const INDEX_LIFETIME: Duration = Duration::from_secs(60);
 
@@ -58,6 +58,8 @@ pub struct Reader {
     blocks: Arc<Cache<(Uuid, u64), Block>>,
     /// The part of the memory of `blocks` that may wait for a reader.
     ahead: Memory,
+    /// The part that responses may hold. Once slow clients have it all, each response gets only one block.
+    sending: Memory,
     tables: Arc<Cache<Uuid, BlockTable>>,
     aborted: Arc<Cache<AbortedKey, AbortedList>>,
 }
@@ -71,6 +73,7 @@ impl Reader {
             storage,
             blocks: Cache::new(8 * tenth),
             ahead: Memory::new(6 * tenth),
+            sending: Memory::new(2 * tenth),
             tables: Cache::new(tenth),
             aborted: Cache::new(tenth),
         })
@@ -84,7 +87,10 @@ impl Reader {
         wanted: RemoteRead,
         waker: &Waker,
     ) -> Polled<Option<RemoteRecords>> {
-        let mut offset = wanted.offset;
+        let (mut offset, sending) = (wanted.offset, self.sending.try_reserve(BLOCK_BYTES));
+        if !wanted.at_least_one && (wanted.max_bytes == 0 || sending.is_none()) {
+            return Poll::Ready(Ok(Some(RemoteRecords::default())));
+        }
         for span in remote.spans_from(offset) {
             let ahead =
                 |position, window| self.read_ahead(remote.spans_from(offset), position, window, wanted.lists_aborted);
@@ -92,7 +98,7 @@ impl Reader {
                 offset = span.offsets.end;
                 continue;
             };
-            let (batches, offsets) = block.slice(wanted, offset..span.offsets.end);
+            let (mut batches, offsets) = block.slice(wanted, offset..span.offsets.end);
             let mut aborted = Vec::new();
             if wanted.lists_aborted && block.has_transactions && !batches.is_empty() {
                 // A replica that has just begun after the tier may still lack the markers.
@@ -100,6 +106,10 @@ impl Reader {
                     return Poll::Pending;
                 }
                 ready!(self.aborted_in(log, remote, span, &block, waker))?.collect(offsets, Offset::MAX, &mut aborted);
+            }
+            if let Some(mut sending) = sending.filter(|_| !batches.is_empty()) {
+                sending.shrink_to(block.bytes.len() as u64);
+                batches = sending.attach(batches);
             }
             return Poll::Ready(Ok(Some(RemoteRecords { batches, aborted })));
         }
