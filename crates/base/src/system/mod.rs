@@ -84,4 +84,6 @@ pub enum Lane {
     HugeRequests,
     /// Requests of the web page.
     Page,
+    /// Transfers to and from remote storage, with their checksums and signatures.
+    RemoteStorage,
 }

@@ -5,6 +5,7 @@ use crate::tiering::{JobError, RemoteLogManager, TieredReplica, blocking};
 use bytes::{Bytes, BytesMut};
 use ottla_base::clock::milliseconds;
 use ottla_base::record::batch::batches;
+use ottla_base::system::{Lane, aside};
 use ottla_base::types::{ErrorCode, Offset};
 use ottla_disk::log::{ClosedSegment, Log, ReadError};
 use ottla_disk::storage::epoch_checkpoint;
@@ -12,7 +13,7 @@ use ottla_tier::health::Operation;
 use ottla_tier::records::State;
 use ottla_tier::remote_log::epochs_in;
 use ottla_tier::segment::{PartitionKey, RemoteSegment};
-use ottla_tier::storage::Indexes;
+use ottla_tier::storage::{Indexes, RemoteStorage};
 use ottla_tier::store::PART_BYTES;
 use std::ops::Range;
 use std::sync::Arc;
@@ -77,7 +78,10 @@ impl RemoteLogManager {
         })
         .await?;
         let segment = self.begin(replica, &closed).await?;
-        let uploaded = self.upload(&segment, source, closed).await;
+        let uploading = upload(self.tier.storage.clone(), segment.clone(), source, closed);
+        let uploaded = aside(Lane::RemoteStorage, uploading)
+            .await
+            .unwrap_or(Err(ErrorCode::UnknownServerError.into()));
         while self.conclude(&segment, uploaded.is_ok()).await.is_err() {
             sleep(milliseconds(self.interval_ms().min(MAX_PAUSE_MS))).await;
         }
@@ -131,25 +135,6 @@ impl RemoteLogManager {
         Ok(Arc::new(segment))
     }
 
-    async fn upload(&self, segment: &RemoteSegment, mut source: Source, closed: ClosedSegment) -> Result<(), JobError> {
-        let mut upload = self.tier.storage.begin_copy(segment).await?;
-        for position in (0..segment.size).step_by(PART_BYTES) {
-            let (length, part);
-            length = PART_BYTES.min((segment.size - position) as usize);
-            (part, source) = blocking(move || Ok((source.read(length)?, source))).await?;
-            upload.write(part).await?;
-        }
-        let indexes = Indexes {
-            offset: closed.offset_index.into(),
-            time: closed.time_index.into(),
-            producer_snapshot: closed.producer_snapshot.into(),
-            leader_epochs: epoch_checkpoint::encode(&closed.epochs).into(),
-            transactions: closed.txn_index.into(),
-        };
-        upload.finish(indexes).await?;
-        Ok(source.checked(Ok(()))?)
-    }
-
     /// Makes sure that the objects of an upload are on record.
     async fn conclude(&self, segment: &RemoteSegment, is_complete: bool) -> Result<(), JobError> {
         if is_complete {
@@ -166,6 +151,30 @@ impl RemoteLogManager {
         }
         Ok(())
     }
+}
+
+async fn upload(
+    storage: Arc<RemoteStorage>,
+    segment: Arc<RemoteSegment>,
+    mut source: Source,
+    closed: ClosedSegment,
+) -> Result<(), JobError> {
+    let mut upload = storage.begin_copy(&segment).await?;
+    for position in (0..segment.size).step_by(PART_BYTES) {
+        let (length, part);
+        length = PART_BYTES.min((segment.size - position) as usize);
+        (part, source) = blocking(move || Ok((source.read(length)?, source))).await?;
+        upload.write(part).await?;
+    }
+    let indexes = Indexes {
+        offset: closed.offset_index.into(),
+        time: closed.time_index.into(),
+        producer_snapshot: closed.producer_snapshot.into(),
+        leader_epochs: epoch_checkpoint::encode(&closed.epochs).into(),
+        transactions: closed.txn_index.into(),
+    };
+    upload.finish(indexes).await?;
+    Ok(source.checked(Ok(()))?)
 }
 
 impl Source {

@@ -6,7 +6,7 @@
 use crate::memory::{Memory, Reservation};
 use crate::store::StoreError;
 use ottla_base::locks::Mutex;
-use ottla_base::system::{Instant, Tasks};
+use ottla_base::system::{Instant, Lane, Tasks, aside};
 use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -133,7 +133,11 @@ impl<K: Copy + Ord + Send + 'static, V: Send + Sync + 'static> Cache<K, V> {
     fn start(self: &Arc<Self>, key: K, load: Load<V>, ahead: Option<ReadAhead>) -> Entry<V> {
         let (cache, mut loads) = (self.clone(), self.loads.lock());
         while loads.try_join_next().is_some() {}
-        loads.spawn(async move { cache.finish(key, load.await).into_iter().for_each(Waker::wake) });
+        loads.spawn(async move {
+            let loaded = aside(Lane::RemoteStorage, load).await;
+            let loaded = loaded.unwrap_or_else(|| Err(StoreError::Unavailable("a read broke off".into()).into()));
+            cache.finish(key, loaded).into_iter().for_each(Waker::wake);
+        });
         Entry {
             result: None,
             wakers: Vec::new(),
