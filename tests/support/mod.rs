@@ -247,6 +247,15 @@ impl Broker {
         })
     }
 
+    /// Bytes that the process has read from files so far.
+    #[cfg(target_os = "linux")]
+    pub fn read_bytes(&self) -> usize {
+        let text = std::fs::read_to_string(format!("/proc/{}/io", self.child.id())).unwrap();
+        text.lines()
+            .find_map(|line| line.strip_prefix("rchar: ")?.parse().ok())
+            .unwrap()
+    }
+
     /// Processor time used so far.
     pub fn processor_time(&self) -> Duration {
         let text = std::fs::read_to_string(format!("/proc/{}/stat", self.child.id())).unwrap_or_default();

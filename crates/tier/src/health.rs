@@ -14,6 +14,8 @@ pub enum Operation {
     Copy,
     Read,
     Delete,
+    /// Reading `__remote_log_metadata`, without which the store cannot be used.
+    Metadata,
 }
 
 /// The latest failure of a store.
@@ -34,9 +36,7 @@ impl Health {
         now: Uptime,
     ) {
         let Some(error) = error else {
-            let is_over = self
-                .failure
-                .take_if(|(failed, ..)| [operation, Operation::Check].contains(failed));
+            let is_over = self.failure.take_if(|(failed, ..)| *failed == operation);
             if is_over.is_some() && std::mem::take(&mut self.owes_good_news) {
                 warn!("Remote storage at {store} works again.");
             }
@@ -64,7 +64,7 @@ impl Health {
 }
 
 /// Whether a message may be logged again. If so, it counts as logged.
-pub fn is_due(logged_at: &mut Option<Uptime>, now: Uptime) -> bool {
+fn is_due(logged_at: &mut Option<Uptime>, now: Uptime) -> bool {
     let is_due = logged_at.is_none_or(|at| now - at >= QUIET_MS);
     if is_due {
         *logged_at = Some(now);

@@ -79,6 +79,14 @@ impl RemoteStorage {
         Ok(())
     }
 
+    /// Whether the store has a complete copy.
+    pub async fn has(&self, segment: &RemoteSegment) -> Result<bool, StoreError> {
+        match self.size(&self.layout.key(segment, self.layout.marker())).await {
+            Err(StoreError::NotFound(_)) => Ok(false),
+            size => size.map(|_| true),
+        }
+    }
+
     /// Reads exactly this range of the `.log`.
     pub async fn read(&self, segment: &RemoteSegment, range: Range<u64>) -> Result<Bytes, StoreError> {
         self.read_exactly(&self.layout.key(segment, LOG), range).await

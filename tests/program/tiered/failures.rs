@@ -29,6 +29,46 @@ fn an_outage_of_the_store_loses_nothing_and_is_logged_once() {
 }
 
 #[test]
+fn nothing_is_copied_into_the_folder_under_a_missing_mount() {
+    let site = Site::new();
+    let (_broker, mut client) = site.start_with_records(&[]);
+    fs::rename(site.store(), site.folder.join("away")).unwrap();
+    write(&mut client, 0, 3);
+    eventually(|| (site.metric("remotecopyerrors_total") > 0).then_some(()));
+    site.repair_store();
+    await_offset(&mut client, EARLIEST_LOCAL, 12);
+    assert_serves(&mut client, 0..13);
+}
+
+#[test]
+fn the_doctor_tells_if_the_metadata_cannot_be_written_and_the_log_if_it_is_lost() {
+    let site = Site::new();
+    let (broker, mut client) = site.start_with_records(&[]);
+    // A compacted topic refuses records without keys.
+    client
+        .set_topic_config("__remote_log_metadata", "cleanup.policy", "compact")
+        .unwrap();
+    eventually(|| {
+        client
+            .topic_config("__remote_log_metadata", "cleanup.policy")
+            .unwrap()
+            .filter(|policy| policy == "compact")
+    });
+    write(&mut client, 0, 3);
+    let doctor = || tool::run(&format!("doctor --bootstrap-server 127.0.0.1:{}", broker.port)).output;
+    eventually(|| {
+        doctor()
+            .contains("__remote_log_metadata cannot be written")
+            .then_some(())
+    });
+    client.delete_topic("__remote_log_metadata").unwrap();
+    broker.kill();
+    let (broker, mut client) = site.start(&[]);
+    await_offset(&mut client, EARLIEST, 9);
+    assert!(broker.stop().1.contains("t-0 now begins at 9"));
+}
+
+#[test]
 fn a_deleted_topic_leaves_no_objects_even_if_the_store_and_the_broker_fail() {
     let site = Site::new();
     let (broker, mut client) = site.start_with_records(&[]);

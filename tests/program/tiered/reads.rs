@@ -128,6 +128,36 @@ fn local_records_do_not_crowd_out_the_remote_ones_of_a_fetch() {
     assert!(response.responses[0].partitions.iter().all(|data| bytes_in(data) > 0));
 }
 
+#[cfg(target_os = "linux")]
+#[test]
+fn small_fetches_from_many_partitions_do_not_load_the_same_records_again_and_again() {
+    let site = Site::new();
+    let (broker, mut client) = site.start(&[("ottla.remote.storage.memory.bytes", &(16 * MIB).to_string())]);
+    create(&mut client, 16, &[]);
+    for partition in 0..16 {
+        for _ in 0..35 {
+            client
+                .produce("t", partition, batch("small", 1, 30_000, BatchSpec::default()))
+                .unwrap();
+        }
+        eventually(|| (client.offset_for("t", partition, EARLIEST_LOCAL).unwrap().1 == 34).then_some(()));
+    }
+    let before = broker.read_bytes();
+    for (offset, partition) in (0..34).flat_map(|offset| (0..16).map(move |partition| (offset, partition))) {
+        let request = FetchRequest {
+            max_bytes: 40_000,
+            ..fetch_request("t", partition, offset)
+        };
+        let mut response: FetchResponse = client.call(12, &request).unwrap();
+        let Some(Records::Bytes(bytes)) = response.responses[0].partitions[0].records.take() else {
+            panic!()
+        };
+        assert_eq!(batches(&bytes).next().unwrap().header.base_offset, offset);
+    }
+    let loaded = broker.read_bytes() - before;
+    assert!(loaded < 4 * 16 * MIB, "{loaded}");
+}
+
 /// KAFKA-16073.
 #[test]
 fn a_reader_never_falls_between_the_tiers() {

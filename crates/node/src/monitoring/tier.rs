@@ -11,8 +11,10 @@ use std::sync::Arc;
 
 /// The end of a name, the description, and the value.
 type Metric<F> = (&'static str, &'static str, F);
+type CountOf = fn(&RemoteTraffic) -> &Count;
+type SizeOf = fn(&TierUsage) -> u64;
 
-const COUNTERS: [Metric<fn(&RemoteTraffic) -> &Count>; 10] = [
+const COUNTERS: [Metric<CountOf>; 10] = [
     ("remotecopyrequests", "Attempts to copy a segment.", |all| {
         &all.copies.requests
     }),
@@ -35,7 +37,7 @@ const COUNTERS: [Metric<fn(&RemoteTraffic) -> &Count>; 10] = [
     }),
 ];
 
-const GAUGES: [Metric<fn(&TierUsage) -> u64>; 6] = [
+const GAUGES: [Metric<SizeOf>; 6] = [
     ("remotelogsizebytes", "Bytes in remote storage.", |usage| {
         usage.remote_bytes
     }),
@@ -116,7 +118,7 @@ fn write_sizes(partitions: &[Arc<Partition>], exposition: &mut Exposition) {
             );
         }
     }
-    let mut percents = |name: &str, value: fn(&TierUsage) -> u64| {
+    let mut percents = |name: &str, value: SizeOf| {
         let name = format!("kafka_log_remote_remotelogmanager_{name}");
         let mut family = exposition.family(&name, Gauge, "The size in percent of its limit; 0 without one.");
         for (partition, usage) in &led {

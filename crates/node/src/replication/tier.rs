@@ -140,6 +140,11 @@ impl Tier {
         result
     }
 
+    /// For a problem outside of the store that keeps an operation from working.
+    pub fn note_problem(&self, operation: Operation, problem: String) {
+        let _ = self.noted::<()>(operation, Err(StoreError::Unavailable(problem)));
+    }
+
     /// Why the store does not work at present.
     pub fn failure(&self) -> Option<String> {
         self.health.lock().failure(self.clock.uptime())

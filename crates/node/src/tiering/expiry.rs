@@ -4,13 +4,16 @@
 use crate::quorum::current::CurrentMetadata;
 use crate::tiering::{JobError, RemoteLogManager, TieredReplica, blocking};
 use ottla_base::system::rules::{Rule, holds};
+use ottla_base::topics::REMOTE_LOG_METADATA;
 use ottla_disk::log::Tiering;
 use ottla_tier::catalog::Listed;
 use ottla_tier::health::Operation;
 use ottla_tier::records::State;
 use ottla_tier::retention::{Expiry, NEVER, Retention};
 use ottla_tier::segment::PartitionKey;
+use std::collections::BTreeSet;
 use std::sync::Arc;
+use tracing::warn;
 
 /// `Retention::grace_ms`, in task intervals: ten minutes by default.
 const GRACE_INTERVALS: i64 = 20;
@@ -83,37 +86,41 @@ impl RemoteLogManager {
     }
 
     pub(super) async fn expire(self: Arc<Self>, key: PartitionKey) -> Result<(), JobError> {
+        let Some((decided_at, proposed)) = self.proposed.lock().remove(&key) else {
+            return Ok(());
+        };
+        // More may have become due while the job was waiting.
+        self.retries.lock().insert(key);
         // A broker with old metadata could take a new topic for a deleted one, itself for the leader, or apply a limit that
-        // was lifted. So only segments are deleted that were known before the metadata was confirmed.
-        let known = self.topic.segments(key);
+        // was lifted. So it decides again once it has all metadata of that time, and does only what both decisions allow.
         let current = CurrentMetadata {
             quorum: self.services.controller.quorum.clone(),
             published: self.services.metadata.published.clone(),
         };
         if holds(Rule::ConfirmBeforeExpiry) {
-            current.catch_up_with(self.clock.uptime()).await;
+            current.catch_up_with(decided_at).await;
         }
         self.topic.catch_up(key).await?;
         let replica = self.update(key).await?;
-        let Some(Expiry {
-            log_start,
-            mut deletions,
-            ..
-        }) = self.due_expiry(key, replica.as_ref())
-        else {
+        let Some(confirmed) = self.due_expiry(key, replica.as_ref()) else {
             return Ok(());
         };
-        deletions.retain(|one| {
-            known
-                .binary_search_by_key(&one.segment.id, |known| known.segment.id)
-                .is_ok()
-        });
-        deletions.truncate(MAX_DELETIONS);
+        let log_start = proposed.log_start.min(confirmed.log_start);
+        let ids = BTreeSet::from_iter(proposed.deletions.iter().take(MAX_DELETIONS).map(|one| one.segment.id));
+        let mut deletions = confirmed.deletions;
+        deletions.retain(|one| ids.contains(&one.segment.id));
         let traffic = replica
             .as_ref()
             .map(|replica| replica.partition.traffic.clone())
             .unwrap_or_default();
         if let Some(replica) = replica.filter(|replica| replica.state.log_start < log_start) {
+            let (partition, before) = (&replica.partition, replica.state.log_start);
+            if !replica.remote.covers(before..log_start) {
+                let (topic, index) = (&partition.topic, partition.index);
+                warn!(
+                    "{topic}-{index} now begins at {log_start}: {REMOTE_LOG_METADATA} lacks segments from {before} on"
+                );
+            }
             blocking(move || replica.partition.delete_records(log_start)).await?;
         }
         let new = deletions.iter().filter(|one| one.state != State::DeleteStarted);

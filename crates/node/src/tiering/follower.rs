@@ -31,6 +31,13 @@ impl RemoteLogManager {
         }
         let leader = Leader::of(&self.services.metadata.image(), key)?;
         let boundary = self.find_boundary(&partition, leader).await;
+        if let Err(JobError::Broker(ErrorCode::TopicAuthorizationFailed)) = boundary {
+            let problem = format!(
+                "to begin a replica, the brokers' user needs Describe on {}",
+                partition.topic
+            );
+            self.tier.note_problem(Operation::Read, problem);
+        }
         partition.traffic.remote.follower_starts.count(&boundary, 0);
         *partition.tier.boundary.lock() = Some(Box::new((leader.epoch, boundary?)));
         Ok(())

@@ -7,7 +7,7 @@ use crate::replication::tier::Tier;
 use crate::services::Services;
 use crate::tiering::topic_client::{CONSUMER, EARLIEST, LATEST, Leader, TopicClient};
 use ottla_base::blocking::may_take_long;
-use ottla_base::clock::{Uptime, milliseconds};
+use ottla_base::clock::milliseconds;
 use ottla_base::locks::Mutex;
 use ottla_base::record::batch::batches;
 use ottla_base::record::build::{BatchBuilder, BatchSpec};
@@ -19,7 +19,7 @@ use ottla_client::client::producer::partitioner;
 use ottla_disk::storage::replace::replace;
 use ottla_messages::create_topics_request::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
 use ottla_tier::catalog::{Catalog, Listed};
-use ottla_tier::health::is_due;
+use ottla_tier::health::Operation;
 use ottla_tier::records::{self, State};
 use ottla_tier::segment::{PartitionKey, RemoteSegment};
 use std::collections::BTreeSet;
@@ -27,7 +27,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::time::sleep;
-use tracing::warn;
 
 /// A cache in the first log dir. Kafka ignores it, and it may be deleted.
 const SNAPSHOT: &str = "remote-log-metadata-snapshot";
@@ -46,7 +45,6 @@ pub struct MetadataTopic {
     /// The partitions that were read to their end since the start.
     loaded: Mutex<BTreeSet<PartitionId>>,
     records_since_snapshot: AtomicUsize,
-    warned_at: Mutex<Option<Uptime>>,
 }
 
 impl MetadataTopic {
@@ -59,7 +57,6 @@ impl MetadataTopic {
             tier,
             loaded: Mutex::default(),
             records_since_snapshot: AtomicUsize::new(0),
-            warned_at: Mutex::default(),
         }
     }
 
@@ -98,7 +95,15 @@ impl MetadataTopic {
             error @ (ErrorCode::TopicAuthorizationFailed | ErrorCode::NotEnoughReplicas | ErrorCode::InvalidRecord),
         ) = written
         {
-            self.warn(&format!("cannot be written: {}", error.name()));
+            let operation = if matches!(state, State::CopyStarted | State::Copied) {
+                Operation::Copy
+            } else {
+                Operation::Delete
+            };
+            self.tier.note_problem(
+                operation,
+                format!("{REMOTE_LOG_METADATA} cannot be written: {}", error.name()),
+            );
         }
         written?;
         self.read_from(&[leader]).await
@@ -112,20 +117,16 @@ impl MetadataTopic {
             let mut pause_ms = self.services.metadata.config().remote_task_interval_ms();
             if let Err(problem) = self.read_all().await {
                 if clock.uptime() - *failing_since.get_or_insert(clock.uptime()) >= WARN_AFTER_MS {
-                    self.warn(&problem);
+                    self.tier
+                        .note_problem(Operation::Metadata, format!("{REMOTE_LOG_METADATA} {problem}"));
                 }
                 pause_ms = pause_ms.min(RETRY_MS);
             } else {
                 failing_since = None;
+                let _ = self.tier.noted(Operation::Metadata, Ok(()));
             }
             self.store_snapshot(RECORDS_PER_SNAPSHOT).await;
             sleep(milliseconds(pause_ms)).await;
-        }
-    }
-
-    fn warn(&self, problem: &str) {
-        if is_due(&mut self.warned_at.lock(), self.services.process.clock.uptime()) {
-            warn!("Tiered storage has to wait, because {REMOTE_LOG_METADATA} {problem}");
         }
     }
 

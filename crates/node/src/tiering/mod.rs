@@ -28,6 +28,7 @@ use ottla_tier::catalog::Listed;
 use ottla_tier::health::Operation;
 use ottla_tier::jobs::JobQueue;
 use ottla_tier::remote_log::{LogState, RemoteLog};
+use ottla_tier::retention::Expiry;
 use ottla_tier::segment::PartitionKey;
 use ottla_tier::store::StoreError;
 use std::collections::{BTreeMap, BTreeSet};
@@ -69,6 +70,8 @@ struct RemoteLogManager {
     /// Held by the copy that waits for the quota.
     copy_turn: tokio::sync::Mutex<()>,
     expiries: JobQueue,
+    /// What the waiting jobs of `expiries` may delete at most, and when that was decided.
+    proposed: Mutex<BTreeMap<PartitionKey, (Uptime, Expiry)>>,
     /// Partitions that are visited in the next round even if they do not change.
     retries: Mutex<BTreeSet<PartitionKey>>,
     /// Partitions of deleted topics that still have remote segments, and when that was noticed.
@@ -96,6 +99,7 @@ pub async fn run(services: Arc<Services>, tier: Arc<Tier>, mut stop: watch::Rece
         copies: JobQueue::default(),
         copy_turn: Default::default(),
         expiries: JobQueue::default(),
+        proposed: Mutex::default(),
         retries: Mutex::default(),
         deleted: Mutex::default(),
     });
@@ -181,7 +185,8 @@ impl RemoteLogManager {
         {
             self.copies.push(key);
         }
-        if self.due_expiry(key, replica.as_ref()).is_some() {
+        if let Some(expiry) = self.due_expiry(key, replica.as_ref()) {
+            self.proposed.lock().entry(key).or_insert((self.clock.uptime(), expiry));
             self.expiries.push(key);
         }
         Ok(())

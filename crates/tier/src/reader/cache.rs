@@ -22,7 +22,8 @@ const UNREAD_LIFETIME: Duration = Duration::from_secs(60);
 const MEMORY_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often such a load looks for a value to evict.
 const EVICTION_INTERVAL: Duration = Duration::from_millis(5);
-/// How long `is_starved` lasts.
+/// How long `is_crowded` and `is_starved` last.
+const CROWDING: Duration = Duration::from_secs(60);
 const STARVATION: Duration = Duration::from_secs(2);
 /// Further readers are not woken, and find the value with their next request.
 const MAX_WAKERS: usize = 1024;
@@ -56,7 +57,16 @@ pub struct Cache<K, V> {
     turn: tokio::sync::Mutex<()>,
     entries: Mutex<BTreeMap<K, Entry<V>>>,
     loads: Mutex<Tasks<()>>,
+    crowded_at: Mutex<Option<Instant>>,
     starved_at: Mutex<Option<Instant>>,
+}
+
+/// How far a value was read. Values are evicted in this order.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Progress {
+    Finished,
+    Unread,
+    InUse,
 }
 
 struct Entry<V> {
@@ -64,7 +74,7 @@ struct Entry<V> {
     result: Option<Result<Arc<V>, StoreError>>,
     wakers: Vec<Waker>,
     ahead: Option<ReadAhead>,
-    was_read: bool,
+    progress: Progress,
     /// When it was loaded, or last read.
     used: Instant,
 }
@@ -76,6 +86,7 @@ impl<K: Copy + Ord + Send + 'static, V: Send + Sync + 'static> Cache<K, V> {
             turn: Default::default(),
             entries: Mutex::default(),
             loads: Mutex::new(Tasks::new()),
+            crowded_at: Mutex::default(),
             starved_at: Mutex::default(),
         })
     }
@@ -96,7 +107,7 @@ impl<K: Copy + Ord + Send + 'static, V: Send + Sync + 'static> Cache<K, V> {
             entry.wakers.extend(waker.filter(is_new).cloned());
             return Poll::Pending;
         };
-        (entry.was_read, entry.used) = (true, Instant::now());
+        (entry.progress, entry.used) = (Progress::InUse, Instant::now());
         if result.is_err() {
             entries.remove(&key);
         }
@@ -142,7 +153,7 @@ impl<K: Copy + Ord + Send + 'static, V: Send + Sync + 'static> Cache<K, V> {
             result: None,
             wakers: Vec::new(),
             ahead,
-            was_read: false,
+            progress: Progress::Unread,
             used: Instant::now(),
         }
     }
@@ -186,10 +197,14 @@ impl<K: Copy + Ord + Send + 'static, V: Send + Sync + 'static> Cache<K, V> {
     fn evict(&self) -> Option<Entry<V>> {
         let (mut entries, now) = (self.entries.lock(), Instant::now());
         let may_go = |entry: &Entry<V>| {
-            matches!(entry.result, Some(Ok(_))) && (entry.was_read || entry.used + PROTECTION <= now)
+            matches!(entry.result, Some(Ok(_)))
+                && (entry.progress != Progress::Unread || entry.used + PROTECTION <= now)
         };
         let candidates = entries.iter().filter(|(_, entry)| may_go(entry));
-        let key = *candidates.min_by_key(|(_, entry)| (!entry.was_read, entry.used))?.0;
+        let (&key, entry) = candidates.min_by_key(|(_, entry)| (entry.progress, entry.used))?;
+        if entry.progress != Progress::Finished {
+            *self.crowded_at.lock() = Some(now);
+        }
         entries.remove(&key)
     }
 
@@ -201,10 +216,24 @@ impl<K: Copy + Ord + Send + 'static, V: Send + Sync + 'static> Cache<K, V> {
             entry.ahead.take_if(|_| unused >= time);
             match entry.result {
                 None => true,
-                Some(Ok(_)) if !entry.was_read => unused < UNREAD_LIFETIME,
+                Some(Ok(_)) if entry.progress == Progress::Unread => unused < UNREAD_LIFETIME,
                 Some(_) => unused < time,
             }
         });
+    }
+
+    /// Call this when a reader has reached the end of a value.
+    pub fn note_finished(&self, key: K) {
+        self.entries.lock().entry(key).and_modify(|entry| {
+            if entry.result.is_some() {
+                entry.progress = Progress::Finished
+            }
+        });
+    }
+
+    /// Whether values had to be evicted recently before their readers had finished them.
+    pub fn is_crowded(&self) -> bool {
+        self.crowded_at.lock().is_some_and(|at| at.elapsed() < CROWDING)
     }
 
     /// Whether a load has just given up for lack of memory.

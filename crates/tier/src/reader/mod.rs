@@ -25,6 +25,9 @@ use std::sync::Arc;
 use std::task::{Poll, Waker, ready};
 use std::time::Duration;
 
+/// The limits for one load, unless its first batch is larger. A block is longer than usual only if its index is sparse.
+const MAX_LOAD_BYTES: u64 = 2 * BLOCK_BYTES;
+const SHORT_LOAD_BYTES: u64 = BLOCK_BYTES / 8;
 /// The most blocks that are loaded ahead of one reader.
 const MAX_WINDOW: usize = 64;
 /// Indexes are loaded this many times as far ahead, because they take two calls, and the blocks wait for them.
@@ -64,6 +67,15 @@ pub struct Reader {
     aborted: Arc<Cache<AbortedKey, AbortedList>>,
 }
 
+/// How much is loaded for a reader.
+#[derive(Clone, Copy)]
+enum Loading<'a> {
+    /// The function gets the position and the number of the blocks to load ahead.
+    Whole(&'a dyn Fn(u64, usize)),
+    /// For a reader that takes little at a time while memory is scarce. A whole block would be evicted before its end.
+    Short,
+}
+
 type Polled<T> = Poll<Result<T, StoreError>>;
 
 impl Reader {
@@ -94,7 +106,13 @@ impl Reader {
         for span in remote.spans_from(offset) {
             let ahead =
                 |position, window| self.read_ahead(remote.spans_from(offset), position, window, wanted.lists_aborted);
-            let Some(block) = ready!(self.block_at(span, offset, waker, &ahead))? else {
+            let takes_little = u64::from(wanted.max_bytes) < BLOCK_BYTES || wanted.until < Offset::MAX;
+            let loading = if takes_little && self.blocks.is_crowded() {
+                Loading::Short
+            } else {
+                Loading::Whole(&ahead)
+            };
+            let Some(block) = ready!(self.block_at(span, offset, waker, loading))? else {
                 offset = span.offsets.end;
                 continue;
             };
@@ -105,7 +123,14 @@ impl Reader {
                 if log.last_stable_offset() < block.offsets.end.min(span.offsets.end) {
                     return Poll::Pending;
                 }
-                ready!(self.aborted_in(log, remote, span, &block, waker))?.collect(offsets, Offset::MAX, &mut aborted);
+                ready!(self.aborted_in(log, remote, span, &block, waker))?.collect(
+                    offsets.clone(),
+                    Offset::MAX,
+                    &mut aborted,
+                );
+            }
+            if offsets.end >= block.offsets.end {
+                self.blocks.note_finished((span.segment.id, block.position));
             }
             if let Some(mut sending) = sending.filter(|_| !batches.is_empty()) {
                 sending.shrink_to(block.bytes.len() as u64);
@@ -134,7 +159,8 @@ impl Reader {
             }
             let mut next = self.last_indexed_before(&span.segment, time).await?.max(start);
             while next < end
-                && let Some(block) = poll_fn(|task| self.block_at(span, next, task.waker(), &|_, _| {})).await?
+                && let Some(block) =
+                    poll_fn(|task| self.block_at(span, next, task.waker(), Loading::Whole(&|_, _| {}))).await?
             {
                 next = block.offsets.end;
                 let search = spawn_blocking(move || {
@@ -166,17 +192,20 @@ impl Reader {
         self.blocks.is_starved()
     }
 
-    /// The block with the first batch of a span from this offset on. `ahead` gets the position and the number of the blocks to
-    /// load after it.
+    /// The block with the first batch of a span from this offset on.
     fn block_at(
         self: &Arc<Self>,
         span: &Span,
         offset: Offset,
         waker: &Waker,
-        ahead: &dyn Fn(u64, usize),
+        loading: Loading<'_>,
     ) -> Polled<Option<Arc<Block>>> {
         let segment = &span.segment;
-        let table = ready!(self.table(segment, Some(waker)))?;
+        let (table, max_bytes) = match loading {
+            Loading::Whole(_) => (self.table(segment, Some(waker)), MAX_LOAD_BYTES),
+            Loading::Short => (self.cached_table(segment, Some(waker)), SHORT_LOAD_BYTES),
+        };
+        let table = ready!(table)?;
         loop {
             let (start, end) = table.find(offset);
             if start.position >= end {
@@ -184,10 +213,12 @@ impl Reader {
             }
             let key = (segment.id, start.position);
             let window = self.blocks.take_window(key);
-            let block = self
-                .blocks
-                .get(key, Some(waker), || self.load_block(segment, start.position..end));
-            window.inspect(|window| ahead(end, MAX_WINDOW.min(*window)));
+            let block = self.blocks.get(key, Some(waker), || {
+                self.load_block(segment, start.position..end, max_bytes)
+            });
+            if let (Some(window), Loading::Whole(ahead)) = (window, loading) {
+                ahead(end, window.min(MAX_WINDOW));
+            }
             let block = ready!(block)?;
             if start.is_from_index && block.offsets.start > start.offset {
                 return Poll::Ready(Err(StoreError::Damaged(format!("the index of {segment} is damaged"))));
@@ -222,7 +253,7 @@ impl Reader {
                     let load = || {
                         Some((
                             self.ahead.try_reserve(end - start)?,
-                            self.load_block(segment, start..end),
+                            self.load_block(segment, start..end, MAX_LOAD_BYTES),
                         ))
                     };
                     if start >= end || !self.blocks.load_ahead((segment.id, start), window, load) {
@@ -242,6 +273,11 @@ impl Reader {
         if segment.size <= BLOCK_BYTES {
             return Poll::Ready(Ok(Arc::new(BlockTable::new(segment, &[], None))));
         }
+        self.cached_table(segment, waker)
+    }
+
+    /// This one remembers where short blocks have ended.
+    fn cached_table(self: &Arc<Self>, segment: &Arc<RemoteSegment>, waker: Option<&Waker>) -> Polled<Arc<BlockTable>> {
         self.tables.get(segment.id, waker, || {
             let (reader, segment) = (self.clone(), segment.clone());
             Box::pin(async move {
@@ -251,11 +287,15 @@ impl Reader {
         })
     }
 
-    fn load_block(self: &Arc<Self>, segment: &Arc<RemoteSegment>, Range { start, end }: Range<u64>) -> Load<Block> {
+    fn load_block(
+        self: &Arc<Self>,
+        segment: &Arc<RemoteSegment>,
+        Range { start, end }: Range<u64>,
+        max_bytes: u64,
+    ) -> Load<Block> {
         let (reader, segment) = (self.clone(), segment.clone());
         Box::pin(async move {
-            // The range is longer only if the index is sparse, or a batch is large.
-            let mut length = (end - start).min(2 * BLOCK_BYTES);
+            let mut length = (end - start).min(max_bytes);
             loop {
                 let memory = reader.blocks.reserve(length).await?;
                 let bytes = reader.storage.read(&segment, start..start + length).await?;
