@@ -62,7 +62,7 @@ impl RemoteStorage {
         })
     }
 
-    /// Removes what unfinished writes have left behind. Whole objects stay; the next attempt replaces them.
+    /// Removes what unfinished writes have left behind. Whole objects stay.
     pub async fn abort_copy(&self, segment: &RemoteSegment) -> Result<(), StoreError> {
         for key in self.layout.keys(segment) {
             self.call(self.store.abort_uploads(&key)).await?;
@@ -172,7 +172,7 @@ impl RemoteStorage {
     }
 }
 
-/// A copy under way. After an error, drop it and call `abort_copy`.
+/// A copy under way. After an error, drop it and call `delete`.
 pub struct SegmentUpload<'a> {
     storage: &'a RemoteStorage,
     segment: RemoteSegment,

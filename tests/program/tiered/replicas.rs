@@ -4,12 +4,10 @@ use super::*;
 use crate::support::combined::Nodes;
 use crate::support::log::numbered;
 
-/// Also KAFKA-20732: the limit has room for all records, but not for any of them twice.
-#[test]
-fn a_follower_that_skips_the_remote_records_can_lead() {
-    let store = TestFolder::make();
+/// Three nodes with the topic `t`, which node 1 leads.
+fn cluster(store: &TestFolder) -> Nodes {
     let url = format!("ottla.remote.storage.url=file://{}", store.path().display());
-    let mut nodes = Nodes::start(&format!("{SETTINGS}\n{url}"), "");
+    let nodes = Nodes::start(&format!("{SETTINGS}\n{url}"), "");
     nodes.create(
         "t",
         "1:2:3 --config remote.storage.enable=true --config retention.bytes=3100000",
@@ -18,6 +16,14 @@ fn a_follower_that_skips_the_remote_records_can_lead() {
         .client(1)
         .metadata_when(|metadata| metadata.topics.len() == 2)
         .unwrap();
+    nodes
+}
+
+/// Also KAFKA-20732: the limit has room for all records, but not for any of them twice.
+#[test]
+fn a_follower_that_skips_the_remote_records_can_lead() {
+    let store = TestFolder::make();
+    let mut nodes = cluster(&store);
     let producer = eventually(|| nodes.client(1).init_producer().ok().filter(|(id, _)| *id >= 0));
     nodes.kill(&[2]);
     nodes.until(1, |partition| partition.isr_nodes.len() == 2);
@@ -34,6 +40,25 @@ fn a_follower_that_skips_the_remote_records_can_lead() {
     await_offset(&mut client, EARLIEST_LOCAL, 12);
     assert_serves(&mut client, 0..13);
     assert_eq!(files(store.path(), ".log").len(), 4);
+}
+
+#[test]
+fn a_follower_that_has_lost_its_local_start_and_its_epochs_begins_after_the_remote_records() {
+    let store = TestFolder::make();
+    let mut nodes = cluster(&store);
+    nodes.write(0, &large(BatchSpec::default()));
+    write(&mut nodes.client(1), 0, 9);
+    await_offset(&mut nodes.client(1), EARLIEST_LOCAL, 9);
+    eventually(|| (files(&nodes.dir(2).join("t-0"), ".log").len() == 1).then_some(()));
+    assert_eq!(nodes.client(1).delete_records("t", 0, 1).unwrap(), Ok(1));
+    nodes.kill(&[2]);
+    nodes.until(1, |partition| partition.isr_nodes.len() == 2);
+    nodes.shell("rm 2/t-0/.ottla_* 2/t-0/leader-epoch-checkpoint");
+    nodes.run(&[2]);
+    nodes.until(2, |partition| partition.isr_nodes.len() == 3);
+    nodes.kill(&[1]);
+    await_offset(&mut nodes.client(2), -1, 10);
+    assert_serves(&mut nodes.client(2), 1..10);
 }
 
 /// KAFKA-16711.

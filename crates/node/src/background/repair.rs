@@ -17,7 +17,7 @@ use ottla_base::system::spawn_blocking;
 use ottla_base::types::{ErrorCode, NodeId, Offset, PartitionId, Timestamp, Uuid};
 use ottla_client::peers::broker::RemoteBroker;
 use ottla_decisions::metadata::{Image, MetadataVersion};
-use ottla_disk::log::{Log, Repair, RepairSource};
+use ottla_disk::log::{Health, Log, Repair, RepairSource};
 use ottla_messages::fetch_response::FetchResponse;
 use ottla_messages::writer::Records;
 use std::collections::{BTreeMap, BTreeSet};
@@ -237,6 +237,11 @@ impl<'a> Attempt<'a> {
         for other in others {
             has_source = has_source || self.read(*other, damaged).await.is_some();
         }
+        if self.lacks_local_start(damaged) {
+            may_take_long(|| self.log.degrade(Health::doubtful(self.log.log_start())))?;
+            self.partition.note_doubtful();
+            return Err(io::Error::other("it begins again after the records in remote storage"));
+        }
         if !has_source {
             return Err(self.no_source(damaged));
         }
@@ -263,6 +268,16 @@ impl<'a> Attempt<'a> {
             }
         }
         may_take_long(|| repair.finish())
+    }
+
+    /// Whether the start has missed records at the beginning that the leader has only in remote storage. If the local start
+    /// offset is lost, these are all remote records, and a repair would download them.
+    fn lacks_local_start(&self, damaged: Offset) -> bool {
+        let known = self.image.partition(self.partition.topic_id, self.partition.index);
+        let answer = known.and_then(|known| self.errors.get(&known.leader));
+        answer == Some(&ErrorCode::OffsetMovedToTieredStorage)
+            && damaged <= self.log.local_start()
+            && self.log.needs_replay()
     }
 
     async fn copy_from_any(&mut self, others: &[NodeId]) -> io::Result<()> {

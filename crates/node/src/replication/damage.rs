@@ -69,6 +69,11 @@ impl Partition {
         }
     }
 
+    /// Has the controller told that the log has become doubtful.
+    pub(crate) fn note_doubtful(&self) {
+        self.brokers.damage_found.notify_one();
+    }
+
     /// Call this when a repair has succeeded.
     pub(crate) fn end_repair(&self) {
         self.repair.accepted_loss.lock().clear();

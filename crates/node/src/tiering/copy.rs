@@ -83,6 +83,10 @@ impl RemoteLogManager {
         let uploaded = aside(Lane::RemoteStorage, uploading)
             .await
             .unwrap_or(Err(ErrorCode::UnknownServerError.into()));
+        if uploaded.is_err() {
+            // This only frees the space early. The copy stays on record until `expiry` has deleted it once more.
+            let _ = self.tier.storage.delete(&segment).await;
+        }
         while self.conclude(&segment, uploaded.is_ok()).await.is_err() {
             sleep(milliseconds(self.interval_ms().min(MAX_PAUSE_MS))).await;
         }
@@ -118,15 +122,13 @@ impl RemoteLogManager {
         quota.quota.lock().copied(bytes, self.clock.uptime());
     }
 
-    /// Another attempt at the same records keeps the segment id. So an outage leaves few records and objects, and a write
-    /// that the store carries out after its timeout does no harm. An id is not used in the second half of its grace period,
-    /// because another broker could delete the objects while they are still being written.
+    /// Each attempt has a new id, because the store may carry out a write of an earlier one after its timeout.
     async fn begin(&self, replica: &TieredReplica, closed: &ClosedSegment) -> Result<Arc<RemoteSegment>, JobError> {
-        let describe = |id, copied_at| RemoteSegment {
+        let segment = RemoteSegment {
             topic: replica.partition.topic.clone(),
             topic_id: replica.partition.topic_id,
             partition: replica.partition.index,
-            id,
+            id: (self.services.process.fresh_id)(),
             start: closed.offsets.start,
             end: closed.offsets.end,
             max_timestamp: closed.max_timestamp,
@@ -134,19 +136,8 @@ impl RemoteLogManager {
             size: closed.size,
             may_have_aborted: !closed.txn_index.is_empty(),
             broker: self.services.metadata.node_id,
-            copied_at,
+            copied_at: self.clock.now(),
         };
-        let oldest = self.clock.now().saturating_sub(self.grace_ms() / 2);
-        let unfinished = replica
-            .listed
-            .iter()
-            .filter(|listed| listed.state == State::CopyStarted && listed.segment.copied_at >= oldest);
-        let mut unfinished = unfinished.map(|listed| &listed.segment);
-        if let Some(earlier) = unfinished.find(|earlier| ***earlier == describe(earlier.id, earlier.copied_at)) {
-            self.tier.storage.abort_copy(earlier).await?;
-            return Ok(earlier.clone());
-        }
-        let segment = describe((self.services.process.fresh_id)(), self.clock.now());
         if segment.epochs.is_empty() {
             // No reader would find this copy, and Kafka would stop reading the topic at its record.
             return Err(ErrorCode::UnknownLeaderEpoch.into());

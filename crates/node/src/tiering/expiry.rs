@@ -23,15 +23,11 @@ const TURN_INTERVALS: i64 = 2;
 const MAX_DELETIONS: usize = 200;
 
 impl RemoteLogManager {
-    pub(super) fn grace_ms(&self) -> i64 {
-        self.interval_ms().saturating_mul(GRACE_INTERVALS)
-    }
-
     /// What this broker has to delete now. It also schedules the next visit.
     pub(super) fn due_expiry(&self, key: PartitionKey, replica: Option<&TieredReplica>) -> Option<Expiry> {
         let now = self.clock.now();
         let mut retention = Retention {
-            grace_ms: self.grace_ms(),
+            grace_ms: self.interval_ms().saturating_mul(GRACE_INTERVALS),
             advances: self.clock.advances(),
             ..Retention::default()
         };
