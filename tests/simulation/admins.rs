@@ -3,6 +3,7 @@
 use crate::again;
 use crate::client::Client;
 use crate::cluster::brokers;
+use crate::configs::HIGHEST_MIN_ISR;
 use crate::history::History;
 use crate::repairs::Open;
 use crate::topics::{ALL, INTERNAL, LONG, NUMBERS, Partition, Topic};
@@ -25,6 +26,7 @@ use ottla_messages::metadata_response::{MetadataResponse, MetadataResponsePartit
 use ottla_messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest};
 use ottla_messages::write_txn_markers_response::WriteTxnMarkersResponse;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -89,7 +91,7 @@ impl Admin {
         let topics = self.client.metadata_of(leader).await.map(|metadata| metadata.topics);
         let mut partitions = topics.iter().flatten().flat_map(|topic| &topic.partitions);
         let known = partitions.find(|known| known.partition_index == partition.index);
-        known.is_some_and(|known| known.isr_nodes.len() >= brokers().len().min(2))
+        known.is_some_and(|known| known.isr_nodes.len() >= brokers().len().min(HIGHEST_MIN_ISR.load(Ordering::Relaxed)))
     }
 
     /// Returns whether the deletion was acknowledged.

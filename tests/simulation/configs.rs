@@ -9,6 +9,7 @@ use ottla_messages::incremental_alter_configs_request::{
 };
 use ottla_messages::incremental_alter_configs_response::IncrementalAlterConfigsResponse;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::sleep;
@@ -63,8 +64,12 @@ pub async fn keep_switching_compaction(history: Arc<History>, stop: watch::Recei
     }
 }
 
+/// The highest value that `min.insync.replicas` may have in this run.
+pub static HIGHEST_MIN_ISR: AtomicUsize = AtomicUsize::new(2);
+
 /// Raises `min.insync.replicas` and lowers it again, so that leaders and the controller disagree about it for a while.
 pub async fn keep_switching_min_isr(history: Arc<History>, stop: watch::Receiver<bool>) {
+    HIGHEST_MIN_ISR.store(3, Ordering::Relaxed);
     while !*stop.borrow() {
         for count in ["3", "2"] {
             sleep(Duration::from_millis(random::below(6_000))).await;

@@ -344,6 +344,7 @@ async fn judge_tier(history: &Arc<History>) {
     if !tier::is_on() {
         return;
     }
+    tier::checks::date_segments();
     store::set_fault(Some(Fault::of_all_calls(Effect::Hangs)), history);
     sleep(Duration::from_secs(1)).await;
     availability::check(history).await;

@@ -10,13 +10,17 @@ use crate::tier::store::{FOLLOWER_STARTS, OBJECTS, READS};
 use crate::topics::{Keeping, Partition};
 use crate::{log_dirs, replicas};
 use ottla_base::record::batch::batches;
+use ottla_base::system;
+use ottla_base::system::simulated::hosts::HostId;
 use ottla_base::topics::REMOTE_LOG_METADATA;
 use ottla_messages::writer::Records;
 use ottla_tier::catalog::{Catalog, Listed};
 use ottla_tier::records::{self, State};
 use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::path::PathBuf;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 use tokio::time::{sleep, timeout};
 
 /// Includes the retention of `BRIEF`, and the 20 task intervals for which an unfinished copy stays.
@@ -75,13 +79,33 @@ async fn check() -> Result<(), String> {
     Ok(())
 }
 
+/// Retention judges a segment that was once damaged by the time of its file. That is a real time, far in the simulated future.
+pub fn date_segments() {
+    let now = UNIX_EPOCH + Duration::from_millis(system::date() as u64);
+    for partition in TOPICS.into_iter().flat_map(|topic| topic.all_partitions()) {
+        for path in brokers().iter().flat_map(|node| segment_files(*node, partition)) {
+            File::open(path).unwrap().set_modified(now).unwrap();
+        }
+    }
+}
+
+fn segment_files(node: HostId, partition: Partition) -> Vec<PathBuf> {
+    let folders = log_dirs::folders_of(node, &partition.to_string());
+    let paths = folders
+        .iter()
+        .flat_map(std::fs::read_dir)
+        .flatten()
+        .flatten()
+        .map(|file| file.path());
+    paths.filter(|path| path.extension() == Some("log".as_ref())).collect()
+}
+
 fn check_disks(partition: Partition) -> Result<(), String> {
     for node in brokers() {
-        let folders = log_dirs::folders_of(*node, &partition.to_string());
-        let mut files = folders.iter().flat_map(std::fs::read_dir).flatten().flatten();
-        if files.any(|file| {
-            file.path().extension() == Some("log".as_ref()) && file.metadata().is_ok_and(|found| found.len() > 0)
-        }) {
+        if segment_files(*node, partition)
+            .iter()
+            .any(|path| path.metadata().is_ok_and(|found| found.len() > 0))
+        {
             return Err(format!("{node} still has records of {partition}"));
         }
     }
