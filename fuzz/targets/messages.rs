@@ -203,6 +203,9 @@ messages! {
     read_share_group_state_summary_response ReadShareGroupStateSummaryResponse;
     register_broker_record RegisterBrokerRecord;
     register_controller_record RegisterControllerRecord;
+    remote_log_segment_metadata_record RemoteLogSegmentMetadataRecord;
+    remote_log_segment_metadata_update_record RemoteLogSegmentMetadataUpdateRecord;
+    remote_partition_delete_metadata_record RemotePartitionDeleteMetadataRecord;
     remove_access_control_entry_record RemoveAccessControlEntryRecord;
     remove_delegation_token_record RemoveDelegationTokenRecord;
     remove_raft_voter_request RemoveRaftVoterRequest;

@@ -91,7 +91,8 @@ fn aborted_records_stay_hidden_wherever_their_marker_is() {
     create(&mut client, 1, &[("segment.ms", &i64::MAX.to_string())]);
     let mut producers = ["remote-marker", "committed", "local-marker"].map(|name| Producer::begin(&mut client, name));
     for producer in &mut producers {
-        assert_eq!(producer.send(&mut client, 12, "t", 0).0, 0);
+        let key = producer.name.clone();
+        assert_eq!(producer.try_send(&mut client, 12, ("t", 0), &key).unwrap().0, 0);
     }
     for producer in &mut producers {
         write(&mut client, 0, 4);
