@@ -76,6 +76,13 @@ impl Log {
         Some(damaged_until.max(self.purged_below()).min(self.end_offset()))
     }
 
+    /// Base offset of the segment that holds this offset, but at least the local start offset.
+    pub fn segment_start(&self, offset: Offset) -> Offset {
+        let segments = self.segments();
+        let segment = segments.get(segment_of(&segments, offset));
+        segment.map_or(0, |segment| segment.base_offset).max(self.local_start())
+    }
+
     /// The offset after the segment that holds this one.
     pub fn segment_end(&self, offset: Offset) -> Offset {
         let segments = self.segments();

@@ -502,13 +502,6 @@ impl Log {
         self.cut_at.fetch_min(from, Ordering::AcqRel);
     }
 
-    /// Base offset of the segment that holds this offset, but at least the local start offset.
-    pub fn segment_start(&self, offset: Offset) -> Offset {
-        let segments = self.segments();
-        let segment = segments.get(segment_of(&segments, offset));
-        segment.map_or(0, |segment| segment.base_offset).max(self.local_start())
-    }
-
     /// Lowest offset from which records were truncated since the last call; `i64::MAX` if there was no truncation.
     pub(crate) fn take_cut(&self) -> Offset {
         self.cut_at.swap(i64::MAX, Ordering::AcqRel)
