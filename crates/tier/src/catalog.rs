@@ -7,7 +7,7 @@ use ottla_base::types::{Offset, PartitionId, Uuid};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-const SNAPSHOT_VERSION: u8 = 1;
+const SNAPSHOT_VERSION: u8 = 2;
 
 /// A segment that may have objects in the store.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,6 +22,8 @@ pub struct Catalog {
     partitions: BTreeMap<PartitionKey, BTreeMap<Uuid, Listed>>,
     /// The next offset in each partition of the metadata topic.
     pub positions: BTreeMap<PartitionKey, Offset>,
+    /// Whether any copy was ever finished, even if it is deleted by now.
+    pub has_copied: bool,
 }
 
 impl Catalog {
@@ -44,6 +46,7 @@ impl Catalog {
                     .get_mut(&id)
                     .filter(|listed| listed.state.may_become(state))?
                     .state = state;
+                self.has_copied |= state == State::Copied;
                 if state == State::Deleted {
                     segments.remove(&id);
                 }
@@ -80,7 +83,7 @@ impl Catalog {
 
     /// The topic is never shortened. With a snapshot, a start does not read the records of segments that are long gone.
     pub fn to_snapshot(&self) -> Vec<u8> {
-        let mut bytes = vec![SNAPSHOT_VERSION];
+        let mut bytes = vec![SNAPSHOT_VERSION, self.has_copied.into()];
         bytes.put_u32(self.positions.len() as u32);
         for ((topic_id, index), position) in &self.positions {
             bytes.put_slice(&topic_id.0);
@@ -104,7 +107,10 @@ impl Catalog {
         if crc32c::crc32c(rest) != u32::from_be_bytes(*checksum) || rest.try_get_u8().ok()? != SNAPSHOT_VERSION {
             return None;
         }
-        let mut catalog = Catalog::default();
+        let mut catalog = Catalog {
+            has_copied: rest.try_get_u8().ok()? != 0,
+            ..Catalog::default()
+        };
         for _ in 0..rest.try_get_u32().ok()? {
             let key = (Uuid(rest.try_get_u128().ok()?.to_be_bytes()), rest.try_get_i32().ok()?);
             catalog.positions.insert(key, rest.try_get_i64().ok()?);

@@ -39,7 +39,7 @@ impl Default for Layout {
 }
 
 impl Layout {
-    /// What all keys begin with.
+    /// The prefix of all keys.
     pub(crate) fn prefix(&self) -> &str {
         match self {
             Layout::LocalTieredStorage => LOCAL_ROOT,

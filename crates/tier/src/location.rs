@@ -16,7 +16,7 @@ pub enum Location {
     S3(Box<Bucket>),
 }
 
-/// A bucket of S3. What is `None` comes from the environment.
+/// A bucket of S3. A setting that is `None` comes from the environment.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Bucket {
     pub name: String,

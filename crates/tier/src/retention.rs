@@ -21,7 +21,7 @@ pub struct Retention {
     pub advances: ClockAdvances,
 }
 
-/// What the leader has to do. It moves the log start first.
+/// The work that is due. The leader moves the log start first.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Expiry {
     pub log_start: Offset,

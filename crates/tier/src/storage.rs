@@ -79,12 +79,9 @@ impl RemoteStorage {
         Ok(())
     }
 
-    /// Whether the store has a complete copy.
-    pub async fn has(&self, segment: &RemoteSegment) -> Result<bool, StoreError> {
-        match self.size(&self.layout.key(segment, self.layout.marker())).await {
-            Err(StoreError::NotFound(_)) => Ok(false),
-            size => size.map(|_| true),
-        }
+    /// See `Store::claim`.
+    pub async fn claim(&self, has_copied: bool) -> Result<(), StoreError> {
+        self.call(self.store.claim(has_copied)).await
     }
 
     /// Reads exactly this range of the `.log`.

@@ -41,6 +41,25 @@ fn nothing_is_copied_into_the_folder_under_a_missing_mount() {
 }
 
 #[test]
+fn a_missing_mount_is_also_noticed_by_deletions_and_when_no_copy_is_left() {
+    let site = Site::new();
+    let (broker, mut client) = site.start_with_records(&[]);
+    fs::rename(site.store(), site.folder.join("away")).unwrap();
+    assert_eq!(client.delete_records("t", 0, 9).unwrap(), Ok(9));
+    eventually(|| (site.metric("remotedeleteerrors_total") > 0).then_some(()));
+    site.repair_store();
+    eventually(|| files(&site.store(), "").is_empty().then_some(()));
+    broker.stop();
+    fs::remove_file(site.store()).unwrap();
+    let (_broker, mut client) = site.start(&[]);
+    write(&mut client, 0, 3);
+    eventually(|| (site.metric("remotecopyerrors_total") > 0).then_some(()));
+    site.repair_store();
+    await_offset(&mut client, EARLIEST_LOCAL, 12);
+    assert_serves(&mut client, 9..13);
+}
+
+#[test]
 fn the_doctor_tells_if_the_metadata_cannot_be_written_and_the_log_if_it_is_lost() {
     let site = Site::new();
     let (broker, mut client) = site.start_with_records(&[]);

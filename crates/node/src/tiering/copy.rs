@@ -14,7 +14,7 @@ use ottla_tier::records::State;
 use ottla_tier::remote_log::epochs_in;
 use ottla_tier::segment::{PartitionKey, RemoteSegment};
 use ottla_tier::storage::{Indexes, RemoteStorage};
-use ottla_tier::store::{PART_BYTES, StoreError};
+use ottla_tier::store::PART_BYTES;
 use std::ops::Range;
 use std::sync::Arc;
 use tokio::time::sleep;
@@ -30,7 +30,7 @@ struct Source {
     role: Role,
     log: Arc<Log>,
     unread: Range<Offset>,
-    /// What was read, but did not fit into the previous part.
+    /// Bytes that were read, but did not fit into the previous part.
     rest: Bytes,
 }
 
@@ -67,9 +67,9 @@ impl RemoteLogManager {
             // During an outage, each partition would read a whole segment in each round.
             self.tier.storage.check().await?;
         }
-        self.check_same_store(replica).await?;
         self.await_quota(size).await;
         let _memory = self.tier.copy_memory.reserve(MAX_MEMORY.min(2 * size)).await;
+        self.claim_store().await?;
         let now = self.clock.now();
         let (closed, source) = blocking(move || {
             Ok((
@@ -91,25 +91,6 @@ impl RemoteLogManager {
             sleep(milliseconds(self.interval_ms().min(MAX_PAUSE_MS))).await;
         }
         uploaded
-    }
-
-    /// All replicas would give up their records for a copy in the wrong place, such as the folder under a missing mount.
-    async fn check_same_store(&self, replica: &TieredReplica) -> Result<(), StoreError> {
-        let (spans, storage) = (&replica.remote.spans, &self.tier.storage);
-        let Some((first, last)) = spans.first().zip(spans.last()) else {
-            return Ok(());
-        };
-        if storage.has(&last.segment).await?
-            || storage.has(&first.segment).await?
-            || replica.log.log_start() >= last.offsets.end
-        {
-            return Ok(());
-        }
-        Err(StoreError::Unavailable(format!(
-            "it lacks {}. Mount it, and use the same store on all brokers. If the earlier copies are lost, give them \
-             up with `ottla delete-records`",
-            last.segment
-        )))
     }
 
     async fn await_quota(&self, bytes: u64) {

@@ -23,7 +23,7 @@ const TURN_INTERVALS: i64 = 2;
 const MAX_DELETIONS: usize = 200;
 
 impl RemoteLogManager {
-    /// What this broker has to delete now. It also schedules the next visit.
+    /// Decides what this broker has to delete now, and schedules the next visit.
     pub(super) fn due_expiry(&self, key: PartitionKey, replica: Option<&TieredReplica>) -> Option<Expiry> {
         let now = self.clock.now();
         let mut retention = Retention {
@@ -102,9 +102,10 @@ impl RemoteLogManager {
             return Ok(());
         };
         let log_start = proposed.log_start.min(confirmed.log_start);
-        let ids = BTreeSet::from_iter(proposed.deletions.iter().take(MAX_DELETIONS).map(|one| one.segment.id));
+        let ids = BTreeSet::from_iter(proposed.deletions.iter().map(|one| one.segment.id));
         let mut deletions = confirmed.deletions;
         deletions.retain(|one| ids.contains(&one.segment.id));
+        deletions.truncate(MAX_DELETIONS);
         let traffic = replica
             .as_ref()
             .map(|replica| replica.partition.traffic.clone())
@@ -114,10 +115,15 @@ impl RemoteLogManager {
             if !replica.remote.covers(before..log_start) {
                 let (topic, index) = (&partition.topic, partition.index);
                 warn!(
-                    "{topic}-{index} now begins at {log_start}: {REMOTE_LOG_METADATA} lacks segments from {before} on"
+                    "{topic}-{index} now begins at {log_start}: {REMOTE_LOG_METADATA} has no segments from {before} on. \
+                     The previous leader has deleted them, or that topic has lost records"
                 );
             }
             blocking(move || replica.partition.delete_records(log_start)).await?;
+        }
+        if let Err(error) = self.claim_store().await {
+            traffic.remote.deletions.count(&Err::<(), _>(&error), 0);
+            self.tier.noted::<()>(Operation::Delete, Err(error))?;
         }
         let new = deletions.iter().filter(|one| one.state != State::DeleteStarted);
         let new = Vec::from_iter(new.map(|one| &*one.segment));

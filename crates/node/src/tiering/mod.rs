@@ -70,7 +70,7 @@ struct RemoteLogManager {
     /// Held by the copy that waits for the quota.
     copy_turn: tokio::sync::Mutex<()>,
     expiries: JobQueue,
-    /// What the waiting jobs of `expiries` may delete at most, and when that was decided.
+    /// The most that each waiting job of `expiries` may delete, and when that was decided.
     proposed: Mutex<BTreeMap<PartitionKey, (Uptime, Expiry)>>,
     /// Partitions that are visited in the next round even if they do not change.
     retries: Mutex<BTreeSet<PartitionKey>>,
@@ -262,6 +262,12 @@ impl RemoteLogManager {
         {
             sleep(milliseconds(self.interval_ms())).await;
         }
+    }
+
+    /// Under a missing mount, copies and deletions would succeed in the wrong place.
+    async fn claim_store(&self) -> Result<(), StoreError> {
+        let has_copied = self.tier.catalog.lock().has_copied;
+        self.tier.storage.claim(has_copied).await
     }
 
     async fn free_memory(&self) {

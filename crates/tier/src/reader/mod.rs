@@ -36,7 +36,7 @@ const INDEX_LEAD: usize = 4;
 const BLOCK_LIFETIME: Duration = Duration::from_secs(5);
 const INDEX_LIFETIME: Duration = Duration::from_secs(60);
 
-/// What a reader wants. `Log::read` explains the limits.
+/// The request of a reader. `Log::read` explains the limits.
 #[derive(Clone, Copy)]
 pub struct RemoteRead {
     pub offset: Offset,

@@ -16,6 +16,8 @@ use tokio::sync::Semaphore;
 /// Maximum number of threads for reads, and again for writes, so that slow flushes do not delay consumers.
 const MAX_THREADS: usize = 8;
 const TEMPORARY_PREFIX: &str = ".ottla~";
+/// A folder that stays in the root, so that a store without objects differs from a mount point without its mount.
+const MARKER: &str = ".ottla-store";
 /// How often a writer creates the folder of its object, which a deletion may remove while it is still empty.
 const MAX_RENAME_ATTEMPTS: usize = 100;
 
@@ -72,6 +74,18 @@ impl FolderStore {
 }
 
 impl Store for FolderStore {
+    fn claim(&self, has_copied: bool) -> Call<'_, ()> {
+        self.run(&self.writers, "", move |root, _| {
+            if has_copied && if_exists(fs::read_dir(root))?.is_none_or(|mut entries| entries.next().is_none()) {
+                return Err(io::Error::other(format!(
+                    "it is empty, although this cluster has copied segments. Mount the folder that all brokers share. \
+                     If that is lost, create the folder {MARKER} here"
+                )));
+            }
+            create_folders(&root.join(MARKER))
+        })
+    }
+
     fn put<'a>(&'a self, key: &'a str, bytes: Bytes) -> Call<'a, ()> {
         self.run(&self.writers, key, move |root, path| {
             let temporary = TemporaryFile::create(root, path)?;
@@ -134,7 +148,7 @@ impl Store for FolderStore {
     fn list<'a>(&'a self, folder: &'a str) -> Call<'a, Vec<String>> {
         self.run(&self.readers, folder.trim_end_matches('/'), |_, path| {
             let mut names = names_in(path)?;
-            names.retain(|name| !name.starts_with(TEMPORARY_PREFIX));
+            names.retain(|name| !name.starts_with(TEMPORARY_PREFIX) && name != MARKER);
             names.sort();
             Ok(names)
         })
@@ -177,9 +191,7 @@ impl TemporaryFile {
     }
 
     fn create(root: &Path, object: &Path) -> io::Result<TemporaryFile> {
-        let missing = root.ancestors().take_while(|folder| !folder.exists()).count();
-        fs::create_dir_all(root)?;
-        root.ancestors().skip(1).take(missing).try_for_each(flush_folder)?;
+        create_folders(root)?;
         // An attempt that has timed out may still be writing, so each has its own file.
         let mut attempt = [0; 8];
         system::fill_random(&mut attempt)?;
@@ -211,6 +223,12 @@ impl TemporaryFile {
         }
         folders_above(root, object).try_for_each(flush_folder)
     }
+}
+
+fn create_folders(path: &Path) -> io::Result<()> {
+    let missing = path.ancestors().take_while(|folder| !folder.exists()).count();
+    fs::create_dir_all(path)?;
+    path.ancestors().skip(1).take(missing).try_for_each(flush_folder)
 }
 
 fn folders_above<'a>(root: &'a Path, object: &'a Path) -> impl Iterator<Item = &'a Path> {

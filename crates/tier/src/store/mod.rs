@@ -19,6 +19,11 @@ pub type Call<'a, T> = Pin<Box<dyn Future<Output = Result<T, StoreError>> + Send
 
 /// Keys are relative paths with `/`. An object appears whole or not at all, and is durable when its call returns.
 pub trait Store: Send + Sync {
+    /// Precedes changes. Fails if the cluster `has_copied` segments before, but evidently not to this place.
+    fn claim(&self, _has_copied: bool) -> Call<'_, ()> {
+        Box::pin(async { Ok(()) })
+    }
+
     fn put<'a>(&'a self, key: &'a str, bytes: Bytes) -> Call<'a, ()>;
 
     /// Begins an object that is larger than `PART_BYTES`.
