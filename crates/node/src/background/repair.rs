@@ -237,7 +237,7 @@ impl<'a> Attempt<'a> {
         for other in others {
             has_source = has_source || self.read(*other, damaged).await.is_some();
         }
-        if self.lacks_local_start(damaged) {
+        if self.misses_remote_records() {
             may_take_long(|| self.log.degrade(Health::doubtful(self.log.log_start())))?;
             self.partition.note_doubtful();
             return Err(io::Error::other("it begins again after the records in remote storage"));
@@ -270,14 +270,12 @@ impl<'a> Attempt<'a> {
         may_take_long(|| repair.finish())
     }
 
-    /// Whether the start has missed records at the beginning that the leader has only in remote storage. If the local start
-    /// offset is lost, these are all remote records, and a repair would download them.
-    fn lacks_local_start(&self, damaged: Offset) -> bool {
+    /// Whether the start has missed records that the leader has only in remote storage. A repair would download any number
+    /// of them only to delete them again, and could not find them without the right leader epochs.
+    fn misses_remote_records(&self) -> bool {
         let known = self.image.partition(self.partition.topic_id, self.partition.index);
         let answer = known.and_then(|known| self.errors.get(&known.leader));
-        answer == Some(&ErrorCode::OffsetMovedToTieredStorage)
-            && damaged <= self.log.local_start()
-            && self.log.needs_replay()
+        answer == Some(&ErrorCode::OffsetMovedToTieredStorage) && self.log.needs_replay()
     }
 
     async fn copy_from_any(&mut self, others: &[NodeId]) -> io::Result<()> {
