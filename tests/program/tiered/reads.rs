@@ -94,10 +94,11 @@ fn aborted_records_stay_hidden_wherever_their_marker_is() {
         let key = producer.name.clone();
         assert_eq!(producer.try_send(&mut client, 12, ("t", 0), &key).unwrap().0, 0);
     }
-    for producer in &mut producers {
+    for (producer, after_marker) in producers.iter_mut().zip([8, 13, 18]) {
         write(&mut client, 0, 4);
         assert_eq!(client.offset_for("t", 0, LATEST_TIERED).unwrap(), (0, -1));
         assert_eq!(producer.end(&mut client, 5, producer.name == "committed"), 0);
+        await_offset(&mut client, -1, after_marker);
     }
     await_offset(&mut client, EARLIEST_LOCAL, 14);
     let mut keys = read_committed(&mut client, "t", 0).unwrap();

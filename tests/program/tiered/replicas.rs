@@ -3,11 +3,12 @@
 use super::*;
 use crate::support::combined::Nodes;
 use crate::support::log::numbered;
+use crate::support::tool;
 
 /// Three nodes with the topic `t`, which node 1 leads.
-fn cluster(store: &TestFolder) -> Nodes {
+fn cluster(store: &TestFolder, settings: &str) -> Nodes {
     let url = format!("ottla.remote.storage.url=file://{}", store.path().display());
-    let nodes = Nodes::start(&format!("{SETTINGS}\n{url}"), "");
+    let nodes = Nodes::start(&format!("{SETTINGS}\n{url}\n{settings}"), "");
     nodes.create(
         "t",
         "1:2:3 --config remote.storage.enable=true --config retention.bytes=3100000",
@@ -23,7 +24,7 @@ fn cluster(store: &TestFolder) -> Nodes {
 #[test]
 fn a_follower_that_skips_the_remote_records_can_lead() {
     let store = TestFolder::make();
-    let mut nodes = cluster(&store);
+    let mut nodes = cluster(&store, "");
     let producer = eventually(|| nodes.client(1).init_producer().ok().filter(|(id, _)| *id >= 0));
     nodes.kill(&[2]);
     nodes.until(1, |partition| partition.isr_nodes.len() == 2);
@@ -45,7 +46,7 @@ fn a_follower_that_skips_the_remote_records_can_lead() {
 #[test]
 fn a_follower_that_has_lost_its_local_start_and_its_epochs_begins_after_the_remote_records() {
     let store = TestFolder::make();
-    let mut nodes = cluster(&store);
+    let mut nodes = cluster(&store, "");
     nodes.write(0, &large(BatchSpec::default()));
     write(&mut nodes.client(1), 0, 9);
     await_offset(&mut nodes.client(1), EARLIEST_LOCAL, 9);
@@ -59,6 +60,46 @@ fn a_follower_that_has_lost_its_local_start_and_its_epochs_begins_after_the_remo
     nodes.kill(&[1]);
     await_offset(&mut nodes.client(2), -1, 10);
     assert_serves(&mut nodes.client(2), 1..10);
+}
+
+#[test]
+fn the_doctor_names_the_acl_that_a_new_follower_lacks() {
+    let store = TestFolder::make();
+    let settings = r#"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
+allow.everyone.if.no.acl.found=true
+super.users=User:c
+listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SASL_PLAINTEXT
+sasl.enabled.mechanisms=PLAIN
+sasl.mechanism.controller.protocol=PLAIN
+listener.name.controller.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required \
+  username="c" password="c" user_c="c";"#;
+    let mut nodes = cluster(&store, settings);
+    nodes.kill(&[2]);
+    nodes.until(1, |partition| partition.isr_nodes.len() == 2);
+    nodes.write(0, &large(BatchSpec::default()));
+    write(&mut nodes.client(1), 0, 9);
+    await_offset(&mut nodes.client(1), EARLIEST_LOCAL, 9);
+    let port = nodes.node(1).port;
+    let allow = |user| {
+        tool::ask(
+            port,
+            &format!("acls --add --topic t --operation Describe --allow-principal User:{user}"),
+        )
+    };
+    allow("other");
+    nodes
+        .client(1)
+        .metadata_when(|metadata| metadata.topics.len() == 1)
+        .unwrap();
+    nodes.run(&[2]);
+    let doctor = || tool::run(&format!("doctor --bootstrap-server 127.0.0.1:{port}")).output;
+    eventually(|| doctor().contains("needs Describe on t").then_some(()));
+    allow("ANONYMOUS");
+    nodes
+        .client(2)
+        .metadata_when(|metadata| metadata.topics.len() == 2)
+        .unwrap();
+    nodes.until(2, |partition| partition.isr_nodes.len() == 3);
 }
 
 /// KAFKA-16711.
