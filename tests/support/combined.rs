@@ -95,6 +95,10 @@ impl Nodes {
         nodes.iter().for_each(|node| self.running[*node as usize - 1] = None);
     }
 
+    pub fn stop(&mut self, node: i32) {
+        assert!(self.running[node as usize - 1].take().unwrap().stop().0);
+    }
+
     pub fn node(&self, node: i32) -> &Broker {
         self.running[node as usize - 1].as_ref().unwrap()
     }

@@ -63,6 +63,34 @@ fn a_follower_that_has_lost_its_local_start_and_its_epochs_begins_after_the_remo
 }
 
 #[test]
+fn a_follower_that_has_lost_a_copied_segment_and_its_epochs_begins_after_the_remote_records() {
+    let store = TestFolder::make();
+    let mut nodes = cluster(&store, "log.local.retention.bytes=-2");
+    nodes.write(0, &large(BatchSpec::default()));
+    write(&mut nodes.client(1), 0, 2);
+    // The second segment begins a new leader epoch.
+    nodes.kill(&[1]);
+    nodes.write(0, &large(BatchSpec::default()));
+    nodes.run(&[1]);
+    nodes.until(2, |partition| partition.isr_nodes.len() == 3);
+    let mut leader = nodes.client(2);
+    write(&mut leader, 0, 6);
+    await_offset(&mut leader, LATEST_TIERED, 8);
+    nodes.stop(3);
+    nodes.until(2, |partition| partition.isr_nodes.len() == 2);
+    eventually(|| (leader.set_topic_config("t", "local.retention.bytes", "1").unwrap() == 0).then_some(()));
+    eventually(|| {
+        [1, 2]
+            .iter()
+            .all(|node| files(&nodes.dir(*node).join("t-0"), ".log").len() == 1)
+            .then_some(())
+    });
+    nodes.shell("rm 3/t-0/*03.log 3/t-0/*.snapshot 3/t-0/leader-epoch-checkpoint");
+    nodes.run(&[3]);
+    nodes.until(3, |partition| partition.isr_nodes.len() == 3);
+}
+
+#[test]
 fn the_doctor_names_the_acl_that_a_new_follower_lacks() {
     let store = TestFolder::make();
     let settings = r#"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
