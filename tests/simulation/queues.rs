@@ -169,7 +169,9 @@ impl Queue {
         // An earlier leader may have compacted records that this one still has.
         let latest = BTreeMap::from_iter(all.iter().map(|(offset, value)| (key_of(value), *offset)));
         let must_exist = |offset: &i64| partition.topic != &LATEST || latest.values().any(|latest| latest == offset);
-        for offset in all.keys().copied().filter(must_exist) {
+        // It may also have deleted records on request, and lost its leadership before the followers did the same.
+        let is_wanted = |offset: &i64| !self.history.may_be_deleted(partition, *offset);
+        for offset in all.keys().copied().filter(must_exist).filter(is_wanted) {
             self.check(partition, offset, |record, unanswered| {
                 let is_settled = record.may_be_done || record.highest_count + unanswered >= DELIVERY_LIMIT;
                 (!is_settled).then(|| format!("was forgotten after {} deliveries", record.highest_count))
