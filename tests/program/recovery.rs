@@ -1,6 +1,6 @@
 //! Combined nodes come back from everyday faults without an operator.
 
-use crate::support::client::Client;
+use crate::support::client::{Client, produce_request};
 use crate::support::cluster::{led_by, reassign};
 use crate::support::combined::{Nodes, eventually};
 use crate::support::log::{batch, numbered};
@@ -8,6 +8,7 @@ use crate::support::transactional::Producer;
 use crate::support::{Broker, Start, TestFolder, tool};
 use bytes::Bytes;
 use ottla_base::record::BatchSpec;
+use ottla_messages::produce_response::ProduceResponse;
 use std::fs;
 use std::os::unix::fs::FileExt;
 
@@ -75,6 +76,23 @@ fn after_a_power_failure_of_three_nodes_the_better_log_of_two_leads() {
     }
     nodes.run(&[3]);
     nodes.until(3, |partition| partition.isr_nodes.len() == 3);
+}
+
+#[test]
+fn a_replica_whose_only_remaining_records_have_diverged_is_copied_again() {
+    let mut nodes = Nodes::start("log.segment.bytes=1048576\nreplica.lag.time.max.ms=2000", "");
+    let whole_segment = batch("large", 1, 600_000, BatchSpec::default());
+    nodes.create("t", "1:2:3");
+    nodes.write(0, &whole_segment);
+    nodes.kill(&[2, 3]);
+    let request = produce_request(1, "t", 0, whole_segment);
+    let _: ProduceResponse = nodes.client(1).call(12, &request).unwrap();
+    nodes.kill(&[1]);
+    nodes.shell(&format!("cd 1/t-0; rm -f {SEGMENT} *.snapshot leader-epoch-checkpoint"));
+    nodes.run(&[2, 3]);
+    nodes.write(0, &record(0));
+    nodes.run(&[1]);
+    nodes.until(1, |partition| partition.isr_nodes.len() == 3);
 }
 
 #[test]

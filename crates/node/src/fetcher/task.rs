@@ -401,8 +401,8 @@ impl Fetcher {
                         return may_take_long(|| partition.start_after_tier(epoch, now));
                     }
                     Reset::StartAt(offset) => may_take_long(|| partition.start_over(epoch, offset, now))?,
-                    Reset::AskAgain if asked.standing.last_epoch > epoch => {
-                        return may_take_long(|| partition.doubt_later_epochs(epoch));
+                    Reset::AskAgain if asked.standing.has_unusable_epochs(epoch) => {
+                        return may_take_long(|| partition.doubt_epochs(epoch));
                     }
                     Reset::AskAgain => {
                         return Err(Rejection::new(ErrorCode::OffsetOutOfRange, "the leader has moved on"));

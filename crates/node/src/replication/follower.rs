@@ -145,6 +145,11 @@ impl FollowerProgress {
         high_watermark: 0,
         report: None,
     };
+
+    /// Whether the log ends with a later epoch than the leader's, or has none by which a repair could identify batches.
+    pub(crate) fn has_unusable_epochs(&self, leader_epoch: LeaderEpoch) -> bool {
+        self.last_epoch > leader_epoch || (self.awaits_replay && self.last_epoch < 0)
+    }
 }
 
 /// What the leader's fetch response contains for one partition.
@@ -433,9 +438,9 @@ impl Partition {
         })
     }
 
-    /// The leader has confirmed `epoch`, but the log ends with a later one. That is damage which no checksum covers, so
-    /// these records become doubtful.
-    pub(crate) fn doubt_later_epochs(&self, epoch: LeaderEpoch) -> Result<FollowerProgress, Rejection> {
+    /// The leader has confirmed `epoch`, but the log `has_unusable_epochs`. That is damage which no checksum covers, so
+    /// the records that are not known to have this epoch or an earlier one become doubtful.
+    pub(crate) fn doubt_epochs(&self, epoch: LeaderEpoch) -> Result<FollowerProgress, Rejection> {
         let standing = self.follow(epoch, |Held { log, .. }| {
             let from = log.epoch_end_offset(epoch).map_or(log.log_start(), |(_, end)| end);
             log.degrade(Health::doubtful(from)).map_err(storage_error)
