@@ -2,6 +2,7 @@
 
 use crate::store::StoreError;
 use ottla_base::clock::Uptime;
+use ottla_base::topics::REMOTE_LOG_METADATA;
 use tracing::{error, warn};
 
 /// Failures of one kind are logged at most this often, and one that is not repeated is forgotten after this time.
@@ -23,6 +24,8 @@ pub enum Operation {
 pub struct Health {
     failure: Option<(Operation, StoreError, Uptime)>,
     outage_logged_at: Option<Uptime>,
+    /// The metadata topic fails while brokers are down, which must not hide a later outage of the store.
+    topic_logged_at: Option<Uptime>,
     damage_logged_at: Option<Uptime>,
     owes_good_news: bool,
 }
@@ -43,17 +46,22 @@ impl Health {
             return;
         };
         self.failure = Some((operation, error.clone(), now));
+        let logged_at = match error {
+            StoreError::Unavailable(why) if why.starts_with(REMOTE_LOG_METADATA) => &mut self.topic_logged_at,
+            StoreError::Unavailable(_) => &mut self.outage_logged_at,
+            StoreError::NotFound(_) | StoreError::Damaged(_) => &mut self.damage_logged_at,
+        };
         match error {
-            StoreError::Unavailable(_) if is_due(&mut self.outage_logged_at, now) => {
+            _ if !is_due(logged_at, now) => {}
+            StoreError::Unavailable(_) => {
                 self.owes_good_news = true;
                 error!(
                     "Remote storage at {store} fails: {error}. Records stay on the local disk until they are copied."
                 );
             }
-            StoreError::NotFound(_) | StoreError::Damaged(_) if is_due(&mut self.damage_logged_at, now) => {
+            StoreError::NotFound(_) | StoreError::Damaged(_) => {
                 error!("Remote storage at {store} cannot be read: {error}.");
             }
-            _ => {}
         }
     }
 
