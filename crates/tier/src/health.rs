@@ -2,7 +2,6 @@
 
 use crate::store::StoreError;
 use ottla_base::clock::Uptime;
-use ottla_base::topics::REMOTE_LOG_METADATA;
 use tracing::{error, warn};
 
 /// Failures of one kind are logged at most this often, and one that is not repeated is forgotten after this time.
@@ -25,7 +24,7 @@ pub struct Health {
     failure: Option<(Operation, StoreError, Uptime)>,
     outage_logged_at: Option<Uptime>,
     /// The metadata topic fails while brokers are down, which must not hide a later outage of the store.
-    topic_logged_at: Option<Uptime>,
+    cluster_logged_at: Option<Uptime>,
     damage_logged_at: Option<Uptime>,
     owes_good_news: bool,
 }
@@ -47,13 +46,13 @@ impl Health {
         };
         self.failure = Some((operation, error.clone(), now));
         let logged_at = match error {
-            StoreError::Unavailable(why) if why.starts_with(REMOTE_LOG_METADATA) => &mut self.topic_logged_at,
+            StoreError::Cluster(_) => &mut self.cluster_logged_at,
             StoreError::Unavailable(_) => &mut self.outage_logged_at,
             StoreError::NotFound(_) | StoreError::Damaged(_) => &mut self.damage_logged_at,
         };
         match error {
             _ if !is_due(logged_at, now) => {}
-            StoreError::Unavailable(_) => {
+            StoreError::Unavailable(_) | StoreError::Cluster(_) => {
                 self.owes_good_news = true;
                 error!(
                     "Remote storage at {store} fails: {error}. Records stay on the local disk until they are copied."

@@ -142,7 +142,7 @@ impl Tier {
 
     /// For a problem outside of the store that keeps an operation from working.
     pub fn note_problem(&self, operation: Operation, problem: String) {
-        let _ = self.noted::<()>(operation, Err(StoreError::Unavailable(problem)));
+        let _ = self.noted::<()>(operation, Err(StoreError::Cluster(problem)));
     }
 
     /// Why the store does not work at present.
@@ -390,6 +390,6 @@ impl Partition {
 fn error_code(error: StoreError) -> ErrorCode {
     match error {
         StoreError::Damaged(_) => ErrorCode::CorruptMessage,
-        StoreError::NotFound(_) | StoreError::Unavailable(_) => ErrorCode::UnknownServerError,
+        StoreError::NotFound(_) | StoreError::Unavailable(_) | StoreError::Cluster(_) => ErrorCode::UnknownServerError,
     }
 }

@@ -63,6 +63,9 @@ pub enum StoreError {
     /// The store cannot be reached, or refuses the call.
     #[error("{0}")]
     Unavailable(String),
+    /// The store may work, but the cluster lacks something that it needs to use it, such as its metadata topic.
+    #[error("{0}")]
+    Cluster(String),
 }
 
 /// Whether a key means the same in all stores, and stays inside their root.
