@@ -53,6 +53,9 @@ async fn serve(cluster: Arc<Supervisor>, until_input_ends: bool) -> Result<(), S
         .page_address()
         .iter()
         .for_each(|page| announce(format!("The page is at http://{page}/#brokers")));
+    if let Some(url) = cluster.schema_registry_url() {
+        announce(format!("The schema registry is at {url}"));
+    }
     announce(format!(
         "The cluster is ready: {} (help lists what it can be told)",
         cluster.bootstrap_servers()

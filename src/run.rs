@@ -8,6 +8,7 @@ use ottla_base::system::{Scratch, announce, standard_error};
 use ottla_disk::storage::limits;
 use ottla_embedded::{Builder, Cluster, Supervisor};
 use ottla_node::broker::NodeOptions;
+use ottla_node::broker::startup_lines::StartupLines;
 use ottla_node::logging::Logging;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -53,6 +54,8 @@ pub fn node(options: StartOptions) -> Result<(), String> {
     let (id, mut node) = (config.node_id, NodeOptions::new(config, logging.into()));
     (node.startup_lines, node.say, node.topics.brokers) =
         (image_logging.startup_lines, announce, tests.brokers_for_topics);
+    // In Redpanda's image the registry is on without being asked for.
+    node.is_registry_optional = matches!(node.startup_lines, StartupLines::Redpanda);
     supervise(Cluster::builder().node(node), &tests, async |supervisor| {
         let serving = async {
             notify("STATUS=Starting: opens its logs, and waits for a majority of the controllers");

@@ -132,6 +132,13 @@ const ALLOWED: &[(&str, &[&str])] = &[
         ],
     ),
     ("tier", &["log", "storage"]),
+    ("hosting", &["auth", "protocol"]),
+    ("registry", &["auth", "hosting", "schemas"]),
+    (
+        "registry_host",
+        &["api", "auth", "hosting", "peers", "protocol", "services", "session"],
+    ),
+    ("schemas", &[]),
     ("log", &["storage"]),
     ("controller", &["auth", "metadata"]),
     ("group", &["share", "metadata", "command_context"]),
@@ -166,7 +173,9 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("faults", &["broker", "error", "metadata", "protocol"]),
     (
         "nodes",
-        &["broker", "builder", "error", "faults", "format", "logging", "metadata"],
+        &[
+            "broker", "builder", "error", "faults", "format", "logging", "metadata", "registry",
+        ],
     ),
     (
         "controls",
@@ -182,8 +191,10 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "auth",
             "client",
             "group",
+            "hosting",
             "metadata",
             "protocol",
+            "registry_host",
             "replication",
             "services",
             "session",
@@ -201,8 +212,10 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "controller",
             "format",
             "group",
+            "hosting",
             "metadata",
             "raft",
+            "registry",
             "storage",
             "tier",
         ],
@@ -315,7 +328,14 @@ fn threads_clocks_and_sockets_are_used_only_in_the_system_module() {
 #[test]
 fn decision_modules_do_no_io() {
     for file in sources() {
-        let is_decision = file.components().any(|part| part.as_os_str() == "decisions")
+        let is_decision = [
+            "crates/decisions",
+            "crates/schemas",
+            "registry/src/model",
+            "registry/src/rest",
+        ]
+        .iter()
+        .any(|name| file.ancestors().any(|folder| folder.ends_with(name)))
             || ["catalog", "layout", "records", "remote_log", "retention"]
                 .iter()
                 .any(|name| file.ends_with(format!("tier/src/{name}.rs")));
@@ -331,8 +351,8 @@ fn decision_modules_do_no_io() {
 fn imports_of_different_modules_are_not_grouped() {
     for file in sources() {
         for line in fs::read_to_string(&file).unwrap().lines() {
-            let is_grouped =
-                line.starts_with("use ") && CRATES.iter().any(|name| line.contains(&format!("{name}::{{")));
+            let groups = |name: &&str| line.contains(&format!("{name}::{{")) && undivided(name, &file).is_none();
+            let is_grouped = line.starts_with("use ") && CRATES.iter().any(groups);
             assert!(!is_grouped, "{}: one module a line: {line}", file.display());
         }
     }
@@ -347,7 +367,12 @@ const CRATES: &[&str] = &[
     "ottla_client",
     "ottla_node",
     "ottla_tier",
+    "ottla_registry",
+    "ottla_schemas",
 ];
+
+/// Crates that count as one module each.
+const UNDIVIDED: [&str; 3] = ["tier", "registry", "schemas"];
 
 /// All source files of the program and its crates.
 fn sources() -> Vec<PathBuf> {
@@ -371,15 +396,26 @@ fn files_in(folder: PathBuf) -> Vec<PathBuf> {
     found
 }
 
-/// The top-level module that a file belongs to. `crates/tier` counts as one module.
+/// The top-level module that a file belongs to.
 fn module_of(file: &Path) -> String {
     let inside = file.strip_prefix(env!("CARGO_MANIFEST_DIR")).unwrap();
-    if inside.starts_with("crates/tier") {
-        return "tier".into();
+    if let Some(name) = UNDIVIDED
+        .iter()
+        .find(|name| inside.starts_with(format!("crates/{name}")))
+    {
+        return (*name).into();
     }
     let names = inside.iter().map(|part| part.to_str().unwrap());
     let mut names = names.skip_while(|name| *name != "src").skip(1);
     names.next().unwrap().trim_end_matches(".rs").into()
+}
+
+/// The module that this name of a crate stands for in this file, if that crate is only one.
+fn undivided(name: &str, file: &Path) -> Option<String> {
+    let module = name
+        .strip_prefix("ottla_")
+        .map_or_else(|| module_of(file), str::to_owned);
+    UNDIVIDED.contains(&module.as_str()).then_some(module)
 }
 
 /// Finds the modules that a file imports, with line numbers. Comments are ignored.
@@ -397,8 +433,7 @@ fn uses(file: &Path) -> Vec<(usize, String)> {
                     .chars()
                     .take_while(|letter| letter.is_alphanumeric() || *letter == '_')
                     .collect();
-                let is_of_tier = *name == "ottla_tier" || (*name == "crate" && module_of(file) == "tier");
-                found.push((number + 1, if is_of_tier { "tier".into() } else { module }));
+                found.push((number + 1, undivided(name, file).unwrap_or(module)));
             }
         }
     }

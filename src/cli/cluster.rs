@@ -63,6 +63,13 @@ pub fn command() -> Command {
                 .value_parser(loopback_address)
                 .help("Address of the web page [default: 127.0.0.1:9080, or a free port]"),
         )
+        .arg(
+            Arg::new("schema-registry")
+                .long("schema-registry")
+                .value_name("HOST:PORT")
+                .value_parser(testing::address)
+                .help("Serve a schema registry on this address"),
+        )
         .arg(start::overrides())
         .args(start::lifetime())
         .args(testing::arguments())
@@ -84,6 +91,9 @@ pub fn options(matches: &ArgMatches) -> Result<ClusterOptions, String> {
         .controllers(number("controllers"))
         .port(number("port"));
     builder = builder.page(&testing::addresses(matches.get_one("http"), PAGE_PORT));
+    if let Some(address) = matches.get_one("schema-registry") {
+        builder = builder.schema_registry_at(*address);
+    }
     if let Some(folder) = matches
         .get_one::<PathBuf>("dir")
         .filter(|_| !testing::is_in_memory(matches))

@@ -7,6 +7,7 @@ use crate::tools::shell_word;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use ottla_base::config::broker::HTTP_LISTENER;
 use ottla_base::config::providers::expand;
+use ottla_base::config::registry;
 use ottla_base::config::{BrokerConfig, ConfigError, Properties, jaas_file, properties};
 use ottla_base::system;
 use ottla_base::system::Scratch;
@@ -62,6 +63,12 @@ pub fn command() -> Command {
                 .long("http")
                 .value_name("HOST:PORT")
                 .help("Serve the web page, /metrics and /health on this address"),
+        )
+        .arg(
+            Arg::new("schema-registry")
+                .long("schema-registry")
+                .value_name("HOST:PORT")
+                .help("Serve a schema registry on this address, with TLS if https:// is before it"),
         )
         .args(lifetime())
         .args(testing::arguments())
@@ -183,8 +190,12 @@ pub fn unchecked_properties(matches: &ArgMatches) -> Result<(Properties, Option<
         let delay = given.entry("group.initial.rebalance.delay.ms".to_owned());
         delay.or_insert_with(|| "0".to_owned());
     }
-    if let Some(address) = matches.get_one::<String>("http") {
-        given.insert(HTTP_LISTENER.to_owned(), address.clone());
+    for (option, key) in [("http", HTTP_LISTENER), ("schema-registry", registry::LISTENERS)] {
+        given.extend(
+            matches
+                .get_one::<String>(option)
+                .map(|address| (key.to_owned(), address.clone())),
+        );
     }
     if matches.get_flag("until-input-ends") {
         system::stop_when_input_ends().map_err(|error| format!("nobody can listen to the input: {error}"))?;

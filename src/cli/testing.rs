@@ -40,7 +40,7 @@ pub fn arguments() -> [Arg; 4] {
 }
 
 /// A port alone means loopback.
-fn address(text: &str) -> Result<SocketAddr, String> {
+pub fn address(text: &str) -> Result<SocketAddr, String> {
     let on_loopback = text.parse::<u16>().ok().map(|port| (Ipv4Addr::LOCALHOST, port).into());
     let found = || text.to_socket_addrs().ok()?.min_by_key(SocketAddr::is_ipv6);
     on_loopback

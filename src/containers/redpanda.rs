@@ -7,6 +7,7 @@ mod admin;
 mod certificates;
 mod connection;
 mod listeners;
+mod registry;
 mod security;
 mod settings;
 mod yaml;
@@ -38,6 +39,14 @@ pub fn configure(options: &[String], settings: &Settings, password: &str) -> Res
     let told = last("--advertise-kafka-addr").map_or(told, listeners::parse);
     let data = settings.get("data_directory").text()?.unwrap_or(DATA);
     let security = Security::new(settings, &opened)?;
+    // Like the other ports, it is by default as far open as the admin API.
+    let host = AdminApi::read(settings)?.address.ip().to_string();
+    let registry = registry::keys(
+        settings,
+        last("--schema-registry-addr"),
+        &host,
+        security.restricts(&opened),
+    )?;
     let opened = security.with_own(opened);
     let list = |listeners: &[Listener]| {
         let entries: Vec<String> = listeners
@@ -61,6 +70,9 @@ pub fn configure(options: &[String], settings: &Settings, password: &str) -> Res
     .map(|(key, value)| (key.to_owned(), value))
     .into();
     properties.extend(security.keys(&opened, password));
+    if cfg!(feature = "schema-registry") {
+        properties.extend(registry);
+    }
     if !told.is_empty() {
         // Every open listener needs an advertised address, or clients could not be directed to it.
         let rest = opened

@@ -35,7 +35,7 @@ pub async fn run(words: Vec<String>) -> Result<(), ToolExit> {
         (false, false) => Outcome::Accept,
     };
     let given = consumer_properties(&options)?;
-    let formatter = formatter(&options)?;
+    let formatter = formatter(&options, None)?;
     let mut printing = Printer::new(&options, &formatter, LOGGER)?;
     printing.on_error = options.has("reject-message-on-error").then_some("rejecting");
     let unknown = |reason: String| {

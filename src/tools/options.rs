@@ -282,7 +282,7 @@ impl Options {
     }
 }
 
-fn explained(help: &str, wrong: impl Display) -> ToolExit {
+pub fn explained(help: &str, wrong: impl Display) -> ToolExit {
     ToolExit::failed(format!("{wrong}\n{}", help.trim_end_matches('\n')))
 }
 

@@ -60,6 +60,15 @@ impl Json {
         found.map(|(_, value)| value)
     }
 
+    /// Replaces or adds a field, if this is an object.
+    pub fn set(&mut self, name: &str, value: Json) {
+        if let Some(field) = self.field_mut(name) {
+            *field = value;
+        } else if let Json::Object(fields) = self {
+            fields.push((name.to_owned(), value));
+        }
+    }
+
     /// This and the following functions expect a certain type of value. Their errors are the same as in Kafka's tools.
     pub(crate) fn object(&self) -> Result<&[(String, Json)], String> {
         match self {

@@ -27,6 +27,7 @@ pub struct Builder {
     /// The first address that is free is used. Without any, there are no controls. The same holds for the page.
     pub(crate) controls: Vec<SocketAddr>,
     pub(crate) page: Vec<SocketAddr>,
+    pub(crate) schema_registry: Option<SocketAddr>,
     pub(crate) chaos: Option<u64>,
     pub(crate) node: Option<NodeOptions>,
     pub(crate) logging: Option<Arc<Logging>>,
@@ -92,6 +93,17 @@ impl Builder {
     /// Injects faults that a correct application survives. The seed decides which.
     pub fn chaos(mut self, seed: u64) -> Builder {
         self.chaos = Some(seed);
+        self
+    }
+
+    /// Serves a schema registry on a free port. It needs the cargo feature `schema-registry`.
+    pub fn schema_registry(self) -> Builder {
+        self.schema_registry_at(([127, 0, 0, 1], 0).into())
+    }
+
+    /// Like `schema_registry`, but on this address.
+    pub fn schema_registry_at(mut self, address: SocketAddr) -> Builder {
+        self.schema_registry = Some(address);
         self
     }
 

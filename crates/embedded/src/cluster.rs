@@ -55,6 +55,11 @@ impl Cluster {
         self.supervisor.bootstrap_servers()
     }
 
+    /// The value for `schema.registry.url`, if the registry is turned on.
+    pub fn schema_registry_url(&self) -> Option<String> {
+        self.supervisor.schema_registry_url()
+    }
+
     /// The address of the control API, such as `http://127.0.0.1:40124/v1`, if it is turned on.
     pub fn controls_url(&self) -> Option<String> {
         self.supervisor.controls_url()

@@ -69,6 +69,11 @@ impl Supervisor {
         self.nodes.page_address()
     }
 
+    /// The value for `schema.registry.url`, once the nodes have started.
+    pub fn schema_registry_url(&self) -> Option<String> {
+        self.nodes.registry_url()
+    }
+
     /// The address of the control API, such as `http://127.0.0.1:9099/v1`.
     pub fn controls_url(&self) -> Option<String> {
         self.controls.as_ref().map(Controls::url)

@@ -25,15 +25,17 @@ mod monitoring_listener;
 mod node;
 mod ready_lines;
 mod registration;
+mod registry_listener;
 mod remote_storage;
 mod sockets;
 mod stalled_disks;
 pub mod startup_lines;
 
+pub use crate::session::answer::Answer;
 pub use access::{ClockAdvance, NodeAccess};
 pub use error::NodeError;
 pub use initial_topics::InitialTopics;
-pub use interception::{Answer, Intercepted, Interceptor};
+pub use interception::{Intercepted, Interceptor};
 pub use node::{Node, NodeOptions, Progress};
 pub use ready_lines::Listening;
 
@@ -46,6 +48,7 @@ use crate::broker::metadata_publisher::MetadataPublisher;
 use crate::broker::monitoring_listener::HttpListener;
 use crate::broker::ready_lines::Announcement;
 use crate::broker::registration::{register_controller, registration, stay_registered};
+use crate::broker::registry_listener::RegistrySockets;
 use crate::broker::sockets::Bound;
 use crate::coordinator::groups::GroupCoordinators;
 use crate::coordinator::shares::ShareCoordinators;
@@ -115,6 +118,9 @@ pub async fn serve(
 /// Checks the credentials that this node uses to log in to controllers and other brokers. This runs on a blocking
 /// thread, so that the node can be stopped while it waits for an identity provider or a KDC.
 async fn check_logins(config: &BrokerConfig) -> Result<(), NodeError> {
+    if config.roles.controller {
+        return Ok(());
+    }
     let securities = [
         ConnectionSecurity::to_controllers(config),
         ConnectionSecurity::to_brokers(config),
@@ -129,6 +135,8 @@ struct RunningNode {
     listening: ListenerTask,
     /// The HTTP listener for monitoring, if one is configured.
     http_listener: Option<HttpListener>,
+    /// Serves the schema registry, if one is configured.
+    registry: Tasks<()>,
     /// `None` if the node is only a controller.
     broker: Option<Broker>,
     publisher: MetadataPublisher,
@@ -159,6 +167,7 @@ impl RunningNode {
     async fn start(options: NodeOptions, progress: &watch::Sender<Progress>) -> Result<RunningNode, NodeError> {
         let process = process(&options)?;
         let tier = remote_storage::open(&options, &process.clock).map_err(NodeError::RemoteStorage)?;
+        let registry = RegistrySockets::bind(&options)?;
         let (config, open_files, startup_lines) = (options.config, options.open_files, options.startup_lines);
         let clock = process.clock.clone();
         let announce = |what: &Announcement| {
@@ -166,26 +175,20 @@ impl RunningNode {
         };
         let authorizer = Authorizer::wanted(config.given()).map_err(NodeError::Security)?;
         let lacks_keys = lacks_keys(&config)?;
-        if !config.roles.controller {
-            check_logins(&config).await?;
-        }
+        check_logins(&config).await?;
         let sockets = sockets::bind(&config, &options.ports)?;
         let watchers = monitoring_listener::bind(&config, &options.ports)?;
         let http = watchers.as_ref().map(|socket| socket.address);
         let folders = Folders::open(&config, open_files.logs, clock.now(), options.say)?;
         folders.dirs.set_advances(&clock.advances());
-        let opened = Opened {
-            config,
-            folders,
-            sockets,
-        };
-        let (opened, quorum) = start_quorum(opened, clock.clone()).await?;
+        let (opened, quorum) = start_quorum(config, folders, sockets, clock.clone()).await?;
         let (config, folders) = (opened.config, opened.folders);
         let timing = timing(&config);
         let services = Arc::new(services(&config, authorizer, process, &folders, quorum.handle(), tier));
         let (of_controller, of_broker): (Vec<_>, Vec<_>) =
             opened.sockets.into_iter().partition(|bound| bound.controller);
-        let as_controller = Announcement::new(&config, &of_controller, http, startup_lines);
+        let as_controller = Announcement::new(&config, &of_controller, http, None, startup_lines);
+        let hosted = registry.host(&services);
         let (unopened, logs_failed) = oneshot::channel();
         let joining = async {
             let listen = ListenerTask::start(of_controller, &services, open_files.connections);
@@ -194,11 +197,11 @@ impl RunningNode {
                 join_quorum(&services, listen, follow, || announce(&as_controller)).await?;
             let config = services.metadata.config();
             let sockets = sockets::follow(of_broker, &config);
-            let announcement = Announcement::new(&config, &sockets, http, startup_lines);
+            let announcement = Announcement::new(&config, &sockets, http, registry.url(), startup_lines);
             let request = || registration(&config, &services, &folders, &sockets);
             let request = config.roles.broker.then(request);
-            let http_listener =
-                watchers.map(|socket| HttpListener::start(socket, &services, listening.connections(), &sockets));
+            let watch = |http| HttpListener::start(http, &services, listening.connections(), &sockets, hosted.clone());
+            let http_listener = watchers.map(watch);
             let broker = match request {
                 Some(request) => Some(Broker::start(request, timing, &services, &mut publisher, &fetchers).await?),
                 None => None,
@@ -217,6 +220,7 @@ impl RunningNode {
         Ok(RunningNode {
             listening,
             http_listener,
+            registry: registry.serve(hosted),
             broker,
             publisher,
             registering: config.roles.controller.then(stay_registered),
@@ -246,6 +250,7 @@ impl RunningNode {
             Some(broker) => Some(broker.stop(handover, &self.listening).await),
             None => None,
         };
+        self.registry.shutdown().await;
         self.registering.iter().for_each(JoinHandle::abort);
         self.quorum.leave().await;
         self.listening.stop().await;
@@ -594,9 +599,19 @@ struct Opened {
 
 /// Opens the metadata log. Reading it may take long, so this runs on a blocking thread and the node can be stopped
 /// meanwhile.
-async fn start_quorum(opened: Opened, clock: SharedClock) -> Result<(Opened, Quorum), NodeError> {
+async fn start_quorum(
+    config: BrokerConfig,
+    folders: Folders,
+    sockets: Vec<Bound>,
+    clock: SharedClock,
+) -> Result<(Opened, Quorum), NodeError> {
     let starting = system::spawn_blocking(move || {
-        let quorum = cluster::join(&opened.config, &opened.folders, &opened.sockets, &clock)?;
+        let quorum = cluster::join(&config, &folders, &sockets, &clock)?;
+        let opened = Opened {
+            config,
+            folders,
+            sockets,
+        };
         Ok((opened, quorum))
     });
     starting

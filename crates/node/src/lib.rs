@@ -9,7 +9,7 @@
 //!   the controller. `share_fetch` delivers records to share groups.
 //!
 //! In the background, `fetcher` copies partitions from their leaders, and `background` sends heartbeats and applies
-//! retention and compaction. `tiering` copies segments to remote storage.
+//! retention and compaction. `tiering` copies segments to remote storage. `registry_host` runs the schema registry.
 //! `monitoring` serves metrics, `telemetry` exports those of clients, and `format` prepares log dirs.
 //!
 //! The feature `schedules` builds only the modules that `tests/schedules` needs to run tasks in a chosen order.
@@ -36,6 +36,8 @@ mod monitoring;
 #[cfg(not(feature = "schedules"))]
 mod net;
 pub mod quorum;
+#[cfg(not(feature = "schedules"))]
+mod registry_host;
 pub mod replication;
 #[cfg(not(feature = "schedules"))]
 pub mod services;

@@ -7,7 +7,7 @@ use base64::prelude::BASE64_STANDARD;
 use ottla_base::http_server;
 use ottla_base::http_server::{Handler, Options, Request, Response, ResponseFuture, Server};
 use ottla_base::system::TcpListener;
-use ottla_base::tls::Secured;
+use ottla_base::tls::Security;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 
@@ -40,13 +40,10 @@ impl HttpRequest<'_> {
 }
 
 /// Serves the admin API until the process ends.
-pub async fn serve(socket: TcpListener, cluster: Cluster, tls: Option<Arc<Secured>>) {
+pub async fn serve(socket: TcpListener, cluster: Cluster, security: Security) {
     let options = Options {
-        max_head_bytes: MAX_REQUEST_BYTES,
-        max_body_bytes: MAX_REQUEST_BYTES,
-        headers: &[],
-        tls,
-        timeout: http_server::TIMEOUT,
+        tls: Box::new(move || security.clone()),
+        ..Options::new(MAX_REQUEST_BYTES, MAX_REQUEST_BYTES)
     };
     let user_requests = Semaphore::new(MAX_USER_REQUESTS);
     http_server::serve(Arc::new(socket), options, Box::new(AdminApi { cluster, user_requests })).await;
@@ -96,6 +93,7 @@ mod tests {
             body: b"{  }".to_vec(),
             peer: [127, 0, 0, 1].into(),
             is_local: true,
+            certified_user: None,
         };
         let question = HttpRequest::of(&request);
         let (method, path, body) = ("POST", "/v1/security/users", &b"{  }"[..]);

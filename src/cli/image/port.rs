@@ -1,4 +1,4 @@
-//! Opens the ports of services that other images have and this one lacks, such as JMX or a schema registry. Scripts
+//! Opens the ports of services that other images have and this one lacks, such as JMX or an HTTP proxy. Scripts
 //! wait until such a port is open, or send a health check to it.
 //!
 //! A helper process (`ottla image ports`) holds the ports while the broker runs. Each connection gets at most one
@@ -31,8 +31,12 @@ const MAX_CALLERS: usize = 64;
 
 /// Size of one read.
 const PIECE: usize = 1024;
-/// Ports of Redpanda's schema registry and HTTP proxy. They serve nothing, but some scripts wait until they are open.
-pub const STUBS: [u16; 2] = [8081, 8082];
+/// Ports of Redpanda's services that this build lacks. They serve nothing, but some scripts wait until they are open.
+pub const STUBS: &[u16] = if cfg!(feature = "schema-registry") {
+    &[8082]
+} else {
+    &[8081, 8082]
+};
 
 /// Turns the bytes of a request into the response, on ports without the admin API.
 type Responder = fn(&[u8]) -> String;
@@ -141,12 +145,8 @@ pub fn serve(
             let is_administration = socket
                 .local_addr()
                 .is_ok_and(|address| !STUBS.contains(&address.port()));
-            let tls = match &security {
-                Security::Tls(secured) => Some(secured.clone()),
-                _ => None,
-            };
             match cluster.filter(|_| is_administration) {
-                Some(cluster) => system::spawn(http::serve(socket, cluster.clone(), tls)),
+                Some(cluster) => system::spawn(http::serve(socket, cluster.clone(), security.clone())),
                 None => system::spawn(accept(socket, answer)),
             };
         }

@@ -20,6 +20,7 @@ pub enum Authentication {
     Anonymous,
     Sasl,
     ClientCertificate,
+    HttpBasic,
 }
 
 /// Returns the listeners for Kafka's clients. `option`, the value of `--kafka-addr`, replaces those of the file, but
@@ -67,6 +68,8 @@ pub fn read(settings: &Settings, key: &str, default_port: u16) -> Result<Vec<Lis
         let method = match field.text()? {
             None => None,
             Some("none") => Some(Authentication::Anonymous),
+            Some("http_basic") if key == "schema_registry_api" => Some(Authentication::HttpBasic),
+            Some(_) if key == "schema_registry_api" => return Err(field.error("expected none or http_basic")),
             Some(_) if key != "kafka_api" => return Err(field.error("only supported in kafka_api")),
             Some("sasl") => Some(Authentication::Sasl),
             Some("mtls_identity") => Some(Authentication::ClientCertificate),

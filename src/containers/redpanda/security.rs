@@ -91,6 +91,15 @@ impl Security {
         listeners
     }
 
+    /// Whether clients have ACLs, or must prove who they are on one of these listeners.
+    pub fn restricts(&self, listeners: &[Listener]) -> bool {
+        let checks_clients = self
+            .certificates
+            .iter()
+            .any(|tls| tls.keys.contains_key("ssl.client.auth"));
+        self.rights || checks_clients || listeners.iter().any(|listener| self.has_logins(listener))
+    }
+
     /// Whether a listener requires SASL. Its own `authentication_method` wins over `enable_sasl`.
     fn has_logins(&self, listener: &Listener) -> bool {
         listener

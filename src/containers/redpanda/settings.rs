@@ -8,7 +8,7 @@ use crate::containers::redpanda::yaml::{Mapping, Yaml};
 use crate::containers::security_keys::{is_about_security, unsupported};
 
 /// The security settings that are translated.
-const SECURITY: [&str; 8] = [
+const SECURITY: [&str; 9] = [
     "admin_api_require_auth",
     "admin_api_tls",
     "enable_sasl",
@@ -16,10 +16,11 @@ const SECURITY: [&str; 8] = [
     "kafka_api_tls",
     "kafka_enable_authorization",
     "sasl_mechanisms",
+    "schema_registry_api_tls",
     "superusers",
 ];
 /// Lists of listeners. Their fields are checked when they are read.
-const LISTENERS: [&str; 3] = ["kafka_api", "advertised_kafka_api", "admin"];
+const LISTENERS: [&str; 4] = ["kafka_api", "advertised_kafka_api", "admin", "schema_registry_api"];
 /// Prefixes of the settings of clients, and of services that Ottla does not have. They protect nothing on this node.
 const OTHER_SERVICES: [&str; 7] = [
     "audit_log_client",
@@ -28,10 +29,11 @@ const OTHER_SERVICES: [&str; 7] = [
     "pandaproxy",
     "rpc_server_tls",
     "rpk",
-    "schema_registry",
+    "schema_registry_client",
 ];
 
-/// All settings by name. Those in the section `redpanda` and those at the top of a file share one namespace.
+/// All settings by name. Those in the sections `redpanda` and `schema_registry` and those at the top of a file share one
+/// namespace.
 #[derive(Default)]
 pub struct Settings(Mapping);
 
@@ -50,7 +52,8 @@ impl Settings {
         for (option, text) in pairs(options) {
             let setting = text.split_once('=').filter(|_| option == "--set");
             if let Some((key, value)) = setting {
-                self.set(key.trim().trim_start_matches("redpanda."), value)
+                let name = key.trim().trim_start_matches("redpanda.");
+                self.set(name.trim_start_matches("schema_registry."), value)
                     .map_err(|reason| format!("--set {key}: {reason}"))?;
             } else if is_about_security(&option) {
                 return Err(unsupported(&option));
@@ -90,16 +93,18 @@ impl Settings {
     }
 
     fn add(&mut self, mut fields: Mapping) -> Result<(), String> {
-        let section = match fields.remove("redpanda") {
-            None | Some(Yaml::Null) => Mapping::new(),
-            Some(Yaml::Mapping(section)) => section,
-            Some(_) => return Err("redpanda: expected a mapping".to_owned()),
-        };
-        for (key, value) in section {
-            if fields.get(&key).is_some_and(|other| *other != value) {
-                return Err(format!("{key} and redpanda.{key} differ"));
+        for name in ["redpanda", "schema_registry"] {
+            let section = match fields.remove(name) {
+                None | Some(Yaml::Null) => Mapping::new(),
+                Some(Yaml::Mapping(section)) => section,
+                Some(_) => return Err(format!("{name}: expected a mapping")),
+            };
+            for (key, value) in section {
+                if fields.get(&key).is_some_and(|other| *other != value) {
+                    return Err(format!("{key} and {name}.{key} differ"));
+                }
+                fields.insert(key, value);
             }
-            fields.insert(key, value);
         }
         // A key without a value does not take back what an earlier file has set.
         fields.retain(|key, value| *value != Yaml::Null || !self.0.contains_key(key));
@@ -123,7 +128,7 @@ impl Settings {
                 // A path into a listener may be meant to keep it off the network.
                 let is_in_listener = key
                     .split_once(['.', '['])
-                    .is_some_and(|(list, _)| ["admin", "kafka_api"].contains(&list));
+                    .is_some_and(|(list, _)| ["admin", "kafka_api", "schema_registry_api"].contains(&list));
                 if (is_in_listener || is_about_security(key)) && !value.items().is_empty() {
                     return Err(unsupported(key));
                 }

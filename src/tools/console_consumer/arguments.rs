@@ -2,8 +2,9 @@
 //! same mistake.
 
 use crate::tools::console_consumer::formatter::Formatter;
+use crate::tools::console_consumer::schemas;
 use crate::tools::exit::ToolExit;
-use crate::tools::options::Options;
+use crate::tools::options::{Options, OwnOption};
 use crate::tools::{java_order, properties, say};
 use ottla_base::config::Properties;
 use ottla_base::java_regex;
@@ -13,6 +14,11 @@ use ottla_client::client::consumer::settings::ConsumerSettings;
 use regex::Regex;
 
 pub const HELP: &str = include_str!("../help/console-consumer.txt");
+pub const SCHEMA_REGISTRY: OwnOption = OwnOption {
+    name: "schema-registry",
+    value: Some("URL"),
+    about: "Prints Avro, Protobuf and JSON Schema records as JSON, with the schemas of this registry.",
+};
 const PURPOSE: &str = "This tool helps to read data from Kafka topics and outputs it to standard output.";
 
 /// The options of the console consumer, checked and with defaults.
@@ -36,7 +42,7 @@ impl ConsumerOptions {
         let properties = consumer_properties(options, partition.is_some())?;
         let start = start(options)?;
         options.parsed::<i64>("timeout-ms")?;
-        let formatter = formatter(options)?;
+        let formatter = formatter(options, options.text(SCHEMA_REGISTRY.name)?)?;
         let include = options.text("include")?.unwrap_or_default();
         Ok(ConsumerOptions {
             servers: options.text("bootstrap-server")?.unwrap_or_default().to_owned(),
@@ -197,7 +203,7 @@ fn start(options: &Options) -> Result<Start, ToolExit> {
 
 /// Creates the formatter. `--formatter-property` wins over the deserializer options, and these win over the file in
 /// `--formatter-config`.
-pub fn formatter(options: &Options) -> Result<Formatter, ToolExit> {
+pub fn formatter(options: &Options, registry: Option<&str>) -> Result<Formatter, ToolExit> {
     let class = options.text("formatter")?;
     if let Some(unknown) = class.filter(|class| !Formatter::is_known(class)) {
         return Err(options.usage(unknown));
@@ -219,5 +225,6 @@ pub fn formatter(options: &Options) -> Result<Formatter, ToolExit> {
         }
     }
     given.extend(properties::of_words(&options.texts(words)));
-    Ok(Formatter::new(class, &given))
+    given.extend(registry.map(|url| (schemas::URL.to_owned(), url.to_owned())));
+    Formatter::new(class, &given).map_err(ToolExit::failed)
 }

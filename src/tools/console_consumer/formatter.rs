@@ -4,11 +4,13 @@
 //! topic: committed offsets, group metadata, share groups or transactions.
 
 use crate::tools::console_consumer::deserializer::Deserializer;
+use crate::tools::console_consumer::schemas::{self, Schemas};
 use crate::tools::internal;
 use crate::tools::internal::Internal;
 use ottla_base::config::Properties;
 use ottla_base::json::Json;
 use ottla_client::client::consumer::chunk::FetchedRecord;
+use ottla_client::hosting::EncodedPart;
 use std::io;
 use std::io::Write;
 
@@ -65,6 +67,7 @@ pub struct Fields {
     key_deserializer: Option<Deserializer>,
     value_deserializer: Option<Deserializer>,
     headers_deserializer: Option<Deserializer>,
+    schemas: Option<Schemas>,
 }
 
 impl Formatter {
@@ -87,16 +90,16 @@ impl Formatter {
 
     /// Creates the formatter for a class that `is_known` accepts, or the default one for `None`. `given` contains the
     /// formatter properties.
-    pub fn new(class: Option<&str>, given: &Properties) -> Formatter {
+    pub fn new(class: Option<&str>, given: &Properties) -> Result<Formatter, String> {
         let name = class.and_then(|class| class.strip_prefix(PACKAGE)).unwrap_or_default();
-        match name.trim_end_matches("MessageFormatter") {
+        Ok(match name.trim_end_matches("MessageFormatter") {
             "NoOp" => Formatter::Nothing,
             "Offsets" => Formatter::Internal(internal::Topic::Offsets, OFFSETS),
             "GroupMetadata" => Formatter::Internal(internal::Topic::Offsets, GROUPS),
             "ShareGroup" => Formatter::Internal(internal::Topic::Offsets, SHARE_GROUPS),
             "TransactionLog" => Formatter::Internal(internal::Topic::Transactions, &[]),
-            _ => Formatter::Fields(Box::new(Fields::new(given))),
-        }
+            _ => Formatter::Fields(Box::new(Fields::new(given)?)),
+        })
     }
 
     /// Writes a record. The formatters for internal topics skip records without a key, and those of other types.
@@ -139,14 +142,14 @@ fn internal(topic: internal::Topic, kinds: &[i16], key: &[u8], value: Option<&[u
 }
 
 impl Fields {
-    fn new(given: &Properties) -> Fields {
+    fn new(given: &Properties) -> Result<Fields, String> {
         let flag = |key: &str, default: bool| {
             let text = given.get(key);
             text.map_or(default, |text| text.trim().eq_ignore_ascii_case("true"))
         };
         let bytes = |key: &str, default: &str| given.get(key).map_or(default, String::as_str).as_bytes().to_vec();
         let deserializer = |key: &str| given.get(key).and_then(|class| Deserializer::find(class));
-        Fields {
+        Ok(Fields {
             timestamp: flag("print.timestamp", false),
             partition: flag("print.partition", false),
             offset: flag("print.offset", false),
@@ -162,7 +165,11 @@ impl Fields {
             key_deserializer: deserializer("key.deserializer"),
             value_deserializer: deserializer("value.deserializer"),
             headers_deserializer: deserializer("headers.deserializer"),
-        }
+            schemas: given
+                .get(schemas::URL)
+                .map(|urls| Schemas::new(urls, given))
+                .transpose()?,
+        })
     }
 
     /// Writes the chosen parts. The last one is followed by the line separator, all others by the key separator.
@@ -178,6 +185,12 @@ impl Fields {
             self.key,
             self.value,
         ];
+        // A deserializer that the user has named wins over the registry.
+        let json = |deserializer: Option<Deserializer>, part: fn(&_) -> Option<EncodedPart>| {
+            let schemas = self.schemas.as_ref().filter(|_| deserializer.is_none());
+            let found = schemas.and_then(|schemas| schemas.json(&part(record)?).transpose());
+            found.transpose().map_err(Problem::Record)
+        };
         let last = wanted.iter().rposition(|wanted| *wanted);
         for (column, _) in wanted.iter().enumerate().filter(|(_, wanted)| **wanted) {
             match column {
@@ -192,8 +205,14 @@ impl Fields {
                 // Kafka's tools do not pass the leader epoch on to their formatter.
                 4 => output.write_all(b"Epoch:NOT_PRESENT")?,
                 5 => self.write_headers(arrived, output)?,
-                6 => self.write_field(record.key, self.key_deserializer, output)?,
-                _ => self.write_field(record.value, self.value_deserializer, output)?,
+                6 => match json(self.key_deserializer, EncodedPart::key_of)? {
+                    Some(json) => output.write_all(json.as_bytes())?,
+                    None => self.write_field(record.key, self.key_deserializer, output)?,
+                },
+                _ => match json(self.value_deserializer, EncodedPart::value_of)? {
+                    Some(json) => output.write_all(json.as_bytes())?,
+                    None => self.write_field(record.value, self.value_deserializer, output)?,
+                },
             }
             output.write_all(if Some(column) == last {
                 &self.line_separator

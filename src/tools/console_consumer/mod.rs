@@ -5,11 +5,12 @@
 pub mod arguments;
 mod deserializer;
 mod formatter;
+mod schemas;
 
 use crate::tools::console_consumer::arguments::ConsumerOptions;
 use crate::tools::console_consumer::formatter::Formatter;
 use crate::tools::exit::ToolExit;
-use crate::tools::options::Options;
+use crate::tools::options::{Options, explained};
 use crate::tools::{complain, exit, log_error, say};
 use ottla_base::system;
 use ottla_base::system::Instant;
@@ -36,7 +37,8 @@ const FOREVER: Duration = Duration::from_secs(100 * 365 * 86_400);
 /// Prints records until `--max-messages`, `--timeout-ms`, an error or a signal ends the tool. Then closes the consumer
 /// and prints the number of records to standard error.
 pub async fn run(words: Vec<String>) -> Result<(), ToolExit> {
-    let options = Options::parse_or_explain(arguments::HELP, &words)?;
+    let options = Options::parse_with(arguments::HELP, &[arguments::SCHEMA_REGISTRY], &words);
+    let options = options.map_err(|wrong| explained(arguments::HELP, wrong.into_text()))?;
     let wanted = ConsumerOptions::read(&options)?;
     let unknown = |reason: String| {
         log_error(LOGGER, format_args!("Unknown error when running consumer: {reason}"));

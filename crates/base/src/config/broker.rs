@@ -6,7 +6,7 @@ use crate::config::reserve::RESERVED_BYTES;
 use crate::config::value::Value;
 use crate::config::values::Values;
 use crate::config::voters::Address;
-use crate::config::{Properties, cross_checks, implicit, keys, listener, topic, voters};
+use crate::config::{Properties, cross_checks, implicit, keys, listener, registry, topic, voters};
 use crate::oauth::issuer::Issuers;
 use crate::oauth::token_cache::TokenCaches;
 use crate::tls::Stores;
@@ -41,7 +41,7 @@ pub const REMOTE_STORAGE_MEMORY: &str = "ottla.remote.storage.memory.bytes";
 /// Time limit for each call to remote storage.
 pub const REMOTE_STORAGE_TIMEOUT: &str = "ottla.remote.storage.timeout.ms";
 /// Keys that are not in Kafka's table of broker configs but are read by Ottla or by the authorizer.
-const OF_OTHERS: [&str; 14] = [
+const OF_OTHERS: &[&str] = &[
     REMOTE_STORAGE_URL,
     REMOTE_STORAGE_MEMORY,
     REMOTE_STORAGE_TIMEOUT,
@@ -52,6 +52,9 @@ const OF_OTHERS: [&str; 14] = [
     HTTP_LISTENER,
     HTTP_CLIENT_LISTENER,
     HTTP_WRITES,
+    registry::LISTENERS,
+    registry::AUTHENTICATION,
+    registry::CLIENT_LISTENER,
     FAST_FAILOVER,
     STALL_TIMEOUT,
     "super.users",

@@ -31,6 +31,7 @@ pub mod loggers;
 pub mod properties;
 pub mod providers;
 mod reconfigure;
+pub mod registry;
 pub mod reserve;
 pub mod retriever;
 #[cfg(test)]

@@ -1,7 +1,8 @@
 //! Settings `ssl.*` of listeners and clients. The keys of a listener (`listener.name.NAME.ssl.*`) take precedence over
 //! the general ones.
 
-use crate::config::listener::{SecurityProtocol, listener_key};
+use crate::config::listener::{Endpoint, SecurityProtocol, listener_key};
+use crate::config::registry::{self, RegistryLogin};
 use crate::config::value::Value;
 use crate::config::{BrokerConfig, ConfigError, Properties, keys};
 use crate::system;
@@ -76,7 +77,33 @@ impl BrokerConfig {
                     listener: listener.to_owned(),
                 })
             })
+            .chain(self.registry_tls().transpose())
             .collect()
+    }
+
+    /// Keys that the registry does not set for itself are those of the Kafka listener whose users it shares.
+    fn registry_tls(&self) -> Result<Option<ListenerTls>, ConfigError> {
+        if !self.registry_endpoints()?.iter().any(|own| own.protocol.uses_tls()) {
+            return Ok(None);
+        }
+        let login = self.registry_login()?;
+        let is_own = |key: &str| self.given().contains_key(&listener_key(registry::LISTENER_NAME, key));
+        let value = |key: &str| match login {
+            RegistryLogin::AsOn(kafka) if !is_own(key) => self.listener_tls_value(&kafka.listener, kafka.protocol, key),
+            _ => self.listener_value(registry::LISTENER_NAME, key),
+        };
+        Ok(Some(ListenerTls {
+            listener: registry::LISTENER_NAME.to_owned(),
+            settings: settings(value)?,
+            opened: true,
+            among_peers: false,
+        }))
+    }
+
+    /// Whether the settings of this listener make clients show a certificate.
+    pub fn requires_certificate(&self, endpoint: &Endpoint) -> bool {
+        let value = self.listener_tls_value(&endpoint.listener, endpoint.protocol, "ssl.client.auth");
+        endpoint.protocol.uses_tls() && value.is_ok_and(|value| value.as_text() == Some("required"))
     }
 
     /// On a SASL listener, clients are asked for a certificate only if the listener's own key requires it. The

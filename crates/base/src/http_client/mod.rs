@@ -14,8 +14,8 @@ use ureq::tls::{Certificate, RootCerts, TlsConfig};
 use ureq::unversioned::resolver::DefaultResolver;
 use ureq::unversioned::transport::{Connector, TcpConnector};
 
-/// Maximum size of a response.
-const MAX_BYTES: u64 = 1 << 20;
+/// Maximum size of a response. The largest ones have a schema in a JSON string.
+const MAX_BYTES: u64 = 4 << 20;
 /// Default time limit for connecting and for reading.
 const TIMEOUT: Duration = Duration::from_secs(10);
 

@@ -2,7 +2,7 @@ use super::*;
 use crate::config::tls::client_security;
 use crate::http_client;
 use crate::system::SocketOptions;
-use crate::tls::Security;
+use crate::tls::Secured;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 /// More than the buffers of both sockets hold.
@@ -38,11 +38,9 @@ fn start(tls: Option<Arc<Secured>>) -> u16 {
     let listener = system::bind(([127, 0, 0, 1], 0).into(), small_buffer).unwrap();
     let port = listener.local_addr().unwrap().port();
     let options = Options {
-        timeout: TIMEOUT,
-        max_head_bytes: 1024,
-        max_body_bytes: 4,
         headers: &[("x-extra", "1")],
-        tls,
+        tls: Box::new(move || tls.clone().map_or(Security::None, Security::Tls)),
+        ..Options::new(1024, 4)
     };
     system::spawn(serve(Arc::new(listener), options, Box::new(Echo)));
     port
@@ -167,7 +165,7 @@ async fn server_and_client_follow_kafkas_tls_settings() {
     };
     assert_eq!(put(&trusting, "/a").unwrap(), "PUT|/a||x|{}");
     assert_eq!(put(&trusting, "/zeros?1000000").unwrap().len(), 1_000_000);
-    assert!(put(&trusting, "/zeros?2000000").is_err(), "above the client's limit");
+    assert!(put(&trusting, "/zeros?5000000").is_err(), "above the client's limit");
     for refusing in [security(&other.cert, ""), security(&own.cert, "https")] {
         let error = put(&refusing, "/").unwrap_err();
         assert!(error.starts_with("the certificate of the other side"), "{error}");

@@ -86,4 +86,6 @@ pub enum Lane {
     Page,
     /// Transfers to and from remote storage, with their checksums and signatures.
     RemoteStorage,
+    /// Connections to the schema registry, and the reading of its topic.
+    SchemaRegistry,
 }

@@ -50,7 +50,7 @@ struct State {
     /// timers, and their next use of one would panic.
     detached_tasks: usize,
     /// The runtime of each `Lane`, from its first use on.
-    lanes: [Option<Runtime>; 4],
+    lanes: [Option<Runtime>; 5],
 }
 
 impl NodeThreads {
@@ -225,6 +225,7 @@ impl Shared {
             Lane::HugeRequests => ("huge-requests", 2),
             Lane::Page => ("page", 1),
             Lane::RemoteStorage => ("remote-storage", 2),
+            Lane::SchemaRegistry => ("schema-registry", 2),
         };
         let mut state = self.state();
         if state.lanes[lane as usize].is_none() && !state.is_ending {

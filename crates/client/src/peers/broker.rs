@@ -40,7 +40,8 @@ impl RemoteBroker {
         answer.read().map_err(io::Error::other)
     }
 
-    async fn ask_in(
+    /// Like `ask`, for a request of any type.
+    pub async fn ask_in(
         &mut self,
         image: &Image,
         config: &BrokerConfig,

@@ -84,11 +84,8 @@ impl Controls {
     /// Accepts connections for as long as the runtime lives.
     pub fn serve(&self) {
         let options = Options {
-            max_head_bytes: MAX_REQUEST_BYTES,
-            max_body_bytes: MAX_REQUEST_BYTES,
-            headers: &[],
-            tls: None,
             timeout: TIMEOUT,
+            ..Options::new(MAX_REQUEST_BYTES, MAX_REQUEST_BYTES)
         };
         system::spawn(http_server::serve(
             self.socket.clone(),

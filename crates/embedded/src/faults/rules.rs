@@ -2,6 +2,7 @@
 
 use crate::faults::{Api, Field, Target};
 use compact_str::CompactString;
+use ottla_base::config::registry;
 use ottla_base::json::Json;
 use ottla_base::system::seeded::SplitMix;
 use ottla_base::types::{ErrorCode, NodeId, PartitionId};
@@ -78,18 +79,18 @@ pub struct Counts {
 }
 
 impl Sender {
-    /// Whether the sender is another broker or the web page, by the client ids that they use.
+    /// Whether the sender is another broker, the web page or the registry, by the client ids that they use.
     pub fn is_internal(&self) -> bool {
         let of_broker = self
             .client_id
             .strip_prefix("broker-")
             .and_then(|rest| rest.split_once('-'));
         let is_purpose = |purpose: &str| {
-            ["fetcher-", "txn-", "share-state", "repair"]
+            ["fetcher-", "txn-", "share-state", "repair", "tiering"]
                 .iter()
                 .any(|known| purpose.starts_with(known))
         };
-        self.client_id == "ottla-page"
+        ["ottla-page", registry::CLIENT_ID].contains(&self.client_id.as_str())
             || of_broker.is_some_and(|(id, purpose)| id.parse::<NodeId>().is_ok() && is_purpose(purpose))
     }
 }

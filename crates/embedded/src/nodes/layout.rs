@@ -5,7 +5,7 @@ use crate::error::Error;
 use crate::nodes::links::{HOST, Links, Proxy};
 use crate::nodes::member::Member;
 use ottla_base::config::broker::{HTTP_CLIENT_LISTENER, HTTP_LISTENER};
-use ottla_base::config::{BrokerConfig, Properties};
+use ottla_base::config::{BrokerConfig, Properties, registry};
 use ottla_base::system::{PortReservation, Scratch, Tasks};
 use ottla_base::types::NodeId;
 use ottla_node::broker::{NodeError, NodeOptions};
@@ -59,8 +59,13 @@ impl Layout {
             }
         };
         if brokers == 1 && builder.controllers.is_none() {
-            let listeners = [("listeners", format!("PLAINTEXT://{HOST}:{}", builder.port))];
-            let members = vec![single(options(builder, &folder, properties(listeners))?, true)?];
+            let mut own = properties([("listeners", format!("PLAINTEXT://{HOST}:{}", builder.port))]);
+            own.extend(
+                builder
+                    .schema_registry
+                    .map(|address| (registry::LISTENERS.into(), address.to_string())),
+            );
+            let members = vec![single(options(builder, &folder, own)?, true)?];
             return Ok(Layout {
                 members,
                 links: None,
@@ -85,7 +90,9 @@ impl Layout {
 
 /// A node without others in this process. If it `may_restart`, it keeps the ports that the system chooses.
 fn single(mut options: NodeOptions, may_restart: bool) -> Result<Member, Error> {
-    let free = options.config.listeners.iter().filter(|endpoint| endpoint.port == 0);
+    let of_registry = options.config.registry_endpoints()?;
+    let endpoints = options.config.listeners.iter().chain(of_registry.first());
+    let free = endpoints.filter(|endpoint| endpoint.port == 0);
     let http = options
         .config
         .http_listener()
@@ -135,6 +142,9 @@ fn cluster(builder: &Builder, folder: &Path, links: &Links) -> Result<Vec<Member
             ),
             ("inter.broker.listener.name", "NODES".to_owned()),
         ]);
+        if builder.schema_registry.is_some() {
+            own.insert(registry::LISTENERS.into(), format!("{HOST}:0"));
+        }
         if !builder.page.is_empty() {
             // The page reaches the brokers as clients do, so an isolated broker does not make it wait.
             own.extend(properties([

@@ -4,8 +4,8 @@ use crate::builder::parse_topic;
 use crate::error::Error;
 use crate::faults::Faults;
 use crate::nodes::Ending;
+use crate::nodes::http_proxy::HttpProxy;
 use crate::nodes::links::{NodeAddress, Proxy};
-use crate::nodes::page::Page;
 use crate::nodes::process::Process;
 use ottla_base::clock::ClockAdvances;
 use ottla_base::config::BrokerConfig;
@@ -59,6 +59,7 @@ pub struct Member {
     _ports: Vec<PortReservation>,
     /// Host and port for clients, from the first start on.
     address: Arc<OnceLock<String>>,
+    pub registry_url: Arc<OnceLock<String>>,
     run: Mutex<Option<Arc<Run>>>,
 }
 
@@ -68,7 +69,8 @@ pub struct Start<'a> {
     pub brokers: usize,
     pub advances: ClockAdvances,
     pub faults: Option<Arc<Faults>>,
-    pub page: Option<Page>,
+    pub page: Option<HttpProxy>,
+    pub registry: Option<HttpProxy>,
     pub ending: watch::Sender<Ending>,
 }
 
@@ -95,6 +97,7 @@ impl Member {
             proxy,
             _ports: ports,
             address: Arc::default(),
+            registry_url: Arc::default(),
             run: Mutex::default(),
         }
     }
@@ -120,6 +123,7 @@ impl Member {
         place.send_replace(NodeAddress::Coming);
         let (address, host) = (self.address.clone(), self.host_for_clients());
         let (page, ending, (report, reported)) = (start.page, start.ending, oneshot::channel());
+        let (registry, registry_url) = (start.registry, self.registry_url.clone());
         system::spawn(async move {
             let listening = run.listening().await;
             let port = |address: Option<&std::net::SocketAddr>| address.map(|address| address.port());
@@ -129,16 +133,21 @@ impl Member {
             if let Some((host, port)) = host.zip(port(addresses.first())) {
                 let _ = address.set(format!("{host}:{port}"));
             }
-            let page = page.zip(
-                listening
-                    .as_ref()
-                    .ok()
-                    .and_then(|listening| port(listening.http.as_ref())),
-            );
-            page.iter().for_each(|(page, port)| page.add(id, *port));
+            let url = listening.as_ref().ok().and_then(|node| node.registry_url.as_ref());
+            if let Some(url) = url {
+                registry_url.get_or_init(|| url.clone());
+            }
+            let proxies = [
+                page.zip(listening.as_ref().ok().and_then(|node| port(node.http.as_ref()))),
+                registry.zip(url.and_then(|url| url.rsplit_once(':')?.1.parse().ok())),
+            ];
+            proxies.iter().flatten().for_each(|(proxy, port)| proxy.add(id, *port));
             let _ = report.send(listening);
             let result = run.result().await;
-            page.iter().for_each(|(page, port)| page.remove(id, *port));
+            proxies
+                .iter()
+                .flatten()
+                .for_each(|(proxy, port)| proxy.remove(id, *port));
             if !run.is_ending.load(Relaxed) {
                 ending.send_replace(Some((id, result)));
             }
@@ -170,6 +179,8 @@ impl Member {
             },
             advances: start.advances.clone(),
             interceptor: start.faults.clone().map(|faults| faults as _),
+            #[cfg(feature = "schema-registry")]
+            registry: Some(ottla_registry::create),
             ..self.options.clone()
         };
         Node::spawn(options)

@@ -1,15 +1,15 @@
 //! The nodes of a cluster on this machine: starts, stops, kills and isolates them.
 //!
 //! `layout.rs` configures them, and `member.rs` runs one, on threads or as a process (`process.rs`). `links.rs` is the
-//! network between them, which can be cut, and `page.rs` the address of the web page. `snapshots.rs` replaces their
-//! data, `clock.rs` ages it, and `access.rs` sends them requests.
+//! network between them, which can be cut, and `http_proxy.rs` the address of the web page or the registry.
+//! `snapshots.rs` replaces their data, `clock.rs` ages it, and `access.rs` sends them requests.
 
 mod access;
 mod clock;
+mod http_proxy;
 mod layout;
 mod links;
 mod member;
-mod page;
 mod process;
 mod snapshots;
 
@@ -20,10 +20,10 @@ pub use member::{NodeState, NodeStatus};
 use crate::builder::{Builder, parse_topic};
 use crate::error::Error;
 use crate::faults::Faults;
+use crate::nodes::http_proxy::HttpProxy;
 use crate::nodes::layout::Layout;
 use crate::nodes::links::Links;
 use crate::nodes::member::{Member, Start};
-use crate::nodes::page::Page;
 use crate::nodes::snapshots::Snapshots;
 use ottla_base::clock::ClockAdvances;
 use ottla_base::locks::Mutex;
@@ -32,6 +32,7 @@ use ottla_base::system::{Instant, Scratch, SocketOptions, Tasks, TcpListener};
 use ottla_base::types::NodeId;
 use ottla_decisions::metadata::Image;
 use ottla_node::broker::NodeError;
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -72,7 +73,9 @@ pub struct Nodes {
     members: Vec<Member>,
     /// `None` for a single node.
     links: Option<Links>,
-    page: Option<Page>,
+    page: Option<HttpProxy>,
+    /// `None` also for a single node, which serves the registry on its own address.
+    registry: Option<HttpProxy>,
     pub faults: Option<Arc<Faults>>,
     topics: Vec<String>,
     fixture: Option<PathBuf>,
@@ -93,17 +96,22 @@ impl Nodes {
             .iter()
             .try_for_each(|topic| parse_topic(topic).map(drop))?;
         let has_faults = !builder.controls.is_empty() || builder.chaos.is_some();
-        let page = bind(&builder.page, "the page")?.map(Page::open).transpose()?;
+        let page = bind(&builder.page, "the page")?.map(HttpProxy::open).transpose()?;
         let Layout {
             members,
             links,
             scratch,
         } = Layout::of(&builder, has_faults)?;
         layout::check_keys(&builder, &members)?;
+        let registry = builder.schema_registry.filter(|_| links.is_some());
+        let registry = bind(registry.as_slice(), "the schema registry")?
+            .map(HttpProxy::open)
+            .transpose()?;
         let nodes = Nodes {
             members,
             links,
             page,
+            registry,
             faults: has_faults.then(|| Arc::new(Faults::new(builder.chaos))),
             topics: builder.topics,
             fixture: builder.fixture,
@@ -163,6 +171,7 @@ impl Nodes {
             advances: self.advances.lock().clone(),
             faults: self.faults.clone(),
             page: self.page.clone(),
+            registry: self.registry.clone(),
             ending: self.ending.clone(),
         }
     }
@@ -180,7 +189,7 @@ impl Nodes {
             (self.links.as_ref())
                 .ok_or_else(|| Error::Conflict("A single node has no others to be isolated from".into()))
         };
-        self.steer_page(Some(id));
+        self.steer_proxies(Some(id));
         let acting = async {
             match action {
                 NodeAction::Kill => member.kill().await,
@@ -196,7 +205,7 @@ impl Nodes {
             Ok(())
         };
         let done = acting.await;
-        self.steer_page(None);
+        self.steer_proxies(None);
         done
     }
 
@@ -287,14 +296,17 @@ impl Nodes {
         Ok(has_stopped)
     }
 
-    /// Keeps the page away from nodes that are paused or isolated, and from the one that is about to change.
-    fn steer_page(&self, changing: Option<NodeId>) {
-        let Some(page) = &self.page else { return };
+    /// Keeps the proxies away from nodes that are paused or isolated, and from the one that is about to change.
+    fn steer_proxies(&self, changing: Option<NodeId>) {
         let unfit = self
             .statuses()
             .into_iter()
             .filter(|node| node.state == NodeState::Paused || node.is_isolated);
-        page.avoid(unfit.map(|node| node.id).chain(changing).collect());
+        let avoided = BTreeSet::from_iter(unfit.map(|node| node.id).chain(changing));
+        self.page
+            .iter()
+            .chain(&self.registry)
+            .for_each(|proxy| proxy.avoid(avoided.clone()));
     }
 
     pub fn statuses(&self) -> Vec<NodeStatus> {
@@ -310,6 +322,13 @@ impl Nodes {
 
     pub fn page_address(&self) -> Option<SocketAddr> {
         self.page.as_ref().map(|page| page.address)
+    }
+
+    pub fn registry_url(&self) -> Option<String> {
+        match &self.registry {
+            Some(proxy) => Some(format!("http://{}", proxy.address)),
+            None => self.members.first()?.registry_url.get().cloned(),
+        }
     }
 
     pub fn broker_ids(&self) -> Vec<NodeId> {

@@ -124,13 +124,20 @@ impl Process {
 /// Reads the output to its end, and reports the addresses in it.
 async fn read_output(output: ChildStdout, has_page: bool, report: &watch::Sender<Option<Listening>>) {
     let (mut lines, mut addresses) = (BufReader::new(output).split(b'\n'), Vec::new());
+    let mut registry_url = None;
     while let Ok(Some(line)) = lines.next_segment().await {
         let line = String::from_utf8_lossy(&line);
         addresses.extend(addresses_in(&line));
+        registry_url = registry_url.or(line.strip_prefix("The schema registry is at ").map(str::to_owned));
         let http = page_in(&line);
         if !addresses.is_empty() && http.is_some() == has_page {
             let (addresses, lines) = (std::mem::take(&mut addresses), Vec::new());
-            report.send_replace(Some(Listening { addresses, http, lines }));
+            report.send_replace(Some(Listening {
+                addresses,
+                http,
+                registry_url: registry_url.clone(),
+                lines,
+            }));
         }
     }
 }

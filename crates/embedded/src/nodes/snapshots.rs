@@ -51,7 +51,7 @@ impl Nodes {
         self.check_is_whole_cluster().await?;
         let description = snapshot.map(|snapshot| self.read_description(snapshot)).transpose()?;
         self.kill_and_wait().await;
-        self.steer_page(None);
+        self.steer_proxies(None);
         self.faults.iter().for_each(|faults| faults.clear());
         self.load(description).await?;
         self.start_all(topics).await?;

@@ -106,13 +106,14 @@ pub(crate) mod write_txn_markers;
 use crate::quorum::active_controller::Stopped;
 use crate::services::{Metadata, Services};
 use crate::session::access::Access;
+use crate::session::answer::Answer;
 use crate::session::context::Context;
 use crate::session::memory;
 use crate::session::memory::LARGE_FRAME;
 use crate::session::outcome::{Outcome, Reply, encoded};
 use crate::session::peer::Peer;
 use bytes::Bytes;
-use ottla_base::protocol::any_request::AnyRequest;
+use ottla_base::protocol::any_request::{AnyAnswer, AnyRequest};
 use ottla_base::protocol::header;
 use ottla_base::protocol::header::Prefix;
 use ottla_base::system::{Instant, Lane, aside};
@@ -503,11 +504,17 @@ async fn answer_here(services: &Services, peer: &Arc<Peer>, frame: Bytes) -> Out
 }
 
 /// Handles a request from this process, in the latest version and with all rights.
-pub(crate) async fn answer_own(services: &Services, peer: Peer, request: &dyn AnyRequest) -> Option<(Prefix, Outcome)> {
+pub(crate) async fn answer_own(
+    services: &Services,
+    peer: Peer,
+    client_id: Option<&str>,
+    request: &dyn AnyRequest,
+    max_version: i16,
+) -> Option<AnyAnswer> {
     let api = find(request.key(), peer.controller)?;
     let prefix = Prefix {
         key: api.key,
-        version: api.advertised.1,
+        version: api.advertised.1.min(max_version),
         correlation_id: 0,
     };
     let mut body = Writer::with_capacity(256);
@@ -517,11 +524,14 @@ pub(crate) async fn answer_own(services: &Services, peer: Peer, request: &dyn An
         usage: services.security.usage.clone(),
         peer: Arc::new(peer),
         prefix,
-        client_id: None,
+        client_id: client_id.map(Into::into),
         size: 0,
     };
     let answering = (api.run)(services, cx, Reader::new(body.into_bytes().ok()?)).ok()?;
-    Some((prefix, answering.await))
+    let Answer::Response(frame) = Answer::of(answering.await).await else {
+        return None;
+    };
+    AnyAnswer::open(frame.slice(4..), prefix).ok()?
 }
 
 /// Why the work on a request has not begun.

@@ -2,13 +2,11 @@
 
 use crate::api;
 use crate::background::{log_cleaner, log_maintenance};
-use crate::broker::Answer;
 use crate::services::Services;
 use crate::session::peer::Peer;
 use crate::share_fetch::MemberKey;
 use compact_str::CompactString;
 use ottla_base::clock::ClockAdvances;
-use ottla_base::protocol::any_request::AnyAnswer;
 use ottla_base::system;
 use ottla_base::topics;
 use ottla_base::types::{NodeId, Offset, PartitionId, Uuid};
@@ -62,11 +60,10 @@ impl NodeAccess {
         let listener = config.broker_listeners().chain(config.controller_listeners()).next();
         let listener = listener.map_or("", |endpoint| &endpoint.listener);
         let peer = Peer::new((Ipv4Addr::LOCALHOST, 0).into(), listener.into(), !config.roles.broker);
-        let (prefix, outcome) = api::answer_own(&self.0, peer, &request).await?;
-        let Answer::Response(frame) = Answer::of(outcome).await else {
-            return None;
-        };
-        AnyAnswer::open(frame.slice(4..), prefix).ok()??.read().ok()
+        api::answer_own(&self.0, peer, None, &request, i16::MAX)
+            .await?
+            .read()
+            .ok()
     }
 
     /// Leaves the group in the name of a member, which learns of that as it would after its session timeout. Each request works

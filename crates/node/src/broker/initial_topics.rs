@@ -2,9 +2,8 @@
 
 use crate::broker::NodeError;
 use crate::services::Services;
-use ottla_base::types::ErrorCode;
 use ottla_decisions::metadata::Image;
-use ottla_messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
+use ottla_messages::create_topics_request::CreatableTopic;
 use tracing::warn;
 
 /// Topics that exist when a broker is ready. Those that exist already stay as they are.
@@ -32,20 +31,8 @@ impl InitialTopics {
         published.wait_until(|image| have_joined(image).then_some(())).await;
         // One request for all could have more partitions than the controller accepts at once.
         for topic in &self.topics {
-            let request = CreateTopicsRequest {
-                topics: vec![topic.clone()],
-                ..CreateTopicsRequest::default()
-            };
-            let response = services.controller.channel.create_topics(request).await.ok();
-            let result = response.and_then(|mut response| response.topics.pop());
-            let result = result.ok_or_else(|| failure(&topic.name, "the controller does not answer"))?;
-            let error = ErrorCode::from_code(result.error_code);
-            if !matches!(error, ErrorCode::None | ErrorCode::TopicAlreadyExists) {
-                return Err(failure(
-                    &topic.name,
-                    result.error_message.as_deref().unwrap_or(error.text()),
-                ));
-            }
+            let created = services.controller.ensure_topic(topic.clone()).await;
+            created.map_err(|reason| failure(&topic.name, &reason))?;
         }
         for wanted in &self.topics {
             let count = published

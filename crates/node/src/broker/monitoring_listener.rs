@@ -4,6 +4,7 @@ use crate::broker::sockets::Bound;
 use crate::broker::{NodeError, sockets};
 use crate::monitoring;
 use crate::monitoring::{Connections, MonitoredNode, OwnListener, Page, Writes};
+use crate::registry_host::HostedRegistry;
 use crate::services::Services;
 use ottla_base::collections::CollectBTree;
 use ottla_base::config::broker::{HTTP_CLIENT_LISTENER, HTTP_LISTENER, HTTP_WRITES};
@@ -133,9 +134,10 @@ impl HttpListener {
         services: &Arc<Services>,
         connections: Connections,
         sockets: &[Bound],
+        registry: Option<Arc<HostedRegistry>>,
     ) -> HttpListener {
         let (stop, stopping) = watch::channel(false);
-        let page = Page::new(own_listeners(sockets), http.writes);
+        let page = Page::new(own_listeners(sockets), http.writes, registry);
         let watched = Arc::new(MonitoredNode::new(services.clone(), connections, page));
         let serving = system::spawn(monitoring::serve(http.socket, watched.clone(), stopping));
         HttpListener { watched, stop, serving }

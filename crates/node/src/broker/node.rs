@@ -8,6 +8,7 @@ use ottla_base::clock::ClockAdvances;
 use ottla_base::config::BrokerConfig;
 use ottla_base::system;
 use ottla_base::system::{Instant, NodeThreads};
+use ottla_client::hosting::RegistryFactory;
 use ottla_disk::storage::limits::{OpenFiles, max_open_files};
 use ottla_tier::store::Store;
 use std::collections::BTreeMap;
@@ -42,6 +43,10 @@ pub struct NodeOptions {
     pub interceptor: Option<Arc<dyn Interceptor>>,
     /// Takes the place of the configured remote storage.
     pub store: Option<Arc<dyn Store>>,
+    /// `None` in a build without the schema registry.
+    pub registry: Option<RegistryFactory>,
+    /// Whether the node starts without its registry if the port is in use, perhaps by another registry.
+    pub is_registry_optional: bool,
 }
 
 impl NodeOptions {
@@ -59,6 +64,8 @@ impl NodeOptions {
             advances: ClockAdvances::default(),
             interceptor: None,
             store: None,
+            registry: None,
+            is_registry_optional: false,
             config,
         }
     }

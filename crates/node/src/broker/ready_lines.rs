@@ -16,6 +16,7 @@ pub struct Listening {
     /// The listeners for clients, or the controller's if the node is no broker.
     pub addresses: Vec<SocketAddr>,
     pub http: Option<SocketAddr>,
+    pub registry_url: Option<String>,
     /// The lines by which scripts recognize that clients can connect.
     pub lines: Vec<String>,
 }
@@ -31,6 +32,7 @@ pub struct Announcement {
     line: String,
     /// The address of the HTTP listener, if there is one.
     http: Option<SocketAddr>,
+    registry_url: Option<String>,
 }
 
 impl Announcement {
@@ -39,6 +41,7 @@ impl Announcement {
         config: &BrokerConfig,
         sockets: &[Bound],
         http: Option<SocketAddr>,
+        registry_url: Option<String>,
         startup_lines: StartupLines,
     ) -> Announcement {
         let addresses = Vec::from_iter(sockets.iter().filter_map(|bound| bound.socket.local_addr().ok()));
@@ -60,6 +63,7 @@ impl Announcement {
             listeners,
             line,
             http,
+            registry_url,
         }
     }
 
@@ -70,7 +74,12 @@ impl Announcement {
             listeners: &self.listeners,
             date: &calendar::log_date(now),
         };
-        let mut lines = vec![self.line.clone()];
+        // This comes first, so that a script has read it when it finds that the node is ready.
+        let registry = self
+            .registry_url
+            .iter()
+            .map(|url| format!("The schema registry is at {url}"));
+        let mut lines = Vec::from_iter(registry.chain([self.line.clone()]));
         let is_public = self.http.is_some_and(|http| http.ip().is_unspecified());
         let reach = if is_public { ", on all addresses" } else { "" };
         match self.http.map(reachable) {
@@ -84,6 +93,7 @@ impl Announcement {
         Listening {
             addresses: self.addresses.clone(),
             http: self.http,
+            registry_url: self.registry_url.clone(),
             lines,
         }
     }

@@ -118,11 +118,8 @@ pub trait Site: Send + Sync + 'static {
 /// Serves until `stop` changes.
 pub async fn serve(socket: Arc<TcpListener>, site: impl Site, mut stop: watch::Receiver<bool>) {
     let options = Options {
-        max_head_bytes: MAX_HEAD_BYTES,
-        max_body_bytes: MAX_BODY_BYTES,
         headers: RESPONSE_HEADERS,
-        tls: None,
-        timeout: http_server::TIMEOUT,
+        ..Options::new(MAX_HEAD_BYTES, MAX_BODY_BYTES)
     };
     let handler = GuardedSite {
         site,
@@ -247,6 +244,7 @@ mod tests {
             body: Vec::new(),
             peer: [127, 0, 0, 1].into(),
             is_local: true,
+            certified_user: None,
         };
         decode(request).unwrap()
     }

@@ -70,6 +70,21 @@ impl ControllerAccess {
         }
     }
 
+    /// Creates a topic in the name of this broker, unless it exists.
+    pub async fn ensure_topic(&self, topic: CreatableTopic) -> Result<(), String> {
+        let request = CreateTopicsRequest {
+            topics: vec![topic],
+            ..CreateTopicsRequest::default()
+        };
+        let response = self.channel.create_topics(request).await.ok();
+        let result = response.and_then(|mut response| response.topics.pop());
+        let result = result.ok_or("the controller does not answer")?;
+        match ErrorCode::from_code(result.error_code) {
+            ErrorCode::None | ErrorCode::TopicAlreadyExists => Ok(()),
+            error => Err(result.error_message.as_deref().unwrap_or(error.text()).into()),
+        }
+    }
+
     /// Whether a request of this client goes to another node.
     pub fn forwards(&self, cx: &Context) -> bool {
         !cx.peer.controller && !self.quorum.is_active()

@@ -56,13 +56,20 @@ enum AccessKind {
 
 impl Access {
     pub fn of(authorizer: &Arc<Authorizer>, image: Arc<Image>, peer: &Peer, api: &'static str) -> Access {
+        let (principal, host) = (peer.principal.to_string(), peer.address.ip());
+        Access::of_requester(authorizer, image, Requester { principal, host }, api)
+    }
+
+    pub fn of_requester(
+        authorizer: &Arc<Authorizer>,
+        image: Arc<Image>,
+        requester: Requester,
+        api: &'static str,
+    ) -> Access {
         Access {
             authorizer: authorizer.clone(),
             image,
-            requester: Requester {
-                principal: peer.principal.to_string(),
-                host: peer.address.ip(),
-            },
+            requester,
             api,
             denied: AtomicUsize::new(0),
         }
@@ -193,12 +200,12 @@ impl Access {
     }
 
     /// Checks an operation that the client has asked for. A refusal is logged.
-    fn uses(&self, operation: Operation, resource: Resource<'_>) -> bool {
+    pub fn uses(&self, operation: Operation, resource: Resource<'_>) -> bool {
         self.judge(operation, resource, AccessKind::Use, 1)
     }
 
     /// Checks an operation whose refusal is no error by itself, and so is logged only at level TRACE.
-    fn looks(&self, operation: Operation, resource: Resource<'_>) -> bool {
+    pub fn looks(&self, operation: Operation, resource: Resource<'_>) -> bool {
         self.judge(operation, resource, AccessKind::Look, 1)
     }
 }

@@ -4,6 +4,7 @@
 //! `access` and `throttle` add methods to that `Context`, for ACLs and for quotas.
 
 pub(crate) mod access;
+pub(crate) mod answer;
 pub(crate) mod authentication;
 pub(crate) mod connections;
 pub(crate) mod context;

@@ -10,10 +10,11 @@ use crate::quorum::observer::Published;
 use crate::session::context::Context;
 use compact_str::CompactString;
 use ottla_base::clock::{SharedClock, Uptime, milliseconds};
-use ottla_base::config::BrokerConfig;
+use ottla_base::config::{BrokerConfig, registry};
 use ottla_base::locks::Mutex;
 use ottla_base::system::Instant;
 use ottla_base::types::ErrorCode;
+use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::controller::{Permits, Refusal};
 use ottla_decisions::quota::Windows;
 use ottla_decisions::quota::bucket::Bucket;
@@ -143,6 +144,8 @@ impl Context {
             &self.peer.principal.name,
             client_id,
         )
+        // Like a follower, the schema registry of a broker has no client quota.
+        .filter(|_| client_id != registry::CLIENT_ID || !self.would_allow(Operation::ClusterAction, Resource::Cluster))
     }
 
     /// Mutes the connection after the current response, and returns the throttle time in milliseconds.

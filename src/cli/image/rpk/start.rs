@@ -44,7 +44,11 @@ pub fn start(options: &[String]) -> Result<Action, String> {
     // The helper process loads the certificates again, but its failure would not stop the start.
     port::security(Some(&cluster)).map_err(|reason| format!("admin_api_tls: {reason}"))?;
     let mut addresses = vec![admin.address.to_string()];
-    addresses.extend(port::STUBS.map(|port| SocketAddr::new(admin.address.ip(), port).to_string()));
+    addresses.extend(
+        port::STUBS
+            .iter()
+            .map(|port| SocketAddr::new(admin.address.ip(), *port).to_string()),
+    );
     port::open_beside(&addresses, Some(&cluster))?;
     if let Ok(user) = std::env::var(FIRST_USER) {
         make_first_user(&given, &user)?;

@@ -7,6 +7,7 @@
 use crate::monitoring::MonitoredNode;
 use crate::monitoring::http::{Request, Response};
 use crate::monitoring::page::cluster::Cluster;
+use crate::monitoring::page::schemas::Schemas;
 use crate::monitoring::page::sessions::Credentials;
 use crate::monitoring::page::{Answer, Form, OwnListener, cluster};
 use crate::session::users;
@@ -271,6 +272,15 @@ impl<'a> Entry<'a> {
             authorizer
                 .judge(services.metadata.image().acls(), &viewer.requester, operation, resource)
                 .allows()
+        })
+    }
+
+    /// `None` if there is no registry, or if it demands more than the page has asked of the viewer.
+    pub fn schemas(&self, viewer: &Viewer) -> Option<Schemas> {
+        let hosted = self.watched.page.registry.as_ref()?;
+        hosted.admits(self.listener, viewer.user()).then(|| Schemas {
+            registry: hosted.registry.clone(),
+            caller: hosted.caller(viewer.requester.clone()),
         })
     }
 

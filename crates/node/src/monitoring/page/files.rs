@@ -20,6 +20,7 @@ pub fn find(path: &str) -> Option<Response> {
         "/login.js" => (SCRIPT, include_str!("web/login.js")),
         "/main.js" => (SCRIPT, include_str!("web/main.js")),
         "/messages.js" => (SCRIPT, include_str!("web/messages.js")),
+        "/schemas.js" => (SCRIPT, include_str!("web/schemas.js")),
         "/table.js" => (SCRIPT, include_str!("web/table.js")),
         "/topics.js" => (SCRIPT, include_str!("web/topics.js")),
         "/traffic.js" => (SCRIPT, include_str!("web/traffic.js")),

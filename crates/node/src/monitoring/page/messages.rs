@@ -9,6 +9,7 @@
 use crate::monitoring::http::Request;
 use crate::monitoring::page::Answer;
 use crate::monitoring::page::cluster::{Cluster, leaders_of};
+use crate::monitoring::page::schemas::Schemas;
 use bytes::Bytes;
 use ottla_base::collections::CollectBTree;
 use ottla_base::error_code::ErrorCode;
@@ -17,6 +18,7 @@ use ottla_base::record::{Record, batches};
 use ottla_base::types::{NodeId, Offset, PartitionId, Timestamp};
 use ottla_client::client::failure::Failure;
 use ottla_client::client::partitions::{EARLIEST, LATEST, TopicPartition};
+use ottla_client::hosting::EncodedPart;
 use ottla_messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use ottla_messages::fetch_response::FetchResponse;
 use ottla_messages::metadata_response::MetadataResponseTopic;
@@ -91,6 +93,8 @@ struct Shown {
     json: Json,
     /// Size of the parts of this message that are shown.
     bytes: usize,
+    /// The key and the value, with these names, if a schema may turn them into JSON.
+    encoded: Vec<(&'static str, EncodedPart)>,
 }
 
 impl Shown {
@@ -102,7 +106,13 @@ impl Shown {
         }
     }
 
-    fn of(partition: PartitionId, record: &Record<'_>) -> Shown {
+    fn of(partition: PartitionId, record: &Record<'_>, has_schemas: bool) -> Shown {
+        let mut encoded = Vec::new();
+        if has_schemas {
+            encoded.extend(EncodedPart::key_of(record).map(|part| ("key", part)));
+            encoded.extend(EncodedPart::value_of(record).map(|part| ("value", part)));
+        }
+        let kept = encoded.iter().map(|(_, part)| part.payload.len());
         let length = |bytes: Option<&[u8]>, longest: usize| bytes.map_or(0, |bytes| bytes.len().min(longest));
         let headers = record.headers().take(MAX_HEADERS);
         let headers = headers.map(|(name, value)| length(Some(name), MAX_IN_HEADER) + length(value, MAX_IN_HEADER));
@@ -111,7 +121,10 @@ impl Shown {
             partition,
             offset: record.offset,
             json: shown(partition, record),
-            bytes: length(record.key, MAX_LENGTH) + length(record.value, MAX_LENGTH) + headers.sum::<usize>(),
+            bytes: length(record.key, MAX_LENGTH)
+                + length(record.value, MAX_LENGTH)
+                + headers.chain(kept).sum::<usize>(),
+            encoded,
         }
     }
 }
@@ -127,7 +140,7 @@ fn full_page(messages: &[Shown], count: usize) -> Option<usize> {
 
 /// One page of messages. `covered` has the offsets of each partition that need not be read again, and `more` says
 /// whether the ranges go on after this page. `incomplete` lists the partitions with messages that could not be read.
-pub async fn read(cluster: &mut Cluster, request: &Request) -> Answer {
+pub async fn read(cluster: &mut Cluster, request: &Request, schemas: Option<Schemas>) -> Answer {
     let query = Query::of(request);
     let topic = cluster.topic(query.topic).await?;
     let ranges = ranges(cluster, &topic, &query).await?;
@@ -142,6 +155,7 @@ pub async fn read(cluster: &mut Cluster, request: &Request) -> Answer {
             partition,
             leader: *leader,
             is_complete: true,
+            has_schemas: schemas.is_some(),
         };
         let (messages, read) = source.read_for(&page, range, &query).await?;
         if source.is_complete {
@@ -157,6 +171,9 @@ pub async fn read(cluster: &mut Cluster, request: &Request) -> Answer {
                 None => {}
             }
         }
+    }
+    if let Some(schemas) = &schemas {
+        decode(&mut page, schemas).await;
     }
     let more = ranges
         .iter()
@@ -175,6 +192,34 @@ pub async fn read(cluster: &mut Cluster, request: &Request) -> Answer {
         ("incomplete", Json::List(incomplete.iter().map(Json::number).collect())),
         ("id", Json::text(topic.topic_id.to_string())),
     ]))
+}
+
+/// Replaces keys and values by JSON. `keySchema` and `valueSchema` name the schema, or say why there is no JSON.
+async fn decode(page: &mut [Shown], schemas: &Schemas) {
+    let (mut places, mut parts) = (Vec::new(), Vec::new());
+    for (index, message) in page.iter_mut().enumerate() {
+        for (name, part) in message.encoded.drain(..) {
+            places.push((index, name));
+            parts.push(part);
+        }
+    }
+    for ((index, name), result) in places.into_iter().zip(schemas.decode(parts, MAX_LENGTH).await) {
+        let message = &mut page[index].json;
+        let schema = match result {
+            Ok(decoded) => {
+                message.set(name, Json::Text(decoded.json));
+                if name == "value" {
+                    message.set("cut", Json::Bool(decoded.is_cut));
+                }
+                Json::of([
+                    ("subject", Json::Text(decoded.subject)),
+                    ("version", Json::number(decoded.version)),
+                ])
+            }
+            Err(problem) => Json::of([("problem", Json::Text(problem))]),
+        };
+        message.set(&format!("{name}Schema"), schema);
+    }
 }
 
 /// The leader and the wanted offsets of each partition. Partitions that are not available are left out.
@@ -230,6 +275,7 @@ struct Source<'a> {
     leader: NodeId,
     /// `false` once a request has failed, or a batch could not be read.
     is_complete: bool,
+    has_schemas: bool,
 }
 
 impl Source<'_> {
@@ -295,7 +341,7 @@ impl Source<'_> {
                 // Skip unreadable records, so that the page shows the others.
                 let walked = batch.for_each_record(MAX_BATCH_BYTES, |record| {
                     if !batch.header.is_control() && (next..range.end).contains(&record.offset) {
-                        messages.push(Shown::of(self.partition.index, &record));
+                        messages.push(Shown::of(self.partition.index, &record, self.has_schemas));
                     }
                     record.offset < range.end && full_page(&messages, count).is_none()
                 });

@@ -4,7 +4,7 @@
 //! that user's password, or without credentials. All data comes through this client (`cluster`), so the brokers apply
 //! their ACLs, and the page never has the rights of the node.
 //!
-//! `topics`, `messages`, `groups` and `brokers` read. `changes` has the three actions that write.
+//! `topics`, `messages`, `groups`, `brokers` and `schemas` read. `changes` has the three actions that write.
 
 mod access;
 mod brokers;
@@ -13,6 +13,7 @@ mod cluster;
 mod files;
 mod groups;
 mod messages;
+mod schemas;
 mod sessions;
 mod share_groups;
 mod topics;
@@ -21,6 +22,7 @@ use crate::monitoring::MonitoredNode;
 use crate::monitoring::http::{LOGIN, Method, Request, Response};
 use crate::monitoring::page::access::Entry;
 use crate::monitoring::page::sessions::Sessions;
+use crate::registry_host::HostedRegistry;
 use ottla_base::config::voters::Address;
 use ottla_base::error_code::ErrorCode;
 use ottla_base::json::Json;
@@ -46,6 +48,7 @@ pub struct Page {
     own: BTreeMap<String, OwnListener>,
     writes: Writes,
     sessions: Sessions,
+    registry: Option<Arc<HostedRegistry>>,
 }
 
 /// A listener through which the page can reach this broker.
@@ -66,11 +69,12 @@ pub enum Writes {
 }
 
 impl Page {
-    pub fn new(own: BTreeMap<String, OwnListener>, writes: Writes) -> Page {
+    pub fn new(own: BTreeMap<String, OwnListener>, writes: Writes, registry: Option<Arc<HostedRegistry>>) -> Page {
         Page {
             own,
             writes,
             sessions: Sessions::default(),
+            registry,
         }
     }
 
@@ -143,12 +147,15 @@ async fn read(watched: &MonitoredNode, entry: &Entry<'_>, request: &Request) -> 
     let mut cluster = entry.connect(&viewer, cluster::READING);
     let name = |name| request.value(name).unwrap_or_default();
     short(name("topic")).and(short(name("group")))?;
+    let schemas = entry.schemas(&viewer);
+    let no_registry = || Response::text(404, "This page has no access to a schema registry.");
     let found = match request.path.as_str() {
         "/api/session" => Ok(Json::of([
             ("cluster", Json::text(watched.services.metadata.cluster_id.as_str())),
             ("node", Json::number(watched.services.metadata.node_id)),
             ("user", viewer.user().map_or(Json::Null, Json::text)),
             ("writes", Json::Bool(watched.page.may_write(request))),
+            ("schemas", Json::Bool(schemas.is_some())),
         ])),
         "/api/cluster" => topics::list(&mut cluster).await,
         "/api/topic" => {
@@ -156,7 +163,9 @@ async fn read(watched: &MonitoredNode, entry: &Entry<'_>, request: &Request) -> 
             topics::describe(&mut cluster, name("topic"), with_configs).await
         }
         "/api/traffic" => topics::traffic(watched, &mut cluster).await,
-        "/api/messages" => messages::read(&mut cluster, request).await,
+        "/api/messages" => messages::read(&mut cluster, request, schemas).await,
+        "/api/subjects" => schemas.ok_or_else(no_registry)?.subjects(&mut cluster, request).await,
+        "/api/subject" => schemas.ok_or_else(no_registry)?.subject(&mut cluster, request).await,
         "/api/groups" => groups::list(&mut cluster, request.value("topic")).await,
         "/api/group" => {
             let with_states = entry.allows(&viewer, Operation::ClusterAction, Resource::Cluster);

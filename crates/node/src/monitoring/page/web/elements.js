@@ -32,7 +32,7 @@ export const button = (title, onclick) => make('button', { type: 'button', oncli
 export const field = (title, input) => make('label', {}, title, input)
 export const card = (title, value, ...more) => make('div', { class: 'card' }, styled('soft', title), make('b', {}, value), more)
 
-// A link to a topic or a group.
+// A link to a topic, a group or a subject.
 export const link = (kind, name) => make('a', { href: `#${kind}/${encodeURIComponent(name)}` }, name)
 
 // `options` are pairs of a value and its title.

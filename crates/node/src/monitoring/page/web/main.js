@@ -8,10 +8,12 @@ import { brokersView } from './brokers.js'
 import { button, report } from './elements.js'
 import { groupView, groupsView } from './groups.js'
 import { loginView } from './login.js'
+import { schemaView, schemasView } from './schemas.js'
 import { topicView, topicsView } from './topics.js'
 
 const VIEWS = new Map([
   ['topics', topicsView], ['topic', topicView], ['groups', groupsView], ['group', groupView], ['brokers', brokersView],
+  ['schemas', schemasView], ['schema', schemaView],
 ])
 const byId = id => document.getElementById(id)
 const pause = milliseconds => new Promise(resolve => setTimeout(resolve, milliseconds))
@@ -66,7 +68,7 @@ async function checkSession() {
     // The second attempt hides the moment in which a proxy changes to another broker.
     const ask = () => get('session', {}, 3)
     const fresh = await ask().catch(error => error instanceof Refusal && error.status < 500 ? Promise.reject(error) : ask())
-    const hasChanged = ['cluster', 'user', 'writes'].some(name => fresh[name] !== session[name])
+    const hasChanged = ['cluster', 'user', 'writes', 'schemas'].some(name => fresh[name] !== session[name])
     Object.assign(session, fresh)
     enter('open', hasChanged)
   } catch (error) {
@@ -83,6 +85,7 @@ function enter(next, hasChanged, reason) {
   state = next
   const user = state === 'open' && session.user
   byId('cluster').textContent = state === 'open' ? `Cluster ${session.cluster}` : ''
+  byId('schemas-link').hidden = !session.schemas
   byId('user').replaceChildren(...user ? [`${user} `, button('Log out', () => logOut().finally(checkSession))] : [])
   if (state === 'open') return route()
   show(state === 'login' ? loginView(checkSession) : null)

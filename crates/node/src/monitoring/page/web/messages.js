@@ -3,6 +3,7 @@
 import { explain, get } from './api.js'
 import { bar, button, make, search, select, styled } from './elements.js'
 import { indented, number, size, time } from './format.js'
+import { versionLink } from './schemas.js'
 
 const PAGE = 50
 // The live tail asks for so many new messages at once, and keeps so many lines.
@@ -140,13 +141,16 @@ function line(message) {
   return element
 }
 
-function details({ partition, offset, time: timestamp, key, value, size: bytes, cut, headers }) {
+function details({ partition, offset, time: timestamp, key, value, size: bytes, cut, headers, keySchema, valueSchema }) {
+  const schemaRow = (title, schema) => schema ? [[title, schema.problem ? styled('soft', schema.problem) : versionLink(schema)]] : []
   const whole = text => text === null ? styled('soft', 'null') : make('pre', {}, indented(text))
   const header = ([name, value]) => make('pre', {}, styled('soft', `${name}: `), value ?? styled('soft', 'null'))
   const rows = [
     ['Position', `Partition ${partition}, offset ${offset}, timestamp ${timestamp}, ${size(bytes)}`],
     ['Key', whole(key)],
     ['Value', [whole(value), cut && styled('warning', 'Only the beginning is shown.')]],
+    ...schemaRow('Key schema', keySchema),
+    ...schemaRow('Value schema', valueSchema),
     ['Headers', headers.length ? headers.map(header) : styled('soft', 'none')],
   ]
   return make('dl', {}, rows.map(([title, content]) => [make('dt', {}, title), make('dd', {}, content)]))

@@ -1,6 +1,6 @@
-//! The web page of the cluster. It has one address, which keeps working while brokers are killed.
+//! One address for the web page or the schema registry of a cluster, which keeps working while brokers are killed.
 //!
-//! Each broker serves the page on a port of its own. This proxy forwards each connection to a broker that runs and
+//! Each broker serves them on a port of its own. This proxy forwards each connection to a broker that runs and
 //! reaches the other nodes, because only such a broker knows the current leaders.
 
 use crate::error::Error;
@@ -19,13 +19,13 @@ use tokio::time::{sleep, timeout};
 /// How long a connection waits for a broker that can serve it.
 const WAIT_FOR_BROKER: Duration = Duration::from_secs(1);
 /// Time limit for a connection. Brokers close theirs earlier, unless they are paused.
-const CONNECTION_TIMEOUT: Duration = Duration::from_secs(15);
+const CONNECTION_TIMEOUT: Duration = Duration::from_secs(35);
 /// Pause after a failed `accept`.
 const AFTER_A_FAILURE: Duration = Duration::from_millis(100);
 
 /// The proxy. Clones share their state.
 #[derive(Clone)]
-pub struct Page {
+pub struct HttpProxy {
     pub address: SocketAddr,
     brokers: watch::Sender<Brokers>,
 }
@@ -45,17 +45,17 @@ impl Brokers {
     }
 }
 
-impl Page {
-    pub fn open(socket: TcpListener) -> Result<Page, Error> {
-        let page = Page {
-            address: socket.local_addr().map_err(Error::io("no port for the page"))?,
+impl HttpProxy {
+    pub fn open(socket: TcpListener) -> Result<HttpProxy, Error> {
+        let proxy = HttpProxy {
+            address: socket.local_addr().map_err(Error::io("no port for a proxy"))?,
             brokers: watch::Sender::default(),
         };
-        system::spawn(serve(socket, page.brokers.subscribe()));
-        Ok(page)
+        system::spawn(serve(socket, proxy.brokers.subscribe()));
+        Ok(proxy)
     }
 
-    /// Notes that a broker serves the page on this port.
+    /// Notes that a broker serves on this port.
     pub fn add(&self, broker: NodeId, port: u16) {
         self.brokers.send_modify(|brokers| {
             brokers.ports.insert(broker, port);
@@ -77,21 +77,21 @@ impl Page {
 async fn serve(socket: TcpListener, brokers: watch::Receiver<Brokers>) {
     loop {
         match socket.accept().await {
-            // After an error the connection is closed, and the page says that no broker answers.
-            Ok((browser, _)) => drop(system::spawn(timeout(
+            // After an error the connection is closed, and the client tries again.
+            Ok((client, _)) => drop(system::spawn(timeout(
                 CONNECTION_TIMEOUT,
-                forward(browser, brokers.clone()),
+                forward(client, brokers.clone()),
             ))),
             Err(_) => sleep(AFTER_A_FAILURE).await,
         }
     }
 }
 
-async fn forward(mut browser: TcpStream, mut brokers: watch::Receiver<Brokers>) -> io::Result<()> {
+async fn forward(mut client: TcpStream, mut brokers: watch::Receiver<Brokers>) -> io::Result<()> {
     // Browsers open connections in advance. The broker is chosen only when the request comes.
-    browser.peek(&mut [0]).await?;
+    client.peek(&mut [0]).await?;
     let usable = timeout(WAIT_FOR_BROKER, brokers.wait_for(|brokers| brokers.choose().is_some())).await?;
     let port = usable.ok().and_then(|brokers| brokers.choose());
     let mut broker = system::connect(HOST, port.ok_or(io::ErrorKind::NotConnected)?).await?;
-    copy_bidirectional(&mut browser, &mut broker).await.map(drop)
+    copy_bidirectional(&mut client, &mut broker).await.map(drop)
 }

@@ -1,0 +1,113 @@
+//! All that a node and the schema registry in it know of each other.
+//!
+//! The registry is a Kafka client: it gets no logs and no metadata, only a way to send requests. The node, in turn, does
+//! not depend on the registry's crate, so it is the same with and without that feature.
+
+use bytes::Bytes;
+use ottla_base::http_server::{Request, Response};
+use ottla_base::protocol::any_request::{AnyAnswer, AnyRequest};
+use ottla_base::record::Record;
+use ottla_base::types::{NodeId, Timestamp};
+use ottla_decisions::auth::resource::{Operation, Resource};
+use ottla_messages::create_topics_request::CreatableTopic;
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+
+pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
+/// Creates a registry. It does nothing before `Registry::run`.
+pub type RegistryFactory = fn(Box<dyn Host>) -> Arc<dyn Registry>;
+
+/// The broker in which a registry runs. Requests have the rights of that broker.
+pub trait Host: Send + Sync {
+    fn id(&self) -> NodeId;
+    fn now(&self) -> Timestamp;
+    /// The replication factor of `__consumer_offsets`, which tells how much this cluster cares for its own state.
+    fn internal_replication_factor(&self) -> i16;
+    /// Makes one attempt to send a request to this or another broker.
+    fn ask<'a>(
+        &'a self,
+        broker: NodeId,
+        version: i16,
+        request: &'a dyn AnyRequest,
+    ) -> BoxFuture<'a, io::Result<AnyAnswer>>;
+    /// Succeeds also if the topic exists.
+    fn create_topic(&self, topic: CreatableTopic) -> BoxFuture<'_, Result<(), String>>;
+}
+
+/// What ACLs allow the sender of a request.
+pub trait Caller: Send + Sync {
+    /// A refusal is logged.
+    fn allows(&self, operation: Operation, resource: Resource<'_>) -> bool;
+    /// Like `allows`, but for filtering a list: a refusal is not logged.
+    fn would_allow(&self, operation: Operation, resource: Resource<'_>) -> bool;
+}
+
+/// A schema registry. The node has checked the login of each caller.
+pub trait Registry: Send + Sync {
+    /// Follows the registry's topic. It never ends.
+    fn run(&self) -> BoxFuture<'_, ()>;
+    /// Answers a request of the REST API.
+    fn answer(&self, request: Request, caller: Arc<dyn Caller>) -> BoxFuture<'_, Response>;
+    /// One result for each part, with at most `max_bytes` of JSON. An error says why it cannot be shown.
+    fn decode(
+        &self,
+        parts: Vec<EncodedPart>,
+        max_bytes: usize,
+        caller: Arc<dyn Caller>,
+    ) -> BoxFuture<'_, Vec<Result<DecodedPart, String>>>;
+}
+
+/// How a record names its schema.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum SchemaId {
+    Number(i32),
+    Guid(u128),
+}
+
+/// A key or value that looks like the output of one of Confluent's serializers.
+pub struct EncodedPart {
+    pub schema: SchemaId,
+    /// For Protobuf, it starts with the message indexes.
+    pub payload: Bytes,
+}
+
+/// A key or value as JSON, and the schema that it was read with.
+pub struct DecodedPart {
+    pub json: String,
+    /// Whether `json` is only the beginning.
+    pub is_cut: bool,
+    pub subject: String,
+    pub version: i32,
+}
+
+impl EncodedPart {
+    pub fn key_of(record: &Record<'_>) -> Option<EncodedPart> {
+        EncodedPart::of(record, b"__key_schema_id", record.key?)
+    }
+
+    pub fn value_of(record: &Record<'_>) -> Option<EncodedPart> {
+        EncodedPart::of(record, b"__value_schema_id", record.value?)
+    }
+
+    /// The schema id and the message indexes are either in a header or before the data.
+    fn of(record: &Record<'_>, header: &[u8], data: &[u8]) -> Option<EncodedPart> {
+        let in_header = record.headers().filter(|(name, _)| *name == header).last();
+        let (first, second) = match in_header {
+            Some((_, Some(prefix))) => (prefix, data),
+            _ => (data, &[][..]),
+        };
+        let (schema, rest) = match first.split_first()? {
+            (0, rest) => rest
+                .split_first_chunk()
+                .map(|(id, rest)| (SchemaId::Number(i32::from_be_bytes(*id)), rest))?,
+            (1, rest) => rest
+                .split_first_chunk()
+                .map(|(id, rest)| (SchemaId::Guid(u128::from_be_bytes(*id)), rest))?,
+            _ => return None,
+        };
+        let payload = [rest, second].concat().into();
+        Some(EncodedPart { schema, payload })
+    }
+}

@@ -1,0 +1,90 @@
+//! Carries the registry's Kafka requests: to this broker's own handlers, and through the inter-broker listener to others.
+
+use crate::api;
+use crate::services::Services;
+use crate::session::peer::Peer;
+use ottla_base::config::registry::CLIENT_ID;
+use ottla_base::locks::Mutex;
+use ottla_base::protocol::any_request::{AnyAnswer, AnyRequest};
+use ottla_base::types::{NodeId, Timestamp};
+use ottla_client::hosting::{BoxFuture, Host};
+use ottla_client::peers::broker::RemoteBroker;
+use ottla_messages::create_topics_request::CreatableTopic;
+use std::io;
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+
+const MAX_IDLE_CONNECTIONS: usize = 4;
+
+pub struct Brokers {
+    services: Arc<Services>,
+    idle: Mutex<Vec<RemoteBroker>>,
+}
+
+impl Brokers {
+    pub fn new(services: Arc<Services>) -> Brokers {
+        let idle = Mutex::default();
+        Brokers { services, idle }
+    }
+
+    async fn ask_here(&self, version: i16, request: &dyn AnyRequest) -> io::Result<AnyAnswer> {
+        let listener = self.services.metadata.config().inter_broker_listener.as_str().into();
+        let peer = Peer::new((Ipv4Addr::LOCALHOST, 0).into(), listener, false);
+        let answer = api::answer_own(&self.services, peer, Some(CLIENT_ID), request, version).await;
+        answer.ok_or_else(|| io::Error::other("it sent no response"))
+    }
+
+    async fn ask_other(&self, broker: NodeId, version: i16, request: &dyn AnyRequest) -> io::Result<AnyAnswer> {
+        let metadata = &self.services.metadata;
+        let (image, config) = (metadata.image(), metadata.config());
+        let idle = self.idle.lock().extract_if(.., |idle| idle.id == broker).next();
+        let mut peer = idle.unwrap_or_else(|| RemoteBroker::new(broker, CLIENT_ID.into()));
+        let asking = peer.ask_in(&image, &config, version, request);
+        let answer = metadata.published.unless_fenced(broker, asking).await?;
+        let mut idle = self.idle.lock();
+        idle.insert(0, peer);
+        idle.truncate(MAX_IDLE_CONNECTIONS);
+        Ok(answer)
+    }
+}
+
+impl Host for Brokers {
+    fn id(&self) -> NodeId {
+        self.services.metadata.node_id
+    }
+
+    fn now(&self) -> Timestamp {
+        self.services.process.clock.now()
+    }
+
+    fn internal_replication_factor(&self) -> i16 {
+        // Such a cluster does not survive the loss of this node anyway, and may never get more brokers.
+        if self.services.controller.quorum.is_only_voter() {
+            return 1;
+        }
+        let factor = self
+            .services
+            .metadata
+            .config()
+            .values()
+            .int("offsets.topic.replication.factor");
+        i16::try_from(factor).unwrap_or(i16::MAX)
+    }
+
+    fn ask<'a>(
+        &'a self,
+        broker: NodeId,
+        version: i16,
+        request: &'a dyn AnyRequest,
+    ) -> BoxFuture<'a, io::Result<AnyAnswer>> {
+        if broker == self.id() {
+            Box::pin(self.ask_here(version, request))
+        } else {
+            Box::pin(self.ask_other(broker, version, request))
+        }
+    }
+
+    fn create_topic(&self, topic: CreatableTopic) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(self.services.controller.ensure_topic(topic))
+    }
+}

@@ -1,0 +1,223 @@
+//! The I/O around a request: wait for a current state, decide on another thread, and append the records.
+
+use crate::error::{ApiError, Code, Result};
+use crate::rest::decoding::Decoding;
+use crate::rest::{Outcome, RestRequest};
+use crate::store::reader::{RETRY_PAUSE, Reader};
+use crate::store::snapshot::Snapshot;
+use crate::store::writer::{Append, WriteError};
+use crate::topic::{TOPIC, Topic, TopicError};
+use crate::workers::{Work, Workers};
+use ottla_base::http_server::{Request, Response};
+use ottla_base::system::Instant;
+use ottla_client::hosting::{BoxFuture, Caller, DecodedPart, EncodedPart, Host, Registry};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::Mutex;
+use tokio::time::{sleep, sleep_until, timeout_at};
+
+const CONTENT_TYPE: &str = "application/vnd.schemaregistry.v1+json";
+/// How long a request waits for the topic. By default, a broker that hangs is replaced after 9 seconds.
+const TIMEOUT: Duration = Duration::from_secs(20);
+/// Longest time for which a node leaves the next write to other nodes.
+const MAX_WRITE_PAUSE: Duration = Duration::from_millis(50);
+const MAX_RETRY_PAUSE: Duration = Duration::from_millis(250);
+
+/// A batch and its response, while it is unknown whether it was appended. Deciding again could delete a second version.
+type Pending = Option<(Append, String)>;
+
+/// Creates the registry of a broker.
+pub fn create(host: Box<dyn Host>) -> Arc<dyn Registry> {
+    Arc::new(Service {
+        topic: Topic(host),
+        reader: Reader::default(),
+        workers: Workers::default(),
+        next_write: Mutex::new(Instant::now()),
+    })
+}
+
+struct Service {
+    topic: Topic,
+    reader: Reader,
+    workers: Workers,
+    /// The earliest time for this node's next write. Writers queue for it, because only one could succeed anyway.
+    next_write: Mutex<Instant>,
+}
+
+impl Registry for Service {
+    fn run(&self) -> BoxFuture<'_, ()> {
+        Box::pin(self.reader.run(&self.topic))
+    }
+
+    fn answer(&self, request: Request, caller: Arc<dyn Caller>) -> BoxFuture<'_, Response> {
+        let wants_plain_json = request.header("accept") == Some("application/json");
+        let kind = if wants_plain_json {
+            "application/json"
+        } else {
+            CONTENT_TYPE
+        };
+        Box::pin(async move {
+            let (status, body) = match self.respond(RestRequest::new(request, caller).into()).await {
+                Ok(body) => (200, body),
+                Err(error) => (error.status(), error.body()),
+            };
+            Response {
+                status,
+                kind,
+                body: body.into(),
+            }
+        })
+    }
+
+    fn decode(
+        &self,
+        parts: Vec<EncodedPart>,
+        max_bytes: usize,
+        caller: Arc<dyn Caller>,
+    ) -> BoxFuture<'_, Vec<Result<DecodedPart, String>>> {
+        let (count, decoding) = (
+            parts.len(),
+            Decoding {
+                parts,
+                max_bytes,
+                caller,
+            },
+        );
+        Box::pin(async move {
+            if count == 0 {
+                return Vec::new();
+            }
+            let snapshot = self.reader.prompt_view().await.last.unwrap_or_default();
+            let decoded = self
+                .workers
+                .run(Arc::new(move |budget| decoding.run(&snapshot.state, budget)))
+                .await;
+            decoded.unwrap_or_else(|error| (0..count).map(|_| Err(error.message.clone())).collect())
+        })
+    }
+}
+
+impl Service {
+    async fn respond(&self, request: Arc<RestRequest>) -> Result<String> {
+        let outcome = self.read(&request).await?;
+        if outcome.records.is_empty() {
+            return Ok(outcome.body);
+        }
+        let mut failure = TopicError::Other("other changes are waiting for it".into());
+        let mut pending = None;
+        let written = timeout_at(
+            Instant::now() + TIMEOUT,
+            self.write(&request, &mut pending, &mut failure),
+        )
+        .await;
+        written.unwrap_or_else(|_| {
+            let doubt = pending.map_or("", |_| ". The change may still take effect");
+            Err(Code::WriteTimedOut.because(format!("The topic {TOPIC} cannot be written: {failure}{doubt}")))
+        })
+    }
+
+    /// Decides on the current state. Without one, an older state may answer what it knows, but never says "not found".
+    async fn read(&self, request: &Arc<RestRequest>) -> Result<Outcome> {
+        let deadline = Instant::now() + TIMEOUT;
+        let mut view = self.reader.prompt_view().await;
+        let mut from_older = None;
+        if let (Err(_), Some(last)) = (view.current(), &view.last) {
+            from_older = self
+                .workers
+                .run(decision(request, last))
+                .await?
+                .ok()
+                .filter(|outcome| outcome.records.is_empty());
+        }
+        loop {
+            let failure = match view.current() {
+                Ok(snapshot) => {
+                    let decided = self.workers.run(decision(request, &snapshot)).await?;
+                    let is_missing = decided.as_ref().is_err_and(|error| error.status() == 404);
+                    let Some(leader) = snapshot.leader.filter(|_| is_missing) else {
+                        return decided;
+                    };
+                    let Err(failure) = self.topic.confirm(leader).await else {
+                        return decided;
+                    };
+                    sleep(MAX_RETRY_PAUSE).await;
+                    failure
+                }
+                Err(failure) => failure,
+            };
+            if view.is_outage || from_older.as_ref().is_some_and(|outcome| outcome.is_stable) {
+                return from_older.ok_or_else(|| unreadable(&failure));
+            }
+            view = timeout_at(deadline, self.reader.next_round())
+                .await
+                .map_err(|_| unreadable(&failure))?;
+        }
+    }
+
+    /// Tries until the request is done or refused. `failure` gets the latest reason for a delay.
+    async fn write(
+        &self,
+        request: &Arc<RestRequest>,
+        pending: &mut Pending,
+        failure: &mut TopicError,
+    ) -> Result<String> {
+        let mut next_write = self.next_write.lock().await;
+        if *next_write > Instant::now() {
+            sleep_until(*next_write).await;
+        }
+        let mut pause = RETRY_PAUSE;
+        loop {
+            let began = Instant::now();
+            match self.try_write(request, pending).await {
+                Ok(Some(body)) => {
+                    // The node that leads the partition would otherwise win each race.
+                    if self
+                        .topic
+                        .leader()
+                        .await
+                        .is_ok_and(|leader| leader.is_some_and(|leader| leader.is_shared))
+                    {
+                        *next_write = Instant::now() + began.elapsed().min(MAX_WRITE_PAUSE);
+                    }
+                    return Ok(body);
+                }
+                Ok(None) => {}
+                Err(WriteError::Refused(error)) => return Err(error),
+                Err(WriteError::Unavailable(error)) => {
+                    *failure = error;
+                    sleep(pause).await;
+                    pause = MAX_RETRY_PAUSE.min(2 * pause);
+                }
+            }
+        }
+    }
+
+    /// Returns `None` if another node was faster.
+    async fn try_write(&self, request: &Arc<RestRequest>, pending: &mut Pending) -> Result<Option<String>, WriteError> {
+        let (append, _) = match pending {
+            Some(pending) => pending,
+            None => {
+                let snapshot = self.reader.next_round().await.current()?;
+                let outcome = self.workers.run_for_writer(decision(request, &snapshot)).await??;
+                if outcome.records.is_empty() {
+                    return Ok(Some(outcome.body));
+                }
+                pending.insert((
+                    Append::prepare(&self.topic, &snapshot, &outcome.records).await?,
+                    outcome.body,
+                ))
+            }
+        };
+        let is_committed = append.attempt(&self.topic, &self.reader).await?;
+        Ok(pending.take().filter(|_| is_committed).map(|(_, body)| body))
+    }
+}
+
+fn decision(request: &Arc<RestRequest>, snapshot: &Arc<Snapshot>) -> Work<Result<Outcome>> {
+    let (request, snapshot) = (request.clone(), snapshot.clone());
+    Arc::new(move |budget| request.decide(&snapshot.state, budget))
+}
+
+fn unreadable(failure: &TopicError) -> ApiError {
+    Code::StoreFailed.because(format!("The topic {TOPIC} cannot be read: {failure}"))
+}

@@ -1,0 +1,65 @@
+//! Limits on what an untrusted schema or record may cost.
+
+use crate::{Error, Source};
+use std::cell::Cell;
+
+/// Largest text of one schema. A record in the topic `_schemas` cannot be larger by default.
+pub const MAX_SCHEMA_BYTES: usize = 1 << 20;
+/// Largest size of a schema together with all its references.
+pub const MAX_TOTAL_BYTES: usize = 4 << 20;
+/// Deepest nesting of a schema or a record. With it, recursive code fits into a stack of 2 MiB.
+pub const MAX_DEPTH: usize = 100;
+/// Largest JSON text of one record.
+pub const MAX_DECODED_BYTES: usize = 16 << 20;
+/// Most reasons that one comparison reports.
+pub(crate) const MAX_INCOMPATIBILITIES: usize = 50;
+/// Parsing or writing this many bytes counts as one step.
+pub(crate) const BYTES_PER_STEP: usize = 8;
+/// The steps of one request. They take a few seconds at most.
+const MAX_STEPS: usize = 5_000_000;
+
+/// The work that one request may still do. It counts steps instead of time, so that each node gives the same answer.
+/// A step is about one visited type or field.
+pub struct Budget {
+    steps: Cell<usize>,
+}
+
+impl Default for Budget {
+    fn default() -> Budget {
+        Budget::of(MAX_STEPS)
+    }
+}
+
+impl Budget {
+    pub fn of(steps: usize) -> Budget {
+        Budget { steps: steps.into() }
+    }
+
+    pub fn is_used_up(&self) -> bool {
+        self.steps.get() == 0
+    }
+
+    pub fn spend(&self, steps: usize) -> Result<(), Error> {
+        let left = self.steps.get().checked_sub(steps);
+        self.steps.set(left.unwrap_or(0));
+        left.map(drop)
+            .ok_or_else(|| Error::TooComplex("it takes more work than one request may cause".into()))
+    }
+}
+
+/// Checks the sizes of the texts, and pays for reading them once.
+pub(crate) fn admit(source: Source, budget: &Budget) -> Result<(), Error> {
+    let referenced = source.dependencies.iter().map(|dependency| dependency.text.len());
+    let total = source.text.len() + referenced.sum::<usize>();
+    for (what, size, limit) in [
+        ("the schema", source.text.len(), MAX_SCHEMA_BYTES),
+        ("the schema with its references", total, MAX_TOTAL_BYTES),
+    ] {
+        if size > limit {
+            return Err(Error::TooComplex(format!(
+                "{what} has {size} bytes; the limit is {limit}"
+            )));
+        }
+    }
+    budget.spend(total / BYTES_PER_STEP)
+}
