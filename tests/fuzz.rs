@@ -165,3 +165,15 @@ fn fuzzed_partition_files_cause_no_panic() {
         4_000,
     );
 }
+
+#[test]
+fn fuzzed_schemas_and_their_records_cause_no_panic() {
+    let with_more =
+        |schema: &Vec<u8>| [&schema[..], &[0, 2, 2, 8, 1, 0, 0, 0]].map(|more| [schema, &[0][..], more].concat());
+    run(
+        "schemas",
+        targets::schemas::fuzz,
+        corpus("schemas").iter().flat_map(with_more).collect(),
+        3_000,
+    );
+}

@@ -7,4 +7,5 @@ pub mod follower;
 pub mod logins;
 pub mod messages;
 pub mod records;
+pub mod schemas;
 pub mod stores;

@@ -17,9 +17,9 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const HANDLER: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler";
 const UNSECURED: &str =
     "org.apache.kafka.common.security.oauthbearer.internals.unsecured.OAuthBearerUnsecuredValidatorCallbackHandler";
-const URL: &str = "listener.name.sasl_plaintext.oauthbearer.sasl.oauthbearer.jwks.endpoint.url";
+pub const URL: &str = "listener.name.sasl_plaintext.oauthbearer.sasl.oauthbearer.jwks.endpoint.url";
 
-fn broker(folder: &Path) -> Start {
+pub fn broker(folder: &Path) -> Start {
     Start::on(folder)
         .set("listeners", "SASL_PLAINTEXT://127.0.0.1:0,PLAINTEXT://127.0.0.1:0")
         .set("sasl.enabled.mechanisms", "OAUTHBEARER")

@@ -39,6 +39,8 @@ mod quotas;
 mod rare_requests;
 mod records;
 mod recovery;
+#[cfg(feature = "schema-registry")]
+mod registry;
 mod remote_log;
 mod replication;
 mod restore;

@@ -82,7 +82,7 @@ impl Browser {
     }
 
     /// Returns a browser with a session, or the status of the refusal.
-    fn log_in(&self, user: &str, password: &str) -> Result<Browser, u16> {
+    pub fn log_in(&self, user: &str, password: &str) -> Result<Browser, u16> {
         let (status, body) = self.post("/api/login", &format!(r#"{{"user":"{user}","password":"{password}"}}"#));
         let answer = Json::parse(&body).filter(|_| status == 200).ok_or(status)?;
         let token = answer.field("token").unwrap().as_text().unwrap().to_owned();

@@ -159,6 +159,7 @@ impl Start {
             child,
             port: 0,
             ports: Vec::new(),
+            registry_url: None,
             said,
         }
     }
@@ -174,6 +175,9 @@ impl Start {
                 let addresses = line.split(',').filter_map(|part| part.rsplit_once(':'));
                 broker.ports = addresses.filter_map(|(_, port)| port.parse().ok()).collect();
                 return Ok(broker);
+            }
+            if let Some(url) = line.strip_prefix("The schema registry is at ") {
+                broker.registry_url = Some(url.trim().to_owned());
             }
             line.clear();
         }
@@ -197,6 +201,7 @@ pub struct Broker {
     pub port: u16,
     /// The ports of all listeners. `port` is the first.
     pub ports: Vec<u16>,
+    pub registry_url: Option<String>,
     said: Option<JoinHandle<String>>,
 }
 
