@@ -15,8 +15,6 @@ short() { [[ -n $all ]] || printf '%s\n' "$@"; }
 count() { if [[ -z $all ]]; then echo "$1"; else echo "$2"; fi; }
 # compat SCRIPT OPTION...
 compat() { "compat/$1" --ottla "$ottla" "${@:2}"; }
-# Always with the same packages, so that the program and the tests of S3 share their build.
-test_with_s3() { cargo test -p ottla -p ottla-tier --features s3 --lib "$@"; }
 mapfile -t clients < <(short --client={kcat,confluent-kafka-python,java,franz-go,kafkajs})
 
 # Builds the test of this name, and prints its path.
@@ -30,6 +28,7 @@ download_for() {
   for name; do wanted+=" ${needs[$name]}"; done
   [[ " $* " != *" clients "* ]] || compat/run --setup-only "${clients[@]}" >/dev/null
   [[ " $* " != *" faults "* ]] || compat/run --setup-only --client={confluent-kafka-python,java,franz-go} >/dev/null
+  [[ " $* " != *" registry "* ]] || compat/registry/run setup >/dev/null
   [[ $wanted == *kafka* ]] || return 0
   compat/run --setup-only --client={confluent-kafka-python,java} >/dev/null
   compat/kafka fetch ${all:+apps} >/dev/null
@@ -41,17 +40,17 @@ part rust default "cargo test"
 # Most tests wait more than they compute.
 run_rust() { RUST_TEST_THREADS=$((2 * $(nproc))) cargo test --no-fail-fast; }
 
-part rust-s3 default "the unit tests that need the feature s3" ottla
-run_rust_s3() { test_with_s3 -- store:: settings::; }
+part without-s3 --all "the refusal of S3 in a build without that feature"
+run_without_s3() { cargo test -p ottla-tier --lib settings::; }
 
 part lints default "rustfmt and clippy" cargo-fmt cargo-clippy
 run_lints() {
   cargo fmt --all --check
   # With a directory of its own, clippy does not hold up `cargo test`.
   clippy() { nice cargo clippy --target-dir target/lints "$@" -- -D warnings; }
-  clippy --workspace --all-targets --features s3
+  clippy --workspace --all-targets
   # Each of these checks all crates once more.
-  [[ -z $all ]] || clippy -p ottla
+  [[ -z $all ]] || clippy -p ottla --no-default-features
   [[ -z $all ]] || clippy -p ottla --features simulation --test simulation
   [[ -z $all ]] || clippy -p ottla --features schedules --test schedules
   echo "1 passed"
@@ -151,6 +150,12 @@ part tiered default "the scenarios of Kafka's tests of tiered storage" "${compat
 run_tiered() {
   compat tiered/run scenarios
   [[ -z $all ]] || compat tiered/run scenarios --against-kafka
+}
+
+part registry default "Confluent's serializers, and Avro's verdicts in Java" ottla python3 javac mvn go npm
+run_registry() {
+  compat registry/run serializers
+  compat registry/run avro-pairs
 }
 
 part exactly-once default "transactions while brokers and clients die" "${compat[@]}"

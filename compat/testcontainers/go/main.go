@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
+	"strings"
 	"time"
 
 	"github.com/testcontainers/testcontainers-go"
@@ -37,8 +39,26 @@ func likeRedpanda(options ...testcontainers.ContainerCustomizer) start {
 			return container, "", err
 		}
 		address, err := container.KafkaSeedBroker(ctx)
-		return container, address, err
+		return container, address, errors.Join(err, register(ctx, container))
 	}
+}
+
+func register(ctx context.Context, container *redpanda.Container) error {
+	registry, err := container.SchemaRegistryAddress(ctx)
+	if err != nil {
+		return err
+	}
+	// A registry without logins ignores the password.
+	url := strings.Replace(registry, "//", "//"+admin.User+":"+admin.Pass+"@", 1) + "/subjects/orders-value/versions"
+	response, err := http.Post(url, "application/json", strings.NewReader(`{"schema": "\"string\""}`))
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+	if response.StatusCode != http.StatusOK {
+		return errors.New("no schema was registered: " + response.Status)
+	}
+	return nil
 }
 
 func sendAndPoll(ctx context.Context, address string, login ...kgo.Opt) error {
@@ -86,6 +106,7 @@ func main() {
 		{"cp-kafka", likeKafka("confluentinc/cp-kafka:99.9.9"), nil},
 		{"redpanda", likeRedpanda(), nil},
 		{"redpanda with authentication", likeRedpanda(redpanda.WithEnableSASL(), redpanda.WithEnableKafkaAuthorization(), redpanda.WithAdminAPIAuthentication(),
+			redpanda.WithEnableSchemaRegistryHTTPBasicAuth(),
 			redpanda.WithSuperusers(admin.User), redpanda.WithNewServiceAccount(admin.User, admin.Pass)), []kgo.Opt{kgo.SASL(admin.AsSha256Mechanism())}},
 	} {
 		if took, err := try(scenario.start, scenario.login...); err != nil {

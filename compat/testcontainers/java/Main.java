@@ -5,6 +5,7 @@ import java.net.http.HttpClient;
 import java.net.http.HttpRequest;
 import java.net.http.HttpResponse.BodyHandlers;
 import java.time.Duration;
+import java.util.Base64;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
@@ -35,7 +36,8 @@ public class Main {
         scenario("cp-kafka 7.3 by the older class", () -> older("7.3.99").withKraft(), org.testcontainers.containers.KafkaContainer::getBootstrapServers);
         scenario("redpanda", () -> new RedpandaContainer("docker.redpanda.com/redpandadata/redpanda:v99.9.9"), RedpandaContainer::getBootstrapServers);
         play("redpanda with authentication",
-            () -> new RedpandaContainer("docker.redpanda.com/redpandadata/redpanda:v99.9.9").enableAuthorization().enableSasl().withSuperuser("admin"),
+            () -> new RedpandaContainer("docker.redpanda.com/redpandadata/redpanda:v99.9.9").enableAuthorization().enableSasl().withSuperuser("admin")
+                .enableSchemaRegistryHttpBasicAuth(),
             Main::asSuperuser);
         System.exit(0);
     }
@@ -67,9 +69,24 @@ public class Main {
             container.start();
             long took = System.nanoTime() - began;
             sendAndPoll(client.apply(container));
+            if (container instanceof RedpandaContainer) {
+                register(((RedpandaContainer) container).getSchemaRegistryAddress());
+            }
             System.out.println("PASS " + name + " – started within " + took / 1_000_000 + " ms");
         } catch (Exception | AssertionError failure) {
             System.out.println("FAIL " + name + " – " + failure + ", " + failure.getCause());
+        }
+    }
+
+    /** A registry without logins ignores the password. */
+    static void register(String registry) throws Exception {
+        var request = HttpRequest.newBuilder(URI.create(registry + "/subjects/orders-value/versions"))
+            .header("Content-Type", "application/json")
+            .header("Authorization", "Basic " + Base64.getEncoder().encodeToString("admin:secret".getBytes()))
+            .POST(HttpRequest.BodyPublishers.ofString("{\"schema\": \"\\\"string\\\"\"}"));
+        String answer = HttpClient.newHttpClient().send(request.build(), BodyHandlers.ofString()).body();
+        if (!answer.contains("\"id\":1")) {
+            throw new AssertionError("no schema was registered: " + answer);
         }
     }
 

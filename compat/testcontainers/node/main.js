@@ -45,6 +45,12 @@ async function sendAndPoll(broker, options) {
   if (value !== 'one') throw new Error(value)
 }
 
+async function register(registry) {
+  const request = { method: 'POST', headers: { 'Content-Type': 'application/json' }, body: JSON.stringify({ schema: '"string"' }) }
+  const answer = await (await fetch(`${registry}/subjects/orders-value/versions`, request)).json()
+  if (answer.id !== 1) throw new Error(JSON.stringify(answer))
+}
+
 async function main() {
   for (const [name, [container, port, options]] of Object.entries(containers)) {
     const began = Date.now()
@@ -53,6 +59,7 @@ async function main() {
       kafka = await container.start()
       const started = Date.now()
       await sendAndPoll(`${kafka.getHost()}:${kafka.getMappedPort(port)}`, options)
+      if (container instanceof RedpandaContainer) await register(kafka.getSchemaRegistryAddress())
       console.log(`PASS ${name} – started within ${started - began} ms`)
     } catch (failure) {
       console.log(`FAIL ${name} – ${failure}`)

@@ -1,6 +1,7 @@
 """Testcontainers for Python, with Ottla's images instead of the original ones: see ../run."""
 import time
 
+import requests
 from confluent_kafka import Consumer, Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 from testcontainers.community.kafka import KafkaContainer, RedpandaContainer
@@ -32,6 +33,9 @@ for name, container in CONTAINERS.items():
         with container() as kafka:
             started = time.monotonic()
             send_and_poll(kafka.get_bootstrap_server())
+            if isinstance(kafka, RedpandaContainer):
+                url = f"{kafka.get_schema_registry_address()}/subjects/orders-value/versions"
+                assert requests.post(url, json={"schema": '"string"'}, timeout=30).json()["id"] == 1
         print("PASS", name, f"– started within {(started - began) * 1000:.0f} ms", flush=True)
     except Exception as failure:
         print("FAIL", name, "–", repr(failure), flush=True)
