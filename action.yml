@@ -11,6 +11,9 @@ inputs:
   topics:
     description: Topics to create, one NAME[:PARTITIONS[:KEY=VALUE]...] per line.
     default: ""
+  schema-registry:
+    description: The port for a schema registry, such as 8081. With true it is 8081, and with 0 the system chooses one.
+    default: ""
   test-controls:
     description: The port for the test controls, such as 9099. Their URL is then in the environment variable OTTLA_CONTROLS_URL.
     default: ""
@@ -27,6 +30,9 @@ outputs:
   bootstrap-servers:
     description: The broker's address. It is also in the environment variable KAFKA_BOOTSTRAP_SERVERS.
     value: ${{ steps.start.outputs.bootstrap-servers }}
+  schema-registry-url:
+    description: The schema registry's URL, if it is on. It is also in the environment variable SCHEMA_REGISTRY_URL.
+    value: ${{ steps.start.outputs.schema-registry-url }}
   log:
     description: The file with the broker's warnings and errors.
     value: ${{ steps.start.outputs.log }}
@@ -42,6 +48,7 @@ runs:
         INPUT_PORT: ${{ inputs.port }}
         INPUT_PROPERTIES: ${{ inputs.properties }}
         INPUT_TOPICS: ${{ inputs.topics }}
+        INPUT_SCHEMA_REGISTRY: ${{ inputs.schema-registry }}
         INPUT_TEST_CONTROLS: ${{ inputs.test-controls }}
         INPUT_CHAOS: ${{ inputs.chaos }}
         INPUT_VERSION: ${{ inputs.version }}

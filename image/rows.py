@@ -29,6 +29,8 @@ class Row:
     client: dict = field(default_factory=dict)  # client settings for a secure listener; the broker gets a key then
     users: dict = field(default_factory=dict)  # users and passwords to create with Redpanda's admin API after the start; clients log in as the first one
     secure_administration: bool = False  # use Redpanda's admin API with TLS
+    registries: tuple = ()  # URLs that must all serve the same schema registry
+    registry_login: str = ""  # USER:PASSWORD, if the registry must demand a password
     then: str = ""  # command to run in the container after the start, when the module knows the published port
     health: str = ""  # health check command that must succeed in the container
     again: bool = False  # stop the container and start it again with the same files
@@ -89,7 +91,20 @@ redpanda:
     - address: 127.0.0.1
       name: internal
       port: 9093
+schema_registry:
+  schema_registry_api:
+    - address: "0.0.0.0"
+      name: main
+      port: 8081
+      authentication_method: none
+schema_registry_client:
+  brokers:
+    - address: localhost
+      port: 9093
 """
+REGISTRY = ("http://localhost:8081",)
+# The same with logins for Kafka's clients, but not for those of the schema registry.
+REDPANDA_SASL = REDPANDA_YAML.replace("method: none", "method: sasl", 2)
 # The same with the TLS key that rows with secure clients have.
 REDPANDA_TLS = REDPANDA_YAML.replace("  kafka_api:\n", f"""  admin_api_tls:
     - enabled: true
@@ -101,7 +116,13 @@ REDPANDA_TLS = REDPANDA_YAML.replace("  kafka_api:\n", f"""  admin_api_tls:
       cert_file: {SECRETS}certificate.pem
       key_file: {SECRETS}key.pem
   kafka_api:
-""", 1)
+""", 1).replace("schema_registry:\n", f"""schema_registry:
+  schema_registry_api_tls:
+    - name: main
+      enabled: true
+      cert_file: {SECRETS}certificate.pem
+      key_file: {SECRETS}key.pem
+""")
 REDPANDA_RIGHTS = """# Injected by testcontainers
 superusers:
   - admin
@@ -241,22 +262,25 @@ ROWS = [
         TC, NODE_ADVERTISES + SKIP_CHECKS + WITH_ZOOKEEPER + "/etc/confluent/docker/run \n", NODE_WAITS, line=OLD, port=9096,
         then="kafka-configs --alter --zookeeper localhost:2181 --entity-type users --entity-name app-user --add-config 'SCRAM-SHA-512=[password=secret]'",
         client=NODE_CLIENT),
-    Row("java redpanda", path="/etc/redpanda/redpanda.yaml", script=REDPANDA_YAML, wait=REDPANDA_WAITS, line=REDPANDA, user=0, quick=True),
-    Row("java redpanda with authentication", path="/etc/redpanda/redpanda.yaml", script=REDPANDA_YAML.replace("method: none", "method: sasl"),
+    Row("java redpanda", path="/etc/redpanda/redpanda.yaml", script=REDPANDA_YAML, wait=REDPANDA_WAITS, line=REDPANDA, user=0, quick=True,
+        registries=REGISTRY),
+    Row("java redpanda with authentication", path="/etc/redpanda/redpanda.yaml", script=REDPANDA_SASL, registries=REGISTRY,
         wait=REDPANDA_WAITS, line=REDPANDA, user=0, files={"/etc/redpanda/.bootstrap.yaml": REDPANDA_RIGHTS}, users={"admin": "admin-secret", "alice": "alice-secret"},
         client=ALICE | {"sasl.mechanism": "SCRAM-SHA-256", "sasl.username": "admin", "sasl.password": "admin-secret"}),
     Row("go redpanda with authentication, also for its administration", {"RP_BOOTSTRAP_USER": "first:first-secret"}, "/etc/redpanda/redpanda.yaml",
-        REDPANDA_YAML.replace("method: none", "method: sasl"), REDPANDA_WAITS, line=REDPANDA, user=0, users={"admin": "admin-secret", "alice": "alice-secret"},
+        REDPANDA_SASL.replace("method: none", "method: http_basic"), REDPANDA_WAITS, line=REDPANDA, user=0, users={"admin": "admin-secret", "alice": "alice-secret"},
         files={"/etc/redpanda/.bootstrap.yaml": REDPANDA_RIGHTS.replace("- admin", "- admin\n  - first") + "admin_api_require_auth: true\n"},
+        registries=REGISTRY, registry_login="admin:admin-secret",
         client=ALICE | {"sasl.mechanism": "SCRAM-SHA-512", "sasl.username": "admin", "sasl.password": "admin-secret"}),
     Row("go redpanda with tls", path="/etc/redpanda/redpanda.yaml", script=REDPANDA_TLS, wait=REDPANDA_WAITS, line=REDPANDA, user=0,
-        client={"security.protocol": "ssl"}, secure_administration=True,
+        client={"security.protocol": "ssl"}, secure_administration=True, registries=("https://localhost:8081",),
         health="rpk cluster health && rpk cluster info && rpk topic create by-rpk && echo a | rpk topic produce by-rpk && rpk topic consume by-rpk -n 1 && "
         f"rpk topic list -X brokers=localhost:9092 -X tls.ca={SECRETS}certificate.pem && ! rpk topic list --brokers localhost:9092"),
     Row("redpandadata/redpanda with a first user", {"RP_BOOTSTRAP_USER": "alice:alice-secret:SCRAM-SHA-512"}, target="redpanda", line=REDPANDA, again=True,
         arguments=["redpanda", "start", "--mode", "dev-container", "--set", "redpanda.enable_sasl=true", "--set", "redpanda.superusers=[\"alice\"]"],
         health="rpk cluster health && rpk topic create by-rpk --user alice --password alice-secret --sasl-mechanism SCRAM-SHA-512 && "
         "RPK_USER=alice RPK_PASS=alice-secret RPK_SASL_MECHANISM=SCRAM-SHA-512 rpk cluster info && ! rpk topic list",
+        registries=REGISTRY, registry_login="alice:alice-secret",
         client=ALICE | {"sasl.mechanism": "SCRAM-SHA-512"}),
     Row("node redpanda", path="/testcontainers_start.sh", wait=waits("/testcontainers_start.sh"), line=REDPANDA, user=0,
         files={"/etc/redpanda/.bootstrap.yaml": "kafka_enable_authorization: false\n"}, later={"/etc/redpanda/redpanda.yaml": REDPANDA_YAML},
@@ -289,14 +313,21 @@ ROWS = [
             LISTENERS="PLAINTEXT://broker:29092,CONTROLLER://broker:9093,PLAINTEXT_HOST://:9092", CONTROLLER_QUORUM_VOTERS="1@broker:9093",
             ADVERTISED_LISTENERS="PLAINTEXT://broker:29092,PLAINTEXT_HOST://localhost:9092"), target="confluent"),
     Row("confluentinc/confluent-local without a word", target="confluent", data="/tmp/kraft-combined-logs"),
-    Row("redpandadata/redpanda in a compose file", target="redpanda", line=REDPANDA, data="/var/lib/redpanda/data",
+    Row("redpandadata/redpanda in a compose file", target="redpanda", line=REDPANDA, data="/var/lib/redpanda/data", registries=REGISTRY,
         arguments=["redpanda", "start", "--kafka-addr", "internal://0.0.0.0:19092,external://0.0.0.0:9092",
                    "--advertise-kafka-addr", "internal://broker:19092,external://localhost:9092", "--mode", "dev-container", "--smp", "1"]),
     Row("redpandadata/redpanda as its owners start it", target="redpanda", line=REDPANDA, again=True,
+        registries=(*REGISTRY, "http://localhost:18081"), health="curl -f localhost:8081/subjects && nc -z localhost 8082",
         arguments=["redpanda", "start", "--kafka-addr internal://0.0.0.0:19092,external://0.0.0.0:9092",
                    "--advertise-kafka-addr internal://broker:19092,external://localhost:9092", "--pandaproxy-addr internal://0.0.0.0:8082",
+                   "--schema-registry-addr internal://0.0.0.0:8081,external://0.0.0.0:18081",
                    "--rpc-addr broker:33145", "--advertise-rpc-addr broker:33145", "--mode dev-container", "--smp 1", "--default-log-level=info"]),
     Row("apache/kafka without a word", quick=True),
+    Row("apache/kafka with a schema registry", variables(OTTLA_SCHEMA_REGISTRY_LISTENERS="0.0.0.0:8081"), registries=REGISTRY),
+    Row("confluentinc/confluent-local with a schema registry", variables(OTTLA_SCHEMA_REGISTRY_LISTENERS="0.0.0.0:8081"),
+        target="confluent", registries=REGISTRY),
+    Row("bitnami/kafka with a schema registry", BITNAMI | variables(CFG_OTTLA_SCHEMA_REGISTRY_LISTENERS="0.0.0.0:8081"),
+        target="bitnami", user=1001, line=STARTED, registries=REGISTRY),
     Row("apache/kafka with a file of logins", ALONE | ID | variables(
             NODE_ID="1", PROCESS_ROLES="broker,controller", LISTENERS="CONTROLLER://:29093,SASL_PLAINTEXT_HOST://:9092,SASL_PLAINTEXT://:19094",
             ADVERTISED_LISTENERS="SASL_PLAINTEXT_HOST://localhost:9092,SASL_PLAINTEXT://broker:19094", CONTROLLER_QUORUM_VOTERS="1@broker:29093",

@@ -15,6 +15,8 @@ export interface Options {
   fixture?: string
   /** On, off, or a seed. By default the environment variable OTTLA_CHAOS decides. */
   chaos?: boolean | number | 'random'
+  /** Also starts a schema registry, at `schemaRegistryUrl`. */
+  schemaRegistry?: boolean
   listeners?: string
   /** A key of Kafka's server.properties, such as `num.partitions`. */
   [setting: `${string}.${string}`]: string | number | boolean
@@ -26,6 +28,8 @@ export class Broker extends Controls {
   readonly bootstrapServers: string
   /** The same addresses as a list, as KafkaJS takes them. */
   readonly brokers: string[]
+  /** Undefined if the schema registry is off. */
+  readonly schemaRegistryUrl: string | undefined
   readonly chaosSeed: number | undefined
   /** Resolves to the exit code when the process has ended. The data is gone then. */
   stop: () => Promise<number | null>;

@@ -25,6 +25,7 @@ class Broker extends Controls {
   constructor(child, bootstrapServers, chaosSeed) {
     super(/^The test controls are at (\S+)/m.exec(child.output)[1])
     Object.assign(this, { bootstrapServers, brokers: bootstrapServers.split(','), chaosSeed })
+    this.schemaRegistryUrl = /^The schema registry is at (\S+)/m.exec(child.output)?.[1]
     this.#child = child
     if (chaosSeed === undefined) return
     process.stderr.write(`Ottla: chaos is on, with seed ${chaosSeed}\n`)
@@ -101,7 +102,7 @@ async function start(options) {
   }
 }
 
-function commandLine({ topics = [], brokers = 1, fixture, ...settings }) {
+function commandLine({ topics = [], brokers = 1, fixture, schemaRegistry, ...settings }) {
   if (!Array.isArray(topics)) throw new TypeError("topics must be an array, such as ['orders:6']")
   const wanted = brokers === 1 ? { listeners: 'PLAINTEXT://127.0.0.1:0', ...settings } : settings
   return [
@@ -110,6 +111,7 @@ function commandLine({ topics = [], brokers = 1, fixture, ...settings }) {
     '--memory', '--until-input-ends', '--test-controls=127.0.0.1:0',
     ...topics.map(topic => `--topic=${topic}`),
     ...(fixture === undefined ? [] : [`--fixture=${fixture}`]),
+    ...(schemaRegistry ? ['--schema-registry=127.0.0.1:0'] : []),
     ...Object.entries(wanted).map(([name, value]) => `--override=${name}=${value}`),
   ]
 }

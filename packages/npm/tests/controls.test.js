@@ -101,6 +101,25 @@ test('the nodes of a cluster obey', async t => {
   }
 })
 
+for (const brokers of [1, 3]) {
+  test(`a reset empties the schema registry, and a restore brings it back (brokers: ${brokers})`, async t => {
+    const broker = await started(t, { brokers, schemaRegistry: true })
+    const ask = async (path, request) => (await fetch(broker.schemaRegistryUrl + path, request)).json()
+    const body = JSON.stringify({ schema: '"string"' })
+    await ask('/subjects/orders-value/versions', { method: 'POST', headers: { 'Content-Type': 'application/json' }, body })
+    await broker.snapshot('registered')
+    await broker.reset()
+    assert.deepEqual(await ask('/subjects'), [])
+    await broker.restore('registered')
+    assert.deepEqual(await ask('/subjects'), ['orders-value'])
+  })
+}
+
+test('the schema registry is off, unless the option or a setting turns it on', async t => {
+  assert.equal((await started(t)).schemaRegistryUrl, undefined)
+  assert.match((await started(t, { 'ottla.schema.registry.listeners': '127.0.0.1:0' })).schemaRegistryUrl, /^http:/)
+})
+
 test('calls avoid the global agent, which may use a proxy', async t => {
   const broker = await started(t)
   t.mock.method(http.globalAgent, 'addRequest', () => assert.fail('the global agent was used'))

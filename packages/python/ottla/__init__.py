@@ -24,6 +24,7 @@ __all__ = ["Broker", "Controls", "OttlaError", "Rule", "WaitTimeout"]
 
 PROGRAM = pathlib.Path(__file__).with_name("ottla")
 _CONTROLS = re.compile(r"The test controls are at (\S+)")
+_REGISTRY = re.compile(r"The schema registry is at (\S+)")
 _READY = re.compile(r"(?:Ottla node \d+ listens on|The cluster is ready:) (\S+?),?\s")
 _UNKNOWN_KEYS = re.compile(r"unknown configuration keys are ignored: (.*)")
 
@@ -35,12 +36,16 @@ class Broker(Controls):
     brokers: more than one starts a cluster.
     fixture: a directory that `save` has written, to start from.
     chaos: True, False or a seed. By default the environment variable OTTLA_CHAOS decides.
+    schema_registry: True also starts a schema registry, at `schema_registry_url`. Without one, that is None.
     settings: keys of Kafka's server.properties, with underscores instead of dots: Broker(num_partitions=3).
     """
 
-    def __init__(self, *, topics=(), brokers=1, fixture=None, chaos=None, **settings):
+    def __init__(self, *, topics=(), brokers=1, fixture=None, chaos=None, schema_registry=False, **settings):
         self.chaos_seed = _chaos.seed(chaos)
         command = [PROGRAM, *_arguments(topics, brokers, fixture, self.chaos_seed, settings)]
+        if schema_registry:
+            command.append("--schema-registry=127.0.0.1:0")
+        self.schema_registry_url = None
         # The log is only needed at the start. It goes to a file, because a pipe that nobody reads would fill up.
         self._errors = tempfile.TemporaryFile("a+", errors="replace")
         self._process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=self._errors, text=True)
@@ -61,6 +66,8 @@ class Broker(Controls):
         for line in self._process.stdout:
             if found := _CONTROLS.match(line):
                 super().__init__(found[1])
+            elif found := _REGISTRY.match(line):
+                self.schema_registry_url = found[1]
             elif ready := _READY.match(line):
                 break
         self._errors.seek(0)

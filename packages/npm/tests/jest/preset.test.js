@@ -1,4 +1,4 @@
-// Runs in Jest, with the preset and the topic that packages/test configures.
+// Runs in Jest, with the preset and the options that packages/test configures.
 'use strict'
 const controls = require('ottla').attach()
 
@@ -8,6 +8,7 @@ beforeAll(async () => { counter = await controls.count() })
 test('the broker has the configured options', async () => {
   expect((await controls.cluster()).bootstrapServers).toBe(process.env.KAFKA_BOOTSTRAP_SERVERS)
   expect((await controls.topic('orders')).partitions).toHaveLength(2)
+  expect(await (await fetch(`${process.env.SCHEMA_REGISTRY_URL}/subjects`)).text()).toBe('[]')
 })
 
 test.each([1, 2])('only the rules of a test are removed after it: %i', async () => {

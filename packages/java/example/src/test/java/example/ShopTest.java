@@ -10,13 +10,15 @@ import java.util.List;
 import org.junit.jupiter.api.RepeatedTest;
 import org.junit.jupiter.api.Test;
 import org.springframework.beans.factory.annotation.Autowired;
+import org.springframework.beans.factory.annotation.Value;
 import org.springframework.boot.SpringApplication;
 import org.springframework.boot.test.context.SpringBootTest;
 import org.springframework.kafka.core.KafkaTemplate;
 import ottla.junit.Fault;
 import ottla.junit.OttlaBroker;
 
-@SpringBootTest(properties = {"ottla.enabled=true", "ottla.broker.num.partitions=3", "ottla.topics=prices:2:cleanup.policy=compact,delete, stock:4"})
+@SpringBootTest(properties = {"ottla.enabled=true", "ottla.broker.num.partitions=3", "ottla.schema-registry=true",
+        "ottla.topics=prices:2:cleanup.policy=compact,delete, stock:4"})
 class ShopTest {
     @Autowired KafkaTemplate<String, String> kafka;
     @Autowired Shop shop;
@@ -33,6 +35,12 @@ class ShopTest {
         assertEquals(3, kafka.partitionsFor("other").size());
         assertEquals(2, kafka.partitionsFor("prices").size());
         assertEquals(4, kafka.partitionsFor("stock").size());
+    }
+
+    @Test
+    void clientsGetTheUrlOfTheSchemaRegistry(@Value("${ottla.schema-registry-url}") String url) {
+        assertEquals(shared.schemaRegistryUrl(), url);
+        assertEquals(url, kafka.getProducerFactory().getConfigurationProperties().get("schema.registry.url"));
     }
 
     @Test

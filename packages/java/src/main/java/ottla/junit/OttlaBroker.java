@@ -26,19 +26,23 @@ import java.util.regex.Pattern;
  */
 public final class OttlaBroker extends OttlaControls implements AutoCloseable {
     private static final Pattern CONTROLS = Pattern.compile("^The test controls are at (\\S+)");
+    private static final Pattern REGISTRY = Pattern.compile("^The schema registry is at (\\S+)");
     private static final Pattern READY = Pattern.compile("^(?:Ottla node \\d+ listens on|The cluster is ready:) (\\S*[^\\s,])");
     private static final Pattern UNKNOWN_KEYS = Pattern.compile("unknown configuration keys are ignored: (.*)");
     private static final long SECONDS_TO_STOP = 30;
 
     private final Process process;
     private final String bootstrapServers;
+    /** Null if the schema registry is off. */
+    private final String schemaRegistryUrl;
     /** Null if chaos is off. */
     private Chaos chaos;
 
-    private OttlaBroker(Process process, String controlsUrl, String bootstrapServers) {
+    private OttlaBroker(Process process, String controlsUrl, String bootstrapServers, String schemaRegistryUrl) {
         super(controlsUrl);
         this.process = process;
         this.bootstrapServers = bootstrapServers;
+        this.schemaRegistryUrl = schemaRegistryUrl;
     }
 
     /** Starts a broker with the default settings, and returns when clients can connect. */
@@ -78,14 +82,18 @@ public final class OttlaBroker extends OttlaControls implements AutoCloseable {
     private static OttlaBroker awaitStart(Process process, Path log) throws IOException {
         BufferedReader output = new BufferedReader(new InputStreamReader(process.getInputStream(), UTF_8));
         String controlsUrl = null;
+        String schemaRegistryUrl = null;
         for (String line = output.readLine(); line != null; line = output.readLine()) {
             Matcher controls = CONTROLS.matcher(line);
+            Matcher registry = REGISTRY.matcher(line);
             Matcher ready = READY.matcher(line);
             if (controls.find()) {
                 controlsUrl = controls.group(1);
+            } else if (registry.find()) {
+                schemaRegistryUrl = registry.group(1);
             } else if (ready.find()) {
                 refuseUnknownKeys(process, log);
-                return new OttlaBroker(process, controlsUrl, ready.group(1));
+                return new OttlaBroker(process, controlsUrl, ready.group(1), schemaRegistryUrl);
             }
         }
         stop(process);
@@ -104,6 +112,22 @@ public final class OttlaBroker extends OttlaControls implements AutoCloseable {
     /** Returns the value for {@code bootstrap.servers}, such as {@code 127.0.0.1:40123}. */
     public String bootstrapServers() {
         return bootstrapServers;
+    }
+
+    /**
+     * Returns the value for {@code schema.registry.url}, such as {@code http://127.0.0.1:40124}.
+     *
+     * @throws IllegalStateException if the schema registry is off
+     */
+    public String schemaRegistryUrl() {
+        if (!hasSchemaRegistry()) {
+            throw new IllegalStateException("The schema registry is off. Use OttlaOptions.schemaRegistry(true).");
+        }
+        return schemaRegistryUrl;
+    }
+
+    boolean hasSchemaRegistry() {
+        return schemaRegistryUrl != null;
     }
 
     @Override

@@ -19,12 +19,15 @@ import org.springframework.core.env.PropertySource;
  * is a bean. Properties like {@code ottla.broker.num.partitions} become its settings. The broker stops when the application context closes.
  *
  * <p>{@code ottla.topics}, {@code ottla.brokers}, {@code ottla.fixture} and {@code ottla.chaos} are the {@link OttlaOptions}.
+ * {@code ottla.schema-registry=true} adds a schema registry, and sets {@code ottla.schema-registry-url} and the clients'
+ * {@code schema.registry.url}.
  */
 public final class OttlaInitializer implements ApplicationContextInitializer<ConfigurableApplicationContext> {
     private static final String NAME = "ottlaBroker";
     private static final String PREFIX = "ottla.broker.";
     private static final Pattern KNOWN =
-            Pattern.compile("ottla\\.(broker\\..+|enabled|topics(\\[\\d+])?|brokers|fixture|chaos|bootstrap-servers|controls-url)");
+            Pattern.compile("ottla\\.(broker\\..+|enabled|topics(\\[\\d+])?|brokers|fixture|chaos|bootstrap-servers|controls-url"
+                    + "|schema-registry|schema-registry-url)");
     /** A comma separates topics, except in {@code cleanup.policy=compact,delete}. */
     private static final String TOPIC_SEPARATOR = "\\s*,(?!(compact|delete)(:|,|$))\\s*";
 
@@ -39,10 +42,16 @@ public final class OttlaInitializer implements ApplicationContextInitializer<Con
         String address = broker.bootstrapServers();
         // These come first, so that a test never reaches the cluster that the application's own configuration names.
         Map<String, Object> addresses = new HashMap<>(Map.of("ottla.bootstrap-servers", address, "ottla.controls-url", broker.controlsUrl()));
+        if (broker.hasSchemaRegistry()) {
+            addresses.put("ottla.schema-registry-url", broker.schemaRegistryUrl());
+        }
         for (String client : new String[] {"", "admin.", "consumer.", "producer.", "streams."}) {
             String prefix = "spring.kafka." + client;
             addresses.put(prefix + "bootstrap-servers", address);
             addresses.put(prefix + "properties.bootstrap.servers", address);
+            if (broker.hasSchemaRegistry()) {
+                addresses.put(prefix + "properties.schema.registry.url", broker.schemaRegistryUrl());
+            }
             // The broker has no TLS and no logins, unless the test gives it other listeners.
             if (!settings.containsKey("listeners")) {
                 addresses.put(prefix + "security.protocol", "PLAINTEXT");
@@ -57,6 +66,7 @@ public final class OttlaInitializer implements ApplicationContextInitializer<Con
 
     private static OttlaOptions options(ConfigurableEnvironment environment) {
         OttlaOptions options = new OttlaOptions().brokers(environment.getProperty("ottla.brokers", Integer.class, 1));
+        options = options.schemaRegistry(environment.getProperty("ottla.schema-registry", Boolean.class, false));
         String topics = environment.getProperty("ottla.topics", "");
         if (!topics.isEmpty()) {
             options = options.topics(topics.split(TOPIC_SEPARATOR));

@@ -14,6 +14,7 @@ public final class OttlaOptions {
     private int brokers = 1;
     private Path fixture;
     private String chaos;
+    private boolean schemaRegistry;
 
     /** Adds settings of Kafka's {@code server.properties}. */
     public OttlaOptions settings(Map<String, ?> settings) {
@@ -40,6 +41,13 @@ public final class OttlaOptions {
     public OttlaOptions fixture(Path directory) {
         OttlaOptions copy = copy();
         copy.fixture = directory;
+        return copy;
+    }
+
+    /** Turns the schema registry on or off: see {@link OttlaBroker#schemaRegistryUrl}. It is off by default. */
+    public OttlaOptions schemaRegistry(boolean isOn) {
+        OttlaOptions copy = copy();
+        copy.schemaRegistry = isOn;
         return copy;
     }
 
@@ -77,6 +85,9 @@ public final class OttlaOptions {
         if (fixture != null) {
             arguments.add("--fixture=" + fixture);
         }
+        if (schemaRegistry) {
+            arguments.add("--schema-registry=127.0.0.1:0");
+        }
         chaosSeed().ifPresent(seed -> arguments.add("--chaos=" + seed));
         return arguments;
     }
@@ -88,6 +99,7 @@ public final class OttlaOptions {
         copy.brokers = brokers;
         copy.fixture = fixture;
         copy.chaos = chaos;
+        copy.schemaRegistry = schemaRegistry;
         return copy;
     }
 }
