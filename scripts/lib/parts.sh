@@ -19,7 +19,7 @@ mapfile -t clients < <(short --client={kcat,confluent-kafka-python,java,franz-go
 
 # Builds the test of this name, and prints its path.
 build_with_feature() {
-  cargo test -p ottla --features "$1" --test "$1" --no-run --message-format json-render-diagnostics |
+  cargo test --features "ottla/$1" --test "$1" --no-run --message-format json-render-diagnostics |
     sed -n 's/.*"kind":\["test"\].*"executable":"\([^"]*\)".*/\1/p'
 }
 
@@ -46,8 +46,8 @@ run_without_s3() { cargo test -p ottla-tier --lib settings::; }
 part lints default "rustfmt and clippy" cargo-fmt cargo-clippy
 run_lints() {
   cargo fmt --all --check
-  # With a directory of its own, clippy does not hold up `cargo test`.
-  clippy() { nice cargo clippy --target-dir target/lints "$@" -- -D warnings; }
+  # With a directory of its own, clippy does not hold up `cargo test`. Optimized macros and C code would not pay off.
+  clippy() { nice cargo clippy --target-dir target/lints --config 'profile.dev.package."*".opt-level=0' "$@" -- -D warnings; }
   clippy --workspace --all-targets
   # Each of these checks all crates once more.
   [[ -z $all ]] || clippy -p ottla --no-default-features
