@@ -9,7 +9,6 @@ use crate::model::fields::{self, Fields, Object};
 use crate::model::references;
 use crate::model::settings::Mode;
 use crate::model::state::{State, Version};
-use crate::rest::candidate::Memo;
 use crate::rest::query::Query;
 use ottla_client::hosting::Caller;
 use ottla_decisions::auth::resource::{Operation, Resource};
@@ -31,7 +30,6 @@ pub struct Call<'a> {
     pub caller: &'a dyn Caller,
     pub query: &'a Query,
     pub body: &'a [u8],
-    pub memo: &'a Memo,
 }
 
 impl<'a> Call<'a> {

@@ -42,7 +42,7 @@ pub struct Candidate {
 }
 
 impl Candidate {
-    pub fn of(call: &Call, mut given: Content, origin: Origin, normalize: bool) -> Result<Arc<Candidate>> {
+    pub fn of(call: &Call, memo: &Memo, mut given: Content, origin: Origin, normalize: bool) -> Result<Arc<Candidate>> {
         if given.text.trim().is_empty() {
             return Err(Code::InvalidSchema.because("Empty schema"));
         }
@@ -60,11 +60,11 @@ impl Candidate {
             origin,
             normalize,
         };
-        let known = call.memo.0.lock()[origin as usize]
+        let known = memo.0.lock()[origin as usize]
             .take()
             .filter(|known| known.input == input);
         let candidate = known.map_or_else(|| Candidate::parse(call, input).map(Arc::new), Ok)?;
-        call.memo.0.lock()[origin as usize] = Some(candidate.clone());
+        memo.0.lock()[origin as usize] = Some(candidate.clone());
         Ok(candidate)
     }
 

@@ -3,7 +3,6 @@
 use crate::error::{Code, Result};
 use crate::model::state::{State, Version};
 use crate::rest::call::Call;
-use crate::rest::candidate::Memo;
 use crate::rest::query::Query;
 use crate::rest::reads;
 use ottla_client::hosting::{Caller, DecodedPart, EncodedPart};
@@ -26,7 +25,6 @@ impl Decoding {
             caller: &*self.caller,
             query: &Query::default(),
             body: &[],
-            memo: &Memo::default(),
         };
         let mut results = Vec::from_iter(self.parts.iter().map(|_| Err(String::new())));
         // Each schema is parsed once, and only one is in memory at a time.

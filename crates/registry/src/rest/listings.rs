@@ -1,6 +1,6 @@
 //! Requests for lists. They contain only what the caller may see, and can be read in pages with `offset` and `limit`.
 
-use crate::error::{Code, Result};
+use crate::error::{ApiError, Code, Result};
 use crate::model::state::Version;
 use crate::rest::call::{BYTES_PER_STEP, Call, no_version, version_number, without_context};
 use crate::rest::{Outcome, reads};
@@ -10,6 +10,9 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
 pub fn schemas(call: &Call) -> Result<Outcome> {
+    if call.query.flag("aliases") || call.query.value("ruleType").is_some() {
+        return Err(ApiError::unsupported("The parameters aliases and ruleType"));
+    }
     let (only_latest, filter) = (call.query.flag("latestOnly"), call.query.filter());
     let all = call.state.with_prefix(prefix(call)?);
     let mut is_latest = latest_of_each_subject(call);

@@ -91,18 +91,22 @@ impl RestRequest {
             caller: &*self.caller,
             query: &Query::parse(&self.request.query),
             body: &self.request.body,
-            memo: &self.memo,
         };
         let method = if self.request.method == "HEAD" {
             "GET"
         } else {
             &self.request.method
         };
-        route(&call, method, parts.strip_prefix(&["contexts", "."]).unwrap_or(&parts))
+        route(
+            &call,
+            &self.memo,
+            method,
+            parts.strip_prefix(&["contexts", "."]).unwrap_or(&parts),
+        )
     }
 }
 
-fn route(call: &Call, method: &str, path: &[&str]) -> Result<Outcome> {
+fn route(call: &Call, memo: &Memo, method: &str, path: &[&str]) -> Result<Outcome> {
     match (method, path) {
         // The second path is for health checks that were written for Redpanda.
         ("GET" | "POST", [""] | ["status", "ready"]) => Ok(Outcome::of(json!({}))),
@@ -117,11 +121,11 @@ fn route(call: &Call, method: &str, path: &[&str]) -> Result<Outcome> {
         ("GET", ["schemas", "guids", guid, "ids"]) => reads::ids_of_guid(call, guid),
 
         ("GET", ["subjects"]) => listings::subjects(call),
-        ("POST", ["subjects", name]) => registration::look_up(call, name),
+        ("POST", ["subjects", name]) => registration::look_up(call, memo, name),
         ("DELETE", ["subjects", name]) => deletions::subject(call, name),
         ("GET", ["subjects", name, "metadata"]) => reads::by_metadata(call, name),
         ("GET", ["subjects", name, "versions"]) => listings::versions(call, name),
-        ("POST", ["subjects", name, "versions"]) => registration::register(call, name),
+        ("POST", ["subjects", name, "versions"]) => registration::register(call, memo, name),
         ("GET", ["subjects", name, "versions", number]) => reads::version(call, name, number),
         ("DELETE", ["subjects", name, "versions", number]) => deletions::version(call, name, number),
         ("GET", ["subjects", name, "versions", number, "schema"]) => reads::text_of_version(call, name, number),
@@ -129,7 +133,7 @@ fn route(call: &Call, method: &str, path: &[&str]) -> Result<Outcome> {
         (
             "POST",
             ["compatibility", "subjects", name, "versions"] | ["compatibility", "subjects", name, "versions", _],
-        ) => registration::test(call, name, path.get(4).copied()),
+        ) => registration::test(call, memo, name, path.get(4).copied()),
 
         ("GET", ["config"] | ["config", _]) => settings::config(call, path.get(1).copied()),
         ("PUT", ["config"] | ["config", _]) => settings::set_config(call, path.get(1).copied()),

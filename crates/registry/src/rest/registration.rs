@@ -9,7 +9,7 @@ use crate::model::settings::{Config, Mode};
 use crate::model::state::Version;
 use crate::rest::Outcome;
 use crate::rest::call::{BYTES_PER_STEP, Call, MAX_SETTING_BYTES, no_version, version_number};
-use crate::rest::candidate::Candidate;
+use crate::rest::candidate::{Candidate, Memo};
 use crate::rest::reads::describe;
 use ottla_decisions::auth::resource::Operation;
 use ottla_schemas::Origin;
@@ -19,8 +19,8 @@ use std::sync::{Arc, OnceLock};
 /// The fields that the response to a registration lacks.
 const NOT_IN_RESPONSE: &[&str] = &["subject", "ts", "deleted"];
 
-pub fn register(call: &Call, name: &str) -> Result<Outcome> {
-    let request = Submission::read(call, name, Operation::Write)?;
+pub fn register(call: &Call, memo: &Memo, name: &str) -> Result<Outcome> {
+    let request = Submission::read(call, memo, name, Operation::Write)?;
     let (subject, is_import) = (
         &request.subject,
         call.state.mode(Some(&request.subject)) == Mode::Import,
@@ -58,8 +58,8 @@ pub fn register(call: &Call, name: &str) -> Result<Outcome> {
     Ok(Outcome::of(describe(call, &version, NOT_IN_RESPONSE)?).after(records.collect()))
 }
 
-pub fn look_up(call: &Call, name: &str) -> Result<Outcome> {
-    let request = Submission::read(call, name, Operation::Describe)?;
+pub fn look_up(call: &Call, memo: &Memo, name: &str) -> Result<Outcome> {
+    let request = Submission::read(call, memo, name, Operation::Describe)?;
     call.check_exists(&request.subject)?;
     let (candidate, filter) = (request.candidate(Origin::Stored)?, call.query.filter());
     let identical = call.state.with_content_in(&candidate.content, &request.subject);
@@ -78,8 +78,8 @@ pub fn look_up(call: &Call, name: &str) -> Result<Outcome> {
 }
 
 /// Compares with one version, or with those that a registration would be compared with.
-pub fn test(call: &Call, name: &str, number: Option<&str>) -> Result<Outcome> {
-    let request = Submission::read(call, name, Operation::Describe)?;
+pub fn test(call: &Call, memo: &Memo, name: &str, number: Option<&str>) -> Result<Outcome> {
+    let request = Submission::read(call, memo, name, Operation::Describe)?;
     let earlier = match number {
         None => request.predecessors(&mut call.state.live_versions(&request.subject).rev())?,
         Some(number) => {
@@ -104,6 +104,7 @@ pub fn test(call: &Call, name: &str, number: Option<&str>) -> Result<Outcome> {
 /// A schema that was sent for a subject.
 struct Submission<'a> {
     call: &'a Call<'a>,
+    memo: &'a Memo,
     subject: String,
     config: Config,
     given: Content,
@@ -114,7 +115,7 @@ struct Submission<'a> {
 }
 
 impl<'a> Submission<'a> {
-    fn read(call: &'a Call<'a>, name: &str, operation: Operation) -> Result<Submission<'a>> {
+    fn read(call: &'a Call<'a>, memo: &'a Memo, name: &str, operation: Operation) -> Result<Submission<'a>> {
         let (subject, body) = (call.subject(name, operation)?, call.body()?);
         if !body.objects("schemaTagsToAdd")?.is_empty() || !body.objects("schemaTagsToRemove")?.is_empty() {
             return Err(ApiError::unsupported("Changes of tags"));
@@ -137,6 +138,7 @@ impl<'a> Submission<'a> {
             id: body.number("id")?.filter(|id| *id >= 0),
             number: body.number("version")?.filter(|number| *number > 0),
             call,
+            memo,
             subject,
             config,
             given,
@@ -145,7 +147,7 @@ impl<'a> Submission<'a> {
 
     fn candidate(&self, origin: Origin) -> Result<Arc<Candidate>> {
         let normalize = self.config.normalize || self.call.query.flag("normalize");
-        Candidate::of(self.call, self.given.clone(), origin, normalize)
+        Candidate::of(self.call, self.memo, self.given.clone(), origin, normalize)
     }
 
     /// The response if the subject has this schema already.

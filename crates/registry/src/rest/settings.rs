@@ -1,6 +1,6 @@
 //! `/config` and `/mode`, for the whole registry or for one subject. Each user may read those of the whole registry.
 
-use crate::error::{Code, Result};
+use crate::error::{ApiError, Code, Result};
 use crate::model::fields::{Fields, Object, PackedObject, present};
 use crate::model::records::Record;
 use crate::model::settings::{Config, LEVEL, Level, Mode};
@@ -152,6 +152,9 @@ fn clear_for_import(call: &Call, subject: Option<&str>) -> Result<Vec<Record>> {
 
 /// Responds with the mode that was deleted.
 pub fn delete_mode(call: &Call, name: Option<&str>) -> Result<Outcome> {
+    if call.query.flag("recursive") {
+        return Err(ApiError::unsupported("Deletions with the parameter recursive"));
+    }
     let subject = scope(call, name, Operation::AlterConfigs)?;
     let old = match subject {
         Some(name) => call.state.settings(subject).mode.ok_or_else(|| no_subject(name))?,

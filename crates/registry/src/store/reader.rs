@@ -99,7 +99,7 @@ fn too_slow() -> TopicError {
 /// Reads to the end of the topic. It starts again if the topic was replaced, or has lost records that were read.
 async fn catch_up(topic: &Topic, snapshot: &mut Snapshot) -> Result<(), TopicError> {
     let Some(leader) = topic.leader().await? else {
-        *snapshot = Snapshot::default();
+        snapshot.clear();
         return Ok(());
     };
     let end = topic.offset(leader, LATEST).await?;
@@ -116,7 +116,7 @@ async fn catch_up(topic: &Topic, snapshot: &mut Snapshot) -> Result<(), TopicErr
         None => false,
     };
     if !continues {
-        *snapshot = Snapshot::default();
+        snapshot.clear();
         snapshot.position = topic.offset(leader, EARLIEST).await?;
     }
     snapshot.leader = Some(leader);

@@ -65,6 +65,13 @@ impl Snapshot {
         }
     }
 
+    /// Call this if the topic no longer has the records that were read.
+    pub fn clear(&mut self) {
+        if std::mem::take(self).state.highest_id > 0 {
+            warn!("The topic {TOPIC} was deleted or has lost records. The ids of lost schemas may be given again.");
+        }
+    }
+
     /// Keys with other bytes that mean the same. Without tombstones of their own, they would outlast that of `key`.
     pub fn other_spellings(&self, key: &[u8]) -> impl Iterator<Item = &Vec<u8>> {
         let pairs = self.other_spellings.range((key.to_vec(), Vec::new())..);

@@ -170,6 +170,8 @@ fn missing_features_are_named() {
         ("POST /subjects/:.other:s/versions", fixed(1, ""), "Contexts"),
         ("GET /contexts/.other/subjects", json!({}), "Contexts"),
         ("GET /schemas/ids/1?subject=:.other:", json!({}), "Contexts"),
+        ("GET /schemas?ruleType=CEL", json!({}), "ruleType"),
+        ("DELETE /mode?recursive=true", json!({}), "recursive"),
         ("GET /exporters", json!({}), "Exporters"),
         ("PUT /config", json!({"validateFields": true}), "validateFields"),
     ] {
