@@ -22,6 +22,8 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 /// Longest time for which a node leaves the next write to other nodes.
 const MAX_WRITE_PAUSE: Duration = Duration::from_millis(50);
 const MAX_RETRY_PAUSE: Duration = Duration::from_millis(250);
+/// Clients do not retry after these errors, so they must not come from a state that is out of date.
+const MISSING: [Code; 3] = [Code::NoSuchSubject, Code::NoSuchVersion, Code::NoSuchSchema];
 
 /// A batch and its response, while it is unknown whether it was appended. Deciding again could delete a second version.
 type Pending = Option<(Append, String)>;
@@ -133,11 +135,11 @@ impl Service {
             let failure = match view.current() {
                 Ok(snapshot) => {
                     let decided = self.workers.run(decision(request, &snapshot)).await?;
-                    let is_missing = decided.as_ref().is_err_and(|error| error.status() == 404);
-                    let Some(leader) = snapshot.leader.filter(|_| is_missing) else {
+                    let is_missing = decided.as_ref().is_err_and(|error| MISSING.contains(&error.code));
+                    if !is_missing {
                         return decided;
-                    };
-                    let Err(failure) = self.topic.confirm(leader).await else {
+                    }
+                    let Err(failure) = self.topic.confirm(snapshot.leader).await else {
                         return decided;
                     };
                     sleep(MAX_RETRY_PAUSE).await;

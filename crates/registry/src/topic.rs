@@ -86,22 +86,21 @@ impl Topic {
         }))
     }
 
-    /// Fails unless the other in-sync replicas know no later leader. A leader that was paused or cut off does not know
-    /// that it has been replaced, but its successor is one of them.
-    pub async fn confirm(&self, leader: Leader) -> Result<()> {
-        let partition_at = async |broker| only(only(self.metadata_at(broker, TOPIC).await?.topics)?.partitions);
-        let here = partition_at(self.0.id()).await?;
-        let mut epoch = here.leader_epoch;
-        for broker in here
-            .isr_nodes
-            .into_iter()
-            .filter(|id| ![leader.broker, self.0.id()].contains(id))
-        {
-            epoch = epoch.max(partition_at(broker).await?.leader_epoch);
+    /// Fails unless other brokers know no later leader. A broker that was paused or cut off does not know that it has been
+    /// replaced, but its successor is an in-sync replica. It may not even know the topic, so then any others are asked.
+    pub async fn confirm(&self, leader: Option<Leader>) -> Result<()> {
+        let here = self.metadata(TOPIC).await?;
+        let witnesses = match only(here.topics)?.partitions.pop() {
+            Some(partition) => partition.isr_nodes,
+            None => here.brokers.iter().map(|broker| broker.node_id).take(3).collect(),
+        };
+        for broker in witnesses {
+            let partition = only(self.metadata_at(broker, TOPIC).await?.topics)?.partitions.pop();
+            if partition.map(|partition| partition.leader_epoch) > leader.map(|leader| leader.epoch) {
+                return Err(TopicError::Kafka(ErrorCode::FencedLeaderEpoch));
+            }
         }
-        (epoch <= leader.epoch)
-            .then_some(())
-            .ok_or(TopicError::Kafka(ErrorCode::FencedLeaderEpoch))
+        Ok(())
     }
 
     /// Creates the topic, so that an acknowledged record survives the loss of a broker if there are enough of them.

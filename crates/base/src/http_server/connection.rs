@@ -101,7 +101,7 @@ impl Connection<'_> {
         let mut steps = self.step_timeout.subscribe();
         loop {
             let time_limit = *steps.borrow_and_update();
-            if let Err(error) = unless_crowded(&self.server.connections, time_limit, steps.changed()).await {
+            if let Err(error) = unless_crowded(|| self.server.is_crowded(), time_limit, steps.changed()).await {
                 return error;
             }
         }

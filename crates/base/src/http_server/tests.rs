@@ -30,6 +30,14 @@ impl Handler for Echo {
 }
 
 fn start(tls: Option<Arc<Secured>>) -> u16 {
+    start_with(Options {
+        headers: &[("x-extra", "1")],
+        tls: Box::new(move || tls.clone().map_or(Security::None, Security::Tls)),
+        ..Options::new(1024, 4)
+    })
+}
+
+fn start_with(options: Options) -> u16 {
     let small_buffer = SocketOptions {
         backlog: 128,
         send_buffer: Some(128 << 10),
@@ -37,11 +45,6 @@ fn start(tls: Option<Arc<Secured>>) -> u16 {
     };
     let listener = system::bind(([127, 0, 0, 1], 0).into(), small_buffer).unwrap();
     let port = listener.local_addr().unwrap().port();
-    let options = Options {
-        headers: &[("x-extra", "1")],
-        tls: Box::new(move || tls.clone().map_or(Security::None, Security::Tls)),
-        ..Options::new(1024, 4)
-    };
     system::spawn(serve(Arc::new(listener), options, Box::new(Echo)));
     port
 }
@@ -182,4 +185,20 @@ async fn the_size_lines_of_chunks_count_towards_the_limit() {
     let _ = stream.write_all(("0".repeat(100_000) + "\r\n\r\n").as_bytes()).await;
     let _ = stream.read_to_end(&mut response).await;
     assert!(!response.starts_with(b"HTTP/1.1 200"));
+}
+
+#[tokio::test]
+async fn large_bodies_share_their_memory_and_a_client_that_stalls_loses_its_part() {
+    let mut options = Options::new(1024, 1 << 20);
+    (options.limits.body_memory, options.limits.busy_timeout) = (100_000, Duration::from_secs(1));
+    let port = start_with(options);
+    let unfinished = format!(
+        "PUT / HTTP/1.1\r\nContent-Length: 200000\r\n\r\n{}",
+        "x".repeat(150_000)
+    );
+    assert_eq!(response(send(port, &unfinished).await).await, "");
+    for (size, status) in [(150_000, "HTTP/1.1 200"), (200_000, "HTTP/1.1 429")] {
+        let request = format!("GET /zeros?{size} HTTP/1.1\r\n\r\n");
+        assert!(response(send(port, &request).await).await.starts_with(status), "{size}");
+    }
 }

@@ -52,6 +52,7 @@ pub struct Usage {
     watched: Windows,
     /// Maximum delay for request time and for the rate of connections.
     max_ms: i64,
+    inter_broker_listener: String,
     /// The metadata, which contains the quotas.
     published: Arc<Published>,
     clock: SharedClock,
@@ -88,6 +89,7 @@ impl Usage {
                 length_ms: values.long("metrics.sample.window.ms"),
             },
             max_ms: windows.length_ms,
+            inter_broker_listener: config.inter_broker_listener.clone(),
             published,
             clock,
         }
@@ -145,7 +147,13 @@ impl Context {
             client_id,
         )
         // Like a follower, the schema registry of a broker has no client quota.
-        .filter(|_| client_id != registry::CLIENT_ID || !self.would_allow(Operation::ClusterAction, Resource::Cluster))
+        .filter(|_| !self.is_of_registry())
+    }
+
+    fn is_of_registry(&self) -> bool {
+        self.client_id.as_deref() == Some(registry::CLIENT_ID)
+            && *self.peer.listener == self.usage.inter_broker_listener
+            && self.would_allow(Operation::ClusterAction, Resource::Cluster)
     }
 
     /// Mutes the connection after the current response, and returns the throttle time in milliseconds.

@@ -110,7 +110,7 @@ impl Candidate {
             let other = &version.content;
             searched += other.size();
             // Generated Avro classes contain the types that the registered schema refers to.
-            let refers_alike = own.references.is_empty()
+            let refers_alike = (own.format == Format::Avro && own.references.is_empty())
                 || BTreeSet::from_iter(&own.references) == BTreeSet::from_iter(&other.references);
             if own.format == other.format && refers_alike && stored_identity(call, version)? == Some(self.identity) {
                 call.budget

@@ -1,7 +1,7 @@
 //! The requests that carry a schema: register it, look it up, or test whether it is compatible.
 
 use crate::error::{ApiError, Code, Result};
-use crate::model::content::Content;
+use crate::model::content::{Content, Guid};
 use crate::model::contract::Contract;
 use crate::model::fields::Fields;
 use crate::model::records::SchemaValue;
@@ -26,15 +26,13 @@ pub fn register(call: &Call, memo: &Memo, name: &str) -> Result<Outcome> {
         call.state.mode(Some(&request.subject)) == Mode::Import,
     );
     // Most registrations repeat an earlier one. Those are not validated, because an older registry was more lenient.
-    let candidate = request.candidate(Origin::Stored)?;
-    if let Some(response) = request.existing(&candidate)? {
-        return Ok(response);
+    let strictest = if is_import { Origin::Stored } else { Origin::New };
+    for origin in [Origin::Stored, strictest] {
+        if let Some(response) = request.existing(&*request.candidate(origin)?)? {
+            return Ok(response);
+        }
     }
-    let candidate = if is_import {
-        candidate
-    } else {
-        request.candidate(Origin::New)?
-    };
+    let candidate = request.candidate(strictest)?;
     call.check_writable(Some(subject)).and(call.check_room())?;
     let version = match (request.id, is_import) {
         (Some(id), true) => request.imported(&candidate, id)?,
@@ -111,6 +109,7 @@ struct Submission<'a> {
     /// The given metadata and rules, with what a new version inherits and what the config adds.
     contract: Contract,
     id: Option<i32>,
+    guid: Option<Guid>,
     number: Option<i32>,
 }
 
@@ -136,6 +135,7 @@ impl<'a> Submission<'a> {
             contract: Contract::merge([&config.defaults, &contract, &config.overrides])?,
             // Java's client writes -1 and 0 for "none".
             id: body.number("id")?.filter(|id| *id >= 0),
+            guid: body.text("guid")?.and_then(Guid::parse),
             number: body.number("version")?.filter(|number| *number > 0),
             call,
             memo,
@@ -240,7 +240,11 @@ impl<'a> Submission<'a> {
                 Code::TooLarge.because(format!("Metadata and rules may have {MAX_SETTING_BYTES} bytes at most"))
             );
         }
-        let (state, usual) = (self.call.state, content.guid());
+        // Only an import has an id, and may bring its GUID along.
+        let (state, usual) = (
+            self.call.state,
+            self.id.and(self.guid).unwrap_or_else(|| content.guid()),
+        );
         let guid = match state.with_id(id).next() {
             Some(same) => same.guid,
             // Otherwise any user could change what the GUID of another user's schema stands for.

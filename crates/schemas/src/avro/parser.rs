@@ -40,6 +40,7 @@ pub(super) fn parse(source: Source, budget: &Budget) -> Result<Model, Error> {
     }
     let imported = parser.slots.len();
     parser.origin = source.origin;
+    parser.repeated.clear();
     let root = parser.document(source.text)?;
     let definitions = parser
         .slots
@@ -51,8 +52,9 @@ pub(super) fn parse(source: Source, budget: &Budget) -> Result<Model, Error> {
         definitions,
         imported,
     };
+    validation::check_repeated(&model, &parser.repeated)?;
     if source.origin == Origin::New {
-        validation::validate(&model, &parser.repeated, budget)?;
+        validation::validate(&model, budget)?;
     }
     Ok(model)
 }
@@ -63,7 +65,7 @@ struct Parser<'a> {
     /// The index in `slots` of each full name.
     indexes: HashMap<Box<str>, usize>,
     slots: Vec<Slot>,
-    /// Further definitions of a name in a new schema, each with the index of the first one, which counts.
+    /// Further definitions of a name, each with the index of the first one, which counts.
     repeated: Vec<(usize, Definition)>,
 }
 
@@ -177,7 +179,7 @@ impl Parser<'_> {
         };
         if !is_repeated {
             self.slots[index].definition = Some(definition.into());
-        } else if self.origin == Origin::New {
+        } else {
             self.repeated.push((index, definition));
         }
         Ok(Type::Named(index))

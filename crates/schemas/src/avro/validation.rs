@@ -13,7 +13,7 @@ use std::collections::{HashMap, HashSet};
 /// The library checks names with regular expressions, which are slow.
 const STEPS_PER_CHECKED_BYTE: usize = 4;
 
-pub(super) fn validate(model: &Model, repeated: &[(usize, Definition)], budget: &Budget) -> Result<(), Error> {
+pub(super) fn validate(model: &Model, budget: &Budget) -> Result<(), Error> {
     let validator = Validator { model, budget };
     validator.unions(&model.root)?;
     let mut namespaces = HashSet::from([""]);
@@ -25,6 +25,11 @@ pub(super) fn validate(model: &Model, repeated: &[(usize, Definition)], budget: 
         }
         validator.definition(definition)?;
     }
+    Ok(())
+}
+
+/// Only the first definition of a name is kept. If a later one differs, the schema would be taken for another.
+pub(super) fn check_repeated(model: &Model, repeated: &[(usize, Definition)]) -> Result<(), Error> {
     for (index, again) in repeated {
         if printer::outline(model, again)? != printer::outline(model, &model.definitions[*index])? {
             return Err(invalid("Can't redefine", &again.name.full));

@@ -131,7 +131,16 @@ fn a_schema_with_the_hash_of_another_gets_its_own_id_and_guid() {
         let body = with(fixed(1, ""), "metadata", json!({"properties": properties}));
         world.call(&format!("POST /subjects/{subject}/versions"), body)
     });
-    for response in responses {
+    let mut copy = World::default();
+    copy.call("PUT /mode", json!({"mode": "IMPORT"}));
+    for response in responses.into_iter().rev() {
+        assert_eq!(
+            copy.call(
+                &format!("POST /subjects/s{}/versions", response["id"]),
+                response.clone()
+            ),
+            response
+        );
         for path in [
             format!("ids/{}", response["id"]),
             format!("guids/{}", response["guid"].as_str().unwrap()),
@@ -178,4 +187,33 @@ fn missing_features_are_named() {
         let error = World::default().decide(request, &body).err().unwrap();
         assert!(error.status() == 422 && error.message.contains(word), "{error:?}");
     }
+}
+
+#[test]
+fn a_schema_that_means_something_else_does_not_get_a_known_id() {
+    let mut world = World::default();
+    world.register("common", fixed(1, ""));
+    world.register("s", referrer("common"));
+    let redefined = with(
+        referrer("common"),
+        "schema",
+        r#"["null",{"type":"fixed","name":"F","size":2}]"#.into(),
+    );
+    assert!(
+        world
+            .decide(REGISTER, &redefined)
+            .err()
+            .unwrap()
+            .message
+            .contains("Can't redefine: F")
+    );
+
+    let protobuf = |text: &str| json!({"schemaType": "PROTOBUF", "schema": text});
+    world.register("own", protobuf("package google.type; message Date {}"));
+    let importer = protobuf("import 'google/type/date.proto'; message M { optional google.type.Date d = 1; }");
+    let references = json!([{"name": "google/type/date.proto", "subject": "own", "version": 1}]);
+    assert_ne!(
+        world.register("p", with(importer.clone(), "references", references)),
+        world.register("p", importer)
+    );
 }

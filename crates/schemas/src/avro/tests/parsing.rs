@@ -61,7 +61,6 @@ fn only_new_schemas_are_validated() {
             "Invalid default",
         ),
         (&holder("R", "'int','order':'up'"), "Invalid order"),
-        (&holder("R", &record("R", "")), "Can't redefine: R"),
         (&record("a-b.R", ""), "Namespace part \"a-b\""),
         (&record("1R", ""), "Invalid record 1R"),
         (&record("R", "{'name':'a b','type':'int'}"), "a b"),
