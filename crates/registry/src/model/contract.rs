@@ -75,8 +75,8 @@ impl Contract {
             .sum()
     }
 
-    /// What the contract adds to a GUID: for each part a marker, and then its texts. For properties, this gives the
-    /// same GUIDs as Confluent's server. For tags and rules, that has not been compared.
+    /// The contract's input to a GUID. For properties, this gives the same GUIDs as Confluent's server. How that hashes
+    /// tags and rules is not known.
     pub fn hashed_bytes(&self) -> Vec<u8> {
         fn add(value: &Value, bytes: &mut Vec<u8>) {
             match value {
@@ -86,15 +86,20 @@ impl Contract {
                     bytes.extend(name.as_bytes());
                     add(value, bytes);
                 }),
-                other => bytes.extend(other.to_string().as_bytes()),
+                _ => {}
             }
         }
         let mut bytes = Vec::new();
-        for (marker, part) in [(1, &self.metadata), (2, &self.rules)] {
-            let Some(part) = part else { continue };
-            bytes.push(marker);
-            part.unpack().values().for_each(|value| add(value, &mut bytes));
+        if let Some(metadata) = &self.metadata {
+            bytes.push(1);
+            metadata.unpack().values().for_each(|value| add(value, &mut bytes));
         }
+        // No text has this byte, so metadata cannot imitate rules.
+        bytes.extend(
+            self.rules
+                .iter()
+                .flat_map(|rules| [0xff].into_iter().chain(rules.text().bytes())),
+        );
         bytes
     }
 }
