@@ -503,7 +503,7 @@ async fn answer_here(services: &Services, peer: &Arc<Peer>, frame: Bytes) -> Out
     }
 }
 
-/// Handles a request from this process, in the latest version and with all rights.
+/// Handles a request from this process with all rights, in the latest version up to `max_version`.
 pub(crate) async fn answer_own(
     services: &Services,
     peer: Peer,
