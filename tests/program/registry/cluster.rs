@@ -123,14 +123,7 @@ fn a_replaced_leader_finds_what_its_successor_has_acknowledged_and_quotas_do_not
         "configs --alter --user-defaults --add-config consumer_byte_rate=1,producer_byte_rate=1",
     );
     Rest::of(nodes.node(1)).register("s", &schema("a"));
-    let old = leader(&nodes);
-    let stream = nodes.node(old).suspended(|| {
-        let id = Rest::of(nodes.node(old % 3 + 1)).register("s", &schema("b"));
-        let mut stream = TcpStream::connect(("127.0.0.1", Rest::of(nodes.node(old)).port)).unwrap();
-        write!(stream, "GET /schemas/ids/{id} HTTP/1.1\r\n\r\n").unwrap();
-        stream
-    });
-    assert!(std::io::read_to_string(stream).unwrap().starts_with("HTTP/1.1 200"));
+    assert!(finds_what_it_has_missed(&nodes, leader(&nodes)));
 }
 
 #[test]
@@ -143,4 +136,22 @@ fn many_clients_that_start_at_once_with_a_large_schema_all_get_its_id() {
             scope.spawn(|| assert_eq!(rest.register("s", &large), 1));
         }
     });
+}
+
+#[test]
+fn a_broker_that_has_missed_the_creation_of_the_topic_finds_its_first_schema() {
+    let nodes = Nodes::start(ON, "");
+    assert!(finds_what_it_has_missed(&nodes, 3));
+}
+
+/// Pauses a node while another registers a schema. The request for that schema waits when the node resumes.
+fn finds_what_it_has_missed(nodes: &Nodes, paused: i32) -> bool {
+    let stream = nodes.node(paused).suspended(|| {
+        let other = Rest::of(nodes.node(paused % 3 + 1));
+        let id = eventually(|| other.send("POST /subjects/s/versions", &schema("b"))?.1["id"].as_i64());
+        let mut stream = TcpStream::connect(("127.0.0.1", Rest::of(nodes.node(paused)).port)).unwrap();
+        write!(stream, "GET /schemas/ids/{id} HTTP/1.1\r\n\r\n").unwrap();
+        stream
+    });
+    std::io::read_to_string(stream).unwrap().starts_with("HTTP/1.1 200")
 }

@@ -217,3 +217,18 @@ fn a_schema_that_means_something_else_does_not_get_a_known_id() {
         world.register("p", importer)
     );
 }
+
+#[test]
+fn a_schema_that_older_parsers_read_differently_is_registered_only_once() {
+    let record = |name: &str, fields: Value| json!({"type": "record", "name": name, "fields": fields});
+    let inner = record("n.I", json!([{"name": "x", "type": ["null", "N"]}]));
+    let outer = record(
+        "N",
+        json!([{"name": "i", "type": inner}, {"name": "j", "type": record("n.N", json!([]))}]),
+    );
+    let mut world = World::default();
+    assert_eq!(
+        [(); 2].map(|()| world.register("s", json!({"schema": outer.to_string()}))),
+        [[1, 1]; 2]
+    );
+}
