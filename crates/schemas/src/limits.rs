@@ -13,6 +13,8 @@ pub const MAX_DEPTH: usize = 100;
 pub const MAX_DECODED_BYTES: usize = 16 << 20;
 /// Most reasons that one comparison reports.
 pub(crate) const MAX_INCOMPATIBILITIES: usize = 50;
+/// Most characters of a name or a value that a message quotes.
+const MAX_QUOTED_CHARS: usize = 200;
 /// Parsing or writing this many bytes counts as one step.
 pub(crate) const BYTES_PER_STEP: usize = 8;
 /// The steps of one request. They take a few seconds at most.
@@ -62,4 +64,12 @@ pub(crate) fn admit(source: Source, budget: &Budget) -> Result<(), Error> {
         }
     }
     budget.spend(total / BYTES_PER_STEP)
+}
+
+/// Shortens an untrusted text for a message.
+pub(crate) fn excerpt(text: &str) -> String {
+    match text.char_indices().nth(MAX_QUOTED_CHARS) {
+        Some((end, _)) => format!("{}...", &text[..end]),
+        None => text.into(),
+    }
 }

@@ -19,12 +19,10 @@ mod syntax;
 mod tests;
 mod validation;
 
+use crate::limits::excerpt;
 use crate::{Budget, Direction, Error, Incompatibility, MAX_DEPTH, Source};
 use model::Model;
 use printer::Form;
-
-/// Most characters of a name or a value that a message quotes.
-const MAX_QUOTED_CHARS: usize = 200;
 
 /// An Avro schema with the types of its dependencies.
 pub(crate) struct AvroSchema {
@@ -88,14 +86,6 @@ fn deeper(depth: usize) -> Result<usize, Error> {
 /// Pays for hashing or copying a name. A name that is written once can be used many times.
 fn spend_on_name(budget: &Budget, name: &str) -> Result<(), Error> {
     budget.spend(2 + name.len() / 8)
-}
-
-/// The start of an untrusted text, for a message.
-fn excerpt(text: &str) -> String {
-    match text.char_indices().nth(MAX_QUOTED_CHARS) {
-        Some((end, _)) => format!("{}...", &text[..end]),
-        None => text.into(),
-    }
 }
 
 fn invalid(problem: &str, subject: &str) -> Error {

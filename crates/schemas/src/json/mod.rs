@@ -19,14 +19,12 @@ mod solver;
 mod tests;
 mod tree;
 
+use crate::limits::excerpt;
 use crate::{Budget, Direction, Error, Incompatibility, MAX_DECODED_BYTES, Source};
 use comparison::Comparison;
 use graph::Graph;
 use references::Resolver;
 use tree::{Json, Style};
-
-/// Most characters of a name or a value that a message quotes.
-const MAX_QUOTED_CHARS: usize = 120;
 
 /// A JSON Schema with its references resolved.
 pub(crate) struct JsonSchema {
@@ -91,14 +89,6 @@ impl JsonSchema {
         let tokens =
             tree::Tokens::new(payload).map_err(|error| Error::Invalid(format!("the record is not JSON: {error}")))?;
         Ok(tokens.collect())
-    }
-}
-
-/// Shortens an untrusted text for a message.
-fn excerpt(text: &str) -> String {
-    match text.char_indices().nth(MAX_QUOTED_CHARS) {
-        Some((end, _)) => format!("{}...", &text[..end]),
-        None => text.into(),
     }
 }
 
