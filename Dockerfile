@@ -9,7 +9,7 @@ COPY . .
 # Links statically, because the image has no C library.
 RUN RUSTFLAGS='-C target-feature=+crt-static' cargo build --profile dist --features s3 --locked \
     --target "$(rustc --print host-tuple)" \
-    && image/lay-out /image target/*/dist/ottla
+    && packages/image/lay-out /image target/*/dist/ottla
 
 FROM scratch AS common
 COPY --from=build /image /

@@ -7,7 +7,7 @@ DOCKERFILE = (TOP / "Dockerfile").read_text()
 
 def lay_out(tree, ottla):
     """Creates the files like the Dockerfile. Returns their size in MB without our program, because debug builds are larger than the image's."""
-    subprocess.run([TOP / "image/lay-out", tree, ottla], check=True)
+    subprocess.run([TOP / "packages/image/lay-out", tree, ottla], check=True)
     size = sum(path.lstat().st_size for path in tree.rglob("*")) - (tree / "usr/bin/ottla").stat().st_size
     # The image's own program is linked statically, but a program under test may need libraries.
     said = subprocess.run(["ldd", ottla], capture_output=True, text=True).stdout
