@@ -5,12 +5,12 @@
 
 pub(super) mod restore;
 
-use crate::log::activity::{Access, Activity};
-use crate::log::extents::OwnExtent;
+use crate::log::dirs::activity::{Access, Activity};
+use crate::log::dirs::space::{Space, SpaceUse};
+use crate::log::integrity::extents::OwnExtent;
 use crate::log::producers::{Change, ValidationRules, Verdict};
 use crate::log::replica::{Log, Writer, half_done};
 use crate::log::settings::LogSettings;
-use crate::log::space::{Space, SpaceUse};
 use crate::log::verification::Proof;
 use crate::storage::segment::RollLimits;
 use bytes::Bytes;

@@ -1,8 +1,8 @@
 //! Everything that a log writes to disk besides records: closed segments, producer snapshots, flushes, and the files of
 //! a clean shutdown.
 
+use crate::log::dirs::schedule::NEVER;
 use crate::log::replica::{Log, Writer, half_done, segment_of};
-use crate::log::schedule::NEVER;
 use crate::log::start;
 use crate::storage::segment::Segment;
 use crate::storage::{folder, limits, producer_snapshot, replace};

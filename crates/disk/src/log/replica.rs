@@ -3,18 +3,18 @@
 //! Readers take a snapshot of the list of segments and of the log end. Writers hold the lock `writer`, and publish a
 //! batch only once all of it is in the page cache.
 
-use crate::log::activity::Activity;
 use crate::log::cleaner::CleanerState;
-use crate::log::dir::Dir;
+use crate::log::dirs::activity::Activity;
+use crate::log::dirs::dir::Dir;
+use crate::log::dirs::schedule::{NEVER, ScheduleRow};
+use crate::log::dirs::space::Space;
 use crate::log::epochs::Epochs;
-use crate::log::extents::{Extent, OwnExtent};
-use crate::log::last_stop;
-use crate::log::manifest::{IntegritySummary, Manifest};
-use crate::log::marker_check::NOTHING_HELD;
+use crate::log::integrity::extents::{Extent, OwnExtent};
+use crate::log::integrity::manifest::{IntegritySummary, Manifest};
+use crate::log::integrity::marker_check::NOTHING_HELD;
 use crate::log::producers::{Producer, Producers};
-use crate::log::schedule::{NEVER, ScheduleRow};
+use crate::log::recovery::last_stop;
 use crate::log::settings::LogSettings;
-use crate::log::space::Space;
 use crate::log::start;
 use crate::log::tail::Tail;
 use crate::log::tier::TierOffsets;

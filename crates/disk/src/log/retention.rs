@@ -1,10 +1,10 @@
 //! Deletes old segments by age and size. Their files are removed some time after the records became invisible.
 
-use crate::log::health::Event;
+use crate::log::dirs::schedule::{NEVER, NEXT_RUN};
+use crate::log::dirs::space::Space;
+use crate::log::integrity::health::Event;
 use crate::log::replica::{Log, Writer, bytes_of, segment_of};
-use crate::log::schedule::{NEVER, NEXT_RUN};
 use crate::log::settings::{LogSettings, Tiering};
-use crate::log::space::Space;
 use crate::log::start;
 use crate::storage::limits;
 use crate::storage::replace::remove_if_there;

@@ -8,12 +8,12 @@
 //! The leader epochs reach back to the log start. Segments, recovery and repair only know the local start.
 
 use crate::log::dirs::LogDirs;
+use crate::log::dirs::schedule::{NEVER, Task};
 use crate::log::epochs::Epochs;
+use crate::log::integrity::repair::has_changed;
 use crate::log::producers::Producers;
 use crate::log::read::ReadError;
-use crate::log::repair::has_changed;
 use crate::log::replica::{Log, Writer, bytes_of, half_done, segment_of};
-use crate::log::schedule::{NEVER, Task};
 use crate::log::settings::Tiering;
 use crate::log::start::{self, StoredStart};
 use crate::storage::epoch_checkpoint::EpochEntry;

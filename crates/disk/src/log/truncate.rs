@@ -1,7 +1,7 @@
 //! Removes records: from the end if the leader does not have them, and from the start for DeleteRecords.
 
-use crate::log::dir::Dir;
-use crate::log::health::Event;
+use crate::log::dirs::dir::Dir;
+use crate::log::integrity::health::Event;
 use crate::log::read::ReadError;
 use crate::log::replica::{Log, Writer, half_done};
 use crate::log::settings::Tiering;

@@ -17,7 +17,7 @@ pub(crate) const HIGH_WATERMARKS: &str = "replication-offset-checkpoint";
 pub(crate) const LOG_STARTS: &str = "log-start-offset-checkpoint";
 /// Up to where each log is compacted.
 pub(crate) const CLEANER_OFFSETS: &str = "cleaner-offset-checkpoint";
-/// Not a file of Kafka, and not in this format: see `log/roster.rs`.
+/// Not a file of Kafka, and not in this format: see `log/integrity/roster.rs`.
 pub const ROSTER: &str = ".ottla_roster";
 
 /// Enough for millions of partitions. A larger file is damaged.

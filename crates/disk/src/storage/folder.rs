@@ -27,7 +27,7 @@ pub const METADATA: &str = "partition.metadata";
 pub(crate) const REPLACED: &str = ".ottla_replaced";
 /// See `log/start.rs`. Kafka removes files with this ending when it opens a log.
 pub const START: &str = ".ottla_start.deleted";
-/// See `log/manifest.rs`.
+/// See `log/integrity/manifest.rs`.
 pub const MANIFEST: &str = ".ottla_manifest.deleted";
 
 /// The current path of a partition's folder.

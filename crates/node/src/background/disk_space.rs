@@ -1,4 +1,4 @@
-//! Measures the free space of a log dir (`log/space.rs`), and frees what it can while that is full. Partitions
+//! Measures the free space of a log dir (`log/dirs/space.rs`), and frees what it can while that is full. Partitions
 //! that refuse producers get another leader.
 
 use crate::background::log_maintenance::wake_readers;

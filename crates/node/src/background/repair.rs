@@ -1,4 +1,4 @@
-//! Repairs damaged logs with batches of their other replicas, one log at a time (`log/repair.rs`).
+//! Repairs damaged logs with batches of their other replicas, one log at a time (`log/integrity/repair.rs`).
 //!
 //! Any replica can be the source, whatever its role. One of Kafka's is read as by a consumer, which needs the Read right.
 

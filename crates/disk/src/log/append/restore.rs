@@ -1,8 +1,8 @@
 //! Appends batches from another cluster at their own offsets, for `ottla restore`.
 
 use crate::log::append::Appended;
+use crate::log::dirs::space::SpaceUse;
 use crate::log::replica::{Log, half_done};
-use crate::log::space::SpaceUse;
 use ottla_base::record::batch::batches;
 use ottla_base::record::validate::Rejection;
 use ottla_base::types::{ErrorCode, LeaderEpoch, Offset, ProducerId, Timestamp};

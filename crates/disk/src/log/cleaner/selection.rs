@@ -3,9 +3,9 @@
 use crate::log::cleaner::choice::{DirtyRange, LogFacts, SegmentFacts};
 use crate::log::cleaner::{CleanError, CleanReport, CleanerLimits, CleanerThrottle};
 use crate::log::dirs::LogDirs;
+use crate::log::dirs::schedule::{NEVER, NEXT_RUN, Task};
 use crate::log::replica::Log;
 use crate::log::retention::latest_time;
-use crate::log::schedule::{NEVER, NEXT_RUN, Task};
 use crate::log::settings::LogSettings;
 use ottla_base::topics::TRANSACTION_STATE;
 use ottla_base::types::{Offset, Timestamp};

@@ -3,7 +3,7 @@
 //! A crash in between leaves either all old segments or the complete `.swap` files. The next start finishes the
 //! replacement.
 
-use crate::log::manifest::ListedSegment;
+use crate::log::integrity::manifest::ListedSegment;
 use crate::log::replica::{Log, Writer};
 use crate::storage::cleaned::CleanedSegment;
 use crate::storage::replace;

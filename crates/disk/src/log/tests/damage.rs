@@ -1,6 +1,6 @@
 //! Recovery after crashes, with lost or damaged index files and flipped bits.
 
-use crate::log::manifest::ListedSegment;
+use crate::log::integrity::manifest::ListedSegment;
 use crate::log::read::ReadError;
 use crate::log::tests::replicas::IN_SYNC;
 use crate::log::tests::world::{Known, NOW, World, batch, marker, produced, transactional, unverified};

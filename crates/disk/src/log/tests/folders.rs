@@ -1,8 +1,8 @@
 //! Tests of log dirs: shutdown and start, stray folders, moves, and dirs that fail.
 
 use crate::log::dirs::Choice;
+use crate::log::integrity::roster::Roster;
 use crate::log::replica::half_done;
-use crate::log::roster::Roster;
 use crate::log::tests::world::{NOW, TOPIC_ID, batch, marker, produced, transactional, unverified};
 use crate::log::{AppendOptions, Catalogue, Copied, Health, LoadReport, Log, LogDirs, LogSettings, Move};
 use crate::storage::file_pool::FilePool;

@@ -1,7 +1,7 @@
 //! A test log in its own folder, with a clock that the tests set.
 
 use crate::log::append::Appended;
-use crate::log::extents::Extent;
+use crate::log::integrity::extents::Extent;
 use crate::log::read::ReadError;
 use crate::log::{AppendOptions, Log, LogLocation, LogOpenOptions, LogSettings, OpenReport, Proof};
 use crate::storage::file_pool::FilePool;

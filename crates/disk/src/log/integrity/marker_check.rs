@@ -7,7 +7,7 @@ use ottla_base::record::validate::Rejection;
 use ottla_base::types::{Offset, ProducerId};
 
 /// The value of `held_below` while no transaction is held.
-pub(super) const NOTHING_HELD: Offset = -1;
+pub(crate) const NOTHING_HELD: Offset = -1;
 
 impl Log {
     /// Whether a transaction may look open only because its marker was lost before the start.
@@ -28,13 +28,13 @@ impl Log {
         self.held_below.store(below, Ordering::Release);
     }
 
-    pub(super) fn holds_transactions(&self) -> bool {
+    pub(crate) fn holds_transactions(&self) -> bool {
         self.held_below.load(Ordering::Acquire) != NOTHING_HELD
     }
 
     /// Whether the open transaction of this producer is held. The epoch does not matter, because a batch of the next epoch
     /// would join it, too.
-    pub(super) fn holds_transaction_of(&self, producers: &Producers, id: ProducerId) -> bool {
+    pub(crate) fn holds_transaction_of(&self, producers: &Producers, id: ProducerId) -> bool {
         let below = self.held_below.load(Ordering::Acquire);
         below != NOTHING_HELD
             && producers
@@ -44,7 +44,7 @@ impl Log {
     }
 
     /// Takes over the unfinished check for lost markers from the log that this one is about to replace.
-    pub(super) fn inherit_check(&self, other: &Log) -> Result<(), Rejection> {
+    pub(crate) fn inherit_check(&self, other: &Log) -> Result<(), Rejection> {
         self.held_below
             .store(other.held_below.load(Ordering::Acquire), Ordering::Release);
         self.has_lost_records

@@ -6,11 +6,11 @@
 //! are repaired, the caller stores a verdict on what was lost (`verdict.rs`).
 
 use crate::log::epochs::{EpochOrder, Epochs};
-use crate::log::open::Damaged;
 use crate::log::producers::{Producers, ValidationRules, Verdict};
+use crate::log::recovery::open::Damaged;
+use crate::log::recovery::verdict::SegmentScan;
 use crate::log::replica::aborted_between;
 use crate::log::settings::LogSettings;
-use crate::log::verdict::SegmentScan;
 use crate::log::verification::Proof;
 use crate::storage::index_builder::IndexBuilder;
 use crate::storage::positioned::{lacks_a_page, may_have_torn_sector, read_at_most, will_read_sequentially};
@@ -249,7 +249,7 @@ impl Outcomes {
 
     /// The results for the verdict. `segments` begins with the first scanned one. With `doubts_last_gap`, the log's last
     /// batch counts as damaged if it skips offsets.
-    pub(super) fn by_segment(&self, segments: &[Arc<Segment>], doubts_last_gap: bool) -> BTreeMap<Offset, SegmentScan> {
+    pub(crate) fn by_segment(&self, segments: &[Arc<Segment>], doubts_last_gap: bool) -> BTreeMap<Offset, SegmentScan> {
         let last = self
             .0
             .iter()

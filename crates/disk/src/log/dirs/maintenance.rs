@@ -1,11 +1,11 @@
 //! Periodic work on the logs that are due (`schedule.rs`): retention, flushes and checkpoints. These are plain
 //! functions; `background/log_maintenance.rs` decides when they run, and on which thread.
 
-use crate::log::dir::Dir;
+use crate::log::dirs::dir::Dir;
+use crate::log::dirs::schedule::{NEVER, NEXT_RUN, Task};
 use crate::log::dirs::{HostedLog, LogDirs};
+use crate::log::integrity::roster::{DirState, RosterEntry};
 use crate::log::replica::Log;
-use crate::log::roster::{DirState, RosterEntry};
-use crate::log::schedule::{NEVER, NEXT_RUN, Task};
 use crate::storage::checkpoint::{Offsets, TopicPartition};
 use crate::storage::replace::replace;
 use crate::storage::{checkpoint, meta_properties};
@@ -210,7 +210,7 @@ impl LogDirs {
 
     /// Removes deleted and moved logs from the cleaner's checkpoint of this dir, because Kafka's cleaner stops for good if two log dirs
     /// name the same partition.
-    pub(super) fn forget_cleaned_of_removed(&self, dir: &Arc<Dir>) {
+    pub(crate) fn forget_cleaned_of_removed(&self, dir: &Arc<Dir>) {
         if !dir.is_online() || !dir.has_removed_log.swap(false, Ordering::Relaxed) {
             return;
         }
@@ -292,7 +292,7 @@ impl LogDirs {
     }
 
     /// Writes the roster with all logs of the dir. Those that could not be opened keep their entries.
-    pub(super) fn write_roster(&self, dir: &Arc<Dir>, state: DirState) -> io::Result<()> {
+    pub(crate) fn write_roster(&self, dir: &Arc<Dir>, state: DirState) -> io::Result<()> {
         let _writing = dir.keeping.lock();
         dir.schedule.begin_checkpoint(Task::Roster);
         let entry = if state == DirState::Running {
@@ -401,7 +401,7 @@ impl LogDirs {
     }
 
     /// Removes a log from the checkpoints before another log gets its name.
-    pub(super) fn forget_namesake(&self, dir: &Dir, log: &TopicPartition) -> io::Result<()> {
+    pub(crate) fn forget_namesake(&self, dir: &Dir, log: &TopicPartition) -> io::Result<()> {
         // Another thread may be collecting offsets for a checkpoint, and would write the old ones afterwards.
         let _writing = dir.keeping.lock();
         // The other partitions of a deleted topic go at once, too. Otherwise each new one would flush all checkpoints again.
@@ -423,7 +423,7 @@ impl LogDirs {
     }
 
     /// Like `each`, for the logs in these dirs that are due. `act` returns when its log is due again.
-    pub(super) fn each_due(
+    pub(crate) fn each_due(
         &self,
         dirs: &[Arc<Dir>],
         task: Task,
@@ -446,7 +446,7 @@ impl LogDirs {
     }
 
     /// Calls `act` for each log. If a log fails, its log dir goes offline.
-    pub(super) fn each(&self, act: impl Fn(&HostedLog) -> Result<(), Rejection>) {
+    pub(crate) fn each(&self, act: impl Fn(&HostedLog) -> Result<(), Rejection>) {
         for hosted in self.all().iter().filter(|hosted| hosted.dir.is_online()) {
             if let Err(rejection) = act(hosted) {
                 self.check_failure(hosted, rejection);

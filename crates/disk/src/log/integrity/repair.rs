@@ -5,10 +5,10 @@
 //! a compacted log differ: one may still have a record whose tombstone or marker another has removed. So the log's
 //! whole beginning is built then, from a single replica.
 
-use crate::log::health::Event;
+use crate::log::dirs::space::SpaceUse;
+use crate::log::integrity::health::Event;
 use crate::log::read::ReadError;
 use crate::log::replica::{Log, bytes_of, segment_of};
-use crate::log::space::SpaceUse;
 use crate::storage::cleaned::CleanedSegment;
 use crate::storage::segment::Segment;
 use crate::storage::txn_index::AbortedTxn;
@@ -441,7 +441,7 @@ impl Drop for Repair {
     }
 }
 
-pub(super) fn has_changed() -> io::Error {
+pub(crate) fn has_changed() -> io::Error {
     io::Error::other("the log has changed")
 }
 

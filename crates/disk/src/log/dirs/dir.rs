@@ -1,14 +1,14 @@
 //! One entry of `log.dirs`: its lock file, its identity, its checkpoints, and the names of its folders.
 
-use crate::log::activity::Activity;
-use crate::log::extents::Extents;
-use crate::log::last_stop;
-use crate::log::last_stop::{LOCK, LastStop};
-use crate::log::old_format;
-use crate::log::roster::{DirState, Roster};
-use crate::log::schedule::{NEXT_RUN, Schedule, Task};
-use crate::log::seal;
-use crate::log::space::Space;
+use crate::log::dirs::activity::Activity;
+use crate::log::dirs::schedule::{NEXT_RUN, Schedule, Task};
+use crate::log::dirs::space::Space;
+use crate::log::integrity::extents::Extents;
+use crate::log::integrity::roster::{DirState, Roster};
+use crate::log::recovery::last_stop;
+use crate::log::recovery::last_stop::{LOCK, LastStop};
+use crate::log::recovery::old_format;
+use crate::log::recovery::seal;
 use crate::storage::checkpoint::{Offsets, TopicPartition};
 use crate::storage::directory_hints::spread_folders;
 use crate::storage::meta_properties::MetaProperties;
@@ -57,11 +57,11 @@ pub struct Dir {
     pub(crate) failure: OnceLock<String>,
     pub(crate) last_stop: LastStop,
     /// Locked while its file is written.
-    pub(super) roster: Mutex<Roster>,
+    pub(crate) roster: Mutex<Roster>,
     pub(crate) extents: Extents,
     pub space: Arc<Space>,
-    pub(super) schedule: Schedule,
-    pub(super) advances: Mutex<ClockAdvances>,
+    pub(crate) schedule: Schedule,
+    pub(crate) advances: Mutex<ClockAdvances>,
     /// Held while the offsets of its logs are collected for a checkpoint and written. Each dir has its own lock, so that a disk that
     /// hangs does not block the logs of the others.
     pub(crate) keeping: Mutex<()>,
@@ -253,12 +253,12 @@ impl Dir {
     }
 
     /// Call this after the folder of a log was created, found or renamed.
-    pub(super) fn note_new_name(&self) {
+    pub(crate) fn note_new_name(&self) {
         self.names.fetch_add(1, Ordering::AcqRel);
     }
 
     /// Flushes the folder names of all logs, unless the flush of another log has done that.
-    pub(super) fn flush_names(&self) -> io::Result<()> {
+    pub(crate) fn flush_names(&self) -> io::Result<()> {
         let names = self.names.load(Ordering::Acquire);
         if self.flushed_names.load(Ordering::Acquire) < names {
             sync_folder(&self.path)?;
@@ -303,7 +303,7 @@ impl Dir {
     }
 
     /// Like `write_checkpoint`, but changes only these entries. `None` removes one.
-    pub(super) fn update_checkpoint(
+    pub(crate) fn update_checkpoint(
         &self,
         name: &'static str,
         changes: Vec<(TopicPartition, Option<Offset>)>,

@@ -1,6 +1,6 @@
 //! Keeps the `Health` of an open log, and cuts off an end that is lost or doubtful once it is known who leads.
 
-use crate::log::health::{Event, Health};
+use crate::log::integrity::health::{Event, Health};
 use crate::log::replica::{Log, segment_of};
 use ottla_base::blocking::may_take_long;
 use ottla_base::locks::atomic::Ordering;
@@ -63,7 +63,7 @@ impl Log {
     }
 
     /// Applies an event even if it cannot be stored.
-    pub(super) fn change_integrity(&self, event: &Event) -> io::Result<()> {
+    pub(crate) fn change_integrity(&self, event: &Event) -> io::Result<()> {
         let stored = self.force_manifest(|manifest| manifest.integrity.apply(event.clone()));
         // The roster has the health, too.
         self.note_new_setting();
@@ -71,7 +71,7 @@ impl Log {
     }
 
     /// Like `change_integrity`, for events that mean nothing to a healthy log.
-    pub(super) fn forget_losses(&self, event: &Event) -> io::Result<()> {
+    pub(crate) fn forget_losses(&self, event: &Event) -> io::Result<()> {
         if self.is_end_unproven() || self.needs_repair() {
             self.change_integrity(event)
         } else {

@@ -12,13 +12,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 /// The log is due whenever the task runs next.
-pub(super) const NEXT_RUN: Timestamp = Timestamp::MIN;
+pub(crate) const NEXT_RUN: Timestamp = Timestamp::MIN;
 /// The log is not due until it changes.
-pub(super) const NEVER: Timestamp = Timestamp::MAX;
+pub(crate) const NEVER: Timestamp = Timestamp::MAX;
 
 /// A periodic task that visits logs. The first five write a checkpoint file each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Task {
+pub(crate) enum Task {
     RecoveryPoints,
     HighWatermarks,
     LogStarts,
@@ -46,7 +46,7 @@ const FOR_BLANK_LOGS: [Task; 4] = [
 
 /// The logs of one log dir, with the times at which they are due. No other lock is taken under this one.
 #[derive(Default)]
-pub(super) struct Schedule(Mutex<Rows>);
+pub(crate) struct Schedule(Mutex<Rows>);
 
 #[derive(Default)]
 struct Rows {
@@ -60,7 +60,7 @@ struct Rows {
 
 /// What a log knows about its row in the schedule.
 #[derive(Default)]
-pub(super) struct ScheduleRow {
+pub(crate) struct ScheduleRow {
     /// This and `is_due_for_all` change only under the schedule's lock.
     index: AtomicU32,
     is_due_for_all: AtomicBool,
@@ -70,13 +70,13 @@ pub(super) struct ScheduleRow {
 
 impl Log {
     /// Call this after each change that a periodic task may have to act on.
-    pub(super) fn note_change(&self) {
+    pub(crate) fn note_change(&self) {
         self.scheduled.is_blank.store(false, Ordering::Relaxed);
         self.note_new_setting();
     }
 
     /// The same for a change of the log's configuration or role.
-    pub(super) fn note_new_setting(&self) {
+    pub(crate) fn note_new_setting(&self) {
         // Unlike a plain load, this makes the change visible to the task that clears the flag next.
         if !self.scheduled.is_due_for_all.fetch_or(false, Ordering::AcqRel)
             && let Some(dir) = self.place.dir()

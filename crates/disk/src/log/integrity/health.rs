@@ -31,7 +31,7 @@ impl Health {
     }
 
     /// `Offset::MAX` if nothing has to be cut off.
-    pub(super) fn certain_below(self) -> Offset {
+    pub(crate) fn certain_below(self) -> Offset {
         if let Health::Short { from, .. } = self {
             from
         } else {
@@ -52,7 +52,7 @@ impl Health {
 
 /// Everything that is known about the losses of a log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Integrity {
+pub(crate) struct Integrity {
     pub health: Health,
     /// The offsets inside the log at which records may be missing or damaged. Sorted, and not adjacent.
     pub damaged: Vec<Range<Offset>>,
@@ -62,7 +62,7 @@ pub(super) struct Integrity {
 
 /// Something that changes the `Integrity` of a log.
 #[derive(Clone, Debug)]
-pub(super) enum Event {
+pub(crate) enum Event {
     /// The log is no better than this.
     Degraded(Health),
     /// The replica has begun to lead, or its leader has served it.

@@ -1,12 +1,12 @@
 //! Gathers the evidence for `verdict::assess` while a log is opened, and stores the verdict.
 
 use crate::log::epochs::Epochs;
-use crate::log::health::{Event, Health, Integrity};
-use crate::log::inventory::{Inventory, remove_indexes};
-use crate::log::open::LogOpener;
+use crate::log::integrity::health::{Event, Health, Integrity};
+use crate::log::recovery::inventory::{Inventory, remove_indexes};
+use crate::log::recovery::open::LogOpener;
+use crate::log::recovery::verdict::{self, Evidence, SegmentScan, SegmentState, Stop};
 use crate::log::replica::segment_of;
 use crate::log::start;
-use crate::log::verdict::{self, Evidence, SegmentScan, SegmentState, Stop};
 use crate::storage::replace::{rename_if_there, sync_folder};
 use crate::storage::scan::LARGE_WINDOW;
 use crate::storage::segment::{Segment, SegmentError};

@@ -12,15 +12,15 @@ const BYTES: u64 = 64 << 10;
 
 /// Seals a file if the disk allows it. Without a seal, `chown` looks like a restore, which is the safe side.
 #[cfg(target_os = "linux")]
-pub(super) fn set(file: &File) {
+pub(crate) fn set(file: &File) {
     /// No sealed file grows this far.
     const POSITION: u64 = 1 << 30;
     let _ = rustix::fs::fallocate(file, rustix::fs::FallocateFlags::KEEP_SIZE, POSITION, BYTES);
 }
 
 #[cfg(not(target_os = "linux"))]
-pub(super) fn set(_: &File) {}
+pub(crate) fn set(_: &File) {}
 
-pub(super) fn is_intact(file: &Metadata) -> bool {
+pub(crate) fn is_intact(file: &Metadata) -> bool {
     file.blocks().saturating_mul(512).saturating_sub(file.len()) >= BYTES
 }

@@ -2,9 +2,9 @@
 //!
 //! Everything is protected by one lock, which is never held during disk access.
 
-use crate::log::dir::Dir;
 use crate::log::dirs::HostedLog;
-use crate::log::maintenance::FailedDir;
+use crate::log::dirs::dir::Dir;
+use crate::log::dirs::maintenance::FailedDir;
 use crate::log::replica::Log;
 use crate::storage::checkpoint::TopicPartition;
 use ottla_base::types::{PartitionId, Timestamp, Uuid};

@@ -1,8 +1,8 @@
 //! Finds damage inside an open log, and marks it. No reader passes a damaged range until `repair.rs` has replaced it.
 
-use crate::log::health::Event;
+use crate::log::integrity::health::Event;
+use crate::log::integrity::repair::has_changed;
 use crate::log::read::ReadError;
-use crate::log::repair::has_changed;
 use crate::log::replica::{Log, segment_of};
 use crate::storage::limits::is_bad_sector;
 use bytes::Bytes;
@@ -138,7 +138,7 @@ impl Log {
         })
     }
 
-    pub(super) fn has_wrong_epoch(&self, header: &BatchHeader) -> bool {
+    pub(crate) fn has_wrong_epoch(&self, header: &BatchHeader) -> bool {
         let listed = self.epoch_at(header.last_offset());
         header.leader_epoch != -1 && listed.is_some_and(|listed| listed != header.leader_epoch)
     }
@@ -167,7 +167,7 @@ impl Log {
     }
 
     /// The next offset after this damaged one that may be readable. Call this with the writer lock.
-    pub(super) fn end_of_damage(&self, offset: Offset) -> io::Result<Offset> {
+    pub(crate) fn end_of_damage(&self, offset: Offset) -> io::Result<Offset> {
         let until = self.segment_end(offset);
         match self.fence(offset) {
             Ok(next) if next > offset => return Ok(next.min(until)),
@@ -198,7 +198,7 @@ impl Log {
 
     /// If `error` says that a file is missing, this puts empty files in the place of closed segments that were deleted from outside.
     /// From then on, the loss is handled like any other damage. Returns whether there was such a segment.
-    pub(super) fn replace_deleted_files(&self, error: &io::Error) -> bool {
+    pub(crate) fn replace_deleted_files(&self, error: &io::Error) -> bool {
         if error.kind() != io::ErrorKind::NotFound {
             return false;
         }
@@ -221,7 +221,7 @@ impl Log {
     }
 
     /// Turns the error of a missing file into damage if a transaction index was deleted from outside.
-    pub(super) fn as_damage_if_deleted(&self, error: io::Error) -> io::Error {
+    pub(crate) fn as_damage_if_deleted(&self, error: io::Error) -> io::Error {
         let is_deleted = || {
             // Files are renamed and removed only under this lock.
             let (_writer, segments) = (self.writer(), self.segments());

@@ -1,10 +1,22 @@
 //! All logs of a broker, in the folders of `log.dirs`. A folder that fails takes only its own partitions offline.
+//!
+//! `dir` is one of these folders. `loader`, `maintenance` and `dir_move` add methods to `LogDirs`. `schedule` tells the
+//! periodic tasks which logs they must visit. `space` keeps a reserve on each disk.
 
-use crate::log::activity::Access;
-use crate::log::dir::{DELETE, Dir, DirError, FolderName};
+pub(super) mod activity;
+pub(super) mod dir;
+pub(super) mod dir_move;
+pub(super) mod loader;
+pub(super) mod maintenance;
+pub(super) mod schedule;
+pub(super) mod space;
+pub(super) mod table;
+
+use crate::log::dirs::activity::Access;
+use crate::log::dirs::dir::{DELETE, Dir, DirError, FolderName};
+use crate::log::dirs::table::{Broken, Table};
 use crate::log::replica::{CheckpointDir, Log, LogLocation};
 use crate::log::settings::LogSettings;
-use crate::log::table::{Broken, Table};
 use crate::storage::file_pool::FilePool;
 use crate::storage::limits;
 use crate::storage::replace::rename_if_there;

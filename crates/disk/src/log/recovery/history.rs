@@ -1,10 +1,10 @@
 //! Rebuilds the producer state of a log at a given offset, from a snapshot and the batches around it.
 
 use crate::log::epochs::Epochs;
-use crate::log::health::Event;
+use crate::log::integrity::health::Event;
+use crate::log::integrity::repair::has_changed;
 use crate::log::producers::Producers;
-use crate::log::recover::Replay;
-use crate::log::repair::has_changed;
+use crate::log::recovery::recover::Replay;
 use crate::log::replica::{Log, Writer, segment_of};
 use crate::storage::replace::{read_if_small, remove_if_there, sync_folder};
 use crate::storage::scan::{SMALL_WINDOW, Scan, Scanned};
@@ -97,7 +97,7 @@ impl Log {
     }
 
     /// The state of the producers at `until`, and whether damage has hidden batches.
-    pub(super) fn producers_at(&self, until: Offset, now: Timestamp) -> io::Result<(Producers, bool)> {
+    pub(crate) fn producers_at(&self, until: Offset, now: Timestamp) -> io::Result<(Producers, bool)> {
         let segments = self.segments();
         let oldest = oldest_snapshot(&segments, self.end_offset(), self.was_compacted());
         let mut load = Load {

@@ -7,11 +7,11 @@
 //! A move (KIP-113) starts with `begin_move`. The caller repeats `copy_some` until the copy has caught up, and then
 //! calls `take_place` and `finish_move`.
 
-use crate::log::dir::{Dir, FUTURE, FolderName};
+use crate::log::dirs::dir::{Dir, FUTURE, FolderName};
+use crate::log::dirs::space::SpaceUse;
 use crate::log::dirs::{HostedLog, LogDirs};
 use crate::log::read::ReadError;
 use crate::log::replica::Log;
-use crate::log::space::SpaceUse;
 use crate::storage::{folder, replace};
 use ottla_base::record::validate::Rejection;
 use ottla_base::system::rules::{Rule, holds};
@@ -261,7 +261,7 @@ impl LogDirs {
 
 /// Marks a folder, so that it is not served while the one that has replaced it is offline. Errors are ignored, because logs
 /// are often moved away from a disk that is full.
-pub(super) fn mark_as_replaced(path: &Path) {
+pub(crate) fn mark_as_replaced(path: &Path) {
     let mark = path.join(folder::REPLACED);
     // Only the name counts, and a link needs no file descriptor.
     let _ = replace::replace(&mark, &[], false).or_else(|_| std::fs::hard_link(path.join(folder::METADATA), &mark));
@@ -269,7 +269,7 @@ pub(super) fn mark_as_replaced(path: &Path) {
 
 impl HostedLog {
     /// Flushes the records, the offsets and the name of a log, so that another folder of its partition can be given up.
-    pub(super) fn flush_as_replacement(&self, now: Timestamp) -> Result<(), Rejection> {
+    pub(crate) fn flush_as_replacement(&self, now: Timestamp) -> Result<(), Rejection> {
         // Above the stored recovery point, the gaps of a compacted log would count as losses.
         self.log.flush_for_good(self.log.end_offset(), now)?;
         self.log.keep_log_start()?;

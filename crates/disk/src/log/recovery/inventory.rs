@@ -215,7 +215,7 @@ fn is_raft_snapshot(name: &str) -> bool {
     name.contains(".checkpoint") || name.ends_with(".tmp")
 }
 
-pub(super) fn remove_indexes(folder: &Folder, base: Offset) -> io::Result<()> {
+pub(crate) fn remove_indexes(folder: &Folder, base: Offset) -> io::Result<()> {
     [folder::INDEX, folder::TIME_INDEX, folder::TXN_INDEX]
         .into_iter()
         .try_for_each(|suffix| remove_if_there(&folder.file(base, suffix)))

@@ -4,7 +4,7 @@
 //! listed segment that is missing or different at a start was damaged. The active segment is not listed, and a log that
 //! has nothing to note has no manifest. Kafka removes the file when it opens the log, so it is never outdated.
 
-use crate::log::health::{Event, Health, Integrity};
+use crate::log::integrity::health::{Event, Health, Integrity};
 use crate::log::replica::{Log, LogLocation, Writer};
 use crate::storage::folder::{Folder, MANIFEST};
 use crate::storage::segment::Segment;
@@ -21,7 +21,7 @@ use std::sync::Arc;
 
 /// A closed segment as it was flushed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct ListedSegment {
+pub(crate) struct ListedSegment {
     /// The base offset of the next segment. Gaps below it are no losses.
     pub end: Offset,
     pub size: u64,
@@ -31,7 +31,7 @@ pub(super) struct ListedSegment {
 
 /// The content of the file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Manifest {
+pub(crate) struct Manifest {
     /// By base offset.
     pub segments: BTreeMap<Offset, ListedSegment>,
     /// A compacted segment that may have replaced the listed ones with its offsets.
@@ -50,7 +50,7 @@ pub(super) struct Manifest {
 
 /// The parts of `Manifest::integrity` that requests read without a lock.
 #[derive(Default)]
-pub(super) struct IntegritySummary {
+pub(crate) struct IntegritySummary {
     pub is_end_unproven: AtomicBool,
     pub certain_below: AtomicI64,
     pub is_damaged: AtomicBool,
@@ -199,7 +199,7 @@ impl Manifest {
 
 impl Log {
     /// Changes the manifest, first in the file and then in memory.
-    pub(super) fn update_manifest(&self, change: impl FnOnce(&mut Manifest)) -> io::Result<()> {
+    pub(crate) fn update_manifest(&self, change: impl FnOnce(&mut Manifest)) -> io::Result<()> {
         let mut is_stored = self.is_manifest_stored.lock();
         let old = self.manifest.lock().clone();
         let mut new = old.clone();
@@ -216,7 +216,7 @@ impl Log {
     }
 
     /// Like `update_manifest`, but memory changes even after an error.
-    pub(super) fn force_manifest(&self, change: impl Fn(&mut Manifest)) -> io::Result<()> {
+    pub(crate) fn force_manifest(&self, change: impl Fn(&mut Manifest)) -> io::Result<()> {
         self.update_manifest(&change).inspect_err(|_| {
             let mut is_stored = self.is_manifest_stored.lock();
             *is_stored = false;
@@ -227,7 +227,7 @@ impl Log {
     }
 
     /// Lists the segments that the running flush has covered. Appends need not wait for the file.
-    pub(super) fn list_flushed(&self, writer: MutexGuard<'_, Writer>) -> io::Result<()> {
+    pub(crate) fn list_flushed(&self, writer: MutexGuard<'_, Writer>) -> io::Result<()> {
         let (segments, flushed_to) = (self.segments(), writer.flushing_to);
         let last = segments.iter().skip(1).rfind(|next| next.base_offset <= flushed_to);
         if last.is_none_or(|next| next.base_offset == self.manifest.lock().listed_end()) {
@@ -250,7 +250,7 @@ impl Log {
     }
 
     /// Call this with the writer lock, before the records from this offset on are removed.
-    pub(super) fn unlist_from(&self, offset: Offset) -> io::Result<()> {
+    pub(crate) fn unlist_from(&self, offset: Offset) -> io::Result<()> {
         let segments = self.segments();
         self.update_manifest(|manifest| {
             manifest.list(&segments, offset.min(manifest.listed_end()));
@@ -259,7 +259,7 @@ impl Log {
     }
 
     /// Call this after the segments below `start` were deleted.
-    pub(super) fn unlist_below(&self, start: Offset) -> io::Result<()> {
+    pub(crate) fn unlist_below(&self, start: Offset) -> io::Result<()> {
         replace::sync_folder(&self.path())?;
         let (writer, segments) = (self.writer(), self.segments());
         self.update_manifest(move |manifest| {

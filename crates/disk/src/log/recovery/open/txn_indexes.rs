@@ -1,11 +1,11 @@
 //! Finds transaction indexes that were lost or damaged, and rebuilds them while a log is opened.
 
 use crate::log::epochs::Epochs;
-use crate::log::extents::Extent;
-use crate::log::inventory::Inventory;
-use crate::log::open::LogOpener;
+use crate::log::integrity::extents::Extent;
 use crate::log::producers::Producers;
-use crate::log::recover::Replay;
+use crate::log::recovery::inventory::Inventory;
+use crate::log::recovery::open::LogOpener;
+use crate::log::recovery::recover::Replay;
 use crate::storage::replace::sync_folder;
 use crate::storage::segment::Segment;
 use ottla_base::system::rules::{Rule, holds};

@@ -1,7 +1,7 @@
 //! Tries all combinations of evidence for up to three segments, against a model that knows which records are left.
 
 use super::*;
-use crate::log::manifest::ListedSegment;
+use crate::log::integrity::manifest::ListedSegment;
 
 /// Each segment had this many records, of one byte each.
 const LENGTH: Offset = 10;

@@ -1,17 +1,17 @@
 //! Opens all logs at start, on several threads. If a log cannot be opened, only that one is offline.
 
-use crate::log::dir::{DELETE, Dir, FolderName, STRAY};
-use crate::log::dir_move::mark_as_replaced;
+use crate::log::dirs::dir::{DELETE, Dir, FolderName, STRAY};
+use crate::log::dirs::dir_move::mark_as_replaced;
+use crate::log::dirs::table::Broken;
 use crate::log::dirs::{HostedLog, LogDirs};
-use crate::log::extents::Extent;
-use crate::log::health::Health;
-use crate::log::inventory::Inventory;
-use crate::log::open::{LogOpenOptions, OpenReport};
+use crate::log::integrity::extents::Extent;
+use crate::log::integrity::health::Health;
+use crate::log::integrity::roster::{ClosedLog, DirState, Roster};
 use crate::log::read::ReadError;
+use crate::log::recovery::inventory::Inventory;
+use crate::log::recovery::open::{LogOpenOptions, OpenReport};
 use crate::log::replica::Log;
-use crate::log::roster::{ClosedLog, DirState, Roster};
 use crate::log::settings::LogSettings;
-use crate::log::table::Broken;
 use crate::storage::checkpoint::{Offsets, TopicPartition};
 use crate::storage::folder::Folder;
 use crate::storage::replace::remove_if_there;
@@ -429,7 +429,7 @@ impl LogDirs {
     }
 
     /// Calls `act` for each item, on several threads. Returns when all items are done.
-    pub(super) fn on_threads<T: Sync>(&self, per_dir: usize, items: &[T], act: impl Fn(&T) + Sync) {
+    pub(crate) fn on_threads<T: Sync>(&self, per_dir: usize, items: &[T], act: impl Fn(&T) + Sync) {
         let next = AtomicUsize::new(0);
         let threads = per_dir.saturating_mul(self.dirs.len()).clamp(1, items.len().max(1));
         system::side_by_side(threads, || {
@@ -633,7 +633,7 @@ impl LogDirs {
 
     /// Closes a log and renames its folder to `-stray`, which keeps the records for an administrator. `None` if the
     /// rename fails.
-    pub(super) fn set_aside(&self, hosted: &HostedLog) -> Option<PathBuf> {
+    pub(crate) fn set_aside(&self, hosted: &HostedLog) -> Option<PathBuf> {
         self.retire_as(hosted, STRAY).ok()
     }
 

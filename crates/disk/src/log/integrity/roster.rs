@@ -3,9 +3,9 @@
 //! It shows that a whole folder is gone or old, which the manifest in that folder cannot. Kafka leaves the file alone,
 //! so a start compares `Roster::state` with the marker of the clean shutdown.
 
-use crate::log::dir::Dir;
-use crate::log::health::Health;
-use crate::log::last_stop::LastStop;
+use crate::log::dirs::dir::Dir;
+use crate::log::integrity::health::Health;
+use crate::log::recovery::last_stop::LastStop;
 use crate::log::replica::Log;
 use crate::storage::checkpoint::{ROSTER, TopicPartition};
 use crate::storage::checksummed;
@@ -18,7 +18,7 @@ use std::path::Path;
 
 /// The last thing that Ottla is known to have done in a log dir.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum DirState {
+pub(crate) enum DirState {
     /// No start has opened all logs yet, or the roster was lost.
     #[default]
     Unknown,
@@ -30,7 +30,7 @@ pub(super) enum DirState {
 
 /// A replica in the roster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct RosterEntry {
+pub(crate) struct RosterEntry {
     pub topic_id: Uuid,
     /// A recent recovery point. After a clean stop, that is the end offset.
     pub flushed_to: Offset,
@@ -41,7 +41,7 @@ pub(super) struct RosterEntry {
 
 /// A log at a clean stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct ClosedLog {
+pub(crate) struct ClosedLog {
     pub bytes: u64,
     /// Number of aborted transactions in all indexes.
     pub aborted: u64,
@@ -75,7 +75,7 @@ impl RosterEntry {
 
 /// The content of the file.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Roster {
+pub(crate) struct Roster {
     pub state: DirState,
     /// Whether the files come from a backup, and the logs were not marked for that yet.
     pub is_restored: bool,
@@ -180,7 +180,7 @@ impl Roster {
 impl Dir {
     /// Changes the roster. If `change` returns `true`, the file is replaced and flushed. After an error, a later
     /// checkpoint does that.
-    pub(super) fn update_roster(&self, change: impl FnOnce(&mut Roster) -> bool) -> io::Result<()> {
+    pub(crate) fn update_roster(&self, change: impl FnOnce(&mut Roster) -> bool) -> io::Result<()> {
         let mut roster = self.roster.lock();
         if change(&mut roster) {
             roster.is_unstored = true;
@@ -191,7 +191,7 @@ impl Dir {
     }
 
     /// Adds replicas to `Roster::lost`, or removes them.
-    pub(super) fn set_lost(&self, replicas: &[(Uuid, PartitionId)], are_lost: bool) -> io::Result<()> {
+    pub(crate) fn set_lost(&self, replicas: &[(Uuid, PartitionId)], are_lost: bool) -> io::Result<()> {
         if replicas.is_empty() {
             return Ok(());
         }

@@ -1,9 +1,9 @@
 //! Decides what a log has lost while its broker was down. This file does no I/O: `open/evidence.rs` gathers the
 //! evidence, and stores the verdict before any segment changes.
 
-use crate::log::extents::Extent;
-use crate::log::health::{Event, Health, Integrity};
-use crate::log::manifest::Manifest;
+use crate::log::integrity::extents::Extent;
+use crate::log::integrity::health::{Event, Health, Integrity};
+use crate::log::integrity::manifest::Manifest;
 use ottla_base::collections::CollectBTree;
 use ottla_base::types::Offset;
 use std::collections::BTreeMap;
@@ -11,7 +11,7 @@ use std::ops::Range;
 
 /// How the last process has left a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Stop {
+pub(crate) enum Stop {
     /// The extent is unknown after a stop of Kafka, or if the roster is lost.
     Clean(Option<Extent>),
     Killed(Extent),
@@ -21,7 +21,7 @@ pub(super) enum Stop {
 
 /// How the `.log` file of a segment compares with the manifest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum SegmentState {
+pub(crate) enum SegmentState {
     AsListed {
         end: Offset,
     },
@@ -34,7 +34,7 @@ pub(super) enum SegmentState {
 
 /// The result of verifying all batches of a segment.
 #[derive(Clone, Debug, Default)]
-pub(super) struct SegmentScan {
+pub(crate) struct SegmentScan {
     /// The offset after the last intact batch.
     pub end: Offset,
     /// The offsets of damaged batches before that one.
@@ -47,7 +47,7 @@ pub(super) struct SegmentScan {
 
 /// Everything that a start has found out about one log.
 #[derive(Clone, Debug)]
-pub(super) struct Evidence {
+pub(crate) struct Evidence {
     pub stop: Stop,
     /// Whether the log has no manifest, and Kafka may have written it.
     pub is_imported: bool,
@@ -70,14 +70,14 @@ pub(super) struct Evidence {
 
 /// The result of `assess`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Verdict {
+pub(crate) struct Verdict {
     pub integrity: Integrity,
     /// All losses that the files show, including unflushed records.
     pub losses: Vec<Range<Offset>>,
 }
 
 /// Compares the sizes of the `.log` files with the manifest, which keeps the outcome of a swap that has come about.
-pub(super) fn compare(manifest: &mut Manifest, sizes: &BTreeMap<Offset, u64>) -> BTreeMap<Offset, SegmentState> {
+pub(crate) fn compare(manifest: &mut Manifest, sizes: &BTreeMap<Offset, u64>) -> BTreeMap<Offset, SegmentState> {
     if let Some((base, cleaned)) = manifest.swap.take()
         && manifest
             .segments
@@ -108,7 +108,7 @@ pub(super) fn compare(manifest: &mut Manifest, sizes: &BTreeMap<Offset, u64>) ->
 }
 
 /// The only place that decides what a start has lost. Its verdict is never better than `Evidence::known`.
-pub(super) fn assess(evidence: &Evidence) -> Verdict {
+pub(crate) fn assess(evidence: &Evidence) -> Verdict {
     let (mut holes, mut suspect) = evidence.holes();
     let (log_start, end) = (evidence.log_start, evidence.end);
     let former_end = evidence.flushed_to.max(evidence.extent().map_or(0, |had| had.end));

@@ -2,8 +2,8 @@
 //! wrong one, an uncommitted batch could pass for the one that the next leader has written in its place.
 
 use crate::log::epochs::Epochs;
-use crate::log::open::{LogOpener, first_offset};
-use crate::log::recover;
+use crate::log::recovery::open::{LogOpener, first_offset};
+use crate::log::recovery::recover;
 use crate::log::replica::header_at;
 use crate::storage::epoch_checkpoint::EpochEntry;
 use crate::storage::segment::Segment;

@@ -11,7 +11,8 @@
 //! rsync skip that file because it is equal, so the extents file is checked, too. `chown -R` also changes these times,
 //! so they count only for a file without a seal (`seal.rs`).
 
-use crate::log::{extents, seal};
+use crate::log::integrity::extents;
+use crate::log::recovery::seal;
 use crate::storage::replace::{read_small, remove_if_there, replace, sync_folder};
 use ottla_base::system;
 use ottla_base::types::Uuid;
@@ -29,7 +30,7 @@ const OWN_EPOCH: &str = "\"ottlaBrokerEpoch\"";
 /// further line is an incarnation id.
 const RUNNING: &str = ".ottla_running";
 const FINGERPRINT: &str = "files ";
-pub(super) const LOCK: &str = ".lock";
+pub(crate) const LOCK: &str = ".lock";
 
 /// How many earlier incarnation ids are kept. The controller knows only one of them: a start that crashes before it
 /// registers adds an id, too.

@@ -7,7 +7,7 @@
 //!
 //! The file is never flushed. After a reboot or a new mount it is ignored (`last_stop.rs`).
 
-use crate::log::seal;
+use crate::log::recovery::seal;
 use crate::storage::replace::{read_if_small, remove_if_there};
 use ottla_base::collections::CollectBTree;
 use ottla_base::locks::Mutex;
@@ -22,7 +22,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
-pub(super) const NAME: &str = ".ottla_extents";
+pub(crate) const NAME: &str = ".ottla_extents";
 
 /// The least that a log contained when its broker process ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -89,7 +89,7 @@ impl Space {
     }
 
     /// Notes a failed write. Returns whether it only lacked space or a file descriptor.
-    pub(super) fn is_shortage(&self, error: &io::Error) -> bool {
+    pub(crate) fn is_shortage(&self, error: &io::Error) -> bool {
         self.has_refused_write.fetch_or(limits::is_disk_full(error), Relaxed);
         limits::is_shortage(error)
     }
@@ -116,11 +116,11 @@ impl Log {
         Err(Rejection::new(ErrorCode::KafkaStorageError, "the disk is full"))
     }
 
-    pub(super) fn has_room(&self, purpose: SpaceUse) -> bool {
+    pub(crate) fn has_room(&self, purpose: SpaceUse) -> bool {
         self.space().is_none_or(|space| space.has_room(purpose))
     }
 
-    pub(super) fn count_written(&self, bytes: u64) {
+    pub(crate) fn count_written(&self, bytes: u64) {
         let Some(space) = self.space() else { return };
         let above = space.free.fetch_sub(bytes as i64, Relaxed) - space.measure_below.load(Relaxed);
         if (0..bytes as i64).contains(&above) {
@@ -129,7 +129,7 @@ impl Log {
     }
 
     /// Like `guarded`, for a step that can be repeated. A full disk then leaves the log online.
-    pub(super) fn guarded_unless_full<T>(&self, result: io::Result<T>) -> Result<T, Rejection> {
+    pub(crate) fn guarded_unless_full<T>(&self, result: io::Result<T>) -> Result<T, Rejection> {
         match result {
             Err(error) if limits::is_disk_full(&error) => {
                 self.space()
@@ -142,7 +142,7 @@ impl Log {
     }
 
     /// `None` for the metadata log.
-    pub(super) fn space(&self) -> Option<&Space> {
+    pub(crate) fn space(&self) -> Option<&Space> {
         self.place.kept.as_ref().map(|kept| &*kept.space)
     }
 }

@@ -1,0 +1,14 @@
+//! Brings a log back at the start. Begin with `open`, which runs the other steps.
+//!
+//! - `last_stop` and `seal` tell how the last process ended, and whether files were restored since.
+//! - `inventory` lists the files, `recover` verifies the batches, and `history` rebuilds the producer state.
+//! - `verdict` decides what the log has lost.
+
+pub(super) mod history;
+pub(super) mod inventory;
+pub(super) mod last_stop;
+pub(super) mod old_format;
+pub(super) mod open;
+pub(super) mod recover;
+pub(super) mod seal;
+pub(super) mod verdict;
