@@ -1,6 +1,9 @@
 """librdkafka's driver for ../faults, which describes the commands. Needs confluent-kafka-python."""
 
-import os, queue, sys, threading
+import os
+import queue
+import sys
+import threading
 
 from confluent_kafka import (
     AcknowledgeType,

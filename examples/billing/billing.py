@@ -1,4 +1,5 @@
 """A service that charges a customer for each order in a topic, in two versions."""
+
 import json
 
 from confluent_kafka import Consumer, KafkaException
@@ -14,12 +15,14 @@ class BuggyBilling:
         self.charges.append(order)
 
     def run(self, bootstrap_servers, stopping):
-        consumer = Consumer({
-            "bootstrap.servers": bootstrap_servers,
-            "group.id": "billing",
-            "auto.offset.reset": "earliest",
-            "enable.auto.commit": False,
-        })
+        consumer = Consumer(
+            {
+                "bootstrap.servers": bootstrap_servers,
+                "group.id": "billing",
+                "auto.offset.reset": "earliest",
+                "enable.auto.commit": False,
+            }
+        )
         consumer.subscribe(["orders"])
         while not stopping.is_set():
             message = consumer.poll(0.1)

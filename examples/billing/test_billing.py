@@ -1,4 +1,5 @@
 """Tests both versions of the service: without faults, with a rule, and with chaos."""
+
 import contextlib
 import json
 import os
@@ -8,9 +9,8 @@ import threading
 import unittest
 import urllib.request
 
-from confluent_kafka import Producer
-
 from billing import Billing, BuggyBilling
+from confluent_kafka import Producer
 
 ORDERS = [{"id": number, "cents": 100 + number} for number in range(10)]
 CHAOS = f"--chaos={os.environ.get('SEED', 1)}"
@@ -21,8 +21,15 @@ LOST_COMMIT = {"match": {"api": "OffsetCommit", "group": "billing"}, "do": {"err
 @contextlib.contextmanager
 def ottla(*options):
     """Starts a broker. Yields a function that calls its test controls."""
-    command = [os.environ.get("OTTLA", "ottla"), "--memory", "--port=0", "--until-input-ends", "--test-controls=0",
-               "--topic=orders", *options]
+    command = [
+        os.environ.get("OTTLA", "ottla"),
+        "--memory",
+        "--port=0",
+        "--until-input-ends",
+        "--test-controls=0",
+        "--topic=orders",
+        *options,
+    ]
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
     with subprocess.Popen(command, text=True, **pipes) as broker:
         output = ""

@@ -14,14 +14,19 @@ about = f"ottla-{version}.dist-info"
 files = {f"ottla/{file.name}": file.read_bytes() for file in sorted((here / "ottla").glob("*.py"))}
 files["ottla/ottla"] = pathlib.Path(program).read_bytes()
 files[f"{about}/METADATA"] = (
-    f"Metadata-Version: 2.1\nName: ottla\nVersion: {version}\nSummary: A Kafka broker for tests, without Docker and Java\n"
+    f"Metadata-Version: 2.1\nName: ottla\nVersion: {version}\n"
+    "Summary: A Kafka broker for tests, without Docker and Java\n"
     "License: Apache-2.0\nRequires-Python: >=3.9\n"
 ).encode()
-files[f"{about}/WHEEL"] = ("Wheel-Version: 1.0\nGenerator: ottla\nRoot-Is-Purelib: false\n" + "".join(f"Tag: {tag}\n" for tag in tags)).encode()
+files[f"{about}/WHEEL"] = (
+    "Wheel-Version: 1.0\nGenerator: ottla\nRoot-Is-Purelib: false\n" + "".join(f"Tag: {tag}\n" for tag in tags)
+).encode()
 files[f"{about}/entry_points.txt"] = b"[pytest11]\nottla = ottla.pytest_plugin\n"
 
 platforms = ".".join(tag.rpartition("-")[2] for tag in tags)
-with zipfile.ZipFile(pathlib.Path(folder) / f"ottla-{version}-py3-none-{platforms}.whl", "w", zipfile.ZIP_DEFLATED) as wheel:
+with zipfile.ZipFile(
+    pathlib.Path(folder) / f"ottla-{version}-py3-none-{platforms}.whl", "w", zipfile.ZIP_DEFLATED
+) as wheel:
     record = ""
     for name, content in files.items():
         entry = zipfile.ZipInfo(name)

@@ -1,5 +1,8 @@
 """Confluent's serializers for Python. ../serializers.py describes the arguments, jobs and answers."""
-import base64, json, sys
+
+import base64
+import json
+import sys
 
 from confluent_kafka.schema_registry import Schema, SchemaRegistryClient, header_schema_id_serializer
 from confluent_kafka.schema_registry.avro import AvroDeserializer, AvroSerializer
@@ -11,7 +14,7 @@ from google.protobuf.json_format import MessageToDict, ParseDict
 URL, GENERATED = sys.argv[1:]
 HEADER = "__value_schema_id"
 sys.path.append(GENERATED)
-from order_pb2 import Order
+from order_pb2 import Order  # noqa: E402 - protoc has just generated it
 
 
 def write(client, job):

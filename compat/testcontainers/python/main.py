@@ -1,4 +1,5 @@
 """Testcontainers for Python, with Ottla's images instead of the original ones: see ../run."""
+
 import time
 
 import requests

@@ -47,8 +47,10 @@ class Broker(Controls):
             command.append("--schema-registry=127.0.0.1:0")
         self.schema_registry_url = None
         # The log is only needed at the start. It goes to a file, because a pipe that nobody reads would fill up.
-        self._errors = tempfile.TemporaryFile("a+", errors="replace")
-        self._process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=self._errors, text=True)
+        self._errors = tempfile.TemporaryFile("a+", errors="replace")  # noqa: SIM115 - it lives as long as the broker
+        self._process = subprocess.Popen(
+            command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=self._errors, text=True
+        )
         # A forked child process would keep the broker's input open for as long as it lives.
         os.register_at_fork(after_in_child=self._process.stdin.close)
         self._owner = os.getpid()

@@ -140,7 +140,9 @@ class Controls:
 
     def evict_member(self, group, *, member_id=None, client_id=None):
         """Removes members from the group, by default all of them, and returns their ids."""
-        return self.call("POST", "/actions/evict-member", group=group, member_id=member_id, client_id=client_id)["evicted"]
+        return self.call("POST", "/actions/evict-member", group=group, member_id=member_id, client_id=client_id)[
+            "evicted"
+        ]
 
     def fence_producer(self, transactional_id):
         return self.call("POST", "/actions/fence-producer", transactional_id=transactional_id)

@@ -131,7 +131,9 @@ def test_the_nodes_of_a_cluster_obey():
             (cluster.restart, ("running", False)),
         ]:
             action(3)
-            assert [(node["state"], node["isolated"]) for node in cluster.cluster()["nodes"] if node["id"] == 3] == [expected]
+            assert [(node["state"], node["isolated"]) for node in cluster.cluster()["nodes"] if node["id"] == 3] == [
+                expected
+            ]
 
 
 def test_calls_ignore_proxies(ottla, monkeypatch):

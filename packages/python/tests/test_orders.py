@@ -1,14 +1,16 @@
 import os
 import signal
 
-from ottla import Broker
 from kafka import KafkaConsumer, KafkaProducer
+from ottla import Broker
 
 
 def test_orders_arrive(ottla):
     producer = KafkaProducer(bootstrap_servers=ottla.bootstrap_servers)
     producer.send("orders", b"one").get(10)
-    consumer = KafkaConsumer("orders", bootstrap_servers=ottla.bootstrap_servers, auto_offset_reset="earliest", consumer_timeout_ms=10000)
+    consumer = KafkaConsumer(
+        "orders", bootstrap_servers=ottla.bootstrap_servers, auto_offset_reset="earliest", consumer_timeout_ms=10000
+    )
     assert next(consumer).value == b"one"
 
 

@@ -1,42 +1,162 @@
 #!/usr/bin/env python3
-"""import-messages FOLDER_OF_KAFKA_JARS: regenerates crates/messages/definitions/ from the message definitions in the jars of Kafka 4.4.0.
+"""import_messages.py FOLDER_OF_KAFKA_JARS: regenerates crates/messages/definitions/ from the jars of Kafka 4.4.0.
 
 Only facts are copied (names, types, versions, tags, defaults), in the format that crates/messages/README.md describes.
 """
-import glob, json, pathlib, re, sys, zipfile
+
+import glob
+import json
+import pathlib
+import re
+import sys
+import zipfile
 
 HERE = pathlib.Path(__file__).resolve().parent.parent / "crates/messages/definitions"
-SHORT = {"int8": "i8", "int16": "i16", "int32": "i32", "int64": "i64", "uint16": "u16", "uint32": "u32", "float64": "f64"}
+SHORT = {
+    "int8": "i8",
+    "int16": "i16",
+    "int32": "i32",
+    "int64": "i64",
+    "uint16": "u16",
+    "uint32": "u32",
+    "float64": "f64",
+}
 
 # Requests that this broker or controller serves or sends.
-APIS = """Produce Fetch ListOffsets Metadata SaslHandshake ApiVersions CreateTopics DeleteTopics DeleteRecords InitProducerId
-OffsetForLeaderEpoch DescribeConfigs AlterConfigs AlterReplicaLogDirs DescribeLogDirs SaslAuthenticate CreatePartitions
-ElectLeaders IncrementalAlterConfigs AlterPartitionReassignments ListPartitionReassignments DescribeClientQuotas
-AlterClientQuotas DescribeUserScramCredentials AlterUserScramCredentials Vote BeginQuorumEpoch EndQuorumEpoch DescribeQuorum
-AlterPartition UpdateFeatures Envelope FetchSnapshot DescribeCluster DescribeProducers BrokerRegistration BrokerHeartbeat
-UnregisterBroker UnregisterController AllocateProducerIds ControllerRegistration ListConfigResources DescribeTopicPartitions
-AssignReplicasToDirs AddRaftVoter RemoveRaftVoter UpdateRaftVoter FindCoordinator JoinGroup SyncGroup Heartbeat LeaveGroup OffsetCommit OffsetFetch OffsetDelete
-DescribeGroups ListGroups DeleteGroups ConsumerGroupHeartbeat ConsumerGroupDescribe AddPartitionsToTxn AddOffsetsToTxn EndTxn
-WriteTxnMarkers TxnOffsetCommit DescribeTransactions ListTransactions CreateAcls DescribeAcls DeleteAcls
-CreateDelegationToken RenewDelegationToken ExpireDelegationToken DescribeDelegationToken GetTelemetrySubscriptions PushTelemetry
-ShareGroupHeartbeat ShareGroupDescribe ShareFetch ShareAcknowledge InitializeShareGroupState ReadShareGroupState WriteShareGroupState
-DeleteShareGroupState ReadShareGroupStateSummary DescribeShareGroupOffsets AlterShareGroupOffsets DeleteShareGroupOffsets
-StreamsGroupHeartbeat StreamsGroupDescribe""".split()
-FILES = {"headers": "RequestHeader ResponseHeader", "control": "LeaderChangeMessage SnapshotHeaderRecord "
-         "SnapshotFooterRecord KRaftVersionRecord VotersRecord EndTxnMarker DefaultPrincipalData",
-         "consumer": "ConsumerProtocolSubscription ConsumerProtocolAssignment"}
+APIS = [
+    "Produce",
+    "Fetch",
+    "ListOffsets",
+    "Metadata",
+    "SaslHandshake",
+    "ApiVersions",
+    "CreateTopics",
+    "DeleteTopics",
+    "DeleteRecords",
+    "InitProducerId",
+    "OffsetForLeaderEpoch",
+    "DescribeConfigs",
+    "AlterConfigs",
+    "AlterReplicaLogDirs",
+    "DescribeLogDirs",
+    "SaslAuthenticate",
+    "CreatePartitions",
+    "ElectLeaders",
+    "IncrementalAlterConfigs",
+    "AlterPartitionReassignments",
+    "ListPartitionReassignments",
+    "DescribeClientQuotas",
+    "AlterClientQuotas",
+    "DescribeUserScramCredentials",
+    "AlterUserScramCredentials",
+    "Vote",
+    "BeginQuorumEpoch",
+    "EndQuorumEpoch",
+    "DescribeQuorum",
+    "AlterPartition",
+    "UpdateFeatures",
+    "Envelope",
+    "FetchSnapshot",
+    "DescribeCluster",
+    "DescribeProducers",
+    "BrokerRegistration",
+    "BrokerHeartbeat",
+    "UnregisterBroker",
+    "UnregisterController",
+    "AllocateProducerIds",
+    "ControllerRegistration",
+    "ListConfigResources",
+    "DescribeTopicPartitions",
+    "AssignReplicasToDirs",
+    "AddRaftVoter",
+    "RemoveRaftVoter",
+    "UpdateRaftVoter",
+    "FindCoordinator",
+    "JoinGroup",
+    "SyncGroup",
+    "Heartbeat",
+    "LeaveGroup",
+    "OffsetCommit",
+    "OffsetFetch",
+    "OffsetDelete",
+    "DescribeGroups",
+    "ListGroups",
+    "DeleteGroups",
+    "ConsumerGroupHeartbeat",
+    "ConsumerGroupDescribe",
+    "AddPartitionsToTxn",
+    "AddOffsetsToTxn",
+    "EndTxn",
+    "WriteTxnMarkers",
+    "TxnOffsetCommit",
+    "DescribeTransactions",
+    "ListTransactions",
+    "CreateAcls",
+    "DescribeAcls",
+    "DeleteAcls",
+    "CreateDelegationToken",
+    "RenewDelegationToken",
+    "ExpireDelegationToken",
+    "DescribeDelegationToken",
+    "GetTelemetrySubscriptions",
+    "PushTelemetry",
+    "ShareGroupHeartbeat",
+    "ShareGroupDescribe",
+    "ShareFetch",
+    "ShareAcknowledge",
+    "InitializeShareGroupState",
+    "ReadShareGroupState",
+    "WriteShareGroupState",
+    "DeleteShareGroupState",
+    "ReadShareGroupStateSummary",
+    "DescribeShareGroupOffsets",
+    "AlterShareGroupOffsets",
+    "DeleteShareGroupOffsets",
+    "StreamsGroupHeartbeat",
+    "StreamsGroupDescribe",
+]
+FILES = {
+    "headers": "RequestHeader ResponseHeader",
+    "control": "LeaderChangeMessage SnapshotHeaderRecord "
+    "SnapshotFooterRecord KRaftVersionRecord VotersRecord EndTxnMarker DefaultPrincipalData",
+    "consumer": "ConsumerProtocolSubscription ConsumerProtocolAssignment",
+}
 # Keys and values of `__consumer_offsets`. The version in the key tells the type of both.
-OFFSETS = """OffsetCommit LegacyOffsetCommit GroupMetadata ConsumerGroupMetadata ConsumerGroupMemberMetadata ConsumerGroupPartitionMetadata
-ConsumerGroupTargetAssignmentMetadata ConsumerGroupTargetAssignmentMember ConsumerGroupCurrentMemberAssignment
-ConsumerGroupRegularExpression ShareGroupMemberMetadata ShareGroupMetadata ShareGroupTargetAssignmentMetadata ShareGroupTargetAssignmentMember
-ShareGroupCurrentMemberAssignment ShareGroupStatePartitionMetadata StreamsGroupMetadata StreamsGroupMemberMetadata
-StreamsGroupTargetAssignmentMetadata StreamsGroupTargetAssignmentMember StreamsGroupCurrentMemberAssignment StreamsGroupTopology""".split()
+OFFSETS = [
+    "OffsetCommit",
+    "LegacyOffsetCommit",
+    "GroupMetadata",
+    "ConsumerGroupMetadata",
+    "ConsumerGroupMemberMetadata",
+    "ConsumerGroupPartitionMetadata",
+    "ConsumerGroupTargetAssignmentMetadata",
+    "ConsumerGroupTargetAssignmentMember",
+    "ConsumerGroupCurrentMemberAssignment",
+    "ConsumerGroupRegularExpression",
+    "ShareGroupMemberMetadata",
+    "ShareGroupMetadata",
+    "ShareGroupTargetAssignmentMetadata",
+    "ShareGroupTargetAssignmentMember",
+    "ShareGroupCurrentMemberAssignment",
+    "ShareGroupStatePartitionMetadata",
+    "StreamsGroupMetadata",
+    "StreamsGroupMemberMetadata",
+    "StreamsGroupTargetAssignmentMetadata",
+    "StreamsGroupTargetAssignmentMember",
+    "StreamsGroupCurrentMemberAssignment",
+    "StreamsGroupTopology",
+]
 FILES["offsets"] = " ".join(f"{name}Key {name}Value" for name in OFFSETS)
 FILES["share_state"] = "ShareSnapshotKey ShareSnapshotValue ShareUpdateKey ShareUpdateValue"
-FILES["remote_log"] = "RemoteLogSegmentMetadataRecord RemoteLogSegmentMetadataUpdateRecord RemotePartitionDeleteMetadataRecord"
+FILES["remote_log"] = (
+    "RemoteLogSegmentMetadataRecord RemoteLogSegmentMetadataUpdateRecord RemotePartitionDeleteMetadataRecord"
+)
 # Ottla's own tagged fields, by message and by the line that they follow. An empty line stands for the beginning.
 OWN_FIELDS = {
-    ("AlterPartitionRequest", "partition_epoch: i32"): ["ottla_log_end: i64 #10000 = -1", "ottla_last_epoch: i32 #10001 = -1"],
+    ("AlterPartitionRequest", "partition_epoch: i32"): [
+        "ottla_log_end: i64 #10000 = -1",
+        "ottla_last_epoch: i32 #10001 = -1",
+    ],
     ("DeleteRecordsRequest", "offset: i64"): [
         "ottla_accepted_loss: AcceptedLoss? @2+ #10000 = null",
         "  damaged: []AcceptedRange",
@@ -147,7 +267,14 @@ def message(schema):
 
 def main(jars):
     schemas = {}
-    for jar in ("kafka-clients", "kafka-metadata", "kafka-raft", "kafka-group-coordinator", "kafka-share-coordinator", "kafka-storage"):
+    for jar in (
+        "kafka-clients",
+        "kafka-metadata",
+        "kafka-raft",
+        "kafka-group-coordinator",
+        "kafka-share-coordinator",
+        "kafka-storage",
+    ):
         for path in glob.glob(f"{jars}/{jar}-[0-9]*.jar"):
             with zipfile.ZipFile(path) as archive:
                 for name in archive.namelist():
