@@ -50,6 +50,7 @@ def pytest_addoption(parser):
     group.addoption("--all", action="store_true", help="also run the slow tests, and the others at full length")
     group.addoption("--ottla", default=os.environ.get("OTTLA"), help="the program to test (default: a debug build)")
     group.addoption("--keep", action="store_true", help="keep the directories and logs of all nodes")
+    group.addoption("--bootstrap", metavar="HOST:PORT", help="a running broker for test_clients.py")
     group.addoption("--seed", type=int, help="the seed of tests with random faults")
 
 

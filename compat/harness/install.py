@@ -39,3 +39,9 @@ def install(source, name=None):
             run("sh -c", [build], cwd=home)
             stamp.write_text(digest)
     return home, arguments(start)
+
+
+def build_tools(source):
+    """The prerequisites for installing the program in this directory."""
+    tools = {"package.json": ["npm"], "go.mod": ["go"], "pom.xml": ["javac", "mvn"]}
+    return next((names for file, names in tools.items() if (source / file).exists()), [])

@@ -104,6 +104,12 @@ class Process:
     def kill(self):
         self.stop(signal.SIGKILL)
 
+    def kill_group(self):
+        """Kills a process that was spawned with `start_new_session`, and its descendants."""
+        with contextlib.suppress(ProcessLookupError):
+            os.killpg(self.popen.pid, signal.SIGKILL)
+        self.popen.wait()
+
     def finish(self):
         """Closes the standard input, and returns the exit status."""
         self.popen.stdin.close()

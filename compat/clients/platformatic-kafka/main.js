@@ -1,4 +1,4 @@
-// @platformatic/kafka: main.js BOOTSTRAP PREFIX CASE... (see ../../run)
+// @platformatic/kafka: main.js BOOTSTRAP PREFIX CASE... (see harness/matrix.py)
 import { Admin, Consumer, FetchIsolationLevels, Producer } from '@platformatic/kafka'
 import assert from 'node:assert'
 import zlib from 'node:zlib'
