@@ -1,5 +1,6 @@
 """Options, markers and fixtures of all tests, and the logs in the report of a failure."""
 
+import contextlib
 import os
 import random
 from pathlib import Path
@@ -29,6 +30,13 @@ def cluster():
     """A controller and three brokers, with three replicas of every partition."""
     with Cluster(brokers=3, settings=QUICK_GROUPS | REPLICATED) as cluster:
         yield cluster
+
+
+@pytest.fixture
+def enter():
+    """`enter(Node())` is like a `with` block that lasts to the end of the test."""
+    with contextlib.ExitStack() as stack:
+        yield stack.enter_context
 
 
 @pytest.fixture(scope="session")

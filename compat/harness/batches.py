@@ -8,6 +8,7 @@ import google_crc32c
 
 from .wire import Reader, signed_varint
 
+COMPRESSION = 7
 TRANSACTIONAL = 16
 CONTROL = 32
 HEADER = struct.Struct(">qiibIhiqqqhii")
@@ -27,11 +28,16 @@ class Batch(collections.namedtuple("Batch", FIELDS + " position bytes")):
         """Yields the offset, key and value of each record. The batch must not be compressed."""
         body = Reader(self.bytes[HEADER.size :])
         for _ in range(self.count):
-            record = Reader(body.read(body.signed_varint())[1:])
-            record.signed_varint()  # the timestamp
-            offset = self.base_offset + record.signed_varint()
-            key = record.nullable_bytes(record.signed_varint())
-            yield offset, key, record.nullable_bytes(record.signed_varint())
+            end = body.signed_varint() + body.tell()
+            body.read(1)  # the attributes
+            body.signed_varint()  # the timestamp
+            offset = self.base_offset + body.signed_varint()
+            key, value = (body.nullable_bytes(body.signed_varint()) for _ in range(2))
+            for _ in range(2 * body.signed_varint()):  # the keys and values of headers
+                body.nullable_bytes(body.signed_varint())
+            assert body.tell() == end, f"the record at offset {offset} has a wrong length"
+            yield offset, key, value
+        assert not body.read(), f"the batch at offset {self.base_offset} has more records than it says"
 
 
 def decode_batches(data):

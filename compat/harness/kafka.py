@@ -132,6 +132,8 @@ class Toolbox(Program):
             self.send("\t".join([input, TOOLS[tool], *args]))
             output, status = self.read_until(r"== (-?\d+)$", timeout)
             status = self.popen.wait() if status is None else int(status)
+            # Some tools leave a client running, whose warnings can appear in the middle of later output.
+            output = re.sub(r"\[[^][]*\] WARN \[AdminClient .*Node may not be available.*\n", "", output)
             return subprocess.CompletedProcess([tool, *args], status, output, self.log())
 
 
@@ -145,6 +147,4 @@ def _shared_toolbox():
 def kafka_tool(*command, check=True):
     """Runs one of Kafka's tools. Returns a `CompletedProcess` whose `stdout` also has the errors."""
     result = _shared_toolbox().run(*command)
-    # Some tools leave a client running, whose warnings can appear in the middle of later output.
-    result.stdout = re.sub(r"\[[^][]*\] WARN \[AdminClient .*Node may not be available.*\n", "", result.stdout)
     return checked(result) if check else result

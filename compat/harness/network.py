@@ -38,9 +38,10 @@ def is_listening(port):
 
 
 class Proxy:
-    """Forwards connections from `self.port` to another port."""
+    """Forwards connections from `self.port` to another port. `allows` sees all data, and can end a connection."""
 
-    def __init__(self, target_port):
+    def __init__(self, target_port, allows=lambda data: True):
+        self.allows = allows
         self.target_port = target_port
         self.port = free_port()
         self.address = f"127.0.0.1:{self.port}"
@@ -84,7 +85,7 @@ class Proxy:
 
     def _copy(self, source, target):
         with contextlib.suppress(OSError):
-            while data := source.recv(65536):
+            while (data := source.recv(65536)) and self.allows(data):
                 target.sendall(data)
         self._disconnect(source, target)
 

@@ -12,7 +12,7 @@ from .client import Client
 from .kafka import KAFKA
 from .network import free_port
 from .paths import locked, ottla
-from .process import Process, arguments, run
+from .process import Server, arguments, run
 from .settings import internal_topics, write_properties
 
 READY = r"^Ottla \w+ \d+ listens on .*\n|^The cluster is ready: (\S+) |Kafka Server started"
@@ -23,7 +23,7 @@ def random_id():
     return base64.urlsafe_b64encode(b"\x01" + os.urandom(15)).decode().rstrip("=")
 
 
-class Node(Process, Client):
+class Node(Server, Client):
     """A broker, a controller, or both. `with Node(settings) as node:` starts it and cleans up.
 
     `kind` is "ottla" or "kafka". Like `settings`, it may change between two starts.
@@ -58,13 +58,6 @@ class Node(Process, Client):
     def __repr__(self):
         return f"{self.kind} {self.roles} {self.id}"
 
-    def __enter__(self):
-        with contextlib.ExitStack() as on_failure:
-            on_failure.callback(self.close)
-            self.start()
-            on_failure.pop_all()
-        return self
-
     @property
     def bootstrap(self):
         return self._announced_brokers or f"127.0.0.1:{self.port}"
@@ -77,8 +70,9 @@ class Node(Process, Client):
     def controller_address(self):
         return f"127.0.0.1:{self.port if self.roles == 'controller' else self.second_port}"
 
-    def start(self):
-        """Starts the node, and waits until it reports that it is ready."""
+    def start(self, kind=None):
+        """Starts the node, perhaps as another kind, and waits until it reports that it is ready."""
+        self.kind = kind or self.kind
         self.launch()
         self._announced_brokers = self.wait_for_log(READY, timeout=180)[1]
 

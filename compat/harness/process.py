@@ -79,8 +79,8 @@ class Process:
     def spawn(self, *command, **options):
         """Starts the command without waiting for it. The options are those of `subprocess.Popen`."""
         assert not self.is_running(), f"{self} is running already"
-        self._log_start = len(self.log())
         with open(self.log_file, "a") as log:
+            self._log_start = log.tell()
             defaults = {"stdin": subprocess.PIPE, "stdout": log, "stderr": log, "text": True}
             self.popen = subprocess.Popen(arguments(*command), env=environment(self.env), **defaults | options)
         if self not in self.history:
@@ -128,7 +128,9 @@ class Process:
 
     def current_log(self):
         """The log since the latest start."""
-        return self.log()[self._log_start :]
+        with open(self.log_file, errors="replace") as log:
+            log.seek(self._log_start)
+            return log.read()
 
     def log_excerpt(self, count):
         """The last lines of the log, after the last errors before them."""
@@ -154,6 +156,17 @@ class Process:
         self.is_closed = True
         if self.is_temporary and not os.environ.get("COMPAT_KEEP"):
             shutil.rmtree(self.dir, ignore_errors=True)
+
+
+class Server(Process):
+    """A process with a method `start`, which a `with` block calls."""
+
+    def __enter__(self):
+        with contextlib.ExitStack() as on_failure:
+            on_failure.callback(self.close)
+            self.start()
+            on_failure.pop_all()
+        return self
 
 
 class Program(Process):

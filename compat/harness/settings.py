@@ -18,6 +18,11 @@ def broker_sessions(timeout_ms):
     return {"broker.session.timeout.ms": timeout_ms, "broker.heartbeat.interval.ms": timeout_ms // 10}
 
 
+def with_minimum(prefix, settings):
+    """Settings of groups, each with the lower bound that Kafka keeps for it under `PREFIX.min`."""
+    return {f"{prefix}.{bound}{key}": value for key, value in settings.items() for bound in ("", "min.")}
+
+
 def internal_topics(brokers):
     """The replication of the internal topics in a cluster of this size."""
     if brokers >= 3:
