@@ -1,43 +1,47 @@
 """Finds anomalies in a history of transactions: those that Jepsen's Kafka workload knows, and inexact copies.
 
-A history has the lines of the clients' journals (see Transactor.java), and the records that were read after all faults.
+A history has the lines of the clients' journals (see Transactor.java), and the records read after all faults.
 """
+
 import collections
 
 
 class Transaction:
     def __init__(self, records):
-        # Partition of each value; time of the first commit request, if any; offset of each value, if the transaction is known to be committed.
-        self.records, self.asked, self.places, self.is_aborted = records, None, None, False
+        self.records = records  # The partition of each value.
+        self.commit_time = None  # The time of the first commit request.
+        self.positions = []  # The partition and offset of each value, if the commit was acknowledged.
+        self.is_aborted = False
 
 
 class History:
     def __init__(self):
         self.transactions = {}
-        # By reader and partition: time, offset and value. 'last' read after everything had ended, and 'any' also read uncommitted records.
+        # By reader and partition: time, offset and value.
+        # The reader 'last' ran after everything had ended, and 'any' also read uncommitted records.
         self.reads = collections.defaultdict(list)
         # Last stable offset and end offset of each partition.
         self.ends = {}
-        # Reasons why clients exited by themselves.
-        self.ended = collections.Counter()
 
     def add(self, line):
-        what, *words = line.rstrip("\n").split("\t")
-        match what:
+        event, *fields = line.rstrip("\n").split("\t")
+        match event:
             case "begin":
-                self.transactions[words[0]] = Transaction({value: partition for partition, value in (word.split("=", 1) for word in words[1:])})
+                self.transactions[fields[0]] = Transaction(
+                    {value: partition for partition, value in (field.split("=", 1) for field in fields[1:])}
+                )
             case "ask":
-                self.transactions[words[0]].asked = int(words[1])
+                self.transactions[fields[0]].commit_time = int(fields[1])
             case "committed":
-                self.transactions[words[0]].places = [(place.split("@")[0], int(place.split("@")[1])) for place in words[1:]]
+                self.transactions[fields[0]].positions = [
+                    (place.split("@")[0], int(place.split("@")[1])) for place in fields[1:]
+                ]
             case "aborted":
-                self.transactions[words[0]].is_aborted = True
+                self.transactions[fields[0]].is_aborted = True
             case "read" | "last":
-                self.reads[what, words[1]].append((int(words[0]), int(words[2]), words[3]))
+                self.reads[event, fields[1]].append((int(fields[0]), int(fields[2]), fields[3]))
             case "end":
-                self.ends[words[0]] = int(words[1]), int(words[2])
-            case "ended":
-                self.ended[words[0].split(":")[0].split(".")[-1]] += 1
+                self.ends[fields[0]] = int(fields[1]), int(fields[2])
 
     def last(self, partition):
         """Offsets and values of all committed records."""
@@ -50,12 +54,14 @@ def name_of(value):
     return name, int(number)
 
 
-def places(history):
+def positions(history):
     """Checks that no offset has two values, and no value two offsets."""
     at = {}
-    claimed = [(partition, offset, value) for (_, partition), seen in history.reads.items() for _, offset, value in seen]
+    claimed = [
+        (partition, offset, value) for (_, partition), seen in history.reads.items() for _, offset, value in seen
+    ]
     for one in history.transactions.values():
-        claimed += [(*place, value) for place, value in zip(one.places or [], one.records)]
+        claimed += [(*place, value) for place, value in zip(one.positions, one.records)]
     for partition, offset, value in claimed:
         before = at.setdefault((partition, offset), value)
         if before != value:
@@ -67,13 +73,13 @@ def places(history):
             yield "duplicate", f"{value} is at {before} and {place}"
 
 
-def wholeness(history):
+def atomicity(history):
     """Checks that each transaction is there completely or not at all, and as its producer was told."""
     held = {partition: {value: offset for offset, value in history.last(partition)} for partition in history.ends}
     for name, one in history.transactions.items():
         there = [value for value, partition in one.records.items() if value in held.get(partition, ())]
-        missing = [(value, place) for value, place in zip(one.records, one.places or []) if value not in there]
-        if there and (one.asked is None or one.is_aborted):
+        missing = [(value, place) for value, place in zip(one.records, one.positions) if value not in there]
+        if there and (one.commit_time is None or one.is_aborted):
             yield "aborted-read", f"{there} of {name}, which was not committed"
         elif there and len(there) < len(one.records):
             yield "torn-transaction", f"{len(there)} of {len(one.records)} records of {name}"
@@ -83,17 +89,17 @@ def wholeness(history):
 
 
 def reading(history):
-    """Checks that concurrent readers got each committed record once, in order, and not before its commit was requested."""
+    """Checks that concurrent readers got each committed record once, in order, and not before its commit request."""
     for (reader, partition), seen in history.reads.items():
         if reader in ("last", "any"):
             continue
         last, next_offset = dict(history.last(partition)), 0
         for time, offset, value in seen:
-            asked = history.transactions[name_of(value)[0]].asked
+            commit_time = history.transactions[name_of(value)[0]].commit_time
             if offset not in last:
                 yield "aborted-read", f"{value} at {partition}@{offset}, which is not committed in the end"
-            elif asked and time < asked:
-                yield "precommitted-read", f"{value} at {partition}@{offset}, {(asked - time) / 1e6} ms before its commit was asked for"
+            elif commit_time and time < commit_time:
+                yield "precommitted-read", f"{value} at {partition}@{offset}, {(commit_time - time) / 1e6} ms early"
             if offset < next_offset:
                 yield "nonmonotonic-poll", f"{partition}@{offset} after {next_offset - 1}"
             skipped = [offset for offset in range(next_offset, offset) if offset in last]
@@ -103,7 +109,7 @@ def reading(history):
 
 
 def order(history):
-    """Checks that the records of a producer are in order, and that nothing of it appears after its successor has written."""
+    """Checks that the records of a producer are in order, and that none appears after its successor has written."""
     for partition in history.ends:
         latest, over = {}, set()
         for offset, value in history.last(partition):
@@ -114,13 +120,16 @@ def order(history):
             if before and before[0] != life:
                 over.add((producer, before[0]))
                 if (producer, life) in over:
-                    yield "zombie-write", f"{value} at {partition}@{offset}, after {producer}/{before[0]} had taken over"
+                    yield (
+                        "zombie-write",
+                        f"{value} at {partition}@{offset}, after {producer}/{before[0]} had taken over",
+                    )
             elif before and before > latest[producer]:
                 yield "order", f"{value} at {partition}@{offset}, after {before}"
 
 
 def copies(history):
-    """Checks that 'out' is an exact copy of 'in', because the movers commit their offsets in the same transactions."""
+    """Checks that 'out' is an exact copy of 'in', since the copiers commit their offsets in the same transactions."""
     for partition in history.ends:
         topic, number = partition.rsplit("-", 1)
         if topic != "in":
@@ -130,8 +139,9 @@ def copies(history):
         if moved == given:
             continue
         count = collections.Counter(moved)
-        lost, twice = [value for value in given if not count[value]], [value for value, times in count.items() if times > 1]
-        yield "inexact-copy", f"of {partition}: {len(given)} records became {len(moved)}; lost {lost[:3]}, twice {twice[:3]}"
+        lost = [value for value in given if not count[value]]
+        twice = [value for value, times in count.items() if times > 1]
+        yield "inexact-copy", f"of {partition}: lost {lost[:3]}, twice {twice[:3]}"
 
 
 def groups(history, committed):
@@ -143,7 +153,7 @@ def groups(history, committed):
         numbers[producer] = max(numbers[producer], int(life) * 1_000_000 + int(number))
     for group, offset in committed.items():
         if numbers[group] != offset:
-            yield "torn-transaction", f"the offset of {group} is {offset}, its last transaction that is there is {numbers[group]}"
+            yield "torn-transaction", f"the offset of {group} is {offset}, but it committed {numbers[group]}"
 
 
 def hanging(history):
@@ -152,8 +162,8 @@ def hanging(history):
             yield "hanging-transaction", f"{partition} is stable up to {stable} of {end}"
 
 
-def judge(history, committed):
+def find_anomalies(history, committed):
     """Returns all anomalies. 'committed' is the final offset of each writer's group."""
-    for look in (places, wholeness, reading, order, copies, hanging):
-        yield from look(history)
+    for rule in (positions, atomicity, reading, order, copies, hanging):
+        yield from rule(history)
     yield from groups(history, committed)
