@@ -1,0 +1,122 @@
+"""Kafka Streams counts words, while its instances and the broker are killed."""
+
+import collections
+import re
+
+import pytest
+
+from harness import KAFKA, Node, Process, wait_for_value, wait_until
+from harness.settings import SHORT_GROUP_SESSIONS, with_minimum, write_properties
+from support.groups import wait_until_settled
+from support.handover import SETTINGS, hand_over
+from support.outputs import rows
+
+pytestmark = [pytest.mark.slow, pytest.mark.needs("kafka", "kcat")]
+
+
+@pytest.fixture
+def node():
+    sessions = with_minimum("group.streams", {"session.timeout.ms": 6000, "heartbeat.interval.ms": 500})
+    with Node(SETTINGS | SHORT_GROUP_SESSIONS | sessions | {"group.streams.num.standby.replicas": 1}) as node:
+        yield node
+        node.stop()
+
+
+@pytest.mark.parametrize(
+    ("guarantee", "protocol"),
+    [("at_least_once", "classic"), ("exactly_once_v2", "classic"), ("exactly_once_v2", "streams")],
+)
+def test_word_counts_keep_their_guarantee_through_kills(node, guarantee, protocol, enter, tmp_path):
+    def start_instance(name):
+        program = KAFKA.program("WordCount", node.bootstrap, name, tmp_path / name, guarantee, protocol, apps=True)
+        enter(program)
+        while (state := program.next_result()) != "RUNNING":
+            assert state == "REBALANCING"
+        return program
+
+    def write_with_both_instances():
+        if protocol == "streams":
+            wait_until(lambda: len(tasks := active_tasks(node)) == 4 and all(tasks), "all threads have tasks")
+        else:
+            wait_until_settled(node, member_count=4)
+        text.write_and_verify()
+        if guarantee == "at_least_once":  # Transaction markers would count as lag.
+            describe = "consumer-groups --describe --group words"
+            wait_for_value(lambda: [row[5] for row in rows(node.kafka_tool(describe), "words")], ["0"] * 8)
+
+    for topic in "text", "counts":
+        node.create_topic(topic, "--partitions 4")
+    text = Text(node, "text", "counts")
+    first = start_instance("first")
+    text.write_and_verify()
+    for topic, policy in ("words-word-repartition", "delete"), ("words-store-changelog", "compact"):
+        description = node.kafka_tool("topics --describe --topic", topic)
+        assert "PartitionCount: 4\t" in description and f"cleanup.policy={policy}" in description
+    second = start_instance("second")
+    write_with_both_instances()
+
+    text.may_count_twice = guarantee == "at_least_once"
+    second.kill()
+    text.write_and_verify()
+    second = start_instance("second")
+    text.write()
+    node.kill()
+    node.start()
+    text.write_and_verify()
+    write_with_both_instances()
+    if protocol == "streams":
+        for _ in "to Kafka", "and back":
+            hand_over(node)
+            text.write_and_verify()
+            wait_for_value(lambda: active_tasks(node), [2] * 4)
+    assert (first.finish(), second.finish()) == (0, 0)
+
+
+def test_the_demo_of_kafkas_documentation_counts_with_rocksdb(node, tmp_path):
+    node.create_topic("streams-plaintext-input")
+    node.create_topic("streams-wordcount-output", "--config cleanup.policy=compact")
+    settings = node.client_config({"state.dir": tmp_path, "commit.interval.ms": 200, "statestore.cache.max.bytes": 0})
+    command = KAFKA.java("org.apache.kafka.streams.examples.wordcount.WordCountDemo", apps=True)
+    with Process("the demo").spawn(command, write_properties(tmp_path / "demo.properties", settings)) as demo:
+        Text(node, "streams-plaintext-input", "streams-wordcount-output -s value=>q").write_and_verify()
+        assert demo.stop() in (0, 143)
+
+
+class Text:
+    """Writes words to one topic, and expects their counts in another."""
+
+    def __init__(self, node, input, output):
+        self.node = node
+        self.input = input
+        self.output = output
+        self.expected = collections.Counter()
+        self.may_count_twice = False
+
+    def write(self):
+        lines = [" ".join(f"word{(line * 7 + n * n) % 23}" for n in range(5)) for line in range(300)]
+        self.expected.update(" ".join(lines).split())
+        self.node.produce(self.input, [f"{key}:{line}" for key, line in enumerate(lines)], "-K: -X partitioner=murmur2")
+
+    def counts(self):
+        latest = collections.Counter()
+        for word, count in map(str.split, self.node.consume(self.output, r"-f '%k %s\n'")):
+            # Otherwise an instance has started with an incomplete changelog.
+            assert int(count) > latest[word] or self.may_count_twice
+            latest[word] = int(count)
+        return latest
+
+    def write_and_verify(self):
+        self.write()
+        wait_for_value(lambda: self.expected - self.counts(), {})
+        assert self.counts() == self.expected or self.may_count_twice
+
+
+def active_tasks(node):
+    """Their number for each thread, once the streams group is stable and all four stores have a standby."""
+    state = node.kafka_tool("streams-groups --describe --group words --state", check=False)
+    members = node.kafka_tool("streams-groups --describe --group words --members", check=False)
+
+    def count(role):
+        return [len(re.findall(r"\d+[,\]]", tasks)) for tasks in re.findall(rf"{role}: ([^A-Z\n]*)", members)]
+
+    return count("ACTIVE") if "Stable" in state and sum(count("STANDBY")) == 4 else []
