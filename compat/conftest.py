@@ -3,6 +3,7 @@
 import contextlib
 import os
 import random
+import re
 from pathlib import Path
 
 import pytest
@@ -12,6 +13,8 @@ from harness.settings import QUICK_GROUPS, REPLICATED
 from support import require
 
 LOG_LINES = 60
+# These files take longest. They start first, so that parallel workers end at about the same time.
+LONGEST = r"test_(clients|tools|mixed_clusters|data_directories|tiered_storage|fault_injection|security|kafka_suite)"
 
 # For a JVM that lives only seconds, an optimizing compiler and garbage collector threads are not worth their cost.
 os.environ.setdefault("KAFKA_OPTS", "-XX:TieredStopAtLevel=1 -XX:-UseG1GC -XX:+UseSerialGC")
@@ -81,6 +84,7 @@ def pytest_collection_modifyitems(config, items):
     for item in items:
         if any(not marker.kwargs.get("reason") for marker in item.iter_markers("flaky")):
             raise pytest.UsageError(f"{item.nodeid} is marked as flaky without a reason")
+    items.sort(key=lambda item: not re.match(LONGEST, item.path.name))
     if not includes_slow_tests(config):
         config.hook.pytest_deselected(items=[item for item in items if item.get_closest_marker("slow")])
         items[:] = [item for item in items if not item.get_closest_marker("slow")]

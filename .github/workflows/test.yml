@@ -6,7 +6,7 @@ on:
   pull_request:
   workflow_call:
     inputs:
-      all: { description: Runs all parts at full length, type: boolean, default: false }
+      all: { description: Also runs the slow tests, type: boolean, default: false }
 
 permissions:
   contents: read

@@ -120,7 +120,7 @@ fn a_full_broker_refuses_producers_and_does_not_hold_up_its_leaders() {
 }
 
 #[test]
-#[ignore = "needs user namespaces: scripts/test --only namespaces"]
+#[ignore = "needs user namespaces: scripts/test -k namespaces"]
 fn producers_stop_at_the_reserve_and_resume_after_each_kind_of_deletion() {
     let disk = SmallDisk::mount();
     let http = free_address();
@@ -149,7 +149,7 @@ fn producers_stop_at_the_reserve_and_resume_after_each_kind_of_deletion() {
 }
 
 #[test]
-#[ignore = "needs user namespaces: scripts/test --only namespaces"]
+#[ignore = "needs user namespaces: scripts/test -k namespaces"]
 fn new_records_do_not_keep_deleted_ones_on_a_nearly_full_disk() {
     let disk = SmallDisk::mount();
     let broker = disk.broker().start();
@@ -163,7 +163,7 @@ fn new_records_do_not_keep_deleted_ones_on_a_nearly_full_disk() {
 }
 
 #[test]
-#[ignore = "needs user namespaces: scripts/test --only namespaces"]
+#[ignore = "needs user namespaces: scripts/test -k namespaces"]
 fn a_broker_survives_and_restarts_on_a_disk_without_a_free_byte() {
     let disk = SmallDisk::mount();
     // Without a reserve, the writes reach the disk.

@@ -33,7 +33,7 @@ fn told(listens: &str, more: &[&str]) -> Vec<String> {
 }
 
 #[test]
-#[ignore = "needs network namespaces: scripts/test --only namespaces"]
+#[ignore = "needs network namespaces: scripts/test -k namespaces"]
 fn without_advertised_listeners_clients_get_the_address_they_connected_to() {
     for listens in ["", "0.0.0.0"] {
         assert_eq!(told(listens, &[]), ["127.0.0.1:9092", "127.0.0.2:9092"], "{listens}");
@@ -41,7 +41,7 @@ fn without_advertised_listeners_clients_get_the_address_they_connected_to() {
 }
 
 #[test]
-#[ignore = "needs network namespaces: scripts/test --only namespaces"]
+#[ignore = "needs network namespaces: scripts/test -k namespaces"]
 fn the_advertised_address_is_the_same_for_all_clients() {
     let advertised = ["--override", "advertised.listeners=PLAINTEXT://127.0.0.3:9092"];
     assert_eq!(told("", &advertised), ["127.0.0.3:9092"; 2]);

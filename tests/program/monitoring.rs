@@ -410,7 +410,7 @@ fn the_web_page_hides_topics_that_anonymous_users_may_not_describe() {
 
 /// Protects against DNS rebinding: a foreign web page whose host name resolves to this node's address.
 #[test]
-#[ignore = "needs a network namespace with the address 192.0.2.2: scripts/test --only namespaces"]
+#[ignore = "needs a network namespace with the address 192.0.2.2: scripts/test -k namespaces"]
 fn foreign_web_pages_cannot_read_data_by_dns_rebinding() {
     let own = "192.0.2.2";
     let folder = TestFolder::make();

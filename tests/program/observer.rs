@@ -1,6 +1,6 @@
 //! Tests a broker's copy of the metadata log against Apache Kafka's own controller and broker.
 //!
-//! This takes a minute and needs Java, so it runs only on request: `scripts/test --only observer`.
+//! This takes a minute and needs Java, so it runs only on request: `scripts/test --all -k observer`.
 //! `KEEP=1` keeps the folders, and `KAFKA_VERSION` selects the release of the controllers.
 
 use crate::remote_log::{first_high_watermark, observe};
@@ -263,7 +263,7 @@ fn snapshots(folder: &Path) -> Vec<String> {
 
 #[allow(clippy::too_many_lines)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs Apache Kafka: scripts/test --only observer"]
+#[ignore = "needs Apache Kafka: scripts/test --all -k observer"]
 async fn a_broker_can_follow_the_metadata_log_of_a_kafka_controller() {
     let kafka = Kafka::start("one", 1);
     let (a, b) = (kafka.folder("a"), kafka.folder("b"));
@@ -381,7 +381,7 @@ async fn a_broker_can_follow_the_metadata_log_of_a_kafka_controller() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs Apache Kafka: scripts/test --only observer"]
+#[ignore = "needs Apache Kafka: scripts/test --all -k observer"]
 async fn a_broker_follows_the_new_leader_after_a_controller_failover() {
     let kafka = Kafka::start("three", 3);
     let cluster_id = kafka.cluster_id();
@@ -409,7 +409,7 @@ async fn a_broker_follows_the_new_leader_after_a_controller_failover() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs Apache Kafka: scripts/test --only observer"]
+#[ignore = "needs Apache Kafka: scripts/test --all -k observer"]
 async fn a_broker_can_follow_a_static_controller_quorum() {
     let kafka = Kafka::start_static("static");
     let (a, cluster_id) = (kafka.folder("a"), kafka.cluster_id());

@@ -1,4 +1,4 @@
-//! The export of the metrics that clients push. `compat/telemetry` does it with real clients.
+//! The export of the metrics that clients push. `compat/tests/test_telemetry.py` has real clients.
 
 use crate::monitoring::free_port;
 use crate::support::client::Client;

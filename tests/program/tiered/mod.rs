@@ -1,4 +1,5 @@
-//! Tiered storage in a folder. `compat/tiered` has real clients, Kafka and S3, and the simulation has a store that fails at random.
+//! Tiered storage in a folder. `compat/tests` has real clients, Kafka and S3, and the simulation has a store that fails
+//! at random.
 
 mod failures;
 mod reads;

@@ -363,7 +363,7 @@ mod tests {
     }
 
     #[test]
-    #[ignore = "needs TMPDIR on ext4, XFS or F2FS: scripts/test --only disk"]
+    #[ignore = "needs TMPDIR on ext4, XFS or F2FS: scripts/test --all -k real_file_system"]
     fn log_sizes_are_known_after_a_process_restart_but_not_after_a_new_mount() {
         let folder = TempDir::new().unwrap();
         let open = |is_intact| Extents::open(folder.path(), is_intact).unwrap();
@@ -390,7 +390,7 @@ mod tests {
     }
 
     #[test]
-    #[ignore = "needs TMPDIR on ext4, XFS or F2FS: scripts/test --only disk"]
+    #[ignore = "needs TMPDIR on ext4, XFS or F2FS: scripts/test --all -k real_file_system"]
     fn the_extents_of_a_start_that_was_killed_while_it_opened_logs_are_incomplete() {
         let folder = TempDir::new().unwrap();
         let open = |is_intact| Extents::open(folder.path(), is_intact).unwrap();
@@ -402,7 +402,7 @@ mod tests {
     }
 
     #[test]
-    #[ignore = "needs TMPDIR on ext4, XFS or F2FS: scripts/test --only disk"]
+    #[ignore = "needs TMPDIR on ext4, XFS or F2FS: scripts/test --all -k real_file_system"]
     fn rows_of_deleted_logs_in_the_extents_file_are_reused() {
         let folder = TempDir::new().unwrap();
         let extents = Extents::open(folder.path(), false).unwrap();

@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    #[ignore = "needs TMPDIR on ext4, XFS or F2FS: scripts/test --only disk"]
+    #[ignore = "needs TMPDIR on ext4, XFS or F2FS: scripts/test --all -k real_file_system"]
     fn a_start_that_is_interrupted_does_not_make_a_folder_a_copy() {
         let folder = TempDir::new().unwrap();
         let folder = folder.path();

@@ -447,7 +447,7 @@ fn later_records_are_flushed_before_the_segments_of_deleted_ones_are_removed() {
 }
 
 #[test]
-#[ignore = "needs TMPDIR on ext4, XFS or F2FS: scripts/test --only disk"]
+#[ignore = "needs TMPDIR on ext4, XFS or F2FS: scripts/test --all -k real_file_system"]
 fn a_kill_at_the_end_of_a_move_keeps_the_new_records_of_a_log_that_was_once_compacted() {
     let broker = Broker::start();
     // Without that, a kill cannot be told from a power failure.

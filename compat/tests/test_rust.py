@@ -1,0 +1,101 @@
+"""Rust tests that need surroundings which `cargo test` cannot give them, and other builds of the workspace."""
+
+import pytest
+
+from harness import ROOT, Kafka, Node, ottla, run
+from harness.paths import TARGET
+from harness.settings import read_properties
+from support.cargo import build_with_all_features, cargo, cargo_test
+
+
+def test_recorded_exchanges_pass_with_portable_io():
+    cargo_test("--test exchanges", OTTLA=ottla(), OTTLA_PORTABLE_IO=1)
+
+
+@pytest.mark.needs("ip", "user-namespaces")
+def test_addresses_in_network_namespaces():
+    network = 'ip link set lo up; ip address add 192.0.2.2/24 dev lo; exec "$@"'
+    wrapper = f"unshare --map-root-user --net sh -ec '{network}' sh"
+    cargo_test("--offline --test program -- --ignored addresses:: monitoring::", wrapper)
+
+
+@pytest.mark.needs("user-namespaces")
+def test_shortages_in_user_namespaces():
+    cargo_test("--test attack -- --ignored shortages::")
+
+
+@pytest.mark.slow
+@pytest.mark.needs("ext4-or-xfs")
+def test_the_log_on_a_real_file_system():
+    (TARGET / "tmp").mkdir(parents=True, exist_ok=True)
+    cargo_test("--lib log:: -- --include-ignored", TMPDIR=TARGET / "tmp")
+
+
+@pytest.mark.slow
+@pytest.mark.needs("kafka")
+def test_an_observer_follows_kafkas_controllers():
+    cargo_test("--test program observer:: -- --ignored --test-threads 1")
+
+
+@pytest.mark.slow
+@pytest.mark.needs("kafka")
+def test_kafka_still_gives_the_recorded_responses():
+    with Node(kind="kafka") as node:
+        cargo_test("--test exchanges", OTTLA=ottla(), BOOTSTRAP_SERVERS=node.address)
+
+
+@pytest.mark.slow
+@pytest.mark.needs("kafka")
+def test_kafka_4_4_still_gives_the_recorded_responses():
+    node = Node(read_properties(ROOT / "protocol-tests/kafka-4.4/server.properties"), "kafka")
+    node.kafka = Kafka("4.4.0")
+    node.format("--release-version 4.4-IV0")
+    with node:
+        cargo_test("--test exchanges kafka_4_4", KAFKA_4_4_SERVERS=node.address)
+
+
+@pytest.mark.slow
+def test_a_build_without_s3_refuses_it():
+    cargo_test("-p ottla-tier --lib settings::")
+
+
+@pytest.mark.slow
+@pytest.mark.needs("kcat")
+def test_a_build_with_all_features_serves_clients():
+    node = Node()
+    node.binary = build_with_all_features()
+    with node:
+        node.produce("orders", ["first"])
+        assert node.consume("orders") == ["first"]
+
+
+@pytest.mark.slow
+@pytest.mark.needs("cargo-clippy", "deb:libkrb5-dev", "deb:libclang-dev")
+@pytest.mark.parametrize("features", ["--no-default-features", "--all-features"])
+def test_clippy_accepts_other_features(features):
+    cargo(f"clippy -p ottla {features} -- -D warnings", CARGO_TARGET_DIR=TARGET / "lints")
+
+
+@pytest.mark.slow
+@pytest.mark.needs("cargo-clippy")
+@pytest.mark.parametrize("cfg", ["simulation", "schedules"])
+def test_clippy_accepts_the_simulated_builds(cfg):
+    command = f"clippy -p ottla --no-default-features --test {cfg} -- -D warnings"
+    cargo(command, CARGO_TARGET_DIR=TARGET / cfg, RUSTFLAGS=f"--cfg={cfg}")
+
+
+@pytest.mark.slow
+def test_all_crates_can_be_packaged():
+    cargo("package --workspace --allow-dirty", CARGO_TARGET_DIR=TARGET / "packaging")
+
+
+@pytest.mark.needs("cargo-deny")
+def test_cargo_deny_accepts_the_dependencies():
+    # Advisories need a database from the internet. The nightly workflow checks them.
+    cargo("deny --workspace --all-features --log-level error check bans licenses sources")
+
+
+@pytest.mark.slow
+@pytest.mark.needs("go")
+def test_the_workflows_are_valid():
+    run(ROOT / "scripts/check-workflows")
