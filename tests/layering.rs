@@ -15,7 +15,6 @@ const OPEN: &[&str] = &[
     "error_code",
     "clock",
     "calendar",
-    "collections",
     "locks",
     "blocking",
     "critical_task",

@@ -7,7 +7,6 @@ use crate::cli::start;
 use crate::tools::commands::Arguments;
 use crate::tools::exit::ToolExit;
 use crate::tools::{feature_levels, say};
-use ottla_base::collections::CollectBTree;
 use ottla_base::config::BrokerConfig;
 use ottla_disk::storage::meta_properties;
 use ottla_disk::storage::meta_properties::MetaProperties;
@@ -147,7 +146,7 @@ fn dependencies(text: &str) -> Result<String, String> {
 
 /// Returns the lines of the command `info`, and its exit code, which is a failure if any log dir has a problem.
 fn info(config: &BrokerConfig) -> (Vec<String>, ExitCode) {
-    let mut folders: BTreeSet<&str> = config.log_dirs().iter().map(String::as_str).collect_btree();
+    let mut folders: BTreeSet<&str> = config.log_dirs().iter().map(String::as_str).collect();
     folders.insert(config.metadata_log_dir());
     let (mut present, mut problems) = (Vec::new(), Vec::new());
     let mut first: Option<MetaProperties> = None;

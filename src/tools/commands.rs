@@ -11,7 +11,6 @@
 
 use crate::tools::exit::ToolExit;
 use crate::tools::{justified, similar};
-use ottla_base::collections::DynSort;
 
 /// Separates the help texts in a help file.
 const NEXT: &str = "\n\nusage: ";
@@ -391,7 +390,7 @@ impl Parser {
             .iter()
             .flat_map(|option| option.names.iter().map(move |name| (*name, option)));
         let mut meant: Vec<(&str, &OptionDeclaration)> = all.filter(|(known, _)| known.starts_with(name)).collect();
-        meant.dyn_sort_by_key(|(name, _)| *name);
+        meant.sort_by_key(|(name, _)| *name);
         match meant[..] {
             [] => Ok(None),
             [(_, only)] => Ok(Some(only)),

@@ -6,7 +6,6 @@
 use crate::tools::exit::ToolExit;
 use crate::tools::options::Options;
 use crate::tools::{admin, java_exceptions, java_order, say, text_of};
-use ottla_base::collections::{CollectBTree, DynSort};
 use ottla_base::error_code::ErrorCode;
 use ottla_base::json::Json;
 use ottla_base::system::Instant;
@@ -37,7 +36,7 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
     say("Executing records delete operation");
     let mut outcomes = delete(&mut client, &wanted).await;
     say("Records delete operation completed:");
-    outcomes.dyn_sort_by(|(one, _), (other, _)| one.cmp(other));
+    outcomes.sort_by(|(one, _), (other, _)| one.cmp(other));
     for (partition, outcome) in outcomes {
         say(match outcome {
             Ok(start) => format!("partition: {partition}\tlow_watermark: {start}"),
@@ -108,7 +107,7 @@ fn is_moving((_, outcome): &(TopicPartition, Result<i64, Failure>)) -> bool {
 
 /// Looks up the leaders, and sends each of them one request for its partitions.
 async fn delete_once(client: &mut Client, wanted: &Offsets) -> Outcomes {
-    let topics: BTreeSet<&str> = wanted.keys().map(|partition| partition.topic.as_str()).collect_btree();
+    let topics: BTreeSet<&str> = wanted.keys().map(|partition| partition.topic.as_str()).collect();
     let mut outcomes = Outcomes::new();
     let mut by_leader: BTreeMap<NodeId, Vec<(&TopicPartition, i64)>> = BTreeMap::new();
     for topic in topics {

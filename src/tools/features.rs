@@ -6,7 +6,6 @@
 use crate::tools::commands::{Arguments, NotRun};
 use crate::tools::exit::ToolExit;
 use crate::tools::{Bootstrap, connect, feature_levels, java_exceptions, say};
-use ottla_base::collections::{CollectBTree, DynSort};
 use ottla_client::client::failure::Failure;
 use ottla_client::client::{Client, To};
 use ottla_decisions::metadata::feature::METADATA_VERSION;
@@ -79,13 +78,13 @@ async fn describe(client: &mut Client, node: Option<i32>) -> Result<(), String> 
         .finalized_features
         .iter()
         .map(|feature| (feature.name.as_str(), feature.max_version_level))
-        .collect_btree();
+        .collect();
     let epoch = match told.finalized_features_epoch {
         ..0 => "-".to_owned(),
         epoch => epoch.to_string(),
     };
     let mut supported: Vec<_> = told.supported_features.iter().collect();
-    supported.dyn_sort_by_key(|feature| feature.name.as_str());
+    supported.sort_by_key(|feature| feature.name.as_str());
     for feature in supported {
         let name = feature.name.as_str();
         let current = finalized.get(name).copied().unwrap_or(0);

@@ -8,7 +8,6 @@ use crate::tools::options::Options;
 use crate::tools::output::Output;
 use crate::tools::topics::{all_topics, pattern};
 use crate::tools::{admin, complain, java_exceptions, output, say};
-use ottla_base::collections::CollectBTree;
 use ottla_base::json::Json;
 use ottla_base::topics::is_internal;
 use ottla_client::client::failure::Failure;
@@ -71,7 +70,7 @@ async fn show(arguments: &[String]) -> Result<(), GetOffsetsError> {
         partitions.map(move |partition| TopicPartition::new(name, partition.partition_index))
     });
     let wanted = partitions.filter(|partition| rules.iter().any(|rule| rule.includes(partition)));
-    let wanted: BTreeMap<TopicPartition, i64> = wanted.map(|partition| (partition, time)).collect_btree();
+    let wanted: BTreeMap<TopicPartition, i64> = wanted.map(|partition| (partition, time)).collect();
     if wanted.is_empty() {
         let reason = "Could not match any topic-partitions with the specified filters";
         return Err(GetOffsetsError::Said(reason.to_owned()));

@@ -3,7 +3,6 @@
 //! A `HashMap` is iterated bucket by bucket, so its order follows from the hash codes of the keys and the number of
 //! buckets. Within a bucket, entries keep the order of their insertion; the sorting here is stable for that reason.
 
-use ottla_base::collections::DynSort;
 use ottla_client::client::partitions::TopicPartition;
 use ottla_messages::describe_client_quotas_response::EntryData;
 
@@ -54,7 +53,7 @@ fn sort_by_hash<T>(entries: &mut [T], capacity: usize, hash: impl Fn(&T) -> u32)
     while entries.len() * 4 > buckets * 3 {
         buckets *= 2;
     }
-    entries.dyn_sort_by_key(|entry| {
+    entries.sort_by_key(|entry| {
         // Like `HashMap`, mix the upper half of the hash code into the lower one before choosing the bucket.
         let hash = hash(entry);
         (hash ^ hash >> 16) as usize & (buckets - 1)

@@ -6,7 +6,6 @@
 use crate::tools::exit::ToolExit;
 use crate::tools::options::Options;
 use crate::tools::{admin, java_exceptions, java_order, say};
-use ottla_base::collections::CollectBTree;
 use ottla_base::json::Json;
 use ottla_base::types::NodeId;
 use ottla_client::client::To;
@@ -32,10 +31,10 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
             .split(',')
             .filter(|entry| !entry.is_empty()))
     };
-    let topics: BTreeSet<&str> = entries("topic-list")?.collect_btree();
+    let topics: BTreeSet<&str> = entries("topic-list")?.collect();
     let thrown = |failure: Failure| ToolExit::failed(java_exceptions::exception(&failure));
     let known = client.brokers("listNodes").await.map_err(thrown)?;
-    let known: BTreeSet<NodeId> = known.into_iter().map(|(id, _)| id).collect_btree();
+    let known: BTreeSet<NodeId> = known.into_iter().map(|(id, _)| id).collect();
     let asked: Result<BTreeSet<NodeId>, ToolExit> = entries("broker-list")?
         .map(|id| {
             id.parse()
@@ -43,7 +42,7 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
         })
         .collect();
     let asked = asked?;
-    let missing: BTreeSet<NodeId> = asked.difference(&known).copied().collect_btree();
+    let missing: BTreeSet<NodeId> = asked.difference(&known).copied().collect();
     if !missing.is_empty() {
         return Err(ToolExit::failed(format!(
             "ERROR: The given brokers do not exist from --broker-list: {}. Current existent brokers: {}",

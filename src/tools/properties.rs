@@ -2,7 +2,6 @@
 
 use crate::tools::exit::ToolExit;
 use crate::tools::options::Options;
-use ottla_base::collections::CollectBTree;
 use ottla_base::config::{Properties, properties};
 use std::io;
 
@@ -20,9 +19,7 @@ pub fn in_file(file: &str) -> Result<Properties, ToolExit> {
 /// Parses arguments like `key=value`. A key alone has an empty value.
 pub fn of_words(words: &[&str]) -> Properties {
     let pairs = words.iter().map(|word| word.split_once('=').unwrap_or((word, "")));
-    pairs
-        .map(|(key, value)| (key.to_owned(), value.to_owned()))
-        .collect_btree()
+    pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
 }
 
 /// Reads the properties from a file, if the option `file` is given, and adds those from the option `words`.

@@ -14,7 +14,6 @@
 pub mod blocking;
 pub mod calendar;
 pub mod clock;
-pub mod collections;
 pub mod config;
 pub mod critical_task;
 pub mod error_code;

@@ -7,7 +7,6 @@
 mod lines;
 
 use crate::logging::lines::Lines;
-use ottla_base::collections::CollectBTree;
 use ottla_base::config::loggers::{Loggers, ROOT};
 use ottla_base::locks::Mutex;
 use std::collections::BTreeMap;
@@ -178,7 +177,7 @@ impl Loggers for Logging {
         let loggers = LOGGERS.iter().chain([&(ROOT, ROOT)]);
         loggers
             .map(|(name, module)| ((*name).to_owned(), shown(module)))
-            .collect_btree()
+            .collect()
     }
 
     fn set(&self, logger: &str, wanted: &str) {

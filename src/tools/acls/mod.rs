@@ -10,7 +10,6 @@ use crate::tools::acls::binding::{Entry, Lists, Pattern, lines};
 use crate::tools::exit::ToolExit;
 use crate::tools::options::Options;
 use crate::tools::{Bootstrap, connect, java_exceptions, java_order, say};
-use ottla_base::collections::CollectBTree;
 use ottla_client::client::failure::Failure;
 use ottla_client::client::{Client, To};
 use ottla_decisions::auth::resource::{Operation, PatternType, Permission, ResourceType};
@@ -91,7 +90,7 @@ async fn add(client: &mut Client, options: &Options) -> Result<(), ToolExit> {
             say(format_args!("Acl (pattern={pattern}, entry={entry}) already exists."));
         }
         if !new.is_empty() {
-            let new = new.into_iter().cloned().collect_btree();
+            let new = new.into_iter().cloned().collect();
             say(format_args!(
                 "Adding ACLs for resource `{pattern}`: \n {}\n",
                 lines(&new)
@@ -207,10 +206,10 @@ async fn list(client: &mut Client, options: &Options) -> Result<(), ToolExit> {
         say(format_args!("ACLs for principal `{principal}`"));
         let own = lists.iter().filter_map(|(pattern, entries)| {
             let own = entries.iter().filter(|entry| entry.principal == principal);
-            let own: BTreeSet<Entry> = own.cloned().collect_btree();
+            let own: BTreeSet<Entry> = own.cloned().collect();
             (!own.is_empty()).then(|| (pattern.clone(), own))
         });
-        show(&own.collect_btree());
+        show(&own.collect());
     }
     Ok(())
 }

@@ -4,7 +4,6 @@ use crate::tools::acls::binding::{Entry, Lists, Pattern};
 use crate::tools::acls::executing;
 use crate::tools::exit::ToolExit;
 use crate::tools::options::Options;
-use ottla_base::collections::CollectBTree;
 use ottla_decisions::auth::resource::{CLUSTER_NAME, Operation, PatternType, Permission, ResourceType};
 use std::collections::BTreeSet;
 
@@ -103,7 +102,7 @@ pub fn patterns(options: &Options) -> Result<BTreeSet<Pattern>, ToolExit> {
             pattern_type: pattern_type.code(),
         })
     });
-    let mut patterns: BTreeSet<Pattern> = named.collect_btree();
+    let mut patterns: BTreeSet<Pattern> = named.collect();
     // `--idempotent` is a right on the cluster, too. The cluster has only a literal name.
     if pattern_type == PatternType::Literal && (options.has("cluster") || options.has("idempotent")) {
         patterns.insert(cluster());

@@ -6,7 +6,6 @@ use crate::tools::options::Options;
 use crate::tools::topic_configs::source;
 use crate::tools::topics::all_topics;
 use crate::tools::{java_order, say};
-use ottla_base::collections::DynSort;
 use ottla_base::error_code::ErrorCode;
 use ottla_client::client::failure::Failure;
 use ottla_client::client::{Client, To};
@@ -189,6 +188,6 @@ pub async fn configs(
     };
     let shown = |entry: &DescribeConfigsResourceResult| all || own.is_none_or(|own| entry.config_source == own);
     let mut entries: Vec<DescribeConfigsResourceResult> = found.configs.into_iter().filter(shown).collect();
-    entries.dyn_sort_by(|one, other| one.name.cmp(&other.name));
+    entries.sort_by(|one, other| one.name.cmp(&other.name));
     Ok(entries)
 }

@@ -9,7 +9,6 @@ use crate::tools::options::Options;
 use crate::tools::output::text_or_null;
 use crate::tools::topic_configs::source;
 use crate::tools::{output, scram_users};
-use ottla_base::collections::CollectBTree;
 use ottla_base::error_code::ErrorCode;
 use ottla_base::json::Json;
 use ottla_client::client::Client;
@@ -82,7 +81,7 @@ async fn add_quotas(client: &mut Client, entities: &Entities, described: &mut De
             .values
             .iter()
             .map(|quota| pair(&quota.key, quota.value.to_string()));
-        described.entry(entity.collect_btree()).or_default().extend(quotas);
+        described.entry(entity.collect()).or_default().extend(quotas);
     }
     Ok(())
 }

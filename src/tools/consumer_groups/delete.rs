@@ -6,7 +6,6 @@ use crate::tools::group_offsets::delete::Outcomes;
 use crate::tools::group_offsets::{delete, error};
 use crate::tools::options::Options;
 use crate::tools::{java_exceptions, java_order, say};
-use ottla_base::collections::CollectBTree;
 use ottla_client::client::Client;
 use std::collections::BTreeSet;
 
@@ -14,7 +13,7 @@ use std::collections::BTreeSet;
 pub async fn groups(client: &mut Client, options: &Options) -> Result<(), ToolExit> {
     let mut deleted = Vec::new();
     let mut failed = Vec::new();
-    let meant: BTreeSet<String> = meant(client, options).await?.into_iter().collect_btree();
+    let meant: BTreeSet<String> = meant(client, options).await?.into_iter().collect();
     for id in meant {
         match delete::group(client, &id).await {
             Ok(()) => deleted.push(id),

@@ -7,7 +7,6 @@ use crate::tools::group_offsets::error;
 use crate::tools::options::Options;
 use crate::tools::output::Output;
 use crate::tools::{complain, output, say};
-use ottla_base::collections::{CollectBTree, DynSort};
 use ottla_client::client::Client;
 use ottla_client::client::coordinators::CoordinatorKey;
 use ottla_client::client::offsets::{Committed, committed};
@@ -96,8 +95,8 @@ async fn rows<'a>(client: &mut Client, group: &'a Group) -> Result<Vec<Row<'a>>,
         .iter()
         .filter(|member| !member.assigned.is_empty())
         .collect();
-    readers.dyn_sort_by_key(|member| Reverse(member.assigned.len()));
-    let assigned: BTreeSet<&TopicPartition> = readers.iter().flat_map(|member| &member.assigned).collect_btree();
+    readers.sort_by_key(|member| Reverse(member.assigned.len()));
+    let assigned: BTreeSet<&TopicPartition> = readers.iter().flat_map(|member| &member.assigned).collect();
     let left = committed.keys().filter(|partition| !assigned.contains(partition));
     let read = readers
         .iter()
@@ -118,13 +117,10 @@ async fn ends(
     client: &mut Client,
     partitions: impl Iterator<Item = &TopicPartition> + Clone,
 ) -> Result<BTreeMap<TopicPartition, i64>, ToolExit> {
-    let topics = partitions
-        .clone()
-        .map(|partition| partition.topic.as_str())
-        .collect_btree();
+    let topics = partitions.clone().map(|partition| partition.topic.as_str()).collect();
     let leaders = client.leaders(&topics).await.map_err(wrapped)?;
     let led = partitions.filter(|partition| leaders.get(partition) != Some(&None));
-    let wanted = led.map(|partition| (partition.clone(), LATEST)).collect_btree();
+    let wanted = led.map(|partition| (partition.clone(), LATEST)).collect();
     let found = client.offsets(&wanted).await.map_err(wrapped)?;
     let ends = found
         .into_iter()

@@ -1,7 +1,6 @@
 //! Describes consumer groups, both of the classic protocol and of the consumer protocol (KIP-848).
 
 use crate::tools::consumer_groups::PROTOCOL_TYPES;
-use ottla_base::collections::CollectBTree;
 use ottla_base::error_code::ErrorCode;
 use ottla_client::client::Client;
 use ottla_client::client::coordinators::CoordinatorKey;
@@ -122,7 +121,7 @@ fn partitions(assignment: &described::Assignment) -> BTreeSet<TopicPartition> {
         let partitions = topic.partitions.iter();
         partitions.map(|index| TopicPartition::new(topic.topic_name.as_str(), *index))
     });
-    partitions.collect_btree()
+    partitions.collect()
 }
 
 /// Describes a group with DescribeGroups. If that fails, `told` replaces its error message.
@@ -185,5 +184,5 @@ fn assigned(member: &DescribedGroupMember) -> BTreeSet<TopicPartition> {
         let partitions = topic.partitions.into_iter();
         partitions.map(move |index| TopicPartition::new(name.as_str(), index))
     });
-    partitions.collect_btree()
+    partitions.collect()
 }

@@ -6,7 +6,6 @@ use crate::tools::group_offsets::reset::named_partitions;
 use crate::tools::options::Options;
 use crate::tools::table::widest;
 use crate::tools::{java_exceptions, say};
-use ottla_base::collections::DynSort;
 use ottla_base::error_code::ErrorCode;
 use ottla_client::client::Client;
 use ottla_client::client::coordinators::CoordinatorKey;
@@ -66,7 +65,7 @@ fn show(outcomes: &Outcomes) {
     let mut lines = line("TOPIC", "PARTITION", "STATUS");
     let mut sorted: Vec<_> = outcomes.iter().collect();
     // Topic and number are sorted as one text, so partition 10 comes before partition 2.
-    sorted.dyn_sort_by_key(|((topic, index), _)| format!("{topic}{}", index.unwrap_or(-1)));
+    sorted.sort_by_key(|((topic, index), _)| format!("{topic}{}", index.unwrap_or(-1)));
     for ((topic, index), outcome) in sorted {
         let index = index.map_or_else(|| "-".to_owned(), |index| index.to_string());
         lines += &match outcome {

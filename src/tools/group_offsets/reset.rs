@@ -6,7 +6,6 @@ use crate::tools::options::Options;
 use crate::tools::output::Output;
 use crate::tools::table::widest;
 use crate::tools::{complain, java_order, output, say, text_of};
-use ottla_base::collections::CollectBTree;
 use ottla_base::system;
 use ottla_client::client::failure::Failure;
 use ottla_client::client::partitions::{EARLIEST, LATEST, Leaders, TopicPartition};
@@ -65,10 +64,7 @@ pub async fn partitions_of(
     for topic in named {
         partitions.extend(named_partitions(options, topic)?);
     }
-    let leaders = client
-        .leaders(&whole.into_iter().collect_btree())
-        .await
-        .map_err(failed)?;
+    let leaders = client.leaders(&whole.into_iter().collect()).await.map_err(failed)?;
     partitions.extend(leaders.into_keys());
     Ok(partitions)
 }
@@ -93,10 +89,7 @@ pub fn named_partitions(options: &Options, text: &str) -> Result<Vec<TopicPartit
 
 /// Checks that all partitions exist and have leaders.
 pub async fn check(client: &mut Client, partitions: &[TopicPartition]) -> Result<(), OffsetsError> {
-    let topics = partitions
-        .iter()
-        .map(|partition| partition.topic.as_str())
-        .collect_btree();
+    let topics = partitions.iter().map(|partition| partition.topic.as_str()).collect();
     let leaders: Leaders = client.leaders(&topics).await.map_err(wrapped)?;
     let names = |wrong: &dyn Fn(&TopicPartition) -> bool| {
         let wrong = partitions.iter().filter(|partition| wrong(partition));
@@ -122,12 +115,7 @@ pub async fn target(
     partitions: Vec<TopicPartition>,
     numbers: NumberOptions,
 ) -> Result<Offsets, OffsetsError> {
-    let all = |offset: i64| -> Offsets {
-        partitions
-            .iter()
-            .map(|partition| (partition.clone(), offset))
-            .collect_btree()
-    };
+    let all = |offset: i64| -> Offsets { partitions.iter().map(|partition| (partition.clone(), offset)).collect() };
     if let Some(offset) = numbers.to_offset {
         return within_logs(client, all(offset)).await;
     }
@@ -177,12 +165,7 @@ async fn found(client: &mut Client, wanted: &Offsets) -> Result<Offsets, Offsets
 
 /// Replaces offsets outside of the log by its start or end. Prints a warning for each of them.
 async fn within_logs(client: &mut Client, wanted: Offsets) -> Result<Offsets, OffsetsError> {
-    let everywhere = |offset: i64| -> Offsets {
-        wanted
-            .keys()
-            .map(|partition| (partition.clone(), offset))
-            .collect_btree()
-    };
+    let everywhere = |offset: i64| -> Offsets { wanted.keys().map(|partition| (partition.clone(), offset)).collect() };
     let starts = found(client, &everywhere(EARLIEST)).await?;
     let ends = found(client, &everywhere(LATEST)).await?;
     let within = wanted.into_iter().map(|(partition, offset)| {
@@ -200,7 +183,7 @@ async fn within_logs(client: &mut Client, wanted: Offsets) -> Result<Offsets, Of
         ));
         (partition, limit)
     });
-    Ok(within.collect_btree())
+    Ok(within.collect())
 }
 
 /// Finds the first offset since a time, or the end of the log if there is none.
@@ -219,7 +202,7 @@ async fn at_time(client: &mut Client, options: &Options, wanted: &Offsets) -> Re
             format_args!("\nWarn: Partition {index} from topic {topic} is empty. Falling back to latest known offset."),
         );
     }
-    let later = later.into_iter().map(|partition| (partition, LATEST)).collect_btree();
+    let later = later.into_iter().map(|partition| (partition, LATEST)).collect();
     offsets.extend(found(client, &later).await?);
     Ok(offsets)
 }
@@ -230,11 +213,7 @@ async fn to_current(client: &mut Client, id: &str, partitions: Vec<TopicPartitio
     let (kept, new): (Vec<_>, Vec<_>) = partitions
         .into_iter()
         .partition(|partition| committed.contains_key(partition));
-    let mut offsets = found(
-        client,
-        &new.into_iter().map(|partition| (partition, LATEST)).collect_btree(),
-    )
-    .await?;
+    let mut offsets = found(client, &new.into_iter().map(|partition| (partition, LATEST)).collect()).await?;
     let kept = kept.into_iter().filter_map(|partition| {
         let offset = committed.get(&partition)?.offset;
         Some((partition, offset))

@@ -5,7 +5,6 @@ use crate::tools::reassign_partitions::execute::timeout;
 use crate::tools::reassign_partitions::plan::{Dirs, ReassignmentPlan};
 use crate::tools::reassign_partitions::{ReassignmentError, dirs, joined, moves, plural, throttles};
 use crate::tools::{say, say_on};
-use ottla_base::collections::CollectBTree;
 use ottla_client::client::Client;
 use std::collections::BTreeMap;
 
@@ -43,7 +42,7 @@ pub async fn run(client: &mut Client, options: &Options, text: &str) -> Result<(
     let back = places
         .into_iter()
         .filter_map(|(replica, place)| Some((replica, place.current.filter(|_| place.future.is_some())?)));
-    let back: Dirs = back.collect_btree();
+    let back: Dirs = back.collect();
     if back.is_empty() {
         // Kafka's tool does not end this line.
         say_on("None of the specified partition moves are active.");

@@ -6,7 +6,6 @@ use crate::tools::reassign_partitions::moves::Moves;
 use crate::tools::reassign_partitions::plan::ReassignmentPlan;
 use crate::tools::reassign_partitions::{Replica, dirs, moves, plural};
 use crate::tools::{complain, progress};
-use ottla_base::collections::CollectBTree;
 use ottla_base::types::NodeId;
 use ottla_client::client::Client;
 use ottla_client::client::failure::Failure;
@@ -77,7 +76,7 @@ pub async fn wait(client: &mut Client, plan: &ReassignmentPlan) -> Result<(), Fa
 async fn measure(client: &mut Client, plan: Option<&ReassignmentPlan>) -> Result<Copied, Failure> {
     let mut moving: Moves = moves::current(client).await?;
     if let Some(plan) = plan {
-        let planned: BTreeSet<&TopicPartition> = plan.partitions.iter().map(|(partition, _)| partition).collect_btree();
+        let planned: BTreeSet<&TopicPartition> = plan.partitions.iter().map(|(partition, _)| partition).collect();
         moving.retain(|partition, _| planned.contains(partition));
     }
     let replica = |partition: &TopicPartition, broker: &NodeId| Replica {

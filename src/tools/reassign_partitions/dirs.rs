@@ -6,7 +6,6 @@
 use crate::tools::reassign_partitions::plan::{Assignment, Dirs};
 use crate::tools::reassign_partitions::{ReassignmentError, Replica, joined, plural};
 use crate::tools::say;
-use ottla_base::collections::CollectBTree;
 use ottla_base::error_code::ErrorCode;
 use ottla_base::system::Instant;
 use ottla_base::types::NodeId;
@@ -47,8 +46,8 @@ pub async fn places(
 ) -> Result<BTreeMap<Replica, ReplicaDirs>, Failure> {
     let mut places: BTreeMap<Replica, ReplicaDirs> = replicas
         .map(|replica| (replica.clone(), ReplicaDirs::default()))
-        .collect_btree();
-    let brokers: BTreeSet<NodeId> = places.keys().map(|replica| replica.broker).collect_btree();
+        .collect();
+    let brokers: BTreeSet<NodeId> = places.keys().map(|replica| replica.broker).collect();
     for broker in brokers {
         let own = places.keys().filter(|replica| replica.broker == broker);
         let topics = by_topic(own.map(|replica| (&replica.partition, ())));
@@ -97,7 +96,7 @@ pub async fn current(client: &mut Client, assignment: &Assignment) -> Result<Dir
     Ok(places
         .into_iter()
         .filter_map(|(replica, place)| Some((replica, place.current?)))
-        .collect_btree())
+        .collect())
 }
 
 /// Moves replicas to other log dirs. Retries for replicas that are not on their broker yet, until the time limit.
@@ -130,7 +129,7 @@ pub async fn move_replicas(client: &mut Client, mut pending: Dirs, timeout: Dura
 /// Starts moves between log dirs. Returns the replicas that are moving now.
 async fn start(client: &mut Client, wanted: &Dirs) -> Result<BTreeSet<Replica>, ReassignmentError> {
     let mut started = BTreeSet::new();
-    let brokers: BTreeSet<NodeId> = wanted.keys().map(|replica| replica.broker).collect_btree();
+    let brokers: BTreeSet<NodeId> = wanted.keys().map(|replica| replica.broker).collect();
     for broker in brokers {
         let mut dirs: BTreeMap<&str, Vec<&TopicPartition>> = BTreeMap::new();
         for (replica, dir) in wanted.iter().filter(|(replica, _)| replica.broker == broker) {

@@ -4,7 +4,6 @@ use crate::tools::options::Options;
 use crate::tools::reassign_partitions::plan::{Assignment, ReassignmentPlan};
 use crate::tools::reassign_partitions::{ReassignmentError, dirs, joined, moves, plan, plural, throttles};
 use crate::tools::{java_order, say};
-use ottla_base::collections::CollectBTree;
 use ottla_base::error_code::ErrorCode;
 use ottla_base::types::NodeId;
 use ottla_client::client::Client;
@@ -49,14 +48,14 @@ pub async fn run(client: &mut Client, options: &Options, text: &str) -> Result<(
         throttles::limit(client, &moving, &wanted, &current, rate).await?;
     }
     if let Some(rate) = dirs_rate {
-        let brokers = plan.dirs.keys().map(|replica| replica.broker).collect_btree();
+        let brokers = plan.dirs.keys().map(|replica| replica.broker).collect();
         throttles::limit_dirs(client, &brokers, rate).await?;
     }
     let targets = wanted
         .iter()
         .map(|(partition, replicas)| (partition.clone(), Some(replicas.clone())));
     let allowed = !options.has("disallow-replication-factor-change");
-    let refused = moves::alter(client, &targets.collect_btree(), allowed).await?;
+    let refused = moves::alter(client, &targets.collect(), allowed).await?;
     if !refused.is_empty() {
         return Err(ReassignmentError::Told(format!(
             "Error reassigning partition(s):{}",
@@ -85,7 +84,7 @@ pub fn timeout(options: &Options) -> Result<Duration, ReassignmentError> {
 /// Fails if the plan names a broker that the cluster does not list at the moment.
 async fn check_brokers(client: &mut Client, wanted: &Assignment) -> Result<(), ReassignmentError> {
     let known = client.brokers("listNodes").await?;
-    let brokers: BTreeSet<NodeId> = wanted.values().flatten().copied().collect_btree();
+    let brokers: BTreeSet<NodeId> = wanted.values().flatten().copied().collect();
     match brokers.iter().find(|broker| !known.iter().any(|(id, _)| id == *broker)) {
         Some(unknown) => Err(ReassignmentError::Error(format!("Unknown broker id {unknown}"))),
         None => Ok(()),
@@ -94,7 +93,7 @@ async fn check_brokers(client: &mut Client, wanted: &Assignment) -> Result<(), R
 
 /// Returns the current replicas of the partitions that are to move. Fails if one of them does not exist.
 async fn current(client: &mut Client, wanted: &Assignment) -> Result<Assignment, Failure> {
-    let topics = wanted.keys().map(|partition| partition.topic.as_str()).collect_btree();
+    let topics = wanted.keys().map(|partition| partition.topic.as_str()).collect();
     let mut current = moves::replicas(client, &topics).await?;
     current.retain(|partition, _| wanted.contains_key(partition));
     let mut missing: Vec<&TopicPartition> = wanted

@@ -4,7 +4,6 @@ use crate::tools::options::Options;
 use crate::tools::reassign_partitions::plan::{Assignment, Dirs};
 use crate::tools::reassign_partitions::{ReassignmentError, dirs, moves, plan};
 use crate::tools::say;
-use ottla_base::collections::CollectBTree;
 use ottla_base::json::Json;
 use ottla_base::system;
 use ottla_base::types::NodeId;
@@ -37,7 +36,7 @@ pub async fn run(client: &mut Client, options: &Options, text: &str) -> Result<(
             "List of topics to reassign contains duplicate entries: [{twice}]"
         )));
     }
-    let current = moves::replicas(client, &topics.iter().map(String::as_str).collect_btree()).await?;
+    let current = moves::replicas(client, &topics.iter().map(String::as_str).collect()).await?;
     let dirs = dirs::current(client, &current).await?;
     let brokers = usable(client, &wanted, !options.has("disable-rack-aware")).await?;
     let proposed = propose(&current, &brokers)?;

@@ -2,7 +2,6 @@
 
 use crate::tools::reassign_partitions::joined;
 use crate::tools::reassign_partitions::plan::Assignment;
-use ottla_base::collections::CollectBTree;
 use ottla_base::error_code::ErrorCode;
 use ottla_base::types::NodeId;
 use ottla_client::client::failure::Failure;
@@ -31,7 +30,7 @@ pub async fn current(client: &mut Client) -> Result<Moves, Failure> {
         let partitions = topic.partitions.into_iter();
         partitions.map(move |partition| (TopicPartition::new(name.as_str(), partition.partition_index), partition))
     });
-    Ok(topics.collect_btree())
+    Ok(topics.collect())
 }
 
 /// Returns the text of `--list`.

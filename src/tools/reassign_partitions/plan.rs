@@ -7,7 +7,6 @@
 //! ```
 
 use crate::tools::reassign_partitions::{Replica, joined};
-use ottla_base::collections::CollectBTree;
 use ottla_base::json::Json;
 use ottla_base::types::NodeId;
 use ottla_client::client::partitions::TopicPartition;
@@ -101,7 +100,7 @@ impl ReassignmentPlan {
         });
         let lists: Vec<String> = lists.collect();
         if lists.is_empty() {
-            Ok(self.partitions.iter().cloned().collect_btree())
+            Ok(self.partitions.iter().cloned().collect())
         } else {
             Err(format!(
                 "Partition replica lists may not contain duplicate entries: {}",

@@ -8,7 +8,6 @@ use crate::tools::reassign_partitions::moves::Moves;
 use crate::tools::reassign_partitions::plan::Assignment;
 use crate::tools::reassign_partitions::{joined, plural};
 use crate::tools::{java_order, say};
-use ottla_base::collections::CollectBTree;
 use ottla_base::config::Properties;
 use ottla_base::types::NodeId;
 use ottla_client::client::Client;
@@ -37,12 +36,12 @@ type Flows = BTreeMap<TopicPartition, (BTreeSet<NodeId>, BTreeSet<NodeId>)>;
 fn flows(moves: &Moves, wanted: &Assignment, current: &Assignment) -> Flows {
     let mut flows: Flows = Flows::new();
     for (partition, moving) in moves {
-        let to: BTreeSet<NodeId> = moving.adding_replicas.iter().copied().collect_btree();
+        let to: BTreeSet<NodeId> = moving.adding_replicas.iter().copied().collect();
         let from = moving.replicas.iter().copied().filter(|broker| !to.contains(broker));
-        flows.insert(partition.clone(), (from.collect_btree(), to));
+        flows.insert(partition.clone(), (from.collect(), to));
     }
     for (partition, replicas) in wanted {
-        let now = || current.get(partition).into_iter().flatten().copied().collect_btree();
+        let now = || current.get(partition).into_iter().flatten().copied().collect();
         // If the partition is already moving, its senders stay the same: replicas that are still being added may not
         // have the data.
         let from: BTreeSet<NodeId> = flows.remove(partition).map_or_else(now, |(from, _)| from);
@@ -50,17 +49,14 @@ fn flows(moves: &Moves, wanted: &Assignment, current: &Assignment) -> Flows {
             .iter()
             .copied()
             .filter(|broker| !from.contains(broker))
-            .collect_btree();
+            .collect();
         flows.insert(partition.clone(), (from, to));
     }
     flows
 }
 
 fn set(pairs: impl IntoIterator<Item = (&'static str, String)>) -> Changes {
-    let added: Properties = pairs
-        .into_iter()
-        .map(|(key, value)| (key.to_owned(), value))
-        .collect_btree();
+    let added: Properties = pairs.into_iter().map(|(key, value)| (key.to_owned(), value)).collect();
     Changes {
         added,
         deleted: Vec::new(),
@@ -95,11 +91,7 @@ pub async fn limit(
         let values = replicas.iter().map(joined);
         alter(client, TOPICS, topic, &set(REPLICAS.into_iter().zip(values))).await?;
     }
-    let brokers: BTreeSet<NodeId> = flows
-        .values()
-        .flat_map(|(from, to)| from.union(to))
-        .copied()
-        .collect_btree();
+    let brokers: BTreeSet<NodeId> = flows.values().flat_map(|(from, to)| from.union(to)).copied().collect();
     for broker in brokers {
         let rates = RATES.into_iter().map(|key| (key, rate.to_string()));
         alter(client, BROKERS, &broker.to_string(), &set(rates)).await?;
@@ -132,7 +124,7 @@ pub async fn clear(client: &mut Client, partitions: &[(TopicPartition, Vec<NodeI
     let known = known.iter().map(|(id, _)| *id);
     let brokers: BTreeSet<NodeId> = known
         .chain(partitions.iter().flat_map(|(_, replicas)| replicas).copied())
-        .collect_btree();
+        .collect();
     say(format_args!(
         "Clearing broker-level throttles on broker{} {}",
         plural(brokers.len()),
@@ -145,7 +137,7 @@ pub async fn clear(client: &mut Client, partitions: &[(TopicPartition, Vec<NodeI
     let topics: BTreeSet<&str> = partitions
         .iter()
         .map(|(partition, _)| partition.topic.as_str())
-        .collect_btree();
+        .collect();
     let mut topics: Vec<&str> = topics.into_iter().collect();
     java_order::sort(&mut topics, java_order::DEFAULT_CAPACITY, |topic| topic);
     say(format_args!(

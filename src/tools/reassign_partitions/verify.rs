@@ -4,7 +4,6 @@ use crate::tools::reassign_partitions::dirs::ReplicaDirs;
 use crate::tools::reassign_partitions::plan::ReassignmentPlan;
 use crate::tools::reassign_partitions::{ReassignmentError, Replica, dirs, joined, moves, throttles};
 use crate::tools::say;
-use ottla_base::collections::CollectBTree;
 use ottla_base::error_code::ErrorCode;
 use ottla_base::types::NodeId;
 use ottla_client::client::Client;
@@ -25,7 +24,7 @@ pub async fn run(
         .partitions
         .iter()
         .map(|(partition, replicas)| (partition, replicas))
-        .collect_btree();
+        .collect();
     let mut is_reached = true;
     for (partition, target) in targets {
         lines += &if moving.contains_key(partition) {

@@ -8,7 +8,6 @@ use crate::tools::options::Options;
 use crate::tools::share_groups::{TOOL, described, failed, start_offsets};
 use crate::tools::table::widest;
 use crate::tools::{java_exceptions, java_order, say};
-use ottla_base::collections::CollectBTree;
 use ottla_base::types::ErrorCode;
 use ottla_client::client::Client;
 use ottla_client::client::coordinators::CoordinatorKey;
@@ -119,10 +118,7 @@ async fn alter(client: &mut Client, id: &str, offsets: &Offsets) -> Result<(), F
     let code = |answer: &AlterShareGroupOffsetsResponse| answer.error_code;
     let answer = client.ask_coordinator(0, "alterShareGroupOffsets", CoordinatorKey::Group(id), &request, code);
     let answer = answer.await?;
-    let mut codes: BTreeMap<TopicPartition, i16> = offsets
-        .keys()
-        .map(|key| (key.clone(), answer.error_code))
-        .collect_btree();
+    let mut codes: BTreeMap<TopicPartition, i16> = offsets.keys().map(|key| (key.clone(), answer.error_code)).collect();
     for topic in &answer.responses {
         for result in topic.partitions.iter().filter(|result| result.error_code != 0) {
             codes.insert(
@@ -139,7 +135,7 @@ async fn alter(client: &mut Client, id: &str, offsets: &Offsets) -> Result<(), F
 /// Deletes a group's state of whole topics, and prints the result for each.
 pub async fn delete_offsets(client: &mut Client, options: &Options) -> Result<(), ToolExit> {
     let id = options.text("group")?.unwrap_or_default();
-    let topics: BTreeSet<&str> = options.texts("topic").into_iter().collect_btree();
+    let topics: BTreeSet<&str> = options.texts("topic").into_iter().collect();
     let answer = delete_topics(client, id, &topics).await;
     let outcome = |topic: &str| {
         let results = &answer.as_ref().map_err(Failure::clone)?.responses;

@@ -5,7 +5,6 @@ use crate::tools::options::Options;
 use crate::tools::share_groups::{DESCRIBE_CALL, TOOL, described, failed, start_offsets};
 use crate::tools::table::widest;
 use crate::tools::{complain, java_exceptions, say};
-use ottla_base::collections::DynSort;
 use ottla_client::client::Client;
 use ottla_client::client::coordinators::CoordinatorKey;
 use ottla_client::client::failure::Failure;
@@ -120,7 +119,7 @@ fn show_members(group: &DescribedGroup, verbose: bool) {
         "ASSIGNMENT",
     ]);
     let mut sorted: Vec<&Member> = group.members.iter().collect();
-    sorted.dyn_sort_by_key(|member| &member.member_id);
+    sorted.sort_by_key(|member| &member.member_id);
     for member in sorted {
         let topics = member.assignment.topic_partitions.iter();
         let count: usize = topics.map(|topic| topic.partitions.len()).sum();

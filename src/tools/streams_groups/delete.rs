@@ -8,7 +8,6 @@ use crate::tools::group_tool::quoted;
 use crate::tools::options::Options;
 use crate::tools::streams_groups::{TOOL, described, input_partitions, internal_topics};
 use crate::tools::{java_exceptions, java_order, say};
-use ottla_base::collections::CollectBTree;
 use ottla_base::types::ErrorCode;
 use ottla_client::client::Client;
 use ottla_messages::list_groups_response::ListedGroup;
@@ -114,7 +113,7 @@ pub async fn offsets(client: &mut Client, options: &Options) -> Result<(), ToolE
     let group = options.text("group")?.unwrap_or_default();
     let mut outcomes = Outcomes::new();
     let partitions = if options.has("all-input-topics") {
-        input_partitions(client, group).await?.into_iter().collect_btree()
+        input_partitions(client, group).await?.into_iter().collect()
     } else {
         delete::wanted(client, options, options.texts("input-topic"), &mut outcomes).await?
     };

@@ -6,7 +6,6 @@ use crate::tools::options::Options;
 use crate::tools::streams_groups::{DESCRIBE_CALL, TOOL, described, subtopologies, thrown, wrapped};
 use crate::tools::table::widest;
 use crate::tools::{java_order, say};
-use ottla_base::collections::CollectBTree;
 use ottla_client::client::coordinators::CoordinatorKey;
 use ottla_client::client::partitions::{EARLIEST, LATEST, TopicPartition};
 use ottla_client::client::{Client, offsets};
@@ -204,10 +203,7 @@ async fn active_partitions(client: &mut Client, group: &DescribedGroup) -> Resul
             }
         }
     }
-    let topics = partitions
-        .iter()
-        .map(|partition| partition.topic.as_str())
-        .collect_btree();
+    let topics = partitions.iter().map(|partition| partition.topic.as_str()).collect();
     let existing = client.leaders(&topics).await.map_err(thrown)?.into_keys();
     Ok(existing.filter(|partition| partitions.contains(partition)).collect())
 }
@@ -218,10 +214,7 @@ async fn look_up(
     partitions: &[TopicPartition],
     which: i64,
 ) -> Result<BTreeMap<TopicPartition, i64>, ToolExit> {
-    let wanted = partitions
-        .iter()
-        .map(|partition| (partition.clone(), which))
-        .collect_btree();
+    let wanted = partitions.iter().map(|partition| (partition.clone(), which)).collect();
     let found = client.offsets(&wanted).await.map_err(thrown)?.into_iter();
     found
         .map(|(partition, offset)| Ok((partition, offset.map_err(thrown)?)))

@@ -7,7 +7,6 @@ use crate::tools::group_offsets::{OffsetsError, error};
 use crate::tools::options::Options;
 use crate::tools::streams_groups::{TOOL, described, ended, failed, input_partitions, internal_topics, wrapped};
 use crate::tools::{java_exceptions, java_order, say};
-use ottla_base::collections::CollectBTree;
 use ottla_base::types::ErrorCode;
 use ottla_client::client::partitions::TopicPartition;
 use ottla_client::client::{Client, offsets};
@@ -98,7 +97,7 @@ async fn delete_topics(client: &mut Client, options: &Options, group: &Described
             .texts("delete-internal-topic")
             .into_iter()
             .map(str::to_owned)
-            .collect_btree()
+            .collect()
     };
     let why = match internal_topics::delete(client, &topics).await.first() {
         None => return,

@@ -4,7 +4,6 @@ use crate::tools::exit::ToolExit;
 use crate::tools::options::Options;
 use crate::tools::output::Output;
 use crate::tools::{complain, say};
-use ottla_base::collections::CollectBTree;
 use ottla_base::config::{BrokerConfig, Properties, topic};
 use ottla_base::types::NodeId;
 use std::collections::BTreeSet;
@@ -159,7 +158,7 @@ fn read_assignment(text: &str) -> Result<Vec<Vec<NodeId>>, ToolExit> {
         });
         let ids: Vec<NodeId> = ids.collect::<Result<_, _>>()?;
         let mut seen = BTreeSet::new();
-        let twice: BTreeSet<NodeId> = ids.iter().copied().filter(|id| !seen.insert(*id)).collect_btree();
+        let twice: BTreeSet<NodeId> = ids.iter().copied().filter(|id| !seen.insert(*id)).collect();
         if !twice.is_empty() {
             let twice: Vec<String> = twice.iter().map(NodeId::to_string).collect();
             return Err(ToolExit::failed(format!(
@@ -213,5 +212,5 @@ fn default_broker() -> Properties {
         ("controller.quorum.bootstrap.servers", "localhost:9093"),
     ];
     let pairs = needed.map(|(name, value)| (name.to_owned(), value.to_owned()));
-    pairs.into_iter().collect_btree()
+    pairs.into_iter().collect()
 }

@@ -9,7 +9,6 @@ use crate::tools::output::{Output, number_or_null, numbers, text_or_null};
 use crate::tools::topic_configs::configs;
 use crate::tools::topics::{all_topics, existing};
 use crate::tools::{java_order, output, say};
-use ottla_base::collections::{CollectBTree, DynSort};
 use ottla_base::json::Json;
 use ottla_base::types::{ErrorCode, NodeId, Uuid};
 use ottla_client::client::failure::Failure;
@@ -369,7 +368,7 @@ async fn by_metadata(client: &mut Client, topics: Vec<MetadataRequestTopic>) -> 
             last_eligible: None,
         });
         let mut partitions: Vec<Partition> = partitions.collect();
-        partitions.dyn_sort_by_key(|partition| partition.index);
+        partitions.sort_by_key(|partition| partition.index);
         described.push(Described {
             name: topic.name.unwrap_or_default().into(),
             id: topic.topic_id,
@@ -403,5 +402,5 @@ async fn moves(client: &mut Client, topics: &[Described]) -> Result<Moves, ToolE
         let partitions = topic.partitions.into_iter();
         partitions.map(move |partition| ((name.to_string(), partition.partition_index), partition))
     });
-    Ok(topics.collect_btree())
+    Ok(topics.collect())
 }

@@ -10,7 +10,6 @@ use crate::tools::exit::ToolExit;
 use crate::tools::table;
 use crate::tools::transactions::producers::producers;
 use crate::tools::transactions::{failed, listings, partitions, state_of};
-use ottla_base::collections::CollectBTree;
 use ottla_base::error_code::ErrorCode;
 use ottla_base::system;
 use ottla_base::types::NodeId;
@@ -139,7 +138,7 @@ async fn unknown_to_coordinators(
     let ids: BTreeMap<i64, String> = known
         .into_iter()
         .map(|(_, state)| (state.producer_id, state.transactional_id.into()))
-        .collect_btree();
+        .collect();
     for (producer, transactions) in open {
         // The partitions on which the coordinator will end this producer's transaction. There are none if no
         // coordinator knows the producer.

@@ -19,7 +19,6 @@ use crate::client::failure::Failure;
 use crate::client::link::Link;
 use crate::client::settings::ClientSettings;
 use compact_str::CompactString;
-use ottla_base::collections::DynSort;
 use ottla_base::config::voters::Address;
 use ottla_base::error_code::ErrorCode;
 use ottla_base::protocol::any_request::{AnyAnswer, AnyRequest};
@@ -331,12 +330,12 @@ impl Client {
         let is_named = |address: &Address| self.brokers.iter().any(|(_, named)| named == address);
         let mut choices = all.len();
         if !self.brokers.is_empty() {
-            all.dyn_sort_by_key(|address| !is_named(address));
+            all.sort_by_key(|address| !is_named(address));
             choices = all.partition_point(is_named);
         }
         all[..choices].rotate_left(self.turn.checked_rem(choices).unwrap_or(0));
         let is_open = |address: &Address| self.open.iter().any(|link| link.address == *address);
-        all.dyn_sort_by_key(|address| (!is_open(address), self.avoided.as_ref() == Some(address)));
+        all.sort_by_key(|address| (!is_open(address), self.avoided.as_ref() == Some(address)));
         all
     }
 

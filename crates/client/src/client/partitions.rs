@@ -2,7 +2,6 @@
 
 use crate::client::failure::Failure;
 use crate::client::{BACKOFF, Client};
-use ottla_base::collections::CollectBTree;
 use ottla_base::error_code::ErrorCode;
 use ottla_base::system::Instant;
 use ottla_base::types::NodeId;
@@ -90,8 +89,7 @@ impl Client {
         let mut attempts = 0;
         loop {
             let missing = wanted.iter().filter(|(partition, _)| !found.contains_key(*partition));
-            let missing: BTreeMap<&TopicPartition, i64> =
-                missing.map(|(partition, time)| (partition, *time)).collect_btree();
+            let missing: BTreeMap<&TopicPartition, i64> = missing.map(|(partition, time)| (partition, *time)).collect();
             if missing.is_empty() {
                 return Ok(found);
             }
@@ -113,7 +111,7 @@ impl Client {
         wanted: &BTreeMap<&TopicPartition, i64>,
         found: &mut BTreeMap<TopicPartition, Result<i64, Failure>>,
     ) -> Result<(), Failure> {
-        let topics = wanted.keys().map(|partition| partition.topic.as_str()).collect_btree();
+        let topics = wanted.keys().map(|partition| partition.topic.as_str()).collect();
         let mut leaders = Leaders::new();
         for topic in self.topics("listOffsets(api=METADATA)", Some(&topics)).await?.topics {
             let name = topic.name.unwrap_or_default();

@@ -8,7 +8,6 @@ use crate::auth::resource::{Operation, PatternType, Permission, Resource, Resour
 use crate::auth::subnet::Subnet;
 use crate::metadata::acls::WILDCARD;
 use crate::metadata::{Acl, Acls};
-use ottla_base::collections::CollectBTree;
 use ottla_base::config::Properties;
 use std::collections::BTreeSet;
 use std::fmt;
@@ -153,7 +152,7 @@ impl Authorizer {
         let denied: BTreeSet<(bool, &str)> = denied
             .iter()
             .map(|acl| (is_literal(acl), acl.resource_name.as_str()))
-            .collect_btree();
+            .collect();
         let is_denied = |acl: &Acl| {
             let name = acl.resource_name.as_str();
             let mut ends = name.char_indices().map(|(at, letter)| at + letter.len_utf8());

@@ -9,7 +9,6 @@ use crate::controller::change::BrokerTransition;
 use crate::controller::{Controller, Moment, Note, Outcome, Refusal};
 use crate::metadata::{Broker, MetadataRecord, feature};
 use ottla_base::clock::Uptime;
-use ottla_base::collections::CollectBTree;
 use ottla_base::types::{ErrorCode, NodeId, Uuid};
 use ottla_messages::broker_heartbeat_request::BrokerHeartbeatRequest;
 use ottla_messages::broker_heartbeat_response::BrokerHeartbeatResponse;
@@ -150,7 +149,7 @@ impl Controller {
     /// A broker needs at least one log dir, and each id must be unique in the cluster.
     fn check_directories(&self, request: &BrokerRegistrationRequest) -> Result<(), Refusal> {
         let refuse = |message: String| Err(Refusal::new(ErrorCode::InvalidRegistration, message));
-        let wanted: BTreeSet<Uuid> = request.log_dirs.iter().copied().collect_btree();
+        let wanted: BTreeSet<Uuid> = request.log_dirs.iter().copied().collect();
         if wanted.is_empty() {
             return refuse("No directories specified in request".to_owned());
         }
@@ -541,7 +540,7 @@ fn endpoints(request: &BrokerRegistrationRequest) -> Result<Vec<BrokerEndpoint>,
 /// before.
 fn directories_cordoned(broker: &Broker, cordoned: Option<&[Uuid]>) -> Option<MetadataRecord> {
     let wanted = cordoned?;
-    let set = |ids: &[Uuid]| ids.iter().copied().collect_btree::<BTreeSet<Uuid>>();
+    let set = |ids: &[Uuid]| ids.iter().copied().collect::<BTreeSet<Uuid>>();
     if broker.cordoned.as_deref().map(set) == Some(set(wanted)) {
         return None;
     }

@@ -6,7 +6,6 @@
 
 use crate::controller::Controller;
 use crate::metadata::{LeaderRecovery, MetadataRecord, NO_LEADER, Partition, Topic, UNCHANGED_LEADER};
-use ottla_base::collections::CollectBTree;
 use ottla_base::types::{NodeId, Uuid};
 use ottla_messages::partition_change_record::PartitionChangeRecord;
 use std::collections::BTreeSet;
@@ -181,7 +180,7 @@ impl PartitionChange<'_> {
             self.eligible.clear();
             return;
         }
-        let candidates: BTreeSet<NodeId> = self.eligible.iter().chain(&self.partition.isr).copied().collect_btree();
+        let candidates: BTreeSet<NodeId> = self.eligible.iter().chain(&self.partition.isr).copied().collect();
         let keeps = |replica: &NodeId| {
             let remains = self.partition.replicas.contains(replica) && self.replicas.contains(replica);
             remains && !self.isr.contains(replica) && self.comings.crashed != Some(*replica)

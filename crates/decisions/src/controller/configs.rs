@@ -5,7 +5,6 @@ use crate::controller::refusal::answer;
 use crate::controller::{Action, Caller, Controller, Outcome, Refusal, check_topic_name};
 use crate::metadata::{ConfigResource, MetadataRecord, ResourceKind, Topic};
 use compact_str::CompactString;
-use ottla_base::collections::CollectBTree;
 use ottla_base::config::alter::{Change, Operation, ResourceType, Rules};
 use ottla_base::config::{ConfigError, Properties, alter, keys};
 use ottla_base::types::ErrorCode;
@@ -100,7 +99,7 @@ impl Controller {
         });
         let alter =
             |resource: &ConfigResource, change: &Properties| self.replace_resource(resource, change, caller.forwarded);
-        let outcome = self.alter_each(caller, wanted.collect_btree(), request.validate_only, alter);
+        let outcome = self.alter_each(caller, wanted.collect(), request.validate_only, alter);
         outcome.map(|rows| {
             let row = |row: ResourceResult| {
                 let (error_code, error_message) = answer(&row.result);
@@ -429,10 +428,7 @@ fn changes(configs: &[incremental_alter_configs_request::AlterableConfig]) -> Ve
         operation: Operation::from(config.config_operation),
         value: config.value.as_ref().map(|value| value.to_string()),
     };
-    let last: BTreeMap<&CompactString, Change> = configs
-        .iter()
-        .map(|config| (&config.name, change(config)))
-        .collect_btree();
+    let last: BTreeMap<&CompactString, Change> = configs.iter().map(|config| (&config.name, change(config))).collect();
     last.into_values().collect()
 }
 
@@ -441,7 +437,7 @@ fn values(configs: &[alter_configs_request::AlterableConfig]) -> Properties {
     let given = configs
         .iter()
         .filter_map(|config| Some((config.name.to_string(), config.value.as_ref()?.to_string())));
-    given.collect_btree()
+    given.collect()
 }
 
 #[cfg(test)]

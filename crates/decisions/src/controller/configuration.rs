@@ -2,7 +2,6 @@
 //! metadata log.
 
 use crate::metadata::{ConfigMap, ConfigResource, Image};
-use ottla_base::collections::CollectBTree;
 use ottla_base::config::{BrokerConfig, LiveConfig, Properties, TopicConfig};
 use ottla_base::types::NodeId;
 use std::collections::BTreeSet;
@@ -63,5 +62,5 @@ pub(super) fn properties(values: &ConfigMap) -> Properties {
     values
         .iter()
         .map(|(name, value)| (name.to_string(), value.to_string()))
-        .collect_btree()
+        .collect()
 }

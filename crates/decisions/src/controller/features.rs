@@ -3,7 +3,6 @@
 use crate::controller::{Caller, Controller, Outcome, Refusal};
 use crate::metadata::{ConfigResource, MetadataRecord, MetadataVersion, ResourceKind, VersionRange, feature};
 use compact_str::CompactString;
-use ottla_base::collections::CollectBTree;
 use ottla_base::types::{ErrorCode, NodeId};
 use ottla_messages::clear_elr_record::ClearElrRecord;
 use ottla_messages::config_record::ConfigRecord;
@@ -53,8 +52,7 @@ impl Controller {
                 (key.max_version_level, UpgradeType::from_code(key.upgrade_type)),
             )
         };
-        let updates: BTreeMap<CompactString, (i16, UpgradeType)> =
-            request.feature_updates.iter().map(update).collect_btree();
+        let updates: BTreeMap<CompactString, (i16, UpgradeType)> = request.feature_updates.iter().map(update).collect();
         let records: Result<Vec<Vec<MetadataRecord>>, Refusal> = updates
             .iter()
             .map(|(name, (level, kind))| self.update_feature(name, *level, *kind))

@@ -3,7 +3,6 @@
 use crate::controller::change::Election;
 use crate::controller::{Controller, Outcome, Refusal};
 use crate::metadata::{LeaderRecovery, MetadataRecord, Partition, Topic, UNCHANGED_LEADER};
-use ottla_base::collections::CollectBTree;
 use ottla_base::system::rules::{Rule, holds};
 use ottla_base::types::{ErrorCode, NodeId};
 use ottla_messages::alter_partition_request::AlterPartitionRequest;
@@ -187,7 +186,7 @@ fn check_isr(
     wanted: &request::PartitionData,
     isr: &[(NodeId, i64)],
 ) -> Result<LeaderRecovery, ErrorCode> {
-    let distinct: BTreeSet<NodeId> = isr.iter().map(|(id, _)| *id).collect_btree();
+    let distinct: BTreeSet<NodeId> = isr.iter().map(|(id, _)| *id).collect();
     let assigned = distinct.iter().all(|id| partition.replicas.contains(id));
     if distinct.len() != isr.len() || !assigned || !distinct.contains(&partition.leader) {
         return Err(ErrorCode::InvalidRequest);

@@ -7,7 +7,6 @@ use crate::controller::change::Election;
 use crate::controller::refusal::answer;
 use crate::controller::{Controller, Outcome, Refusal};
 use crate::metadata::{MetadataRecord, Partition, Topic};
-use ottla_base::collections::CollectBTree;
 use ottla_base::types::{ErrorCode, NodeId};
 use ottla_messages::alter_partition_reassignments_request::{
     AlterPartitionReassignmentsRequest, ReassignablePartition,
@@ -214,7 +213,7 @@ impl Controller {
 
 /// Ids that are in `these` but not in `those`, in ascending order.
 fn without(these: &[NodeId], those: &[NodeId]) -> Vec<NodeId> {
-    let difference: BTreeSet<NodeId> = these.iter().filter(|id| !those.contains(id)).copied().collect_btree();
+    let difference: BTreeSet<NodeId> = these.iter().filter(|id| !those.contains(id)).copied().collect();
     difference.into_iter().collect()
 }
 
@@ -225,7 +224,7 @@ fn check_factor(partition: &Partition, wanted: usize) -> Result<(), Refusal> {
         .iter()
         .chain(&partition.adding)
         .filter(|id| !partition.removing.contains(id));
-    let current = stays.collect_btree::<BTreeSet<_>>().len();
+    let current = stays.collect::<BTreeSet<_>>().len();
     if current == wanted {
         return Ok(());
     }

@@ -1,7 +1,6 @@
 //! CreateTopics: checks names, assignments and configs. A topic is created completely or not at all.
 
 use crate::controller::{Action, Caller, Controller, MAX_RECORDS_PER_COMMAND, Moment, Outcome, Refusal};
-use ottla_base::collections::{CollectBTree, DynSort};
 use ottla_base::config::alter::{Change, Operation};
 use ottla_base::config::{Properties, describe};
 
@@ -181,7 +180,7 @@ impl Controller {
             .configs
             .iter()
             .map(|c| (c.name.to_string(), c.value.as_ref().map(text)));
-        let set: BTreeMap<_, _> = set.collect_btree();
+        let set: BTreeMap<_, _> = set.collect();
         let set = set.into_iter().map(|(name, value)| Change {
             name,
             operation: Operation::Set,
@@ -221,7 +220,7 @@ impl Controller {
             factor = Some(assignment.broker_ids.len());
             partitions.push(self.assigned_partition(index, &assignment.broker_ids)?);
         }
-        partitions.dyn_sort_by_key(|partition| partition.index);
+        partitions.sort_by_key(|partition| partition.index);
         if (0..)
             .zip(&partitions)
             .any(|(place, partition)| partition.index != place)
@@ -314,9 +313,9 @@ impl Controller {
             .configs
             .iter()
             .filter_map(|c| Some((c.name.to_string(), c.value.as_ref()?.to_string())));
-        let own: Properties = set.collect_btree();
+        let own: Properties = set.collect();
         let mut configs = describe::created_topic(&self.configuration.live, &own);
-        configs.dyn_sort_by(|one, other| one.name.cmp(&other.name));
+        configs.sort_by(|one, other| one.name.cmp(&other.name));
         let configs = configs.into_iter().map(|entry| CreatableTopicConfigs {
             name: entry.name.into(),
             value: entry.value.filter(|_| !entry.sensitive).map(|value| value.into()),

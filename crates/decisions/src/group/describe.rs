@@ -6,7 +6,6 @@ use crate::group::groups::Group;
 use crate::group::streams::NOT_READY;
 use crate::group::{Client, Filter, Groups, hash};
 use compact_str::{CompactString, format_compact};
-use ottla_base::collections::DynSort;
 use ottla_base::types::ErrorCode;
 use ottla_messages::delete_groups_response::DeletableGroupResult;
 use ottla_messages::describe_groups_response::DescribedGroup;
@@ -61,7 +60,7 @@ impl Groups {
             (has_state && fits(types, &row.group_type)).then_some(row)
         });
         let mut listed: Vec<_> = listed.collect();
-        listed.dyn_sort_by_key(|row| hash::place_in_table(&row.group_id));
+        listed.sort_by_key(|row| hash::place_in_table(&row.group_id));
         listed
     }
 

@@ -2,7 +2,6 @@
 
 use crate::metadata::{ConfigResource, Image, Topic};
 use compact_str::CompactString;
-use ottla_base::collections::CollectBTree;
 use ottla_base::types::{NodeId, PartitionId, Uuid};
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
@@ -62,17 +61,17 @@ impl Changes {
         let changed = resources
             .into_iter()
             .filter(|resource| old.config(resource) != new.config(resource));
-        changes.configs = changed.cloned().collect_btree();
+        changes.configs = changed.cloned().collect();
         let brokers = old.brokers.keys().chain(new.brokers.keys());
         changes.brokers = brokers
             .filter(|id| old.broker(**id) != new.broker(**id))
             .copied()
-            .collect_btree();
+            .collect();
         let users = old.scram.keys().chain(new.scram.keys());
         changes.scram = users
             .filter(|user| old.scram.get(*user) != new.scram.get(*user))
             .cloned()
-            .collect_btree();
+            .collect();
         changes
     }
 

@@ -3,7 +3,6 @@
 use crate::metadata::directory;
 use bytes::Bytes;
 use compact_str::CompactString;
-use ottla_base::collections::CollectBTree;
 use ottla_base::types::{NodeId, Uuid};
 use ottla_messages::access_control_entry_record::AccessControlEntryRecord;
 use ottla_messages::client_quota_record::EntityData;
@@ -82,7 +81,7 @@ impl Broker {
                 .features
                 .iter()
                 .map(|feature| (feature.name.clone(), range(feature)))
-                .collect_btree(),
+                .collect(),
             rack: record.rack.clone(),
             fenced: record.fenced,
             in_controlled_shutdown: record.in_controlled_shutdown,
@@ -192,7 +191,7 @@ impl Controller {
             incarnation: record.incarnation_id,
             zk_migration_ready: record.zk_migration_ready,
             endpoints: record.end_points.iter().map(endpoint).collect(),
-            features: record.features.iter().map(feature).collect_btree(),
+            features: record.features.iter().map(feature).collect(),
         }
     }
 
@@ -291,7 +290,7 @@ pub struct QuotaEntity(pub Vec<(CompactString, Option<CompactString>)>);
 impl QuotaEntity {
     /// If a type has several names, the last one counts.
     pub fn new(parts: impl IntoIterator<Item = (CompactString, Option<CompactString>)>) -> QuotaEntity {
-        let sorted: BTreeMap<_, _> = parts.into_iter().collect_btree();
+        let sorted: BTreeMap<_, _> = parts.into_iter().collect();
         QuotaEntity(sorted.into_iter().collect())
     }
 

@@ -3,7 +3,6 @@
 use crate::metadata::{ConfigResource, Image, ResourceKind};
 use crate::share::DeadLetterTopic;
 use ottla_base::calendar;
-use ottla_base::collections::CollectBTree;
 use ottla_base::config::{BrokerConfig, Properties, group};
 
 /// Where a group begins to read a partition for which it has no state.
@@ -38,9 +37,7 @@ impl ShareSettings {
     pub fn of(id: &str, image: &Image, config: &BrokerConfig) -> ShareSettings {
         let own = image.config(&ConfigResource::new(ResourceKind::Group, id));
         let own = own.iter().flat_map(|own| own.iter());
-        let given: Properties = own
-            .map(|(key, text)| (key.to_string(), text.to_string()))
-            .collect_btree();
+        let given: Properties = own.map(|(key, text)| (key.to_string(), text.to_string())).collect();
         let values = (!given.is_empty())
             .then(|| group::effective(config, &given).ok())
             .flatten();

@@ -9,7 +9,6 @@ use crate::transaction::state::TransactionStatus;
 use crate::transaction::transaction::Transaction;
 use crate::transaction::{Command, Marker, Reply};
 use compact_str::CompactString;
-use ottla_base::collections::CollectBTree;
 use ottla_base::machine::{Decision, Machine, Ticket};
 use ottla_base::types::{ErrorCode, ProducerEpoch, ProducerId};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -226,7 +225,7 @@ impl Machine for Transactions {
     fn loaded(&mut self, world: &CoordinatorInputs) -> Decision<Transactions> {
         self.skips_endings = true;
         if world.has_lost_records {
-            self.outdated = self.known.values().map(|known| known.producer.id).collect_btree();
+            self.outdated = self.known.values().map(|known| known.producer.id).collect();
         }
         let context = &mut CommandContext::new(world);
         for (id, known) in &self.known {

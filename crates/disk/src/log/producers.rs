@@ -7,7 +7,6 @@ use crate::log::verification::{Proof, Verifications};
 use crate::storage::producer_snapshot::ProducerEntry;
 use crate::storage::txn_index::AbortedTxn;
 use ottla_base::clock::ClockStep;
-use ottla_base::collections::DynSort;
 use ottla_base::record::batch::Batch;
 use ottla_base::record::control::EndMarker;
 use ottla_base::record::header::BatchHeader;
@@ -327,7 +326,7 @@ impl Producers {
 
     pub fn to_snapshot(&self) -> Vec<ProducerEntry> {
         let mut entries: Vec<ProducerEntry> = self.iter().map(|(id, producer)| entry(id, producer)).collect();
-        entries.dyn_sort_by_key(|entry| entry.producer_id);
+        entries.sort_by_key(|entry| entry.producer_id);
         entries
     }
 

@@ -25,7 +25,6 @@ use crate::storage::segment::Segment;
 use crate::storage::txn_index::AbortedTxn;
 use crate::storage::{epoch_checkpoint, folder, limits, partition_metadata, replace};
 use ottla_base::clock::ClockStep;
-use ottla_base::collections::DynSort;
 use ottla_base::locks::atomic::{AtomicBool, AtomicI64, Ordering};
 use ottla_base::locks::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use ottla_base::record::header::BatchHeader;
@@ -586,7 +585,7 @@ impl Log {
             .iter()
             .map(|(id, producer)| active(id, producer))
             .collect();
-        found.dyn_sort_by_key(|producer| producer.producer_id);
+        found.sort_by_key(|producer| producer.producer_id);
         found
     }
 

@@ -1,7 +1,6 @@
 //! `meta.properties`: the node, cluster and directory id of a log dir, as a Java properties file.
 
 use crate::storage::replace::{read_small, replace};
-use ottla_base::collections::CollectBTree;
 use ottla_base::types::{NodeId, Uuid};
 use std::collections::BTreeMap;
 use std::io;
@@ -45,7 +44,7 @@ fn decode(text: &str) -> Result<MetaProperties, String> {
         .filter(|line| !line.starts_with(['#', '!']))
         .filter_map(|line| line.split_once(['=', ':']))
         .map(|(key, value)| (key.trim(), value.trim()))
-        .collect_btree();
+        .collect();
     let value = |key: &str| {
         values
             .get(key)

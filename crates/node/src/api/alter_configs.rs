@@ -10,7 +10,6 @@ use crate::quorum::active_controller::Stopped;
 use crate::services::{ControllerAccess, ControllerRequest, Metadata};
 use crate::session::context::Context;
 use compact_str::CompactString;
-use ottla_base::collections::CollectBTree;
 use ottla_base::config::alter::{Change, Operation};
 use ottla_base::config::{Properties, alter};
 use ottla_base::types::ErrorCode;
@@ -88,7 +87,7 @@ fn judge(cx: &Context, metadata: &Metadata, resource: &AlterConfigsResource) -> 
             let values = changes
                 .iter()
                 .filter_map(|change| Some((change.name.clone(), change.value.clone()?)));
-            let values: Properties = values.collect_btree();
+            let values: Properties = values.collect();
             let name = &resource.resource_name;
             judge_broker(cx, &changes, || {
                 alter::check_broker_replacement(&metadata.live(), name, &values)

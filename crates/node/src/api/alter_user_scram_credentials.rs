@@ -7,7 +7,6 @@
 use crate::quorum::active_controller::Stopped;
 use crate::services::{ControllerAccess, ControllerRequest};
 use crate::session::context::Context;
-use ottla_base::collections::CollectBTree;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::Operation;
 use ottla_decisions::controller::{Caller, Controller, Moment, Outcome};
@@ -42,7 +41,7 @@ impl ControllerRequest for AlterUserScramCredentialsRequest {
         let deletions = self.deletions.iter().map(|deletion| &deletion.name);
         let users: BTreeSet<_> = deletions
             .chain(self.upsertions.iter().map(|upsertion| &upsertion.name))
-            .collect_btree();
+            .collect();
         let refused = users.into_iter().map(|user| AlterUserScramCredentialsResult {
             user: user.clone(),
             error_code: error.code(),

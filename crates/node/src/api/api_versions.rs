@@ -10,7 +10,6 @@ use crate::api::{APIS, IntoOutcome, TELEMETRY};
 use crate::services::{ControllerAccess, Metadata, Process};
 use crate::session::context::Context;
 use crate::session::outcome::Outcome;
-use ottla_base::collections::DynSort;
 use ottla_base::protocol::header::Prefix;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::metadata::feature;
@@ -112,7 +111,7 @@ fn api_keys(cx: &Context, process: &Process, metadata: &Metadata, controller: &C
         })
     });
     let mut keys: Vec<ApiVersion> = told.collect();
-    keys.dyn_sort_by_key(|row| row.api_key);
+    keys.sort_by_key(|row| row.api_key);
     keys
 }
 

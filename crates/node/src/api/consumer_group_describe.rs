@@ -4,7 +4,6 @@
 use crate::api_common::duplicates::each_once;
 use crate::services::{Coordination, Metadata, only};
 use crate::session::context::Context;
-use ottla_base::collections::CollectBTree;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::group::Command;
@@ -59,7 +58,7 @@ fn without_hidden_topics(cx: &Context, group: DescribedGroup) -> DescribedGroup 
     let members = group.members.iter();
     let assignments = members.flat_map(|member| [&member.assignment, &member.target_assignment]);
     let topics = assignments.flat_map(|assignment| &assignment.topic_partitions);
-    let topics: BTreeSet<&str> = topics.map(|topic| topic.topic_name.as_str()).collect_btree();
+    let topics: BTreeSet<&str> = topics.map(|topic| topic.topic_name.as_str()).collect();
     if topics
         .into_iter()
         .all(|topic| cx.allows(Operation::Describe, Resource::Topic(topic)))

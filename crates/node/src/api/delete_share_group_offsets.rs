@@ -4,7 +4,6 @@ use crate::api_common::duplicates::each_once;
 use crate::api_common::share_states::delete_states;
 use crate::services::{Coordination, Metadata};
 use crate::session::context::Context;
-use ottla_base::collections::CollectBTree;
 use ottla_base::types::{ErrorCode, Uuid};
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::share::ShareError;
@@ -48,7 +47,7 @@ async fn delete(
     };
     let names = each_once(request.topics.into_iter().map(|topic| topic.topic_name).collect());
     let topics: Vec<_> = names.map(|name| (id_of(&name), name)).collect();
-    let ids = topics.iter().filter_map(|(id, _)| id.ok()).collect_btree();
+    let ids = topics.iter().filter_map(|(id, _)| id.ok()).collect();
     let mut deleted = delete_states(coordinators, &request.group_id, Some(ids)).await?;
     let results = topics.into_iter().map(|(id, topic_name)| {
         let no_state = || {

@@ -9,7 +9,6 @@ use crate::services::Metadata;
 use crate::session::context::Context;
 use crate::session::outcome::Reply;
 use compact_str::CompactString;
-use ottla_base::collections::CollectBTree;
 use ottla_base::topics;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
@@ -32,17 +31,14 @@ pub async fn handle(cx: &Context, metadata: &Metadata, request: DescribeTopicPar
     };
     let all = request.topics.is_empty();
     let names: BTreeSet<CompactString> = if all {
-        image
-            .topics_from(&first)
-            .map(|topic| topic.name.clone())
-            .collect_btree()
+        image.topics_from(&first).map(|topic| topic.name.clone()).collect()
     } else {
         request
             .topics
             .iter()
             .map(|topic| topic.name.clone())
             .filter(|name| *name >= first)
-            .collect_btree()
+            .collect()
     };
     // If the request names topics, its cursor must point to one of them.
     let cursor_is_listed = all || request.cursor.is_none() || names.contains(&first);

@@ -8,7 +8,6 @@ use crate::api_common::auto_topics::creatable;
 use crate::services::{ControllerAccess, Metadata};
 use crate::session::context::Context;
 use compact_str::CompactString;
-use ottla_base::collections::CollectBTree;
 use ottla_base::topics;
 use ottla_base::types::{ErrorCode, Uuid};
 use ottla_decisions::auth::resource::{Operation, Resource};
@@ -108,12 +107,12 @@ fn asked(version: i16, request: &MetadataRequest) -> Result<RequestedTopics, Vec
         .iter()
         .map(|topic| topic.topic_id)
         .filter(|id| *id != Uuid::ZERO)
-        .collect_btree();
+        .collect();
     if !ids.is_empty() {
         Ok(RequestedTopics::Ids(ids))
     } else {
         Ok(RequestedTopics::Names(
-            topics.iter().filter_map(|topic| topic.name.clone()).collect_btree(),
+            topics.iter().filter_map(|topic| topic.name.clone()).collect(),
         ))
     }
 }

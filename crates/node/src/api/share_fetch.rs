@@ -14,7 +14,6 @@ use crate::share_fetch::{
 };
 use bytes::Bytes;
 use ottla_base::clock::milliseconds;
-use ottla_base::collections::CollectBTree;
 use ottla_base::types::ErrorCode;
 use ottla_decisions::share::{AcquireLimits, ShareError};
 use ottla_messages::Failing;
@@ -153,10 +152,7 @@ fn response(
 ) -> ShareFetchResponse {
     let image = metadata.image();
     let mut leaders = Leaders::new(metadata, &cx.peer, &image);
-    let mut partitions: BTreeMap<_, _> = sources
-        .into_iter()
-        .map(|source| (source.at, fetched(source)))
-        .collect_btree();
+    let mut partitions: BTreeMap<_, _> = sources.into_iter().map(|source| (source.at, fetched(source))).collect();
     for (at, result) in acknowledged {
         let partition = partitions.entry(*at).or_insert_with(|| empty(*at));
         (partition.acknowledge_error_code, partition.acknowledge_error_message) = ShareError::fields(result);

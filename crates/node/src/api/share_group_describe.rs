@@ -4,7 +4,6 @@ use crate::api_common::duplicates::each_once;
 use crate::services::{Coordination, Metadata, only};
 use crate::session::context::Context;
 use compact_str::CompactString;
-use ottla_base::collections::{CollectBTree, DynSort};
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::group::Command;
@@ -31,7 +30,7 @@ pub async fn handle(
         groups.push(group);
     }
     // Groups that the client may not see come first in the response.
-    groups.dyn_sort_by_key(|group| group.error_code != ErrorCode::GroupAuthorizationFailed.code());
+    groups.sort_by_key(|group| group.error_code != ErrorCode::GroupAuthorizationFailed.code());
     ShareGroupDescribeResponse {
         groups,
         ..Default::default()
@@ -63,7 +62,7 @@ async fn describe(cx: &Context, coordinators: &Coordination, id: CompactString) 
         .members
         .iter()
         .flat_map(|member| &member.assignment.topic_partitions);
-    let topics: BTreeSet<&str> = topics.map(|topic| topic.topic_name.as_str()).collect_btree();
+    let topics: BTreeSet<&str> = topics.map(|topic| topic.topic_name.as_str()).collect();
     if topics
         .into_iter()
         .all(|topic| cx.allows(Operation::Describe, Resource::Topic(topic)))

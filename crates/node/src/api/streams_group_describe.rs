@@ -5,7 +5,6 @@ use crate::api_common::duplicates::each_once;
 use crate::services::{Coordination, Metadata, only};
 use crate::session::context::Context;
 use compact_str::CompactString;
-use ottla_base::collections::{CollectBTree, DynSort};
 use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::group::{Command, Refusal};
@@ -41,7 +40,7 @@ pub async fn handle(
         });
     }
     // Groups that the client may not see come first in the response, and then the empty group id.
-    groups.dyn_sort_by_key(|group| {
+    groups.sort_by_key(|group| {
         let error = ErrorCode::from_code(group.error_code);
         (
             error != ErrorCode::GroupAuthorizationFailed,
@@ -86,5 +85,5 @@ fn topics(group: &DescribedGroup) -> BTreeSet<&CompactString> {
             .chain(&subtopology.repartition_sink_topics);
         named.chain(created.map(|topic| &topic.name))
     });
-    topics.collect_btree()
+    topics.collect()
 }

@@ -10,7 +10,6 @@ use crate::replication::leader::IsrProposal;
 use crate::replication::partition::Partition;
 use crate::replication::replica_manager::ReplicaManager;
 use ottla_base::clock::milliseconds;
-use ottla_base::collections::CollectBTree;
 use ottla_base::system::Instant;
 use ottla_base::types::{ErrorCode, PartitionId, Uuid};
 use ottla_messages::alter_partition_request::{AlterPartitionRequest, BrokerState, PartitionData, TopicData};
@@ -112,7 +111,7 @@ async fn send(
         let proposal = partition.isr_proposal(broker_epoch)?;
         Some(((topic_id, index), (partition, proposal)))
     });
-    let asked: SentProposals = wanted.collect_btree();
+    let asked: SentProposals = wanted.collect();
     if asked.is_empty() {
         return;
     }

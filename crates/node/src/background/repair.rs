@@ -9,7 +9,6 @@ use crate::replication::replica_manager::ReplicaManager;
 use bytes::Bytes;
 use ottla_base::blocking::may_take_long;
 use ottla_base::clock::{Uptime, milliseconds};
-use ottla_base::collections::DynSort;
 use ottla_base::config::BrokerConfig;
 use ottla_base::record::batch::{Batch, batches};
 use ottla_base::system::rules::{Rule, holds};
@@ -117,7 +116,7 @@ async fn repair_due(
     let mut damaged = Vec::from_iter(brokers.to_repair.lock().iter().copied());
     // Clients wait for the leaders.
     let image = published.image();
-    damaged.dyn_sort_by_key(|key| {
+    damaged.sort_by_key(|key| {
         image
             .partition(key.0, key.1)
             .is_none_or(|known| known.leader != brokers.own)
@@ -199,7 +198,7 @@ impl<'a> Attempt<'a> {
             .partition(self.partition.topic_id, self.partition.index)
             .ok_or(io::ErrorKind::NotFound)?;
         let mut others = Vec::from_iter(known.replicas.iter().copied().filter(|id| *id != own));
-        others.dyn_sort_by_key(|id| (*id != known.leader, !known.isr.contains(id)));
+        others.sort_by_key(|id| (*id != known.leader, !known.isr.contains(id)));
         if self.log.is_damaged() {
             let is_compacted = self.log.copy_must_reach().is_some() && holds(Rule::CopyFromOneReplica);
             // If the loss is accepted, pieces of different replicas are still better than a gap.

@@ -7,7 +7,6 @@ use crate::broker::absolute;
 use crate::fetcher::Fetchers;
 use crate::quorum::observer::ImageListener;
 use crate::services::Services;
-use ottla_base::collections::CollectBTree;
 use ottla_base::config::{BrokerConfig, LiveConfig, Properties};
 use ottla_base::types::{PartitionId, Uuid};
 use ottla_decisions::metadata::{Changes, ConfigResource, Image, LeaderRecovery, feature};
@@ -73,7 +72,7 @@ impl Changed {
             let pairs = held.into_iter().flat_map(|values| values.iter());
             pairs
                 .map(|(name, value)| (name.to_string(), value.to_string()))
-                .collect_btree()
+                .collect()
         };
         let for_all = stored(ConfigResource::all_brokers());
         let for_this = stored(ConfigResource::broker(self.services.metadata.node_id));

@@ -12,7 +12,6 @@ use crate::quorum::snapshots;
 use crate::quorum::store_error::StoreError;
 use compact_str::CompactString;
 use ottla_base::clock::SharedClock;
-use ottla_base::collections::CollectBTree;
 use ottla_base::config::BrokerConfig;
 use ottla_base::config::voters::Address;
 use ottla_base::protocol::features::Features;
@@ -189,7 +188,7 @@ fn identity(config: &BrokerConfig, folders: &Folders, sockets: &[Bound]) -> Iden
     });
     Identity {
         cluster_id: folders.cluster_id.clone(),
-        features: features.collect_btree(),
+        features: features.collect(),
         endpoints: if config.roles.controller {
             controller_endpoints(config, sockets)
         } else {

@@ -6,7 +6,6 @@ use crate::monitoring;
 use crate::monitoring::{Connections, MonitoredNode, OwnListener, Page, Writes};
 use crate::registry_host::HostedRegistry;
 use crate::services::Services;
-use ottla_base::collections::CollectBTree;
 use ottla_base::config::broker::{HTTP_CLIENT_LISTENER, HTTP_LISTENER, HTTP_WRITES};
 use ottla_base::config::listener::{Endpoint, SecurityProtocol};
 use ottla_base::config::voters::Address;
@@ -124,7 +123,7 @@ fn own_listeners(sockets: &[Bound]) -> BTreeMap<String, OwnListener> {
         };
         Some((bound.endpoint.listener.clone(), own))
     });
-    addresses.collect_btree()
+    addresses.collect()
 }
 
 impl HttpListener {

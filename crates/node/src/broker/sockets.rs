@@ -2,7 +2,6 @@
 
 use crate::broker::NodeError;
 use crate::session::users;
-use ottla_base::collections::DynSort;
 use ottla_base::config::BrokerConfig;
 use ottla_base::config::listener::Endpoint;
 use ottla_base::system;
@@ -110,7 +109,7 @@ fn addresses(endpoint: &Endpoint) -> io::Result<Vec<SocketAddr>> {
         return Ok(all.map(|address| SocketAddr::new(address, port)).to_vec());
     };
     let mut found: Vec<SocketAddr> = (host, port).to_socket_addrs()?.collect();
-    found.dyn_sort_by_key(|address| !address.is_ipv4());
+    found.sort_by_key(|address| !address.is_ipv4());
     Ok(found)
 }
 

@@ -4,7 +4,6 @@ use crate::format::error::FormatError;
 use crate::format::features::FeatureOptions;
 use crate::format::voters::Voter;
 use crate::format::{World, features};
-use ottla_base::collections::CollectBTree;
 use ottla_base::config::BrokerConfig;
 use ottla_base::types::NodeId;
 use ottla_decisions::metadata::{MetadataRecord, MetadataVersion, feature};
@@ -55,7 +54,7 @@ impl Plan {
             .keys()
             .map(String::as_str)
             .filter(|name| level(name) > 0 && *name != feature::METADATA_VERSION && *name != feature::KRAFT_VERSION);
-        let mut folders: BTreeSet<String> = config.log_dirs().iter().cloned().collect_btree();
+        let mut folders: BTreeSet<String> = config.log_dirs().iter().cloned().collect();
         folders.insert(config.metadata_log_dir().to_owned());
         Ok(Plan {
             node_id: config.node_id,

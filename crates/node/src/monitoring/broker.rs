@@ -11,7 +11,6 @@ use crate::replication::replica_manager::ReplicaManager;
 use crate::replication::traffic::{Count, Traffic};
 use crate::session::logins::Counts;
 use crate::session::peer::ListenerCounts;
-use ottla_base::collections::DynSort;
 use ottla_base::types::NodeId;
 use ottla_decisions::metadata;
 use ottla_decisions::share::AcknowledgeType::{Accept, Reject, Release, Renew};
@@ -65,7 +64,7 @@ pub fn write(watched: &MonitoredNode, exposition: &mut Exposition) {
         })
     });
     let mut hosted: Vec<Hosted> = hosted.collect();
-    hosted.dyn_sort_by(|a, b| (&a.partition.topic, a.partition.index).cmp(&(&b.partition.topic, b.partition.index)));
+    hosted.sort_by(|a, b| (&a.partition.topic, a.partition.index).cmp(&(&b.partition.topic, b.partition.index)));
     write_totals(&hosted, exposition);
     let mut stalled = exposition.family("ottla_log_dir_stalled", Gauge, "1 while the disk completes no writes.");
     for dir in services.partitions.replica_manager.dirs.dirs() {

@@ -7,7 +7,6 @@ use crate::monitoring::exposition::Exposition;
 use crate::monitoring::exposition::Kind::{Counter, Gauge};
 use crate::session::request_times::{Counts, RequestTimes, Step};
 use ottla_base::clock::Uptime;
-use ottla_base::collections::CollectBTree;
 use std::collections::BTreeMap;
 
 /// Minimum time between two copies. With regular scrapes, percentiles cover between one and two such periods.
@@ -66,13 +65,13 @@ impl Window {
             Some(older) => (*request, counts.since(older)),
             None => (*request, counts.clone()),
         });
-        recent.collect_btree()
+        recent.collect()
     }
 }
 
 /// Writes the percentiles and the number of requests, for each API that was used since the start.
 pub fn write(times: &RequestTimes, window: &mut Window, now: Uptime, exposition: &mut Exposition) {
-    let all: ByRequest = times.counts().into_iter().collect_btree();
+    let all: ByRequest = times.counts().into_iter().collect();
     let recent = window.recent(&all, now);
     for (step, ending, about) in STEPS {
         let name = format!("kafka_network_requestmetrics_{ending}");

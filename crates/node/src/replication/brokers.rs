@@ -9,7 +9,6 @@ use crate::replication::throttles::Throttles;
 use crate::replication::tier::Tier;
 use crate::replication::traffic::Topics;
 use ottla_base::clock::{SharedClock, Uptime};
-use ottla_base::collections::CollectBTree;
 use ottla_base::locks::{Mutex, RwLock, RwLockReadGuard};
 use ottla_base::types::{NodeId, PartitionId, Timestamp, Uuid};
 use ottla_decisions::metadata::{Image, MetadataVersion};
@@ -162,7 +161,7 @@ impl Brokers {
 
     /// Updates the lists of brokers from new metadata.
     pub fn follow(&self, image: &Image) {
-        *self.registered.lock() = image.brokers().map(|broker| (broker.id, broker.epoch)).collect_btree();
+        *self.registered.lock() = image.brokers().map(|broker| (broker.id, broker.epoch)).collect();
         let active = image.brokers().filter(|broker| broker.is_active());
         *self.active.write() = active.map(|broker| (broker.id, broker.epoch)).collect();
         self.changes.fetch_add(1, Ordering::Release);

@@ -5,7 +5,6 @@
 
 use crate::replication::partition::Partition;
 use crate::replication::replica_manager::ReplicaManager;
-use ottla_base::collections::DynSort;
 use ottla_base::locks::Mutex;
 use ottla_base::types::{NodeId, Offset};
 use ottla_disk::log::{Health, Log};
@@ -62,7 +61,7 @@ impl ReplicaManager {
             let log = self.dirs.get(&partition.topic, partition.index)?;
             partition.describe_integrity(&log)
         }));
-        found.dyn_sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+        found.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
         found
     }
 }

@@ -1,7 +1,6 @@
 //! Lets an administrator see and give up the records of a partition that no replica in reach has.
 
 use crate::replication::partition::Partition;
-use ottla_base::collections::CollectBTree;
 use ottla_base::types::{ErrorCode, NodeId, Offset, ProducerId};
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -44,7 +43,7 @@ impl Partition {
             log.transactions_at(range.start, self.brokers.date())
                 .unwrap_or_default()
         });
-        let open: BTreeSet<_> = open.collect_btree();
+        let open: BTreeSet<_> = open.collect();
         let awaited = for_end.or(self.repair.awaited().filter(|_| !damaged.is_empty()));
         Ok(Loss {
             damaged,

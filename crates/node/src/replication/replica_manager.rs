@@ -15,7 +15,6 @@ use crate::replication::placements::OwnLog;
 use crate::replication::replicas::{CreateLogError, Plan, Replicas};
 use crate::replication::settings::{log_settings, protect_internal};
 use ottla_base::clock::SharedClock;
-use ottla_base::collections::CollectBTree;
 use ottla_base::config::{BrokerConfig, LiveConfig, Properties, TopicConfig};
 use ottla_base::locks::Mutex;
 use ottla_base::record::validate::Rejection;
@@ -76,7 +75,7 @@ impl<'a> SettingsOf<'a> {
             return self.default.clone();
         };
         let pairs = own.iter().map(|(name, value)| (name.to_string(), value.to_string()));
-        let mut settings = log_settings(&TopicConfig::new(self.broker, &pairs.collect_btree()), self.broker);
+        let mut settings = log_settings(&TopicConfig::new(self.broker, &pairs.collect()), self.broker);
         protect_internal(topic, own.get("retention.bytes").is_some(), &mut settings);
         Arc::new(settings)
     }
@@ -159,7 +158,7 @@ impl ReplicaManager {
         let adopted = self.adopt_orphans(image);
         self.await_offline_dirs(image);
         let outdated = self.maybe_outdated(image, &report.found_twice);
-        let known_losses: BTreeSet<_> = report.doubtful.iter().copied().collect_btree();
+        let known_losses: BTreeSet<_> = report.doubtful.iter().copied().collect();
         // A log that is known to lack records may be truncated already, and must not pass for one that is not.
         for replica in adopted
             .iter()

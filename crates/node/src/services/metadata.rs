@@ -4,7 +4,6 @@ use crate::quorum::metadata_log::MetadataLog;
 use crate::quorum::observer::Published;
 use crate::session::peer::Peer;
 use compact_str::CompactString;
-use ottla_base::collections::CollectBTree;
 use ottla_base::config::{BrokerConfig, LiveConfig, Properties};
 use ottla_base::protocol::features::Features;
 use ottla_base::types::{ErrorCode, NodeId};
@@ -58,9 +57,7 @@ impl Metadata {
         let image = self.image();
         let held = image.config(&ConfigResource::new(kind, name));
         let pairs = held.into_iter().flat_map(|values| values.iter());
-        pairs
-            .map(|(key, value)| (key.to_string(), value.to_string()))
-            .collect_btree()
+        pairs.map(|(key, value)| (key.to_string(), value.to_string())).collect()
     }
 
     /// Whether clients can use the consumer group protocol of KIP-848: the cluster's features and the configuration

@@ -4,7 +4,6 @@ use crate::telemetry::Sender;
 use crate::telemetry::otlp::Point;
 use compact_str::CompactString;
 use ottla_base::clock::Uptime;
-use ottla_base::collections::CollectBTree;
 use ottla_base::types::Uuid;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Weak};
@@ -73,7 +72,7 @@ pub(super) fn updates(sender: &Sender<'_>, points: &[Point<'_>]) -> Vec<(Series,
     let reserved = sender.labels();
     let update = |point: &Point<'_>| {
         let labels = point.attributes.iter().map(|(key, text)| (plain(key), text.clone()));
-        let mut labels: BTreeMap<_, _> = labels.collect_btree();
+        let mut labels: BTreeMap<_, _> = labels.collect();
         // For Prometheus, an empty label is the same as none.
         labels.retain(|label, text| {
             !text.is_empty()

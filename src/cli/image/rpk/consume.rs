@@ -10,7 +10,6 @@ use crate::cli::image::rpk::places::{Bounds, OffsetBound, Span};
 use crate::cli::image::rpk::{cannot, client, layout, places, to_brokers};
 use crate::containers::redpanda::Keys;
 use crate::tools::exit::ToolExit;
-use ottla_base::collections::CollectBTree;
 use ottla_base::json::Json;
 use ottla_base::system;
 use ottla_base::system::Instant;
@@ -136,10 +135,7 @@ async fn assign(
 ) -> Result<Option<Ends>, ToolExit> {
     let partitions = partitions(&mut client, flags).await?;
     let mut ask = async |time: i64| {
-        let wanted = partitions
-            .iter()
-            .map(|partition| (partition.clone(), time))
-            .collect_btree();
+        let wanted = partitions.iter().map(|partition| (partition.clone(), time)).collect();
         let found = client.offsets(&wanted).await?.into_iter();
         found
             .map(|(partition, offset)| Ok((partition, offset?)))
@@ -181,7 +177,7 @@ async fn assign(
 /// Returns the partitions that the arguments and `--partitions` select. A topic that is named but missing is an error;
 /// a regex may match nothing.
 async fn partitions(client: &mut Client, flags: &Flags) -> Result<Vec<TopicPartition>, ToolExit> {
-    let names: BTreeSet<&str> = flags.arguments.iter().map(String::as_str).collect_btree();
+    let names: BTreeSet<&str> = flags.arguments.iter().map(String::as_str).collect();
     let known = client
         .topics("metadata", None)
         .await

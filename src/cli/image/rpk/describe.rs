@@ -5,7 +5,6 @@ use crate::cli::image::rpk::{cannot, client, table, topics};
 use crate::containers::redpanda::Keys;
 use crate::tools::exit::ToolExit;
 use crate::tools::{say, topic_configs};
-use ottla_base::collections::{CollectBTree, DynSort};
 use ottla_base::types::ErrorCode;
 use ottla_client::client::Client;
 use ottla_client::client::failure::Failure;
@@ -96,9 +95,7 @@ async fn partitions(client: &mut Client, topic: &MetadataResponseTopic) -> Resul
     let of = |index| TopicPartition::new(name, index);
     let mut offsets = async |time: i64| {
         let indexes = topic.partitions.iter().map(|partition| partition.partition_index);
-        client
-            .offsets(&indexes.map(|index| (of(index), time)).collect_btree())
-            .await
+        client.offsets(&indexes.map(|index| (of(index), time)).collect()).await
     };
     let (starts, ends) = (offsets(EARLIEST).await?, offsets(LATEST).await?);
     let header = [
@@ -130,7 +127,7 @@ async fn partitions(client: &mut Client, topic: &MetadataResponseTopic) -> Resul
             ]
         })
         .collect();
-    rows.dyn_sort_by_key(|row| row[0].parse::<i32>().unwrap_or_default());
+    rows.sort_by_key(|row| row[0].parse::<i32>().unwrap_or_default());
     rows.insert(0, header.map(str::to_owned).to_vec());
     Ok(rows)
 }

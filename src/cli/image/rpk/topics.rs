@@ -6,7 +6,6 @@ use crate::containers::redpanda::Keys;
 use crate::tools::exit::ToolExit;
 use crate::tools::say;
 use compact_str::CompactString;
-use ottla_base::collections::DynSort;
 use ottla_base::error_code::ErrorCode;
 use ottla_client::client::To;
 use ottla_messages::create_topics_request as wanted;
@@ -159,7 +158,7 @@ pub fn chosen(mut topics: Vec<MetadataResponseTopic>, flags: &Flags) -> Result<V
             (false, false) => is_named,
         }
     });
-    topics.dyn_sort_by(|one, other| one.name.cmp(&other.name));
+    topics.sort_by(|one, other| one.name.cmp(&other.name));
     Ok(topics)
 }
 

@@ -15,7 +15,6 @@ use crate::client::failure::Failure;
 use crate::client::link::Link;
 use bytes::Bytes;
 use compact_str::CompactString;
-use ottla_base::collections::CollectBTree;
 use ottla_base::error_code::ErrorCode;
 use ottla_base::locks::Mutex;
 use ottla_base::system::{Instant, Tasks};
@@ -63,7 +62,7 @@ pub async fn count(client: &mut Client, topics: Vec<CompactString>) -> Result<BT
     let topics = told.topics.into_iter().filter(|topic| counts(topic.error_code));
     Ok(topics
         .map(|topic| (topic.name.unwrap_or_default(), topic.partitions.len()))
-        .collect_btree())
+        .collect())
 }
 
 impl Member {

@@ -13,7 +13,6 @@ use crate::client::failure::Failure;
 use crate::client::link::Link;
 use compact_str::CompactString;
 use ottla_base::clock::milliseconds;
-use ottla_base::collections::CollectBTree;
 use ottla_base::error_code::ErrorCode;
 use ottla_base::locks::Mutex;
 use ottla_base::system;
@@ -196,9 +195,7 @@ pub(super) fn new_id() -> Result<CompactString, Failure> {
 async fn names(client: &mut Client, topics: &[CompactString]) -> Result<Names, Failure> {
     let told = client.metadata("metadata", Some(topics.to_vec()), false).await?;
     let topics = told.topics.into_iter().filter(|topic| topic.error_code == 0);
-    Ok(topics
-        .filter_map(|topic| Some((topic.topic_id, topic.name?)))
-        .collect_btree())
+    Ok(topics.filter_map(|topic| Some((topic.topic_id, topic.name?))).collect())
 }
 
 /// Converts topic ids to names. Unknown topics are left out, and the next heartbeat tells the group that the member

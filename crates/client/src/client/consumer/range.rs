@@ -2,7 +2,6 @@
 //! member.
 
 use compact_str::CompactString;
-use ottla_base::collections::DynSort;
 use ottla_messages::consumer_protocol_assignment::{ConsumerProtocolAssignment, TopicPartition};
 use std::collections::BTreeMap;
 
@@ -21,7 +20,7 @@ pub fn assign(
     partitions: &BTreeMap<CompactString, usize>,
 ) -> Vec<(CompactString, ConsumerProtocolAssignment)> {
     // Static members come first, so that they keep their ranges when other members join.
-    subscriptions.dyn_sort_by(|one, other| {
+    subscriptions.sort_by(|one, other| {
         let key = |subscription: &MemberSubscription| {
             (
                 subscription.instance.is_none(),

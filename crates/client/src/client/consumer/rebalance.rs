@@ -5,7 +5,6 @@ use crate::client::consumer::{AssignmentChange, Consumer, Partition, Start, Subs
 use crate::client::coordinators::is_retriable;
 use crate::client::failure::Failure;
 use compact_str::CompactString;
-use ottla_base::collections::CollectBTree;
 use ottla_base::system;
 use ottla_messages::metadata_response::MetadataResponse;
 use std::time::Duration;
@@ -67,7 +66,7 @@ impl Consumer {
     /// the coordinator that the revoked partitions are free for other members.
     pub(super) async fn reconcile(&mut self) -> Result<(), Failure> {
         loop {
-            let owned: Partitions = self.partitions.iter().map(Partition::named).collect_btree();
+            let owned: Partitions = self.partitions.iter().map(Partition::named).collect();
             let Some(member) = &mut self.member else {
                 return Ok(());
             };

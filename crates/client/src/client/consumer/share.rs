@@ -12,7 +12,6 @@ use crate::client::link::Link;
 use crate::client::{BACKOFF, Client};
 use compact_str::CompactString;
 use ottla_base::clock::milliseconds;
-use ottla_base::collections::CollectBTree;
 use ottla_base::error_code::ErrorCode;
 use ottla_base::system::Instant;
 use ottla_base::types::{NodeId, Offset, PartitionId, Uuid};
@@ -182,7 +181,7 @@ impl ShareConsumer {
         self.member_epoch = answer.member_epoch;
         if let Some(assignment) = answer.assignment {
             let topics = assignment.topic_partitions.into_iter();
-            (self.assigned, self.leaders) = (topics.flat_map(|topic| topic.partitions).collect_btree(), None);
+            (self.assigned, self.leaders) = (topics.flat_map(|topic| topic.partitions).collect(), None);
         }
         // The first assignment follows soon after joining, so it is asked for more often.
         let interval = milliseconds(answer.heartbeat_interval_ms);

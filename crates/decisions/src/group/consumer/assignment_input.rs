@@ -6,7 +6,6 @@ use crate::group::consumer::member::{MemberInfo, Partitions, topic_ids};
 use crate::group::sorted::SortedSet;
 use crate::metadata::Image;
 use compact_str::CompactString;
-use ottla_base::collections::CollectBTree;
 use ottla_base::types::Uuid;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -58,7 +57,7 @@ impl AssignmentInput {
             }
         });
         let members = members.collect();
-        let topics: BTreeSet<Uuid> = known.values().flat_map(|topics| topics.iter().copied()).collect_btree();
+        let topics: BTreeSet<Uuid> = known.values().flat_map(|topics| topics.iter().copied()).collect();
         let count = |topic| {
             self.image
                 .topic_by_id(topic)
@@ -66,10 +65,7 @@ impl AssignmentInput {
         };
         Group {
             members,
-            topics: topics
-                .into_iter()
-                .map(|topic| (topic, count(topic) as i32))
-                .collect_btree(),
+            topics: topics.into_iter().map(|topic| (topic, count(topic) as i32)).collect(),
         }
     }
 

@@ -5,7 +5,6 @@ use crate::group::consumer::member::{Member, PartitionEpochs, Partitions};
 use crate::group::hash;
 use crate::group::membership::GroupState;
 use crate::metadata::{CoordinatorInputs, Image};
-use ottla_base::collections::DynSort;
 use ottla_base::types::{PartitionId, Uuid};
 use ottla_messages::consumer_group_describe_response::{
     Assignment, DescribedGroup, Member as Described, TopicPartitions,
@@ -23,7 +22,7 @@ impl ConsumerGroup {
         let asked = self.index.assignors.clone();
         let assignor = self.max_requested(world, &asked);
         let mut members: Vec<_> = self.membership.members.values().collect();
-        members.dyn_sort_by_key(|member| hash::place_in_table(&member.id));
+        members.sort_by_key(|member| hash::place_in_table(&member.id));
         DescribedGroup {
             group_id: self.id.clone(),
             group_state: self.state().name().into(),

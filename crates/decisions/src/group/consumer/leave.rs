@@ -6,7 +6,6 @@ use crate::group::records::Record;
 use crate::metadata::CoordinatorInputs;
 use compact_str::CompactString;
 use ottla_base::clock::Uptime;
-use ottla_base::collections::CollectBTree;
 use ottla_base::types::ErrorCode;
 use ottla_messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
 use ottla_messages::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
@@ -77,7 +76,7 @@ impl ConsumerGroup {
             .iter()
             .filter(|id| self.membership.members.contains_key(*id))
             .cloned()
-            .collect_btree();
+            .collect();
         let mut changes = Changes::default();
         if leaving.is_empty() {
             return changes;

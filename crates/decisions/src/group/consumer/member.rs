@@ -6,7 +6,6 @@ use crate::group::{Client, membership};
 use crate::metadata::Image;
 use bytes::Bytes;
 use compact_str::CompactString;
-use ottla_base::collections::CollectBTree;
 use ottla_base::types::{PartitionId, Uuid};
 use ottla_messages::consumer_group_current_member_assignment_value as current;
 use ottla_messages::consumer_group_current_member_assignment_value::ConsumerGroupCurrentMemberAssignmentValue;
@@ -322,7 +321,7 @@ fn state_of(code: i8) -> MemberState {
 
 /// Ids of the named topics. Topics that do not exist are left out.
 pub fn topic_ids<'a>(image: &Image, names: impl Iterator<Item = &'a CompactString>) -> BTreeSet<Uuid> {
-    names.filter_map(|name| image.topic_id(name)).collect_btree()
+    names.filter_map(|name| image.topic_id(name)).collect()
 }
 
 #[cfg(test)]

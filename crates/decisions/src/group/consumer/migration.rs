@@ -9,7 +9,6 @@ use crate::group::membership::Refusal;
 use crate::group::records::Record;
 use crate::metadata::CoordinatorInputs;
 use compact_str::CompactString;
-use ottla_base::collections::CollectBTree;
 use std::collections::BTreeSet;
 
 /// How a consumer group becomes a classic group.
@@ -36,7 +35,7 @@ impl ConsumerGroup {
             .iter()
             .map(|member| group.member_record(&member.id, Some(&member.about)));
         let mut records: Vec<Record> = about.collect();
-        let topics: BTreeSet<&CompactString> = members.iter().flat_map(|member| &member.about.topics).collect_btree();
+        let topics: BTreeSet<&CompactString> = members.iter().flat_map(|member| &member.about.topics).collect();
         let hash = group.soft.hashes.group_hash(&world.image, topics.into_iter());
         records.push(group.epoch_record(epoch, hash));
         for member in members {

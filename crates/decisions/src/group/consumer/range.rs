@@ -6,7 +6,6 @@
 
 use crate::group::consumer::assignor::{Candidate, Group};
 use crate::group::consumer::member::Partitions;
-use ottla_base::collections::DynSort;
 use ottla_base::types::{PartitionId, Uuid};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -37,7 +36,7 @@ pub fn assign(group: &Group) -> Vec<Arc<Partitions>> {
         cuts.entry(*topic).or_insert(fresh).members += 1;
     }
     let mut order: Vec<(usize, &Candidate)> = group.members.iter().enumerate().collect();
-    order.dyn_sort_by_key(|(_, member)| (member.instance_id.is_none(), &member.instance_id, &member.id));
+    order.sort_by_key(|(_, member)| (member.instance_id.is_none(), &member.instance_id, &member.id));
     let mut targets = vec![Arc::default(); group.members.len()];
     for (place, member) in order {
         let mut target = Partitions::new();

@@ -16,7 +16,6 @@ use crate::group::records::Record;
 use crate::group::sorted::SortedMap;
 use crate::metadata::{CoordinatorInputs, Image};
 use compact_str::CompactString;
-use ottla_base::collections::CollectBTree;
 use ottla_base::types::Uuid;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -136,7 +135,7 @@ impl ConsumerGroup {
             image: world.image.clone(),
             meanings: resolved
                 .map(|(regex, resolved)| (regex.clone(), resolved.topics.clone()))
-                .collect_btree(),
+                .collect(),
             members: members.collect(),
         }
     }

@@ -5,7 +5,6 @@
 
 use crate::group::consumer::assignor::{Group, give, take};
 use crate::group::consumer::member::Partitions;
-use ottla_base::collections::CollectBTree;
 use ottla_base::types::{PartitionId, Uuid};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,7 +27,7 @@ pub fn assign(group: &Group) -> Vec<Arc<Partitions>> {
     let mut taken: BTreeMap<Uuid, Vec<bool>> = counts
         .iter()
         .map(|(topic, count)| (*topic, vec![false; *count]))
-        .collect_btree();
+        .collect();
     let mut targets: Vec<Arc<Partitions>> = Vec::with_capacity(group.members.len());
     for member in &group.members {
         // A member may keep one partition more than the minimum, until the number of such members is reached.

@@ -2,7 +2,6 @@
 
 use crate::metadata::{ConfigMap, ConfigResource, CoordinatorInputs, ResourceKind};
 use compact_str::CompactString;
-use ottla_base::collections::CollectBTree;
 use ottla_base::config::{BrokerConfig, Properties, group};
 use std::sync::Arc;
 
@@ -26,9 +25,7 @@ impl SettingsSource {
     /// they are invalid, the broker's apply.
     pub fn integers(&self) -> impl Fn(&str) -> i32 + use<> {
         let own = self.own.iter().flat_map(|own| own.iter());
-        let given: Properties = own
-            .map(|(key, text)| (key.to_string(), text.to_string()))
-            .collect_btree();
+        let given: Properties = own.map(|(key, text)| (key.to_string(), text.to_string())).collect();
         let (values, broker) = (group::effective(&self.broker, &given).ok(), self.broker.clone());
         move |name: &str| match &values {
             Some(values) => values.int(name),

@@ -6,7 +6,6 @@ use crate::group::records::Record;
 use crate::group::share::partitions::StatePartitions;
 use crate::group::share::{Member, PartitionSet, ShareGroup};
 use compact_str::CompactString;
-use ottla_base::collections::CollectBTree;
 use ottla_messages::share_group_current_member_assignment_key::ShareGroupCurrentMemberAssignmentKey as CurrentKey;
 use ottla_messages::share_group_current_member_assignment_value as current;
 use ottla_messages::share_group_member_metadata_key::ShareGroupMemberMetadataKey as MemberKey;
@@ -121,16 +120,16 @@ impl ShareGroup {
                     (member.epoch, member.previous_epoch) = (value.member_epoch, value.previous_member_epoch);
                     let topics = value.assigned_partitions.iter();
                     member.assigned = topics
-                        .map(|topic| (topic.topic_id, topic.partitions.iter().copied().collect_btree()))
-                        .collect_btree();
+                        .map(|topic| (topic.topic_id, topic.partitions.iter().copied().collect()))
+                        .collect();
                 });
             }
             Record::ShareTargetMember(key, Some(value)) => {
                 let topics = value.topic_partitions.iter();
-                let assignment = topics.map(|topic| (topic.topic_id, topic.partitions.iter().copied().collect_btree()));
+                let assignment = topics.map(|topic| (topic.topic_id, topic.partitions.iter().copied().collect()));
                 self.membership
                     .targets
-                    .insert(key.member_id.clone(), assignment.collect_btree());
+                    .insert(key.member_id.clone(), assignment.collect());
             }
             Record::ShareTargetMember(key, None) => drop(self.membership.targets.remove(&key.member_id)),
             Record::ShareTarget(_, Some(value)) => {

@@ -6,7 +6,6 @@
 use crate::group::share::PartitionSet;
 use crate::metadata::Image;
 use compact_str::CompactString;
-use ottla_base::collections::CollectBTree;
 use ottla_base::types::{PartitionId, Uuid};
 use std::collections::BTreeMap;
 
@@ -37,10 +36,7 @@ pub fn assign(
             .or_default()
             .extend(partitions.map(|index| (topic_id, *index)));
     }
-    let mut assignments: BTreeMap<_, _> = members
-        .keys()
-        .map(|id| ((*id).clone(), PartitionSet::new()))
-        .collect_btree();
+    let mut assignments: BTreeMap<_, _> = members.keys().map(|id| ((*id).clone(), PartitionSet::new())).collect();
     for (members, partitions) in pools.iter().filter(|(_, partitions)| !partitions.is_empty()) {
         let sharing = members.len().div_ceil(partitions.len());
         let seats = partitions

@@ -13,7 +13,6 @@ use crate::group::{Client, Groups, Timer};
 use crate::metadata::Image;
 use crate::share::{ShareError, ShareSettings};
 use compact_str::{CompactString, format_compact};
-use ottla_base::collections::CollectBTree;
 use ottla_base::types::ErrorCode;
 use ottla_messages::share_group_heartbeat_request::ShareGroupHeartbeatRequest as Request;
 use ottla_messages::share_group_heartbeat_response::{Assignment, ShareGroupHeartbeatResponse, TopicPartitions};
@@ -251,7 +250,7 @@ impl ShareGroup {
         let mut members = subscriptions(&self.membership.members);
         let subscribed = &member.metadata.subscribed_topic_names[..];
         let is_new_subscription = members.insert(id, subscribed) != Some(subscribed);
-        let topics: BTreeSet<&CompactString> = members.values().copied().flatten().collect_btree();
+        let topics: BTreeSet<&CompactString> = members.values().copied().flatten().collect();
         let metadata_hash = self.hashes.group_hash(image, topics.iter().copied());
         let (mut revision, mut epoch) = (Revision::default(), self.membership.epoch);
         let has_unassigned =
@@ -326,7 +325,7 @@ impl ShareGroup {
     fn leave(&mut self, context: &mut CommandContext<'_>, id: &CompactString) -> Result<ShareHeartbeat, ShareError> {
         let mut members = subscriptions(&self.membership.members);
         members.remove(id).ok_or_else(|| self.unknown(id))?;
-        let topics: BTreeSet<&CompactString> = members.values().copied().flatten().collect_btree();
+        let topics: BTreeSet<&CompactString> = members.values().copied().flatten().collect();
         let value = ShareGroupMetadataValue {
             epoch: self.membership.epoch.saturating_add(1),
             metadata_hash: self.hashes.group_hash(&context.world.image, topics.into_iter()),
@@ -354,7 +353,7 @@ fn subscriptions(members: &SortedMap<CompactString, Member>) -> Subscriptions<'_
     let members = members.iter();
     members
         .map(|(id, member)| (id, &member.metadata.subscribed_topic_names[..]))
-        .collect_btree()
+        .collect()
 }
 
 /// The member with what this heartbeat says about it. Fields that are null have not changed.

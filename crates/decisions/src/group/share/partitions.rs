@@ -12,7 +12,6 @@ use crate::metadata::Image;
 use crate::share::ShareError;
 use compact_str::CompactString;
 use ottla_base::clock::Uptime;
-use ottla_base::collections::CollectBTree;
 use ottla_base::types::{ErrorCode, Uuid};
 use ottla_messages::share_group_metadata_value::ShareGroupMetadataValue;
 use ottla_messages::share_group_state_partition_metadata_value::{
@@ -56,13 +55,13 @@ impl StatePartitions {
         let set = |topics: &[TopicPartitionsInfo]| {
             let topics = topics.iter();
             topics
-                .map(|topic| (topic.topic_id, topic.partitions.iter().copied().collect_btree()))
-                .collect_btree()
+                .map(|topic| (topic.topic_id, topic.partitions.iter().copied().collect()))
+                .collect()
         };
         StatePartitions {
             initializing: set(&value.initializing_topics),
             initialized: set(&value.initialized_topics),
-            deleting: value.deleting_topics.iter().map(|topic| topic.topic_id).collect_btree(),
+            deleting: value.deleting_topics.iter().map(|topic| topic.topic_id).collect(),
         }
     }
 
@@ -124,13 +123,8 @@ impl StatePartitions {
         let topics = self.deleting.iter().copied().filter(is_wanted);
         let topics = topics.filter_map(|topic_id| image.topic_by_id(topic_id));
         topics
-            .map(|topic| {
-                (
-                    topic.id,
-                    topic.partitions().iter().map(|known| known.index).collect_btree(),
-                )
-            })
-            .collect_btree()
+            .map(|topic| (topic.id, topic.partitions().iter().map(|known| known.index).collect()))
+            .collect()
     }
 }
 

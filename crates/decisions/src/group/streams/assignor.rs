@@ -8,7 +8,6 @@
 use crate::group::streams::layout::Layout;
 use crate::group::streams::tasks::{Role, Task, TaskId, Tasks};
 use compact_str::CompactString;
-use ottla_base::collections::{CollectBTree, DynSort};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -26,7 +25,7 @@ pub fn assign(layout: &Layout, members: &[Candidate], standby_replicas: usize) -
     // Tasks with the same partition number are looked at together. So a member that has too many gives up some of each
     // subtopology, and not all of the last one.
     let mut order: Vec<&mut Job> = jobs.values_mut().collect();
-    order.dyn_sort_by_key(|job| job.id.partition);
+    order.sort_by_key(|job| job.id.partition);
 
     let mut quota = loads.quota(order.len());
     for role in [Role::Active, Role::Standby] {
@@ -77,7 +76,7 @@ fn jobs(layout: &Layout, members: &[Candidate]) -> BTreeMap<TaskId, Job> {
             members: Vec::new(),
         })
     });
-    let mut jobs: BTreeMap<TaskId, Job> = jobs.map(|job| (job.id.clone(), job)).collect_btree();
+    let mut jobs: BTreeMap<TaskId, Job> = jobs.map(|job| (job.id.clone(), job)).collect();
     for (member, candidate) in members.iter().enumerate() {
         for task in candidate.previous.iter() {
             if let Some(job) = jobs.get_mut(&task.id) {
@@ -142,7 +141,7 @@ impl Loads {
             members.push((place, 0));
         }
         Loads {
-            queue: processes.iter().map(Process::rank).zip(0..).collect_btree(),
+            queue: processes.iter().map(Process::rank).zip(0..).collect(),
             members,
             processes,
         }
@@ -161,7 +160,7 @@ impl Loads {
     fn keep(&mut self, job: &mut Job, roles: &[Role], copies: usize, quota: &mut Quota) {
         let previous = job.previous.iter().filter(|(role, _)| roles.contains(role));
         let mut previous: Vec<usize> = previous.map(|(_, member)| *member).collect();
-        previous.dyn_sort_by_key(|member| self.members[*member].1);
+        previous.sort_by_key(|member| self.members[*member].1);
         for member in previous {
             let (process, load) = self.members[member];
             if job.members.len() < copies && !self.has(process, job) && quota.admits(load) {

@@ -6,7 +6,6 @@ use crate::group::streams::tasks::{ROLES, Task, list};
 use crate::group::streams::topology::Topology;
 use crate::group::streams::{Member, STREAMS, StreamsGroup};
 use compact_str::CompactString;
-use ottla_base::collections::DynSort;
 use ottla_messages::list_groups_response::ListedGroup;
 use ottla_messages::streams_group_describe_response::{
     self as described, Assignment, DescribedGroup, KeyValue, TaskIds,
@@ -38,7 +37,7 @@ impl StreamsGroup {
 
     pub(super) fn describe(&self) -> DescribedGroup {
         let mut members: Vec<&Member> = self.membership.members.values().collect();
-        members.dyn_sort_by_key(|member| hash::place_in_table(&member.id));
+        members.sort_by_key(|member| hash::place_in_table(&member.id));
         let layout = self.known_layout().filter(|layout| layout.is_ready());
         DescribedGroup {
             group_id: self.id.clone(),
@@ -98,7 +97,7 @@ fn topology(topology: &Topology, layout: Option<&Layout>) -> described::Topology
     };
     let internal = |topics: &[TopicInfo]| {
         let mut topics: Vec<_> = topics.iter().map(|topic| internal_topic(topic, layout)).collect();
-        topics.dyn_sort_by(|one, other| one.name.cmp(&other.name));
+        topics.sort_by(|one, other| one.name.cmp(&other.name));
         topics
     };
     let subtopologies = topology

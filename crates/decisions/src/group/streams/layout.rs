@@ -15,7 +15,6 @@ use crate::group::streams::StreamsStatus;
 use crate::group::streams::topology::{Topology, copartitioned, inputs, internal_topics, invalid};
 use crate::metadata::Image;
 use compact_str::CompactString;
-use ottla_base::collections::{CollectBTree, DynSort};
 use ottla_messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use ottla_messages::streams_group_heartbeat_response::Status;
 use ottla_messages::streams_group_topology_value::{Subtopology, TopicInfo};
@@ -68,7 +67,7 @@ impl Layout {
         // The order matters if a subtopology is looked at before all its inputs have a count. Kafka uses that of a hash
         // map.
         let count = subtopologies.len();
-        subtopologies.dyn_sort_by_key(|subtopology| hash::bucket(&subtopology.subtopology_id, count));
+        subtopologies.sort_by_key(|subtopology| hash::bucket(&subtopology.subtopology_id, count));
         let counting = Counting {
             image,
             subtopologies,
@@ -135,7 +134,7 @@ impl<'a> Counting<'a> {
         let missing: BTreeSet<&str> = sources
             .map(CompactString::as_str)
             .filter(|topic| self.existing(topic).is_none())
-            .collect_btree();
+            .collect();
         if missing.is_empty() {
             return Ok(());
         }
@@ -149,18 +148,16 @@ impl<'a> Counting<'a> {
     /// only after an input has got its count, because a long chain could need as many rounds as it has links.
     fn count_repartition_topics(&mut self) -> Result<(), Failure> {
         let fixed = self.repartition_topics().filter(|topic| topic.partitions != 0);
-        let mut decided: BTreeMap<&str, i32> = fixed
-            .map(|topic| (topic.name.as_str(), topic.partitions))
-            .collect_btree();
+        let mut decided: BTreeMap<&str, i32> = fixed.map(|topic| (topic.name.as_str(), topic.partitions)).collect();
         let mut readers: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
         for (place, subtopology) in self.subtopologies.iter().enumerate() {
             for topic in &subtopology.repartition_source_topics {
                 readers.entry(&topic.name).or_default().push(place);
             }
         }
-        let mut open: BTreeMap<usize, &'a Subtopology> = self.subtopologies.iter().copied().enumerate().collect_btree();
+        let mut open: BTreeMap<usize, &'a Subtopology> = self.subtopologies.iter().copied().enumerate().collect();
         // The round and the position of each visit that is still to come.
-        let mut visits: BTreeSet<(usize, usize)> = open.keys().map(|place| (0, *place)).collect_btree();
+        let mut visits: BTreeSet<(usize, usize)> = open.keys().map(|place| (0, *place)).collect();
         while let Some((round, place)) = visits.pop_first() {
             let Some(&subtopology) = open.get(&place) else { continue };
             let sources = subtopology
@@ -201,11 +198,11 @@ impl<'a> Counting<'a> {
     fn copartition(&mut self) -> Result<(), Failure> {
         let names = |is_wanted: fn(&&TopicInfo) -> bool| -> BTreeSet<&'a str> {
             let topics = self.repartition_topics().filter(is_wanted);
-            topics.map(|topic| topic.name.as_str()).collect_btree()
+            topics.map(|topic| topic.name.as_str()).collect()
         };
         let (repartitioned, fixed) = (names(|_| true), names(|topic| topic.partitions != 0));
         // Like Kafka, this looks at the fixed counts of the whole topology, and not only at those of one group.
-        let fixed_counts: BTreeSet<i32> = fixed.iter().map(|topic| self.count(topic)).collect_btree();
+        let fixed_counts: BTreeSet<i32> = fixed.iter().map(|topic| self.count(topic)).collect();
         for subtopology in self.subtopologies.clone() {
             for group in &subtopology.copartition_groups {
                 let topics = copartitioned(subtopology, group).flatten();
@@ -248,7 +245,7 @@ impl<'a> Counting<'a> {
     /// Finds the internal topics that are missing, and checks the counts of the others.
     fn compare_internal_topics(&self) -> Result<Layout, Failure> {
         let topics = self.subtopologies.iter().copied().flat_map(internal_topics);
-        let topics: BTreeMap<&str, &TopicInfo> = topics.map(|topic| (topic.name.as_str(), topic)).collect_btree();
+        let topics: BTreeMap<&str, &TopicInfo> = topics.map(|topic| (topic.name.as_str(), topic)).collect();
         let (mut layout, mut missing) = (Layout::default(), Vec::new());
         for (name, topic) in &topics {
             let expected = match topic.partitions {
@@ -267,7 +264,7 @@ impl<'a> Counting<'a> {
             }
         }
         if !missing.is_empty() {
-            missing.dyn_sort_by_key(|topic| hash::bucket(&topic.name, topics.len()));
+            missing.sort_by_key(|topic| hash::bucket(&topic.name, topics.len()));
             let names = some_of(missing.iter().map(|topic| topic.name.as_str()));
             layout.obstacle =
                 Some(StreamsStatus::MissingInternalTopics.with(format!("Internal topics are missing: {names}")));

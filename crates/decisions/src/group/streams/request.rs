@@ -7,7 +7,6 @@ use crate::group::size::MAX_TEXT_LENGTH;
 use crate::group::streams::tasks::{ROLES, Role, Task, listed};
 use crate::group::streams::topology::{Topology, copartitioned, internal_topics, invalid, record_value};
 use compact_str::CompactString;
-use ottla_base::collections::CollectBTree;
 use ottla_base::types::ErrorCode;
 use ottla_messages::streams_group_heartbeat_request::{StreamsGroupHeartbeatRequest as Request, TaskIds};
 use ottla_messages::streams_group_member_metadata_value::{Endpoint, KeyValue, StreamsGroupMemberMetadataValue};
@@ -89,10 +88,7 @@ impl StreamsRequest {
         }
         if let Some(tags) = &fields.client_tags {
             // The record has them sorted. Kafka could not load one that has a key twice.
-            let tags: BTreeMap<_, _> = tags
-                .iter()
-                .map(|tag| (tag.key.clone(), tag.value.clone()))
-                .collect_btree();
+            let tags: BTreeMap<_, _> = tags.iter().map(|tag| (tag.key.clone(), tag.value.clone())).collect();
             about.client_tags = tags.into_iter().map(|(key, value)| KeyValue { key, value }).collect();
         }
         about

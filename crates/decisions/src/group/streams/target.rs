@@ -13,7 +13,6 @@ use crate::group::streams::layout::{BYTES_OF_TASK, Layout};
 use crate::group::streams::tasks::Tasks;
 use crate::group::streams::{Member, Settings, StreamsGroup};
 use compact_str::CompactString;
-use ottla_base::collections::DynSort;
 use ottla_base::types::Timestamp;
 use std::sync::Arc;
 use tracing::warn;
@@ -85,7 +84,7 @@ impl StreamsGroup {
         let others = self.membership.members.values();
         let others = others.filter(|member| sender.is_none_or(|sender| sender.id != member.id));
         let mut members: Vec<&Member> = others.chain(sender).collect();
-        members.dyn_sort_by_key(|member| &member.id);
+        members.sort_by_key(|member| &member.id);
         let candidates = members.iter().map(|member| Candidate {
             process: member.about.process_id.clone(),
             previous: self.target(&member.id),

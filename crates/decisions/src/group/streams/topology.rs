@@ -2,7 +2,6 @@
 
 use crate::group::membership::Refusal;
 use compact_str::CompactString;
-use ottla_base::collections::CollectBTree;
 use ottla_base::types::ErrorCode;
 use ottla_messages::streams_group_heartbeat_request as request;
 use ottla_messages::streams_group_topology_value::{
@@ -29,7 +28,7 @@ impl Topology {
         let subtopologies = value.subtopologies.iter();
         let subtopologies: BTreeMap<Arc<str>, Subtopology> = subtopologies
             .map(|subtopology| (subtopology.subtopology_id.as_str().into(), subtopology.clone()))
-            .collect_btree();
+            .collect();
         let (mut readers, mut required) = (BTreeMap::new(), BTreeSet::new());
         for (id, subtopology) in &subtopologies {
             readers.extend(inputs(subtopology).map(|topic| (topic.clone(), id.clone())));

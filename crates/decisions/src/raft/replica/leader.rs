@@ -16,7 +16,6 @@ use crate::raft::replica::voters::{key_of, stands_for};
 use crate::raft::replica::{Replica, Shutdown};
 use bytes::Bytes;
 use ottla_base::clock::Uptime;
-use ottla_base::collections::DynSort;
 use ottla_base::types::{ErrorCode, LeaderEpoch, NodeId, Offset};
 use ottla_messages::voters_record::{Endpoint, Voter};
 use std::cmp::{Ordering, Reverse};
@@ -271,7 +270,7 @@ impl Replica {
     pub(super) fn resign(&mut self) {
         let Role::Leader(leading) = &self.role else { return };
         let mut followers: Vec<&Follower> = leading.followers.values().collect();
-        followers.dyn_sort_by_key(|follower| Reverse((follower.end_offset(), follower.last_contact)));
+        followers.sort_by_key(|follower| Reverse((follower.end_offset(), follower.last_contact)));
         let successors = followers.iter().map(|follower| follower.key).collect();
         self.enter(Role::Resigned(Resigning::new(self.voters(), self.id(), successors)));
     }

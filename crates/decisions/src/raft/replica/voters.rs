@@ -4,7 +4,6 @@ use crate::raft::epoch::VoterSet;
 use crate::raft::observers::ReplicaKey;
 use crate::raft::replica::fetched;
 use crate::raft::replica::rules::{Rule, holds};
-use ottla_base::collections::DynSort;
 use ottla_base::config::voters::Address;
 use ottla_base::types::{NodeId, Uuid};
 use ottla_messages::Message;
@@ -26,7 +25,7 @@ impl VoterSet {
 impl Voters {
     pub(super) fn new(voters: impl IntoIterator<Item = Voter>) -> Voters {
         let mut voters: Vec<Voter> = voters.into_iter().collect();
-        voters.dyn_sort_by_key(|voter| voter.voter_id);
+        voters.sort_by_key(|voter| voter.voter_id);
         // A node that is listed twice must not count twice.
         voters.dedup_by_key(|voter| voter.voter_id);
         Voters(voters.into())

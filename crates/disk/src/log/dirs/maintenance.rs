@@ -10,8 +10,6 @@ use crate::storage::checkpoint::{Offsets, TopicPartition};
 use crate::storage::replace::replace;
 use crate::storage::{checkpoint, meta_properties};
 use ottla_base::clock::ClockStep;
-use ottla_base::collections::CollectBTree;
-use ottla_base::collections::DynSort;
 use ottla_base::record::validate::Rejection;
 use ottla_base::system::crash_point;
 use ottla_base::types::{Offset, Timestamp, Uuid};
@@ -121,7 +119,7 @@ impl LogDirs {
         let mut logs = self.all();
         logs.retain(|hosted| hosted.log.saw_transactions());
         // The order is the same in every run, so that simulations are reproducible.
-        logs.dyn_sort_by(|one, other| one.log.name.cmp(&other.log.name));
+        logs.sort_by(|one, other| one.log.name.cmp(&other.log.name));
         for hosted in logs {
             // If the flush fails, the log goes offline, and `collect_failed` reports the reason.
             let _ = hosted.log.flush(hosted.log.end_offset(), now);
@@ -301,9 +299,7 @@ impl LogDirs {
             RosterEntry::of_closed
         };
         let here = self.all().into_iter().filter(|hosted| Arc::ptr_eq(&hosted.dir, dir));
-        let entries = here
-            .map(|hosted| (key_of(&hosted.log), entry(&hosted.log)))
-            .collect_btree();
+        let entries = here.map(|hosted| (key_of(&hosted.log), entry(&hosted.log))).collect();
         let with_offset = |(log, id)| {
             (
                 dir.in_checkpoint(checkpoint::RECOVERY_POINTS, &log).unwrap_or(0),

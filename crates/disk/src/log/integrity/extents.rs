@@ -9,7 +9,6 @@
 
 use crate::log::recovery::seal;
 use crate::storage::replace::{read_if_small, remove_if_there};
-use ottla_base::collections::CollectBTree;
 use ottla_base::locks::Mutex;
 use ottla_base::system;
 use ottla_base::system::SharedCells;
@@ -213,7 +212,7 @@ fn keys_in(path: &Path) -> BTreeSet<Key> {
     let bytes = read_if_small(path, MAX_BYTES).ok().flatten().unwrap_or_default();
     let rows = bytes.as_chunks().0.as_chunks::<ROW>().0.iter();
     rows.filter_map(|row| key_of(|cell| i64::from_ne_bytes(row[cell])))
-        .collect_btree()
+        .collect()
 }
 
 impl UnusedRows {

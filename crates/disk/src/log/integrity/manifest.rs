@@ -10,7 +10,6 @@ use crate::storage::folder::{Folder, MANIFEST};
 use crate::storage::segment::Segment;
 use crate::storage::{checksummed, limits, replace};
 use ottla_base::blocking::may_take_long;
-use ottla_base::collections::CollectBTree;
 use ottla_base::locks::MutexGuard;
 use ottla_base::locks::atomic::{AtomicBool, AtomicI64, Ordering};
 use ottla_base::record::validate::Rejection;
@@ -162,7 +161,7 @@ impl Manifest {
                 },
             )
         });
-        (self.segments, self.swap) = (flushed.collect_btree(), None);
+        (self.segments, self.swap) = (flushed.collect(), None);
     }
 
     /// Whether `older` would still be right for a log that has this manifest.

@@ -18,7 +18,6 @@ use crate::storage::producer_snapshot;
 use crate::storage::scan::{LARGE_WINDOW, Scan, Scanned};
 use crate::storage::segment::{Damage, Segment, SegmentError};
 use crate::storage::txn_index::AbortedTxn;
-use ottla_base::collections::CollectBTree;
 use ottla_base::record::batch::Batch;
 use ottla_base::record::header::{BatchHeader, HEADER_SIZE};
 use ottla_base::system::rules::{Rule, holds};
@@ -275,7 +274,7 @@ impl Outcomes {
                 };
                 (segment.base_offset, scan)
             });
-        scans.collect_btree()
+        scans.collect()
     }
 }
 

@@ -4,7 +4,6 @@
 use crate::log::integrity::extents::Extent;
 use crate::log::integrity::health::{Event, Health, Integrity};
 use crate::log::integrity::manifest::Manifest;
-use ottla_base::collections::CollectBTree;
 use ottla_base::types::Offset;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -104,7 +103,7 @@ pub(crate) fn compare(manifest: &mut Manifest, sizes: &BTreeMap<Offset, u64>) ->
         .keys()
         .chain(manifest.segments.keys())
         .map(|base| (*base, state_of(base)))
-        .collect_btree()
+        .collect()
 }
 
 /// The only place that decides what a start has lost. Its verdict is never better than `Evidence::known`.

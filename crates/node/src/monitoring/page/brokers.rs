@@ -3,7 +3,6 @@
 use crate::monitoring::MonitoredNode;
 use crate::monitoring::page::cluster::{Cluster, name_of};
 use crate::monitoring::page::{Answer, optional};
-use ottla_base::collections::CollectBTree;
 use ottla_base::json::Json;
 use ottla_base::types::NodeId;
 use ottla_messages::describe_log_dirs_response::{DescribeLogDirsResult, UnhealthyReplica};
@@ -14,11 +13,9 @@ use std::collections::BTreeSet;
 pub async fn list(watched: &MonitoredNode, cluster: &mut Cluster) -> Answer {
     let brokers = cluster.client.cluster(true).await?.brokers;
     let serving = brokers.iter().filter(|broker| !broker.is_fenced);
-    let dirs = cluster
-        .log_dirs(serving.map(|broker| broker.broker_id).collect_btree())
-        .await;
+    let dirs = cluster.log_dirs(serving.map(|broker| broker.broker_id).collect()).await;
     let topics = cluster.topics().await?;
-    let visible: BTreeSet<&str> = topics.iter().map(name_of).collect_btree();
+    let visible: BTreeSet<&str> = topics.iter().map(name_of).collect();
     let brokers = brokers.iter().map(|broker| {
         let answer = dirs.get(&broker.broker_id);
         let disks = answer.iter().flat_map(|answer| &answer.results);
@@ -78,7 +75,7 @@ fn quorum(watched: &MonitoredNode) -> Json {
     let leader = watched.services.controller.quorum.status().leader;
     let image = watched.services.metadata.image();
     let registered = image.controllers().map(|controller| controller.id);
-    let controllers: BTreeSet<NodeId> = registered.chain(leader).collect_btree();
+    let controllers: BTreeSet<NodeId> = registered.chain(leader).collect();
     Json::of([
         ("active", optional(leader.map(i64::from))),
         (

@@ -3,7 +3,6 @@
 use crate::monitoring::http::Response;
 use crate::monitoring::page::cluster::{Cluster, Offsets, leaders_of};
 use crate::monitoring::page::{Answer, Form, invalid, optional, short};
-use ottla_base::collections::CollectBTree;
 use ottla_base::error_code::ErrorCode;
 use ottla_base::json::Json;
 use ottla_base::record::build::BatchSpec;
@@ -113,7 +112,7 @@ pub async fn reset_offsets(cluster: &mut Cluster, form: &Form, may_read: impl Fn
     let before = committed(&mut cluster.client, group).await?;
     let topics: BTreeSet<&str> = match form.text("topic")? {
         Some(topic) => BTreeSet::from([short(topic)?]),
-        None => before.keys().map(|partition| partition.topic.as_str()).collect_btree(),
+        None => before.keys().map(|partition| partition.topic.as_str()).collect(),
     };
     if topics.is_empty() {
         return Err(invalid("The group has not committed any offsets. Choose a topic."));
@@ -161,12 +160,9 @@ async fn targets(cluster: &mut Cluster, topics: &BTreeSet<&str>, form: &Form) ->
     let to = form.required("to")?;
     let at = form.number::<i64>("at")?.filter(|at| *at >= 0);
     let found = match (to, at) {
-        ("earliest", _) => leaders.keys().map(|partition| (partition.clone(), 0)).collect_btree(),
+        ("earliest", _) => leaders.keys().map(|partition| (partition.clone(), 0)).collect(),
         ("latest", _) => Offsets::new(),
-        ("offset", Some(offset)) => leaders
-            .keys()
-            .map(|partition| (partition.clone(), offset))
-            .collect_btree(),
+        ("offset", Some(offset)) => leaders.keys().map(|partition| (partition.clone(), offset)).collect(),
         ("time", Some(time)) => cluster.offsets(&leaders, time).await,
         _ => {
             return Err(invalid(
@@ -183,7 +179,7 @@ async fn targets(cluster: &mut Cluster, topics: &BTreeSet<&str>, form: &Form) ->
         let offset = wanted.max(*starts.get(&partition)?).min(end);
         Some((partition, offset))
     });
-    let targets: Offsets = targets.collect_btree();
+    let targets: Offsets = targets.collect();
     let partitions = known.iter().flat_map(|topic| &topic.partitions);
     match partitions
         .filter(|partition| is_wanted(partition.partition_index))

@@ -3,7 +3,6 @@
 //! People open the page when something is wrong. So a broker that does not answer is asked only once, and the page
 //! shows the data of the others, with a warning.
 
-use ottla_base::collections::DynSort;
 use ottla_base::json::Json;
 use ottla_base::types::{NodeId, Offset};
 use ottla_client::client::Client;
@@ -89,7 +88,7 @@ impl Cluster {
         let known = self.client.topics("metadata", Some(&BTreeSet::from([name]))).await?;
         let mut topic = known.topics.into_iter().next().unwrap_or_default();
         Failure::check(topic.error_code, None)?;
-        topic.partitions.dyn_sort_by_key(|partition| partition.partition_index);
+        topic.partitions.sort_by_key(|partition| partition.partition_index);
         Ok(topic)
     }
 

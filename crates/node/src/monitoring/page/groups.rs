@@ -8,7 +8,6 @@ use crate::monitoring::page::cluster::{Cluster, Offsets, leaders_of};
 use crate::monitoring::page::share_groups::{self, Progress, SharePartitions};
 use crate::monitoring::page::{Answer, optional};
 use compact_str::CompactString;
-use ottla_base::collections::CollectBTree;
 use ottla_base::json::Json;
 use ottla_base::types::NodeId;
 use ottla_client::client::failure::Failure;
@@ -102,7 +101,7 @@ impl Group {
             .keys()
             .chain(self.shared.keys())
             .chain(assigned)
-            .collect_btree()
+            .collect()
     }
 
     fn lag(&self, partition: &TopicPartition, ends: &Offsets) -> Option<i64> {
@@ -119,10 +118,7 @@ impl Group {
     fn summary(&self, partitions: &BTreeSet<&TopicPartition>, ends: &Offsets) -> Json {
         let lags = partitions.iter().filter_map(|partition| self.lag(partition, ends));
         let is_partial = partitions.iter().any(|partition| !ends.contains_key(partition));
-        let topics: BTreeSet<&str> = partitions
-            .iter()
-            .map(|partition| partition.topic.as_str())
-            .collect_btree();
+        let topics: BTreeSet<&str> = partitions.iter().map(|partition| partition.topic.as_str()).collect();
         Json::of([
             ("id", Json::text(self.listed.group_id.as_str())),
             ("state", Json::text(self.listed.group_state.as_str())),
@@ -157,7 +153,7 @@ impl Member {
 /// All groups that the viewer may describe, or only one, and the end offsets of the partitions that they read.
 async fn survey(cluster: &mut Cluster, only: Option<&str>) -> Result<(Groups, Offsets), Failure> {
     let known = cluster.topics().await?;
-    let topics: BTreeSet<&str> = known.iter().filter_map(|topic| topic.name.as_deref()).collect_btree();
+    let topics: BTreeSet<&str> = known.iter().filter_map(|topic| topic.name.as_deref()).collect();
     let mut leaders = leaders_of(&known);
     let brokers: Vec<NodeId> = cluster.client.known().iter().map(|(id, _)| *id).collect();
     let mut all = Groups::new();
@@ -174,7 +170,7 @@ async fn survey(cluster: &mut Cluster, only: Option<&str>) -> Result<(Groups, Of
         }
         all.append(&mut groups);
     }
-    let read: BTreeSet<&TopicPartition> = all.values().flat_map(Group::partitions).collect_btree();
+    let read: BTreeSet<&TopicPartition> = all.values().flat_map(Group::partitions).collect();
     leaders.retain(|partition, _| read.contains(partition));
     let ends = cluster.offsets(&leaders, LATEST).await;
     Ok((all, ends))
@@ -198,7 +194,7 @@ async fn list_of_broker(cluster: &mut Cluster, broker: NodeId) -> Groups {
         };
         (group.listed.group_id.clone(), group)
     });
-    groups.collect_btree()
+    groups.collect()
 }
 
 async fn add_offsets(cluster: &mut Cluster, broker: NodeId, groups: &mut Groups) {
@@ -317,9 +313,7 @@ async fn add_streams_members(cluster: &mut Cluster, broker: NodeId, groups: &mut
             .topology
             .iter()
             .flat_map(|topology| topology.subtopologies.iter().flatten());
-        let subtopologies: BTreeMap<_, _> = subtopologies
-            .map(|known| (&known.subtopology_id, known))
-            .collect_btree();
+        let subtopologies: BTreeMap<_, _> = subtopologies.map(|known| (&known.subtopology_id, known)).collect();
         for member in described.members {
             let mut assigned = Vec::new();
             for tasks in &member.assignment.active_tasks {

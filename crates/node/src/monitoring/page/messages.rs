@@ -11,7 +11,6 @@ use crate::monitoring::page::Answer;
 use crate::monitoring::page::cluster::{Cluster, leaders_of};
 use crate::monitoring::page::schemas::Schemas;
 use bytes::Bytes;
-use ottla_base::collections::CollectBTree;
 use ottla_base::error_code::ErrorCode;
 use ottla_base::json::Json;
 use ottla_base::record::{Record, batches};
@@ -70,7 +69,7 @@ impl Query<'_> {
             let pairs = request.value(name).unwrap_or_default().split(',');
             let pairs = pairs.filter_map(|pair| pair.split_once(':'));
             let pairs = pairs.filter_map(|(partition, offset)| Some((partition.parse().ok()?, offset.parse().ok()?)));
-            pairs.collect_btree()
+            pairs.collect()
         };
         Query {
             topic: request.value("topic").unwrap_or_default(),
@@ -147,7 +146,7 @@ pub async fn read(cluster: &mut Cluster, request: &Request, schemas: Option<Sche
     let all = topic.partitions.iter().map(|partition| partition.partition_index);
     let mut incomplete: BTreeSet<_> = all
         .filter(|index| query.partition.is_none_or(|only| only == *index))
-        .collect_btree();
+        .collect();
     let (mut page, mut covered) = (Vec::new(), BTreeMap::new());
     for (partition, leader, range) in &ranges {
         let mut source = Source {

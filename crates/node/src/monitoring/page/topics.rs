@@ -3,7 +3,6 @@
 use crate::monitoring::MonitoredNode;
 use crate::monitoring::page::cluster::{Cluster, Offsets, leaders_of, name_of};
 use crate::monitoring::page::{Answer, optional};
-use ottla_base::collections::CollectBTree;
 use ottla_base::json::Json;
 use ottla_base::types::NodeId;
 use ottla_client::client::To;
@@ -42,7 +41,7 @@ impl Logs {
             ends: cluster.offsets(&leaders, LATEST).await,
             ..Logs::default()
         };
-        for (broker, dirs) in cluster.log_dirs(leaders.values().copied().collect_btree()).await {
+        for (broker, dirs) in cluster.log_dirs(leaders.values().copied().collect()).await {
             for topic in dirs.results.iter().flat_map(|dir| &dir.topics) {
                 for replica in topic.partitions.iter().filter(|replica| !replica.is_future_key) {
                     let partition = TopicPartition::new(topic.name.as_str(), replica.partition_index);

@@ -11,7 +11,6 @@ use crate::storage::replace::{rename_if_there, sync_folder};
 use crate::storage::scan::LARGE_WINDOW;
 use crate::storage::segment::{Segment, SegmentError};
 use crate::storage::{folder, limits, partition_metadata};
-use ottla_base::collections::CollectBTree;
 use ottla_base::system::rules::{Rule, holds};
 use ottla_base::topics::is_internal;
 use ottla_base::types::Offset;
@@ -31,7 +30,7 @@ impl LogOpener<'_> {
             .segments
             .iter()
             .map(|(base, files)| (*base, files.log.unwrap_or(0)));
-        let mut segments = verdict::compare(&mut self.manifest, &sizes.collect_btree());
+        let mut segments = verdict::compare(&mut self.manifest, &sizes.collect());
         let local_start = self.manifest.local_start;
         for (base, state) in &mut segments {
             // Retention would delete a segment again that an administrator has put back.

@@ -79,7 +79,7 @@ impl Case {
         let sizes: BTreeMap<_, _> = scans
             .iter()
             .map(|(base, scan)| (*base, (scan.end - base) as u64))
-            .collect_btree();
+            .collect();
         let mut segments = compare(&mut manifest, &sizes);
         segments.entry(0).or_insert(SegmentState::Missing);
         let end = count as Offset * LENGTH;
@@ -252,7 +252,7 @@ fn both_outcomes_of_a_swap_count_and_only_an_intact_result_supersedes_a_segment(
             swap: Some((0, listed_until(20, 4))),
             ..Manifest::default()
         };
-        let states = compare(&mut manifest, &sizes.iter().copied().collect_btree());
+        let states = compare(&mut manifest, &sizes.iter().copied().collect());
         assert_eq!(Vec::from_iter(states.into_values()), expected, "{sizes:?}");
     }
 }
