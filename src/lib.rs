@@ -13,7 +13,7 @@
 //! The hidden modules are the program `ottla`. Begin reading at `cli::parse`, which decides what a command line means. `tools`
 //! has Kafka's command line tools, `containers` the configuration rules of other products' images, and `run` and
 //! `local_cluster` start nodes with this library. `ARCHITECTURE.md` describes the crates.
-#![cfg(not(feature = "schedules"))]
+#![cfg(not(schedules))]
 #![warn(clippy::unwrap_used)]
 #![cfg_attr(test, allow(clippy::too_many_lines))]
 

@@ -1,19 +1,19 @@
 //! The program: reads the command line and runs what it asks for.
 //!
 //! Tools have already run when `cli::parse` returns. Only a broker or a local cluster is started here.
-#![cfg_attr(feature = "schedules", allow(unused_imports))]
+#![cfg_attr(schedules, allow(unused_imports))]
 
-#[cfg(not(feature = "schedules"))]
+#[cfg(not(schedules))]
 use ottla::{cli, local_cluster, run};
 use ottla_base::system;
 use ottla_base::system::{look_up_without_modules, standard_error};
 use std::process::ExitCode;
 
 /// Cargo builds this program for every integration test, even for the `schedules` test, which does not use it.
-#[cfg(feature = "schedules")]
+#[cfg(schedules)]
 fn main() {}
 
-#[cfg(not(feature = "schedules"))]
+#[cfg(not(schedules))]
 fn main() -> ExitCode {
     look_up_without_modules();
     let ended = match cli::parse(std::env::args_os()) {

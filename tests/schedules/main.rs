@@ -2,9 +2,9 @@
 //! schedules. shuttle runs all tasks on one thread, and decides at each lock, each atomic and before each change of a
 //! file which task continues. A seed determines the schedule.
 //!
-//!     cargo test --features schedules --test schedules                             # the default number of schedules
-//!     cargo test --features schedules --test schedules -- --model commits --seed 7   # repeats one schedule
-//!     cargo test --features schedules --test schedules -- --minutes 60 --from 1000
+//!     cargo schedules                             # the default number of schedules
+//!     cargo schedules --model commits --seed 7    # repeats one schedule
+//!     cargo schedules --minutes 60 --from 1000
 //!
 //! Each schedule runs in its own thread and folder, so that no state is left over from another one.
 

@@ -55,9 +55,7 @@ pub fn run(models: &[&Model], from: u64, extent: &Extent) -> ExitCode {
         failed.extend(wrong.map(|seed| (model.name, seed)));
     }
     for (name, seed) in &failed {
-        println!(
-            "{name} failed with seed {seed}. Again: cargo test --features schedules --test schedules -- --model {name} --seed {seed}"
-        );
+        println!("{name} failed with seed {seed}. Again: cargo schedules --model {name} --seed {seed}");
     }
     if failed.is_empty() {
         ExitCode::SUCCESS

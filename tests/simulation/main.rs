@@ -1,13 +1,13 @@
 //! Simulates whole clusters from a seed: up to five controllers, three brokers and their clients run on one thread, while hosts
 //! crash, lose power, pause and lose their connections.
 //!
-//!     cargo test --features simulation --test simulation                     # the default number of seeds
-//!     cargo test --features simulation --test simulation -- --seed 7         # one seed, with all its events
-//!     cargo test --features simulation --test simulation -- --from 1000 --seeds 5000
-//!     cargo test --features simulation --test simulation -- --quorum         # longer seeds, with faults of controllers
-//!     cargo test --features simulation --test simulation -- --flips          # bits flip in the files of one broker
-//!     cargo test --features simulation --test simulation -- --tiered         # tiered topics, and a store that fails
-//!     cargo test --features simulation --test simulation -- --break-rules    # checks that the checker notices errors
+//!     cargo simulation                            # the default number of seeds
+//!     cargo simulation --seed 7                   # one seed, with all its events
+//!     cargo simulation --from 1000 --seeds 5000
+//!     cargo simulation --quorum                   # longer seeds, with faults of controllers
+//!     cargo simulation --flips                    # bits flip in the files of one broker
+//!     cargo simulation --tiered                   # tiered topics, and a store that fails
+//!     cargo simulation --break-rules              # checks that the checker notices errors
 //!
 //! `scripts/simulate` runs for hours. Each seed runs in its own process, so that no state is left over from another
 //! one.

@@ -187,7 +187,7 @@ pub fn run(from: u64, extent: &Extent) -> ExitCode {
             if let Err(why) = judged {
                 println!("seed {seed} failed:\n{why}");
                 let focus = focus_option().unwrap_or_default();
-                println!("again: cargo test --features simulation --test simulation -- --seed {seed} {focus}\n");
+                println!("again: cargo simulation --seed {seed} {focus}\n");
                 failed.lock().expect("nobody panics with it").push(seed);
             }
         }
@@ -229,9 +229,7 @@ pub fn run_scenarios(row: Option<Row>, seeds: Range<u64>) -> ExitCode {
     on_all_cores(|| {
         while let Some((Scenario { name, row, .. }, seed)) = runs.get(next.fetch_add(1, Ordering::Relaxed)) {
             if let Err(why) = run_alone(&["--scenario", name, "--seed", &seed.to_string()], None) {
-                println!(
-                    "{why}again: cargo test --features simulation --test simulation -- --scenario {name} --seed {seed}\n"
-                );
+                println!("{why}again: cargo simulation --scenario {name} --seed {seed}\n");
                 failed
                     .lock()
                     .expect("nobody panics with it")

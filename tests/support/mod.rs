@@ -4,7 +4,7 @@ pub mod certificates;
 pub mod client;
 pub mod cluster;
 pub mod combined;
-#[cfg(not(feature = "schedules"))]
+#[cfg(not(schedules))]
 pub mod embedded;
 pub mod log;
 pub mod provider;

@@ -7,7 +7,7 @@
 //! - `machine` is the interface between a coordinator's decisions and its log.
 //! - `tls`, `oauth` and `kerberos` secure connections and logins.
 //! - `system`, `clock` and `locks` are used instead of the standard library and tokio, so that tests can simulate them.
-#![cfg_attr(feature = "schedules", allow(dead_code))]
+#![cfg_attr(schedules, allow(dead_code))]
 #![cfg_attr(test, allow(clippy::too_many_lines))]
 #![warn(clippy::unwrap_used)]
 

@@ -4,21 +4,21 @@
 //! panics at once, even if no other thread was waiting. In release builds they are the locks of the standard library.
 //! `docs/internals/concurrency.md` describes the order.
 //!
-//! With the feature `schedules`, a test decides at each lock which task continues (`system/scheduled.rs`).
+//! With `--cfg schedules`, a test decides at each lock which task continues (`system/scheduled.rs`).
 
 use crate::system::pauses::maybe_pause;
 use crate::system::wait_for_lock;
-#[cfg(feature = "schedules")]
+#[cfg(schedules)]
 use shuttle::sync as stdsync;
 use std::sync::{LockResult, PoisonError, TryLockError, TryLockResult};
-#[cfg(not(feature = "schedules"))]
+#[cfg(not(schedules))]
 use tracing_mutex::stdsync;
 
-/// Atomics that several tasks access. With the feature `schedules`, a test can switch between tasks at each access.
+/// Atomics that several tasks access. With `--cfg schedules`, a test can switch between tasks at each access.
 pub mod atomic {
-    #[cfg(feature = "schedules")]
+    #[cfg(schedules)]
     pub use shuttle::sync::atomic::*;
-    #[cfg(not(feature = "schedules"))]
+    #[cfg(not(schedules))]
     pub use std::sync::atomic::*;
 }
 
@@ -96,7 +96,7 @@ fn acquire<G>(try_lock: impl Fn() -> TryLockResult<G>, lock: impl FnOnce() -> Lo
     maybe_pause();
     let try_lock = || unless_held(try_lock());
     let lock = || lock().unwrap_or_else(PoisonError::into_inner);
-    if cfg!(feature = "schedules") {
+    if cfg!(schedules) {
         return lock();
     }
     try_lock().unwrap_or_else(|| wait_for_lock(try_lock, lock))

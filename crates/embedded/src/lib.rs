@@ -10,7 +10,7 @@
 //! as the program `ottla`. The crate `ottla` exports all of this, too.
 //!
 //! Inside, `nodes` starts and stops the nodes, `faults` changes the requests of clients, and `controls` is the HTTP API.
-#![cfg(not(feature = "schedules"))]
+#![cfg(not(schedules))]
 #![cfg_attr(test, allow(clippy::too_many_lines))]
 #![warn(clippy::unwrap_used, missing_docs)]
 

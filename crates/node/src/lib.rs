@@ -12,40 +12,40 @@
 //! retention and compaction. `tiering` copies segments to remote storage. `registry_host` runs the schema registry.
 //! `monitoring` serves metrics, `telemetry` exports those of clients, and `format` prepares log dirs.
 //!
-//! The feature `schedules` builds only the modules that `tests/schedules` needs to run tasks in a chosen order.
-#![cfg_attr(feature = "schedules", allow(dead_code, unused_imports))]
+//! `--cfg schedules` builds only the modules that `tests/schedules` needs to run tasks in a chosen order.
+#![cfg_attr(schedules, allow(dead_code, unused_imports))]
 #![cfg_attr(test, allow(clippy::too_many_lines))]
 #![warn(clippy::unwrap_used)]
 
-#[cfg(not(feature = "schedules"))]
+#[cfg(not(schedules))]
 pub mod api;
-#[cfg(not(feature = "schedules"))]
+#[cfg(not(schedules))]
 mod api_common;
-#[cfg(not(feature = "schedules"))]
+#[cfg(not(schedules))]
 mod background;
-#[cfg(not(feature = "schedules"))]
+#[cfg(not(schedules))]
 pub mod broker;
 pub mod coordinator;
-#[cfg(not(feature = "schedules"))]
+#[cfg(not(schedules))]
 mod fetcher;
-#[cfg(not(feature = "schedules"))]
+#[cfg(not(schedules))]
 pub mod format;
 pub mod logging;
-#[cfg(not(feature = "schedules"))]
+#[cfg(not(schedules))]
 mod monitoring;
-#[cfg(not(feature = "schedules"))]
+#[cfg(not(schedules))]
 mod net;
 pub mod quorum;
-#[cfg(not(feature = "schedules"))]
+#[cfg(not(schedules))]
 mod registry_host;
 pub mod replication;
-#[cfg(not(feature = "schedules"))]
+#[cfg(not(schedules))]
 pub mod services;
-#[cfg(not(feature = "schedules"))]
+#[cfg(not(schedules))]
 mod session;
-#[cfg(not(feature = "schedules"))]
+#[cfg(not(schedules))]
 mod share_fetch;
-#[cfg(not(feature = "schedules"))]
+#[cfg(not(schedules))]
 mod telemetry;
-#[cfg(not(feature = "schedules"))]
+#[cfg(not(schedules))]
 mod tiering;

@@ -5,22 +5,22 @@
 //! `OTTLA_CRASH_AT` is the number of the point at which the process ends as with `kill -9`. With `OTTLA_CRASH_TORN`,
 //! half of the data is written first, as if the disk was full or the machine failed during the write.
 
-#[cfg(feature = "simulation")]
+#[cfg(simulation)]
 pub use crate::system::simulated::disk::{before_opening, reached, reached_before_writing};
-#[cfg(not(any(feature = "simulation", feature = "schedules")))]
+#[cfg(not(any(simulation, schedules)))]
 pub use counting::*;
-#[cfg(feature = "schedules")]
+#[cfg(schedules)]
 pub use scheduled::*;
 
 /// A point before a file is opened. Only a simulation fails here.
-#[cfg(not(feature = "simulation"))]
+#[cfg(not(simulation))]
 #[inline(always)]
 pub fn before_opening() -> std::io::Result<()> {
     Ok(())
 }
 
 /// With `schedules`, other tasks can run before a file changes.
-#[cfg(feature = "schedules")]
+#[cfg(schedules)]
 mod scheduled {
     use std::io;
 
@@ -34,7 +34,7 @@ mod scheduled {
     }
 }
 
-#[cfg(not(any(feature = "simulation", feature = "schedules")))]
+#[cfg(not(any(simulation, schedules)))]
 mod counting {
     use crate::locks::Mutex;
     use std::io;

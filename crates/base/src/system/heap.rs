@@ -3,7 +3,7 @@
 /// Memory that the process uses in bytes, without mapped files. `None` if the system does not provide it, or in a
 /// simulation with many nodes.
 pub fn held_memory() -> Option<usize> {
-    if cfg!(feature = "simulation") {
+    if cfg!(simulation) {
         return None;
     }
     let status = std::fs::read_to_string("/proc/self/status").ok()?;

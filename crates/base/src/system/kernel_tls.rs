@@ -8,10 +8,10 @@ use rustls::{ConnectionTrafficSecrets, ProtocolVersion};
 use std::sync::LazyLock;
 use tracing::debug;
 
-#[cfg(all(target_os = "linux", not(feature = "simulation")))]
+#[cfg(all(target_os = "linux", not(simulation)))]
 use linux as platform;
 pub use platform::{is_no_data, receive_record, send_record, take_over, use_keys};
-#[cfg(not(all(target_os = "linux", not(feature = "simulation"))))]
+#[cfg(not(all(target_os = "linux", not(simulation))))]
 use portable as platform;
 
 /// Type of a TLS record that does not contain application data.
@@ -58,7 +58,7 @@ pub fn renews() -> bool {
     ABLE.is_some_and(|able| able.renews)
 }
 
-#[cfg(all(target_os = "linux", not(feature = "simulation")))]
+#[cfg(all(target_os = "linux", not(simulation)))]
 mod linux {
     use super::*;
     use nix::sys::socket::sockopt::{TcpTlsRx, TcpTlsTx, TcpUlp, TlsCryptoInfo};
@@ -193,7 +193,7 @@ mod linux {
 }
 
 /// Stand-ins for systems without kTLS. `try_all` fails, so the others are never needed.
-#[cfg(not(all(target_os = "linux", not(feature = "simulation"))))]
+#[cfg(not(all(target_os = "linux", not(simulation))))]
 mod portable {
     use super::*;
     use crate::system::TcpStream;

@@ -154,7 +154,7 @@ impl LineWriter {
     /// Adds a line, which must include its line break, to the queue. `cause` identifies the client that has caused it,
     /// or is 0.
     pub fn leave(&'static self, line: Vec<u8>, cause: u64) {
-        if cfg!(feature = "simulation") {
+        if cfg!(simulation) {
             // In a simulation, write at once. The test writes its own output between the lines.
             self.write(line);
             return;

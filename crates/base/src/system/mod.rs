@@ -1,7 +1,7 @@
 //! Access to the operating system: tasks, threads, time, randomness, sockets and flushes.
 //!
-//! All other modules use these functions instead of the system's own (`tests/layering.rs` checks this). With the feature
-//! `simulation`, the same names belong to a simulated machine. Whole clusters then run on one thread, in virtual time
+//! All other modules use these functions instead of the system's own (`tests/layering.rs` checks this). With
+//! `--cfg simulation`, the same names belong to a simulated machine. Whole clusters then run on one thread, in virtual time
 //! and reproducible by a seed.
 //!
 //! Begin with `real.rs`, which has the functions that most code uses. `crash_point`, `pauses` and `rules` are hooks
@@ -20,21 +20,21 @@ mod page_cache;
 pub mod pauses;
 mod port_reservation;
 mod portable;
-#[cfg(not(feature = "simulation"))]
+#[cfg(not(simulation))]
 mod real;
 pub mod rules;
-#[cfg(feature = "schedules")]
+#[cfg(schedules)]
 mod scheduled;
 mod scratch;
 pub mod seeded;
 mod service_manager;
 mod shared_cells;
 mod signals;
-#[cfg(feature = "simulation")]
+#[cfg(simulation)]
 pub mod simulated;
 mod socket_options;
 pub mod standard_error;
-#[cfg(not(feature = "simulation"))]
+#[cfg(not(simulation))]
 mod tasks;
 mod turns;
 mod workers;
@@ -48,16 +48,16 @@ pub use output::{announce, complain, finish, say};
 pub use page_cache::read_cached;
 pub use port_reservation::PortReservation;
 pub use portable::portable_io;
-#[cfg(not(feature = "simulation"))]
+#[cfg(not(simulation))]
 pub use real::*;
 // These names take precedence over the same names in `real`.
-#[cfg(feature = "schedules")]
+#[cfg(schedules)]
 pub use scheduled::{JoinHandle, RuntimeHandle, Worker, fail_next_flush, spawn, spawn_blocking};
 pub use scratch::Scratch;
 pub use service_manager::notify_service_manager;
 pub use shared_cells::SharedCells;
 pub use signals::{asked_to_stop, stop_signal, stop_when_input_ends};
-#[cfg(feature = "simulation")]
+#[cfg(simulation)]
 pub use simulated::machine::*;
 pub use socket_options::SocketOptions;
 pub use turns::Turns;

@@ -193,7 +193,7 @@ impl Shared {
     }
 
     /// Returns `false` if the node is ending.
-    #[cfg_attr(feature = "simulation", allow(dead_code))]
+    #[cfg_attr(simulation, allow(dead_code))]
     pub fn add_detached_task(&self) -> bool {
         let mut state = self.state();
         state.detached_tasks += usize::from(!state.is_ending);
@@ -209,7 +209,7 @@ impl Shared {
     }
 
     /// Ends the node because it cannot go on. Only the first reason is kept.
-    #[cfg_attr(feature = "simulation", allow(dead_code))]
+    #[cfg_attr(simulation, allow(dead_code))]
     pub fn fail(&self, reason: String) {
         if !self.is_killed.send_replace(true) {
             self.failure.send_replace(Some(reason));
@@ -217,7 +217,7 @@ impl Shared {
     }
 
     /// The runtime for a kind of expensive work. `None` if its threads cannot be started.
-    #[cfg_attr(feature = "simulation", allow(dead_code))]
+    #[cfg_attr(simulation, allow(dead_code))]
     pub fn lane(self: &Arc<Self>, lane: Lane) -> Option<Handle> {
         // There are few threads, because their number also limits the memory that such work uses at the same time.
         let (name, count) = match lane {
@@ -253,7 +253,7 @@ mod tests {
     use crate::critical_task;
     use std::future::pending;
 
-    #[cfg(not(feature = "simulation"))]
+    #[cfg(not(simulation))]
     #[tokio::test]
     async fn a_task_that_has_blocked_can_still_use_a_timer_while_its_node_is_killed() {
         let (node, (step, mut steps)) = (NodeThreads::start(1, pending()).unwrap(), mpsc::unbounded_channel());

@@ -8,5 +8,5 @@ static ASKED_FOR: LazyLock<bool> = LazyLock::new(|| std::env::var_os("OTTLA_PORT
 /// is set.
 #[inline(always)]
 pub fn portable_io() -> bool {
-    cfg!(any(feature = "simulation", not(target_os = "linux"))) || cfg!(debug_assertions) && *ASKED_FOR
+    cfg!(any(simulation, not(target_os = "linux"))) || cfg!(debug_assertions) && *ASKED_FOR
 }

@@ -18,7 +18,7 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::watch;
 use tokio::task::block_in_place;
 
-#[cfg_attr(feature = "schedules", allow(unused_imports))]
+#[cfg_attr(schedules, allow(unused_imports))]
 pub use super::tasks::{JoinHandle, RuntimeHandle, Tasks, spawn, spawn_blocking};
 pub use tokio::net::{TcpListener, TcpStream};
 pub use tokio::time::Instant;
@@ -297,7 +297,7 @@ pub fn write_parts(stream: &TcpStream, parts: &[IoSlice<'_>]) -> io::Result<usiz
 
 /// Flushes a file's content to disk, and only the metadata that is needed to read it.
 pub fn sync_data(file: &File) -> io::Result<()> {
-    #[cfg(feature = "schedules")]
+    #[cfg(schedules)]
     super::scheduled::take_flush_error()?;
     file.sync_data().inspect_err(|_| forget_cached(file))
 }

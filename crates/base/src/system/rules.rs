@@ -152,14 +152,14 @@ pub enum Rule {
 }
 
 /// Whether a rule applies. Outside of tests this is a constant, so the compiler removes the code for the other case.
-#[cfg(not(any(feature = "simulation", feature = "schedules")))]
+#[cfg(not(any(simulation, schedules)))]
 #[inline(always)]
 pub const fn holds(_: Rule) -> bool {
     true
 }
 
 /// Whether a rule applies: all do, except the one whose name is in `OTTLA_WITHOUT`.
-#[cfg(any(feature = "simulation", feature = "schedules"))]
+#[cfg(any(simulation, schedules))]
 pub fn holds(rule: Rule) -> bool {
     static BROKEN: std::sync::OnceLock<Option<String>> = std::sync::OnceLock::new();
     let broken = BROKEN.get_or_init(|| std::env::var("OTTLA_WITHOUT").ok());

@@ -1,4 +1,4 @@
-//! Tasks in an order that a test chooses. With the feature `schedules`, the library shuttle runs all tasks on one
+//! Tasks in an order that a test chooses. With `--cfg schedules`, the library shuttle runs all tasks on one
 //! thread. It decides at each lock, at each atomic access and before each change of a file which task continues. A
 //! seed gives one schedule (`tests/schedules/`).
 

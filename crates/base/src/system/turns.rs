@@ -40,7 +40,7 @@ impl Turns {
     }
 }
 
-#[cfg(all(target_os = "linux", not(feature = "simulation")))]
+#[cfg(all(target_os = "linux", not(simulation)))]
 fn new_event() -> Option<OwnedFd> {
     use rustix::event::{EventfdFlags, eventfd};
     if super::portable_io() {
@@ -49,7 +49,7 @@ fn new_event() -> Option<OwnedFd> {
     eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK).ok()
 }
 
-#[cfg(not(all(target_os = "linux", not(feature = "simulation"))))]
+#[cfg(not(all(target_os = "linux", not(simulation))))]
 fn new_event() -> Option<OwnedFd> {
     None
 }

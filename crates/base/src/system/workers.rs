@@ -97,13 +97,13 @@ pub fn are_threads_scarce() -> bool {
 }
 
 /// Lets this thread wait without a permit, until the result is dropped.
-#[cfg(not(feature = "simulation"))]
+#[cfg(not(simulation))]
 pub(super) fn allow_waiting() -> impl Sized {
     RestoreRole(set_role(Role::MayWait))
 }
 
 /// The same for a worker whose tasks move to another thread. `None` if they must stay, because the node is ending.
-#[cfg(not(feature = "simulation"))]
+#[cfg(not(simulation))]
 pub(super) fn note_handoff() -> Option<impl Sized> {
     struct Counted;
     impl Drop for Counted {

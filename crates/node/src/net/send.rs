@@ -272,12 +272,12 @@ async fn warm(range: &FileRange) -> io::Result<()> {
     read.await.map_err(io::Error::other)?
 }
 
-#[cfg(all(target_os = "linux", not(feature = "simulation")))]
+#[cfg(all(target_os = "linux", not(simulation)))]
 use linux as platform;
-#[cfg(not(all(target_os = "linux", not(feature = "simulation"))))]
+#[cfg(not(all(target_os = "linux", not(simulation))))]
 use portable as platform;
 
-#[cfg(all(target_os = "linux", not(feature = "simulation")))]
+#[cfg(all(target_os = "linux", not(simulation)))]
 mod linux {
     use super::*;
     use rustix::fs::sendfile;

@@ -425,7 +425,7 @@ impl QuorumHandle {
     }
 
     /// The offset up to which the log is really on disk. Tests compare it with what clients and followers were told.
-    #[cfg(feature = "schedules")]
+    #[cfg(schedules)]
     pub fn flushed_end(&self) -> Offset {
         self.0.store.flushed_end()
     }
