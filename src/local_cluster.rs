@@ -7,12 +7,12 @@ mod commands;
 
 use crate::local_cluster::commands::Command;
 use crate::run::{self, TestOptions};
-use ottla_base::system;
-use ottla_base::system::{Next, Worker, announce};
-use ottla_base::types::NodeId;
 use ottla_disk::storage::limits;
 use ottla_embedded::{Builder, Error, NodeAction, NodeState, Supervisor};
 use ottla_node::logging::Logging;
+use ottla_system as system;
+use ottla_system::{Next, Worker, announce};
+use ottla_types::NodeId;
 use std::io::{BufRead, IsTerminal};
 use std::sync::Arc;
 use std::time::Duration;

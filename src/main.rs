@@ -5,8 +5,8 @@
 
 #[cfg(not(schedules))]
 use ottla::{cli, local_cluster, run};
-use ottla_base::system;
-use ottla_base::system::{look_up_without_modules, standard_error};
+use ottla_system as system;
+use ottla_system::{look_up_without_modules, standard_error};
 use std::process::ExitCode;
 
 /// Cargo builds this program for every integration test, even for the `schedules` test, which does not use it.

@@ -1,15 +1,15 @@
 //! Runs a node until it is told to stop. This adds what only a program does: signals, output, the log, and systemd.
 
 use crate::containers::logging::ImageLogging;
-use ottla_base::config::BrokerConfig;
-use ottla_base::config::loggers::Loggers;
-use ottla_base::system;
-use ottla_base::system::{Scratch, announce, standard_error};
+use ottla_config::BrokerConfig;
+use ottla_config::loggers::Loggers;
 use ottla_disk::storage::limits;
 use ottla_embedded::{Builder, Cluster, Supervisor};
 use ottla_node::broker::NodeOptions;
 use ottla_node::broker::startup_lines::StartupLines;
 use ottla_node::logging::Logging;
+use ottla_system as system;
+use ottla_system::{Scratch, announce, standard_error};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -8,29 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Modules that import only each other and that every module may import.
-const OPEN: &[&str] = &[
-    "types",
-    "topics",
-    "error_code",
-    "clock",
-    "calendar",
-    "locks",
-    "blocking",
-    "critical_task",
-    "system",
-    "config",
-    "record",
-    "json",
-    "percent",
-    "java_regex",
-    "machine",
-    "tls",
-    "oauth",
-    "kerberos",
-    "http_client",
-    "http_server",
-];
+/// Crates that do no I/O. Every module may import them.
+const PURE: [&str; 5] = ["messages", "types", "text", "records", "config"];
+/// The other crates that every module may import.
+const OPEN: [&str; 4] = ["system", "tls", "http", "security"];
 
 const ALLOWED: &[(&str, &[&str])] = &[
     ("net", &["api", "services", "session"]),
@@ -46,7 +27,6 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "group",
             "api_common",
             "metadata",
-            "protocol",
             "quorum",
             "replication",
             "services",
@@ -63,7 +43,6 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "auth",
             "controller",
             "metadata",
-            "protocol",
             "quorum",
             "replication",
             "services",
@@ -73,7 +52,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     (
         "session",
-        &["auth", "controller", "group", "metadata", "protocol", "quorum", "quota"],
+        &["auth", "controller", "group", "metadata", "quorum", "quota"],
     ),
     (
         "services",
@@ -85,20 +64,17 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "coordinator",
             "group",
             "metadata",
-            "protocol",
             "quorum",
             "replication",
             "session",
             "raft",
         ],
     ),
-    (
-        "quorum",
-        &["controller", "raft", "metadata", "log", "peers", "protocol"],
-    ),
+    ("quorum", &["controller", "raft", "metadata", "log", "peers"]),
     (
         "coordinator",
         &[
+            "machine",
             "share",
             "group",
             "transaction",
@@ -113,7 +89,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         "background",
         &["controller", "metadata", "peers", "replication", "log", "quorum"],
     ),
-    ("peers", &["auth", "metadata", "protocol"]),
+    ("peers", &["auth", "metadata"]),
     ("fetcher", &["metadata", "peers", "replication"]),
     ("replication", &["auth", "log", "metadata", "tier"]),
     (
@@ -131,19 +107,19 @@ const ALLOWED: &[(&str, &[&str])] = &[
         ],
     ),
     ("tier", &["log", "storage"]),
-    ("hosting", &["auth", "protocol"]),
+    ("hosting", &["auth"]),
     ("registry", &["auth", "hosting", "schemas"]),
     (
         "registry_host",
-        &["api", "auth", "hosting", "peers", "protocol", "services", "session"],
+        &["api", "auth", "hosting", "peers", "services", "session"],
     ),
     ("schemas", &[]),
     ("log", &["storage"]),
     ("controller", &["auth", "metadata"]),
-    ("group", &["share", "metadata", "command_context"]),
-    ("transaction", &["metadata", "command_context"]),
-    ("command_context", &["metadata"]),
-    ("share", &["metadata"]),
+    ("group", &["machine", "share", "metadata", "command_context"]),
+    ("transaction", &["machine", "metadata", "command_context"]),
+    ("command_context", &["machine", "metadata"]),
+    ("share", &["machine", "metadata"]),
     (
         "share_fetch",
         &[
@@ -161,15 +137,15 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     ("auth", &["metadata"]),
     ("quota", &["metadata"]),
-    ("metadata", &["protocol"]),
+    ("metadata", &["machine"]),
     ("telemetry", &[]),
     ("raft", &[]),
     ("storage", &[]),
-    ("protocol", &[]),
+    ("machine", &[]),
     ("format", &["auth", "metadata", "raft", "storage"]),
     ("error", &["broker"]),
     ("builder", &["broker", "error", "logging"]),
-    ("faults", &["broker", "error", "metadata", "protocol"]),
+    ("faults", &["broker", "error", "metadata"]),
     (
         "nodes",
         &[
@@ -192,7 +168,6 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "group",
             "hosting",
             "metadata",
-            "protocol",
             "registry_host",
             "replication",
             "services",
@@ -202,7 +177,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "telemetry",
         ],
     ),
-    ("client", &["peers", "protocol"]),
+    ("client", &["peers"]),
     (
         "tools",
         &[
@@ -244,16 +219,14 @@ fn modules_import_only_allowed_modules() {
     let mut wrong = Vec::new();
     for file in sources() {
         let module = module_of(&file);
-        if EVERYWHERE.contains(&module.as_str()) {
+        if [EVERYWHERE, &PURE, &OPEN].concat().contains(&module.as_str()) {
             continue;
         }
         for (number, used) in uses(&file) {
-            let known = OPEN.contains(&used.as_str()) || used == module;
-            let open = allowed
+            let is_allowed = allowed
                 .get(module.as_str())
                 .is_some_and(|allowed| allowed.contains(&used.as_str()));
-            let among_open = OPEN.contains(&module.as_str()) && !OPEN.contains(&used.as_str()) && used != module;
-            if among_open || !(known || open) {
+            if used != module && !is_allowed {
                 wrong.push(format!("{}:{number}: {module} may not import {used}", file.display()));
             }
         }
@@ -335,6 +308,7 @@ fn decision_modules_do_no_io() {
         ]
         .iter()
         .any(|name| file.ancestors().any(|folder| folder.ends_with(name)))
+            || PURE.contains(&module_of(&file).as_str())
             || ["catalog", "layout", "records", "remote_log", "retention"]
                 .iter()
                 .any(|name| file.ends_with(format!("tier/src/{name}.rs")));
@@ -342,6 +316,20 @@ fn decision_modules_do_no_io() {
         for name in ["tokio::", "std::fs"] {
             let asks = is_decision && text.contains(name);
             assert!(!asks, "{}: {name} does not belong into a decision", file.display());
+        }
+    }
+}
+
+#[test]
+fn decisions_depend_on_no_crate_that_does_io() {
+    for name in PURE.iter().chain(&["decisions"]) {
+        let manifest = fs::read_to_string(format!("{}/crates/{name}/Cargo.toml", env!("CARGO_MANIFEST_DIR"))).unwrap();
+        for dependency in manifest.lines().filter_map(|line| line.split(['.', ' ']).next()) {
+            let does_io = match dependency.strip_prefix("ottla-") {
+                Some(own) => !PURE.contains(&own),
+                None => ["getrandom", "libc", "rustix", "tokio"].contains(&dependency),
+            };
+            assert!(!does_io, "{name} depends on {dependency}");
         }
     }
 }
@@ -357,10 +345,9 @@ fn imports_of_different_modules_are_not_grouped() {
     }
 }
 
-/// Crates whose modules are checked. All of them may import `ottla_messages`.
+/// Crates whose modules are checked.
 const CRATES: &[&str] = &[
     "crate",
-    "ottla_base",
     "ottla_decisions",
     "ottla_disk",
     "ottla_client",
@@ -371,7 +358,7 @@ const CRATES: &[&str] = &[
 ];
 
 /// Crates that count as one module each.
-const UNDIVIDED: [&str; 3] = ["tier", "registry", "schemas"];
+const UNDIVIDED: &[&str] = &["tier", "registry", "schemas"];
 
 /// All source files of the program and its crates.
 fn sources() -> Vec<PathBuf> {
@@ -400,6 +387,8 @@ fn module_of(file: &Path) -> String {
     let inside = file.strip_prefix(env!("CARGO_MANIFEST_DIR")).unwrap();
     if let Some(name) = UNDIVIDED
         .iter()
+        .chain(&PURE)
+        .chain(&OPEN)
         .find(|name| inside.starts_with(format!("crates/{name}")))
     {
         return (*name).into();
@@ -414,7 +403,10 @@ fn undivided(name: &str, file: &Path) -> Option<String> {
     let module = name
         .strip_prefix("ottla_")
         .map_or_else(|| module_of(file), str::to_owned);
-    UNDIVIDED.contains(&module.as_str()).then_some(module)
+    [UNDIVIDED, &PURE, &OPEN]
+        .concat()
+        .contains(&module.as_str())
+        .then_some(module)
 }
 
 /// Finds the modules that a file imports, with line numbers. Comments are ignored.

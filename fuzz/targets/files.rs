@@ -1,15 +1,15 @@
 //! Every file on the disk, with noise in it.
 
 use bytes::Bytes;
-use ottla_base::config::{BrokerConfig, properties};
-use ottla_base::record::compress::Compression;
-use ottla_base::record::{BatchBuilder, BatchSpec, Codec, batches};
-use ottla_base::types::Uuid;
+use ottla_config::{BrokerConfig, properties};
 use ottla_decisions::metadata::MetadataRecord;
 use ottla_decisions::raft::quorum_state::QuorumState;
 use ottla_decisions::raft::{entries, snapshot};
 use ottla_disk::log::{AppendOptions, Log, LogLocation, LogOpenOptions, LogSettings};
 use ottla_disk::storage::{checkpoint, epoch_checkpoint, meta_properties, partition_metadata, producer_snapshot};
+use ottla_records::compress::Compression;
+use ottla_records::{BatchBuilder, BatchSpec, Codec, batches};
+use ottla_types::Uuid;
 use std::fs;
 use std::path::Path;
 use std::sync::Arc;

@@ -1,10 +1,7 @@
 //! An observer of the metadata quorum, told anything in any order.
 
 use bytes::Bytes;
-use ottla_base::clock::Uptime;
-use ottla_base::config::voters::Address;
-use ottla_base::record::batches;
-use ottla_base::types::{LeaderEpoch, Offset, Uuid};
+use ottla_config::voters::Address;
 use ottla_decisions::raft::entries::data_batch;
 use ottla_decisions::raft::replica::{
     Action, CallId, Event, Failure, LogEnd, LogOutline, Now, Replica, Request, Response, Settings, Write,
@@ -17,6 +14,9 @@ use ottla_messages::fetch_response::{
 use ottla_messages::fetch_snapshot_response as snapshot;
 use ottla_messages::fetch_snapshot_response::FetchSnapshotResponse;
 use ottla_messages::writer::Records;
+use ottla_records::batches;
+use ottla_types::clock::Uptime;
+use ottla_types::{LeaderEpoch, Offset, Uuid};
 
 /// Bytes that one answer is made of.
 const STEP: usize = 12;

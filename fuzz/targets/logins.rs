@@ -2,12 +2,13 @@
 
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
-use ottla_base::oauth::jwt;
-use ottla_base::oauth::jwt::{Expected, Keys};
-use ottla_base::tls::{ClientAuth, Rules, Secured, Store, TlsSettings};
 use ottla_decisions::auth::sasl::{Client, Mechanism, Proven, Server, Step, Token, Users};
-use ottla_decisions::auth::{jaas, scram};
+use ottla_decisions::auth::scram;
 use ottla_decisions::metadata::ScramCredential;
+use ottla_security::jaas;
+use ottla_security::oauth::jwt;
+use ottla_security::oauth::jwt::{Expected, Keys};
+use ottla_tls::{ClientAuth, Rules, Secured, Store, TlsSettings};
 use ring::signature::{Ed25519KeyPair, KeyPair};
 use std::sync::LazyLock;
 

@@ -1,11 +1,11 @@
 //! Record batches: the view, the records, the checks of a Produce, and every codec.
 
 use bytes::Bytes;
-use ottla_base::record::compress::Compression;
-use ottla_base::record::control::EndMarker;
-use ottla_base::record::header::HEADER_SIZE;
-use ottla_base::record::validate::{BatchRules, Origin};
-use ottla_base::record::{Batch, BatchHeader, Codec, batches, compress, validate};
+use ottla_records::compress::Compression;
+use ottla_records::control::EndMarker;
+use ottla_records::header::HEADER_SIZE;
+use ottla_records::validate::{BatchRules, Origin};
+use ottla_records::{Batch, BatchHeader, Codec, batches, compress, validate};
 
 /// Nothing here may unpack to more.
 const LIMIT: usize = 1 << 20;

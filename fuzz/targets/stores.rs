@@ -1,7 +1,7 @@
 //! Certificates, which strangers show, and the stores that hold them.
 
-use ottla_base::tls::certificate::Certificate;
-use ottla_base::tls::{jks, pkcs12};
+use ottla_tls::certificate::Certificate;
+use ottla_tls::{jks, pkcs12};
 
 /// That of the stores in `tests/stores/`.
 const PASSWORD: &str = "store-secret";

@@ -3,10 +3,10 @@
 //! A value like `${file:/etc/secrets.properties:password}` names a provider, a path and a key (KIP-421). `config`
 //! replaces such references, but does no I/O; the providers here read the values for it.
 
-use ottla_base::config::providers::{Provider, ProviderKind};
-use ottla_base::config::{Properties, properties};
-use ottla_base::java_regex;
-use ottla_base::system::complain;
+use ottla_config::providers::{Provider, ProviderKind};
+use ottla_config::{Properties, properties};
+use ottla_system::complain;
+use ottla_text::java_regex;
 use regex::Regex;
 use std::path::{Component, Path, PathBuf};
 

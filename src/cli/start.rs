@@ -5,14 +5,15 @@ use crate::containers::logging::ImageLogging;
 use crate::run::StartOptions;
 use crate::tools::shell_word;
 use clap::{Arg, ArgAction, ArgMatches, Command};
-use ottla_base::config::broker::HTTP_LISTENER;
-use ottla_base::config::providers::expand;
-use ottla_base::config::registry;
-use ottla_base::config::{BrokerConfig, ConfigError, Properties, jaas_file, properties};
-use ottla_base::system;
-use ottla_base::system::Scratch;
+use ottla_config::broker::HTTP_LISTENER;
+use ottla_config::providers::expand;
+use ottla_config::registry;
+use ottla_config::{BrokerConfig, ConfigError, Properties, properties};
 use ottla_node::format::World;
 use ottla_node::format::start::{all_dirs, would_create_cluster};
+use ottla_security::jaas_file;
+use ottla_system as system;
+use ottla_system::Scratch;
 use std::path::{Path, PathBuf};
 
 /// The text at the top of `ottla --help`.
@@ -269,7 +270,9 @@ pub fn valid(given: &Properties) -> Result<BrokerConfig, ConfigError> {
 
 /// Reads a properties file. The error is one line for the user.
 pub fn read(file: &Path) -> Result<Properties, String> {
-    properties::load(file).map_err(|error| error.to_string())
+    let name = file.display();
+    let bytes = std::fs::read(file).map_err(|error| format!("cannot read {name}: {error}"))?;
+    properties::parse(&String::from_utf8_lossy(&bytes)).map_err(|error| format!("{name}, {error}"))
 }
 
 #[cfg(test)]

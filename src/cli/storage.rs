@@ -7,7 +7,7 @@ use crate::cli::start;
 use crate::tools::commands::Arguments;
 use crate::tools::exit::ToolExit;
 use crate::tools::{feature_levels, say};
-use ottla_base::config::BrokerConfig;
+use ottla_config::BrokerConfig;
 use ottla_disk::storage::meta_properties;
 use ottla_disk::storage::meta_properties::MetaProperties;
 use ottla_node::format;

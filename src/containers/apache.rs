@@ -5,7 +5,7 @@
 
 use crate::containers::variables::{Completing, value};
 use crate::containers::{Environment, Secrets, lines, security_keys, variables};
-use ottla_base::config::Properties;
+use ottla_config::Properties;
 
 /// Adds variables that the image derives from others. Returns the lines that the image prints meanwhile.
 pub fn complete(environment: &mut Environment, secrets: Secrets<'_>) -> Result<Vec<String>, String> {

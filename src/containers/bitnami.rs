@@ -8,7 +8,7 @@ mod security;
 pub use security::{accepts_default_password, client, scram_users};
 
 use crate::containers::{Environment, Secrets, security_keys, variables};
-use ottla_base::config::Properties;
+use ottla_config::Properties;
 
 /// Older names of variables, and the current ones, without the prefixes `KAFKA_` and `KAFKA_CFG_`. If both are set, the
 /// older one wins.

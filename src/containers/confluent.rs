@@ -6,7 +6,7 @@
 
 use crate::containers::variables::{Completing, everywhere, value};
 use crate::containers::{Configured, Environment, Secrets, security_keys, variables};
-use ottla_base::config::Properties;
+use ottla_config::Properties;
 
 /// Variables that the image refuses, because users often misunderstood them.
 const DEPRECATED: [(&str, &str); 4] = [

@@ -2,7 +2,7 @@
 
 use crate::containers::Environment;
 use crate::containers::variables::value;
-use ottla_base::config::loggers::ROOT;
+use ottla_config::loggers::ROOT;
 use ottla_node::broker::startup_lines::StartupLines;
 
 /// The start-up lines that scripts around an image wait for, and the log levels that the user has set.

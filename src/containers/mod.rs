@@ -19,7 +19,7 @@ pub mod zookeeper_config;
 
 pub use variables::everywhere;
 
-use ottla_base::config::Properties;
+use ottla_config::Properties;
 use std::collections::BTreeMap;
 
 /// Environment variables by name.

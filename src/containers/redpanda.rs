@@ -14,7 +14,7 @@ mod yaml;
 
 use crate::containers::redpanda::listeners::Listener;
 use crate::containers::redpanda::security::Security;
-use ottla_base::config::Properties;
+use ottla_config::Properties;
 
 pub use admin::AdminApi;
 pub use certificates::read_files;

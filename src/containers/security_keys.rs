@@ -4,7 +4,7 @@
 //! the broker would then be more open than its owner believes.
 
 use crate::containers::lines;
-use ottla_base::config::{Properties, keys, properties};
+use ottla_config::{Properties, keys, properties};
 
 /// A name is about security if one of its words begins or ends with one of these.
 const WORDS: [&str; 18] = [

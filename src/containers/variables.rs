@@ -2,7 +2,7 @@
 //! names to keys.
 
 use crate::containers::{Environment, Secrets};
-use ottla_base::config::{Properties, keys};
+use ottla_config::{Properties, keys};
 
 /// Folder where users mount secrets.
 const SECRETS: &str = "/etc/kafka/secrets";

@@ -5,7 +5,7 @@
 //! its own controller. Keys that Kafka has removed since, like `advertised.host.name`, are translated to their
 //! successors.
 
-use ottla_base::config::Properties;
+use ottla_config::Properties;
 
 /// Kafka's default for `log.dirs`.
 const LOGS: &str = "/tmp/kafka-logs";

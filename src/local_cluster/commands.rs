@@ -1,7 +1,7 @@
 //! Commands for a running test cluster, one per line.
 
-use ottla_base::types::NodeId;
 use ottla_embedded::NodeAction;
+use ottla_types::NodeId;
 
 pub const HELP: &str = "\
 kill ID      as kill -9: it flushes nothing and takes leave of nobody

@@ -3,11 +3,11 @@
 use crate::tools::commands::{Arguments, NotRun};
 use crate::tools::exit::ToolExit;
 use crate::tools::{Bootstrap, connect, java_exceptions, say};
-use ottla_base::error_code::ErrorCode;
 use ottla_client::client::failure::Failure;
 use ottla_client::client::{Client, To};
 use ottla_messages::unregister_broker_request::UnregisterBrokerRequest;
 use ottla_messages::unregister_broker_response::UnregisterBrokerResponse;
+use ottla_types::ErrorCode;
 
 const OLD_CONFIG: &str =
     "Option --config has been deprecated and will be removed in a future version. Use --command-config instead.";

@@ -7,12 +7,12 @@ use crate::tools::console_consumer::{Printer, Source, processed};
 use crate::tools::exit::ToolExit;
 use crate::tools::options::Options;
 use crate::tools::{complain, log_error, properties};
-use ottla_base::config::Properties;
-use ottla_base::system::Instant;
 use ottla_client::client::consumer::chunk::FetchedRecord;
 use ottla_client::client::consumer::settings::ConsumerSettings;
 use ottla_client::client::consumer::share::{Outcome, ShareConsumer};
 use ottla_client::client::failure::Failure;
+use ottla_config::Properties;
+use ottla_system::Instant;
 
 const HELP: &str = include_str!("help/console-share-consumer.txt");
 const PURPOSE: &str =

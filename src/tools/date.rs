@@ -2,8 +2,8 @@
 //!
 //! The supported letters are `y M d H h m s S a z`. Months are only shown as numbers.
 
-use ottla_base::calendar;
-use ottla_base::types::Timestamp;
+use ottla_text::calendar;
+use ottla_types::Timestamp;
 use std::fmt::Write;
 
 /// Date format of log messages in Kafka's tools.

@@ -8,9 +8,9 @@
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
-use ottla_base::config::value::java_double;
-use ottla_base::json::Json;
+use ottla_config::value::java_double;
 use ottla_messages::wire::{DecodeError, Reader};
+use ottla_text::json::Json;
 use std::ops::RangeInclusive;
 
 /// The declaration of a message.

@@ -9,7 +9,6 @@ use crate::tools::{admin, date, java_exceptions, say, say_on};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
-use ottla_base::types::Timestamp;
 use ottla_client::client::failure::Failure;
 use ottla_client::client::{Client, To};
 use ottla_decisions::auth::tokens::parts;
@@ -22,6 +21,7 @@ use ottla_messages::expire_delegation_token_request::ExpireDelegationTokenReques
 use ottla_messages::expire_delegation_token_response::ExpireDelegationTokenResponse;
 use ottla_messages::renew_delegation_token_request::RenewDelegationTokenRequest;
 use ottla_messages::renew_delegation_token_response::RenewDelegationTokenResponse;
+use ottla_types::Timestamp;
 
 const PURPOSE: &str = "This tool helps to create, renew, expire, or describe delegation tokens.";
 const ACTIONS: [&str; 4] = ["create", "renew", "expire", "describe"];

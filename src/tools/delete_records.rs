@@ -6,16 +6,16 @@
 use crate::tools::exit::ToolExit;
 use crate::tools::options::Options;
 use crate::tools::{admin, java_exceptions, java_order, say, text_of};
-use ottla_base::error_code::ErrorCode;
-use ottla_base::json::Json;
-use ottla_base::system::Instant;
-use ottla_base::types::NodeId;
 use ottla_client::client::failure::Failure;
 use ottla_client::client::partitions::{Leaders, TopicPartition, by_topic};
 use ottla_client::client::{BACKOFF, Client};
 use ottla_messages::Message;
 use ottla_messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
 use ottla_messages::delete_records_response::DeleteRecordsResponse;
+use ottla_system::Instant;
+use ottla_text::json::Json;
+use ottla_types::ErrorCode;
+use ottla_types::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 use tokio::time::sleep;
 

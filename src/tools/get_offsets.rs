@@ -8,10 +8,10 @@ use crate::tools::options::Options;
 use crate::tools::output::Output;
 use crate::tools::topics::{all_topics, pattern};
 use crate::tools::{admin, complain, java_exceptions, output, say};
-use ottla_base::json::Json;
-use ottla_base::topics::is_internal;
 use ottla_client::client::failure::Failure;
 use ottla_client::client::partitions::TopicPartition;
+use ottla_text::json::Json;
+use ottla_types::topics::is_internal;
 use regex::Regex;
 use std::collections::BTreeMap;
 

@@ -5,9 +5,9 @@
 
 use crate::tools::declared::MessageDeclaration;
 use bytes::Bytes;
-use ottla_base::json::Json;
 use ottla_messages::declarations;
 use ottla_messages::wire::DecodeError;
+use ottla_text::json::Json;
 
 /// An internal topic in which each record's key starts with the record type.
 #[derive(Clone, Copy)]

@@ -2,8 +2,8 @@
 //!
 //! A `Failure` is printed as the exception that Kafka's client would have thrown for its error code.
 
-use ottla_base::types::ErrorCode;
 use ottla_client::client::failure::Failure;
+use ottla_types::ErrorCode;
 
 /// Errors whose exception class has another name than the error.
 const NAMED_OTHERWISE: &[(ErrorCode, &str)] = &[

@@ -7,13 +7,13 @@ use crate::tools::exit::ToolExit;
 use crate::tools::options::Options;
 use crate::tools::properties::in_file;
 use crate::tools::{Bootstrap, connect, java_exceptions, java_order, say, text_of};
-use ottla_base::error_code::ErrorCode;
-use ottla_base::json::Json;
 use ottla_client::client::To;
 use ottla_client::client::failure::Failure;
 use ottla_client::client::partitions::{TopicPartition, by_topic};
 use ottla_messages::elect_leaders_request::{ElectLeadersRequest, TopicPartitions};
 use ottla_messages::elect_leaders_response::ElectLeadersResponse;
+use ottla_text::json::Json;
+use ottla_types::ErrorCode;
 use std::collections::BTreeSet;
 use std::time::Duration;
 

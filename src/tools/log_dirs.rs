@@ -6,8 +6,6 @@
 use crate::tools::exit::ToolExit;
 use crate::tools::options::Options;
 use crate::tools::{admin, java_exceptions, java_order, say};
-use ottla_base::json::Json;
-use ottla_base::types::NodeId;
 use ottla_client::client::To;
 use ottla_client::client::failure::Failure;
 use ottla_client::client::partitions::TopicPartition;
@@ -15,6 +13,8 @@ use ottla_messages::describe_log_dirs_request::DescribeLogDirsRequest;
 use ottla_messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResponse, DescribeLogDirsResult,
 };
+use ottla_text::json::Json;
+use ottla_types::NodeId;
 use std::collections::BTreeSet;
 
 const PURPOSE: &str = "This tool helps to query log directory usage on the specified brokers.";

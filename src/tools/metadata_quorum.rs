@@ -7,11 +7,9 @@ use crate::tools::commands::Arguments;
 use crate::tools::exit::ToolExit;
 use crate::tools::properties::in_file;
 use crate::tools::{Bootstrap, connect, java_exceptions, say, table};
-use ottla_base::config::Properties;
-use ottla_base::system;
-use ottla_base::types::Uuid;
 use ottla_client::client::failure::Failure;
 use ottla_client::client::{Client, To};
+use ottla_config::Properties;
 use ottla_disk::storage::meta_properties;
 use ottla_messages::add_raft_voter_request::{AddRaftVoterRequest, Listener};
 use ottla_messages::add_raft_voter_response::AddRaftVoterResponse;
@@ -20,6 +18,8 @@ use ottla_messages::describe_quorum_request::DescribeQuorumRequest;
 use ottla_messages::describe_quorum_response::{DescribeQuorumResponse, PartitionData, ReplicaState};
 use ottla_messages::remove_raft_voter_request::RemoveRaftVoterRequest;
 use ottla_messages::remove_raft_voter_response::RemoveRaftVoterResponse;
+use ottla_system as system;
+use ottla_types::Uuid;
 use std::path::Path;
 
 /// The name under which the protocol addresses the metadata log. It has only partition 0.

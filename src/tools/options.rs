@@ -7,7 +7,7 @@
 //! without their dashes: `options.text("topic")`. Tools that have commands use `commands.rs` instead.
 
 use crate::tools::exit::ToolExit;
-use ottla_base::config::voters::parse_address;
+use ottla_config::voters::parse_address;
 use std::fmt::Display;
 use std::str::FromStr;
 

@@ -6,7 +6,7 @@
 use crate::tools::exit::ToolExit;
 use crate::tools::options::{Options, OwnOption};
 use crate::tools::say;
-use ottla_base::json::Json;
+use ottla_text::json::Json;
 use std::fmt::Display;
 
 pub const OPTION: OwnOption = OwnOption {

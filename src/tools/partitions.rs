@@ -6,8 +6,6 @@ use crate::tools::delete_records::leader_of;
 use crate::tools::exit::ToolExit;
 use crate::tools::{Bootstrap, connect, run_to_end, say, shell_word};
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
-use ottla_base::system::Instant;
-use ottla_base::types::{ErrorCode, Offset};
 use ottla_client::client::failure::Failure;
 use ottla_client::client::partitions::TopicPartition;
 use ottla_client::client::{BACKOFF, Client};
@@ -15,6 +13,8 @@ use ottla_messages::delete_records_request::{
     AcceptedLoss, AcceptedRange, DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
 };
 use ottla_messages::delete_records_response::{DeleteRecordsResponse, LossAtStake, LostRange};
+use ottla_system::Instant;
+use ottla_types::{ErrorCode, Offset};
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::io;

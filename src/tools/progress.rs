@@ -2,7 +2,7 @@
 //!
 //! Tools print through `say` and `complain` of this module, which erase the line first.
 
-use ottla_base::system;
+use ottla_system as system;
 use std::fmt::Display;
 use std::io;
 use std::io::{IsTerminal, Write};

@@ -2,7 +2,7 @@
 
 use crate::tools::exit::ToolExit;
 use crate::tools::options::Options;
-use ottla_base::config::{Properties, properties};
+use ottla_config::{Properties, properties};
 use std::io;
 
 /// Reads a properties file. If it is missing, the error is only its name, like the message of Java's

@@ -2,8 +2,6 @@
 //!
 //! Used by `kafka-configs` and by the admin API that stands in for Redpanda's. The requests are those of KIP-554.
 
-use ottla_base::error_code::ErrorCode;
-use ottla_base::system;
 use ottla_client::client::failure::Failure;
 use ottla_client::client::{Client, To};
 use ottla_decisions::auth::scram::Mechanism;
@@ -15,6 +13,8 @@ use ottla_messages::describe_user_scram_credentials_request::{DescribeUserScramC
 use ottla_messages::describe_user_scram_credentials_response::{
     DescribeUserScramCredentialsResponse, DescribeUserScramCredentialsResult,
 };
+use ottla_system as system;
+use ottla_types::ErrorCode;
 
 /// Default number of iterations, which is also the minimum that Kafka accepts.
 pub const DEFAULT_ITERATIONS: i32 = 4096;

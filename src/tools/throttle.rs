@@ -1,6 +1,6 @@
 //! Slows a tool down to the rate that the user asked for.
 
-use ottla_base::system::Instant;
+use ottla_system::Instant;
 use std::future::pending;
 use std::time::Duration;
 use tokio::time::sleep_until;

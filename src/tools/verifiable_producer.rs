@@ -8,12 +8,12 @@ use crate::tools::exit::ToolExit;
 use crate::tools::java_exceptions::exception;
 use crate::tools::throttle::Throttle;
 use crate::tools::{exit, properties, say};
-use ottla_base::config::Properties;
-use ottla_base::config::value::java_double;
-use ottla_base::json::Json;
-use ottla_base::system;
 use ottla_client::client::producer::settings::ProducerSettings;
 use ottla_client::client::producer::{Delivery, Outgoing, Producer};
+use ottla_config::Properties;
+use ottla_config::value::java_double;
+use ottla_system as system;
+use ottla_text::json::Json;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 

@@ -8,7 +8,7 @@
 //! | 2023-25194, 2025-27818, 2025-27819 | login modules that load code | here |
 //! | 2024-31141 | a configuration can read any file or variable | `program/start_up.rs`: config_providers_read_files_folders_and_the_environment |
 //! | 2024-56128 | SCRAM does not check the nonce | `crates/decisions/src/auth/sasl/scram.rs` |
-//! | 2025-27817 | the URL of a token provider may be any address or file | `crates/base/src/config/retriever.rs` |
+//! | 2025-27817 | the URL of a token provider may be any address or file | `crates/security/src/oauth/client_settings.rs` |
 //! | 2026-33557, 2026-110985 | unsigned tokens | `program/bearer.rs`: a_broker_that_cannot_verify_oauthbearer_tokens_does_not_start |
 //! | 2026-41115 | who may describe a group | `protocol-tests/access/10-decisions.txt` |
 //! | 2026-83525 | the first topic of an empty list | here |
@@ -16,11 +16,11 @@
 
 use crate::support::client::{BROKER, Client};
 use crate::support::{Start, TestFolder, roles, users};
-use ottla_base::record::compress::Codec;
 use ottla_messages::fetch_snapshot_request::FetchSnapshotRequest;
 use ottla_messages::fetch_snapshot_response::FetchSnapshotResponse;
 use ottla_messages::push_telemetry_request::PushTelemetryRequest;
 use ottla_messages::push_telemetry_response::PushTelemetryResponse;
+use ottla_records::compress::Codec;
 
 const INVALID_REQUEST: i16 = 42;
 

@@ -5,9 +5,6 @@ use crate::support::client::{Client, frame, produce_request};
 use crate::support::log::{FIRST_TIMESTAMP, batch};
 use crate::support::{Start, TestFolder};
 use bytes::Bytes;
-use ottla_base::record::build::{BatchBuilder, BatchSpec};
-use ottla_base::record::compress::{Codec, Compression, compress};
-use ottla_base::record::header::{BatchHeader, HEADER_SIZE, LOG_OVERHEAD};
 use ottla_messages::delete_records_request::DeleteRecordsRequest;
 use ottla_messages::delete_records_response::DeleteRecordsResponse;
 use ottla_messages::describe_producers_request::DescribeProducersRequest;
@@ -23,6 +20,9 @@ use ottla_messages::{
     delete_records_request as delete, describe_producers_request as describe, fetch_request as fetch,
     list_offsets_request as list, write_txn_markers_request as end,
 };
+use ottla_records::build::{BatchBuilder, BatchSpec};
+use ottla_records::compress::{Codec, Compression, compress};
+use ottla_records::header::{BatchHeader, HEADER_SIZE, LOG_OVERHEAD};
 use std::io::Write;
 use std::net::TcpStream;
 use std::time::{Duration, Instant};

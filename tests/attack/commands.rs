@@ -7,7 +7,6 @@ use crate::support::log::batch;
 use crate::support::random::Random;
 use crate::support::roles::CLUSTER;
 use crate::support::{Broker, Start, TestFolder, roles};
-use ottla_base::record::build::BatchSpec;
 use ottla_messages::alter_client_quotas_request::AlterClientQuotasRequest;
 use ottla_messages::alter_client_quotas_response::AlterClientQuotasResponse;
 use ottla_messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
@@ -18,6 +17,7 @@ use ottla_messages::incremental_alter_configs_request::IncrementalAlterConfigsRe
 use ottla_messages::incremental_alter_configs_response::IncrementalAlterConfigsResponse;
 use ottla_messages::wire::Reader;
 use ottla_messages::{Message, alter_client_quotas_request as quotas, incremental_alter_configs_request as alter};
+use ottla_records::build::BatchSpec;
 use std::io::Write;
 use std::time::{Duration, Instant};
 

@@ -6,8 +6,8 @@ use crate::support::client::{BROKER, Client};
 use crate::support::cluster::{Cluster, DIRS, LONG_TIMEOUTS, TIMEOUT};
 use crate::support::log::batch;
 use crate::support::{Start, TestFolder};
-use ottla_base::record::build::BatchSpec;
 use ottla_messages::metadata_response::MetadataResponse;
+use ottla_records::build::BatchSpec;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 

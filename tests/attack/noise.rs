@@ -37,7 +37,7 @@ fn login(mechanism: &str, handshake: i16, tokens: &[&'static str]) -> Vec<u8> {
 
 /// The first message of a TLS client.
 fn greeting() -> Vec<u8> {
-    let provider = Arc::new(ottla_base::tls::provider());
+    let provider = Arc::new(ottla_tls::provider());
     let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     let config = config.unwrap().with_root_certificates(RootCertStore::empty());
     let name = "localhost".try_into().unwrap();

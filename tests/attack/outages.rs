@@ -11,13 +11,13 @@ use crate::support::roles::CLUSTER;
 use crate::support::transactional::{Producer, coordinator, until_ready};
 use crate::support::{Start, TestFolder, roles, tool};
 use bytes::Bytes;
-use ottla_base::record::build::BatchSpec;
 use ottla_messages::add_partitions_to_txn_request::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
 };
 use ottla_messages::describe_quorum_request::{DescribeQuorumRequest, PartitionData, TopicData};
 use ottla_messages::describe_quorum_response::DescribeQuorumResponse;
 use ottla_messages::metadata_response::{MetadataResponse, MetadataResponsePartition};
+use ottla_records::build::BatchSpec;
 use std::io::ErrorKind;
 use std::time::{Duration, Instant};
 

@@ -5,13 +5,13 @@ use crate::support::cluster::{Cluster, LONG_TIMEOUTS, led_by};
 use crate::support::log::{FIRST_TIMESTAMP, batch, numbered};
 use crate::support::transactional::{Producer, coordinator};
 use bytes::Bytes;
-use ottla_base::record::build::{BatchBuilder, BatchSpec};
-use ottla_base::record::compress::{Codec, Compression};
 use ottla_messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
 use ottla_messages::metadata_response::MetadataResponse;
 use ottla_messages::produce_request as produce;
 use ottla_messages::produce_request::ProduceRequest;
 use ottla_messages::produce_response::ProduceResponse;
+use ottla_records::build::{BatchBuilder, BatchSpec};
+use ottla_records::compress::{Codec, Compression};
 use std::io::Write;
 use std::time::Duration;
 

@@ -4,7 +4,7 @@ use crate::faults::Faults;
 use crate::support::client::Client;
 use crate::support::log::{batch, read_all};
 use crate::support::{Start, TestFolder, roles};
-use ottla_base::record::BatchSpec;
+use ottla_records::BatchSpec;
 use std::net::TcpListener;
 use std::time::{Duration, Instant};
 

@@ -11,7 +11,7 @@ use crate::script::Model;
 use crate::support::roles::CLUSTER;
 use crate::support::{Start, TestFolder, roles};
 use crate::with_chores;
-use ottla_base::record::batch::batches;
+use ottla_records::batch::batches;
 use std::collections::BTreeMap;
 use std::path::Path;
 

@@ -4,7 +4,7 @@ use crate::script::{Model, Numbered, Partition, Step, Topic, Written, ask, await
 use crate::support::client::Client;
 use crate::support::log::{Read, Record, Stored, batch, content, read_all, records_of};
 use bytes::Bytes;
-use ottla_base::record::BatchSpec;
+use ottla_records::BatchSpec;
 use std::collections::BTreeMap;
 
 /// Number of batches of a producer that a broker remembers to detect retries.

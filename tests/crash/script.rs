@@ -3,8 +3,8 @@
 use crate::support::client::Client;
 use crate::support::log::{batch, content, numbered};
 use bytes::Bytes;
-use ottla_base::record::BatchSpec;
 use ottla_messages::metadata_response::MetadataResponse;
+use ottla_records::BatchSpec;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};

@@ -5,11 +5,11 @@ use crate::support::client::{BROKER, Client, fetch_request, frame, produce_reque
 use crate::support::log::{batch, numbered};
 use crate::support::transactional::Producer;
 use crate::support::{Start, TestFolder, tool};
-use ottla_base::record::BatchSpec;
 use ottla_messages::api_versions_request::ApiVersionsRequest;
 use ottla_messages::end_txn_request::EndTxnRequest;
 use ottla_messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use ottla_messages::offset_commit_request::OffsetCommitRequest;
+use ottla_records::BatchSpec;
 use std::io;
 use std::io::Write;
 use std::net::{Shutdown, TcpListener};

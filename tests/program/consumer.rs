@@ -2,10 +2,10 @@
 
 use crate::support::cluster::{Cluster, reassign};
 use crate::support::{Broker, Start, TestFolder, tool};
-use ottla_base::system::Instant;
 use ottla_client::client::consumer::Consumer;
 use ottla_client::client::consumer::settings::ConsumerSettings;
 use ottla_messages::metadata_response::MetadataResponseTopic;
+use ottla_system::Instant;
 use std::time::Duration;
 use tokio::task::spawn_blocking;
 

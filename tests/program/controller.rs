@@ -3,11 +3,6 @@
 use crate::support::client::Client;
 use crate::support::{Broker, Start, TestFolder, roles};
 use bytes::Bytes;
-use ottla_base::protocol::header;
-use ottla_base::protocol::header::Prefix;
-use ottla_base::protocol::principal::Principal;
-use ottla_base::record::batch::batches;
-use ottla_base::types::Uuid;
 use ottla_messages::add_raft_voter_request::AddRaftVoterRequest;
 use ottla_messages::add_raft_voter_response::AddRaftVoterResponse;
 use ottla_messages::allocate_producer_ids_request::AllocateProducerIdsRequest;
@@ -46,6 +41,11 @@ use ottla_messages::{
     end_quorum_epoch_request as end, fetch_request as fetch, fetch_snapshot_request as snapshot,
     update_raft_voter_request as update, vote_request as vote,
 };
+use ottla_records::batch::batches;
+use ottla_types::Uuid;
+use ottla_types::protocol::header;
+use ottla_types::protocol::header::Prefix;
+use ottla_types::protocol::principal::Principal;
 
 const CLUSTER: &str = "bW9ja2NsdXN0ZXJpZDEyMw";
 const DIRECTORY: Uuid = Uuid([0x42; 16]);

@@ -5,7 +5,6 @@ use crate::support::client::{Client, produce_request};
 use crate::support::cluster::Cluster;
 use crate::support::log::{batch, numbered};
 use crate::support::{Broker, Start, TestFolder};
-use ottla_base::record::build::BatchSpec;
 use ottla_messages::add_partitions_to_txn_request::{AddPartitionsToTxnRequest, AddPartitionsToTxnTopic};
 use ottla_messages::add_partitions_to_txn_response::AddPartitionsToTxnResponse;
 use ottla_messages::describe_transactions_request::DescribeTransactionsRequest;
@@ -21,6 +20,7 @@ use ottla_messages::init_producer_id_request::InitProducerIdRequest;
 use ottla_messages::init_producer_id_response::InitProducerIdResponse;
 use ottla_messages::produce_request::ProduceRequest;
 use ottla_messages::produce_response::ProduceResponse;
+use ottla_records::build::BatchSpec;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 

@@ -6,10 +6,10 @@ use crate::support::log::{batch, numbered};
 use crate::support::tool::Ran;
 use crate::support::transactional::Producer;
 use crate::support::{Start, TestFolder, tool, users};
-use ottla_base::json::Json;
-use ottla_base::record::build::BatchSpec;
 use ottla_messages::produce_request::ProduceRequest;
 use ottla_messages::produce_response::ProduceResponse;
+use ottla_records::build::BatchSpec;
+use ottla_text::json::Json;
 use std::fs;
 use std::time::Instant;
 

@@ -3,11 +3,11 @@
 use crate::support::client::{BROKER, Client};
 use crate::support::log::batch;
 use crate::support::{Start, TestFolder};
-use ottla_base::record::build::BatchSpec;
 use ottla_messages::describe_log_dirs_request::DescribeLogDirsRequest;
 use ottla_messages::describe_log_dirs_response::DescribeLogDirsResponse;
 use ottla_messages::update_features_request::{FeatureUpdateKey, UpdateFeaturesRequest};
 use ottla_messages::update_features_response::UpdateFeaturesResponse;
+use ottla_records::build::BatchSpec;
 use std::net::TcpListener;
 use std::path::Path;
 use std::time::{Duration, Instant};

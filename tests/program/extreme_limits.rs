@@ -6,9 +6,9 @@
 
 use crate::support::cluster::{Cluster, TIMEOUT, led_by, reassign};
 use crate::support::transactional::{Producer, coordinator};
-use ottla_base::config::check::Check;
-use ottla_base::config::key::{Key, ValueType};
-use ottla_base::config::keys::broker_keys;
+use ottla_config::check::Check;
+use ottla_config::key::{Key, ValueType};
+use ottla_config::keys::broker_keys;
 use std::io::Write;
 use std::process::{Command, Stdio};
 use std::time::Instant;

@@ -7,7 +7,6 @@ use crate::support::log::batch;
 use crate::support::roles::CLUSTER;
 use crate::support::transactional::until_ready;
 use crate::support::{roles, tool};
-use ottla_base::record::build::BatchSpec;
 use ottla_messages::delete_records_request::DeleteRecordsRequest;
 use ottla_messages::delete_records_response::DeleteRecordsResponse;
 use ottla_messages::describe_groups_request::DescribeGroupsRequest;
@@ -22,6 +21,7 @@ use ottla_messages::offset_fetch_response::OffsetFetchResponse;
 use ottla_messages::{
     delete_records_request as delete, offset_commit_request as commit, offset_fetch_request as offsets,
 };
+use ottla_records::build::BatchSpec;
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 use std::time::Instant;

@@ -4,12 +4,12 @@ use crate::support::client::{Client, TOPIC, fetch_request};
 use crate::support::cluster::{Cluster, TIMEOUT, led_by};
 use crate::support::log::batch;
 use crate::support::{Start, TestFolder, users};
-use ottla_base::record::build::BatchSpec;
-use ottla_base::types::ErrorCode;
 use ottla_messages::delete_acls_request::{DeleteAclsFilter, DeleteAclsRequest};
 use ottla_messages::delete_acls_response::DeleteAclsResponse;
 use ottla_messages::fetch_request::{FetchRequest, ForgottenTopic};
 use ottla_messages::fetch_response::{FetchResponse, PartitionData};
+use ottla_records::build::BatchSpec;
+use ottla_types::ErrorCode;
 use std::time::Instant;
 
 /// A consumer of the topic `t`.

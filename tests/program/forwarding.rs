@@ -1,12 +1,8 @@
 //! Compares the responses of a broker that cannot reach its controller with those of Apache Kafka's broker.
 
 use bytes::Bytes;
-use ottla_base::config::BrokerConfig;
-use ottla_base::config::voters::Address;
-use ottla_base::protocol::header;
-use ottla_base::protocol::header::Prefix;
-use ottla_base::protocol::principal::Principal;
-use ottla_base::types::ErrorCode;
+use ottla_config::BrokerConfig;
+use ottla_config::voters::Address;
 use ottla_messages::Message;
 use ottla_messages::alter_client_quotas_request::AlterClientQuotasRequest;
 use ottla_messages::alter_configs_request::AlterConfigsRequest;
@@ -28,6 +24,10 @@ use ottla_messages::wire::Reader;
 use ottla_node::quorum::leader::Leader;
 use ottla_node::quorum::remote_controller::{NotForwarded, RemoteController, Requester};
 use ottla_node::services::ControllerRequest;
+use ottla_types::ErrorCode;
+use ottla_types::protocol::header;
+use ottla_types::protocol::header::Prefix;
+use ottla_types::protocol::principal::Principal;
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

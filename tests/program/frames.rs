@@ -6,14 +6,14 @@ use crate::support::log::batch;
 use crate::support::random::Random;
 use crate::support::{Broker, Start, TestFolder};
 use bytes::Bytes;
-use ottla_base::record::compress::Compression;
-use ottla_base::record::{BatchHeader, BatchSpec, Codec, compress};
 use ottla_messages::Message;
 use ottla_messages::api_versions_request::ApiVersionsRequest;
 use ottla_messages::api_versions_response::ApiVersionsResponse;
 use ottla_messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
 use ottla_messages::request_header::RequestHeader;
 use ottla_messages::writer::Writer;
+use ottla_records::compress::Compression;
+use ottla_records::{BatchHeader, BatchSpec, Codec, compress};
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
 

@@ -4,7 +4,6 @@
 use crate::support::client::Client;
 use crate::support::cluster::TIMEOUT;
 use crate::support::{Broker, Start, TestFolder};
-use ottla_base::types::{ErrorCode, Uuid};
 use ottla_messages::api_versions_request::ApiVersionsRequest;
 use ottla_messages::api_versions_response::ApiVersionsResponse;
 use ottla_messages::controller_registration_request::{ControllerRegistrationRequest, Listener};
@@ -15,6 +14,7 @@ use ottla_messages::unregister_controller_request::UnregisterControllerRequest;
 use ottla_messages::unregister_controller_response::UnregisterControllerResponse;
 use ottla_messages::update_features_request::{FeatureUpdateKey, UpdateFeaturesRequest};
 use ottla_messages::update_features_response::UpdateFeaturesResponse;
+use ottla_types::{ErrorCode, Uuid};
 use std::fs;
 use std::time::Instant;
 

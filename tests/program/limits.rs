@@ -5,8 +5,6 @@ use crate::support::cluster::{Cluster, TIMEOUT, led_by, reassign};
 use crate::support::log::FIRST_TIMESTAMP;
 use crate::support::{Start, TestFolder};
 use bytes::Bytes;
-use ottla_base::record::build::{BatchBuilder, BatchSpec};
-use ottla_base::record::compress::{Codec, Compression};
 use ottla_messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use ottla_messages::create_topics_response::CreateTopicsResponse;
 use ottla_messages::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
@@ -20,6 +18,8 @@ use ottla_messages::offset_fetch_response::OffsetFetchResponse;
 use ottla_messages::produce_request::ProduceRequest;
 use ottla_messages::produce_response::ProduceResponse;
 use ottla_messages::{offset_commit_request as commit, offset_fetch_request as committed};
+use ottla_records::build::{BatchBuilder, BatchSpec};
+use ottla_records::compress::{Codec, Compression};
 use std::thread;
 use std::time::Instant;
 

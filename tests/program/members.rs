@@ -2,9 +2,9 @@
 
 use crate::support::client::Client;
 use crate::support::{Start, TestFolder};
-use ottla_base::system::Instant;
 use ottla_client::client::consumer::settings::ConsumerSettings;
 use ottla_client::client::consumer::{AssignmentChange, Consumer};
+use ottla_system::Instant;
 use std::collections::BTreeSet;
 use std::time::Duration;
 

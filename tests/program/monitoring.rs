@@ -3,13 +3,13 @@
 use crate::quotas;
 use crate::support::client::{Client, fetch_request, produce_request};
 use crate::support::{Broker, Start, TestFolder, roles, users};
-use ottla_base::record::build::BatchSpec;
-use ottla_base::record::compress::Compression;
-use ottla_base::record::{BatchBuilder, Codec};
-use ottla_base::types::ErrorCode;
 use ottla_messages::fetch_request::FetchRequest;
 use ottla_messages::fetch_response::FetchResponse;
 use ottla_messages::produce_response::ProduceResponse;
+use ottla_records::build::BatchSpec;
+use ottla_records::compress::Compression;
+use ottla_records::{BatchBuilder, Codec};
+use ottla_types::ErrorCode;
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};

@@ -4,17 +4,17 @@
 //! `KEEP=1` keeps the folders, and `KAFKA_VERSION` selects the release of the controllers.
 
 use crate::remote_log::{first_high_watermark, observe};
-use ottla_base::config::BrokerConfig;
-use ottla_base::config::voters::Address;
-use ottla_base::tls::Security;
-use ottla_base::types::Uuid;
 use ottla_client::peers::connection::Connection;
+use ottla_config::BrokerConfig;
+use ottla_config::voters::Address;
 use ottla_decisions::metadata::{Changes, Image};
 use ottla_messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use ottla_messages::create_topics_response::CreateTopicsResponse;
 use ottla_node::quorum::metadata_log::MetadataLog;
 use ottla_node::quorum::observer::{ImageListener, Observer, Published};
 use ottla_node::quorum::replica::{Quorum, QuorumHandle};
+use ottla_tls::Security;
+use ottla_types::Uuid;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 use std::sync::Arc;

@@ -8,10 +8,6 @@ use crate::support::log::batch;
 use crate::support::transactional::until_ready;
 use crate::support::{Broker, Start, TestFolder, users};
 use crate::{share_groups, streams_groups};
-use ottla_base::json::Json;
-use ottla_base::record::build::BatchSpec;
-use ottla_base::record::compress::Compression;
-use ottla_base::record::{BatchBuilder, Codec};
 use ottla_decisions::auth::scram::Mechanism;
 use ottla_messages::alter_user_scram_credentials_request::{
     AlterUserScramCredentialsRequest, ScramCredentialUpsertion,
@@ -21,6 +17,10 @@ use ottla_messages::create_acls_request::{AclCreation, CreateAclsRequest};
 use ottla_messages::create_acls_response::CreateAclsResponse;
 use ottla_messages::list_groups_request::ListGroupsRequest;
 use ottla_messages::list_groups_response::ListGroupsResponse;
+use ottla_records::build::BatchSpec;
+use ottla_records::compress::Compression;
+use ottla_records::{BatchBuilder, Codec};
+use ottla_text::json::Json;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Instant;

@@ -6,12 +6,12 @@ use crate::support::cluster::Cluster;
 use crate::support::log::batch;
 use crate::support::{Broker, Start, TestFolder};
 use bytes::Bytes;
-use ottla_base::record::build::BatchSpec;
 use ottla_messages::alter_client_quotas_request::{AlterClientQuotasRequest, EntityData, EntryData, OpData};
 use ottla_messages::alter_client_quotas_response::AlterClientQuotasResponse;
 use ottla_messages::fetch_request::{FetchPartition, FetchRequest};
 use ottla_messages::fetch_response::FetchResponse;
 use ottla_messages::produce_response::ProduceResponse;
+use ottla_records::build::BatchSpec;
 use std::io::Write;
 use std::time::{Duration, Instant};
 

@@ -5,8 +5,6 @@ use crate::support::client::{Client, fetch_request, produce_request};
 use crate::support::log::batch;
 use crate::support::{Broker, Start, TestFolder};
 use bytes::Bytes;
-use ottla_base::record::build::BatchSpec;
-use ottla_base::types::ErrorCode;
 use ottla_messages::alter_client_quotas_request::{AlterClientQuotasRequest, EntityData, EntryData, OpData};
 use ottla_messages::alter_client_quotas_response::AlterClientQuotasResponse;
 use ottla_messages::describe_groups_request::DescribeGroupsRequest;
@@ -14,6 +12,8 @@ use ottla_messages::describe_groups_response::DescribeGroupsResponse;
 use ottla_messages::fetch_response::FetchResponse;
 use ottla_messages::produce_response::ProduceResponse;
 use ottla_messages::writer::Records;
+use ottla_records::build::BatchSpec;
+use ottla_types::ErrorCode;
 
 fn broker_with_topic(folder: &TestFolder) -> (Broker, Client) {
     let broker = Start::on(folder.path()).start();

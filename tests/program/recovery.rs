@@ -7,8 +7,8 @@ use crate::support::log::{batch, numbered};
 use crate::support::transactional::Producer;
 use crate::support::{Broker, Start, TestFolder, tool};
 use bytes::Bytes;
-use ottla_base::record::BatchSpec;
 use ottla_messages::produce_response::ProduceResponse;
+use ottla_records::BatchSpec;
 use std::fs;
 use std::os::unix::fs::FileExt;
 
@@ -32,7 +32,7 @@ fn record(sequence: i32) -> Bytes {
 #[test]
 fn a_new_owner_or_mode_after_a_kill_is_no_restore_but_a_copy_over_the_files_is() {
     // On other file systems, each kill counts as a power failure.
-    if ottla_base::system::mount_id(&std::env::temp_dir()).is_none() {
+    if ottla_system::mount_id(&std::env::temp_dir()).is_none() {
         return;
     }
     let mut nodes = Nodes::start(ENDLESS_WAIT, "");

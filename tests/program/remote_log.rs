@@ -2,11 +2,7 @@
 
 use crate::support::TestFolder;
 use bytes::Bytes;
-use ottla_base::clock::{Clock, SystemClock};
-use ottla_base::config::BrokerConfig;
-use ottla_base::protocol::header;
-use ottla_base::protocol::header::Prefix;
-use ottla_base::types::{LeaderEpoch, NodeId, Offset, Uuid};
+use ottla_config::BrokerConfig;
 use ottla_decisions::metadata::{MetadataRecord, MetadataVersion};
 use ottla_decisions::raft::entries::data_batch;
 use ottla_disk::log::LogLocation;
@@ -23,6 +19,11 @@ use ottla_node::quorum::metadata_files::StoreSettings;
 use ottla_node::quorum::metadata_log::{MetadataLog, MetadataRead};
 use ottla_node::quorum::metadata_store::MetadataStore;
 use ottla_node::quorum::replica::{Identity, Quorum};
+use ottla_system::SystemClock;
+use ottla_types::clock::Clock;
+use ottla_types::protocol::header;
+use ottla_types::protocol::header::Prefix;
+use ottla_types::{LeaderEpoch, NodeId, Offset, Uuid};
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

@@ -4,7 +4,6 @@ use crate::monitoring::free_port;
 use crate::support::client::{Client, fetch_request, produce_request};
 use crate::support::cluster::{Cluster, LONG_TIMEOUTS, TIMEOUT, led_by, reassign};
 use crate::support::log::{batch, read_all};
-use ottla_base::record::build::BatchSpec;
 use ottla_messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreateTopicsRequest};
 use ottla_messages::create_topics_response::CreateTopicsResponse;
 use ottla_messages::describe_producers_request::{DescribeProducersRequest, TopicRequest};
@@ -16,6 +15,7 @@ use ottla_messages::fetch_response::FetchResponse;
 use ottla_messages::metadata_response::MetadataResponse;
 use ottla_messages::produce_request::ProduceRequest;
 use ottla_messages::produce_response::ProduceResponse;
+use ottla_records::build::BatchSpec;
 use std::io::ErrorKind;
 use std::time::Instant;
 

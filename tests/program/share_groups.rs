@@ -4,9 +4,6 @@ use crate::support::client::Client;
 use crate::support::cluster::{Cluster, TIMEOUT};
 use crate::support::log::batch;
 use crate::support::{Start, TestFolder, tool};
-use ottla_base::record::batch::batches;
-use ottla_base::record::build::BatchSpec;
-use ottla_base::types::Uuid;
 use ottla_messages::alter_share_group_offsets_request as alter;
 use ottla_messages::alter_share_group_offsets_response::AlterShareGroupOffsetsResponse;
 use ottla_messages::describe_share_group_offsets_request::{
@@ -22,6 +19,9 @@ use ottla_messages::share_fetch_response::ShareFetchResponse;
 use ottla_messages::share_group_heartbeat_request::ShareGroupHeartbeatRequest;
 use ottla_messages::share_group_heartbeat_response::ShareGroupHeartbeatResponse;
 use ottla_messages::writer::Records;
+use ottla_records::batch::batches;
+use ottla_records::build::BatchSpec;
+use ottla_types::Uuid;
 use std::time::Instant;
 
 const ACCEPT: i8 = 1;

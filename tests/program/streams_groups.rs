@@ -5,11 +5,11 @@ use crate::support::client::Client;
 use crate::support::cluster::{Cluster, TIMEOUT};
 use crate::support::combined::eventually;
 use crate::support::{Start, TestFolder, tool};
-use ottla_base::types::ErrorCode;
 use ottla_messages::streams_group_heartbeat_request::{
     KeyValue, StreamsGroupHeartbeatRequest as Request, Subtopology, TopicInfo, Topology,
 };
 use ottla_messages::streams_group_heartbeat_response::StreamsGroupHeartbeatResponse as Response;
+use ottla_types::ErrorCode;
 use std::time::Instant;
 
 const NO_DELAY: (&str, &str) = ("group.streams.initial.rebalance.delay.ms", "0");

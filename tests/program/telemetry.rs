@@ -3,13 +3,13 @@
 use crate::monitoring::free_port;
 use crate::support::client::Client;
 use crate::support::{Start, TestFolder};
-use ottla_base::record::compress::{Codec, Compression, compress};
 use ottla_messages::api_versions_request::ApiVersionsRequest;
 use ottla_messages::api_versions_response::ApiVersionsResponse;
 use ottla_messages::get_telemetry_subscriptions_request::GetTelemetrySubscriptionsRequest;
 use ottla_messages::get_telemetry_subscriptions_response::GetTelemetrySubscriptionsResponse;
 use ottla_messages::push_telemetry_request::PushTelemetryRequest;
 use ottla_messages::push_telemetry_response::PushTelemetryResponse;
+use ottla_records::compress::{Codec, Compression, compress};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 

@@ -3,8 +3,8 @@
 use crate::support::client::{BROKER, Client};
 use crate::support::cluster::{Cluster, TIMEOUT, reassign};
 use crate::support::log::batch;
-use ottla_base::record::build::BatchSpec;
 use ottla_messages::metadata_response::MetadataResponse;
+use ottla_records::build::BatchSpec;
 use std::time::{Duration, Instant};
 
 const RATES: [&str; 2] = [

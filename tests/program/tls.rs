@@ -5,7 +5,6 @@ use crate::support::certificates::{Authority, Identity, connect, connect_as, con
 use crate::support::client::{BROKER, Client, frame};
 use crate::support::log::batch;
 use crate::support::{Broker, Start, TestFolder, roles};
-use ottla_base::record::build::BatchSpec;
 use ottla_messages::metadata_request::MetadataRequest;
 use ottla_messages::metadata_response::MetadataResponse;
 use ottla_messages::sasl_authenticate_request::SaslAuthenticateRequest;
@@ -13,6 +12,7 @@ use ottla_messages::sasl_authenticate_response::SaslAuthenticateResponse;
 use ottla_messages::sasl_handshake_request::SaslHandshakeRequest;
 use ottla_messages::sasl_handshake_response::SaslHandshakeResponse;
 use ottla_messages::writer::Records;
+use ottla_records::build::BatchSpec;
 use rustls::crypto::CryptoProvider;
 use rustls::crypto::ring::kx_group;
 use rustls::version::{TLS12, TLS13};
@@ -116,14 +116,14 @@ fn every_cipher_suite_returns_the_same_records_and_repeats_no_nonce() {
     let world = World::new();
     let broker = world.broker(&world.own()).start();
     let records = batch("record", 1, 300_000, BatchSpec::default());
-    let suites = ottla_base::tls::provider().cipher_suites;
+    let suites = ottla_tls::provider().cipher_suites;
     // The broker's key is not an RSA key.
     let suites = suites.iter().filter(|suite| !format!("{suite:?}").contains("RSA"));
     let mut tried = 0;
     for (offset, suite) in (0..).zip(suites) {
         let provider = CryptoProvider {
             cipher_suites: vec![*suite],
-            ..ottla_base::tls::provider()
+            ..ottla_tls::provider()
         };
         let client = connect_by(provider, &[suite.version()], broker.port, &world.authority, None).unwrap();
         let socket = Kept {
@@ -282,7 +282,7 @@ fn a_resumed_session_keeps_its_principal() {
         .start();
     let alice = world.authority.sign("alice", &[]);
     for version in [&TLS12, &TLS13] {
-        let alice = known(ottla_base::tls::provider(), &[version], &world.authority, Some(&alice));
+        let alice = known(ottla_tls::provider(), &[version], &world.authority, Some(&alice));
         for expected in [HandshakeKind::Full, HandshakeKind::Resumed, HandshakeKind::Resumed] {
             let mut client = connect_as(&alice, broker.port).unwrap();
             client.metadata().unwrap();
@@ -313,7 +313,7 @@ fn the_tls_handshake_needs_no_retry_for_any_supported_key_exchange_group() {
     ] {
         let provider = CryptoProvider {
             kx_groups: known.to_vec(),
-            ..ottla_base::tls::provider()
+            ..ottla_tls::provider()
         };
         let client = connect_by(provider, rustls::ALL_VERSIONS, broker.port, &world.authority, None);
         let mut client = client.unwrap();

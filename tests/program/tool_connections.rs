@@ -3,7 +3,7 @@
 use crate::support::certificates::Authority;
 use crate::support::terminal::Terminal;
 use crate::support::{Start, TestFolder, tool, users};
-use ottla_base::types::ErrorCode;
+use ottla_types::ErrorCode;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
 use std::process::{Child, Stdio};

@@ -4,7 +4,7 @@ use crate::support::cluster::Cluster;
 use crate::support::log::batch;
 use crate::support::terminal::Terminal;
 use crate::support::{Broker, Start, TestFolder, tool};
-use ottla_base::record::build::BatchSpec;
+use ottla_records::build::BatchSpec;
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Read};
 use std::process::Stdio;

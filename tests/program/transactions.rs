@@ -5,7 +5,6 @@ use crate::support::cluster::{Cluster, TIMEOUT, led_by};
 use crate::support::log::{batch, numbered, read_committed};
 use crate::support::transactional::{Producer, until_ready};
 use crate::support::{Start, TestFolder};
-use ottla_base::record::build::BatchSpec;
 use ottla_messages::metadata_response::MetadataResponse;
 use ottla_messages::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestTopic};
 use ottla_messages::offset_fetch_response::OffsetFetchResponse;
@@ -13,6 +12,7 @@ use ottla_messages::produce_request::ProduceRequest;
 use ottla_messages::produce_response::ProduceResponse;
 use ottla_messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest};
 use ottla_messages::write_txn_markers_response::WriteTxnMarkersResponse;
+use ottla_records::build::BatchSpec;
 use std::time::Instant;
 
 const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;

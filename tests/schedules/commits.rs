@@ -3,14 +3,14 @@
 
 use crate::scene::{NOW, Scene, follower_reads, led_by};
 use bytes::Bytes;
-use ottla_base::clock::ManualClock;
-use ottla_base::machine::{Decision, Machine, Ticket, Written};
-use ottla_base::record::compress::Compression;
+use ottla_decisions::machine::{Decision, Machine, Ticket, Written};
 use ottla_disk::log::LogSettings;
 use ottla_messages::wire::DecodeError;
 use ottla_messages::writer::Writer;
 use ottla_node::coordinator::runtime::{CoordinatorFactory, Coordinators, Linger};
 use ottla_node::replication::partition::Partition;
+use ottla_records::compress::Compression;
+use ottla_types::clock::ManualClock;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;

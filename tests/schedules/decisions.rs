@@ -4,10 +4,7 @@
 //! decisions may see the same count, and the next start must find every count that was acknowledged.
 
 use crate::scene::{NOW, Scene};
-use ottla_base::clock::ManualClock;
-use ottla_base::config::BrokerConfig;
-use ottla_base::record::batches;
-use ottla_base::types::{Offset, Uuid};
+use ottla_config::BrokerConfig;
 use ottla_decisions::controller::{Controller, Moment, Outcome};
 use ottla_decisions::metadata::{
     Changes, ConfigResource, Endpoint, Image, MetadataRecord, MetadataVersion, ResourceKind, VersionRange, feature,
@@ -23,6 +20,9 @@ use ottla_node::quorum::metadata_files::StoreSettings;
 use ottla_node::quorum::metadata_store::{MetadataStore, Opened, TOPIC};
 use ottla_node::quorum::observer::{ImageListener, Observer, Published};
 use ottla_node::quorum::replica::{Identity, Quorum, QuorumHandle};
+use ottla_records::batches;
+use ottla_types::clock::ManualClock;
+use ottla_types::{Offset, Uuid};
 use shuttle::rand::{Rng, thread_rng};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -4,13 +4,13 @@
 
 use crate::scene::{NOW, Scene, alone, follower_reads, led_by};
 use bytes::Bytes;
-use ottla_base::record::compress::Compression;
-use ottla_base::record::{BatchBuilder, BatchSpec, batches};
 use ottla_decisions::metadata;
 use ottla_disk::log::{LogSettings, Proof};
 use ottla_messages::writer::Records;
 use ottla_node::replication::follower::{Diverging, Fetched};
 use ottla_node::replication::partition::Partition;
+use ottla_records::compress::Compression;
+use ottla_records::{BatchBuilder, BatchSpec, batches};
 use std::collections::BTreeMap;
 use std::os::unix::fs::FileExt;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -2,10 +2,10 @@
 
 use crate::readers::{Free, LIMITS};
 use crate::scene::{NOW, Scene, TOPIC_ID};
-use ottla_base::record::compress::Compression;
-use ottla_base::record::{BatchBuilder, BatchSpec};
-use ottla_base::types::Uuid;
 use ottla_disk::log::{AppendOptions, Choice, FilePool, Log, LogDirs, LogSettings};
+use ottla_records::compress::Compression;
+use ottla_records::{BatchBuilder, BatchSpec};
+use ottla_types::Uuid;
 use shuttle::rand::Rng;
 use std::collections::BTreeSet;
 use std::ffi::OsString;

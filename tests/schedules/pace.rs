@@ -1,7 +1,7 @@
 //! Decides which task continues. Besides random switches it suspends tasks for long, as a busy machine does with
 //! threads. Many races only appear if another task finishes all of its work meanwhile.
 
-use ottla_base::system::seeded::SplitMix;
+use ottla_types::seeded::SplitMix;
 use shuttle::current::TaskId;
 use shuttle::scheduler::{Schedule, Scheduler, Task};
 use std::collections::HashMap;

@@ -4,9 +4,6 @@
 
 use crate::scene::{NOW, Scene, TOPIC_ID, led_by, partition_with};
 use bytes::Bytes;
-use ottla_base::record::compress::Compression;
-use ottla_base::record::control::{ControlType, EndMarker};
-use ottla_base::record::{BatchBuilder, BatchSpec, batches};
 use ottla_disk::log::{AppendOptions, Choice, CleanerLimits, CleanerThrottle, LogDirs, LogSettings};
 use ottla_disk::storage::file_pool::FilePool;
 use ottla_messages::fetch_response::PartitionData;
@@ -14,6 +11,9 @@ use ottla_messages::writer::Records;
 use ottla_node::replication::follower::Fetched;
 use ottla_node::replication::partition::{FetchIsolation, Partition, ReadRequest};
 use ottla_node::replication::session::FetchPartition;
+use ottla_records::compress::Compression;
+use ottla_records::control::{ControlType, EndMarker};
+use ottla_records::{BatchBuilder, BatchSpec, batches};
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;

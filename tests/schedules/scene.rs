@@ -1,12 +1,12 @@
 //! Shared by all models: a folder, a manual clock, and partitions of simulated brokers.
 
-use ottla_base::clock::ManualClock;
-use ottla_base::types::{Timestamp, Uuid};
 use ottla_decisions::metadata;
 use ottla_disk::log::{Log, LogLocation, LogSettings};
 use ottla_node::replication::brokers::Brokers;
 use ottla_node::replication::partition::{FetchIsolation, Follower, Partition, ReadRequest};
 use ottla_node::replication::session::FetchPartition;
+use ottla_types::clock::ManualClock;
+use ottla_types::{Timestamp, Uuid};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

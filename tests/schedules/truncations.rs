@@ -4,10 +4,10 @@
 //! failure does not check anything below it, so a lost page there would go unnoticed.
 
 use crate::scene::{NOW, Scene, TOPIC_ID};
-use ottla_base::record::compress::Compression;
-use ottla_base::record::{BatchBuilder, BatchSpec};
-use ottla_base::types::{LeaderEpoch, Offset};
 use ottla_disk::log::{Log, LogLocation, LogOpenOptions, LogSettings};
+use ottla_records::compress::Compression;
+use ottla_records::{BatchBuilder, BatchSpec};
+use ottla_types::{LeaderEpoch, Offset};
 use shuttle::rand::{Rng, thread_rng};
 use std::sync::Arc;
 

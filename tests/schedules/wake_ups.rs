@@ -4,9 +4,9 @@
 
 use crate::fetching::{Leader, SessionClient, TOPIC_ID};
 use crate::scene::{Scene, led_by};
-use ottla_base::types::ErrorCode;
 use ottla_disk::log::{Log, LogLocation};
 use ottla_messages::fetch_response::PartitionData;
+use ottla_types::ErrorCode;
 use shuttle::future::block_on;
 use shuttle::thread::{JoinHandle, spawn};
 use std::sync::Arc;

@@ -2,10 +2,10 @@
 //! and everything below the flushed offset must really be flushed.
 
 use crate::scene::{NOW, Scene, alone};
-use ottla_base::record::compress::Compression;
-use ottla_base::record::{BatchBuilder, BatchSpec, batches};
 use ottla_disk::log::{LogSettings, Proof};
 use ottla_node::replication::partition::Partition;
+use ottla_records::compress::Compression;
+use ottla_records::{BatchBuilder, BatchSpec, batches};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -66,7 +66,7 @@ pub fn fail_a_flush(scene: &Scene) {
     let partition = scene.partition(1, LogSettings::default());
     partition.follow_metadata(&alone(1));
     produce(&partition, 0);
-    ottla_base::system::fail_next_flush();
+    ottla_system::fail_next_flush();
     let flushes = [partition.clone(), partition].map(|partition| shuttle::thread::spawn(move || partition.flush(NOW)));
     for flush in flushes {
         assert!(flush.join().expect("it ends").is_err(), "lost records count as flushed");

@@ -7,8 +7,6 @@ use crate::configs::HIGHEST_MIN_ISR;
 use crate::history::History;
 use crate::repairs::Open;
 use crate::topics::{ALL, INTERNAL, LONG, NUMBERS, Partition, Topic};
-use ottla_base::system::simulated::random;
-use ottla_base::topics::REMOTE_LOG_METADATA;
 use ottla_messages::alter_partition_reassignments_request::{
     AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
 };
@@ -25,6 +23,8 @@ use ottla_messages::metadata_request::MetadataRequest;
 use ottla_messages::metadata_response::{MetadataResponse, MetadataResponsePartition};
 use ottla_messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest};
 use ottla_messages::write_txn_markers_response::WriteTxnMarkersResponse;
+use ottla_system::simulated::random;
+use ottla_types::topics::REMOTE_LOG_METADATA;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;

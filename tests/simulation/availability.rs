@@ -3,7 +3,7 @@
 use crate::history::History;
 use crate::topics::all_partitions;
 use crate::writers::Writer;
-use ottla_base::system::simulated::hosts;
+use ottla_system::simulated::hosts;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;

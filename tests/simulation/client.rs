@@ -1,16 +1,16 @@
 //! Shared by all simulated clients: finds the leader or coordinator, sends requests and retries them on other brokers.
 
 use crate::cluster::{PORT, brokers};
-use ottla_base::config::voters::Address;
-use ottla_base::system::simulated::random;
-use ottla_base::tls::Security;
-use ottla_base::types::Uuid;
 use ottla_client::peers::connection::Connection;
+use ottla_config::voters::Address;
 use ottla_messages::Message;
 use ottla_messages::find_coordinator_request::FindCoordinatorRequest;
 use ottla_messages::find_coordinator_response::FindCoordinatorResponse;
 use ottla_messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
 use ottla_messages::metadata_response::MetadataResponse;
+use ottla_system::simulated::random;
+use ottla_tls::Security;
+use ottla_types::Uuid;
 use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;

@@ -4,14 +4,14 @@ use crate::client::{Client, GROUP};
 use crate::cluster::losses;
 use crate::history::History;
 use crate::topics::NUMBERS;
-use ottla_base::system::Instant;
-use ottla_base::system::simulated::{net, random};
 use ottla_messages::offset_commit_request::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
 use ottla_messages::offset_commit_response::OffsetCommitResponse;
 use ottla_messages::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestTopic};
 use ottla_messages::offset_fetch_response::OffsetFetchResponse;
+use ottla_system::Instant;
+use ottla_system::simulated::{net, random};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;

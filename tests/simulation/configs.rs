@@ -3,11 +3,11 @@
 use crate::client::Client;
 use crate::history::History;
 use crate::topics::{LATEST, NUMBERS, PARTS};
-use ottla_base::system::simulated::random;
 use ottla_messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
 use ottla_messages::incremental_alter_configs_response::IncrementalAlterConfigsResponse;
+use ottla_system::simulated::random;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;

@@ -12,8 +12,6 @@ use crate::movers::Mover;
 use crate::quorum_checks::QuorumChecks;
 use crate::run::Focus;
 use crate::wiretap::{Delay, set_delay};
-use ottla_base::system::simulated::hosts::HostId;
-use ottla_base::system::simulated::{disk, hosts, net, random};
 use ottla_messages::Message;
 use ottla_messages::add_partitions_to_txn_request::AddPartitionsToTxnRequest;
 use ottla_messages::allocate_producer_ids_request::AllocateProducerIdsRequest;
@@ -22,6 +20,8 @@ use ottla_messages::assign_replicas_to_dirs_request::AssignReplicasToDirsRequest
 use ottla_messages::list_offsets_request::ListOffsetsRequest;
 use ottla_messages::write_share_group_state_request::WriteShareGroupStateRequest;
 use ottla_messages::write_txn_markers_request::WriteTxnMarkersRequest;
+use ottla_system::simulated::hosts::HostId;
+use ottla_system::simulated::{disk, hosts, net, random};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

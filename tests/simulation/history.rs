@@ -1,9 +1,9 @@
 //! Records what happened in a run, and checks it for violations.
 
 use crate::topics::{Keeping, Partition};
-use ottla_base::record::header::BatchHeader;
-use ottla_base::system::Instant;
-use ottla_base::system::simulated::hosts::HostId;
+use ottla_records::header::BatchHeader;
+use ottla_system::Instant;
+use ottla_system::simulated::hosts::HostId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::hash::Hasher;

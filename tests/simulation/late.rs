@@ -7,10 +7,10 @@ use crate::history::History;
 use crate::topics::{PARTS, Partition};
 use crate::writers::produced;
 use bytes::Bytes;
-use ottla_base::record::batch::batches;
-use ottla_base::system::simulated::random;
 use ottla_messages::end_txn_request::EndTxnRequest;
 use ottla_messages::end_txn_response::EndTxnResponse;
+use ottla_records::batch::batches;
+use ottla_system::simulated::random;
 
 /// Maximum number of delayed requests.
 const MAX_DELAYED: usize = 10;

@@ -5,8 +5,8 @@
 //! so that every access by name fails. A disk that was taken out leaves nothing in its place, and is not in `log.dirs`.
 
 use crate::cluster::CONTROLLER;
-use ottla_base::system::simulated::hosts::HostId;
-use ottla_base::system::simulated::{disk, random};
+use ottla_system::simulated::hosts::HostId;
+use ottla_system::simulated::{disk, random};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::{fs, io};

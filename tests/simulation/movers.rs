@@ -6,15 +6,15 @@ use crate::history::History;
 use crate::tier;
 use crate::topics::{INTERNAL, NUMBERS, all_partitions};
 use crate::{again, log_dirs};
-use ottla_base::system::simulated::hosts::HostId;
-use ottla_base::system::simulated::random;
-use ottla_base::topics::REMOTE_LOG_METADATA;
 use ottla_messages::alter_replica_log_dirs_request::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,
 };
 use ottla_messages::alter_replica_log_dirs_response::AlterReplicaLogDirsResponse;
 use ottla_messages::describe_log_dirs_request::DescribeLogDirsRequest;
 use ottla_messages::describe_log_dirs_response::DescribeLogDirsResponse;
+use ottla_system::simulated::hosts::HostId;
+use ottla_system::simulated::random;
+use ottla_types::topics::REMOTE_LOG_METADATA;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;

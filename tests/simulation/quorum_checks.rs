@@ -3,15 +3,15 @@
 
 use crate::controllers;
 use crate::history::History;
-use ottla_base::record::batch::batches;
-use ottla_base::system::simulated::disk;
-use ottla_base::system::simulated::hosts::HostId;
-use ottla_base::types::{LeaderEpoch, Offset, Uuid};
 use ottla_decisions::raft::quorum_state::QuorumState;
 use ottla_messages::fetch_request::FetchPartition;
 use ottla_messages::fetch_response::PartitionData;
 use ottla_messages::vote_request::PartitionData as Candidacy;
 use ottla_messages::writer::Records;
+use ottla_records::batch::batches;
+use ottla_system::simulated::disk;
+use ottla_system::simulated::hosts::HostId;
+use ottla_types::{LeaderEpoch, Offset, Uuid};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 use tokio::sync::broadcast;

@@ -1,7 +1,7 @@
 //! Makes the randomness inside libraries depend on the seed: the order of each `HashMap`, and which branch of a
 //! `select!` is polled first.
 
-use ottla_base::system::simulated::random;
+use ottla_system::simulated::random;
 
 /// Replaces the C library's function of this name, from which the standard library seeds its hash maps.
 ///

@@ -8,7 +8,7 @@ use crate::history::History;
 use crate::log_dirs;
 use crate::topics::INTERNAL;
 use crate::transactions::{Outcome, Written};
-use ottla_base::record::batch::batches;
+use ottla_records::batch::batches;
 use std::io::{self, Write};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

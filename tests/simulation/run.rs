@@ -33,7 +33,7 @@ use crate::transactions;
 use crate::transactions::{Epochs, Transactional, Written};
 use crate::wiretap;
 use crate::writers::{Writer, write_to_all};
-use ottla_base::system::simulated::{disk, hosts, random};
+use ottla_system::simulated::{disk, hosts, random};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 /// This many seeds run twice, to check that a seed always gives the same events.
 const TWICE: u64 = 3;
 
-/// Rules in `ottla_base::system::rules` that can be switched off.
+/// Rules in `ottla_types::rules` that can be switched off.
 const RULES: [&str; 10] = [
     "WaitForReplicas",
     "HideUncommitted",

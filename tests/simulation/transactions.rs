@@ -9,9 +9,6 @@ use crate::late::{Late, Request};
 use crate::run::Focus;
 use crate::topics::{NUMBERS, PARTS, Partition};
 use crate::writers::{batch, produced};
-use ottla_base::record::build::BatchSpec;
-use ottla_base::system::Instant;
-use ottla_base::system::simulated::random;
 use ottla_messages::Message;
 use ottla_messages::add_offsets_to_txn_request::AddOffsetsToTxnRequest;
 use ottla_messages::add_offsets_to_txn_response::AddOffsetsToTxnResponse;
@@ -25,6 +22,9 @@ use ottla_messages::txn_offset_commit_request::{
     TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
 use ottla_messages::txn_offset_commit_response::TxnOffsetCommitResponse;
+use ottla_records::build::BatchSpec;
+use ottla_system::Instant;
+use ottla_system::simulated::random;
 use std::any::type_name;
 use std::collections::BTreeMap;
 use std::sync::Arc;

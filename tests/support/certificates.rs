@@ -109,7 +109,7 @@ pub fn connect_in(
     trusted: &Authority,
     shown: Option<&Identity>,
 ) -> io::Result<Client<Secure>> {
-    connect_by(ottla_base::tls::provider(), versions, port, trusted, shown)
+    connect_by(ottla_tls::provider(), versions, port, trusted, shown)
 }
 
 /// Like `connect_in`, but supports only the algorithms of `provider`.

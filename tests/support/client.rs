@@ -1,7 +1,6 @@
 //! A blocking Kafka client with one connection. All requests have a long timeout.
 
 use bytes::Bytes;
-use ottla_base::protocol::header::API_VERSIONS;
 use ottla_messages::alter_replica_log_dirs_request::AlterReplicaLogDirsRequest;
 use ottla_messages::alter_replica_log_dirs_response::AlterReplicaLogDirsResponse;
 use ottla_messages::create_topics_request::CreateTopicsRequest;
@@ -32,6 +31,7 @@ use ottla_messages::{
     delete_records_request as delete_records, describe_configs_request as describe, fetch_request as fetch,
     incremental_alter_configs_request as alter, list_offsets_request as list, produce_request as produce,
 };
+use ottla_types::protocol::header::API_VERSIONS;
 use std::io;
 use std::io::{Read, Write};
 use std::net::TcpStream;

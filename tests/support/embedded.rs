@@ -6,11 +6,6 @@ use crate::support::log::read_all;
 use crate::support::transactional::until_ready;
 use bytes::Bytes;
 use ottla::{Builder, Cluster, Error};
-use ottla_base::record::batch::Batch;
-use ottla_base::record::build::{BatchBuilder, BatchSpec};
-use ottla_base::record::compress::Compression;
-use ottla_base::system;
-use ottla_base::types::Uuid;
 use ottla_messages::Message;
 use ottla_messages::find_coordinator_request::FindCoordinatorRequest;
 use ottla_messages::find_coordinator_response::FindCoordinatorResponse;
@@ -20,6 +15,11 @@ use ottla_messages::offset_commit_request::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
 use ottla_messages::offset_commit_response::OffsetCommitResponse;
+use ottla_records::batch::Batch;
+use ottla_records::build::{BatchBuilder, BatchSpec};
+use ottla_records::compress::Compression;
+use ottla_system as system;
+use ottla_types::Uuid;
 use serde_json::{Value, json};
 
 /// A cluster with test controls.
@@ -107,7 +107,7 @@ pub fn read(client: &mut Client, topic: &str, partition: i32) -> Vec<String> {
     while let Some(ottla_messages::writer::Records::Bytes(bytes)) = client.fetch(topic, partition, at).unwrap().records
         && let Some(batch) = Batch::parse(&bytes)
     {
-        let visit = |record: ottla_base::record::reader::Record<'_>| {
+        let visit = |record: ottla_records::reader::Record<'_>| {
             let parts = record.key.into_iter().chain(record.value).map(String::from_utf8_lossy);
             found.push(Vec::from_iter(parts).join("="));
             true

@@ -1,10 +1,6 @@
 //! A client with a fetch session that calls `replication` directly, for `tests/schedules` and `bench/hot-path`.
 
 use bytes::Bytes;
-use ottla_base::clock::{ManualClock, Uptime};
-use ottla_base::record::build::{BatchBuilder, BatchSpec};
-use ottla_base::record::compress::Compression;
-use ottla_base::types::{NodeId, PartitionId, Uuid};
 use ottla_decisions::metadata;
 use ottla_disk::log::{Choice, Log, Proof};
 use ottla_messages::fetch_response::PartitionData;
@@ -14,6 +10,10 @@ use ottla_node::replication::fetch_set::ReadMode;
 use ottla_node::replication::partition::{FetchIsolation, Follower, Partition};
 use ottla_node::replication::replicas::{Plan, Replicas};
 use ottla_node::replication::session::{FetchPartition, Key, NewSession, SessionRequest, Sessions};
+use ottla_records::build::{BatchBuilder, BatchSpec};
+use ottla_records::compress::Compression;
+use ottla_types::clock::{ManualClock, Uptime};
+use ottla_types::{NodeId, PartitionId, Uuid};
 use std::sync::Arc;
 use std::time::Duration;
 

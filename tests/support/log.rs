@@ -2,13 +2,13 @@
 
 use crate::support::client::Client;
 use bytes::Bytes;
-use ottla_base::record::batch::batches;
-use ottla_base::record::build::{BatchBuilder, BatchSpec};
-use ottla_base::record::compress::{Codec, Compression};
-use ottla_base::record::control::ControlType;
-use ottla_base::record::header::{CRC_START, HEADER_SIZE};
-use ottla_base::record::reader::read_record;
 use ottla_messages::writer::Records;
+use ottla_records::batch::batches;
+use ottla_records::build::{BatchBuilder, BatchSpec};
+use ottla_records::compress::{Codec, Compression};
+use ottla_records::control::ControlType;
+use ottla_records::header::{CRC_START, HEADER_SIZE};
+use ottla_records::reader::read_record;
 use std::collections::HashSet;
 use std::io;
 

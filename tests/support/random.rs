@@ -1,6 +1,6 @@
 //! Random numbers that are the same in every run.
 
-use ottla_base::system::seeded::SplitMix;
+use ottla_types::seeded::SplitMix;
 
 /// A SplitMix64 generator.
 pub struct Random(SplitMix);

@@ -2,7 +2,6 @@
 
 use crate::support::client::{Client, produce_request};
 use crate::support::log::{batch, numbered};
-use ottla_base::record::build::BatchSpec;
 use ottla_messages::add_partitions_to_txn_request::{AddPartitionsToTxnRequest, AddPartitionsToTxnTopic};
 use ottla_messages::add_partitions_to_txn_response::AddPartitionsToTxnResponse;
 use ottla_messages::end_txn_request::EndTxnRequest;
@@ -16,6 +15,7 @@ use ottla_messages::txn_offset_commit_request::{
     TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
 use ottla_messages::txn_offset_commit_response::TxnOffsetCommitResponse;
+use ottla_records::build::BatchSpec;
 use std::collections::HashMap;
 use std::io;
 use std::time::{Duration, Instant};

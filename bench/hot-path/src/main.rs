@@ -4,14 +4,14 @@
 //! Only the work inside `measured` is counted.
 
 use bytes::Bytes;
-use ottla_base::record::build::{BatchBuilder, BatchSpec};
-use ottla_base::record::compress::{Codec, Compression};
-use ottla_base::types::{Offset, Uuid};
 use ottla_disk::log::{AppendOptions, Log, LogLocation, LogSettings};
 use ottla_messages::Message;
 use ottla_messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use ottla_messages::wire::Reader;
 use ottla_messages::writer::Writer;
+use ottla_records::build::{BatchBuilder, BatchSpec};
+use ottla_records::compress::{Codec, Compression};
+use ottla_types::{Offset, Uuid};
 use std::hint::black_box;
 use std::path::Path;
 use std::sync::Arc;

@@ -4,12 +4,12 @@
 //! not depend on the registry's crate, so it is the same with and without that feature.
 
 use bytes::Bytes;
-use ottla_base::http_server::{Request, Response};
-use ottla_base::protocol::any_request::{AnyAnswer, AnyRequest};
-use ottla_base::record::Record;
-use ottla_base::types::{NodeId, Timestamp};
 use ottla_decisions::auth::resource::{Operation, Resource};
+use ottla_http::server::{Request, Response};
 use ottla_messages::create_topics_request::CreatableTopic;
+use ottla_records::Record;
+use ottla_types::protocol::any_request::{AnyAnswer, AnyRequest};
+use ottla_types::{NodeId, Timestamp};
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;

@@ -1,8 +1,8 @@
 //! Input and output of one command or timer of a coordinator. Each kind of coordinator adds how it writes its records.
 
+use crate::machine::{Decision, Machine, Ticket};
 use crate::metadata::CoordinatorInputs;
-use ottla_base::machine::{Decision, Machine, Ticket};
-use ottla_base::types::Timestamp;
+use ottla_types::Timestamp;
 
 /// One step of a coordinator: it reads the `CoordinatorInputs` and collects records, replies and timers in a
 /// `Decision`.

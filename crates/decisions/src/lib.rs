@@ -8,6 +8,7 @@
 //! - `group`: the group coordinator, with both rebalance protocols and the committed offsets.
 //! - `share`: the delivery of records to share groups, and the coordinator that stores it.
 //! - `transaction`: the transaction coordinator.
+//! - `machine`: the interface between a coordinator's decisions and its log.
 //! - `raft`: the formats of the metadata log, and the protocol by which nodes agree on that log.
 //! - `auth`: SASL logins and ACLs.
 //! - `quota`: how much a client may use, and how long it is throttled.
@@ -18,6 +19,7 @@ pub mod auth;
 mod command_context;
 pub mod controller;
 pub mod group;
+pub mod machine;
 pub mod metadata;
 pub mod quota;
 pub mod raft;

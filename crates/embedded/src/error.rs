@@ -1,8 +1,8 @@
 //! The errors of this crate.
 
-use ottla_base::config::ConfigError;
-use ottla_base::types::NodeId;
+use ottla_config::ConfigError;
 use ottla_node::broker::NodeError;
+use ottla_types::NodeId;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -5,7 +5,7 @@ use crate::controls::Controls;
 use crate::error::Error;
 use crate::nodes::Nodes;
 use crate::nodes::{NodeAction, NodeStatus};
-use ottla_base::types::NodeId;
+use ottla_types::NodeId;
 use std::net::SocketAddr;
 use std::sync::Arc;
 

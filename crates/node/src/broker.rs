@@ -65,19 +65,21 @@ use crate::session::request_times::RequestTimes;
 use crate::session::throttle::Usage;
 use crate::session::users::UserSources;
 use crate::telemetry::ClientMetrics;
-use ottla_base::clock::{SharedClock, SystemClock, milliseconds};
-use ottla_base::config::{BrokerConfig, LiveConfig};
-use ottla_base::critical_task;
-use ottla_base::protocol::features::Features;
-use ottla_base::system;
-use ottla_base::system::JoinHandle;
-use ottla_base::system::{Instant, Tasks};
-use ottla_base::tls::Security;
-use ottla_base::types::Uuid;
 use ottla_client::peers::security::ConnectionSecurity;
+use ottla_config::{BrokerConfig, LiveConfig};
 use ottla_decisions::auth::authorizer::Authorizer;
 use ottla_decisions::metadata::Image;
 use ottla_messages::broker_registration_request::BrokerRegistrationRequest;
+use ottla_security::tls;
+use ottla_system as system;
+use ottla_system::JoinHandle;
+use ottla_system::SystemClock;
+use ottla_system::critical_task;
+use ottla_system::{Instant, Tasks};
+use ottla_tls::Security;
+use ottla_types::Uuid;
+use ottla_types::clock::{SharedClock, milliseconds};
+use ottla_types::protocol::features::Features;
 use std::path::Path;
 use std::pin::pin;
 use std::sync::Arc;
@@ -405,7 +407,8 @@ fn lacks_keys(config: &BrokerConfig) -> Result<bool, NodeError> {
     let Err(failure) = read_stores(config) else {
         return Ok(false);
     };
-    let leads_to_log = config.roles.controller || !matches!(config.way_to_controllers().security(), Security::Unread);
+    let leads_to_log =
+        config.roles.controller || !matches!(tls::access_to_controllers(config,).security(), Security::Unread);
     if !leads_to_log || !folders::know_a_cluster(config) {
         return Err(failure);
     }
@@ -415,7 +418,7 @@ fn lacks_keys(config: &BrokerConfig) -> Result<bool, NodeError> {
 
 /// Reads all key stores and trust stores once, and returns the first error.
 fn read_stores(config: &BrokerConfig) -> Result<(), NodeError> {
-    let refused = config.read_stores(false)?;
+    let refused = tls::read_stores(config, false)?;
     refused.into_iter().next().map(NodeError::Security).map_or(Ok(()), Err)
 }
 
@@ -549,7 +552,7 @@ fn services(
     let metadata = Arc::new(Metadata {
         node_id: config.node_id,
         cluster_id: folders.cluster_id.clone(),
-        features: Features::new(config),
+        features: Features::new(config.unstable_feature_versions()),
         log: Arc::new(quorum.clone()),
         published: Arc::default(),
         live: watch::Sender::new(Arc::new(LiveConfig::new(config.clone()))),

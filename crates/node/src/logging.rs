@@ -7,8 +7,8 @@
 mod lines;
 
 use crate::logging::lines::Lines;
-use ottla_base::config::loggers::{Loggers, ROOT};
-use ottla_base::locks::Mutex;
+use ottla_config::loggers::{Loggers, ROOT};
+use ottla_system::locks::Mutex;
 use std::collections::BTreeMap;
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::SubscriberExt;

@@ -1,8 +1,6 @@
 //! The Kafka requests of the registry. Each function makes one attempt.
 
 use bytes::Bytes;
-use ottla_base::topics::CONSUMER_OFFSETS;
-use ottla_base::types::{ErrorCode, LeaderEpoch, NodeId, Offset, Uuid};
 use ottla_client::hosting::Host;
 use ottla_messages::Request;
 use ottla_messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
@@ -15,6 +13,8 @@ use ottla_messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
 use ottla_messages::metadata_response::MetadataResponse;
 use ottla_messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use ottla_messages::writer::Records;
+use ottla_types::topics::CONSUMER_OFFSETS;
+use ottla_types::{ErrorCode, LeaderEpoch, NodeId, Offset, Uuid};
 use std::time::Duration;
 use tokio::time::timeout;
 

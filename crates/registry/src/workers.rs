@@ -5,8 +5,8 @@
 //! then pass the hostile ones.
 
 use crate::error::{Code, Result};
-use ottla_base::system;
 use ottla_schemas::Budget;
+use ottla_system as system;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Semaphore;

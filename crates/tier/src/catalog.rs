@@ -3,7 +3,7 @@
 use crate::records::{self, Event, State};
 use crate::segment::{PartitionKey, RemoteSegment};
 use bytes::{Buf, BufMut};
-use ottla_base::types::{Offset, PartitionId, Uuid};
+use ottla_types::{Offset, PartitionId, Uuid};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
 //! Remembers whether the store works. A failure concerns all partitions, but is logged once.
 
 use crate::store::StoreError;
-use ottla_base::clock::Uptime;
+use ottla_types::clock::Uptime;
 use tracing::{error, warn};
 
 /// Failures of one kind are logged at most this often, and one that is not repeated is forgotten after this time.

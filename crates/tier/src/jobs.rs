@@ -1,9 +1,9 @@
 //! Runs one kind of work for the partitions that need it.
 
 use crate::segment::PartitionKey;
-use ottla_base::critical_task;
-use ottla_base::locks::Mutex;
-use ottla_base::system::Tasks;
+use ottla_system::Tasks;
+use ottla_system::critical_task;
+use ottla_system::locks::Mutex;
 use std::collections::BTreeSet;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::pin::Pin;

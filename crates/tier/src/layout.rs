@@ -7,8 +7,8 @@
 
 use crate::segment::RemoteSegment;
 use bytes::Bytes;
-use ottla_base::json::Json;
-use ottla_base::types::{Offset, PartitionId, Uuid};
+use ottla_text::json::Json;
+use ottla_types::{Offset, PartitionId, Uuid};
 use std::ops::Range;
 
 pub(crate) const LOCAL_ROOT: &str = "kafka-tiered-storage/";

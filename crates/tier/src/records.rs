@@ -2,7 +2,6 @@
 
 use crate::segment::{PartitionKey, RemoteSegment};
 use bytes::Bytes;
-use ottla_base::types::{NodeId, Timestamp, Uuid};
 use ottla_disk::storage::epoch_checkpoint::EpochEntry;
 use ottla_messages::Message;
 use ottla_messages::remote_log_segment_metadata_record::{self as added, RemoteLogSegmentMetadataRecord};
@@ -10,6 +9,7 @@ use ottla_messages::remote_log_segment_metadata_update_record::{
     self as changed, RemoteLogSegmentMetadataUpdateRecord,
 };
 use ottla_messages::wire::Reader;
+use ottla_types::{NodeId, Timestamp, Uuid};
 
 const FRAME_VERSION: u8 = 1;
 

@@ -6,8 +6,8 @@
 use crate::catalog::Listed;
 use crate::records::State;
 use crate::segment::RemoteSegment;
-use ottla_base::types::{LeaderEpoch, Offset};
 use ottla_disk::storage::epoch_checkpoint::EpochEntry;
+use ottla_types::{LeaderEpoch, Offset};
 use std::cmp::Reverse;
 use std::ops::Range;
 use std::sync::Arc;

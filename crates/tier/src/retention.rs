@@ -4,9 +4,9 @@ use crate::catalog::Listed;
 use crate::records::State;
 use crate::remote_log::{LogState, RemoteLog, Span, copied};
 use crate::segment::RemoteSegment;
-use ottla_base::clock::ClockAdvances;
-use ottla_base::system::rules::{Rule, holds};
-use ottla_base::types::{Offset, Timestamp};
+use ottla_types::clock::ClockAdvances;
+use ottla_types::rules::{Rule, holds};
+use ottla_types::{Offset, Timestamp};
 
 pub const NEVER: Timestamp = Timestamp::MAX;
 const AT_ONCE: Timestamp = Timestamp::MIN;

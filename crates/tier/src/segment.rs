@@ -1,8 +1,8 @@
 //! The description of one segment in remote storage.
 
 use compact_str::CompactString;
-use ottla_base::types::{LeaderEpoch, NodeId, Offset, PartitionId, Timestamp, Uuid};
 use ottla_disk::storage::epoch_checkpoint::EpochEntry;
+use ottla_types::{LeaderEpoch, NodeId, Offset, PartitionId, Timestamp, Uuid};
 use std::fmt;
 
 /// Topic id and partition number.

@@ -6,7 +6,7 @@ use crate::layout::{DEFAULT_CHUNK_BYTES, Layout};
 pub use crate::location::Location;
 use crate::location::{Bucket, NO_S3};
 use crate::store::is_valid_key;
-use ottla_base::config::broker::{BrokerConfig, REMOTE_STORAGE_MEMORY, REMOTE_STORAGE_TIMEOUT, REMOTE_STORAGE_URL};
+use ottla_config::broker::{BrokerConfig, REMOTE_STORAGE_MEMORY, REMOTE_STORAGE_TIMEOUT, REMOTE_STORAGE_URL};
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::str::FromStr;

@@ -6,8 +6,8 @@ use crate::records::{self, Event, State};
 use crate::remote_log::{LogState, RemoteLog};
 use crate::retention::{NEVER, Retention};
 use crate::segment::RemoteSegment;
-use ottla_base::types::Uuid;
 use ottla_disk::storage::epoch_checkpoint::EpochEntry;
+use ottla_types::Uuid;
 use std::ops::Range;
 use std::sync::Arc;
 

@@ -7,13 +7,13 @@
 use crate::cli::image::http::HttpRequest;
 use crate::cli::image::users;
 use crate::containers::jaas;
-use ottla_base::config::Properties;
-use ottla_base::error_code::ErrorCode;
-use ottla_base::http_server::Response;
-use ottla_base::json::Json;
-use ottla_base::types::NodeId;
 use ottla_client::client::Client;
 use ottla_client::client::settings::ClientSettings;
+use ottla_config::Properties;
+use ottla_http::server::Response;
+use ottla_text::json::Json;
+use ottla_types::ErrorCode;
+use ottla_types::NodeId;
 
 /// Timeout for health checks.
 const TIMEOUT_MS: &str = "1000";

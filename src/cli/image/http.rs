@@ -1,13 +1,13 @@
-//! The admin API on top of `ottla_base::http_server`: its limits, and the parts of a request that it looks at.
+//! The admin API on top of `ottla_http::server`: its limits, and the parts of a request that it looks at.
 
 use crate::cli::image::administration::Cluster;
 use crate::cli::image::{administration, users};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use ottla_base::http_server;
-use ottla_base::http_server::{Handler, Options, Request, Response, ResponseFuture, Server};
-use ottla_base::system::TcpListener;
-use ottla_base::tls::Security;
+use ottla_http::server as http_server;
+use ottla_http::server::{Handler, Options, Request, Response, ResponseFuture, Server};
+use ottla_system::TcpListener;
+use ottla_tls::Security;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 

@@ -18,7 +18,7 @@ use crate::cli::{Action, storage};
 use crate::containers;
 use crate::containers::{Environment, bitnami, confluent};
 use crate::tools::Tool;
-use ottla_base::config::Properties;
+use ottla_config::Properties;
 use std::ffi::OsString;
 use std::path::Path;
 use std::process::ExitCode;

@@ -2,11 +2,11 @@
 
 use crate::cli::image::http::HttpRequest;
 use crate::tools::scram_users;
-use ottla_base::error_code::ErrorCode;
-use ottla_base::json::Json;
-use ottla_base::percent;
 use ottla_client::client::Client;
 use ottla_client::client::failure::Failure;
+use ottla_text::json::Json;
+use ottla_text::percent;
+use ottla_types::ErrorCode;
 
 pub const PATH: &str = "/v1/security/users";
 

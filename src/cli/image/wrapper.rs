@@ -6,7 +6,7 @@
 use crate::cli::image::{environment, read_if_there, require_utf8, secret, server, write};
 use crate::cli::{Action, start, storage};
 use crate::containers::apache;
-use ottla_base::config::properties;
+use ottla_config::properties;
 use ottla_node::broker::startup_lines::StartupLines;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;

@@ -5,8 +5,8 @@ use crate::cli::image::port;
 use crate::cli::{Action, start};
 use crate::containers::zookeeper_config;
 use crate::tools::Tool;
-use ottla_base::config::listener::SecurityProtocol;
-use ottla_base::system::complain;
+use ottla_config::listener::SecurityProtocol;
+use ottla_system::complain;
 use std::path::Path;
 
 /// Default of `clientPort`.

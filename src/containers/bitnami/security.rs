@@ -7,8 +7,8 @@
 use crate::containers::security_keys::{protects_broker, unsupported};
 use crate::containers::variables::value;
 use crate::containers::{Environment, Secrets, jaas, literal};
-use ottla_base::config::Properties;
-use ottla_base::config::listener::{SecurityProtocol, listener_key, mechanism_key};
+use ottla_config::Properties;
+use ottla_config::listener::{SecurityProtocol, listener_key, mechanism_key};
 
 /// The password of all users that are given none, as in the original image.
 const DEFAULT_PASSWORD: &str = "bitnami";
@@ -350,8 +350,8 @@ mod tests {
     use super::*;
     use crate::containers::bitnami::configure;
     use crate::containers::{environment, lines};
-    use ottla_base::config::jaas_words::{Word, Words};
-    use ottla_base::config::properties;
+    use ottla_config::properties;
+    use ottla_security::jaas_words::{Word, Words};
 
     const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
     const SCRAM: &str = "org.apache.kafka.common.security.scram.ScramLoginModule required";

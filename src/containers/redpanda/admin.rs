@@ -2,7 +2,7 @@
 
 use crate::containers::redpanda::certificates::Certificates;
 use crate::containers::redpanda::{Settings, listeners};
-use ottla_base::config::Properties;
+use ottla_config::Properties;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 const DEFAULT_PORT: u16 = 9644;

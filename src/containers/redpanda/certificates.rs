@@ -2,8 +2,8 @@
 
 use crate::containers::redpanda::listeners::{Listener, UNNAMED};
 use crate::containers::redpanda::settings::{Setting, Settings};
-use ottla_base::config::Properties;
-use ottla_base::config::listener::listener_key;
+use ottla_config::Properties;
+use ottla_config::listener::listener_key;
 
 /// Fields with files, and the Kafka keys that take their content.
 const FILES: [(&str, &str); 3] = [

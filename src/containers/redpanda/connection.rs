@@ -6,7 +6,7 @@
 use crate::containers::jaas;
 use crate::containers::redpanda::certificates::Certificates;
 use crate::containers::redpanda::{AdminApi, Settings, listeners};
-use ottla_base::config::Properties;
+use ottla_config::Properties;
 use std::collections::BTreeMap;
 
 /// The keys of `rpk`, as in `-X KEY=VALUE`.

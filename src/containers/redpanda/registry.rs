@@ -3,9 +3,9 @@
 use crate::containers::redpanda::certificates::Certificates;
 use crate::containers::redpanda::listeners::{Authentication, Listener};
 use crate::containers::redpanda::{Settings, listeners};
-use ottla_base::config::Properties;
-use ottla_base::config::listener::listener_key;
-use ottla_base::config::registry::{AUTHENTICATION, LISTENER_NAME, LISTENERS};
+use ottla_config::Properties;
+use ottla_config::listener::listener_key;
+use ottla_config::registry::{AUTHENTICATION, LISTENER_NAME, LISTENERS};
 
 const API: &str = "schema_registry_api";
 const API_TLS: &str = "schema_registry_api_tls";

@@ -7,8 +7,8 @@ use crate::containers::jaas;
 use crate::containers::redpanda::certificates::Certificates;
 use crate::containers::redpanda::listeners::{Authentication, Listener};
 use crate::containers::redpanda::{AdminApi, Settings};
-use ottla_base::config::Properties;
-use ottla_base::config::listener::{listener_key, mechanism_key};
+use ottla_config::Properties;
+use ottla_config::listener::{listener_key, mechanism_key};
 
 /// Name of the node's own listener, and of the user as which it logs in there.
 const NODE: &str = "NODE";

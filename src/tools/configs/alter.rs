@@ -6,9 +6,9 @@ use crate::tools::configs::{ConfigsError, mistaken, quotas, users};
 use crate::tools::options::Options;
 use crate::tools::properties::in_file;
 use crate::tools::say;
-use ottla_base::config::Properties;
 use ottla_client::client::Client;
 use ottla_client::client::failure::Failure;
+use ottla_config::Properties;
 use ottla_messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };

@@ -6,7 +6,6 @@ use crate::tools::options::Options;
 use crate::tools::topic_configs::source;
 use crate::tools::topics::all_topics;
 use crate::tools::{java_order, say};
-use ottla_base::error_code::ErrorCode;
 use ottla_client::client::failure::Failure;
 use ottla_client::client::{Client, To};
 use ottla_decisions::controller::check_topic_name;
@@ -14,6 +13,7 @@ use ottla_messages::describe_configs_request::{DescribeConfigsRequest, DescribeC
 use ottla_messages::describe_configs_response::{DescribeConfigsResourceResult, DescribeConfigsResponse};
 use ottla_messages::list_config_resources_request::ListConfigResourcesRequest;
 use ottla_messages::list_config_resources_response::ListConfigResourcesResponse;
+use ottla_types::ErrorCode;
 
 /// Prints quotas for users, clients and addresses, also SCRAM credentials for users, and configs for all other types.
 pub async fn run(client: &mut Client, options: &Options, entities: &Entities) -> Result<(), ConfigsError> {

@@ -9,12 +9,12 @@ use crate::tools::options::Options;
 use crate::tools::output::text_or_null;
 use crate::tools::topic_configs::source;
 use crate::tools::{output, scram_users};
-use ottla_base::error_code::ErrorCode;
-use ottla_base::json::Json;
 use ottla_client::client::Client;
 use ottla_client::client::failure::Failure;
 use ottla_decisions::auth::scram::Mechanism;
 use ottla_messages::describe_configs_response::DescribeConfigsResourceResult;
+use ottla_text::json::Json;
+use ottla_types::ErrorCode;
 use std::collections::BTreeMap;
 
 /// The types and names that identify an entity. The name of a default entity is `None`.

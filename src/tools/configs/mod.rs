@@ -15,8 +15,8 @@ use crate::tools::exit::ToolExit;
 use crate::tools::options::Options;
 use crate::tools::output::Output;
 use crate::tools::{Bootstrap, connect, output};
-use ottla_base::error_code::ErrorCode;
 use ottla_client::client::failure::Failure;
+use ottla_types::ErrorCode;
 
 const PURPOSE: &str = "This tool helps to manipulate and describe entity config for a topic, client, user, broker, ip, client-metrics or group";
 

@@ -32,7 +32,7 @@ pub async fn describe(client: &mut Client, entities: &Entities) -> Result<(), Co
     for user in scram_users::describe(client, &entities.names).await? {
         let name = &user.user;
         // Print nothing for a user without credentials.
-        if user.error_code == ottla_base::error_code::ErrorCode::ResourceNotFound.code() {
+        if user.error_code == ottla_types::ErrorCode::ResourceNotFound.code() {
             continue;
         }
         if let Err(failure) = Failure::check(user.error_code, user.error_message.as_deref()) {

@@ -6,11 +6,11 @@ use crate::tools::console_consumer::schemas;
 use crate::tools::exit::ToolExit;
 use crate::tools::options::{Options, OwnOption};
 use crate::tools::{java_order, properties, say};
-use ottla_base::config::Properties;
-use ottla_base::java_regex;
-use ottla_base::system;
 use ottla_client::client::consumer::Start;
 use ottla_client::client::consumer::settings::ConsumerSettings;
+use ottla_config::Properties;
+use ottla_system as system;
+use ottla_text::java_regex;
 use regex::Regex;
 
 pub const HELP: &str = include_str!("../help/console-consumer.txt");

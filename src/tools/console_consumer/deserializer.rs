@@ -4,7 +4,7 @@
 //! because no Java code can be loaded. Numbers are big-endian.
 
 use crate::tools::log_error;
-use ottla_base::config::value::java_double;
+use ottla_config::value::java_double;
 use std::fmt::Write;
 
 const PACKAGE: &str = "org.apache.kafka.common.serialization.";

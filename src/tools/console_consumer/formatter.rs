@@ -7,10 +7,10 @@ use crate::tools::console_consumer::deserializer::Deserializer;
 use crate::tools::console_consumer::schemas::{self, Schemas};
 use crate::tools::internal;
 use crate::tools::internal::Internal;
-use ottla_base::config::Properties;
-use ottla_base::json::Json;
 use ottla_client::client::consumer::chunk::FetchedRecord;
 use ottla_client::hosting::EncodedPart;
+use ottla_config::Properties;
+use ottla_text::json::Json;
 use std::io;
 use std::io::Write;
 

@@ -1,7 +1,7 @@
 //! Prints the keys and values of Confluent's serializers as JSON. All others are printed as without a registry.
 
-use ottla_base::config::Properties;
 use ottla_client::hosting::EncodedPart;
+use ottla_config::Properties;
 #[cfg(feature = "schema-registry")]
 use {
     crate::tools::complain,

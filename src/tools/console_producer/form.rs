@@ -4,8 +4,8 @@
 //! expected only if `parse.headers` and `parse.key` are set.
 
 use crate::tools::exit::ToolExit;
-use ottla_base::config::Properties;
-use ottla_base::record::build::RecordHeader;
+use ottla_config::Properties;
+use ottla_records::build::RecordHeader;
 use regex::Regex;
 
 /// The properties that tell how to split a line (`--reader-property`).

@@ -5,10 +5,10 @@ use crate::tools::consumer_groups::known;
 use crate::tools::consumer_groups::members::{Group, Member};
 use crate::tools::groups::type_of;
 use crate::tools::output::{list, number_or_null, text_or_null};
-use ottla_base::json::Json;
-use ottla_base::types::NodeId;
 use ottla_client::client::partitions::TopicPartition;
 use ottla_messages::list_groups_response::ListedGroup;
+use ottla_text::json::Json;
+use ottla_types::NodeId;
 use std::collections::BTreeSet;
 
 pub fn listed(group: &ListedGroup) -> Json {

@@ -1,7 +1,6 @@
 //! Describes consumer groups, both of the classic protocol and of the consumer protocol (KIP-848).
 
 use crate::tools::consumer_groups::PROTOCOL_TYPES;
-use ottla_base::error_code::ErrorCode;
 use ottla_client::client::Client;
 use ottla_client::client::coordinators::CoordinatorKey;
 use ottla_client::client::failure::Failure;
@@ -13,6 +12,7 @@ use ottla_messages::describe_groups_request::DescribeGroupsRequest;
 use ottla_messages::describe_groups_response::{DescribeGroupsResponse, DescribedGroup, DescribedGroupMember};
 use ottla_messages::wire::Reader;
 use ottla_messages::{Message, consumer_group_describe_response as described};
+use ottla_types::ErrorCode;
 use std::collections::BTreeSet;
 
 /// A consumer group of either protocol.

@@ -11,9 +11,9 @@ use crate::tools::group_offsets::reset::{NumberOptions, Offsets, check, exported
 use crate::tools::options::Options;
 use crate::tools::output::Output;
 use crate::tools::{java_order, output, progress, say};
-use ottla_base::error_code::ErrorCode;
 use ottla_client::client::partitions::TopicPartition;
 use ottla_client::client::{Client, offsets};
+use ottla_types::ErrorCode;
 
 pub async fn run(client: &mut Client, options: &Options, format: Output) -> Result<(), ToolExit> {
     let numbers = NumberOptions::read(options).map_err(ended)?;

@@ -2,8 +2,8 @@
 
 use crate::tools::doctor::cluster::{BROKER, Brokers, Cluster, config_request, host_and_port};
 use crate::tools::doctor::report::Finding;
-use ottla_base::types::{ErrorCode, NodeId};
 use ottla_messages::describe_cluster_request::DescribeClusterRequest;
+use ottla_types::{ErrorCode, NodeId};
 use std::collections::BTreeSet;
 
 /// Also returns the brokers that further checks can ask.

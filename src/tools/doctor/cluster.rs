@@ -2,17 +2,18 @@
 
 use crate::tools::doctor::report::require_rights;
 use crate::tools::shell_word;
-use ottla_base::config::voters::Address;
-use ottla_base::system::{self, Tasks};
-use ottla_base::types::NodeId;
 use ottla_client::client::ask_once;
 use ottla_client::client::failure::Failure;
 use ottla_client::client::settings::ClientSettings;
+use ottla_config::voters::Address;
 use ottla_messages::Request;
 use ottla_messages::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
 use ottla_messages::describe_configs_response::DescribeConfigsResult;
 use ottla_messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
 use ottla_messages::metadata_response::{MetadataResponse, MetadataResponsePartition};
+use ottla_system as system;
+use ottla_system::Tasks;
+use ottla_types::NodeId;
 use std::collections::BTreeMap;
 use std::time::Duration;
 

@@ -3,8 +3,8 @@
 use crate::tools::doctor::cluster::{BROKER, Brokers, Cluster, config_request, config_value};
 use crate::tools::doctor::report::Finding;
 use crate::tools::doctor::{integrity, tiers};
-use ottla_base::config::reserve::{RESERVED_BYTES, default_reserve};
 use ottla_client::client::failure::Failure;
+use ottla_config::reserve::{RESERVED_BYTES, default_reserve};
 use ottla_messages::describe_log_dirs_request::DescribeLogDirsRequest;
 
 /// A disk on which producers were stopped stays close to its reserve, on either side of it.

@@ -3,8 +3,8 @@
 use crate::tools::doctor::cluster::Cluster;
 use crate::tools::doctor::report::{Finding, Severity};
 use crate::tools::shell_word;
-use ottla_base::types::NodeId;
 use ottla_messages::describe_log_dirs_response::{DescribeLogDirsResponse, UnhealthyReplica};
+use ottla_types::NodeId;
 
 pub fn check<'a>(
     cluster: &Cluster,

@@ -2,10 +2,10 @@
 
 use crate::tools::doctor::cluster::{Cluster, TOPIC, config_request, config_value};
 use crate::tools::doctor::report::Finding;
-use ottla_base::types::NodeId;
 use ottla_client::client::failure::Failure;
 use ottla_client::client::partitions::TopicPartition;
 use ottla_messages::list_partition_reassignments_request::ListPartitionReassignmentsRequest;
+use ottla_types::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub async fn check(cluster: &Cluster) -> Vec<Finding> {

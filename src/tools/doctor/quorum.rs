@@ -2,9 +2,9 @@
 
 use crate::tools::doctor::cluster::{Cluster, SECOND_LOOK, host_and_port};
 use crate::tools::doctor::report::{Finding, is_denied};
-use ottla_base::types::{ErrorCode, NodeId};
 use ottla_client::client::failure::Failure;
 use ottla_messages::describe_quorum_request::{DescribeQuorumRequest, PartitionData, TopicData};
+use ottla_types::{ErrorCode, NodeId};
 
 /// A voter that runs fetches about twice per second.
 const MAX_LAG_MS: i64 = 3000;

@@ -1,9 +1,9 @@
 //! The findings of the checks, as text and as JSON.
 
 use crate::tools::{output, say};
-use ottla_base::json::Json;
-use ottla_base::types::ErrorCode;
 use ottla_client::client::failure::Failure;
+use ottla_text::json::Json;
+use ottla_types::ErrorCode;
 
 /// The text names further affected things only while their list is shorter than this.
 const LIST_WIDTH: usize = 45;

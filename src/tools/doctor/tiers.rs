@@ -1,8 +1,8 @@
 //! Reports remote storage that fails, and the sizes of tiered topics. Kafka's brokers name neither.
 
 use crate::tools::doctor::report::{Finding, Severity};
-use ottla_base::types::NodeId;
 use ottla_messages::describe_log_dirs_response::DescribeLogDirsResponse;
+use ottla_types::NodeId;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 

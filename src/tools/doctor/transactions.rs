@@ -6,12 +6,12 @@
 use crate::tools::doctor::cluster::{Brokers, Cluster, SECOND_LOOK, TRANSACTION_TOPIC};
 use crate::tools::doctor::report::{Finding, require_rights};
 use crate::tools::shell_word;
-use ottla_base::types::NodeId;
 use ottla_client::client::failure::Failure;
 use ottla_client::client::partitions::TopicPartition;
 use ottla_messages::describe_producers_request::{DescribeProducersRequest, TopicRequest};
 use ottla_messages::describe_transactions_request::DescribeTransactionsRequest;
 use ottla_messages::list_transactions_request::ListTransactionsRequest;
+use ottla_types::NodeId;
 use std::collections::BTreeMap;
 
 /// The start offsets of open transactions, by partition and producer id.

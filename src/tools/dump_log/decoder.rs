@@ -7,13 +7,13 @@ use crate::tools::internal;
 use crate::tools::internal::Internal;
 use crate::tools::options::Options;
 use bytes::Bytes;
-use ottla_base::error_code::constant;
-use ottla_base::json::Json;
-use ottla_base::record::Record;
 use ottla_messages::consumer_protocol_assignment::ConsumerProtocolAssignment;
 use ottla_messages::group_metadata_value::GroupMetadataValue;
 use ottla_messages::wire::Reader;
 use ottla_messages::{Message, declarations};
+use ottla_records::Record;
+use ottla_text::json::Json;
+use ottla_types::error_code::constant;
 
 const PACKAGE: &str = "org.apache.kafka.tools.api.";
 

@@ -6,10 +6,10 @@
 
 use crate::tools::dump_log::batches::header_at;
 use crate::tools::dump_log::{Output, Problem};
-use ottla_base::record::BatchHeader;
-use ottla_base::record::header::LOG_OVERHEAD;
-use ottla_base::types::{Offset, part};
 use ottla_disk::storage::{folder, producer_snapshot};
+use ottla_records::BatchHeader;
+use ottla_records::header::LOG_OVERHEAD;
+use ottla_types::{Offset, part};
 use std::fs::File;
 use std::io;
 use std::io::{BufReader, Read};

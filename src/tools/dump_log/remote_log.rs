@@ -1,11 +1,11 @@
 //! Prints the records of `__remote_log_metadata` as Kafka's tool does.
 
 use bytes::Bytes;
-use ottla_base::types::Uuid;
 use ottla_messages::Message;
 use ottla_messages::remote_log_segment_metadata_record::RemoteLogSegmentMetadataRecord;
 use ottla_messages::remote_log_segment_metadata_update_record::RemoteLogSegmentMetadataUpdateRecord;
 use ottla_messages::wire::Reader;
+use ottla_types::Uuid;
 
 const STATES: [&str; 4] = [
     "COPY_SEGMENT_STARTED",

@@ -6,7 +6,6 @@ use crate::tools::group_offsets::reset::named_partitions;
 use crate::tools::options::Options;
 use crate::tools::table::widest;
 use crate::tools::{java_exceptions, say};
-use ottla_base::error_code::ErrorCode;
 use ottla_client::client::Client;
 use ottla_client::client::coordinators::CoordinatorKey;
 use ottla_client::client::failure::Failure;
@@ -18,6 +17,7 @@ use ottla_messages::offset_delete_request::{
     OffsetDeleteRequest, OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
 };
 use ottla_messages::offset_delete_response::OffsetDeleteResponse;
+use ottla_types::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Sends DeleteGroups to the group's coordinator.

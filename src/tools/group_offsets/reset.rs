@@ -6,10 +6,10 @@ use crate::tools::options::Options;
 use crate::tools::output::Output;
 use crate::tools::table::widest;
 use crate::tools::{complain, java_order, output, say, text_of};
-use ottla_base::system;
 use ottla_client::client::failure::Failure;
 use ottla_client::client::partitions::{EARLIEST, LATEST, Leaders, TopicPartition};
 use ottla_client::client::{Client, offsets};
+use ottla_system as system;
 use std::collections::BTreeMap;
 
 /// Options that tell where to reset offsets to.
@@ -141,7 +141,7 @@ pub async fn target(
     }
     if let Some(duration) = options.text("by-duration")? {
         let duration =
-            ottla_base::calendar::duration(duration).ok_or_else(|| failed("Text cannot be parsed to a Duration"))?;
+            ottla_text::calendar::duration(duration).ok_or_else(|| failed("Text cannot be parsed to a Duration"))?;
         return at_time(client, options, &all(system::date().saturating_sub(duration))).await;
     }
     if let Some(file) = options.text("from-file")? {

@@ -1,6 +1,7 @@
 //! Reads dates and durations from the command line.
 
-use ottla_base::calendar::{self, DateTime};
+use ottla_text::calendar;
+use ottla_text::calendar::DateTime;
 use regex::Regex;
 
 /// One hour in milliseconds.

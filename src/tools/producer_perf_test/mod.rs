@@ -13,12 +13,12 @@ use crate::tools::producer_perf_test::payload::Payload;
 use crate::tools::producer_perf_test::stats::Stats;
 use crate::tools::throttle::Throttle;
 use crate::tools::{complain, properties, say};
-use ottla_base::config::Properties;
-use ottla_base::locks::Mutex;
-use ottla_base::system;
-use ottla_base::types::Uuid;
 use ottla_client::client::producer::settings::ProducerSettings;
 use ottla_client::client::producer::{Delivery, Outgoing, Producer};
+use ottla_config::Properties;
+use ottla_system as system;
+use ottla_system::locks::Mutex;
+use ottla_types::Uuid;
 use std::sync::Arc;
 
 const HELP: &str = include_str!("../help/producer-perf-test.txt");

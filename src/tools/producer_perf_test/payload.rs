@@ -3,7 +3,7 @@
 use crate::tools::commands::Arguments;
 use crate::tools::exit::ToolExit;
 use crate::tools::say;
-use ottla_base::system::seeded::SeededRandom;
+use ottla_types::seeded::SeededRandom;
 use regex::Regex;
 use std::path::Path;
 

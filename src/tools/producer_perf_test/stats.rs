@@ -5,8 +5,8 @@
 
 use crate::tools::numbers::{fixed, megabytes};
 use crate::tools::say;
-use ottla_base::system;
-use ottla_base::types::Timestamp;
+use ottla_system as system;
+use ottla_types::Timestamp;
 
 /// Number of latencies to keep for the percentiles, roughly. Longer tests keep only every n-th latency.
 const KEPT: u64 = 500_000;

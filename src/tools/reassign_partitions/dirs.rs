@@ -6,9 +6,6 @@
 use crate::tools::reassign_partitions::plan::{Assignment, Dirs};
 use crate::tools::reassign_partitions::{ReassignmentError, Replica, joined, plural};
 use crate::tools::say;
-use ottla_base::error_code::ErrorCode;
-use ottla_base::system::Instant;
-use ottla_base::types::NodeId;
 use ottla_client::client::failure::Failure;
 use ottla_client::client::partitions::{TopicPartition, by_topic};
 use ottla_client::client::{Client, To};
@@ -18,6 +15,9 @@ use ottla_messages::alter_replica_log_dirs_request::{
 use ottla_messages::alter_replica_log_dirs_response::AlterReplicaLogDirsResponse;
 use ottla_messages::describe_log_dirs_request::{DescribableLogDirTopic, DescribeLogDirsRequest};
 use ottla_messages::describe_log_dirs_response::DescribeLogDirsResponse;
+use ottla_system::Instant;
+use ottla_types::ErrorCode;
+use ottla_types::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::sleep;

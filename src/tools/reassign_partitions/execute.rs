@@ -4,11 +4,11 @@ use crate::tools::options::Options;
 use crate::tools::reassign_partitions::plan::{Assignment, ReassignmentPlan};
 use crate::tools::reassign_partitions::{ReassignmentError, dirs, joined, moves, plan, plural, throttles};
 use crate::tools::{java_order, say};
-use ottla_base::error_code::ErrorCode;
-use ottla_base::types::NodeId;
 use ottla_client::client::Client;
 use ottla_client::client::failure::Failure;
 use ottla_client::client::partitions::TopicPartition;
+use ottla_types::ErrorCode;
+use ottla_types::NodeId;
 use std::collections::BTreeSet;
 use std::time::Duration;
 

@@ -4,12 +4,12 @@ use crate::tools::options::Options;
 use crate::tools::reassign_partitions::plan::{Assignment, Dirs};
 use crate::tools::reassign_partitions::{ReassignmentError, dirs, moves, plan};
 use crate::tools::say;
-use ottla_base::json::Json;
-use ottla_base::system;
-use ottla_base::types::NodeId;
 use ottla_client::client::Client;
 use ottla_client::client::partitions::TopicPartition;
 use ottla_decisions::controller::{Random, UsableBroker, place};
+use ottla_system as system;
+use ottla_text::json::Json;
+use ottla_types::NodeId;
 use std::collections::BTreeMap;
 
 /// Prints the current assignment of the topics in `text`, and a new one on the brokers in `--broker-list`. Nothing is

@@ -20,10 +20,10 @@ use crate::tools::exit::ToolExit;
 use crate::tools::options::{Options, OwnOption};
 use crate::tools::reassign_partitions::plan::ReassignmentPlan;
 use crate::tools::{Bootstrap, connect, java_exceptions, say, text_of};
-use ottla_base::types::NodeId;
 use ottla_client::client::Client;
 use ottla_client::client::failure::Failure;
 use ottla_client::client::partitions::TopicPartition;
+use ottla_types::NodeId;
 use std::fmt::Display;
 
 const WAIT: OwnOption = OwnOption {

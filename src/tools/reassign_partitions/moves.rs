@@ -2,8 +2,6 @@
 
 use crate::tools::reassign_partitions::joined;
 use crate::tools::reassign_partitions::plan::Assignment;
-use ottla_base::error_code::ErrorCode;
-use ottla_base::types::NodeId;
 use ottla_client::client::failure::Failure;
 use ottla_client::client::partitions::{TopicPartition, by_topic};
 use ottla_client::client::{Client, To};
@@ -15,6 +13,8 @@ use ottla_messages::list_partition_reassignments_request::ListPartitionReassignm
 use ottla_messages::list_partition_reassignments_response::{
     ListPartitionReassignmentsResponse, OngoingPartitionReassignment,
 };
+use ottla_types::ErrorCode;
+use ottla_types::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Reassignments that are under way.

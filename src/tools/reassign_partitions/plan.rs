@@ -7,9 +7,9 @@
 //! ```
 
 use crate::tools::reassign_partitions::{Replica, joined};
-use ottla_base::json::Json;
-use ottla_base::types::NodeId;
 use ottla_client::client::partitions::TopicPartition;
+use ottla_text::json::Json;
+use ottla_types::NodeId;
 use std::collections::BTreeMap;
 
 /// Stands for a log dir that the broker chooses.

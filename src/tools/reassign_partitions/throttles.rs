@@ -8,11 +8,11 @@ use crate::tools::reassign_partitions::moves::Moves;
 use crate::tools::reassign_partitions::plan::Assignment;
 use crate::tools::reassign_partitions::{joined, plural};
 use crate::tools::{java_order, say};
-use ottla_base::config::Properties;
-use ottla_base::types::NodeId;
 use ottla_client::client::Client;
 use ottla_client::client::failure::Failure;
 use ottla_client::client::partitions::TopicPartition;
+use ottla_config::Properties;
+use ottla_types::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Broker configs, in bytes per second: for sending, and for receiving.

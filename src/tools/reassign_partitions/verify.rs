@@ -4,11 +4,11 @@ use crate::tools::reassign_partitions::dirs::ReplicaDirs;
 use crate::tools::reassign_partitions::plan::ReassignmentPlan;
 use crate::tools::reassign_partitions::{ReassignmentError, Replica, dirs, joined, moves, throttles};
 use crate::tools::say;
-use ottla_base::error_code::ErrorCode;
-use ottla_base::types::NodeId;
 use ottla_client::client::Client;
 use ottla_client::client::failure::Failure;
 use ottla_client::client::partitions::TopicPartition;
+use ottla_types::ErrorCode;
+use ottla_types::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Prints the state of each move in the plan, first between brokers and then between log dirs. Moves that are

@@ -3,18 +3,18 @@
 use super::requests;
 use crate::tools::exit::ToolExit;
 use crate::tools::{progress, say};
-use ottla_base::record::BatchSpec;
-use ottla_base::record::batch::batches;
-use ottla_base::record::control::EndMarker;
-use ottla_base::record::header::BatchHeader;
-use ottla_base::system::Instant;
-use ottla_base::types::Offset;
 use ottla_client::client::Client;
 use ottla_client::client::partitions::{EARLIEST, LATEST, TopicPartition};
+use ottla_records::BatchSpec;
+use ottla_records::batch::batches;
+use ottla_records::control::EndMarker;
+use ottla_records::header::BatchHeader;
+use ottla_system::Instant;
 use ottla_tier::restore::FIRST_RESTORED_PRODUCER_ID;
 use ottla_tier::restore::batches::BatchReader;
 use ottla_tier::restore::history::Piece;
 use ottla_tier::storage::RemoteStorage;
+use ottla_types::Offset;
 use std::time::Duration;
 
 /// Time between two lines of progress if the output is not a terminal.

@@ -3,9 +3,6 @@
 use crate::tools::delete_records::leader_of;
 use crate::tools::exit::ToolExit;
 use bytes::Bytes;
-use ottla_base::record::header::BatchHeader;
-use ottla_base::system::Instant;
-use ottla_base::types::{ErrorCode, Offset};
 use ottla_client::client::failure::Failure;
 use ottla_client::client::partitions::{TopicPartition, list_offsets};
 use ottla_client::client::{BACKOFF, Client, To};
@@ -18,6 +15,9 @@ use ottla_messages::list_offsets_response::ListOffsetsResponse;
 use ottla_messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use ottla_messages::produce_response::ProduceResponse;
 use ottla_messages::writer::Records;
+use ottla_records::header::BatchHeader;
+use ottla_system::Instant;
+use ottla_types::{ErrorCode, Offset};
 use tokio::time::sleep;
 
 /// The last version of Produce and Fetch with topic names.

@@ -4,11 +4,11 @@ use super::text;
 use crate::tools::exit::ToolExit;
 use crate::tools::progress;
 use clap::ArgMatches;
-use ottla_base::types::{Offset, PartitionId, Uuid};
 use ottla_tier::location::Location;
 use ottla_tier::restore::history::{self, Piece};
 use ottla_tier::restore::listing::{self, StoredTopic};
 use ottla_tier::store::StoreError;
+use ottla_types::{Offset, PartitionId, Uuid};
 use std::collections::BTreeMap;
 use std::ops::Range;
 

@@ -3,12 +3,12 @@
 use crate::tools::exit::ToolExit;
 use crate::tools::{say, topic_configs};
 use clap::ArgMatches;
-use ottla_base::types::ErrorCode;
 use ottla_client::client::failure::Failure;
 use ottla_client::client::{Client, To};
 use ottla_messages::create_topics_request::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
 use ottla_messages::create_topics_response::CreateTopicsResponse;
 use ottla_messages::metadata_response::MetadataResponseTopic;
+use ottla_types::ErrorCode;
 use std::collections::BTreeMap;
 
 /// The records keep their timestamps, so the cluster's defaults might delete them at once.

@@ -8,7 +8,6 @@ use crate::tools::options::Options;
 use crate::tools::share_groups::{TOOL, described, failed, start_offsets};
 use crate::tools::table::widest;
 use crate::tools::{java_exceptions, java_order, say};
-use ottla_base::types::ErrorCode;
 use ottla_client::client::Client;
 use ottla_client::client::coordinators::CoordinatorKey;
 use ottla_client::client::failure::Failure;
@@ -23,6 +22,7 @@ use ottla_messages::delete_share_group_offsets_request::{
 };
 use ottla_messages::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponse;
 use ottla_messages::list_groups_response::ListedGroup;
+use ottla_types::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Deletes the selected groups one by one. A failure is printed, but does not stop the others.

@@ -8,9 +8,9 @@ use crate::tools::group_tool::quoted;
 use crate::tools::options::Options;
 use crate::tools::streams_groups::{TOOL, described, input_partitions, internal_topics};
 use crate::tools::{java_exceptions, java_order, say};
-use ottla_base::types::ErrorCode;
 use ottla_client::client::Client;
 use ottla_messages::list_groups_response::ListedGroup;
+use ottla_types::ErrorCode;
 use std::collections::BTreeSet;
 
 /// Deletes the selected groups one by one. A failure is printed, but does not stop the others or change the exit code.

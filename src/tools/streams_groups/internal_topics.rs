@@ -3,12 +3,12 @@
 use crate::tools::group_offsets::error;
 use crate::tools::say;
 use crate::tools::streams_groups::{is_source, subtopologies};
-use ottla_base::types::Uuid;
 use ottla_client::client::failure::Failure;
 use ottla_client::client::{Client, To};
 use ottla_messages::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
 use ottla_messages::delete_topics_response::DeleteTopicsResponse;
 use ottla_messages::streams_group_describe_response::DescribedGroup;
+use ottla_types::Uuid;
 use regex::Regex;
 use std::collections::BTreeSet;
 

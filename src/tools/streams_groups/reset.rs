@@ -7,10 +7,10 @@ use crate::tools::group_offsets::{OffsetsError, error};
 use crate::tools::options::Options;
 use crate::tools::streams_groups::{TOOL, described, ended, failed, input_partitions, internal_topics, wrapped};
 use crate::tools::{java_exceptions, java_order, say};
-use ottla_base::types::ErrorCode;
 use ottla_client::client::partitions::TopicPartition;
 use ottla_client::client::{Client, offsets};
 use ottla_messages::streams_group_describe_response::DescribedGroup;
+use ottla_types::ErrorCode;
 
 pub async fn run(client: &mut Client, options: &Options) -> Result<(), ToolExit> {
     let numbers = NumberOptions::read(options).map_err(|wrong| match wrong {

@@ -4,8 +4,8 @@ use crate::tools::exit::ToolExit;
 use crate::tools::options::Options;
 use crate::tools::output::Output;
 use crate::tools::{complain, say};
-use ottla_base::config::{BrokerConfig, Properties, topic};
-use ottla_base::types::NodeId;
+use ottla_config::{BrokerConfig, Properties, topic};
+use ottla_types::NodeId;
 use std::collections::BTreeSet;
 
 const ACTIONS: [&str; 5] = ["alter", "create", "describe", "list", "delete"];

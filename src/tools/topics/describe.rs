@@ -9,8 +9,6 @@ use crate::tools::output::{Output, number_or_null, numbers, text_or_null};
 use crate::tools::topic_configs::configs;
 use crate::tools::topics::{all_topics, existing};
 use crate::tools::{java_order, output, say};
-use ottla_base::json::Json;
-use ottla_base::types::{ErrorCode, NodeId, Uuid};
 use ottla_client::client::failure::Failure;
 use ottla_client::client::{Client, To};
 use ottla_messages::describe_configs_response::DescribeConfigsResult;
@@ -25,6 +23,8 @@ use ottla_messages::list_partition_reassignments_response::{
 };
 use ottla_messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
 use ottla_messages::metadata_response::MetadataResponse;
+use ottla_text::json::Json;
+use ottla_types::{ErrorCode, NodeId, Uuid};
 use std::collections::BTreeMap;
 use std::fmt::Display;
 

@@ -10,10 +10,6 @@ use crate::tools::options::Options;
 use crate::tools::output::Output;
 use crate::tools::topics::arguments::TopicSpec;
 use crate::tools::{admin, output, say};
-use ottla_base::java_regex;
-use ottla_base::json::Json;
-use ottla_base::topics::is_internal;
-use ottla_base::types::{ErrorCode, Uuid};
 use ottla_client::client::failure::Failure;
 use ottla_client::client::{Client, To};
 use ottla_messages::create_partitions_request::{
@@ -27,6 +23,10 @@ use ottla_messages::create_topics_response::CreateTopicsResponse;
 use ottla_messages::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
 use ottla_messages::delete_topics_response::DeleteTopicsResponse;
 use ottla_messages::metadata_response::MetadataResponse;
+use ottla_text::java_regex;
+use ottla_text::json::Json;
+use ottla_types::topics::is_internal;
+use ottla_types::{ErrorCode, Uuid};
 use regex::Regex;
 
 /// Printed when a topic with a period or an underscore in its name is created.

@@ -10,14 +10,14 @@ use crate::tools::exit::ToolExit;
 use crate::tools::table;
 use crate::tools::transactions::producers::producers;
 use crate::tools::transactions::{failed, listings, partitions, state_of};
-use ottla_base::error_code::ErrorCode;
-use ottla_base::system;
-use ottla_base::types::NodeId;
 use ottla_client::client::Client;
 use ottla_client::client::failure::Failure;
 use ottla_client::client::partitions::TopicPartition;
 use ottla_messages::describe_producers_response::ProducerState;
 use ottla_messages::list_transactions_request::ListTransactionsRequest;
+use ottla_system as system;
+use ottla_types::ErrorCode;
+use ottla_types::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// One minute in milliseconds.

@@ -10,9 +10,6 @@ mod producers;
 use crate::tools::commands::{Arguments, NotRun};
 use crate::tools::exit::ToolExit;
 use crate::tools::{Bootstrap, connect, java_order, table};
-use ottla_base::error_code::ErrorCode;
-use ottla_base::system;
-use ottla_base::types::NodeId;
 use ottla_client::client::coordinators::CoordinatorKey;
 use ottla_client::client::failure::Failure;
 use ottla_client::client::partitions::TopicPartition;
@@ -22,6 +19,9 @@ use ottla_messages::describe_transactions_response::DescribeTransactionsResponse
 use ottla_messages::list_transactions_request::ListTransactionsRequest;
 use ottla_messages::list_transactions_response::ListTransactionsResponse;
 use ottla_messages::{Message, describe_transactions_response as described, list_transactions_response as listed};
+use ottla_system as system;
+use ottla_types::ErrorCode;
+use ottla_types::NodeId;
 use std::path::Path;
 
 /// Options with numeric values, and their Java types.

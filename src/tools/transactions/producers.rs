@@ -4,13 +4,13 @@ use crate::tools::commands::Arguments;
 use crate::tools::exit::ToolExit;
 use crate::tools::table;
 use crate::tools::transactions::failed;
-use ottla_base::error_code::ErrorCode;
-use ottla_base::types::NodeId;
 use ottla_client::client::failure::Failure;
 use ottla_client::client::partitions::TopicPartition;
 use ottla_client::client::{Client, To};
 use ottla_messages::describe_producers_request::{DescribeProducersRequest, TopicRequest};
 use ottla_messages::describe_producers_response::{DescribeProducersResponse, ProducerState};
+use ottla_types::ErrorCode;
+use ottla_types::NodeId;
 use std::collections::BTreeSet;
 
 /// Returns the partition that the command line names.

@@ -3,7 +3,7 @@
 
 use super::*;
 use crate::support::combined::Nodes;
-use ottla_base::percent;
+use ottla_text::percent;
 
 #[test]
 fn the_nodes_of_a_cluster_answer_in_turn_as_confluents_server_did() {

@@ -4,8 +4,8 @@ use super::*;
 use crate::page;
 use crate::support::client::Client;
 use crate::support::{TestFolder, tool};
-use ottla_base::record::compress::Compression;
-use ottla_base::record::{BatchBuilder, BatchSpec, Codec};
+use ottla_records::compress::Compression;
+use ottla_records::{BatchBuilder, BatchSpec, Codec};
 
 pub fn batch(values: &[&[u8]], headers: &[(&[u8], Option<&[u8]>)]) -> bytes::Bytes {
     let mut batch = BatchBuilder::new(BatchSpec::default());

@@ -4,9 +4,9 @@ use crate::support::embedded::{Controlled, commit, read, write};
 use crate::support::transactional::Producer;
 use crate::test_controls::actions::join_group;
 use ottla::Cluster;
-use ottla_base::record::build::{BatchBuilder, BatchSpec};
-use ottla_base::record::compress::Compression;
-use ottla_base::system;
+use ottla_records::build::{BatchBuilder, BatchSpec};
+use ottla_records::compress::Compression;
+use ottla_system as system;
 use serde_json::{Value, json};
 
 const HOUR: i64 = 3_600_000;

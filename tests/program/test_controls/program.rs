@@ -208,7 +208,7 @@ fn the_nodes_of_ottla_cluster_are_killed_through_the_api_and_restarted_through_t
 #[test]
 fn a_secured_broker_is_controlled_without_a_login_and_stays_secured() {
     let folder = TestFolder::make();
-    let port = ottla_base::system::PortReservation::new().unwrap();
+    let port = ottla_system::PortReservation::new().unwrap();
     let arguments = [format!("--test-controls={}", port.port), "--topic=t".to_owned()];
     let broker = arguments
         .iter()

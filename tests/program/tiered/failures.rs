@@ -3,8 +3,8 @@
 use super::*;
 use crate::support::client::fetch_request;
 use crate::support::tool;
-use ottla_base::types::ErrorCode;
 use ottla_messages::fetch_response::FetchResponse;
+use ottla_types::ErrorCode;
 use std::fs;
 
 /// KAFKA-17062 and KAFKA-19952.

@@ -5,11 +5,11 @@ use crate::support::client::fetch_request;
 use crate::support::log::{FIRST_TIMESTAMP, read_committed};
 use crate::support::tool;
 use crate::support::transactional::Producer;
-use ottla_base::record::batch::batches;
-use ottla_base::record::build::BatchBuilder;
-use ottla_base::record::compress::{Codec, Compression};
 use ottla_messages::fetch_request::FetchRequest;
 use ottla_messages::fetch_response::FetchResponse;
+use ottla_records::batch::batches;
+use ottla_records::build::BatchBuilder;
+use ottla_records::compress::{Codec, Compression};
 
 const MIB: usize = 1 << 20;
 

@@ -3,8 +3,6 @@
 use crate::members::{GROUP_ID, Member, REBALANCE_MS, SESSION_MS};
 use crate::topics::NUMBERS;
 use bytes::Bytes;
-use ottla_base::system::simulated::random;
-use ottla_base::types::ErrorCode;
 use ottla_messages::Message;
 use ottla_messages::consumer_protocol_assignment::{ConsumerProtocolAssignment, TopicPartition};
 use ottla_messages::consumer_protocol_subscription::ConsumerProtocolSubscription;
@@ -18,6 +16,8 @@ use ottla_messages::sync_group_request::{SyncGroupRequest, SyncGroupRequestAssig
 use ottla_messages::sync_group_response::SyncGroupResponse;
 use ottla_messages::wire::Reader;
 use ottla_messages::writer::Writer;
+use ottla_system::simulated::random;
+use ottla_types::ErrorCode;
 use std::io;
 
 /// Joins if necessary. Returns the error code, or `None` without a response.

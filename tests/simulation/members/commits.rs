@@ -1,7 +1,7 @@
 //! Checks that the acknowledged commits of a partition form one chain.
 
 use crate::cluster::losses;
-use ottla_base::system::simulated::net;
+use ottla_system::simulated::net;
 
 /// All commits that were sent for one partition. The offset of each is its position here.
 #[derive(Default)]

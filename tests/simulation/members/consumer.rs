@@ -2,9 +2,9 @@
 
 use crate::members::{GROUP_ID, Member, REBALANCE_MS};
 use crate::topics::NUMBERS;
-use ottla_base::types::ErrorCode;
 use ottla_messages::consumer_group_heartbeat_request::{ConsumerGroupHeartbeatRequest, TopicPartitions};
 use ottla_messages::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
+use ottla_types::ErrorCode;
 
 /// Joins if necessary. Returns the error code, or `None` without a response.
 pub async fn heartbeat(member: &mut Member, coordinator: i32) -> Option<i16> {

@@ -3,8 +3,8 @@
 use crate::cluster::brokers;
 use crate::history::History;
 use crate::members::{Group, Member, Protocol, classic};
-use ottla_base::system::simulated::net;
-use ottla_base::types::ErrorCode;
+use ottla_system::simulated::net;
+use ottla_types::ErrorCode;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};

@@ -7,7 +7,7 @@ use crate::log_dirs;
 use crate::movers::Mover;
 use crate::scenarios::{CLUSTER, Scenario, Stage, TIMEOUT, TWO_LOG_DIRS, scenario};
 use crate::topics::NUMBERS;
-use ottla_base::system::simulated::{disk, random};
+use ottla_system::simulated::{disk, random};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::sleep;

@@ -3,15 +3,15 @@
 
 use crate::fault_model::Row;
 use crate::scenarios::{ALONE, Scenario, Stage, scenario};
-use ottla_base::record::compress::Compression;
-use ottla_base::record::{BatchBuilder, BatchSpec};
-use ottla_base::system::simulated::hosts::HostId;
-use ottla_base::system::simulated::{disk, hosts, random};
-use ottla_base::types::{PartitionId, Timestamp, Uuid};
 use ottla_disk::log::{
     Catalogue, Choice, CleanerLimits, CleanerThrottle, FilePool, LoadReport, Log, LogDirs, LogSettings,
 };
 use ottla_disk::storage::meta_properties::{self, MetaProperties};
+use ottla_records::compress::Compression;
+use ottla_records::{BatchBuilder, BatchSpec};
+use ottla_system::simulated::hosts::HostId;
+use ottla_system::simulated::{disk, hosts, random};
+use ottla_types::{PartitionId, Timestamp, Uuid};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -11,8 +11,6 @@ use crate::replicas::end_of;
 use crate::scenarios::{ALONE, CLUSTER, SMALL_RESPONSES, Scenario, Stage, TIMEOUT, scenario};
 use crate::topics::{ALL as TOPICS, LONG, NUMBERS, create, deletion};
 use crate::wiretap::{Delay, set_delay};
-use ottla_base::protocol::any_request::AnyRequest;
-use ottla_base::system::simulated::net;
 use ottla_client::peers::connection::Connection;
 use ottla_messages::Message;
 use ottla_messages::alter_partition_request::AlterPartitionRequest;
@@ -25,6 +23,8 @@ use ottla_messages::describe_share_group_offsets_response::DescribeShareGroupOff
 use ottla_messages::list_offsets_request::ListOffsetsRequest;
 use ottla_messages::offset_delete_request::{OffsetDeleteRequest, OffsetDeleteRequestTopic};
 use ottla_messages::{alter_share_group_offsets_request as alter, describe_share_group_offsets_request as describe};
+use ottla_system::simulated::net;
+use ottla_types::protocol::any_request::AnyRequest;
 use std::io;
 use std::sync::atomic::Ordering;
 use std::time::Duration;

@@ -6,7 +6,7 @@ use crate::log_dirs;
 use crate::movers::Mover;
 use crate::scenarios::{ALONE, Layout, Scenario, Stage, TIMEOUT, scenario};
 use crate::topics::NUMBERS;
-use ottla_base::system::simulated::disk;
+use ottla_system::simulated::disk;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 

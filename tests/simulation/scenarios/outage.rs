@@ -15,7 +15,7 @@ use crate::replicas::flushed_end;
 use crate::scenarios::{CLUSTER, Scenario, Stage, TIMEOUT, scenario};
 use crate::topics::{BRIEF, LATEST, LONG, NUMBERS, PARTS, Partition, all_partitions};
 use crate::transactions::{Epochs, Transactional, Written};
-use ottla_base::system::simulated::{disk, random};
+use ottla_system::simulated::{disk, random};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};

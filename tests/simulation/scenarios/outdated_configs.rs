@@ -6,7 +6,7 @@ use crate::fault_model::Row;
 use crate::readers::read_all;
 use crate::scenarios::{CLUSTER, Scenario, Stage, TIMEOUT, scenario};
 use crate::topics::{LATEST, NUMBERS};
-use ottla_base::system::simulated::net;
+use ottla_system::simulated::net;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 

@@ -7,9 +7,9 @@ use crate::fault_model::Row;
 use crate::scenarios::{ALONE, CLUSTER, Scenario, Stage, scenario};
 use crate::tools;
 use crate::topics::NUMBERS;
-use ottla_base::system::simulated::net;
 use ottla_messages::alter_client_quotas_request::{AlterClientQuotasRequest, EntityData, EntryData, OpData};
 use ottla_messages::alter_client_quotas_response::AlterClientQuotasResponse;
+use ottla_system::simulated::net;
 use std::io;
 
 pub const ALL: &[Scenario] = &[

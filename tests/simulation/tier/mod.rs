@@ -5,7 +5,7 @@ pub mod store;
 
 use crate::again;
 use crate::topics::{BRIEF, NUMBERS, PARTS, Topic};
-use ottla_base::system::simulated::random;
+use ottla_system::simulated::random;
 use std::sync::OnceLock;
 
 type Setting = (&'static str, &'static str);

@@ -3,8 +3,8 @@
 use crate::cluster::brokers;
 use crate::history::History;
 use bytes::Bytes;
-use ottla_base::system::simulated::hosts::HostId;
-use ottla_base::system::simulated::{hosts, random};
+use ottla_system::simulated::hosts::HostId;
+use ottla_system::simulated::{hosts, random};
 use ottla_tier::store::memory::MemoryStore;
 use ottla_tier::store::{Call, Store, StoreError, Upload};
 use std::future::pending;

@@ -2,14 +2,14 @@
 
 use crate::client::failure::Failure;
 use crate::client::{BACKOFF, Client, To};
-use ottla_base::error_code::ErrorCode;
-use ottla_base::system::Instant;
-use ottla_base::types::NodeId;
 use ottla_messages::Message;
 use ottla_messages::find_coordinator_request::FindCoordinatorRequest;
 use ottla_messages::find_coordinator_response::FindCoordinatorResponse;
 use ottla_messages::list_groups_request::ListGroupsRequest;
 use ottla_messages::list_groups_response::{ListGroupsResponse, ListedGroup};
+use ottla_system::Instant;
+use ottla_types::ErrorCode;
+use ottla_types::NodeId;
 use std::collections::BTreeMap;
 use tokio::time::sleep;
 

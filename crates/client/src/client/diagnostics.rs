@@ -6,10 +6,10 @@
 
 use crate::client::settings::ClientSettings;
 use crate::peers::connection::OtherProtocol;
-use ottla_base::config::voters::Address;
-use ottla_base::locks::Mutex;
-use ottla_base::system::Instant;
-use ottla_base::tls::Security;
+use ottla_config::voters::Address;
+use ottla_system::Instant;
+use ottla_system::locks::Mutex;
+use ottla_tls::Security;
 use std::collections::BTreeMap;
 use std::io;
 use std::io::ErrorKind;

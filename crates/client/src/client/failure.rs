@@ -1,7 +1,8 @@
 //! Errors of a client, with the same messages as Kafka's clients.
 
-use ottla_base::error_code::{ErrorCode, constant};
 use ottla_messages::Message;
+use ottla_types::ErrorCode;
+use ottla_types::error_code::constant;
 
 /// An error code with its message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -3,10 +3,10 @@
 use crate::client::diagnostics::{Step, watch};
 use crate::client::settings::{ClientSettings, Login};
 use crate::peers::connection::Connection;
-use ottla_base::config::voters::Address;
-use ottla_base::protocol::any_request::{AnyAnswer, AnyRequest};
+use ottla_config::voters::Address;
 use ottla_messages::Message;
 use ottla_messages::api_versions_response::ApiVersion;
+use ottla_types::protocol::any_request::{AnyAnswer, AnyRequest};
 use std::io;
 use std::time::Duration;
 

@@ -19,12 +19,7 @@ use crate::client::failure::Failure;
 use crate::client::link::Link;
 use crate::client::settings::ClientSettings;
 use compact_str::CompactString;
-use ottla_base::config::voters::Address;
-use ottla_base::error_code::ErrorCode;
-use ottla_base::protocol::any_request::{AnyAnswer, AnyRequest};
-use ottla_base::system::Instant;
-use ottla_base::tls;
-use ottla_base::types::NodeId;
+use ottla_config::voters::Address;
 use ottla_messages::api_versions_request::ApiVersionsRequest;
 use ottla_messages::api_versions_response::{ApiVersion, ApiVersionsResponse};
 use ottla_messages::describe_cluster_request::DescribeClusterRequest;
@@ -32,6 +27,10 @@ use ottla_messages::describe_cluster_response::DescribeClusterResponse;
 use ottla_messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
 use ottla_messages::metadata_response::MetadataResponse;
 use ottla_messages::{Message, Request};
+use ottla_system::Instant;
+use ottla_types::ErrorCode;
+use ottla_types::NodeId;
+use ottla_types::protocol::any_request::{AnyAnswer, AnyRequest};
 use std::io;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
@@ -153,7 +152,7 @@ impl Client {
             for address in self.addresses(to, call).await? {
                 match self.ask_at(&address, last, request).await {
                     Ok(answer) => return Ok(answer),
-                    Err(error) if tls::is_refusal(&error) => {
+                    Err(error) if ottla_tls::is_refusal(&error) => {
                         return Err(Failure::general(&format!("SSL handshake failed: {error}")));
                     }
                     // Do not retry. Another login with the same credentials would also fail, and would look like

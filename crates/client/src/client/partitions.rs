@@ -2,13 +2,13 @@
 
 use crate::client::failure::Failure;
 use crate::client::{BACKOFF, Client};
-use ottla_base::error_code::ErrorCode;
-use ottla_base::system::Instant;
-use ottla_base::types::NodeId;
 use ottla_messages::Message;
 use ottla_messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
 use ottla_messages::list_offsets_response::ListOffsetsResponse;
 use ottla_messages::metadata_response::MetadataResponse;
+use ottla_system::Instant;
+use ottla_types::ErrorCode;
+use ottla_types::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use tokio::time::sleep;

@@ -1,6 +1,6 @@
 //! Reads the properties of a client. The error messages are the same as in Kafka's clients.
 
-use ottla_base::config::Properties;
+use ottla_config::Properties;
 use std::time::Duration;
 
 /// The properties of a client. In all methods, `default` is the default for a key that is not set.

@@ -1,10 +1,10 @@
 //! Settings of a client: bootstrap servers, and the properties of Kafka's clients.
 
 pub use crate::peers::login::Login;
-use ottla_base::config::Properties;
-use ottla_base::config::tls::client_security;
-use ottla_base::config::voters::{Address, parse_address};
-use ottla_base::tls::Security;
+use ottla_config::Properties;
+use ottla_config::voters::{Address, parse_address};
+use ottla_security::tls::client_security;
+use ottla_tls::Security;
 use std::time::Duration;
 
 /// The settings of a client.

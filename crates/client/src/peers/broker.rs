@@ -3,13 +3,13 @@
 use crate::peers::cached_connection::CachedConnection;
 use crate::peers::connection::Connection;
 use crate::peers::security::ConnectionSecurity;
-use ottla_base::clock::milliseconds;
-use ottla_base::config::BrokerConfig;
-use ottla_base::config::voters::Address;
-use ottla_base::protocol::any_request::{AnyAnswer, AnyRequest};
-use ottla_base::types::NodeId;
+use ottla_config::BrokerConfig;
+use ottla_config::voters::Address;
 use ottla_decisions::metadata::{Image, MetadataVersion};
 use ottla_messages::Message;
+use ottla_types::NodeId;
+use ottla_types::clock::milliseconds;
+use ottla_types::protocol::any_request::{AnyAnswer, AnyRequest};
 use std::io;
 
 /// Another broker, with a connection to it if one is open.

@@ -3,7 +3,7 @@
 //! There is no pool: each user has one connection, and sends one request at a time.
 
 use crate::peers::connection::Connection;
-use ottla_base::config::voters::Address;
+use ottla_config::voters::Address;
 
 /// The connection that served the last request, if any. `T` is the connection with what is known about its peer.
 ///

@@ -5,17 +5,17 @@
 
 use bytes::{Buf, Bytes, BytesMut};
 use compact_str::CompactString;
-use ottla_base::config::voters::Address;
-use ottla_base::protocol::any_request::{AnyAnswer, AnyRequest};
-use ottla_base::protocol::header;
-use ottla_base::protocol::header::Prefix;
-use ottla_base::system;
-use ottla_base::system::Instant;
-use ottla_base::system::rules::{Rule, holds};
-use ottla_base::tls::{Security, Stream};
+use ottla_config::voters::Address;
 use ottla_messages::Message;
 use ottla_messages::api_versions_request::ApiVersionsRequest;
 use ottla_messages::api_versions_response::ApiVersionsResponse;
+use ottla_system as system;
+use ottla_system::Instant;
+use ottla_tls::{Security, Stream};
+use ottla_types::protocol::any_request::{AnyAnswer, AnyRequest};
+use ottla_types::protocol::header;
+use ottla_types::protocol::header::Prefix;
+use ottla_types::rules::{Rule, holds};
 use std::io;
 use std::time::Duration;
 use tokio::time::timeout;

@@ -4,23 +4,24 @@
 //! The messages themselves come from the module `auth`.
 
 use crate::peers::connection::Connection;
-use ottla_base::config::listener::SecurityProtocol;
-use ottla_base::config::retriever::tokens_of_client;
-use ottla_base::config::{Properties, jaas_file};
-#[cfg(feature = "gssapi")]
-use ottla_base::kerberos::Credentials;
-#[cfg(feature = "gssapi")]
-use ottla_base::kerberos::exchange::Initiator;
-use ottla_base::oauth::token_cache::TokenCache;
-use ottla_base::system;
-use ottla_base::types::ErrorCode;
-use ottla_decisions::auth::jaas;
+use ottla_config::Properties;
+use ottla_config::listener::SecurityProtocol;
 use ottla_decisions::auth::sasl::{Client, Mechanism, bearer, missing};
 use ottla_decisions::auth::scram::Mechanism as Hash;
 use ottla_messages::sasl_authenticate_request::SaslAuthenticateRequest;
 use ottla_messages::sasl_authenticate_response::SaslAuthenticateResponse;
 use ottla_messages::sasl_handshake_request::SaslHandshakeRequest;
 use ottla_messages::sasl_handshake_response::SaslHandshakeResponse;
+use ottla_security::jaas;
+use ottla_security::jaas_file;
+#[cfg(feature = "gssapi")]
+use ottla_security::kerberos::Credentials;
+#[cfg(feature = "gssapi")]
+use ottla_security::kerberos::exchange::Initiator;
+use ottla_security::oauth::client_settings::tokens_of_client;
+use ottla_security::oauth::token_cache::TokenCache;
+use ottla_system as system;
+use ottla_types::ErrorCode;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
@@ -185,8 +186,8 @@ impl Login {
                     };
                     system::spawn_blocking(begin).await.map_err(io::Error::other)
                 };
-                let (initiator, first) = timeout(time_limit, begun).await??.map_err(denied)?;
-                Client::Gssapi(Box::new(initiator), first)
+                let (mut initiator, first) = timeout(time_limit, begun).await??.map_err(denied)?;
+                Client::Gssapi(Box::new(move |token| initiator.step(token)), first)
             }
         })
     }

@@ -5,10 +5,12 @@
 
 use crate::peers::connection::{Connection, Unsent};
 use crate::peers::login::{ConfigValues, Login};
-use ottla_base::config::BrokerConfig;
-use ottla_base::config::listener::mechanism_key;
-use ottla_base::config::voters::Address;
-use ottla_base::tls::ListenerAccess;
+use ottla_config::BrokerConfig;
+use ottla_config::listener::mechanism_key;
+use ottla_config::voters::Address;
+use ottla_security::oauth::client_settings::own_tokens;
+use ottla_security::tls;
+use ottla_tls::ListenerAccess;
 use std::io;
 use std::time::Duration;
 
@@ -26,7 +28,7 @@ impl ConnectionSecurity {
     pub fn to_brokers(config: &BrokerConfig) -> ConnectionSecurity {
         let mechanism = config.values().text("sasl.mechanism.inter.broker.protocol");
         ConnectionSecurity {
-            way: config.way_to_brokers(),
+            way: tls::access_to_brokers(config),
             login: login(config, &config.inter_broker_listener, mechanism),
         }
     }
@@ -36,7 +38,7 @@ impl ConnectionSecurity {
         let listener = config.controller_listener_names().first();
         let mechanism = config.values().text("sasl.mechanism.controller.protocol");
         ConnectionSecurity {
-            way: config.way_to_controllers(),
+            way: tls::access_to_controllers(config),
             login: listener.map_or(Ok(None), |listener| login(config, listener, mechanism)),
         }
     }
@@ -73,7 +75,7 @@ fn login(config: &BrokerConfig, listener: &str, mechanism: Option<&str>) -> Resu
     let service = config.listener_value(listener, "sasl.kerberos.service.name");
     let service = service.map_err(|error| error.to_string())?;
     let keys = ConfigValues {
-        tokens: &|options| config.own_tokens(listener, options),
+        tokens: &|options| own_tokens(config, listener, options),
         service: service.as_text(),
     };
     Login::new(mechanism, &key, config.given().get(&key), &keys).map(Some)

@@ -8,7 +8,7 @@ use crate::auth::resource::{Operation, PatternType, Permission, Resource, Resour
 use crate::auth::subnet::Subnet;
 use crate::metadata::acls::WILDCARD;
 use crate::metadata::{Acl, Acls};
-use ottla_base::config::Properties;
+use ottla_config::Properties;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::net::IpAddr;

@@ -3,7 +3,7 @@
 use crate::auth::resource::{Operation, PatternType, Permission, ResourceType};
 use crate::metadata::acls::WILDCARD;
 use crate::metadata::{Acl, Acls};
-use ottla_base::types::Uuid;
+use ottla_types::Uuid;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 

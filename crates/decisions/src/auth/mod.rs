@@ -5,7 +5,6 @@
 
 pub mod authorizer;
 pub mod filter;
-pub mod jaas;
 pub mod resource;
 pub mod sasl;
 pub mod scram;

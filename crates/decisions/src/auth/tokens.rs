@@ -6,8 +6,8 @@ use crate::metadata::{DelegationToken, ScramCredential};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use compact_str::CompactString;
-use ottla_base::config::BrokerConfig;
-use ottla_base::types::Timestamp;
+use ottla_config::BrokerConfig;
+use ottla_types::Timestamp;
 
 /// The secret key that signs tokens. `Debug` does not print it.
 pub struct Secret<'a>(&'a str);

@@ -6,11 +6,11 @@ use crate::auth::subnet::Subnet;
 use crate::controller::refusal::answer;
 use crate::controller::{Controller, MAX_RECORDS_PER_COMMAND, Moment, Outcome, Refusal};
 use crate::metadata::{Acl, MetadataRecord, MetadataVersion};
-use ottla_base::types::{ErrorCode, Uuid};
 use ottla_messages::create_acls_request::{AclCreation, CreateAclsRequest};
 use ottla_messages::create_acls_response::{AclCreationResult, CreateAclsResponse};
 use ottla_messages::delete_acls_response::{DeleteAclsFilterResult, DeleteAclsMatchingAcl, DeleteAclsResponse};
 use ottla_messages::remove_access_control_entry_record::RemoveAccessControlEntryRecord;
+use ottla_types::{ErrorCode, Uuid};
 use std::collections::{BTreeSet, HashSet};
 
 /// Maximum number of ACLs in a DeleteAcls response. The response lists the matches of each filter, and several filters

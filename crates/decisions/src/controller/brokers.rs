@@ -8,8 +8,6 @@
 use crate::controller::change::BrokerTransition;
 use crate::controller::{Controller, Moment, Note, Outcome, Refusal};
 use crate::metadata::{Broker, MetadataRecord, feature};
-use ottla_base::clock::Uptime;
-use ottla_base::types::{ErrorCode, NodeId, Uuid};
 use ottla_messages::broker_heartbeat_request::BrokerHeartbeatRequest;
 use ottla_messages::broker_heartbeat_response::BrokerHeartbeatResponse;
 use ottla_messages::broker_registration_change_record::BrokerRegistrationChangeRecord;
@@ -19,6 +17,8 @@ use ottla_messages::register_broker_record::{BrokerEndpoint, BrokerFeature, Regi
 use ottla_messages::unregister_broker_record::UnregisterBrokerRecord;
 use ottla_messages::unregister_broker_request::UnregisterBrokerRequest;
 use ottla_messages::unregister_broker_response::UnregisterBrokerResponse;
+use ottla_types::clock::Uptime;
+use ottla_types::{ErrorCode, NodeId, Uuid};
 use std::collections::BTreeSet;
 
 /// From this version on, the request contains the broker epoch that the broker had when it last stopped cleanly

@@ -6,8 +6,8 @@
 
 use crate::controller::Controller;
 use crate::metadata::{LeaderRecovery, MetadataRecord, NO_LEADER, Partition, Topic, UNCHANGED_LEADER};
-use ottla_base::types::{NodeId, Uuid};
 use ottla_messages::partition_change_record::PartitionChangeRecord;
+use ottla_types::{NodeId, Uuid};
 use std::collections::BTreeSet;
 
 /// How to choose a leader.

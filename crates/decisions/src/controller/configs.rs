@@ -5,9 +5,8 @@ use crate::controller::refusal::answer;
 use crate::controller::{Action, Caller, Controller, Outcome, Refusal, check_topic_name};
 use crate::metadata::{ConfigResource, MetadataRecord, ResourceKind, Topic};
 use compact_str::CompactString;
-use ottla_base::config::alter::{Change, Operation, ResourceType, Rules};
-use ottla_base::config::{ConfigError, Properties, alter, keys};
-use ottla_base::types::ErrorCode;
+use ottla_config::alter::{Change, Operation, ResourceType, Rules};
+use ottla_config::{ConfigError, Properties, alter, keys};
 use ottla_messages::alter_configs_request::AlterConfigsRequest;
 use ottla_messages::alter_configs_response::AlterConfigsResponse;
 use ottla_messages::clear_elr_record::ClearElrRecord;
@@ -19,6 +18,7 @@ use ottla_messages::{
     alter_configs_request, alter_configs_response, incremental_alter_configs_request,
     incremental_alter_configs_response,
 };
+use ottla_types::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
 
 const MIN_ISR: &str = "min.insync.replicas";

@@ -2,8 +2,8 @@
 //! metadata log.
 
 use crate::metadata::{ConfigMap, ConfigResource, Image};
-use ottla_base::config::{BrokerConfig, LiveConfig, Properties, TopicConfig};
-use ottla_base::types::NodeId;
+use ottla_config::{BrokerConfig, LiveConfig, Properties, TopicConfig};
+use ottla_types::NodeId;
 use std::collections::BTreeSet;
 
 /// The current configuration of this node, and the values that the controller derives from it.

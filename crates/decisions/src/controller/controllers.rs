@@ -2,12 +2,12 @@
 //! controllers support it. UnregisterController removes the report of one that will not come back.
 
 use crate::controller::{Controller, Outcome};
-use ottla_base::types::{ErrorCode, NodeId};
 use ottla_messages::controller_registration_request::ControllerRegistrationRequest;
 use ottla_messages::controller_registration_response::ControllerRegistrationResponse;
 use ottla_messages::register_controller_record::{ControllerEndpoint, ControllerFeature, RegisterControllerRecord};
 use ottla_messages::unregister_controller_record::UnregisterControllerRecord;
 use ottla_messages::unregister_controller_response::UnregisterControllerResponse;
+use ottla_types::{ErrorCode, NodeId};
 
 impl Controller {
     /// Stores the listeners and features of a controller (KIP-919). The record replaces an earlier registration with

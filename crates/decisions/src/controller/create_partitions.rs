@@ -5,11 +5,11 @@ use crate::controller::refusal::answer;
 use crate::controller::{Action, Caller, Controller, MAX_RECORDS_PER_COMMAND, Moment, Outcome, Refusal};
 use crate::metadata::{MetadataRecord, Partition, Topic};
 use compact_str::CompactString;
-use ottla_base::types::{ErrorCode, PartitionId};
 use ottla_messages::create_partitions_request::{
     CreatePartitionsAssignment, CreatePartitionsRequest, CreatePartitionsTopic,
 };
 use ottla_messages::create_partitions_response::{CreatePartitionsResponse, CreatePartitionsTopicResult};
+use ottla_types::{ErrorCode, PartitionId};
 use std::collections::BTreeMap;
 
 impl Controller {

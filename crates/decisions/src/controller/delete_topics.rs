@@ -7,10 +7,10 @@ use crate::controller::refusal::answer;
 use crate::controller::{Action, Caller, Controller, Outcome, Refusal};
 use crate::metadata::MetadataRecord;
 use compact_str::CompactString;
-use ottla_base::types::{ErrorCode, Uuid};
 use ottla_messages::delete_topics_request::DeleteTopicsRequest;
 use ottla_messages::delete_topics_response::{DeletableTopicResult, DeleteTopicsResponse};
 use ottla_messages::remove_topic_record::RemoveTopicRecord;
+use ottla_types::{ErrorCode, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Rows of the response, and the topics to delete, by id.

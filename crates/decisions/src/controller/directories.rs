@@ -3,11 +3,11 @@
 use crate::controller::change::BrokerTransition;
 use crate::controller::{Controller, Outcome, Refusal};
 use crate::metadata::{Broker, MetadataRecord};
-use ottla_base::types::{ErrorCode, Uuid};
 use ottla_messages::assign_replicas_to_dirs_request::{AssignReplicasToDirsRequest, TopicData};
 use ottla_messages::assign_replicas_to_dirs_response as response;
 use ottla_messages::assign_replicas_to_dirs_response::AssignReplicasToDirsResponse;
 use ottla_messages::broker_registration_change_record::BrokerRegistrationChangeRecord;
+use ottla_types::{ErrorCode, Uuid};
 
 impl Controller {
     /// Stores in which log dir a broker keeps each of these replicas (KIP-858). A replica that is assigned to an
@@ -114,10 +114,10 @@ mod tests {
     use super::*;
     use crate::controller::testing::World;
     use crate::metadata::{NO_LEADER, directory};
-    use ottla_base::types::NodeId;
     use ottla_messages::assign_replicas_to_dirs_request::{DirectoryData, PartitionData};
     use ottla_messages::broker_heartbeat_request::BrokerHeartbeatRequest;
     use ottla_messages::broker_registration_request::BrokerRegistrationRequest;
+    use ottla_types::NodeId;
 
     fn assign(world: &mut World, broker_id: NodeId, id: Uuid, (topic_id, index): (Uuid, i32)) -> i16 {
         let partitions = vec![PartitionData { partition_index: index }];

@@ -4,9 +4,9 @@ use crate::controller::change::{BrokerTransition, Election, PartitionChange};
 use crate::controller::refusal::answer;
 use crate::controller::{Controller, MAX_RECORDS_PER_COMMAND, Outcome, Refusal};
 use crate::metadata::{MetadataRecord, Partition, Topic};
-use ottla_base::types::{ErrorCode, PartitionId};
 use ottla_messages::elect_leaders_request::{ElectLeadersRequest, TopicPartitions};
 use ottla_messages::elect_leaders_response::{ElectLeadersResponse, PartitionResult, ReplicaElectionResult};
+use ottla_types::{ErrorCode, PartitionId};
 
 /// Maximum number of leaders that one round of balancing moves.
 const MAX_ELECTIONS_PER_ROUND: usize = 1_000;

@@ -3,7 +3,6 @@
 use crate::controller::{Caller, Controller, Outcome, Refusal};
 use crate::metadata::{ConfigResource, MetadataRecord, MetadataVersion, ResourceKind, VersionRange, feature};
 use compact_str::CompactString;
-use ottla_base::types::{ErrorCode, NodeId};
 use ottla_messages::clear_elr_record::ClearElrRecord;
 use ottla_messages::config_record::ConfigRecord;
 use ottla_messages::feature_level_record::FeatureLevelRecord;
@@ -11,6 +10,7 @@ use ottla_messages::no_op_record::NoOpRecord;
 use ottla_messages::partition_change_record::PartitionChangeRecord;
 use ottla_messages::update_features_request::UpdateFeaturesRequest;
 use ottla_messages::update_features_response::{UpdatableFeatureResult, UpdateFeaturesResponse};
+use ottla_types::{ErrorCode, NodeId};
 use std::collections::BTreeMap;
 
 const MIN_ISR: &str = "min.insync.replicas";

@@ -3,8 +3,8 @@
 
 use crate::controller::log_offers::LogOffer;
 use crate::metadata::{Image, MetadataRecord};
-use ottla_base::clock::Uptime;
-use ottla_base::types::{NodeId, Offset, PartitionId, Uuid};
+use ottla_types::clock::Uptime;
+use ottla_types::{NodeId, Offset, PartitionId, Uuid};
 use std::collections::BTreeMap;
 
 /// A change of the broker state that is not in the log. Commands return notes in their `Outcome`, and

@@ -3,12 +3,12 @@
 use crate::controller::change::Election;
 use crate::controller::{Controller, Outcome, Refusal};
 use crate::metadata::{LeaderRecovery, MetadataRecord, Partition, Topic, UNCHANGED_LEADER};
-use ottla_base::system::rules::{Rule, holds};
-use ottla_base::types::{ErrorCode, NodeId};
 use ottla_messages::alter_partition_request::AlterPartitionRequest;
 use ottla_messages::alter_partition_response::AlterPartitionResponse;
 use ottla_messages::partition_change_record::PartitionChangeRecord;
 use ottla_messages::{alter_partition_request as request, alter_partition_response as response};
+use ottla_types::rules::{Rule, holds};
+use ottla_types::{ErrorCode, NodeId};
 use std::collections::BTreeSet;
 
 /// From this version on, the request contains the broker epoch of each ISR member (KIP-903).

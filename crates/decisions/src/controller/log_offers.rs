@@ -10,8 +10,8 @@
 use crate::controller::change::Election;
 use crate::controller::{Controller, Note, Outcome};
 use crate::metadata::{Partition, Topic};
-use ottla_base::types::{LeaderEpoch, NodeId, Offset};
 use ottla_messages::alter_partition_request::PartitionData;
+use ottla_types::{LeaderEpoch, NodeId, Offset};
 
 /// Where the log of a replica ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

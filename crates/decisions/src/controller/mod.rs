@@ -49,9 +49,9 @@ use crate::metadata::{
     Changes, ConfigResource, Image, MetadataRecord, MetadataVersion, Replay, ReplayError, VersionRange,
 };
 use compact_str::CompactString;
-use ottla_base::clock::Uptime;
-use ottla_base::config::BrokerConfig;
-use ottla_base::types::{LeaderEpoch, NodeId, Offset, Timestamp};
+use ottla_config::BrokerConfig;
+use ottla_types::clock::Uptime;
+use ottla_types::{LeaderEpoch, NodeId, Offset, Timestamp};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

@@ -7,7 +7,7 @@
 use crate::controller::{Controller, Random, Refusal};
 use crate::metadata::directory;
 use compact_str::CompactString;
-use ottla_base::types::{ErrorCode, NodeId, Uuid};
+use ottla_types::{ErrorCode, NodeId, Uuid};
 use std::collections::BTreeMap;
 
 /// A broker that may get new replicas.

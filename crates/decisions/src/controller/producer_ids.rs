@@ -1,10 +1,10 @@
 //! AllocateProducerIds: hands out blocks of producer ids. No id is handed out twice.
 
 use crate::controller::{Controller, Outcome, Refusal};
-use ottla_base::types::ErrorCode;
 use ottla_messages::allocate_producer_ids_request::AllocateProducerIdsRequest;
 use ottla_messages::allocate_producer_ids_response::AllocateProducerIdsResponse;
 use ottla_messages::producer_ids_record::ProducerIdsRecord;
+use ottla_types::ErrorCode;
 
 /// Number of producer ids in a block, as in Kafka.
 const BLOCK: i32 = 1000;

@@ -4,11 +4,11 @@ use crate::controller::refusal::answer;
 use crate::controller::{Controller, Outcome, Refusal};
 use crate::metadata::{MetadataRecord, QuotaEntity};
 use compact_str::CompactString;
-use ottla_base::types::ErrorCode;
 use ottla_messages::alter_client_quotas_request::{AlterClientQuotasRequest, EntryData};
 use ottla_messages::alter_client_quotas_response;
 use ottla_messages::alter_client_quotas_response::AlterClientQuotasResponse;
 use ottla_messages::client_quota_record::ClientQuotaRecord;
+use ottla_types::ErrorCode;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 

@@ -1,6 +1,6 @@
 //! A small random generator (xoshiro256++). Its seed is an argument, so that a run can be repeated.
 
-use ottla_base::types::Uuid;
+use ottla_types::Uuid;
 
 /// The controller's source of topic ids and replica placements. It is not cryptographically secure.
 pub struct Random([u64; 4]);

@@ -7,7 +7,6 @@ use crate::controller::change::Election;
 use crate::controller::refusal::answer;
 use crate::controller::{Controller, Outcome, Refusal};
 use crate::metadata::{MetadataRecord, Partition, Topic};
-use ottla_base::types::{ErrorCode, NodeId};
 use ottla_messages::alter_partition_reassignments_request::{
     AlterPartitionReassignmentsRequest, ReassignablePartition,
 };
@@ -18,6 +17,7 @@ use ottla_messages::list_partition_reassignments_request::ListPartitionReassignm
 use ottla_messages::list_partition_reassignments_response::{
     ListPartitionReassignmentsResponse, OngoingPartitionReassignment, OngoingTopicReassignment,
 };
+use ottla_types::{ErrorCode, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Controller {
@@ -236,11 +236,11 @@ fn check_factor(partition: &Partition, wanted: usize) -> Result<(), Refusal> {
 mod tests {
     use super::*;
     use crate::controller::testing::World;
-    use ottla_base::types::Uuid;
     use ottla_messages::alter_partition_reassignments_request::ReassignableTopic;
     use ottla_messages::alter_partition_request as isr;
     use ottla_messages::config_record::ConfigRecord;
     use ottla_messages::partition_change_record::PartitionChangeRecord;
+    use ottla_types::Uuid;
 
     fn ask(world: &mut World, index: i32, replicas: Option<&[i32]>, factor_may_change: bool) -> (i16, Option<String>) {
         let partition = ReassignablePartition {

@@ -1,7 +1,7 @@
 //! Why the controller refuses a request: Kafka's error code and message.
 
 use compact_str::CompactString;
-use ottla_base::types::ErrorCode;
+use ottla_types::ErrorCode;
 
 /// An error code with its message. The messages follow Kafka's wording, because tools show them to users.
 #[derive(Clone, Debug, PartialEq, Eq)]

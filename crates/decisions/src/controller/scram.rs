@@ -5,7 +5,6 @@ use crate::controller::refusal::answer;
 use crate::controller::{Controller, Outcome, Refusal};
 use crate::metadata::MetadataRecord;
 use compact_str::CompactString;
-use ottla_base::types::ErrorCode;
 use ottla_messages::alter_user_scram_credentials_request::{
     AlterUserScramCredentialsRequest, ScramCredentialUpsertion,
 };
@@ -14,6 +13,7 @@ use ottla_messages::alter_user_scram_credentials_response::{
 };
 use ottla_messages::remove_user_scram_credential_record::RemoveUserScramCredentialRecord;
 use ottla_messages::user_scram_credential_record::UserScramCredentialRecord;
+use ottla_types::ErrorCode;
 use std::collections::BTreeMap;
 
 /// Maximum number of PBKDF2 iterations, as in Kafka.

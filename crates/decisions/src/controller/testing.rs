@@ -2,9 +2,7 @@
 
 use crate::controller::{Caller, Controller, ControllerSettings, Moment, Outcome, QuorumFacts, Random, Refusal};
 use crate::metadata::{Image, MetadataRecord, Replay, VersionRange, feature};
-use ottla_base::clock::Uptime;
-use ottla_base::config::BrokerConfig;
-use ottla_base::types::{NodeId, Timestamp, Uuid};
+use ottla_config::BrokerConfig;
 use ottla_messages::broker_heartbeat_request::BrokerHeartbeatRequest;
 use ottla_messages::broker_heartbeat_response::BrokerHeartbeatResponse;
 use ottla_messages::broker_registration_request::{BrokerRegistrationRequest, Feature};
@@ -12,6 +10,8 @@ use ottla_messages::create_topics_request::{CreatableReplicaAssignment, Creatabl
 use ottla_messages::create_topics_response::CreatableTopicResult;
 use ottla_messages::feature_level_record::FeatureLevelRecord;
 use ottla_messages::update_features_request::{FeatureUpdateKey, UpdateFeaturesRequest};
+use ottla_types::clock::Uptime;
+use ottla_types::{NodeId, Timestamp, Uuid};
 
 /// Builds the update of one feature for a request.
 pub fn update_of(name: &str, level: i16, kind: i8) -> UpdateFeaturesRequest {

@@ -7,8 +7,7 @@ use crate::auth::tokens::{Secret, is_expired, may_renew, parts};
 use crate::controller::{Controller, Moment, Outcome};
 use crate::metadata::{DelegationToken, Image, MetadataRecord};
 use compact_str::CompactString;
-use ottla_base::config::BrokerConfig;
-use ottla_base::types::{ErrorCode, Timestamp};
+use ottla_config::BrokerConfig;
 use ottla_messages::create_delegation_token_request::CreateDelegationTokenRequest;
 use ottla_messages::create_delegation_token_response::CreateDelegationTokenResponse;
 use ottla_messages::expire_delegation_token_request::ExpireDelegationTokenRequest;
@@ -16,6 +15,7 @@ use ottla_messages::expire_delegation_token_response::ExpireDelegationTokenRespo
 use ottla_messages::remove_delegation_token_record::RemoveDelegationTokenRecord;
 use ottla_messages::renew_delegation_token_request::RenewDelegationTokenRequest;
 use ottla_messages::renew_delegation_token_response::RenewDelegationTokenResponse;
+use ottla_types::{ErrorCode, Timestamp};
 use std::collections::HashMap;
 
 /// Maximum number of expired tokens that one command removes. The next command follows at once.

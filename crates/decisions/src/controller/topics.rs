@@ -1,18 +1,18 @@
 //! CreateTopics: checks names, assignments and configs. A topic is created completely or not at all.
 
 use crate::controller::{Action, Caller, Controller, MAX_RECORDS_PER_COMMAND, Moment, Outcome, Refusal};
-use ottla_base::config::alter::{Change, Operation};
-use ottla_base::config::{Properties, describe};
+use ottla_config::alter::{Change, Operation};
+use ottla_config::{Properties, describe};
 
 use crate::controller::names::check_topic_name;
 use crate::controller::placement::place;
 
 use crate::metadata::{ConfigResource, MetadataRecord, Partition};
 use compact_str::CompactString;
-use ottla_base::types::{ErrorCode, NodeId, Uuid};
 use ottla_messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreateTopicsRequest};
 use ottla_messages::create_topics_response::{CreatableTopicConfigs, CreatableTopicResult, CreateTopicsResponse};
 use ottla_messages::topic_record::TopicRecord;
+use ottla_types::{ErrorCode, NodeId, Uuid};
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 /// The name of the metadata log. No topic may have it.

@@ -15,8 +15,6 @@ use crate::group::records::Record;
 use crate::group::{Client, Command, DescribedConsumerGroup, Groups, Timer, consumer};
 use crate::metadata::CoordinatorInputs;
 use compact_str::{CompactString, format_compact};
-use ottla_base::clock::Uptime;
-use ottla_base::types::{ErrorCode, Uuid};
 use ottla_messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
 use ottla_messages::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
 use ottla_messages::heartbeat_request::HeartbeatRequest;
@@ -26,6 +24,8 @@ use ottla_messages::leave_group_request::MemberIdentity;
 use ottla_messages::offset_commit_request::OffsetCommitRequest;
 use ottla_messages::sync_group_request::SyncGroupRequest;
 use ottla_messages::sync_group_response::SyncGroupResponse;
+use ottla_types::clock::Uptime;
+use ottla_types::{ErrorCode, Uuid};
 use tracing::warn;
 
 impl Groups {

@@ -3,8 +3,8 @@
 use crate::group::records::Record;
 use crate::group::{Groups, size};
 use crate::metadata::{CoordinatorInputs, offsets_compression};
-use ottla_base::record::compress::Codec;
-use ottla_base::types::ErrorCode;
+use ottla_records::compress::Codec;
+use ottla_types::ErrorCode;
 
 /// The context of one command of the group coordinator. It counts the bytes of its records, because they must all fit into one batch.
 pub type CommandContext<'a> = crate::command_context::CommandContext<'a, Groups>;

@@ -6,10 +6,10 @@ use crate::group::groups::Group;
 use crate::group::streams::NOT_READY;
 use crate::group::{Client, Filter, Groups, hash};
 use compact_str::{CompactString, format_compact};
-use ottla_base::types::ErrorCode;
 use ottla_messages::delete_groups_response::DeletableGroupResult;
 use ottla_messages::describe_groups_response::DescribedGroup;
 use ottla_messages::list_groups_response::ListedGroup;
+use ottla_types::ErrorCode;
 
 /// Before this version, an unknown group was described as a dead one.
 const FIRST_WITH_GROUP_ID_NOT_FOUND: i16 = 6;

@@ -5,12 +5,12 @@
 use crate::group::consumer::member::{PartitionEpochs, Partitions};
 use crate::metadata::Image;
 use bytes::Bytes;
-use ottla_base::types::{PartitionId, Uuid};
 use ottla_messages::Message;
 use ottla_messages::consumer_protocol_assignment::{ConsumerProtocolAssignment, TopicPartition};
 use ottla_messages::consumer_protocol_subscription::ConsumerProtocolSubscription;
 use ottla_messages::wire::{DecodeError, Reader};
 use ottla_messages::writer::Writer;
+use ottla_types::{PartitionId, Uuid};
 
 /// Metadata that is not in the consumer protocol's format. In Kafka, only the first kind is reported to the client by
 /// name; the second one leads to an unexpected exception.

@@ -13,16 +13,16 @@ use crate::group::share::ShareGroup;
 use crate::group::size::MAX_TEXT_LENGTH;
 use crate::group::streams::{StreamsGroup, StreamsTimer};
 use crate::group::{Client, Command, Reply, consumer};
+use crate::machine::{Decision, Machine, Ticket};
 use crate::metadata::CoordinatorInputs;
 use compact_str::CompactString;
-use ottla_base::machine::{Decision, Machine, Ticket};
-use ottla_base::types::{ErrorCode, ProducerId, Uuid};
 use ottla_messages::heartbeat_request::HeartbeatRequest;
 use ottla_messages::heartbeat_response::HeartbeatResponse;
 use ottla_messages::join_group_request::JoinGroupRequest;
 use ottla_messages::leave_group_request::LeaveGroupRequest;
 use ottla_messages::sync_group_request::SyncGroupRequest;
 use ottla_messages::sync_group_response::SyncGroupResponse;
+use ottla_types::{ErrorCode, ProducerId, Uuid};
 use std::collections::BTreeMap;
 
 /// A group with its protocol.

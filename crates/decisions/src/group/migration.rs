@@ -12,7 +12,7 @@ use crate::group::membership::Refusal;
 use crate::group::{Groups, consumer, embedded};
 use crate::metadata::CoordinatorInputs;
 use compact_str::CompactString;
-use ottla_base::types::ErrorCode;
+use ottla_types::ErrorCode;
 use std::sync::Arc;
 
 /// Converts a classic group. Its members keep their last assignment. Also returns the records and timers of the

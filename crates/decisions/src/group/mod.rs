@@ -34,7 +34,6 @@ use crate::group::consumer::target::Targets;
 use crate::group::streams::StreamsTargets;
 use crate::share::ShareError;
 use compact_str::CompactString;
-use ottla_base::types::{ErrorCode, Uuid};
 use ottla_messages::consumer_group_describe_response::DescribedGroup as DescribedConsumerGroup;
 use ottla_messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
 use ottla_messages::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
@@ -58,6 +57,7 @@ use ottla_messages::streams_group_describe_response::DescribedGroup as Described
 use ottla_messages::sync_group_request::SyncGroupRequest;
 use ottla_messages::sync_group_response::SyncGroupResponse;
 use ottla_messages::txn_offset_commit_request::TxnOffsetCommitRequest;
+use ottla_types::{ErrorCode, Uuid};
 use std::collections::HashSet;
 use std::fmt;
 use std::sync::Arc;

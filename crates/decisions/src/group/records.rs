@@ -3,7 +3,7 @@
 //! A record without a value is a tombstone for the earlier record with the same key. Unknown types, from later
 //! releases, are ignored.
 
-use ottla_base::machine::records;
+use crate::machine::records;
 use ottla_messages::consumer_group_current_member_assignment_key::ConsumerGroupCurrentMemberAssignmentKey;
 use ottla_messages::consumer_group_current_member_assignment_value::ConsumerGroupCurrentMemberAssignmentValue;
 use ottla_messages::consumer_group_member_metadata_key::ConsumerGroupMemberMetadataKey;
@@ -80,8 +80,8 @@ fn offset_version(value: &OffsetCommitValue) -> i16 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::machine::Written;
     use bytes::Bytes;
-    use ottla_base::machine::Written;
 
     #[test]
     fn offset_records_can_be_read_back_and_unknown_record_types_are_ignored() {

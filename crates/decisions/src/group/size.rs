@@ -1,13 +1,13 @@
 //! Computes the size of records. A change that does not fit into one batch must be refused before the state changes.
 
 use crate::group::records::Record;
+use crate::machine::Written;
 use crate::metadata::{CoordinatorInputs, offsets_compression};
-use ottla_base::machine::Written;
-use ottla_base::record::build::{BatchBuilder, BatchSpec};
-use ottla_base::record::compress::{Codec, Compression, room_before_compression};
-use ottla_base::topics::CONSUMER_OFFSETS;
-use ottla_base::types::Uuid;
 use ottla_messages::offset_commit_value::OffsetCommitValue;
+use ottla_records::build::{BatchBuilder, BatchSpec};
+use ottla_records::compress::{Codec, Compression, room_before_compression};
+use ottla_types::Uuid;
+use ottla_types::topics::CONSUMER_OFFSETS;
 
 /// Maximum length of a text from a request. Strings in records have a two-byte length, and a member id is a client id
 /// with a suffix.

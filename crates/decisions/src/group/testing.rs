@@ -1,11 +1,10 @@
 //! Test helpers: the requests of members and tools to a group coordinator.
 
 use crate::group::{Client, Command, Groups, Reply, Stability, VisibleTopics, answer_to_commit};
+use crate::machine::Ticket;
 use crate::metadata::driver;
 use bytes::Bytes;
 use compact_str::CompactString;
-use ottla_base::machine::Ticket;
-use ottla_base::types::{ErrorCode, Uuid};
 use ottla_messages::heartbeat_request::HeartbeatRequest;
 use ottla_messages::join_group_request::{JoinGroupRequest, JoinGroupRequestProtocol};
 use ottla_messages::join_group_response::JoinGroupResponse;
@@ -18,6 +17,7 @@ use ottla_messages::offset_commit_response::OffsetCommitResponse;
 use ottla_messages::offset_fetch_request::OffsetFetchRequestGroup;
 use ottla_messages::sync_group_request::{SyncGroupRequest, SyncGroupRequestAssignment};
 use ottla_messages::sync_group_response::SyncGroupResponse;
+use ottla_types::{ErrorCode, Uuid};
 use std::sync::Arc;
 
 pub const SESSION_MS: i64 = 10_000;

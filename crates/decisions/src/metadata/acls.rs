@@ -3,7 +3,7 @@
 use crate::metadata::Acl;
 use compact_str::CompactString;
 use imbl::OrdMap;
-use ottla_base::types::Uuid;
+use ottla_types::Uuid;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 

@@ -2,7 +2,7 @@
 
 use crate::metadata::{ConfigResource, Image, Topic};
 use compact_str::CompactString;
-use ottla_base::types::{NodeId, PartitionId, Uuid};
+use ottla_types::{NodeId, PartitionId, Uuid};
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 

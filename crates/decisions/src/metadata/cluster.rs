@@ -3,13 +3,13 @@
 use crate::metadata::directory;
 use bytes::Bytes;
 use compact_str::CompactString;
-use ottla_base::types::{NodeId, Uuid};
 use ottla_messages::access_control_entry_record::AccessControlEntryRecord;
 use ottla_messages::client_quota_record::EntityData;
 use ottla_messages::delegation_token_record::DelegationTokenRecord;
 use ottla_messages::register_broker_record::RegisterBrokerRecord;
 use ottla_messages::register_controller_record::RegisterControllerRecord;
 use ottla_messages::{register_broker_record as broker_record, register_controller_record as controller_record};
+use ottla_types::{NodeId, Uuid};
 use std::collections::BTreeMap;
 
 /// Values that are set on one resource. A key that is missing has its default.

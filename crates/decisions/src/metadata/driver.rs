@@ -1,12 +1,12 @@
 //! Runs a coordinator's state machine in tests, as the coordinator runtime does in production. Tests set the clock by
 //! hand; timers and the log are simulated.
 
+use crate::machine::{Decision, Machine, Ticket, Written};
 use crate::metadata::{CoordinatorInputs, Image};
 use bytes::Bytes;
-use ottla_base::clock::Uptime;
-use ottla_base::config::{BrokerConfig, Properties};
-use ottla_base::machine::{Decision, Machine, Ticket, Written};
-use ottla_base::record::build::{BatchBuilder, BatchSpec};
+use ottla_config::{BrokerConfig, Properties};
+use ottla_records::build::{BatchBuilder, BatchSpec};
+use ottla_types::clock::Uptime;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 

@@ -10,8 +10,8 @@ use crate::metadata::{
 };
 use compact_str::CompactString;
 use imbl::{HashMap, OrdMap, Vector};
-use ottla_base::config::value::trim;
-use ottla_base::types::{LeaderEpoch, NodeId, Offset, PartitionId, Uuid};
+use ottla_config::value::trim;
+use ottla_types::{LeaderEpoch, NodeId, Offset, PartitionId, Uuid};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

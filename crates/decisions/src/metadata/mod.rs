@@ -36,11 +36,11 @@ pub use replay::{Replay, ReplayError};
 pub use world::{CoordinatorInputs, offsets_compression};
 
 // The names of Kafka's features, such as `metadata.version`.
-pub use ottla_base::protocol::features::names as feature;
+pub use ottla_types::protocol::features::names as feature;
 
 /// Reserved directory ids, as in Kafka's `DirectoryId`.
 pub mod directory {
-    use ottla_base::types::Uuid;
+    use ottla_types::Uuid;
 
     /// The partition was assigned before metadata records contained directory ids.
     pub const MIGRATING: Uuid = Uuid::ZERO;

@@ -1,9 +1,9 @@
 //! The state of one partition in the metadata log.
 
 use crate::metadata::{MetadataVersion, directory};
-use ottla_base::types::{LeaderEpoch, NodeId, PartitionId, Uuid};
 use ottla_messages::partition_change_record::PartitionChangeRecord;
 use ottla_messages::partition_record::PartitionRecord;
+use ottla_types::{LeaderEpoch, NodeId, PartitionId, Uuid};
 
 /// The leader id of a partition that has no leader.
 pub const NO_LEADER: NodeId = -1;

@@ -219,7 +219,7 @@ impl MetadataRecord {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_base::types::Uuid;
+    use ottla_types::Uuid;
 
     #[test]
     fn every_metadata_record_can_be_read_back_in_every_version() {

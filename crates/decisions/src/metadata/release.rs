@@ -1,6 +1,6 @@
 //! `metadata.version` decides which records, fields and protocol versions a cluster may use.
 
-use ottla_base::protocol::features::{METADATA_VERSION, UNSTABLE_METADATA_VERSION};
+use ottla_types::protocol::features::{METADATA_VERSION, UNSTABLE_METADATA_VERSION};
 use std::fmt;
 
 /// A level of the feature `metadata.version`. Most methods say whether the cluster has a capability at this level.

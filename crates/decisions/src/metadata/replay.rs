@@ -7,13 +7,13 @@ use crate::metadata::{
     ScramCredential, Topic,
 };
 use imbl::Vector;
-use ottla_base::types::{LeaderEpoch, NodeId, Offset, Uuid};
 use ottla_messages::broker_registration_change_record::BrokerRegistrationChangeRecord;
 use ottla_messages::client_quota_record::ClientQuotaRecord;
 use ottla_messages::config_record::ConfigRecord;
 use ottla_messages::partition_change_record::PartitionChangeRecord;
 use ottla_messages::partition_record::PartitionRecord;
 use ottla_messages::topic_record::TopicRecord;
+use ottla_types::{LeaderEpoch, NodeId, Offset, Uuid};
 use std::sync::Arc;
 use twox_hash::XxHash3_64;
 

@@ -1,12 +1,12 @@
 //! Metadata for the tests of coordinators.
 
 use crate::metadata::{Image, MetadataRecord, Replay};
-use ottla_base::types::Uuid;
 use ottla_messages::config_record::ConfigRecord;
 use ottla_messages::partition_record::PartitionRecord;
 use ottla_messages::register_broker_record::RegisterBrokerRecord;
 use ottla_messages::remove_topic_record::RemoveTopicRecord;
 use ottla_messages::topic_record::TopicRecord;
+use ottla_types::Uuid;
 
 /// Builds images of the cluster's metadata.
 #[derive(Default)]

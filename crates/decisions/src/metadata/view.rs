@@ -1,7 +1,7 @@
 //! The image as a client on one listener sees it: the brokers that it can reach, and the replicas that are offline.
 
 use crate::metadata::{Broker, Endpoint, Image, Partition};
-use ottla_base::types::NodeId;
+use ottla_types::NodeId;
 use std::sync::Arc;
 
 impl Image {

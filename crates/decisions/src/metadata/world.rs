@@ -1,10 +1,10 @@
 //! The view of the cluster that a coordinator gets with each command.
 
 use crate::metadata::Image;
-use ottla_base::clock::{ClockAdvances, Uptime};
-use ottla_base::config::BrokerConfig;
-use ottla_base::record::compress::{Codec, Compression};
-use ottla_base::types::Timestamp;
+use ottla_config::BrokerConfig;
+use ottla_records::compress::{Codec, Compression};
+use ottla_types::Timestamp;
+use ottla_types::clock::{ClockAdvances, Uptime};
 use std::sync::Arc;
 
 /// Everything outside of a coordinator that its decisions depend on. The runtime passes it in with each command and
@@ -44,7 +44,7 @@ pub fn offsets_compression(config: &BrokerConfig) -> Compression {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_base::config::Properties;
+    use ottla_config::Properties;
 
     #[test]
     fn coordinator_records_use_the_configured_compression_codec() {

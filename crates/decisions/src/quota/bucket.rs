@@ -2,7 +2,7 @@
 //! requests are rare but large.
 
 use crate::quota::Windows;
-use ottla_base::clock::Uptime;
+use ottla_types::clock::Uptime;
 
 /// State of the bucket.
 #[derive(Debug, Default)]

@@ -9,8 +9,7 @@ use crate::quota::Windows;
 use crate::quota::bucket::Bucket;
 use crate::quota::samples::Samples;
 use compact_str::{CompactString, ToCompactString};
-use ottla_base::clock::Uptime;
-use ottla_base::locks::Mutex;
+use ottla_types::clock::Uptime;
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -181,8 +180,9 @@ fn forget_half<T: Weigh>(used: &mut HashMap<QuotaScope, T>) {
 /// Measures the usage of one kind of quota by all clients of a node.
 pub struct Meter<T> {
     windows: Windows,
-    /// The usage of each set of clients, and the number of entries at which old ones are removed next.
-    used: Mutex<(HashMap<QuotaScope, T>, usize)>,
+    used: HashMap<QuotaScope, T>,
+    /// The number of entries at which old ones are removed next.
+    clean_at: usize,
 }
 
 #[expect(private_bounds, reason = "only for the kinds of use in this file")]
@@ -190,20 +190,21 @@ impl<T: Default + Weigh> Meter<T> {
     pub fn new(windows: Windows) -> Meter<T> {
         Meter {
             windows,
-            used: Mutex::new((HashMap::new(), MANY)),
+            used: HashMap::new(),
+            clean_at: MANY,
         }
     }
 
     /// Runs `act` on the entry for this quota, which is created if necessary. If the map has grown too large, it first
     /// removes the entries that `is_old` accepts.
-    fn with<R>(&self, quota: &Quota, is_old: impl Fn(&T) -> bool, act: impl FnOnce(&mut T) -> R) -> R {
-        let (used, many) = &mut *self.used.lock();
-        if used.len() >= *many {
+    fn with<R>(&mut self, quota: &Quota, is_old: impl Fn(&T) -> bool, act: impl FnOnce(&mut T) -> R) -> R {
+        let used = &mut self.used;
+        if used.len() >= self.clean_at {
             used.retain(|_, one| !is_old(one));
             if used.len() >= MAX_ENTRIES {
                 forget_half(used);
             }
-            *many = MANY.max(2 * used.len()).min(MAX_ENTRIES);
+            self.clean_at = MANY.max(2 * used.len()).min(MAX_ENTRIES);
         }
         act(used.entry(quota.sharers.clone()).or_default())
     }
@@ -218,10 +219,11 @@ pub struct RecentUse {
 }
 
 impl Meter<Used> {
-    fn used<R>(&self, quota: &Quota, now: Uptime, act: impl FnOnce(&mut Used) -> R) -> R {
+    fn used<R>(&mut self, quota: &Quota, now: Uptime, act: impl FnOnce(&mut Used) -> R) -> R {
+        let windows = self.windows;
         self.with(
             quota,
-            |used| used.amounts.is_idle(self.windows, now),
+            |used| used.amounts.is_idle(windows, now),
             |used| {
                 used.latest = now;
                 act(used)
@@ -230,22 +232,23 @@ impl Meter<Used> {
     }
 
     /// Records usage. Returns the delay for the client in milliseconds.
-    pub fn note(&self, quota: &Quota, amount: f64, now: Uptime) -> i64 {
+    pub fn note(&mut self, quota: &Quota, amount: f64, now: Uptime) -> i64 {
+        let windows = self.windows;
         self.used(quota, now, |used| {
-            used.amounts.note(amount, self.windows, now);
-            used.amounts.pause(quota.limit, self.windows, now)
+            used.amounts.note(amount, windows, now);
+            used.amounts.pause(quota.limit, windows, now)
         })
     }
 
     /// Records that a client was delayed, for metrics.
-    pub fn note_pause(&self, quota: &Quota, pause_ms: i32, watched: Windows, now: Uptime) {
+    pub fn note_pause(&mut self, quota: &Quota, pause_ms: i32, watched: Windows, now: Uptime) {
         self.used(quota, now, |used| used.pauses.note(pause_ms.into(), watched, now));
     }
 
     /// Recent usage per second and average delay in milliseconds, for metrics. The number of clients with made-up names
     /// is limited.
-    pub fn seen(&self, watched: Windows, now: Uptime) -> Vec<RecentUse> {
-        let (used, _) = &mut *self.used.lock();
+    pub fn seen(&mut self, watched: Windows, now: Uptime) -> Vec<RecentUse> {
+        let used = &mut self.used;
         used.retain(|_, one| now - one.latest < WATCHED_MS);
         let seen = used.iter_mut().take(MANY).map(|(sharers, one)| {
             let per_second = one.amounts.per_second(self.windows, now);
@@ -267,7 +270,7 @@ impl Meter<Used> {
 impl Meter<Bucket> {
     /// Takes the amount if the bucket is not overdrawn, or in any case if `must` is set. Returns how many milliseconds
     /// the bucket stays overdrawn.
-    pub fn take(&self, quota: &Quota, amount: f64, must: bool, now: Uptime) -> i64 {
+    pub fn take(&mut self, quota: &Quota, amount: f64, must: bool, now: Uptime) -> i64 {
         let (limit, windows) = (quota.limit, self.windows);
         self.with(
             quota,
@@ -306,7 +309,7 @@ mod tests {
             limit,
             sharers: QuotaScope::new(None, Some(id)),
         };
-        let (used, changed) = (Meter::<Used>::new(windows), Meter::<Bucket>::new(windows));
+        let (mut used, mut changed) = (Meter::<Used>::new(windows), Meter::<Bucket>::new(windows));
         assert!(used.note(&of(1.0, "heavy"), 1_000.0, Uptime(0)) > 0);
         assert!(changed.take(&of(1.0, "heavy"), 1_000.0, true, Uptime(0)) > 0);
         for number in 0..3 * MAX_ENTRIES {
@@ -316,7 +319,7 @@ mod tests {
         }
         assert!(used.note(&of(1.0, "heavy"), 0.0, Uptime(2)) > 0);
         assert!(changed.take(&of(1.0, "heavy"), 0.0, true, Uptime(2)) > 0);
-        assert!(used.used.lock().0.len() <= MAX_ENTRIES && changed.used.lock().0.len() <= MAX_ENTRIES);
+        assert!(used.used.len() <= MAX_ENTRIES && changed.used.len() <= MAX_ENTRIES);
     }
 
     #[test]

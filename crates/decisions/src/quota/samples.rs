@@ -4,7 +4,7 @@
 //! moment, as long as its average over all windows stays below it.
 
 use crate::quota::Windows;
-use ottla_base::clock::Uptime;
+use ottla_types::clock::Uptime;
 use std::collections::VecDeque;
 
 /// The sums of the latest windows.

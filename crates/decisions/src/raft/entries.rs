@@ -1,14 +1,14 @@
 //! Reads the batches of the metadata log and of snapshots: metadata records, and the quorum's control records.
 
 use bytes::Bytes;
-use ottla_base::record::batch::{Batch, batches};
-use ottla_base::record::build::{BatchBuilder, BatchSpec};
-use ottla_base::record::compress::Compression;
-use ottla_base::record::control::ControlType;
-use ottla_base::types::{LeaderEpoch, Offset, Timestamp};
 use ottla_messages::Message;
 use ottla_messages::k_raft_version_record::KRaftVersionRecord;
 use ottla_messages::wire::Reader;
+use ottla_records::batch::{Batch, batches};
+use ottla_records::build::{BatchBuilder, BatchSpec};
+use ottla_records::compress::Compression;
+use ottla_records::control::ControlType;
+use ottla_types::{LeaderEpoch, Offset, Timestamp};
 
 /// Maximum size of a decompressed batch. Kafka does not compress metadata.
 const BODY_LIMIT: usize = 64 << 20;
@@ -112,7 +112,7 @@ pub fn data_batch<'a>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_base::record::control::kraft_version;
+    use ottla_records::control::kraft_version;
 
     #[test]
     fn metadata_log_entries_are_read_batch_by_batch() {

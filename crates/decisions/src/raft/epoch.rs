@@ -2,12 +2,12 @@
 
 use crate::raft::entries::LATEST_KRAFT_VERSION;
 use bytes::Bytes;
-use ottla_base::record::build::BatchSpec;
-use ottla_base::record::control::{ControlType, control_batch, kraft_version, leader_change};
-use ottla_base::types::{LeaderEpoch, NodeId, Offset, Timestamp, Uuid};
 use ottla_messages::voters_record::VotersRecord;
 use ottla_messages::wire::Reader;
 use ottla_messages::{Message, voters_record};
+use ottla_records::build::BatchSpec;
+use ottla_records::control::{ControlType, control_batch, kraft_version, leader_change};
+use ottla_types::{LeaderEpoch, NodeId, Offset, Timestamp, Uuid};
 
 /// The voter set of a dynamic quorum, encoded as a KRAFT_VOTERS record. A quorum is dynamic if its voters are stored in
 /// the log instead of the configuration (KIP-853).

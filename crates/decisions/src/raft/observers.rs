@@ -1,7 +1,7 @@
 //! Observers of the metadata log and their fetch positions, for DescribeQuorum.
 
-use ottla_base::clock::Uptime;
-use ottla_base::types::{NodeId, Offset, Uuid};
+use ottla_types::clock::Uptime;
+use ottla_types::{NodeId, Offset, Uuid};
 use std::collections::BTreeMap;
 
 /// An observer that has not fetched for this long is removed, as in Kafka.

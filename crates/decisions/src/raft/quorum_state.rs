@@ -3,7 +3,7 @@
 //! With kraft.version 1 the file has data version 1. Data version 0 lists the voters, and has no directory id for the
 //! vote.
 
-use ottla_base::types::{LeaderEpoch, NodeId, Uuid};
+use ottla_types::{LeaderEpoch, NodeId, Uuid};
 
 /// Content of the file.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -2,12 +2,12 @@
 
 use crate::raft::snapshot::SnapshotId;
 use compact_str::CompactString;
-use ottla_base::types::{LeaderEpoch, NodeId, Offset, Uuid};
 use ottla_messages::api_versions_response::ApiVersion;
 use ottla_messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic, ReplicaState};
 use ottla_messages::fetch_snapshot_request::{
     FetchSnapshotRequest, PartitionSnapshot, SnapshotId as WireSnapshotId, TopicSnapshot,
 };
+use ottla_types::{LeaderEpoch, NodeId, Offset, Uuid};
 
 /// The topic name under which requests address the metadata log.
 pub const TOPIC: &str = "__cluster_metadata";

@@ -6,9 +6,9 @@
 use crate::raft::entries::{EntryError, data_batch, each_batch};
 use crate::raft::epoch::VoterSet;
 use bytes::Bytes;
-use ottla_base::record::build::BatchSpec;
-use ottla_base::record::control::{ControlType, control_batch, kraft_version, snapshot_footer, snapshot_header};
-use ottla_base::types::{LeaderEpoch, Offset, Timestamp};
+use ottla_records::build::BatchSpec;
+use ottla_records::control::{ControlType, control_batch, kraft_version, snapshot_footer, snapshot_header};
+use ottla_types::{LeaderEpoch, Offset, Timestamp};
 
 /// A batch is closed when its records reach this many bytes.
 const BATCH_BYTES: usize = 1 << 20;

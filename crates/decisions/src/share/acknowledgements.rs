@@ -2,8 +2,8 @@
 
 use crate::share::partition::Delivery;
 use crate::share::{ShareError, SharePartition, ShareSettings};
-use ottla_base::clock::Uptime;
-use ottla_base::types::{ErrorCode, Offset};
+use ottla_types::clock::Uptime;
+use ottla_types::{ErrorCode, Offset};
 use std::ops::Range;
 
 /// The outcome of a record, as its consumer reports it.

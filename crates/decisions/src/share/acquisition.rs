@@ -5,8 +5,8 @@
 
 use crate::share::partition::{Delivery, Run};
 use crate::share::{SharePartition, ShareSettings};
-use ottla_base::clock::Uptime;
-use ottla_base::types::Offset;
+use ottla_types::Offset;
+use ottla_types::clock::Uptime;
 use std::ops::Range;
 
 /// Consumers get whole batches, even beyond `share.partition.max.record.locks`, but only by this many offsets. That

@@ -2,17 +2,17 @@
 //!
 //! That topic is not compacted. Instead, `Command::Snapshot` writes all states again, and the older records are deleted.
 
+use crate::machine::{Decision, Machine, Ticket};
 use crate::metadata::CoordinatorInputs;
 use crate::share::records::Record;
 use crate::share::state::merge;
 use crate::share::{ShareError, ShareKey, ShareState, StateBatch, state_batches};
-use ottla_base::machine::{Decision, Machine, Ticket};
-use ottla_base::topics::SHARE_GROUP_STATE;
-use ottla_base::types::{ErrorCode, LeaderEpoch, Offset, Timestamp};
 use ottla_messages::share_snapshot_key::ShareSnapshotKey;
 use ottla_messages::share_snapshot_value::{self, ShareSnapshotValue};
 use ottla_messages::share_update_key::ShareUpdateKey;
 use ottla_messages::share_update_value::{self, ShareUpdateValue};
+use ottla_types::topics::SHARE_GROUP_STATE;
+use ottla_types::{ErrorCode, LeaderEpoch, Offset, Timestamp};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::ops::Bound;

@@ -5,8 +5,8 @@ use crate::metadata::{ConfigResource, Image, ResourceKind, feature};
 use crate::share::partition::Delivery;
 use crate::share::{SharePartition, ShareSettings};
 use compact_str::CompactString;
-use ottla_base::config::BrokerConfig;
-use ottla_base::types::Offset;
+use ottla_config::BrokerConfig;
+use ottla_types::Offset;
 
 /// The topic config that allows brokers to write dead letters to a topic.
 pub const DEAD_LETTER_SWITCH: &str = "errors.deadletterqueue.group.enable";

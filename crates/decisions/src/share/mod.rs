@@ -29,7 +29,7 @@ pub use settings::{OffsetReset, ShareSettings};
 pub use state::{AVAILABLE, ShareState, StateBatch, state_batches};
 
 use compact_str::CompactString;
-use ottla_base::types::{ErrorCode, PartitionId, Uuid};
+use ottla_types::{ErrorCode, PartitionId, Uuid};
 use std::fmt;
 
 /// Names a share partition: one partition of a topic, as one group consumes it.

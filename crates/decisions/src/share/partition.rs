@@ -9,8 +9,8 @@
 use crate::share::state::{ACKNOWLEDGED, ARCHIVED, ARCHIVING, AVAILABLE, merge};
 use crate::share::{ShareSettings, ShareState, StateBatch};
 use compact_str::CompactString;
-use ottla_base::clock::Uptime;
-use ottla_base::types::{LeaderEpoch, Offset};
+use ottla_types::clock::Uptime;
+use ottla_types::{LeaderEpoch, Offset};
 use std::collections::BTreeMap;
 use std::ops::Range;
 

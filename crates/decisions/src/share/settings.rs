@@ -2,8 +2,8 @@
 
 use crate::metadata::{ConfigResource, Image, ResourceKind};
 use crate::share::DeadLetterTopic;
-use ottla_base::calendar;
-use ottla_base::config::{BrokerConfig, Properties, group};
+use ottla_config::{BrokerConfig, Properties, group};
+use ottla_text::calendar;
 
 /// Where a group begins to read a partition for which it has no state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

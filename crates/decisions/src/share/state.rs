@@ -1,6 +1,6 @@
 //! The stored state of a share partition, and how a write is merged into it.
 
-use ottla_base::types::{LeaderEpoch, Offset};
+use ottla_types::{LeaderEpoch, Offset};
 use std::collections::BTreeMap;
 
 // Kafka's codes for the delivery state. That a record is acquired is never stored.

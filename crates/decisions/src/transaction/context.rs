@@ -5,8 +5,8 @@ use crate::transaction::records::Record;
 use crate::transaction::transaction::Transaction;
 use crate::transaction::{OWN_EPOCHS, Timer, Transactions};
 use compact_str::CompactString;
-use ottla_base::topics::TRANSACTION_STATE;
-use ottla_base::types::ErrorCode;
+use ottla_types::ErrorCode;
+use ottla_types::topics::TRANSACTION_STATE;
 
 /// Upper bound for the size of a batch header and a record without the texts and partitions in it.
 const FRAME: usize = 256;

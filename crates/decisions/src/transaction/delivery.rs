@@ -10,9 +10,9 @@
 use crate::metadata::Image;
 use crate::transaction::{Marker, MarkersWritten};
 use compact_str::CompactString;
-use ottla_base::types::{ErrorCode, LeaderEpoch, NodeId, PartitionId, ProducerId};
 use ottla_messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest};
 use ottla_messages::write_txn_markers_response::WriteTxnMarkersResponse;
+use ottla_types::{ErrorCode, LeaderEpoch, NodeId, PartitionId, ProducerId};
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 

@@ -4,8 +4,8 @@ use crate::transaction::context::CommandContext;
 use crate::transaction::transaction::Transaction;
 use crate::transaction::{Filter, Listed, ListedTransaction, Transactions};
 use compact_str::CompactString;
-use ottla_base::types::{ErrorCode, Timestamp};
 use ottla_messages::describe_transactions_response::{TopicData, TransactionState};
+use ottla_types::{ErrorCode, Timestamp};
 use std::ops::Bound;
 
 /// Maximum number of transactional ids that one step looks at, so that other requests to this coordinator can run in

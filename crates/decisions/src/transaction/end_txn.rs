@@ -7,8 +7,8 @@ use crate::transaction::transaction::Transaction;
 use crate::transaction::transactions::marker;
 use crate::transaction::{End, MarkersWritten, OWN_EPOCHS, Producer, Reply, Timer, Transactions};
 use compact_str::CompactString;
-use ottla_base::system::rules::{Rule, holds};
-use ottla_base::types::{ErrorCode, ProducerEpoch, ProducerId};
+use ottla_types::rules::{Rule, holds};
+use ottla_types::{ErrorCode, ProducerEpoch, ProducerId};
 use tracing::warn;
 
 /// How to handle an EndTxn request.

@@ -13,7 +13,7 @@ use crate::transaction::state::TransactionStatus;
 use crate::transaction::transaction::Transaction;
 use crate::transaction::{OWN_EPOCHS, Producer, Transactions};
 use compact_str::CompactString;
-use ottla_base::types::{PartitionId, ProducerEpoch};
+use ottla_types::{PartitionId, ProducerEpoch};
 
 /// How a transaction that is open in a partition will end, as far as its coordinator knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -28,9 +28,9 @@ mod transaction;
 mod transactions;
 
 use compact_str::CompactString;
-use ottla_base::types::{ErrorCode, PartitionId, ProducerId, Timestamp};
 use ottla_messages::add_partitions_to_txn_request::AddPartitionsToTxnTransaction;
 use ottla_messages::describe_transactions_response::TransactionState;
+use ottla_types::{ErrorCode, PartitionId, ProducerId, Timestamp};
 use std::collections::HashSet;
 use std::sync::Arc;
 

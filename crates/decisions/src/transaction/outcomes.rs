@@ -9,7 +9,7 @@ use crate::transaction::hanging::{ExpectedOutcome, OpenTransaction};
 use crate::transaction::state::TransactionStatus;
 use crate::transaction::transaction::Transaction;
 use compact_str::CompactString;
-use ottla_base::types::{PartitionId, ProducerEpoch};
+use ottla_types::{PartitionId, ProducerEpoch};
 use std::collections::HashMap;
 use std::ops::Range;
 

@@ -4,9 +4,9 @@ use crate::transaction::context::CommandContext;
 use crate::transaction::state::TransactionStatus;
 use crate::transaction::transaction::{Partitions, Transaction};
 use crate::transaction::{Begin, OWN_EPOCHS, Reply, Transactions};
-use ottla_base::system::rules::{Rule, holds};
-use ottla_base::types::ErrorCode;
 use ottla_messages::add_partitions_to_txn_request::AddPartitionsToTxnTransaction;
+use ottla_types::ErrorCode;
+use ottla_types::rules::{Rule, holds};
 
 impl Transactions {
     /// Handles InitProducerId: gives the producer the next epoch, or a new producer id if the epochs are used up. An

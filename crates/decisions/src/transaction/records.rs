@@ -3,11 +3,11 @@
 //! A key is the record type in two bytes and the transactional id. A value begins with its version in two bytes. Each
 //! record holds the whole state, so compaction needs to keep only the last one of each id.
 
+use crate::machine::Written;
 use crate::transaction::state::TransactionStatus;
 use crate::transaction::transaction::{NO_EPOCH, Partitions, Producer, Transaction};
 use bytes::Bytes;
 use compact_str::CompactString;
-use ottla_base::machine::Written;
 use ottla_messages::Message;
 use ottla_messages::transaction_log_key::TransactionLogKey;
 use ottla_messages::transaction_log_value::{PartitionsSchema, TransactionLogValue};

@@ -2,10 +2,10 @@
 
 use crate::metadata::{Image, Replay, driver, feature};
 use crate::transaction::{Begin, Command, End, Marker, MarkersWritten, Producer, Reply, Transactions};
-use ottla_base::types::{ErrorCode, PartitionId, ProducerId};
 use ottla_messages::add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction};
 use ottla_messages::describe_transactions_response::TransactionState;
 use ottla_messages::feature_level_record::FeatureLevelRecord;
+use ottla_types::{ErrorCode, PartitionId, ProducerId};
 use std::sync::Arc;
 
 pub const TIMEOUT_MS: i32 = 60_000;

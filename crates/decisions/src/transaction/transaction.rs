@@ -7,8 +7,8 @@
 
 use crate::transaction::state::TransactionStatus;
 use compact_str::CompactString;
-use ottla_base::system::rules::{Rule, holds};
-use ottla_base::types::{NO_PRODUCER_ID, NO_TIMESTAMP, PartitionId, ProducerEpoch, ProducerId, Timestamp};
+use ottla_types::rules::{Rule, holds};
+use ottla_types::{NO_PRODUCER_ID, NO_TIMESTAMP, PartitionId, ProducerEpoch, ProducerId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Stands for no epoch, as before the first InitProducerId.

@@ -1,6 +1,7 @@
 //! All transactional ids of one partition of `__transaction_state`. Passes commands, timers and records to the right
 //! one.
 
+use crate::machine::{Decision, Machine, Ticket};
 use crate::metadata::CoordinatorInputs;
 use crate::transaction::context::CommandContext;
 use crate::transaction::outcomes::TxnOutcomes;
@@ -9,8 +10,7 @@ use crate::transaction::state::TransactionStatus;
 use crate::transaction::transaction::Transaction;
 use crate::transaction::{Command, Marker, Reply};
 use compact_str::CompactString;
-use ottla_base::machine::{Decision, Machine, Ticket};
-use ottla_base::types::{ErrorCode, ProducerEpoch, ProducerId};
+use ottla_types::{ErrorCode, ProducerEpoch, ProducerId};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 /// Timers of the transaction coordinator.

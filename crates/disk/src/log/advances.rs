@@ -3,9 +3,9 @@
 use crate::log::dirs::LogDirs;
 use crate::log::replica::Log;
 use crate::storage::segment::Segment;
-use ottla_base::clock::ClockAdvances;
-use ottla_base::record::validate::Rejection;
-use ottla_base::types::Timestamp;
+use ottla_records::validate::Rejection;
+use ottla_types::Timestamp;
+use ottla_types::clock::ClockAdvances;
 
 impl LogDirs {
     pub fn set_advances(&self, advances: &ClockAdvances) {

@@ -14,13 +14,13 @@ use crate::log::settings::LogSettings;
 use crate::log::verification::Proof;
 use crate::storage::segment::RollLimits;
 use bytes::Bytes;
-use ottla_base::blocking::{Attempt, may_block, may_take_long};
-use ottla_base::locks::MutexGuard;
-use ottla_base::record::batch::{Batch, batches};
-use ottla_base::record::header::{BatchHeader, HEADER_SIZE, MAGIC};
-use ottla_base::record::validate;
-use ottla_base::record::validate::{Accepted, Origin, Rejection};
-use ottla_base::types::{ErrorCode, LeaderEpoch, Offset, Timestamp};
+use ottla_records::batch::{Batch, batches};
+use ottla_records::header::{BatchHeader, HEADER_SIZE, MAGIC};
+use ottla_records::validate;
+use ottla_records::validate::{Accepted, Origin, Rejection};
+use ottla_system::blocking::{Attempt, may_block, may_take_long};
+use ottla_system::locks::MutexGuard;
+use ottla_types::{ErrorCode, LeaderEpoch, Offset, Timestamp};
 
 /// How a leader appends a batch: its leader epoch, the source of the batch, and the proof that a transaction may begin.
 #[derive(Clone, Copy, Debug)]
@@ -89,7 +89,11 @@ impl Log {
     pub fn append(&self, records: &Bytes, how: &AppendOptions, now: Timestamp) -> Result<Appended, Rejection> {
         self.usable()?;
         let settings = self.settings();
-        let accepted = validate::validate(records, &settings.batches, how.origin, &self.name, now)?;
+        let rules = &settings.batches;
+        // If a small budget is not enough, the check starts again after the other tasks of this thread have moved away,
+        // so that one large batch does not delay other clients.
+        let accepted = validate::validate_within(validate::QUICK, records, rules, how.origin, &self.name, now)
+            .unwrap_or_else(|| may_take_long(|| validate::validate(records, rules, how.origin, &self.name, now)))?;
         self.lock_and_append(accepted, how, &settings, now)
     }
 

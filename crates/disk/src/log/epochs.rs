@@ -5,8 +5,8 @@
 //! that epoch ends in its own log, and the follower truncates what it has beyond that offset.
 
 use crate::storage::epoch_checkpoint::EpochEntry;
-use ottla_base::record::header::BatchHeader;
-use ottla_base::types::{LeaderEpoch, Offset};
+use ottla_records::header::BatchHeader;
+use ottla_types::{LeaderEpoch, Offset};
 use std::ops::Range;
 
 /// The leader epochs of one log with their start offsets. Both ascend.

@@ -6,13 +6,13 @@
 use crate::log::verification::{Proof, Verifications};
 use crate::storage::producer_snapshot::ProducerEntry;
 use crate::storage::txn_index::AbortedTxn;
-use ottla_base::clock::ClockStep;
-use ottla_base::record::batch::Batch;
-use ottla_base::record::control::EndMarker;
-use ottla_base::record::header::BatchHeader;
-use ottla_base::record::validate::{Origin, Rejection};
-use ottla_base::system::rules::{Rule, holds};
-use ottla_base::types::{ErrorCode, Offset, ProducerEpoch, ProducerId, Timestamp};
+use ottla_records::batch::Batch;
+use ottla_records::control::EndMarker;
+use ottla_records::header::BatchHeader;
+use ottla_records::validate::{Origin, Rejection};
+use ottla_types::clock::ClockStep;
+use ottla_types::rules::{Rule, holds};
+use ottla_types::{ErrorCode, Offset, ProducerEpoch, ProducerId, Timestamp};
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
 /// Batches remembered per producer. Idempotent clients have at most five requests in flight.

@@ -8,10 +8,10 @@ use crate::storage::scan::SMALL_WINDOW;
 use crate::storage::segment::{Segment, SegmentError};
 use crate::storage::txn_index::AbortedTxn;
 use bytes::Bytes;
-use ottla_base::blocking::Thread;
-use ottla_base::record::header::{BatchHeader, HEADER_SIZE};
-use ottla_base::types::{ErrorCode, Offset};
 use ottla_messages::file_range::FileRange;
+use ottla_records::header::{BatchHeader, HEADER_SIZE};
+use ottla_system::blocking::Thread;
+use ottla_types::{ErrorCode, Offset};
 use std::io;
 use std::sync::Arc;
 

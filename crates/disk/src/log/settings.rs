@@ -1,7 +1,7 @@
 //! The topic configs that a log needs, typed. They are validated elsewhere.
 
 use crate::storage::segment::Layout;
-use ottla_base::record::validate::BatchRules;
+use ottla_records::validate::BatchRules;
 
 /// One field for each topic config that a log obeys. A retention of -1 means no limit.
 /// `TopicConfig` explains the fields.

@@ -9,7 +9,7 @@ use crate::log::replica::LogLocation;
 use crate::storage::checksummed;
 use crate::storage::folder::{EPOCHS, Folder, START};
 use crate::storage::replace::{overwrite, sync, sync_file};
-use ottla_base::types::{LeaderEpoch, Offset};
+use ottla_types::{LeaderEpoch, Offset};
 use std::io;
 
 /// The content of the file.

@@ -1,7 +1,7 @@
 //! The visible end of a log: up to where readers may read, and the positions of the latest batches.
 
 use crate::storage::segment::Segment;
-use ottla_base::types::Offset;
+use ottla_types::Offset;
 use std::collections::VecDeque;
 use std::sync::Arc;
 

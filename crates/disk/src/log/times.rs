@@ -6,10 +6,10 @@ use crate::storage::positioned::read_at_most;
 use crate::storage::scan::SMALL_WINDOW;
 use crate::storage::segment::Segment;
 use crate::storage::time_index::TimeEntry;
-use ottla_base::record::batch::Batch;
-use ottla_base::record::header::{BatchHeader, HEADER_SIZE};
-use ottla_base::record::reader::skim;
-use ottla_base::types::{LeaderEpoch, NO_TIMESTAMP, Offset, Timestamp};
+use ottla_records::batch::Batch;
+use ottla_records::header::{BatchHeader, HEADER_SIZE};
+use ottla_records::reader::skim;
+use ottla_types::{LeaderEpoch, NO_TIMESTAMP, Offset, Timestamp};
 use std::sync::Arc;
 
 /// A record that was found by its timestamp.

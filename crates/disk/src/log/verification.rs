@@ -7,11 +7,11 @@
 
 use crate::log::producers::{Producers, ValidationRules};
 use crate::log::replica::Log;
-use ottla_base::clock::ClockStep;
-use ottla_base::record::header::BatchHeader;
-use ottla_base::record::validate::{Origin, Rejection};
-use ottla_base::system::rules::{Rule, holds};
-use ottla_base::types::{ErrorCode, Offset, ProducerEpoch, ProducerId, Timestamp};
+use ottla_records::header::BatchHeader;
+use ottla_records::validate::{Origin, Rejection};
+use ottla_types::clock::ClockStep;
+use ottla_types::rules::{Rule, holds};
+use ottla_types::{ErrorCode, Offset, ProducerEpoch, ProducerId, Timestamp};
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 

@@ -4,7 +4,7 @@
 //! each.
 
 use crate::storage::replace::{read_small, replace};
-use ottla_base::types::{Offset, PartitionId};
+use ottla_types::{Offset, PartitionId};
 use std::collections::HashMap;
 use std::fmt::Write;
 use std::io;

@@ -8,7 +8,7 @@ use std::path::Path;
 /// refuse it.
 #[cfg(target_os = "linux")]
 pub fn spread_folders(parent: &Path) {
-    use ottla_base::system::{crash_point, portable_io};
+    use ottla_system::{crash_point, portable_io};
     use rustix::fs::IFlags;
     if portable_io() {
         return;

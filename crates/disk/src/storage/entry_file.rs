@@ -8,13 +8,13 @@ use crate::storage::file_pool::{FilePool, PooledFile};
 use crate::storage::folder::{DELETED, Folder};
 use crate::storage::positioned::read_on;
 use crate::storage::replace::{remove_if_there, rename_if_there, with_suffix};
-use ottla_base::blocking::Thread;
-use ottla_base::locks::atomic::{AtomicBool, AtomicU32, Ordering};
-use ottla_base::system;
-use ottla_base::system::crash_point;
-use ottla_base::system::crash_point::half;
-use ottla_base::system::rules::{Rule, holds};
-use ottla_base::types::Offset;
+use ottla_system as system;
+use ottla_system::blocking::Thread;
+use ottla_system::crash_point;
+use ottla_system::crash_point::half;
+use ottla_system::locks::atomic::{AtomicBool, AtomicU32, Ordering};
+use ottla_types::Offset;
+use ottla_types::rules::{Rule, holds};
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -205,7 +205,7 @@ impl<const N: usize> EntryFile<N> {
     /// Takes the space on the disk that the next `push` needs.
     pub fn allocate_next(&self) -> io::Result<()> {
         let file = self.file.get_or_create(|| self.path())?;
-        ottla_base::system::allocate(&file, self.bytes(), N as u64)
+        ottla_system::allocate(&file, self.bytes(), N as u64)
     }
 
     /// Replaces all entries of the file.

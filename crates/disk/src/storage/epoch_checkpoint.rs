@@ -2,7 +2,7 @@
 //!
 //! The file is text: a line with the version 0, a line with the number of entries, and then `epoch offset` for each.
 
-use ottla_base::types::{LeaderEpoch, Offset};
+use ottla_types::{LeaderEpoch, Offset};
 use std::fmt::Write;
 
 /// A leader epoch and its first offset.

@@ -2,9 +2,9 @@
 //! tens of thousands of partitions without reaching the limit of open files.
 
 use crate::storage::limits;
-use ottla_base::blocking::may_block;
-use ottla_base::locks::Mutex;
-use ottla_base::system::crash_point;
+use ottla_system::blocking::may_block;
+use ottla_system::crash_point;
+use ottla_system::locks::Mutex;
 use std::collections::VecDeque;
 use std::fs::{File, OpenOptions};
 use std::io;

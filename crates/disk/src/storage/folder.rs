@@ -1,10 +1,10 @@
 //! The folder of a partition and the names of its files. The folder can be renamed while its files are open.
 
 use crate::storage::replace;
-use ottla_base::locks::RwLock;
-use ottla_base::system::crash_point;
-use ottla_base::system::rules::{Rule, holds};
-use ottla_base::types::Offset;
+use ottla_system::crash_point;
+use ottla_system::locks::RwLock;
+use ottla_types::Offset;
+use ottla_types::rules::{Rule, holds};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

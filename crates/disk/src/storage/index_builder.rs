@@ -2,8 +2,8 @@
 
 use crate::storage::offset_index::OffsetEntry;
 use crate::storage::time_index::TimeEntry;
-use ottla_base::record::header::BatchHeader;
-use ottla_base::types::{NO_TIMESTAMP, Offset};
+use ottla_records::header::BatchHeader;
+use ottla_types::{NO_TIMESTAMP, Offset};
 
 /// Kafka's default of `index.interval.bytes`, used if indexes are rebuilt without the topic's settings.
 pub const DEFAULT_INTERVAL: u32 = 4096;

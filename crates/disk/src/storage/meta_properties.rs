@@ -1,7 +1,7 @@
 //! `meta.properties`: the node, cluster and directory id of a log dir, as a Java properties file.
 
 use crate::storage::replace::{read_small, replace};
-use ottla_base::types::{NodeId, Uuid};
+use ottla_types::{NodeId, Uuid};
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;

@@ -6,7 +6,7 @@
 use crate::storage::entry_file::EntryFile;
 use crate::storage::file_pool::FilePool;
 use crate::storage::folder::{Folder, INDEX};
-use ottla_base::types::Offset;
+use ottla_types::Offset;
 use std::io;
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
 //! `partition.metadata`: the topic id of a partition folder. The file has 43 bytes and no newline at the end.
 
 use crate::storage::replace::{read_small, replace};
-use ottla_base::types::Uuid;
+use ottla_types::Uuid;
 use std::io;
 use std::path::Path;
 

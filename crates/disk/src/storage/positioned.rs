@@ -1,10 +1,10 @@
 //! Reads and writes at a position in a file. Only this module uses the special Linux calls and their portable
 //! replacements.
 
-use ottla_base::blocking::{Thread, may_take_long};
-use ottla_base::system::crash_point::half;
-use ottla_base::system::{crash_point, portable_io, read_cached};
-use ottla_base::types::Offset;
+use ottla_system::blocking::{Thread, may_take_long};
+use ottla_system::crash_point::half;
+use ottla_system::{crash_point, portable_io, read_cached};
+use ottla_types::Offset;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;

@@ -3,9 +3,9 @@
 //! A snapshot is written whenever a segment is closed, and at a clean shutdown. A start then only has to replay the
 //! batches after it.
 
-use ottla_base::system::crash_point;
-use ottla_base::system::crash_point::half;
-use ottla_base::types::{Offset, ProducerEpoch, ProducerId, Timestamp, part};
+use ottla_system::crash_point;
+use ottla_system::crash_point::half;
+use ottla_types::{Offset, ProducerEpoch, ProducerId, Timestamp, part};
 use std::io;
 use std::path::Path;
 

@@ -1,8 +1,8 @@
 //! Replaces small files so that a crash leaves either the old or the new one.
 
-use ottla_base::system;
-use ottla_base::system::crash_point;
-use ottla_base::system::crash_point::half;
+use ottla_system as system;
+use ottla_system::crash_point;
+use ottla_system::crash_point::half;
 use std::fs::File;
 use std::io;
 use std::io::{Seek, SeekFrom, Write};

@@ -1,11 +1,11 @@
 //! Reads the batches of a `.log` file by their headers, and optionally verifies their checksums.
 
 use crate::storage::positioned::{next_data, read_on};
-use ottla_base::blocking::Thread;
-use ottla_base::record::batch::Batch;
-use ottla_base::record::compress::Codec;
-use ottla_base::record::header::{BatchHeader, CRC_START, HEADER_SIZE, LOG_OVERHEAD, MAGIC, MAGIC_AT};
-use ottla_base::types::Offset;
+use ottla_records::batch::Batch;
+use ottla_records::compress::Codec;
+use ottla_records::header::{BatchHeader, CRC_START, HEADER_SIZE, LOG_OVERHEAD, MAGIC, MAGIC_AT};
+use ottla_system::blocking::Thread;
+use ottla_types::Offset;
 use std::cell::Cell;
 use std::fs::File;
 use std::io;

@@ -15,15 +15,15 @@ use crate::storage::time_index::{TimeEntry, TimeIndex};
 use crate::storage::truncations::Truncations;
 use crate::storage::txn_index::TxnIndex;
 use crate::storage::{folder, limits};
-use ottla_base::blocking::Thread;
-use ottla_base::locks::atomic::{AtomicU64, Ordering};
-use ottla_base::locks::{Mutex, MutexGuard, RwLock};
-use ottla_base::record::header::{BatchHeader, HEADER_SIZE};
-use ottla_base::system;
-use ottla_base::system::crash_point;
-use ottla_base::system::rules::{Rule, holds};
-use ottla_base::types::{NO_TIMESTAMP, Offset, Timestamp};
 use ottla_messages::file_range::{FileRange, Source};
+use ottla_records::header::{BatchHeader, HEADER_SIZE};
+use ottla_system as system;
+use ottla_system::blocking::Thread;
+use ottla_system::crash_point;
+use ottla_system::locks::atomic::{AtomicU64, Ordering};
+use ottla_system::locks::{Mutex, MutexGuard, RwLock};
+use ottla_types::rules::{Rule, holds};
+use ottla_types::{NO_TIMESTAMP, Offset, Timestamp};
 use std::fs::File;
 use std::io;
 use std::path::PathBuf;
@@ -799,9 +799,9 @@ pub struct RollLimits {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_base::record::batch::Batch;
-    use ottla_base::record::build::{BatchBuilder, BatchSpec};
-    use ottla_base::record::compress::Compression;
+    use ottla_records::batch::Batch;
+    use ottla_records::build::{BatchBuilder, BatchSpec};
+    use ottla_records::compress::Compression;
     use tempfile::TempDir;
 
     const LAYOUT: Layout = Layout {

@@ -6,7 +6,7 @@
 use crate::storage::entry_file::EntryFile;
 use crate::storage::file_pool::FilePool;
 use crate::storage::folder::{Folder, TIME_INDEX};
-use ottla_base::types::{Offset, Timestamp};
+use ottla_types::{Offset, Timestamp};
 use std::io;
 use std::sync::Arc;
 

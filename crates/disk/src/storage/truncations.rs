@@ -1,8 +1,8 @@
 //! Remembers where a segment was truncated. A response to a slow client refers to positions in the file, and other
 //! records may have been written there by the time it is sent.
 
-use ottla_base::locks::Mutex;
-use ottla_base::locks::atomic::{AtomicU32, Ordering};
+use ottla_system::locks::Mutex;
+use ottla_system::locks::atomic::{AtomicU32, Ordering};
 
 /// The truncations of one segment by this process. Most segments have none, and each takes a change of the leader or a repair.
 #[derive(Default)]

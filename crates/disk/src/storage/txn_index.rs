@@ -9,8 +9,8 @@
 use crate::storage::entry_file::EntryFile;
 use crate::storage::file_pool::FilePool;
 use crate::storage::folder::{Folder, TXN_INDEX};
-use ottla_base::locks::Mutex;
-use ottla_base::types::{Offset, ProducerId, part};
+use ottla_system::locks::Mutex;
+use ottla_types::{Offset, ProducerId, part};
 use std::io;
 use std::sync::Arc;
 
@@ -227,7 +227,7 @@ pub fn decode(bytes: &[u8; ENTRY]) -> Option<AbortedTxn> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_base::system::Scratch;
+    use ottla_system::Scratch;
 
     /// 1,000 short transactions, and a long one that began before them and ends after the first 700.
     fn index() -> (Scratch, TxnIndex, Vec<AbortedTxn>) {

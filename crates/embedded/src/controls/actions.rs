@@ -5,9 +5,6 @@ use crate::controls::{Answer, cluster, groups};
 use crate::error::Error;
 use crate::nodes::NodeAction;
 use crate::nodes::{Nodes, TIMEOUT, retry};
-use ottla_base::json::Json;
-use ottla_base::topics::{CONSUMER_OFFSETS, TRANSACTION_STATE};
-use ottla_base::types::{ErrorCode, NodeId, PartitionId};
 use ottla_decisions::metadata::{Image, Partition, Topic};
 use ottla_messages::alter_partition_reassignments_request::{
     AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
@@ -19,6 +16,9 @@ use ottla_messages::find_coordinator_request::FindCoordinatorRequest;
 use ottla_messages::init_producer_id_request::InitProducerIdRequest;
 use ottla_messages::{Message, Request};
 use ottla_node::coordinator::partition_of;
+use ottla_text::json::Json;
+use ottla_types::topics::{CONSUMER_OFFSETS, TRANSACTION_STATE};
+use ottla_types::{ErrorCode, NodeId, PartitionId};
 use std::sync::Arc;
 
 const NAMES: &str =

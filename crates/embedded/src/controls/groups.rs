@@ -5,9 +5,6 @@ use crate::controls::actions::{Key, coordinator};
 use crate::controls::input::{Input, Refusal};
 use crate::nodes::{Nodes, retry};
 use compact_str::CompactString;
-use ottla_base::json::Json;
-use ottla_base::record::batch::batches;
-use ottla_base::types::{NodeId, Offset, PartitionId};
 use ottla_decisions::metadata::Topic;
 use ottla_messages::Message;
 use ottla_messages::consumer_group_describe_request::ConsumerGroupDescribeRequest;
@@ -25,6 +22,9 @@ use ottla_messages::streams_group_describe_response::DescribedGroup as Described
 use ottla_messages::wire::Reader;
 use ottla_messages::writer::Records;
 use ottla_node::broker::NodeAccess;
+use ottla_records::batch::batches;
+use ottla_text::json::Json;
+use ottla_types::{NodeId, Offset, PartitionId};
 use std::collections::{BTreeMap, BTreeSet};
 
 const STATES: [&str; 7] = [

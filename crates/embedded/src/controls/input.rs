@@ -1,8 +1,8 @@
 //! The parameters of a call, and the errors that name them.
 
 use crate::error::Error;
-use ottla_base::json::Json;
-use ottla_base::percent;
+use ottla_text::json::Json;
+use ottla_text::percent;
 use std::fmt::Display;
 use std::ops::RangeInclusive;
 use std::str::FromStr;

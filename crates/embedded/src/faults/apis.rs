@@ -7,10 +7,10 @@ mod reading;
 
 use crate::faults::request::{Api, Faultable, Field, Filter, Target};
 use compact_str::CompactString;
-use ottla_base::types::{ErrorCode, Uuid};
 use ottla_messages::Failing;
 use ottla_messages::*;
 use ottla_node::broker::Intercepted;
+use ottla_types::{ErrorCode, Uuid};
 
 macro_rules! apis {
     ($($module:ident::$request:ident,)*) => {

@@ -5,11 +5,11 @@
 //! down much. The choice depends on the seed and on the order of requests, but not on time or on names.
 
 use crate::faults::{Action, Fault, Target};
-use ottla_base::system::seeded::SplitMix;
-use ottla_base::types::ErrorCode::{
+use ottla_types::ErrorCode::{
     ConcurrentTransactions, CoordinatorLoadInProgress, CoordinatorNotAvailable, NotCoordinator, NotLeaderOrFollower,
     RequestTimedOut,
 };
+use ottla_types::seeded::SplitMix;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};

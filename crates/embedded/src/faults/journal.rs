@@ -2,7 +2,7 @@
 
 use crate::faults::{Fault, Sender, Target};
 use compact_str::CompactString;
-use ottla_base::types::{ErrorCode, Timestamp};
+use ottla_types::{ErrorCode, Timestamp};
 use std::collections::VecDeque;
 
 const MAX_ENTRIES: usize = 10_000;

@@ -3,14 +3,14 @@
 use crate::faults::{APIS, Sender};
 use bytes::Bytes;
 use compact_str::CompactString;
-use ottla_base::protocol::any_request::AnyAnswer;
-use ottla_base::protocol::header;
-use ottla_base::protocol::header::Prefix;
-use ottla_base::types::{ErrorCode, NodeId, PartitionId, Uuid};
 use ottla_decisions::metadata::Image;
 use ottla_messages::wire::Reader;
 use ottla_messages::{Message, Request};
 use ottla_node::broker::{Answer, Intercepted, NodeAccess};
+use ottla_types::protocol::any_request::AnyAnswer;
+use ottla_types::protocol::header;
+use ottla_types::protocol::header::Prefix;
+use ottla_types::{ErrorCode, NodeId, PartitionId, Uuid};
 
 /// A part of a request that can fail by itself: a partition, a topic, a group, or all of it.
 #[derive(Clone, Default)]

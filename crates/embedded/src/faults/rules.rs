@@ -2,10 +2,10 @@
 
 use crate::faults::{Api, Field, Target};
 use compact_str::CompactString;
-use ottla_base::config::registry;
-use ottla_base::json::Json;
-use ottla_base::system::seeded::SplitMix;
-use ottla_base::types::{ErrorCode, NodeId, PartitionId};
+use ottla_config::registry;
+use ottla_text::json::Json;
+use ottla_types::seeded::SplitMix;
+use ottla_types::{ErrorCode, NodeId, PartitionId};
 use std::fmt;
 use std::time::Duration;
 

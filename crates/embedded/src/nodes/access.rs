@@ -2,11 +2,11 @@
 
 use crate::error::Error;
 use crate::nodes::{Nodes, TIMEOUT};
-use ottla_base::system::Instant;
-use ottla_base::types::NodeId;
 use ottla_decisions::metadata::Image;
 use ottla_messages::Request;
 use ottla_node::broker::NodeAccess;
+use ottla_system::Instant;
+use ottla_types::NodeId;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};

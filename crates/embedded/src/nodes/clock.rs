@@ -2,10 +2,10 @@
 
 use crate::error::Error;
 use crate::nodes::{NodeState, Nodes, TIMEOUT, retry};
-use ottla_base::system;
-use ottla_base::types::{NodeId, Timestamp};
 use ottla_messages::list_transactions_request::ListTransactionsRequest;
 use ottla_node::broker::ClockAdvance;
+use ottla_system as system;
+use ottla_types::{NodeId, Timestamp};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 

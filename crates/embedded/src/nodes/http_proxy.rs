@@ -5,9 +5,9 @@
 
 use crate::error::Error;
 use crate::nodes::links::HOST;
-use ottla_base::system;
-use ottla_base::system::{TcpListener, TcpStream};
-use ottla_base::types::NodeId;
+use ottla_system as system;
+use ottla_system::{TcpListener, TcpStream};
+use ottla_types::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;

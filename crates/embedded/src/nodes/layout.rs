@@ -4,13 +4,13 @@ use crate::builder::{Builder, MAX_BROKERS, MAX_CONTROLLERS};
 use crate::error::Error;
 use crate::nodes::links::{HOST, Links, Proxy};
 use crate::nodes::member::Member;
-use ottla_base::config::broker::{HTTP_CLIENT_LISTENER, HTTP_LISTENER};
-use ottla_base::config::{BrokerConfig, Properties, registry};
-use ottla_base::system::{PortReservation, Scratch, Tasks};
-use ottla_base::types::NodeId;
+use ottla_config::broker::{HTTP_CLIENT_LISTENER, HTTP_LISTENER};
+use ottla_config::{BrokerConfig, Properties, registry};
 use ottla_node::broker::{NodeError, NodeOptions};
 use ottla_node::format::{FormatError, Plan, World, folders, format_folders};
 use ottla_node::logging::Logging;
+use ottla_system::{PortReservation, Scratch, Tasks};
+use ottla_types::NodeId;
 use std::path::Path;
 use std::time::Duration;
 

@@ -7,9 +7,9 @@
 //! Each node advertises the port of a proxy (`Proxy`) to the other nodes. The proxy knows the node behind it, and learns
 //! the calling node from the client id in the first request. Clients connect to the brokers directly.
 
-use ottla_base::system;
-use ottla_base::system::{SocketOptions, TcpListener, TcpStream};
-use ottla_base::types::NodeId;
+use ottla_system as system;
+use ottla_system::{SocketOptions, TcpListener, TcpStream};
+use ottla_types::NodeId;
 use std::collections::BTreeSet;
 use std::io;
 use std::net::Ipv4Addr;

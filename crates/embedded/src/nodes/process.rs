@@ -1,8 +1,8 @@
 //! A node that runs as a process of the program `ottla`, so that a kill is a real crash.
 
-use ottla_base::config::BrokerConfig;
-use ottla_base::system::Tasks;
+use ottla_config::BrokerConfig;
 use ottla_node::broker::{Listening, NodeError};
+use ottla_system::Tasks;
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, waitid};
 use std::fs::File;
 use std::io;

@@ -6,13 +6,13 @@
 use crate::error::Error;
 use crate::nodes::clock::last_millisecond;
 use crate::nodes::{NodeState, Nodes, STOP_TIMEOUT};
-use ottla_base::clock::{ClockAdvances, milliseconds};
-use ottla_base::config::properties;
-use ottla_base::system;
-use ottla_base::system::Scratch;
+use ottla_config::properties;
 use ottla_decisions::metadata::{Image, Partition};
 use ottla_messages::elect_leaders_request::ElectLeadersRequest;
 use ottla_node::format::folders;
+use ottla_system as system;
+use ottla_system::Scratch;
+use ottla_types::clock::{ClockAdvances, milliseconds};
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -229,7 +229,10 @@ impl Nodes {
 
     /// Also checks that the snapshot fits these nodes.
     fn read_description(&self, snapshot: &Path) -> Result<Description, Error> {
-        let description = properties::load(&snapshot.join(DESCRIPTION)).map_err(|error| unusable(snapshot, error))?;
+        let file = snapshot.join(DESCRIPTION);
+        let unreadable = |error| unusable(snapshot, format!("cannot read {}: {error}", file.display()));
+        let text = fs::read_to_string(&file).map_err(unreadable)?;
+        let description = properties::parse(&text).map_err(|error| unusable(snapshot, error))?;
         let value = |key| description.get(key).map_or("", String::as_str);
         if value("log.dirs") != self.names_of_log_dirs() {
             let reason = format!(

@@ -6,12 +6,12 @@ use crate::api_common::auto_topics::image_with;
 use crate::api_common::transactional_ids::as_known;
 use crate::services::{ControllerAccess, Coordination, Metadata};
 use crate::session::context::Context;
-use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::transaction::SHARED_EPOCH;
 use ottla_messages::add_offsets_to_txn_request::AddOffsetsToTxnRequest;
 use ottla_messages::add_offsets_to_txn_response::AddOffsetsToTxnResponse;
 use ottla_messages::add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction};
+use ottla_types::ErrorCode;
 
 /// First version whose clients know PRODUCER_FENCED (KIP-588). Older ones get INVALID_PRODUCER_EPOCH.
 const FIRST_WITH_PRODUCER_FENCED: i16 = 2;

@@ -9,9 +9,6 @@ use crate::api_common::transactional_ids::as_known;
 use crate::coordinator::transactions::{failed, refused};
 use crate::services::{Coordination, Metadata};
 use crate::session::context::Context;
-use ottla_base::system::Tasks;
-use ottla_base::topics;
-use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::metadata::Image;
 use ottla_decisions::transaction::SHARED_EPOCH;
@@ -22,6 +19,9 @@ use ottla_messages::add_partitions_to_txn_request::{
 use ottla_messages::add_partitions_to_txn_response::{
     AddPartitionsToTxnResponse, AddPartitionsToTxnResult, AddPartitionsToTxnTopicResult,
 };
+use ottla_system::Tasks;
+use ottla_types::ErrorCode;
+use ottla_types::topics;
 use std::sync::Arc;
 
 /// First version that brokers send instead of producers.

@@ -5,11 +5,11 @@
 use crate::quorum::active_controller::Stopped;
 use crate::services::ControllerAccess;
 use crate::session::context::Context;
-use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::Operation;
 use ottla_decisions::controller::Refusal;
 use ottla_messages::add_raft_voter_request::AddRaftVoterRequest;
 use ottla_messages::add_raft_voter_response::AddRaftVoterResponse;
+use ottla_types::ErrorCode;
 
 pub async fn handle(
     cx: &Context,

@@ -6,12 +6,12 @@
 use crate::quorum::active_controller::Stopped;
 use crate::services::{ControllerAccess, ControllerRequest};
 use crate::session::context::Context;
-use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::Operation;
 use ottla_decisions::controller::{Caller, Controller, Moment, Outcome};
 use ottla_messages::alter_client_quotas_request;
 use ottla_messages::alter_client_quotas_request::AlterClientQuotasRequest;
 use ottla_messages::alter_client_quotas_response::{AlterClientQuotasResponse, EntityData, EntryData};
+use ottla_types::ErrorCode;
 
 pub async fn handle(
     cx: &Context,

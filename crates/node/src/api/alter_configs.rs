@@ -10,14 +10,14 @@ use crate::quorum::active_controller::Stopped;
 use crate::services::{ControllerAccess, ControllerRequest, Metadata};
 use crate::session::context::Context;
 use compact_str::CompactString;
-use ottla_base::config::alter::{Change, Operation};
-use ottla_base::config::{Properties, alter};
-use ottla_base::types::ErrorCode;
+use ottla_config::alter::{Change, Operation};
+use ottla_config::{Properties, alter};
 use ottla_decisions::auth::resource;
 use ottla_decisions::controller::{Caller, Controller, Moment, Outcome};
 use ottla_decisions::metadata::ResourceKind;
 use ottla_messages::alter_configs_request::{AlterConfigsRequest, AlterConfigsResource};
 use ottla_messages::alter_configs_response::{AlterConfigsResourceResponse, AlterConfigsResponse};
+use ottla_types::ErrorCode;
 
 pub async fn handle(
     cx: &Context,

@@ -7,7 +7,6 @@
 use crate::quorum::active_controller::Stopped;
 use crate::services::{ControllerAccess, ControllerRequest};
 use crate::session::context::Context;
-use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::Operation;
 use ottla_decisions::controller::{Caller, Controller, Moment, Outcome};
 use ottla_messages::alter_partition_reassignments_request::{
@@ -16,6 +15,7 @@ use ottla_messages::alter_partition_reassignments_request::{
 use ottla_messages::alter_partition_reassignments_response::{
     AlterPartitionReassignmentsResponse, ReassignablePartitionResponse, ReassignableTopicResponse,
 };
+use ottla_types::ErrorCode;
 
 pub async fn handle(
     cx: &Context,

@@ -5,13 +5,13 @@
 
 use crate::services::{Metadata, Partitions};
 use crate::session::context::Context;
-use ottla_base::blocking::may_take_long;
-use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_messages::alter_replica_log_dirs_request::AlterReplicaLogDirsRequest;
 use ottla_messages::alter_replica_log_dirs_response::{
     AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult, AlterReplicaLogDirsResponse,
 };
+use ottla_system::blocking::may_take_long;
+use ottla_types::ErrorCode;
 use std::collections::BTreeMap;
 use std::path::Path;
 use tokio::task::yield_now;

@@ -6,10 +6,6 @@ use crate::api_common::share_states::change_partitions;
 use crate::services::{ControllerAccess, Coordination, Metadata};
 use crate::session::context::Context;
 use compact_str::CompactString;
-use ottla_base::system::rules::{Rule, holds};
-use ottla_base::system::{Instant, spawn};
-use ottla_base::topics::SHARE_GROUP_STATE;
-use ottla_base::types::{ErrorCode, Offset, PartitionId, Uuid};
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::group::{PartitionSet, PartitionsChange};
 use ottla_decisions::share::{ShareError, ShareKey, StateOperation};
@@ -18,6 +14,10 @@ use ottla_messages::alter_share_group_offsets_response::{
     AlterShareGroupOffsetsResponse, AlterShareGroupOffsetsResponsePartition as PartitionResult,
     AlterShareGroupOffsetsResponseTopic as TopicResult,
 };
+use ottla_system::{Instant, spawn};
+use ottla_types::rules::{Rule, holds};
+use ottla_types::topics::SHARE_GROUP_STATE;
+use ottla_types::{ErrorCode, Offset, PartitionId, Uuid};
 use std::collections::BTreeMap;
 
 /// How many partitions are reset at the same time. They share their writes and flushes.

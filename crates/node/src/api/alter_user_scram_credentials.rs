@@ -7,13 +7,13 @@
 use crate::quorum::active_controller::Stopped;
 use crate::services::{ControllerAccess, ControllerRequest};
 use crate::session::context::Context;
-use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::Operation;
 use ottla_decisions::controller::{Caller, Controller, Moment, Outcome};
 use ottla_messages::alter_user_scram_credentials_request::AlterUserScramCredentialsRequest;
 use ottla_messages::alter_user_scram_credentials_response::{
     AlterUserScramCredentialsResponse, AlterUserScramCredentialsResult,
 };
+use ottla_types::ErrorCode;
 use std::collections::BTreeSet;
 
 pub async fn handle(

@@ -10,13 +10,13 @@ use crate::api::{APIS, IntoOutcome, TELEMETRY};
 use crate::services::{ControllerAccess, Metadata, Process};
 use crate::session::context::Context;
 use crate::session::outcome::Outcome;
-use ottla_base::protocol::header::Prefix;
-use ottla_base::types::ErrorCode;
 use ottla_decisions::metadata::feature;
 use ottla_messages::api_versions_request::ApiVersionsRequest;
 use ottla_messages::api_versions_response::{
     ApiVersion, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,
 };
+use ottla_types::ErrorCode;
+use ottla_types::protocol::header::Prefix;
 
 /// The node id in a request that does not say which node it is meant for.
 const ANY_NODE: i32 = -1;

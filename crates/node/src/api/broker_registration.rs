@@ -7,9 +7,9 @@ use crate::api_common::quorum_requests;
 use crate::quorum::active_controller::Stopped;
 use crate::services::{ControllerAccess, Process};
 use crate::session::context::Context;
-use ottla_base::system::Instant;
 use ottla_messages::broker_registration_request::BrokerRegistrationRequest;
 use ottla_messages::broker_registration_response::BrokerRegistrationResponse;
+use ottla_system::Instant;
 
 pub async fn handle(
     cx: &Context,

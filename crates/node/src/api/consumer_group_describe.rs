@@ -4,11 +4,11 @@
 use crate::api_common::duplicates::each_once;
 use crate::services::{Coordination, Metadata, only};
 use crate::session::context::Context;
-use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::group::Command;
 use ottla_messages::consumer_group_describe_request::ConsumerGroupDescribeRequest;
 use ottla_messages::consumer_group_describe_response::{ConsumerGroupDescribeResponse, DescribedGroup};
+use ottla_types::ErrorCode;
 use std::collections::BTreeSet;
 
 pub async fn handle(

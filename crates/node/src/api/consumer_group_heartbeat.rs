@@ -5,13 +5,13 @@
 
 use crate::services::{Coordination, Metadata, Process, only};
 use crate::session::context::Context;
-use ottla_base::blocking::may_take_long;
-use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::group;
 use ottla_decisions::group::Command;
 use ottla_messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
 use ottla_messages::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
+use ottla_system::blocking::may_take_long;
+use ottla_types::ErrorCode;
 
 /// From this version on, members choose their ids.
 const CLIENT_CHOOSES_ID: i16 = 1;

@@ -7,11 +7,11 @@ use crate::api_common::acls;
 use crate::services::{ClientSecurity, ControllerAccess, ControllerRequest};
 use crate::session::context::Context;
 use crate::session::outcome::Reply;
-use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::Operation;
 use ottla_decisions::controller::{Caller, Controller, Moment, Outcome};
 use ottla_messages::create_acls_request::CreateAclsRequest;
 use ottla_messages::create_acls_response::{AclCreationResult, CreateAclsResponse};
+use ottla_types::ErrorCode;
 
 pub async fn handle(
     cx: &Context,

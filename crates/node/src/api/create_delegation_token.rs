@@ -8,12 +8,12 @@ use crate::api_common::delegation_tokens::{NO_TIME, may_ask};
 use crate::quorum::active_controller::Stopped;
 use crate::services::{ControllerAccess, ControllerRequest};
 use crate::session::context::Context;
-use ottla_base::protocol::principal::Principal;
-use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::controller::{Caller, Controller, Moment, Outcome};
 use ottla_messages::create_delegation_token_request::CreateDelegationTokenRequest;
 use ottla_messages::create_delegation_token_response::CreateDelegationTokenResponse;
+use ottla_types::ErrorCode;
+use ottla_types::protocol::principal::Principal;
 
 pub async fn handle(
     cx: &Context,

@@ -7,11 +7,11 @@
 use crate::quorum::active_controller::Stopped;
 use crate::services::{ControllerAccess, ControllerRequest};
 use crate::session::context::Context;
-use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::Operation;
 use ottla_decisions::controller::{Caller, Controller, Moment, Outcome};
 use ottla_messages::create_topics_request::CreateTopicsRequest;
 use ottla_messages::create_topics_response::{CreatableTopicResult, CreateTopicsResponse};
+use ottla_types::ErrorCode;
 
 pub async fn handle(
     cx: &Context,

@@ -7,12 +7,12 @@ use crate::services::{ClientSecurity, ControllerAccess, ControllerRequest};
 use crate::session::context::Context;
 use crate::session::outcome::Reply;
 use compact_str::CompactString;
-use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::filter::Filter;
 use ottla_decisions::auth::resource::Operation;
 use ottla_decisions::controller::{Caller, Controller, Moment, Outcome};
 use ottla_messages::delete_acls_request::{DeleteAclsFilter, DeleteAclsRequest};
 use ottla_messages::delete_acls_response::{DeleteAclsFilterResult, DeleteAclsResponse};
+use ottla_types::ErrorCode;
 
 pub async fn handle(
     cx: &Context,

@@ -7,11 +7,11 @@ use crate::api_common::share_states::delete_states;
 use crate::services::{Coordination, only};
 use crate::session::context::Context;
 use compact_str::CompactString;
-use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::group::Command;
 use ottla_messages::delete_groups_request::DeleteGroupsRequest;
 use ottla_messages::delete_groups_response::{DeletableGroupResult, DeleteGroupsResponse};
+use ottla_types::ErrorCode;
 
 pub async fn handle(cx: &Context, coordinators: &Coordination, request: DeleteGroupsRequest) -> DeleteGroupsResponse {
     let (mut results, mut denied) = (Vec::new(), Vec::new());

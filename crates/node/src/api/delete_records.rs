@@ -15,16 +15,16 @@ use crate::replication::partition::Partition;
 use crate::services::{Metadata, Partitions};
 use crate::session::context::Context;
 use compact_str::CompactString;
-use ottla_base::clock::milliseconds;
-use ottla_base::system::{Instant, spawn_blocking};
-use ottla_base::topics;
-use ottla_base::types::{ErrorCode, Offset, PartitionId};
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::metadata::Image;
 use ottla_messages::delete_records_request::DeleteRecordsRequest;
 use ottla_messages::delete_records_response::{
     DeleteRecordsPartitionResult, DeleteRecordsResponse, DeleteRecordsTopicResult,
 };
+use ottla_system::{Instant, spawn_blocking};
+use ottla_types::clock::milliseconds;
+use ottla_types::topics;
+use ottla_types::{ErrorCode, Offset, PartitionId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::time::timeout_at;

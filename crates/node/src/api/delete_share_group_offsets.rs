@@ -4,13 +4,13 @@ use crate::api_common::duplicates::each_once;
 use crate::api_common::share_states::delete_states;
 use crate::services::{Coordination, Metadata};
 use crate::session::context::Context;
-use ottla_base::types::{ErrorCode, Uuid};
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::share::ShareError;
 use ottla_messages::delete_share_group_offsets_request::DeleteShareGroupOffsetsRequest;
 use ottla_messages::delete_share_group_offsets_response::{
     DeleteShareGroupOffsetsResponse, DeleteShareGroupOffsetsResponseTopic as TopicResult,
 };
+use ottla_types::{ErrorCode, Uuid};
 
 pub async fn handle(
     cx: &Context,

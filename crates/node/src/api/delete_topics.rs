@@ -5,11 +5,11 @@
 use crate::quorum::active_controller::Stopped;
 use crate::services::{ControllerAccess, ControllerRequest};
 use crate::session::context::Context;
-use ottla_base::types::{ErrorCode, Uuid};
 use ottla_decisions::auth::resource::Operation;
 use ottla_decisions::controller::{Caller, Controller, Moment, Outcome};
 use ottla_messages::delete_topics_request::DeleteTopicsRequest;
 use ottla_messages::delete_topics_response::{DeletableTopicResult, DeleteTopicsResponse};
+use ottla_types::{ErrorCode, Uuid};
 
 pub async fn handle(
     cx: &Context,

@@ -8,10 +8,10 @@ use crate::services::{ClientSecurity, Metadata};
 use crate::session::context::Context;
 use crate::session::outcome::Reply;
 use compact_str::CompactString;
-use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_messages::describe_acls_request::DescribeAclsRequest;
 use ottla_messages::describe_acls_response::{AclDescription, DescribeAclsResource, DescribeAclsResponse};
+use ottla_types::ErrorCode;
 use std::collections::BTreeMap;
 
 pub async fn handle(

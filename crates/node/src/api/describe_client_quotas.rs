@@ -7,11 +7,11 @@
 use crate::services::Metadata;
 use crate::session::context::Context;
 use compact_str::CompactString;
-use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::metadata::QuotaEntity;
 use ottla_messages::describe_client_quotas_request::{ComponentData, DescribeClientQuotasRequest};
 use ottla_messages::describe_client_quotas_response::{DescribeClientQuotasResponse, EntityData, EntryData, ValueData};
+use ottla_types::ErrorCode;
 use std::collections::BTreeMap;
 
 pub async fn handle(

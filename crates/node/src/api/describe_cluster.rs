@@ -3,11 +3,11 @@
 
 use crate::services::{ControllerAccess, Metadata};
 use crate::session::context::Context;
-use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::metadata::Image;
 use ottla_messages::describe_cluster_request::DescribeClusterRequest;
 use ottla_messages::describe_cluster_response::{DescribeClusterBroker, DescribeClusterResponse};
+use ottla_types::ErrorCode;
 
 /// Kafka's codes for the type of an endpoint.
 const BROKERS: i8 = 1;

@@ -7,9 +7,8 @@
 use crate::services::{Metadata, Process};
 use crate::session::context::Context;
 use compact_str::{CompactString, ToCompactString};
-use ottla_base::config::describe::{Entry, Synonym};
-use ottla_base::config::{ConfigError, describe, loggers};
-use ottla_base::types::ErrorCode;
+use ottla_config::describe::{Entry, Synonym};
+use ottla_config::{ConfigError, describe, loggers};
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::controller::check_topic_name;
 use ottla_decisions::metadata::{Image, ResourceKind};
@@ -17,6 +16,7 @@ use ottla_messages::describe_configs_request::{DescribeConfigsRequest, DescribeC
 use ottla_messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResponse, DescribeConfigsResult, DescribeConfigsSynonym,
 };
+use ottla_types::ErrorCode;
 use std::collections::HashSet;
 use tokio::task::yield_now;
 

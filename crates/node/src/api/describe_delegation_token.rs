@@ -3,7 +3,6 @@
 use crate::api_common::delegation_tokens::may_ask;
 use crate::services::Metadata;
 use crate::session::context::Context;
-use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::auth::tokens::{Secret, concerned, parts};
 use ottla_decisions::metadata::DelegationToken;
@@ -11,6 +10,7 @@ use ottla_messages::describe_delegation_token_request::DescribeDelegationTokenRe
 use ottla_messages::describe_delegation_token_response::{
     DescribeDelegationTokenResponse, DescribedDelegationToken, DescribedDelegationTokenRenewer,
 };
+use ottla_types::ErrorCode;
 use std::collections::HashSet;
 
 pub async fn handle(

@@ -5,11 +5,11 @@
 use crate::api_common::duplicates::each_once;
 use crate::services::{Coordination, only};
 use crate::session::context::Context;
-use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::group::Command;
 use ottla_messages::describe_groups_request::DescribeGroupsRequest;
 use ottla_messages::describe_groups_response::{DescribeGroupsResponse, DescribedGroup};
+use ottla_types::ErrorCode;
 
 pub async fn handle(
     cx: &Context,

@@ -10,8 +10,6 @@ use crate::replication::replica_manager::DirInfo;
 use crate::services::{Metadata, Partitions};
 use crate::session::context::Context;
 use compact_str::CompactString;
-use ottla_base::system::spawn_blocking;
-use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::metadata::MetadataVersion;
 use ottla_messages::Failing;
@@ -19,6 +17,8 @@ use ottla_messages::describe_log_dirs_request::DescribeLogDirsRequest;
 use ottla_messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResponse, DescribeLogDirsResult, DescribeLogDirsTopic, TierUsage,
 };
+use ottla_system::spawn_blocking;
+use ottla_types::ErrorCode;
 use std::collections::{BTreeMap, HashSet};
 
 pub async fn handle(

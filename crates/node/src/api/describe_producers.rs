@@ -7,7 +7,6 @@
 use crate::services::{Metadata, Partitions};
 use crate::session::context::Context;
 use compact_str::CompactString;
-use ottla_base::types::{ErrorCode, Offset};
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::controller::check_topic_name;
 use ottla_decisions::metadata::Image;
@@ -15,6 +14,7 @@ use ottla_messages::describe_producers_request::DescribeProducersRequest;
 use ottla_messages::describe_producers_response::{
     DescribeProducersResponse, PartitionResponse, ProducerState, TopicResponse,
 };
+use ottla_types::{ErrorCode, Offset};
 use std::collections::HashSet;
 
 /// Start offset of the transaction for a producer that has no open transaction.

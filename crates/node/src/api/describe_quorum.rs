@@ -6,10 +6,10 @@
 use crate::quorum::active_controller::Stopped;
 use crate::services::ControllerAccess;
 use crate::session::context::Context;
-use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::Operation;
 use ottla_messages::describe_quorum_request::DescribeQuorumRequest;
 use ottla_messages::describe_quorum_response::DescribeQuorumResponse;
+use ottla_types::ErrorCode;
 
 pub async fn handle(
     cx: &Context,

@@ -6,8 +6,6 @@ use crate::api_common::share_states::change_partitions;
 use crate::services::{Coordination, Metadata};
 use crate::session::context::Context;
 use compact_str::CompactString;
-use ottla_base::system::Instant;
-use ottla_base::types::{ErrorCode, PartitionId};
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::group::PartitionsChange;
 use ottla_decisions::share::{ShareError, ShareKey, StateOperation};
@@ -19,6 +17,8 @@ use ottla_messages::describe_share_group_offsets_response::{
     DescribeShareGroupOffsetsResponsePartition as DescribedPartition,
     DescribeShareGroupOffsetsResponseTopic as DescribedTopic,
 };
+use ottla_system::Instant;
+use ottla_types::{ErrorCode, PartitionId};
 use std::collections::HashSet;
 
 pub async fn handle(

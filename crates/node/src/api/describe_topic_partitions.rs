@@ -9,8 +9,6 @@ use crate::services::Metadata;
 use crate::session::context::Context;
 use crate::session::outcome::Reply;
 use compact_str::CompactString;
-use ottla_base::topics;
-use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::controller::check_topic_name;
 use ottla_decisions::metadata::{Image, Topic};
@@ -19,6 +17,8 @@ use ottla_messages::describe_topic_partitions_response::{
     Cursor, DescribeTopicPartitionsResponse, DescribeTopicPartitionsResponsePartition,
     DescribeTopicPartitionsResponseTopic,
 };
+use ottla_types::ErrorCode;
+use ottla_types::topics;
 use std::collections::BTreeSet;
 
 type Response = DescribeTopicPartitionsResponse;

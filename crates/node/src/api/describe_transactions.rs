@@ -4,11 +4,11 @@ use crate::api_common::duplicates::each_once;
 use crate::services::{Coordination, Metadata};
 use crate::session::context::Context;
 use compact_str::CompactString;
-use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::transaction::{Command, Reply};
 use ottla_messages::describe_transactions_request::DescribeTransactionsRequest;
 use ottla_messages::describe_transactions_response::{DescribeTransactionsResponse, TransactionState};
+use ottla_types::ErrorCode;
 
 pub async fn handle(
     cx: &Context,

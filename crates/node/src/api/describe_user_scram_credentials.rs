@@ -3,13 +3,13 @@
 use crate::services::Metadata;
 use crate::session::context::Context;
 use compact_str::CompactString;
-use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::metadata::Image;
 use ottla_messages::describe_user_scram_credentials_request::DescribeUserScramCredentialsRequest;
 use ottla_messages::describe_user_scram_credentials_response::{
     CredentialInfo, DescribeUserScramCredentialsResponse, DescribeUserScramCredentialsResult,
 };
+use ottla_types::ErrorCode;
 use std::collections::BTreeMap;
 
 /// SCRAM-SHA-256 and SCRAM-SHA-512.

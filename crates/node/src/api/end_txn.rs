@@ -9,11 +9,11 @@
 use crate::api_common::transactional_ids::{as_known, producer_after};
 use crate::services::{Coordination, Metadata};
 use crate::session::context::Context;
-use ottla_base::types::{ErrorCode, NO_PRODUCER_ID};
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::transaction::{Command, End, NO_EPOCH, OWN_EPOCHS, Producer, SHARED_EPOCH};
 use ottla_messages::end_txn_request::EndTxnRequest;
 use ottla_messages::end_txn_response::EndTxnResponse;
+use ottla_types::{ErrorCode, NO_PRODUCER_ID};
 
 /// First version whose clients know PRODUCER_FENCED (KIP-588). Older ones get INVALID_PRODUCER_EPOCH.
 const FIRST_WITH_PRODUCER_FENCED: i16 = 2;

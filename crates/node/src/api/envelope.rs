@@ -10,12 +10,12 @@ use crate::session::context::Context;
 use crate::session::outcome::{Outcome, Reply};
 use crate::session::peer::Peer;
 use bytes::{Bytes, BytesMut};
-use ottla_base::protocol::header::Prefix;
-use ottla_base::protocol::principal::Principal;
-use ottla_base::types::ErrorCode;
 use ottla_messages::envelope_request::EnvelopeRequest;
 use ottla_messages::envelope_response::EnvelopeResponse;
 use ottla_messages::writer::Part;
+use ottla_types::ErrorCode;
+use ottla_types::protocol::header::Prefix;
+use ottla_types::protocol::principal::Principal;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 

@@ -21,9 +21,6 @@ use crate::replication::session::{Fetch, FetchKind, FetchPartition, Key, NO_SESS
 use crate::services::{Metadata, Partitions};
 use crate::session::context::Context;
 use compact_str::CompactString;
-use ottla_base::blocking::may_take_long;
-use ottla_base::clock::milliseconds;
-use ottla_base::types::{ErrorCode, NodeId, Uuid};
 use ottla_decisions::auth::authorizer::Permissions;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::metadata::{Image, Topic};
@@ -32,6 +29,9 @@ use ottla_messages::fetch_response::{
     FetchResponse, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
 };
 use ottla_messages::writer::Records;
+use ottla_system::blocking::may_take_long;
+use ottla_types::clock::milliseconds;
+use ottla_types::{ErrorCode, NodeId, Uuid};
 use std::borrow::Cow;
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -8,13 +8,13 @@ use crate::api_common::auto_topics::image_with;
 use crate::services::{ControllerAccess, Coordination, Metadata};
 use crate::session::context::Context;
 use compact_str::CompactString;
-use ottla_base::topics::SHARE_GROUP_STATE;
-use ottla_base::types::{ErrorCode, NodeId};
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::metadata::Image;
 use ottla_decisions::share::ShareKey;
 use ottla_messages::find_coordinator_request::FindCoordinatorRequest;
 use ottla_messages::find_coordinator_response::{Coordinator, FindCoordinatorResponse};
+use ottla_types::topics::SHARE_GROUP_STATE;
+use ottla_types::{ErrorCode, NodeId};
 use std::sync::Arc;
 use tokio::sync::OnceCell;
 

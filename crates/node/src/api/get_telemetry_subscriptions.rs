@@ -3,10 +3,10 @@
 use crate::services::{Metadata, Process};
 use crate::session::context::Context;
 use crate::session::telemetry::Subscription;
-use ottla_base::types::Uuid;
 use ottla_messages::Failing;
 use ottla_messages::get_telemetry_subscriptions_request::GetTelemetrySubscriptionsRequest;
 use ottla_messages::get_telemetry_subscriptions_response::GetTelemetrySubscriptionsResponse;
+use ottla_types::Uuid;
 
 /// The accepted compression types: zstd, lz4, gzip and snappy.
 const COMPRESSIONS: [i8; 4] = [4, 3, 1, 2];

@@ -5,11 +5,11 @@
 
 use crate::services::{Coordination, only};
 use crate::session::context::Context;
-use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::group::Command;
 use ottla_messages::heartbeat_request::HeartbeatRequest;
 use ottla_messages::heartbeat_response::HeartbeatResponse;
+use ottla_types::ErrorCode;
 
 pub async fn handle(cx: &Context, coordinators: &Coordination, request: HeartbeatRequest) -> HeartbeatResponse {
     if !cx.allows(Operation::Read, Resource::Group(&request.group_id)) {

@@ -10,9 +10,8 @@ use crate::quorum::active_controller::Stopped;
 use crate::services::{ControllerAccess, ControllerRequest, Metadata, Process};
 use crate::session::context::Context;
 use compact_str::CompactString;
-use ottla_base::config::alter::{Change, Operation};
-use ottla_base::config::{ConfigError, alter, loggers};
-use ottla_base::types::ErrorCode;
+use ottla_config::alter::{Change, Operation};
+use ottla_config::{ConfigError, alter, loggers};
 use ottla_decisions::auth::resource;
 use ottla_decisions::controller::{Caller, Controller, Moment, Outcome};
 use ottla_decisions::metadata::ResourceKind;
@@ -20,6 +19,7 @@ use ottla_messages::incremental_alter_configs_request::{AlterConfigsResource, In
 use ottla_messages::incremental_alter_configs_response::{
     AlterConfigsResourceResponse, IncrementalAlterConfigsResponse,
 };
+use ottla_types::ErrorCode;
 
 pub async fn handle(
     cx: &Context,

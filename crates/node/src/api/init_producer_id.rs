@@ -7,11 +7,11 @@
 use crate::api_common::transactional_ids::{as_known, producer_after};
 use crate::services::{Coordination, Metadata};
 use crate::session::context::Context;
-use ottla_base::types::{ErrorCode, NO_PRODUCER_ID};
 use ottla_decisions::auth::resource::{Operation, Resource, ResourceType};
 use ottla_decisions::transaction::{Begin, Command, NO_EPOCH, NO_TIMEOUT, Producer};
 use ottla_messages::init_producer_id_request::InitProducerIdRequest;
 use ottla_messages::init_producer_id_response::InitProducerIdResponse;
+use ottla_types::{ErrorCode, NO_PRODUCER_ID};
 
 /// First version whose clients know PRODUCER_FENCED (KIP-588). Older ones get INVALID_PRODUCER_EPOCH.
 const FIRST_WITH_PRODUCER_FENCED: i16 = 4;

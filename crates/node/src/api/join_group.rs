@@ -7,11 +7,11 @@
 use crate::services::{Coordination, Process, only};
 use crate::session::context::Context;
 use compact_str::CompactString;
-use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::group::Command;
 use ottla_messages::join_group_request::JoinGroupRequest;
 use ottla_messages::join_group_response::JoinGroupResponse;
+use ottla_types::ErrorCode;
 
 /// Clients offer a few protocols. Millions would delay all other groups of the coordinator.
 const MAX_PROTOCOLS: usize = 100_000;

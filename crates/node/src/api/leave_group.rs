@@ -5,11 +5,11 @@
 
 use crate::services::{Coordination, only};
 use crate::session::context::Context;
-use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::group::Command;
 use ottla_messages::leave_group_request::LeaveGroupRequest;
 use ottla_messages::leave_group_response::LeaveGroupResponse;
+use ottla_types::ErrorCode;
 
 pub async fn handle(cx: &Context, coordinators: &Coordination, request: LeaveGroupRequest) -> LeaveGroupResponse {
     let refuse = |error: ErrorCode| LeaveGroupResponse {

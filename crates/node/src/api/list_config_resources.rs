@@ -4,12 +4,12 @@
 use crate::services::Metadata;
 use crate::session::context::Context;
 use compact_str::{CompactString, ToCompactString};
-use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::metadata::ResourceKind;
 use ottla_messages::Failing;
 use ottla_messages::list_config_resources_request::ListConfigResourcesRequest;
 use ottla_messages::list_config_resources_response::{ConfigResource, ListConfigResourcesResponse};
+use ottla_types::ErrorCode;
 
 /// In the order in which Kafka lists them.
 const ALL: [ResourceKind; 5] = [

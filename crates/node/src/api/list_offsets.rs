@@ -6,16 +6,16 @@
 use crate::replication::partition::{FetchIsolation, Partition, Position};
 use crate::services::{Metadata, Partitions};
 use crate::session::context::Context;
-use ottla_base::clock::milliseconds;
-use ottla_base::critical_task;
-use ottla_base::system::{Instant, Tasks, spawn_blocking};
-use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::metadata::Image;
 use ottla_messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest};
 use ottla_messages::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsResponse, ListOffsetsTopicResponse,
 };
+use ottla_system::critical_task;
+use ottla_system::{Instant, Tasks, spawn_blocking};
+use ottla_types::ErrorCode;
+use ottla_types::clock::milliseconds;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;

@@ -3,13 +3,13 @@
 use crate::quorum::active_controller::Stopped;
 use crate::services::{ControllerAccess, ControllerRequest};
 use crate::session::context::Context;
-use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::Operation;
 use ottla_decisions::controller::{Caller, Controller, Moment, Outcome};
 use ottla_messages::list_partition_reassignments_request::ListPartitionReassignmentsRequest;
 use ottla_messages::list_partition_reassignments_response::{
     ListPartitionReassignmentsResponse, OngoingPartitionReassignment, OngoingTopicReassignment,
 };
+use ottla_types::ErrorCode;
 
 pub async fn handle(
     cx: &Context,

@@ -5,14 +5,14 @@
 
 use crate::services::Coordination;
 use crate::session::context::Context;
-use ottla_base::blocking::may_take_long;
-use ottla_base::system::spawn_blocking;
-use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::group::consumer::Pattern;
 use ottla_decisions::transaction::{Filter, Listed, TransactionStatus};
 use ottla_messages::list_transactions_request::ListTransactionsRequest;
 use ottla_messages::list_transactions_response::{ListTransactionsResponse, TransactionState};
+use ottla_system::blocking::may_take_long;
+use ottla_system::spawn_blocking;
+use ottla_types::ErrorCode;
 use std::sync::Arc;
 
 pub async fn handle(

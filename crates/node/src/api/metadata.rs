@@ -8,8 +8,6 @@ use crate::api_common::auto_topics::creatable;
 use crate::services::{ControllerAccess, Metadata};
 use crate::session::context::Context;
 use compact_str::CompactString;
-use ottla_base::topics;
-use ottla_base::types::{ErrorCode, Uuid};
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::controller::check_topic_name;
 use ottla_decisions::metadata::{Image, Partition, Topic};
@@ -17,6 +15,8 @@ use ottla_messages::metadata_request::MetadataRequest;
 use ottla_messages::metadata_response::{
     MetadataResponse, MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
+use ottla_types::topics;
+use ottla_types::{ErrorCode, Uuid};
 use std::collections::BTreeSet;
 
 pub async fn handle(

@@ -8,7 +8,6 @@ use crate::api_common::rows::Rows;
 use crate::services::{Coordination, Metadata, only};
 use crate::session::context::Context;
 use compact_str::CompactString;
-use ottla_base::types::{ErrorCode, Uuid};
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::group::{Command, answer_to_commit};
 use ottla_decisions::metadata::Image;
@@ -18,6 +17,7 @@ use ottla_messages::offset_commit_request::{
 use ottla_messages::offset_commit_response::{
     OffsetCommitResponse, OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
+use ottla_types::{ErrorCode, Uuid};
 use std::sync::Arc;
 
 const FIRST_VERSION_WITH_IDS: i16 = 10;

@@ -7,13 +7,13 @@ use crate::api_common::rows::Rows;
 use crate::services::{Coordination, Metadata, only};
 use crate::session::context::Context;
 use compact_str::CompactString;
-use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::group::Command;
 use ottla_messages::offset_delete_request::{OffsetDeleteRequest, OffsetDeleteRequestTopic};
 use ottla_messages::offset_delete_response::{
     OffsetDeleteResponse, OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
 };
+use ottla_types::ErrorCode;
 
 pub async fn handle(
     cx: &Context,

@@ -9,7 +9,6 @@
 use crate::services::{Coordination, Metadata, only};
 use crate::session::context::Context;
 use compact_str::CompactString;
-use ottla_base::types::{ErrorCode, PartitionId, Uuid};
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::group::{Command, Stability};
 use ottla_decisions::metadata::Image;
@@ -20,6 +19,7 @@ use ottla_messages::offset_fetch_response::{
     OffsetFetchResponse, OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions,
     OffsetFetchResponseTopic, OffsetFetchResponseTopics,
 };
+use ottla_types::{ErrorCode, PartitionId, Uuid};
 use std::collections::{HashMap, HashSet};
 
 /// First version that can ask for several groups at once (KIP-709).

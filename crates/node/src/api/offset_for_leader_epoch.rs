@@ -7,13 +7,13 @@
 
 use crate::services::{Metadata, Partitions};
 use crate::session::context::Context;
-use ottla_base::types::{ErrorCode, LeaderEpoch, Offset};
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::metadata::Image;
 use ottla_messages::offset_for_leader_epoch_request::{OffsetForLeaderEpochRequest, OffsetForLeaderPartition};
 use ottla_messages::offset_for_leader_epoch_response::{
     EpochEndOffset, OffsetForLeaderEpochResponse, OffsetForLeaderTopicResult,
 };
+use ottla_types::{ErrorCode, LeaderEpoch, Offset};
 use tokio::task::coop::consume_budget;
 
 pub async fn handle(

@@ -28,14 +28,6 @@ use crate::session::peer::Peer;
 use crate::session::refused_batches::Numbered;
 use bytes::Bytes;
 use compact_str::CompactString;
-use ottla_base::blocking::Attempt;
-use ottla_base::clock::milliseconds;
-use ottla_base::record::header::BatchHeader;
-use ottla_base::record::validate;
-use ottla_base::record::validate::{Accepted, Rejection};
-use ottla_base::system::{Instant, spawn_blocking};
-use ottla_base::topics;
-use ottla_base::types::{ErrorCode, NO_TIMESTAMP, Timestamp, Uuid};
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::metadata::{Image, Topic};
 use ottla_messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
@@ -44,6 +36,14 @@ use ottla_messages::produce_response::{
     TopicProduceResponse,
 };
 use ottla_messages::writer::Records;
+use ottla_records::header::BatchHeader;
+use ottla_records::validate;
+use ottla_records::validate::{Accepted, Rejection};
+use ottla_system::blocking::Attempt;
+use ottla_system::{Instant, spawn_blocking};
+use ottla_types::clock::milliseconds;
+use ottla_types::topics;
+use ottla_types::{ErrorCode, NO_TIMESTAMP, Timestamp, Uuid};
 use std::sync::Arc;
 use tokio::time::timeout_at;
 

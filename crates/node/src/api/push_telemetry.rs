@@ -7,11 +7,11 @@ use crate::session::context::Context;
 use crate::session::memory::LARGE_FRAME;
 use crate::session::telemetry::Subscription;
 use crate::telemetry::Sender;
-use ottla_base::blocking::may_take_long;
-use ottla_base::record::compress::{Codec, decompress};
-use ottla_base::types::ErrorCode;
 use ottla_messages::push_telemetry_request::PushTelemetryRequest;
 use ottla_messages::push_telemetry_response::PushTelemetryResponse;
+use ottla_records::compress::{Codec, decompress};
+use ottla_system::blocking::may_take_long;
+use ottla_types::ErrorCode;
 
 pub async fn handle(
     cx: &Context,

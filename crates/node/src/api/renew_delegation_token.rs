@@ -4,11 +4,11 @@ use crate::api_common::delegation_tokens::{NO_TIME, may_ask};
 use crate::quorum::active_controller::Stopped;
 use crate::services::{ControllerAccess, ControllerRequest};
 use crate::session::context::Context;
-use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::Operation;
 use ottla_decisions::controller::{Caller, Controller, Moment, Outcome};
 use ottla_messages::renew_delegation_token_request::RenewDelegationTokenRequest;
 use ottla_messages::renew_delegation_token_response::RenewDelegationTokenResponse;
+use ottla_types::ErrorCode;
 
 pub async fn handle(
     cx: &Context,

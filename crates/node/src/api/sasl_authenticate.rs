@@ -2,9 +2,9 @@
 //! in `authentication.rs`.
 
 use crate::session::context::Context;
-use ottla_base::types::ErrorCode;
 use ottla_messages::sasl_authenticate_request::SaslAuthenticateRequest;
 use ottla_messages::sasl_authenticate_response::SaslAuthenticateResponse;
+use ottla_types::ErrorCode;
 
 pub async fn handle(_: &Context, _: SaslAuthenticateRequest) -> SaslAuthenticateResponse {
     SaslAuthenticateResponse {

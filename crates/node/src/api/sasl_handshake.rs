@@ -2,10 +2,10 @@
 //! `authentication.rs`.
 
 use crate::session::context::Context;
-use ottla_base::types::ErrorCode;
 use ottla_messages::Failing;
 use ottla_messages::sasl_handshake_request::SaslHandshakeRequest;
 use ottla_messages::sasl_handshake_response::SaslHandshakeResponse;
+use ottla_types::ErrorCode;
 
 pub async fn handle(_: &Context, _: SaslHandshakeRequest) -> SaslHandshakeResponse {
     SaslHandshakeResponse::failed(ErrorCode::IllegalSaslState.code())

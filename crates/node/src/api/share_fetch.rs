@@ -13,8 +13,6 @@ use crate::share_fetch::{
     self, CLOSE, Conditions, DuePartitions, FetchLimits, OPEN, SessionUpdate, Source, TopicPartition,
 };
 use bytes::Bytes;
-use ottla_base::clock::milliseconds;
-use ottla_base::types::ErrorCode;
 use ottla_decisions::share::{AcquireLimits, ShareError};
 use ottla_messages::Failing;
 use ottla_messages::share_fetch_request::ShareFetchRequest;
@@ -22,6 +20,8 @@ use ottla_messages::share_fetch_response::{
     AcquiredRecords, LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareFetchResponse, ShareFetchableTopicResponse,
 };
 use ottla_messages::writer::Records;
+use ottla_types::ErrorCode;
+use ottla_types::clock::milliseconds;
 use std::collections::BTreeMap;
 
 /// The value of `share_acquire_mode` with which `max_records` is a strict limit.

@@ -4,12 +4,12 @@ use crate::api_common::duplicates::each_once;
 use crate::services::{Coordination, Metadata, only};
 use crate::session::context::Context;
 use compact_str::CompactString;
-use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::group::Command;
 use ottla_decisions::share::ShareError;
 use ottla_messages::share_group_describe_request::ShareGroupDescribeRequest;
 use ottla_messages::share_group_describe_response::{DescribedGroup, ShareGroupDescribeResponse};
+use ottla_types::ErrorCode;
 use std::collections::BTreeSet;
 
 pub async fn handle(

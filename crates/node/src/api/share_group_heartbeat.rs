@@ -7,14 +7,14 @@ use crate::api_common::auto_topics::image_with;
 use crate::api_common::share_consumers::check_member;
 use crate::services::{ControllerAccess, Coordination, Metadata, only};
 use crate::session::context::Context;
-use ottla_base::topics::SHARE_GROUP_STATE;
-use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::group::{Command, ShareHeartbeat};
 use ottla_decisions::share::ShareError;
 use ottla_messages::Failing;
 use ottla_messages::share_group_heartbeat_request::ShareGroupHeartbeatRequest;
 use ottla_messages::share_group_heartbeat_response::ShareGroupHeartbeatResponse;
+use ottla_types::ErrorCode;
+use ottla_types::topics::SHARE_GROUP_STATE;
 
 pub async fn handle(
     cx: &Context,

@@ -5,11 +5,11 @@ use crate::api_common::duplicates::each_once;
 use crate::services::{Coordination, Metadata, only};
 use crate::session::context::Context;
 use compact_str::CompactString;
-use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::group::{Command, Refusal};
 use ottla_messages::streams_group_describe_request::StreamsGroupDescribeRequest;
 use ottla_messages::streams_group_describe_response::{DescribedGroup, StreamsGroupDescribeResponse};
+use ottla_types::ErrorCode;
 use std::collections::BTreeSet;
 
 pub async fn handle(

@@ -5,8 +5,6 @@
 
 use crate::services::{ControllerAccess, Coordination, Metadata, only};
 use crate::session::context::Context;
-use ottla_base::topics::is_internal;
-use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::controller::check_topic_name;
 use ottla_decisions::group::{Command, Refusal, StreamsHeartbeat, StreamsRequest, StreamsStatus};
@@ -14,6 +12,8 @@ use ottla_messages::Failing;
 use ottla_messages::create_topics_request::CreatableTopic;
 use ottla_messages::streams_group_heartbeat_request::{StreamsGroupHeartbeatRequest, Topology};
 use ottla_messages::streams_group_heartbeat_response::StreamsGroupHeartbeatResponse;
+use ottla_types::ErrorCode;
+use ottla_types::topics::is_internal;
 use std::collections::HashSet;
 
 /// How many failures of topic creation a status names.

@@ -5,11 +5,11 @@
 
 use crate::services::{Coordination, only};
 use crate::session::context::Context;
-use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::group::Command;
 use ottla_messages::sync_group_request::SyncGroupRequest;
 use ottla_messages::sync_group_response::SyncGroupResponse;
+use ottla_types::ErrorCode;
 
 pub async fn handle(cx: &Context, coordinators: &Coordination, request: SyncGroupRequest) -> SyncGroupResponse {
     // Both fields are required from v5 on.

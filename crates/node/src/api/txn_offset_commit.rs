@@ -15,7 +15,6 @@ use crate::replication::transactions::Proof;
 use crate::services::{Coordination, Metadata, Partitions, only};
 use crate::session::context::Context;
 use compact_str::CompactString;
-use ottla_base::types::{ErrorCode, NO_PRODUCER_ID, Uuid};
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::group::{Command, answer_to_transactional_commit};
 use ottla_decisions::metadata::{Image, Topic};
@@ -25,6 +24,7 @@ use ottla_messages::txn_offset_commit_request::{
 use ottla_messages::txn_offset_commit_response::{
     TxnOffsetCommitResponse, TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
 };
+use ottla_types::{ErrorCode, NO_PRODUCER_ID, Uuid};
 use std::sync::Arc;
 
 /// First version whose producers retry after COORDINATOR_LOAD_IN_PROGRESS. Older ones treat it as fatal.

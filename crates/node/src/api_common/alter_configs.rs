@@ -6,11 +6,12 @@
 
 use crate::session::context::Context;
 use compact_str::CompactString;
-use ottla_base::config::ConfigError;
-use ottla_base::config::alter::Change;
-use ottla_base::types::ErrorCode;
+use ottla_config::ConfigError;
+use ottla_config::alter::Change;
+use ottla_decisions::auth::resource;
 use ottla_decisions::auth::resource::Resource;
-use ottla_decisions::auth::{jaas, resource};
+use ottla_security::jaas;
+use ottla_types::ErrorCode;
 use std::collections::HashMap;
 
 /// How this broker handles one resource.

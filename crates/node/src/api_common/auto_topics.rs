@@ -2,10 +2,10 @@
 
 use crate::services::{ControllerAccess, Metadata};
 use compact_str::CompactString;
-use ottla_base::config::BrokerConfig;
-use ottla_base::topics;
+use ottla_config::BrokerConfig;
 use ottla_decisions::metadata::Image;
 use ottla_messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use ottla_types::topics;
 use std::sync::Arc;
 
 /// The entry for a CreateTopics request that creates this topic automatically.

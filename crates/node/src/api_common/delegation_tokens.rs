@@ -1,7 +1,7 @@
 //! Shared by the four delegation token APIs (KIP-48).
 
 use crate::session::context::Context;
-use ottla_base::protocol::principal::Principal;
+use ottla_types::protocol::principal::Principal;
 
 /// Timestamp in a response without a token.
 pub const NO_TIME: i64 = -1;

@@ -4,8 +4,8 @@
 
 use crate::services::Metadata;
 use crate::session::peer::Peer;
-use ottla_base::types::{LeaderEpoch, NodeId, PartitionId, Uuid};
 use ottla_decisions::metadata::{Broker, Endpoint, Image};
+use ottla_types::{LeaderEpoch, NodeId, PartitionId, Uuid};
 
 /// The current leaders that one response names.
 pub struct Leaders<'a> {

@@ -1,7 +1,7 @@
 //! Shared by the handlers for the requests that brokers send to the controller.
 
-use ottla_base::types::{ErrorCode, NodeId};
 use ottla_decisions::controller::Refusal;
+use ottla_types::{ErrorCode, NodeId};
 
 /// Logs why a broker's request was refused, because the response contains only an error code.
 pub fn note_refusal(what: &str, broker: NodeId, refusal: &Refusal) {

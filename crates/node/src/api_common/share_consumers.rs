@@ -5,10 +5,10 @@ use crate::services::Metadata;
 use crate::session::context::Context;
 use crate::share_fetch::{MemberKey, PendingWrites, SharePartitionManager, TopicPartition};
 use compact_str::CompactString;
-use ottla_base::types::{ErrorCode, LeaderEpoch, NodeId, Uuid};
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::metadata::Image;
 use ottla_decisions::share::{Acknowledgement, ShareError, ShareKey, ShareSettings};
+use ottla_types::{ErrorCode, LeaderEpoch, NodeId, Uuid};
 use std::collections::{BTreeMap, HashMap};
 
 /// Maximum length of a member id: that of a UUID with dashes.
@@ -37,7 +37,7 @@ macro_rules! acknowledgements {
         let batches = partitions().flat_map(|(_, partition)| &partition.acknowledgement_batches);
         let types: usize = batches.map(|batch| batch.acknowledge_types.len()).sum();
         if types > MAX_ACKNOWLEDGE_TYPES || partitions().count() > MAX_PARTITIONS {
-            Err(ottla_base::types::ErrorCode::InvalidRequest)
+            Err(ottla_types::ErrorCode::InvalidRequest)
         } else {
             let all = partitions().map(|(topic, partition)| {
                 let batches = partition.acknowledgement_batches.iter();

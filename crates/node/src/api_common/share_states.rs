@@ -3,11 +3,11 @@
 use crate::services::{Coordination, only};
 use crate::session::context::Context;
 use compact_str::CompactString;
-use ottla_base::types::{ErrorCode, PartitionId, Uuid};
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::group::{Command, PartitionsChange, SharePartitions};
 use ottla_decisions::metadata::Image;
 use ottla_decisions::share::{ShareError, ShareKey, ShareState, StateOperation};
+use ottla_types::{ErrorCode, PartitionId, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;

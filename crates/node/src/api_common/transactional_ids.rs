@@ -1,8 +1,8 @@
 //! Shared by the handlers for transactional producers.
 
 use crate::services::{Coordination, Metadata};
-use ottla_base::types::{ErrorCode, ProducerId};
 use ottla_decisions::transaction::{Command, Producer, Reply};
+use ottla_types::{ErrorCode, ProducerId};
 
 /// Runs a command and returns the producer's id and epoch after it. If the coordinator needs an unused producer id for
 /// that, runs the command again with one.

@@ -8,13 +8,13 @@ use crate::quorum::controller_channel::ControllerChannel;
 use crate::quorum::observer::Published;
 use crate::replication::placements::Placed;
 use crate::replication::replica_manager::ReplicaManager;
-use ottla_base::blocking::may_take_long;
-use ottla_base::system::{Instant, spawn_blocking};
-use ottla_base::types::{ErrorCode, Uuid};
 use ottla_decisions::metadata::{Image, NO_LEADER, directory};
 use ottla_messages::assign_replicas_to_dirs_request::{
     AssignReplicasToDirsRequest, DirectoryData, PartitionData, TopicData,
 };
+use ottla_system::blocking::may_take_long;
+use ottla_system::{Instant, spawn_blocking};
+use ottla_types::{ErrorCode, Uuid};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};

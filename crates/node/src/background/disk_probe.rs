@@ -4,11 +4,11 @@
 //! because it always writes the high watermarks. Here, unchanged checkpoints are not written, so that an idle disk may sleep.
 
 use crate::replication::replica_manager::ReplicaManager;
-use ottla_base::clock::milliseconds;
-use ottla_base::config::BrokerConfig;
-use ottla_base::system::rules::{Rule, holds};
-use ottla_base::system::spawn_blocking;
+use ottla_config::BrokerConfig;
 use ottla_disk::log::Dir;
+use ottla_system::spawn_blocking;
+use ottla_types::clock::milliseconds;
+use ottla_types::rules::{Rule, holds};
 use std::sync::Arc;
 use tokio::sync::watch;
 use tokio::time::sleep;

@@ -3,10 +3,10 @@
 
 use crate::background::log_maintenance::wake_readers;
 use crate::replication::replica_manager::ReplicaManager;
-use ottla_base::system::{Instant, spawn_blocking};
-use ottla_base::types::{PartitionId, Uuid};
 use ottla_decisions::metadata::directory;
 use ottla_disk::log::Dir;
+use ottla_system::{Instant, spawn_blocking};
+use ottla_types::{PartitionId, Uuid};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;

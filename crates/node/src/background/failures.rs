@@ -5,9 +5,9 @@
 
 use crate::background::lifecycle::Lifecycle;
 use crate::replication::replica_manager::ReplicaManager;
-use ottla_base::system;
-use ottla_base::system::{Tasks, spawn_blocking};
 use ottla_disk::log::LogDirs;
+use ottla_system as system;
+use ottla_system::{Tasks, spawn_blocking};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;

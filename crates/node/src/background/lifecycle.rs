@@ -6,14 +6,14 @@
 
 use crate::quorum::controller_channel::ControllerChannel;
 use crate::quorum::observer::Published;
-use ottla_base::critical_task;
-use ottla_base::system::Instant;
-use ottla_base::system::JoinHandle;
-use ottla_base::types::{ErrorCode, Uuid};
 use ottla_decisions::metadata::Image;
 use ottla_messages::broker_heartbeat_request::BrokerHeartbeatRequest;
 use ottla_messages::broker_heartbeat_response::BrokerHeartbeatResponse;
 use ottla_messages::broker_registration_request::BrokerRegistrationRequest;
+use ottla_system::Instant;
+use ottla_system::JoinHandle;
+use ottla_system::critical_task;
+use ottla_types::{ErrorCode, Uuid};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;

@@ -4,10 +4,10 @@
 //! should a flush wait for moves or retention.
 
 use crate::replication::replica_manager::ReplicaManager;
-use ottla_base::clock::SharedClock;
-use ottla_base::config::BrokerConfig;
-use ottla_base::system::spawn_blocking;
+use ottla_config::BrokerConfig;
 use ottla_disk::log::Dir;
+use ottla_system::spawn_blocking;
+use ottla_types::clock::SharedClock;
 use std::sync::Arc;
 use tokio::sync::watch;
 use tokio::time::sleep;
@@ -56,12 +56,12 @@ pub async fn by_time(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_base::clock::ManualClock;
-    use ottla_base::record::compress::Compression;
-    use ottla_base::record::{BatchBuilder, BatchSpec};
-    use ottla_base::system::{Instant, Scratch};
-    use ottla_base::types::Uuid;
     use ottla_disk::log::{Choice, FilePool, LogDirs, LogSettings};
+    use ottla_records::compress::Compression;
+    use ottla_records::{BatchBuilder, BatchSpec};
+    use ottla_system::{Instant, Scratch};
+    use ottla_types::Uuid;
+    use ottla_types::clock::ManualClock;
     use std::time::Duration;
 
     #[tokio::test]

@@ -4,11 +4,11 @@
 
 use crate::replication::quota::{Limit, Quota};
 use crate::replication::replica_manager::ReplicaManager;
-use ottla_base::clock::{SharedClock, Uptime, WallWatch};
-use ottla_base::config::BrokerConfig;
-use ottla_base::system::spawn_blocking;
-use ottla_base::types::Timestamp;
+use ottla_config::BrokerConfig;
 use ottla_disk::log::Log;
+use ottla_system::spawn_blocking;
+use ottla_types::Timestamp;
+use ottla_types::clock::{SharedClock, Uptime, WallWatch};
 use std::sync::Arc;
 use tokio::sync::watch;
 use tokio::time::sleep;
@@ -158,10 +158,10 @@ pub async fn run(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_base::clock::ManualClock;
-    use ottla_base::system::{Instant, Scratch};
-    use ottla_base::types::Uuid;
     use ottla_disk::log::{Choice, FilePool, LogDirs};
+    use ottla_system::{Instant, Scratch};
+    use ottla_types::Uuid;
+    use ottla_types::clock::ManualClock;
     use std::sync::atomic::{AtomicUsize, Ordering};
 
     #[tokio::test]

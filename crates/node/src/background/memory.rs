@@ -3,7 +3,7 @@
 //! The allocator keeps freed memory for later use. So this task compares what the process holds with the least that it
 //! has ever held. If the difference is large, it asks the allocator to release what is unused.
 
-use ottla_base::system::{give_back_memory, held_memory, spawn_blocking};
+use ottla_system::{give_back_memory, held_memory, spawn_blocking};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::timeout;

@@ -6,11 +6,11 @@
 
 use crate::quorum::observer::Published;
 use crate::replication::replica_manager::ReplicaManager;
-use ottla_base::clock::milliseconds;
-use ottla_base::config::BrokerConfig;
-use ottla_base::system::rules::{Rule, holds};
-use ottla_base::system::{Instant, spawn_blocking};
-use ottla_base::types::{Offset, PartitionId, Uuid};
+use ottla_config::BrokerConfig;
+use ottla_system::{Instant, spawn_blocking};
+use ottla_types::clock::milliseconds;
+use ottla_types::rules::{Rule, holds};
+use ottla_types::{Offset, PartitionId, Uuid};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;

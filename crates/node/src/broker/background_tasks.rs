@@ -14,9 +14,9 @@ use crate::quorum::current::CurrentMetadata;
 use crate::replication::replica_manager::ReplicaManager;
 use crate::services::Services;
 use crate::tiering;
-use ottla_base::clock::milliseconds;
-use ottla_base::critical_task;
-use ottla_base::system::Tasks;
+use ottla_system::Tasks;
+use ottla_system::critical_task;
+use ottla_types::clock::milliseconds;
 use std::sync::Arc;
 use tokio::sync::{Notify, watch};
 

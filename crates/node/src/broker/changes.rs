@@ -7,9 +7,10 @@ use crate::broker::absolute;
 use crate::fetcher::Fetchers;
 use crate::quorum::observer::ImageListener;
 use crate::services::Services;
-use ottla_base::config::{BrokerConfig, LiveConfig, Properties};
-use ottla_base::types::{PartitionId, Uuid};
+use ottla_config::{BrokerConfig, LiveConfig, Properties};
 use ottla_decisions::metadata::{Changes, ConfigResource, Image, LeaderRecovery, feature};
+use ottla_security::tls;
+use ottla_types::{PartitionId, Uuid};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tracing::warn;
@@ -81,9 +82,7 @@ impl Changed {
         let live = Arc::new(update.config);
         // Key stores are read again even if only the files have changed, because setting the same location again asks
         // for that. At a start, this replaces the stores from the configuration file with those that were set last.
-        let refused = live
-            .current()
-            .read_stores(self.hosts.load(Ordering::Acquire))
+        let refused = tls::read_stores(live.current(), self.hosts.load(Ordering::Acquire))
             .unwrap_or_else(|error| vec![error.to_string()]);
         refused
             .iter()

@@ -11,15 +11,15 @@ use crate::quorum::replica::{Identity, Quorum};
 use crate::quorum::snapshots;
 use crate::quorum::store_error::StoreError;
 use compact_str::CompactString;
-use ottla_base::clock::SharedClock;
-use ottla_base::config::BrokerConfig;
-use ottla_base::config::voters::Address;
-use ottla_base::protocol::features::Features;
-use ottla_base::system::rules::{Rule, holds};
-use ottla_base::types::{NodeId, Timestamp};
+use ottla_config::BrokerConfig;
+use ottla_config::voters::Address;
 use ottla_decisions::metadata::VersionRange;
 use ottla_decisions::raft::replica::LogEnd;
 use ottla_disk::log::VoterMark;
+use ottla_types::clock::SharedClock;
+use ottla_types::protocol::features::Features;
+use ottla_types::rules::{Rule, holds};
+use ottla_types::{NodeId, Timestamp};
 use tracing::warn;
 
 /// Opens the metadata log and starts its replica. This reads files, so it must run on a blocking thread.
@@ -178,7 +178,7 @@ fn with_advice(error: &StoreError, is_one_of_several: bool) -> String {
 }
 
 fn identity(config: &BrokerConfig, folders: &Folders, sockets: &[Bound]) -> Identity {
-    let supported = Features::new(config);
+    let supported = Features::new(config.unstable_feature_versions());
     let features = supported.supported().iter().map(|feature| {
         let range = VersionRange {
             min: feature.lowest,

@@ -1,8 +1,8 @@
 //! The error with which a node ends.
 
 use crate::format::FormatError;
-use ottla_base::config::ConfigError;
-use ottla_base::config::listener::Endpoint;
+use ottla_config::ConfigError;
+use ottla_config::listener::Endpoint;
 use ottla_disk::log::DirError;
 use std::io;
 

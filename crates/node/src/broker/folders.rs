@@ -3,11 +3,11 @@
 use crate::broker::{NodeError, absolute, random};
 use crate::format::{FormatError, World, start};
 use compact_str::CompactString;
-use ottla_base::config::BrokerConfig;
-use ottla_base::types::{Timestamp, Uuid};
+use ottla_config::BrokerConfig;
 use ottla_decisions::metadata::Broker;
 use ottla_disk::log::FilePool;
 use ottla_disk::log::{LogDirs, LogLocation};
+use ottla_types::{Timestamp, Uuid};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tracing::error;

@@ -8,9 +8,9 @@ use crate::session::outcome::Outcome;
 use crate::session::peer::Peer;
 use crate::session::refused_batches::Numbered;
 use bytes::Bytes;
-use ottla_base::types::ErrorCode;
 use ottla_messages::produce_request::{PartitionProduceData, TopicProduceData};
 use ottla_messages::writer::Part;
+use ottla_types::ErrorCode;
 use std::pin::Pin;
 use std::sync::Arc;
 

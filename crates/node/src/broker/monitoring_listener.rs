@@ -6,13 +6,13 @@ use crate::monitoring;
 use crate::monitoring::{Connections, MonitoredNode, OwnListener, Page, Writes};
 use crate::registry_host::HostedRegistry;
 use crate::services::Services;
-use ottla_base::config::broker::{HTTP_CLIENT_LISTENER, HTTP_LISTENER, HTTP_WRITES};
-use ottla_base::config::listener::{Endpoint, SecurityProtocol};
-use ottla_base::config::voters::Address;
-use ottla_base::config::{BrokerConfig, ConfigError};
-use ottla_base::system;
-use ottla_base::system::JoinHandle;
-use ottla_base::system::TcpListener;
+use ottla_config::broker::{HTTP_CLIENT_LISTENER, HTTP_LISTENER, HTTP_WRITES};
+use ottla_config::listener::{Endpoint, SecurityProtocol};
+use ottla_config::voters::Address;
+use ottla_config::{BrokerConfig, ConfigError};
+use ottla_system as system;
+use ottla_system::JoinHandle;
+use ottla_system::TcpListener;
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -159,7 +159,7 @@ impl HttpListener {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_base::config::Properties;
+    use ottla_config::Properties;
 
     #[test]
     fn the_page_makes_changes_by_default_only_on_a_loopback_address() {

@@ -4,10 +4,10 @@
 use crate::broker::monitoring_listener::reachable;
 use crate::broker::sockets::Bound;
 use crate::broker::startup_lines::{StartedNode, StartupLines};
-use ottla_base::calendar;
-use ottla_base::config::BrokerConfig;
-use ottla_base::config::broker::Roles;
-use ottla_base::types::{NodeId, Timestamp};
+use ottla_config::BrokerConfig;
+use ottla_config::broker::Roles;
+use ottla_text::calendar;
+use ottla_types::{NodeId, Timestamp};
 use std::net::SocketAddr;
 
 /// Where a node listens.

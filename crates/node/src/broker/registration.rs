@@ -7,16 +7,16 @@ use crate::broker::random;
 use crate::broker::sockets::Bound;
 use crate::services::Services;
 use compact_str::CompactString;
-use ottla_base::config::BrokerConfig;
-use ottla_base::config::listener::Endpoint;
-use ottla_base::protocol::features::Features;
-use ottla_base::types::{ErrorCode, Uuid};
+use ottla_config::BrokerConfig;
+use ottla_config::listener::Endpoint;
 use ottla_decisions::metadata::{self, Image};
 use ottla_messages::broker_registration_request::BrokerRegistrationRequest;
 use ottla_messages::controller_registration_request::ControllerRegistrationRequest;
 use ottla_messages::{
     broker_registration_request as registration, controller_registration_request as controller_registration,
 };
+use ottla_types::protocol::features::Features;
+use ottla_types::{ErrorCode, Uuid};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
@@ -161,7 +161,7 @@ fn controller_registration(endpoints: &[metadata::Endpoint], config: &BrokerConf
         port: endpoint.port,
         security_protocol: endpoint.security_protocol,
     });
-    let features = Features::new(config);
+    let features = Features::new(config.unstable_feature_versions());
     let features = features
         .supported()
         .iter()

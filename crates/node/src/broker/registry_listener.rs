@@ -4,12 +4,12 @@ use crate::broker::monitoring_listener::reachable;
 use crate::broker::{NodeError, NodeOptions, sockets};
 use crate::registry_host::HostedRegistry;
 use crate::services::Services;
-use ottla_base::config::listener::Endpoint;
-use ottla_base::config::registry::{AUTHENTICATION, CLIENT_LISTENER, LISTENERS, RegistryLogin};
-use ottla_base::config::{BrokerConfig, ConfigError};
-use ottla_base::system;
-use ottla_base::system::{Lane, Tasks, TcpListener};
 use ottla_client::hosting::RegistryFactory;
+use ottla_config::listener::Endpoint;
+use ottla_config::registry::{AUTHENTICATION, CLIENT_LISTENER, LISTENERS, RegistryLogin};
+use ottla_config::{BrokerConfig, ConfigError};
+use ottla_system as system;
+use ottla_system::{Lane, Tasks, TcpListener};
 use std::sync::Arc;
 use tracing::warn;
 

@@ -2,11 +2,11 @@
 
 use crate::broker::NodeOptions;
 use crate::replication::tier::Tier;
-use ottla_base::clock::SharedClock;
-use ottla_base::config::BrokerConfig;
-use ottla_base::config::broker::REMOTE_STORAGE_URL;
+use ottla_config::BrokerConfig;
+use ottla_config::broker::REMOTE_STORAGE_URL;
 use ottla_decisions::metadata::{Image, Topic};
 use ottla_tier::settings::Settings;
+use ottla_types::clock::SharedClock;
 use tracing::warn;
 
 /// `None` if tiered storage is off, or the node is no broker.

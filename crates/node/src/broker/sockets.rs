@@ -2,10 +2,10 @@
 
 use crate::broker::NodeError;
 use crate::session::users;
-use ottla_base::config::BrokerConfig;
-use ottla_base::config::listener::Endpoint;
-use ottla_base::system;
-use ottla_base::system::{SocketOptions, TcpListener};
+use ottla_config::BrokerConfig;
+use ottla_config::listener::Endpoint;
+use ottla_system as system;
+use ottla_system::{SocketOptions, TcpListener};
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};

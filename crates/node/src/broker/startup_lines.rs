@@ -1,8 +1,8 @@
 //! The log lines that tell test modules and scripts that a broker is ready. Each container image has its own, and tools
 //! wait for exactly those.
 
-use ottla_base::config::broker::Roles;
-use ottla_base::types::NodeId;
+use ottla_config::broker::Roles;
+use ottla_types::NodeId;
 
 /// The program whose start-up lines a node prints.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -8,11 +8,11 @@ use crate::coordinator::topic::{Host, Topic, Tuning};
 use crate::coordinator::transactional::Within;
 use crate::replication::in_sync::Uncommitted;
 use crate::replication::transactions::MarkerRequest;
-use ottla_base::clock::milliseconds;
-use ottla_base::topics::CONSUMER_OFFSETS;
-use ottla_base::types::{ErrorCode, PartitionId};
 use ottla_decisions::group::{Command, DeletedTopics, Groups, Reply, Timer};
 use ottla_decisions::metadata::{Changes, Image, offsets_compression};
+use ottla_types::clock::milliseconds;
+use ottla_types::topics::CONSUMER_OFFSETS;
+use ottla_types::{ErrorCode, PartitionId};
 
 /// All group coordinators of this broker.
 pub struct GroupCoordinators {

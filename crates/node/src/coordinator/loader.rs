@@ -6,11 +6,11 @@
 
 use crate::replication::partition::Partition;
 use bytes::Bytes;
-use ottla_base::machine::{Machine, Written};
-use ottla_base::record::batch::{Batch, batches};
-use ottla_base::record::control::ControlType;
-use ottla_base::types::{Offset, ProducerId};
+use ottla_decisions::machine::{Machine, Written};
 use ottla_disk::log::{Log, ReadError};
+use ottla_records::batch::{Batch, batches};
+use ottla_records::control::ControlType;
+use ottla_types::{Offset, ProducerId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::panic;
@@ -205,15 +205,15 @@ fn show<R: Written>(partition: &Partition, batch: &Batch<'_>, apply: &mut impl F
 mod tests {
     use super::*;
     use crate::replication::brokers::Brokers;
-    use ottla_base::clock::ManualClock;
-    use ottla_base::record::build::{BatchBuilder, BatchSpec};
-    use ottla_base::record::compress::Compression;
-    use ottla_base::record::control::EndMarker;
-    use ottla_base::system::Scratch;
-    use ottla_base::types::Uuid;
     use ottla_decisions::group::Groups;
     use ottla_decisions::metadata;
     use ottla_disk::log::{LogLocation, LogOpenOptions, LogSettings};
+    use ottla_records::build::{BatchBuilder, BatchSpec};
+    use ottla_records::compress::Compression;
+    use ottla_records::control::EndMarker;
+    use ottla_system::Scratch;
+    use ottla_types::Uuid;
+    use ottla_types::clock::ManualClock;
     use std::sync::Arc;
 
     #[test]
@@ -290,7 +290,7 @@ mod tests {
     fn ended_in(log: Log) -> Vec<(ProducerId, bool)> {
         let brokers = Arc::new(Brokers::new(1, Arc::new(ManualClock::at(0))));
         let partition = Partition::new(
-            ottla_base::topics::TRANSACTION_STATE.into(),
+            ottla_types::topics::TRANSACTION_STATE.into(),
             Uuid::ONE,
             0,
             Arc::new(log),

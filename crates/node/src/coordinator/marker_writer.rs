@@ -7,14 +7,14 @@ use crate::replication::in_sync::Uncommitted;
 use crate::replication::partition::Partition;
 use crate::replication::transactions::{MarkerRequest, Proof};
 use compact_str::CompactString;
-use ottla_base::clock::milliseconds;
-use ottla_base::system::Instant;
-use ottla_base::types::{ErrorCode, PartitionId, ProducerId};
 use ottla_decisions::metadata::Image;
 use ottla_messages::write_txn_markers_request::{WritableTxnMarker, WriteTxnMarkersRequest};
 use ottla_messages::write_txn_markers_response::{
     WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult, WriteTxnMarkersResponse,
 };
+use ottla_system::Instant;
+use ottla_types::clock::milliseconds;
+use ottla_types::{ErrorCode, PartitionId, ProducerId};
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! Producer ids for idempotent producers. The controller assigns blocks of ids, from which this broker takes them.
 
-use ottla_base::types::{ErrorCode, ProducerId};
+use ottla_types::{ErrorCode, ProducerId};
 use std::collections::HashSet;
 use std::ops::Range;
 use std::sync::OnceLock;

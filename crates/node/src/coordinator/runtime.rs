@@ -14,14 +14,14 @@ use crate::coordinator::loader;
 use crate::coordinator::shard::{Part, Shard, State, Unclosed};
 use crate::replication::in_sync::Uncommitted;
 use crate::replication::partition::Partition;
-use ottla_base::clock::SharedClock;
-use ottla_base::locks::RwLock;
-use ottla_base::machine::{BackgroundJob, Decision, Machine, Ticket, Written};
-use ottla_base::record::compress::{Codec, Compression, room_before_compression};
-use ottla_base::system;
-use ottla_base::system::{Instant, RuntimeHandle};
-use ottla_base::types::{ErrorCode, LeaderEpoch, PartitionId};
+use ottla_decisions::machine::{BackgroundJob, Decision, Machine, Ticket, Written};
 use ottla_disk::log::AppendOptions;
+use ottla_records::compress::{Codec, Compression, room_before_compression};
+use ottla_system as system;
+use ottla_system::locks::RwLock;
+use ottla_system::{Instant, RuntimeHandle};
+use ottla_types::clock::SharedClock;
+use ottla_types::{ErrorCode, LeaderEpoch, PartitionId};
 use std::any::Any;
 use std::collections::HashMap;
 use std::panic;
@@ -252,7 +252,7 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
         partitions.into_iter().for_each(|partition| self.resigned(partition));
     }
 
-    fn shards(&self) -> ottla_base::locks::RwLockReadGuard<'_, HashMap<PartitionId, Arc<Shard<M>>>> {
+    fn shards(&self) -> ottla_system::locks::RwLockReadGuard<'_, HashMap<PartitionId, Arc<Shard<M>>>> {
         self.shards.read()
     }
 

@@ -2,13 +2,13 @@
 
 use crate::coordinator::runtime::Linger;
 use crate::coordinator::topic::{Host, Topic, Tuning};
-use ottla_base::clock::milliseconds;
-use ottla_base::record::compress::{Codec, Compression};
-use ottla_base::system;
-use ottla_base::topics::SHARE_GROUP_STATE;
-use ottla_base::types::{ErrorCode, Offset, PartitionId};
 use ottla_decisions::metadata::{Changes, Image};
 use ottla_decisions::share::{Command, Reply, ShareError, ShareKey, ShareState, ShareStates, StateOperation};
+use ottla_records::compress::{Codec, Compression};
+use ottla_system as system;
+use ottla_types::clock::milliseconds;
+use ottla_types::topics::SHARE_GROUP_STATE;
+use ottla_types::{ErrorCode, Offset, PartitionId};
 use std::collections::HashMap;
 use std::sync::Arc;
 use tokio::sync::watch;

@@ -8,10 +8,10 @@ use crate::coordinator::runtime::Coordinators;
 use crate::coordinator::shard::{Part, Shard};
 use crate::replication::in_sync::Uncommitted;
 use crate::replication::transactions::{MarkerRequest, Proof};
-use ottla_base::machine::{Decision, Machine, Written};
-use ottla_base::record::build::{BatchBuilder, BatchSpec};
-use ottla_base::types::{ErrorCode, PartitionId, ProducerEpoch, ProducerId};
+use ottla_decisions::machine::{Decision, Machine, Written};
 use ottla_disk::log::AppendOptions;
+use ottla_records::build::{BatchBuilder, BatchSpec};
+use ottla_types::{ErrorCode, PartitionId, ProducerEpoch, ProducerId};
 use std::sync::Arc;
 
 /// The transaction that a command belongs to.

@@ -8,11 +8,6 @@ use crate::coordinator::runtime::Linger;
 use crate::coordinator::topic::{Host, Topic, Tuning};
 use crate::quorum::observer::Published;
 use compact_str::CompactString;
-use ottla_base::clock::milliseconds;
-use ottla_base::record::compress::Compression;
-use ottla_base::system::rules::{Rule, holds};
-use ottla_base::topics::TRANSACTION_STATE;
-use ottla_base::types::{ErrorCode, LeaderEpoch, NodeId, PartitionId};
 use ottla_decisions::metadata;
 use ottla_decisions::metadata::{Changes, Image};
 use ottla_decisions::transaction::{
@@ -22,6 +17,11 @@ use ottla_messages::add_partitions_to_txn_request::{AddPartitionsToTxnTopic, Add
 use ottla_messages::add_partitions_to_txn_response::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnResult, AddPartitionsToTxnTopicResult,
 };
+use ottla_records::compress::Compression;
+use ottla_types::clock::milliseconds;
+use ottla_types::rules::{Rule, holds};
+use ottla_types::topics::TRANSACTION_STATE;
+use ottla_types::{ErrorCode, LeaderEpoch, NodeId, PartitionId};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 

@@ -7,10 +7,10 @@
 
 use crate::replication::fetch_tags::Question;
 use crate::replication::follower::{Diverging, Fetched, FollowerProgress};
-use ottla_base::clock::Uptime;
-use ottla_base::types::{ErrorCode, LeaderEpoch, Offset, PartitionId, Uuid};
 use ottla_messages::fetch_response::PartitionData;
 use ottla_messages::writer::Records;
+use ottla_types::clock::Uptime;
+use ottla_types::{ErrorCode, LeaderEpoch, Offset, PartitionId, Uuid};
 use std::collections::{BTreeSet, HashMap};
 
 /// Topic id and partition number.

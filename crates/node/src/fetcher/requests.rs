@@ -4,11 +4,11 @@ use crate::fetcher::followed::{Key, RequestedPartition};
 use crate::fetcher::session::FetchContent;
 use crate::replication::fetch_tags::LogReport;
 use compact_str::CompactString;
-use ottla_base::clock::Uptime;
-use ottla_base::config::BrokerConfig;
-use ottla_base::types::{LeaderEpoch, Offset, PartitionId};
+use ottla_config::BrokerConfig;
 use ottla_messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic, ForgottenTopic, ReplicaState};
 use ottla_messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
+use ottla_types::clock::Uptime;
+use ottla_types::{LeaderEpoch, Offset, PartitionId};
 
 /// Special timestamps of ListOffsets.
 pub const LATEST: i64 = -1;

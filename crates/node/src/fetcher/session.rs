@@ -98,7 +98,7 @@ mod tests {
     use super::*;
     use crate::replication::fetch_tags::LogReport;
     use crate::replication::follower::FollowerProgress;
-    use ottla_base::types::Uuid;
+    use ottla_types::Uuid;
 
     fn at(index: i32, end: i64) -> (Key, RequestedPartition) {
         let standing = FollowerProgress {

@@ -5,13 +5,13 @@
 
 use crate::format::voters::Voter;
 use bytes::Bytes;
-use ottla_base::record::compress::Compression;
-use ottla_base::record::control::{ControlType, control_batch, kraft_version, snapshot_footer, snapshot_header};
-use ottla_base::record::{BatchBuilder, BatchSpec};
-use ottla_base::types::{Offset, Timestamp};
 use ottla_decisions::metadata::MetadataRecord;
 use ottla_decisions::raft::epoch::{VoterSet, voter};
 use ottla_messages::voters_record;
+use ottla_records::compress::Compression;
+use ottla_records::control::{ControlType, control_batch, kraft_version, snapshot_footer, snapshot_header};
+use ottla_records::{BatchBuilder, BatchSpec};
+use ottla_types::{Offset, Timestamp};
 
 /// Formats a record like Kafka's storage tool, but hides the keys of credentials.
 pub fn shown(record: &MetadataRecord) -> String {
@@ -90,9 +90,9 @@ fn recorded(given: &Voter, listener: &str) -> voters_record::Voter {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_base::types::Uuid;
     use ottla_decisions::metadata::MetadataVersion;
     use ottla_messages::feature_level_record::FeatureLevelRecord;
+    use ottla_types::Uuid;
 
     fn bytes(hex: &str) -> Vec<u8> {
         let digits: Vec<u8> = hex.bytes().filter(|byte| !byte.is_ascii_whitespace()).collect();

@@ -8,12 +8,12 @@ use crate::format::error::FormatError;
 use crate::format::plan::Plan;
 use crate::format::{World, checkpoint};
 use bytes::Bytes;
-use ottla_base::calendar;
-use ottla_base::system::crash_point;
-use ottla_base::types::{NodeId, Timestamp, Uuid};
 use ottla_disk::storage::meta_properties;
 use ottla_disk::storage::meta_properties::MetaProperties;
 use ottla_disk::storage::replace::replace;
+use ottla_system::crash_point;
+use ottla_text::calendar;
+use ottla_types::{NodeId, Timestamp, Uuid};
 use std::collections::BTreeMap;
 use std::os::unix::fs::{MetadataExt, lchown};
 use std::path::Path;
@@ -270,8 +270,8 @@ pub fn erase(folder: &Path) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_base::config::{BrokerConfig, Properties};
-    use ottla_base::system::Scratch;
+    use ottla_config::{BrokerConfig, Properties};
+    use ottla_system::Scratch;
 
     fn config(dirs: &[&Path]) -> BrokerConfig {
         let dirs: Vec<String> = dirs.iter().map(|dir| dir.display().to_string()).collect();

@@ -18,11 +18,11 @@ pub use error::FormatError;
 pub use folders::format_folders;
 pub use plan::Plan;
 
-use ottla_base::system;
+use ottla_system as system;
 
 /// External input of formatting: time and random ids.
 pub struct World<'a> {
-    pub now: ottla_base::types::Timestamp,
+    pub now: ottla_types::Timestamp,
     /// Fills a buffer with random bytes.
     pub random: &'a mut dyn FnMut(&mut [u8]),
 }
@@ -43,11 +43,11 @@ impl World<'_> {
 
     /// A random id that is not reserved. It does not begin with `-`, because that would look like an option on a
     /// command line.
-    pub fn fresh_id(&mut self) -> ottla_base::types::Uuid {
+    pub fn fresh_id(&mut self) -> ottla_types::Uuid {
         loop {
             let mut bytes = [0; 16];
             (self.random)(&mut bytes);
-            let id = ottla_base::types::Uuid::from_random(bytes);
+            let id = ottla_types::Uuid::from_random(bytes);
             if !id.is_reserved() && !id.to_string().starts_with('-') {
                 return id;
             }

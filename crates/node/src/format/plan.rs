@@ -4,11 +4,11 @@ use crate::format::error::FormatError;
 use crate::format::features::FeatureOptions;
 use crate::format::voters::Voter;
 use crate::format::{World, features};
-use ottla_base::config::BrokerConfig;
-use ottla_base::types::NodeId;
+use ottla_config::BrokerConfig;
 use ottla_decisions::metadata::{MetadataRecord, MetadataVersion, feature};
 use ottla_messages::feature_level_record::FeatureLevelRecord;
 use ottla_messages::user_scram_credential_record::UserScramCredentialRecord;
+use ottla_types::NodeId;
 use std::collections::BTreeSet;
 
 /// What to write into which log dirs.

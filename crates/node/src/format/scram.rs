@@ -6,9 +6,9 @@
 use crate::format::World;
 use crate::format::error::FormatError;
 use bytes::Bytes;
-use ottla_base::types::from_base64;
 use ottla_decisions::auth::scram::Mechanism;
 use ottla_messages::user_scram_credential_record::UserScramCredentialRecord;
+use ottla_text::from_base64;
 use std::collections::BTreeMap;
 
 /// Kafka's minimum for both mechanisms, and its default.

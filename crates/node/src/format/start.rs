@@ -9,12 +9,12 @@ use crate::format::error::FormatError;
 use crate::format::folders::FolderContents;
 use crate::format::plan::Plan;
 use crate::format::{World, folders};
-use ottla_base::calendar;
-use ottla_base::config::BrokerConfig;
+use ottla_config::BrokerConfig;
 use ottla_disk::storage::meta_properties::MetaProperties;
 use ottla_disk::storage::replace::replace;
 use ottla_disk::storage::{checkpoint, meta_properties};
 use ottla_messages::user_scram_credential_record::UserScramCredentialRecord;
+use ottla_text::calendar;
 use std::net::{ToSocketAddrs, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -282,8 +282,8 @@ fn add(config: &BrokerConfig, found: &FolderContents, world: &mut World<'_>) -> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_base::config::Properties;
-    use ottla_base::system::Scratch;
+    use ottla_config::Properties;
+    use ottla_system::Scratch;
 
     fn run(lines: &[(&str, &str)], dirs: &[&Path]) -> Result<Option<String>, String> {
         let mut given: Properties = lines

@@ -4,7 +4,7 @@
 //! written in brackets.
 
 use crate::format::error::FormatError;
-use ottla_base::types::{NodeId, Uuid};
+use ottla_types::{NodeId, Uuid};
 use std::collections::BTreeMap;
 
 /// A controller that votes in the metadata quorum.

@@ -1,7 +1,7 @@
 //! Writes log messages to standard error, one line each.
 
-use ottla_base::system;
-use ottla_base::system::standard_error;
+use ottla_system as system;
+use ottla_system::standard_error;
 use std::borrow::Cow;
 use std::io;
 use std::io::Write;
@@ -9,6 +9,9 @@ use std::io::Write;
 /// Longest message, in bytes. Clients may use names of 32 KiB, and a few lines with such names would leave no room for
 /// other messages.
 const MAX_LENGTH: usize = 4 << 10;
+
+/// Crates whose modules would mean little without the name of the crate.
+const NAMED_CRATES: [&str; 4] = ["http", "page", "system", "tls"];
 
 /// The writer that receives formatted log messages.
 pub struct Lines;
@@ -40,7 +43,8 @@ impl Write for Lines {
 /// `ottla::net` instead of `ottla_node::net`.
 fn without_crate(line: &str) -> Cow<'_, str> {
     let named = line.split_once(" ottla_").and_then(|(before, rest)| {
-        let (_, module) = rest.split_once("::")?;
+        let (name, inside) = rest.split_once("::")?;
+        let module = if NAMED_CRATES.contains(&name) { rest } else { inside };
         // The name of the module comes after the time and the level.
         (before.split_whitespace().count() == 2).then(|| format!("{before} ottla::{module}"))
     });
@@ -62,6 +66,7 @@ mod tests {
                 "now ERROR rustls::client: an ottla_b::c",
                 "now ERROR rustls::client: an ottla_b::c",
             ),
+            ("now  WARN ottla_tls::stores: a", "now  WARN ottla::tls::stores: a"),
             ("now  WARN ottla::cli: a", "now  WARN ottla::cli: a"),
         ] {
             assert_eq!(without_crate(line), expected);

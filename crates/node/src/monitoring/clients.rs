@@ -2,7 +2,7 @@
 
 use crate::monitoring::exposition::{Exposition, Kind};
 use crate::telemetry::ClientMetrics;
-use ottla_base::clock::Uptime;
+use ottla_types::clock::Uptime;
 use std::fmt::Display;
 
 pub fn write(metrics: &ClientMetrics, now: Uptime, exposition: &mut Exposition) {

@@ -5,9 +5,9 @@ use crate::monitoring::exposition::Exposition;
 use crate::monitoring::exposition::Kind::Gauge;
 use crate::services::only;
 use compact_str::CompactString;
-use ottla_base::types::{Offset, PartitionId};
 use ottla_decisions::group::{Command, Filter, Stability};
 use ottla_messages::offset_fetch_request::OffsetFetchRequestGroup;
+use ottla_types::{Offset, PartitionId};
 use std::collections::HashSet;
 
 /// The committed offset of a group in a partition.

@@ -1,10 +1,10 @@
-//! Monitoring on top of `ottla_base::http_server`: the checks that protect it from foreign web pages, and the limits
+//! Monitoring on top of `ottla_http::server`: the checks that protect it from foreign web pages, and the limits
 //! that keep expensive requests from delaying a health probe.
 
-use ottla_base::http_server;
-use ottla_base::http_server::{Handler, Options, ResponseFuture, Server};
-use ottla_base::percent::decode_leniently;
-use ottla_base::system::TcpListener;
+use ottla_http::server as http_server;
+use ottla_http::server::{Handler, Options, ResponseFuture, Server};
+use ottla_system::TcpListener;
+use ottla_text::percent::decode_leniently;
 use std::net::IpAddr;
 use std::sync::Arc;
 use tokio::sync::{Semaphore, watch};

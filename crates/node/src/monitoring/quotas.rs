@@ -4,7 +4,7 @@
 use crate::monitoring::exposition::Exposition;
 use crate::monitoring::exposition::Kind::Gauge;
 use crate::session::throttle::{Seen, Usage};
-use ottla_base::clock::Uptime;
+use ottla_types::clock::Uptime;
 use std::fmt::{Display, Write};
 
 /// Writes one sample for each user or client id whose usage counts towards a quota. Clients without a quota are not

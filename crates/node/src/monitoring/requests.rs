@@ -6,7 +6,7 @@
 use crate::monitoring::exposition::Exposition;
 use crate::monitoring::exposition::Kind::{Counter, Gauge};
 use crate::session::request_times::{Counts, RequestTimes, Step};
-use ottla_base::clock::Uptime;
+use ottla_types::clock::Uptime;
 use std::collections::BTreeMap;
 
 /// Minimum time between two copies. With regular scrapes, percentiles cover between one and two such periods.
@@ -98,7 +98,7 @@ fn write_numbers(name: &str, all: &ByRequest, exposition: &mut Exposition) {
 mod tests {
     use super::*;
     use crate::session::request_times::Timing;
-    use ottla_base::system::Instant;
+    use ottla_system::Instant;
 
     #[test]
     fn a_request_leaves_the_percentiles_after_two_periods() {

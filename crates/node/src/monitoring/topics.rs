@@ -6,8 +6,8 @@
 use crate::monitoring::MonitoredNode;
 use crate::monitoring::exposition::Exposition;
 use crate::monitoring::exposition::Kind::Gauge;
-use ottla_base::types::{Offset, PartitionId};
 use ottla_decisions::metadata::{Image, Partition};
+use ottla_types::{Offset, PartitionId};
 use std::collections::HashMap;
 
 /// A partition that this broker reports.

@@ -7,7 +7,7 @@
 //! it any more.
 
 use bytes::BytesMut;
-use ottla_base::locks::Mutex;
+use ottla_system::locks::Mutex;
 
 /// Size of a small buffer. It is enough for almost every request that carries no records.
 pub const SMALL: usize = 16 * 1024;

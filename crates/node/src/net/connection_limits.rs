@@ -10,10 +10,10 @@
 use crate::net::connection_rate::{ConnectionRate, Window};
 use crate::net::overflow::{Overflow, OverflowSlot};
 use crate::session::peer::ListenerCounts;
-use ottla_base::config::BrokerConfig;
-use ottla_base::config::value::Value;
-use ottla_base::locks::{Mutex, MutexGuard};
-use ottla_base::system::Instant;
+use ottla_config::BrokerConfig;
+use ottla_config::value::Value;
+use ottla_system::Instant;
+use ottla_system::locks::{Mutex, MutexGuard};
 use std::collections::HashMap;
 use std::hash::Hash;
 use std::net::IpAddr;

@@ -1,9 +1,9 @@
 //! Notices requests that were held up until after their client had closed the connection.
 
 use crate::session::stale_requests::StaleRisk;
-use ottla_base::clock::Clock;
-use ottla_base::system::rules::{Rule, holds};
-use ottla_base::system::{Instant, TcpStream, has_peer_just_closed};
+use ottla_system::{Instant, TcpStream, has_peer_just_closed};
+use ottla_types::clock::Clock;
+use ottla_types::rules::{Rule, holds};
 use std::time::Duration;
 
 /// A client that closes its connection right after a small request still expects it to be carried out.

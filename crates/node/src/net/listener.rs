@@ -13,9 +13,10 @@ use crate::net::overflow;
 use crate::services::Services;
 use crate::session::logins::Outcome;
 use crate::session::peer::Peer;
-use ottla_base::locks::Mutex;
-use ottla_base::system::{Container, Instant, Tasks, TcpListener, TcpStream, Turns, yield_briefly};
-use ottla_base::tls::Stream;
+use ottla_security::tls;
+use ottla_system::locks::Mutex;
+use ottla_system::{Container, Instant, Tasks, TcpListener, TcpStream, Turns, yield_briefly};
+use ottla_tls::Stream;
 use std::collections::VecDeque;
 use std::io;
 use std::net::IpAddr;
@@ -214,7 +215,7 @@ async fn enter(
     }
     let entering = async {
         let config = services.metadata.config();
-        let secured = config.secured(&listener.name);
+        let secured = tls::listener_keys(&config, &listener.name);
         let secured = secured.ok_or_else(|| io::Error::other("its keys have not been read"))?;
         let (stream, shown) = secured.accept(socket).await?;
         // With SASL the client's name comes from its login. As in Kafka, no mapping rule has to fit the certificate

@@ -4,8 +4,8 @@
 //! client gets no response until there is room within the limits. If the overflow is full, a new connection replaces
 //! one that is not a broker's. So the kernel's queue keeps moving, however many clients are in it.
 
-use ottla_base::locks::Mutex;
-use ottla_base::system::Instant;
+use ottla_system::Instant;
+use ottla_system::locks::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;

@@ -9,11 +9,11 @@
 
 use crate::session::unread::{UnreadBytes, UnreadResponses};
 use bytes::{Buf, Bytes, BytesMut};
-use ottla_base::system;
-use ottla_base::system::{Instant, TcpStream, portable_io, read_cached, spawn_blocking};
-use ottla_base::tls::Stream;
 use ottla_messages::file_range::FileRange;
 use ottla_messages::writer::Part;
+use ottla_system as system;
+use ottla_system::{Instant, TcpStream, portable_io, read_cached, spawn_blocking};
+use ottla_tls::Stream;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;

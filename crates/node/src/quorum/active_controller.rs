@@ -10,11 +10,11 @@ use crate::quorum::controller_tasks;
 use crate::quorum::remote_controller::is_replaced;
 use crate::quorum::replica::{QuorumHandle, Shared};
 use crate::quorum::store_error::StoreError;
-use ottla_base::locks::Mutex;
-use ottla_base::system;
-use ottla_base::system::JoinHandle;
-use ottla_base::types::{ErrorCode, LeaderEpoch, Offset};
 use ottla_decisions::controller::{Controller, ControllerSettings, Moment, Outcome, Random, Refusal};
+use ottla_system as system;
+use ottla_system::JoinHandle;
+use ottla_system::locks::Mutex;
+use ottla_types::{ErrorCode, LeaderEpoch, Offset};
 use std::sync::Arc;
 use tokio::sync::{Notify, OwnedMutexGuard, watch};
 

@@ -1,12 +1,12 @@
 //! The connection to the current leader of the controllers. It is opened when needed, and again after a failure.
 
-use ottla_base::config::voters::Address;
-use ottla_base::protocol::any_request::{AnyAnswer, AnyRequest};
 use ottla_client::peers::cached_connection::CachedConnection;
 use ottla_client::peers::connection::Connection;
 use ottla_client::peers::security::ConnectionSecurity;
+use ottla_config::voters::Address;
 use ottla_messages::Message;
 use ottla_messages::api_versions_response::ApiVersion;
+use ottla_types::protocol::any_request::{AnyAnswer, AnyRequest};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;

@@ -2,13 +2,13 @@
 
 use crate::quorum::active_controller::{Decided, Undecided};
 use crate::quorum::replica::QuorumHandle;
-use ottla_base::clock::milliseconds;
-use ottla_base::config::BrokerConfig;
-use ottla_base::critical_task;
-use ottla_base::system::JoinHandle;
-use ottla_base::types::Timestamp;
+use ottla_config::BrokerConfig;
 use ottla_decisions::controller::{Controller, Outcome};
 use ottla_messages::no_op_record::NoOpRecord;
+use ottla_system::JoinHandle;
+use ottla_system::critical_task;
+use ottla_types::Timestamp;
+use ottla_types::clock::milliseconds;
 use std::time::Duration;
 
 /// Sleep time if no broker session is about to end.

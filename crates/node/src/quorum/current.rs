@@ -2,7 +2,7 @@
 
 use crate::quorum::observer::Published;
 use crate::quorum::replica::QuorumHandle;
-use ottla_base::clock::Uptime;
+use ottla_types::clock::Uptime;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep;

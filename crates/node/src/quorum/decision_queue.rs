@@ -8,7 +8,6 @@ use crate::quorum::active_controller::{Active, Decided, DecisionPermit, Stopped,
 use crate::quorum::drafts::{Draft, Unwritable, draft};
 use crate::quorum::replica::{QuorumHandle, Shared};
 use crate::quorum::store_error::StoreError;
-use ottla_base::system;
 use ottla_decisions::controller::{Controller, Moment, Outcome, QuorumFacts, Refusal};
 use ottla_decisions::metadata::{MetadataRecord, MetadataVersion, feature};
 use ottla_decisions::raft::entries::LATEST_KRAFT_VERSION;
@@ -16,6 +15,7 @@ use ottla_decisions::raft::replica::RoleName;
 use ottla_messages::broker_heartbeat_request::BrokerHeartbeatRequest;
 use ottla_messages::broker_heartbeat_response::BrokerHeartbeatResponse;
 use ottla_messages::no_op_record::NoOpRecord;
+use ottla_system as system;
 use std::panic;
 use std::panic::AssertUnwindSafe;
 

@@ -2,10 +2,10 @@
 //! has changed.
 
 use bytes::Bytes;
-use ottla_base::record::header::HEADER_SIZE;
 use ottla_decisions::controller::MAX_RECORDS_PER_COMMAND;
 use ottla_decisions::metadata::{MetadataRecord, MetadataVersion};
 use ottla_messages::writer::TooLong;
+use ottla_records::header::HEADER_SIZE;
 
 /// Maximum size of a record's overhead: lengths, attributes and deltas.
 const FRAME: usize = 20;

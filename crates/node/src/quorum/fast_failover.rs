@@ -10,9 +10,9 @@
 use crate::quorum::active_controller::Decided;
 use crate::quorum::metadata_log::MetadataLog;
 use crate::quorum::replica::QuorumHandle;
-use ottla_base::system::{Tasks, connect};
-use ottla_base::types::NodeId;
 use ottla_decisions::metadata::Broker;
+use ottla_system::{Tasks, connect};
+use ottla_types::NodeId;
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;

@@ -3,7 +3,7 @@
 //! The node then still follows the cluster, and can delete topics. The space is given back if a start, a stop or an
 //! election needs it for other files. Errors are ignored, because the node works without all this.
 
-use ottla_base::system;
+use ottla_system as system;
 use std::fs::File;
 use std::path::Path;
 

@@ -1,7 +1,7 @@
 //! The leader of the metadata quorum.
 
-use ottla_base::config::voters::Address;
-use ottla_base::types::{LeaderEpoch, NodeId};
+use ottla_config::voters::Address;
+use ottla_types::{LeaderEpoch, NodeId};
 
 /// The node that leads the metadata quorum, and its epoch.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -7,14 +7,14 @@
 use crate::quorum::snapshots;
 use crate::quorum::store_error::StoreError;
 use bytes::Bytes;
-use ottla_base::config::BrokerConfig;
-use ottla_base::locks::{Mutex, MutexGuard};
-use ottla_base::record::batch::batches;
-use ottla_base::types::{Offset, Timestamp};
+use ottla_config::BrokerConfig;
 use ottla_decisions::metadata::{Image, MetadataVersion};
 use ottla_decisions::raft::replica::StoredSnapshot;
 use ottla_decisions::raft::snapshot::{SnapshotBuilder, SnapshotHead, SnapshotId, read_snapshot};
 use ottla_disk::log::{Log, LogSettings};
+use ottla_records::batch::batches;
+use ottla_system::locks::{Mutex, MutexGuard};
+use ottla_types::{Offset, Timestamp};
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io;

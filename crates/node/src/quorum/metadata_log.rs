@@ -3,8 +3,8 @@
 //! A reader subscribes to `news`, calls `read` until it returns no batches, and then waits for the next change.
 //! `observer.rs` does that.
 
-use ottla_base::types::{LeaderEpoch, Offset};
 use ottla_decisions::metadata::{Image, MetadataRecord};
+use ottla_types::{LeaderEpoch, Offset};
 use std::sync::Arc;
 use tokio::sync::watch;
 

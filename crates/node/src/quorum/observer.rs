@@ -5,10 +5,10 @@
 
 use crate::quorum::metadata_log::{MetadataLog, MetadataRead};
 use arc_swap::ArcSwap;
-use ottla_base::system;
-use ottla_base::system::pauses::maybe_pause;
-use ottla_base::types::{NodeId, Offset};
 use ottla_decisions::metadata::{Changes, Image, Replay};
+use ottla_system as system;
+use ottla_system::pauses::maybe_pause;
+use ottla_types::{NodeId, Offset};
 use std::io;
 use std::panic::resume_unwind;
 use std::pin::pin;
@@ -211,8 +211,8 @@ async fn act(listener: &Arc<dyn ImageListener>, published: &Published, image: Ar
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_base::types::Uuid;
     use ottla_messages::topic_record::TopicRecord;
+    use ottla_types::Uuid;
 
     struct Looks(Arc<Published>);
 

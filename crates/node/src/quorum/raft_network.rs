@@ -6,14 +6,14 @@
 use crate::quorum::controller_peer::ControllerPeer;
 use crate::quorum::replica::Shared;
 use crate::quorum::store_error::StoreError;
-use ottla_base::clock::{Uptime, milliseconds};
-use ottla_base::config::voters::Address;
-use ottla_base::locks::Mutex;
-use ottla_base::system;
 use ottla_client::peers::security::ConnectionSecurity;
+use ottla_config::voters::Address;
 use ottla_decisions::raft::replica::{CallId, Event, Failure, Request, Response};
 use ottla_decisions::raft::requests::highest_common;
 use ottla_messages::api_versions_response::ApiVersion;
+use ottla_system as system;
+use ottla_system::locks::Mutex;
+use ottla_types::clock::{Uptime, milliseconds};
 use std::io;
 use std::sync::Arc;
 use tokio::sync::mpsc;

@@ -5,11 +5,11 @@
 //!
 //! The calls of `crash_point::reached` mark the steps at which tests interrupt this code.
 
-use ottla_base::system;
-use ottla_base::system::crash_point;
-use ottla_base::system::crash_point::half;
 use ottla_decisions::raft::quorum_state::QuorumState;
 use ottla_decisions::raft::snapshot::SnapshotId;
+use ottla_system as system;
+use ottla_system::crash_point;
+use ottla_system::crash_point::half;
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::Write;

@@ -1,8 +1,8 @@
 //! The latest committed batches in memory, for readers that are up to date. Others get the whole image.
 
 use crate::quorum::metadata_log::{MetadataBatch, MetadataRead};
-use ottla_base::types::Offset;
 use ottla_decisions::metadata::Image;
+use ottla_types::Offset;
 use std::collections::VecDeque;
 use std::sync::Arc;
 

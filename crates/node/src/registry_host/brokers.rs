@@ -3,13 +3,13 @@
 use crate::api;
 use crate::services::Services;
 use crate::session::peer::Peer;
-use ottla_base::config::registry::CLIENT_ID;
-use ottla_base::locks::Mutex;
-use ottla_base::protocol::any_request::{AnyAnswer, AnyRequest};
-use ottla_base::types::{NodeId, Timestamp};
 use ottla_client::hosting::{BoxFuture, Host};
 use ottla_client::peers::broker::RemoteBroker;
+use ottla_config::registry::CLIENT_ID;
 use ottla_messages::create_topics_request::CreatableTopic;
+use ottla_system::locks::Mutex;
+use ottla_types::protocol::any_request::{AnyAnswer, AnyRequest};
+use ottla_types::{NodeId, Timestamp};
 use std::io;
 use std::net::Ipv4Addr;
 use std::sync::Arc;

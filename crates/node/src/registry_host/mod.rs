@@ -8,15 +8,16 @@ use crate::registry_host::brokers::Brokers;
 use crate::registry_host::login::Authenticator;
 use crate::services::Services;
 use crate::session::access::Access;
-use ottla_base::config::registry::{LISTENER_NAME, RegistryLogin};
-use ottla_base::http_server;
-use ottla_base::http_server::{Handler, Limits, Options, Request, Response, ResponseFuture, Server};
-use ottla_base::json::Json;
-use ottla_base::system::TcpListener;
-use ottla_base::tls::Security;
 use ottla_client::hosting::{Caller, Registry, RegistryFactory};
+use ottla_config::registry::{LISTENER_NAME, RegistryLogin};
 use ottla_decisions::auth::authorizer::Requester;
 use ottla_decisions::auth::resource::{Operation, Resource};
+use ottla_http::server as http_server;
+use ottla_http::server::{Handler, Limits, Options, Request, Response, ResponseFuture, Server};
+use ottla_security::tls;
+use ottla_system::TcpListener;
+use ottla_text::json::Json;
+use ottla_tls::Security;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -65,7 +66,8 @@ impl HostedRegistry {
         };
         if uses_tls {
             let config = self.services.metadata.config();
-            options.tls = Box::new(move || config.secured(LISTENER_NAME).map_or(Security::Unread, Security::Tls));
+            options.tls =
+                Box::new(move || tls::listener_keys(&config, LISTENER_NAME).map_or(Security::Unread, Security::Tls));
         }
         http_server::serve(Arc::new(socket), options, Box::new(RestApi(self))).await;
     }
@@ -79,10 +81,7 @@ impl HostedRegistry {
             Ok(RegistryLogin::AsOn(kafka)) => kafka.listener == listener || !config.requires_login(kafka),
             Err(_) => false,
         };
-        is_enough
-            && !config
-                .secured(LISTENER_NAME)
-                .is_some_and(|tls| tls.requires_certificate())
+        is_enough && !tls::listener_keys(&config, LISTENER_NAME).is_some_and(|tls| tls.requires_certificate())
     }
 
     /// The rights of a client that has logged in.

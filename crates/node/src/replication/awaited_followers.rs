@@ -4,9 +4,9 @@
 //! such a follower early. Otherwise the first write with acks=all could take `replica.fetch.wait.max.ms`.
 
 use crate::replication::waiters::Waiters;
-use ottla_base::clock::{Uptime, milliseconds};
-use ottla_base::locks::Mutex;
-use ottla_base::types::{NodeId, PartitionId, Uuid};
+use ottla_system::locks::Mutex;
+use ottla_types::clock::{Uptime, milliseconds};
+use ottla_types::{NodeId, PartitionId, Uuid};
 use std::collections::HashMap;
 use std::time::Duration;
 

@@ -5,15 +5,15 @@
 //! checksum or the response broke off, or the scrub gets there.
 
 use crate::replication::partition::{Held, Partition};
-use ottla_base::blocking::may_take_long;
-use ottla_base::record::header::BatchHeader;
-use ottla_base::system::rules::{Rule, holds};
-use ottla_base::topics::is_internal;
-use ottla_base::types::{ErrorCode, LeaderEpoch, NodeId, Offset};
 use ottla_disk::log::{Log, ReadError, Verified};
 use ottla_messages::fetch_response::{LeaderLog, PartitionData};
 use ottla_messages::file_range::FileRange;
 use ottla_messages::writer::Records;
+use ottla_records::header::BatchHeader;
+use ottla_system::blocking::may_take_long;
+use ottla_types::rules::{Rule, holds};
+use ottla_types::topics::is_internal;
+use ottla_types::{ErrorCode, LeaderEpoch, NodeId, Offset};
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
@@ -258,13 +258,13 @@ mod tests {
     use super::*;
     use crate::replication::brokers::Brokers;
     use crate::replication::leader::FollowerFetch;
-    use ottla_base::clock::ManualClock;
-    use ottla_base::record::build::{BatchBuilder, BatchSpec};
-    use ottla_base::record::compress::Compression;
-    use ottla_base::system::Scratch;
-    use ottla_base::types::Uuid;
     use ottla_decisions::metadata;
     use ottla_disk::log::LogLocation;
+    use ottla_records::build::{BatchBuilder, BatchSpec};
+    use ottla_records::compress::Compression;
+    use ottla_system::Scratch;
+    use ottla_types::Uuid;
+    use ottla_types::clock::ManualClock;
     use std::os::unix::fs::FileExt;
 
     const EIO: i32 = 5;

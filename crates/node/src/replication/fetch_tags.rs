@@ -9,12 +9,12 @@
 //! - A `repair_request` is a consumer's fetch for Kafka.
 
 use crate::replication::session::FetchPartition;
-use ottla_base::blocking::may_take_long;
-use ottla_base::types::{ErrorCode, LeaderEpoch, Offset, PartitionId, Uuid};
 use ottla_disk::log::Log;
 use ottla_messages::fetch_request::{self, FetchRequest, FetchTopic, FollowerLog};
 use ottla_messages::fetch_response::{LeaderLog, PartitionData};
 use ottla_messages::writer::Records;
+use ottla_system::blocking::may_take_long;
+use ottla_types::{ErrorCode, LeaderEpoch, Offset, PartitionId, Uuid};
 
 /// The values of `FollowerLog::state`.
 const UNCONFIRMED: i8 = 1;

@@ -5,13 +5,13 @@
 
 use crate::replication::leader::{FollowerFetch, IsrProposal, IsrSettings, Leader, SessionActivity};
 use crate::replication::partition::{Held, Partition, ReadRequest};
-use ottla_base::locks::Mutex;
-use ottla_base::record::validate::Rejection;
-use ottla_base::system::rules::{Rule, holds};
-use ottla_base::types::{ErrorCode, LeaderEpoch, NodeId, Offset};
 use ottla_decisions::metadata;
 use ottla_disk::log::LogSettings;
 use ottla_messages::fetch_response::PartitionData;
+use ottla_records::validate::Rejection;
+use ottla_system::locks::Mutex;
+use ottla_types::rules::{Rule, holds};
+use ottla_types::{ErrorCode, LeaderEpoch, NodeId, Offset};
 use std::sync::atomic::Ordering;
 
 /// The end of an append that is not committed yet.

@@ -5,10 +5,10 @@
 
 use crate::replication::partition::Partition;
 use crate::replication::replica_manager::ReplicaManager;
-use ottla_base::locks::Mutex;
-use ottla_base::types::{NodeId, Offset};
 use ottla_disk::log::{Health, Log};
 use ottla_messages::describe_log_dirs_response::{DamagedRange, UnhealthyReplica};
+use ottla_system::locks::Mutex;
+use ottla_types::{NodeId, Offset};
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, Ordering::Relaxed};
 

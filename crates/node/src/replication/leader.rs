@@ -8,10 +8,10 @@
 //! `min.insync.replicas`. A follower joins the ISR when it has reached the high watermark, and leaves it when it has
 //! not been caught up for `replica.lag.time.max.ms`. Only one proposal is pending at a time.
 
-use ottla_base::clock::Uptime;
-use ottla_base::system::rules::{Rule, holds};
-use ottla_base::types::{ErrorCode, LeaderEpoch, NodeId, Offset};
 use ottla_decisions::metadata;
+use ottla_types::clock::Uptime;
+use ottla_types::rules::{Rule, holds};
+use ottla_types::{ErrorCode, LeaderEpoch, NodeId, Offset};
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};

@@ -1,7 +1,7 @@
 //! Lets an administrator see and give up the records of a partition that no replica in reach has.
 
 use crate::replication::partition::Partition;
-use ottla_base::types::{ErrorCode, NodeId, Offset, ProducerId};
+use ottla_types::{ErrorCode, NodeId, Offset, ProducerId};
 use std::collections::BTreeSet;
 use std::ops::Range;
 

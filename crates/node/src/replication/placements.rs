@@ -6,9 +6,9 @@
 //!
 //! This file only keeps the list. `replica_manager.rs` fills it, and `background/dir_assignments.rs` sends it as AssignReplicasToDirs.
 
-use ottla_base::locks::Mutex;
-use ottla_base::types::{NodeId, Offset, PartitionId, Uuid};
 use ottla_decisions::metadata::{Partition, directory};
+use ottla_system::locks::Mutex;
+use ottla_types::{NodeId, Offset, PartitionId, Uuid};
 use std::collections::BTreeMap;
 
 type Replica = (Uuid, PartitionId);

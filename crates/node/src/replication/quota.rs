@@ -2,7 +2,7 @@
 //!
 //! Pure: the clock is an argument.
 
-use ottla_base::clock::Uptime;
+use ottla_types::clock::Uptime;
 use std::collections::VecDeque;
 
 /// Rate limit from the configuration.

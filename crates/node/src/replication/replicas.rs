@@ -6,13 +6,13 @@
 use crate::replication::partition::Partition;
 use crate::replication::waiters::Waiters;
 use compact_str::CompactString;
-use ottla_base::blocking::may_take_long;
-use ottla_base::locks::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
-use ottla_base::system::rules::{Rule, holds};
-use ottla_base::types::{ErrorCode, NodeId, PartitionId, Uuid};
 use ottla_decisions::metadata;
 use ottla_decisions::metadata::Image;
 use ottla_disk::log::{Choice, LogSettings};
+use ottla_system::blocking::may_take_long;
+use ottla_system::locks::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use ottla_types::rules::{Rule, holds};
+use ottla_types::{ErrorCode, NodeId, PartitionId, Uuid};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -11,10 +11,10 @@
 use crate::replication::fetch_set::FetchSet;
 use crate::replication::fetch_tags::LogReport;
 use compact_str::CompactString;
-use ottla_base::clock::Uptime;
-use ottla_base::locks::Mutex;
-use ottla_base::types::{ErrorCode, Uuid};
 use ottla_messages::fetch_response::PartitionData;
+use ottla_system::locks::Mutex;
+use ottla_types::clock::Uptime;
+use ottla_types::{ErrorCode, Uuid};
 use std::collections::HashMap;
 
 /// The session id of a fetch without a session. In a response it means that the broker has created none.

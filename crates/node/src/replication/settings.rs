@@ -2,13 +2,13 @@
 //!
 //! A log knows nothing of Kafka's config names. It gets these plain values, and new ones whenever a config changes.
 
-use ottla_base::config::topic::{Compression, TimestampType};
-use ottla_base::config::{BrokerConfig, TopicConfig};
-use ottla_base::record::compress;
-use ottla_base::record::compress::Codec;
-use ottla_base::record::validate::BatchRules;
-use ottla_base::topics::{REMOTE_LOG_METADATA, is_internal};
+use ottla_config::topic::{Compression, TimestampType};
+use ottla_config::{BrokerConfig, TopicConfig};
 use ottla_disk::log::{LogSettings, Tiering};
+use ottla_records::compress;
+use ottla_records::compress::Codec;
+use ottla_records::validate::BatchRules;
+use ottla_types::topics::{REMOTE_LOG_METADATA, is_internal};
 
 /// Most values come from the topic, whose configuration already includes the broker's defaults. `broker` has those that
 /// a topic cannot set.

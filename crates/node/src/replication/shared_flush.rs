@@ -1,8 +1,8 @@
 //! Lets one flush serve all requests that wait for it because of `flush.messages` (group commit).
 
 use crate::replication::partition::Partition;
-use ottla_base::system::spawn_blocking;
-use ottla_base::types::{ErrorCode, Timestamp};
+use ottla_system::spawn_blocking;
+use ottla_types::{ErrorCode, Timestamp};
 use std::sync::Arc;
 
 impl Partition {
@@ -38,13 +38,13 @@ impl Partition {
 mod tests {
     use super::*;
     use crate::replication::brokers::Brokers;
-    use ottla_base::clock::ManualClock;
-    use ottla_base::record::compress::Compression;
-    use ottla_base::record::{BatchBuilder, BatchSpec};
-    use ottla_base::system::Scratch;
-    use ottla_base::types::Uuid;
     use ottla_decisions::metadata;
     use ottla_disk::log::{Log, LogLocation, LogSettings, Proof};
+    use ottla_records::compress::Compression;
+    use ottla_records::{BatchBuilder, BatchSpec};
+    use ottla_system::Scratch;
+    use ottla_types::Uuid;
+    use ottla_types::clock::ManualClock;
     use std::task::{Context, Waker};
 
     #[tokio::test]

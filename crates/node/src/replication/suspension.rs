@@ -4,9 +4,9 @@
 //! and its metadata is kept until the disk works again.
 
 use crate::replication::partition::Partition;
-use ottla_base::locks::Mutex;
-use ottla_base::system::{are_threads_scarce, pause};
 use ottla_decisions::metadata;
+use ottla_system::locks::Mutex;
+use ottla_system::{are_threads_scarce, pause};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::Notify;

@@ -9,11 +9,11 @@
 
 use crate::replication::quota::{Limit, Quota};
 use arc_swap::ArcSwap;
-use ottla_base::clock::Uptime;
-use ottla_base::config::BrokerConfig;
-use ottla_base::locks::Mutex;
-use ottla_base::types::{NodeId, PartitionId, Uuid};
+use ottla_config::BrokerConfig;
 use ottla_decisions::metadata::{Changes, Image, ResourceKind};
+use ottla_system::locks::Mutex;
+use ottla_types::clock::Uptime;
+use ottla_types::{NodeId, PartitionId, Uuid};
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
@@ -134,7 +134,7 @@ impl Throttles {
 mod tests {
     use super::*;
     use compact_str::format_compact;
-    use ottla_base::config::Properties;
+    use ottla_config::Properties;
     use ottla_decisions::metadata::{MetadataRecord, Replay};
     use ottla_messages::config_record::ConfigRecord;
     use ottla_messages::topic_record::TopicRecord;

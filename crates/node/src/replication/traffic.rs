@@ -1,7 +1,7 @@
 //! Counters for the traffic of each topic between clients and this broker. They never decrease.
 
 use compact_str::CompactString;
-use ottla_base::locks::Mutex;
+use ottla_system::locks::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

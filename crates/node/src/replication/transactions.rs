@@ -5,12 +5,12 @@
 
 use crate::replication::in_sync::Uncommitted;
 use crate::replication::partition::Partition;
-use ottla_base::record::build::BatchSpec;
-use ottla_base::record::control::EndMarker;
-use ottla_base::record::validate::Rejection;
-use ottla_base::types::{ErrorCode, LeaderEpoch, ProducerEpoch, ProducerId, Timestamp};
 use ottla_disk::log::AppendOptions;
 pub use ottla_disk::log::{Proof, TxnProducer};
+use ottla_records::build::BatchSpec;
+use ottla_records::control::EndMarker;
+use ottla_records::validate::Rejection;
+use ottla_types::{ErrorCode, LeaderEpoch, ProducerEpoch, ProducerId, Timestamp};
 
 /// A transaction marker, as the transaction coordinator requests it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,8 +3,8 @@
 //! A waiter has to register before it checks its condition. A wake-up in between is then remembered and not lost. Each
 //! registration is woken at most once, so a client that has stopped fetching costs producers nothing.
 
-use ottla_base::locks::Mutex;
-use ottla_base::locks::atomic::{AtomicBool, Ordering};
+use ottla_system::locks::Mutex;
+use ottla_system::locks::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use tokio::sync::Notify;
 

@@ -12,13 +12,13 @@ use crate::replication::replicas::Replicas;
 use crate::services::Metadata;
 use crate::services::limits::CoordinatorLimits;
 use crate::share_fetch::SharePartitionManager;
-use ottla_base::clock::SharedClock;
-use ottla_base::config::BrokerConfig;
-use ottla_base::types::{ErrorCode, ProducerId};
+use ottla_config::BrokerConfig;
 use ottla_decisions::group::{Command, Filter, Reply};
 use ottla_decisions::metadata::Image;
 use ottla_messages::allocate_producer_ids_request::AllocateProducerIdsRequest;
 use ottla_messages::list_groups_response::ListedGroup;
+use ottla_types::clock::SharedClock;
+use ottla_types::{ErrorCode, ProducerId};
 use std::ops::Range;
 use std::sync::Arc;
 

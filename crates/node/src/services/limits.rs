@@ -1,6 +1,6 @@
 //! Limits on expensive work that all clients of a node share. The semaphores are never closed.
 
-use ottla_base::record::validate;
+use ottla_records::validate;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 

@@ -4,8 +4,8 @@ use crate::replication::replica_manager::ReplicaManager;
 use crate::replication::replicas::Replicas;
 use crate::replication::session::Sessions;
 use crate::services::PartitionLimits;
-use ottla_base::clock::SharedClock;
-use ottla_base::system::seeded::SplitMix;
+use ottla_types::clock::SharedClock;
+use ottla_types::seeded::SplitMix;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 

@@ -1,7 +1,7 @@
 //! Limits the warnings that requests cause. Clients and brokers repeat a refused request many times per second.
 
-use ottla_base::locks::Mutex;
-use ottla_base::system::Instant;
+use ottla_system::Instant;
+use ottla_system::locks::Mutex;
 use std::collections::VecDeque;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 use std::time::Duration;

@@ -9,11 +9,11 @@
 use crate::quorum::observer::Published;
 use crate::session::context::Context;
 use crate::session::peer::Peer;
-use ottla_base::system::standard_error::caused_by;
 use ottla_decisions::auth::authorizer::{Authorizer, Permissions, Requester};
 use ottla_decisions::auth::resource::{Operation, Resource, ResourceType};
 use ottla_decisions::controller::{Action, Rights};
 use ottla_decisions::metadata::{ConfigResource, Image, ResourceKind};
+use ottla_system::standard_error::caused_by;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tracing::{debug, info, trace};

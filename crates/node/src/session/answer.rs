@@ -2,8 +2,8 @@
 
 use crate::session::outcome::Outcome;
 use bytes::{Bytes, BytesMut};
-use ottla_base::system::spawn_blocking;
 use ottla_messages::writer::Part;
+use ottla_system::spawn_blocking;
 use std::io;
 use std::os::unix::fs::FileExt;
 

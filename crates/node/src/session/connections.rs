@@ -4,9 +4,9 @@
 //! A task is blocked if it does not run although it was woken. It need not use the disk itself: tokio reserves the
 //! task that a thread has woken last for that thread.
 
-use ottla_base::locks::Mutex;
-use ottla_base::system;
-use ottla_base::tls::Stream;
+use ottla_system as system;
+use ottla_system::locks::Mutex;
+use ottla_tls::Stream;
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::pin::Pin;

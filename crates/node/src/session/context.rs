@@ -8,8 +8,8 @@ use crate::session::peer::Peer;
 use crate::session::throttle::Usage;
 use compact_str::CompactString;
 use compact_str::format_compact;
-use ottla_base::protocol::header::Prefix;
 use ottla_decisions::group::{Client, VisibleTopics};
+use ottla_types::protocol::header::Prefix;
 use std::sync::Arc;
 
 /// A request with its client.

@@ -5,8 +5,8 @@
 //! successful login of the same user from the same address is delayed as well, unless that user has logged in from there before.
 //! This way, one client with an old password does not slow down the other clients behind its address.
 
-use ottla_base::clock::{Uptime, milliseconds};
-use ottla_base::locks::Mutex;
+use ottla_system::locks::Mutex;
+use ottla_types::clock::{Uptime, milliseconds};
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::hash::{BuildHasher, RandomState};
 use std::net::{IpAddr, Ipv6Addr};

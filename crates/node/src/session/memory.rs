@@ -5,7 +5,6 @@
 //! free. This is separate from `queued.max.request.bytes` (`net/budget.rs`), which counts only the frames.
 
 use crate::session::peer::Peer;
-use ottla_base::protocol::header::Prefix;
 use ottla_messages::Message;
 use ottla_messages::add_partitions_to_txn_request::AddPartitionsToTxnRequest;
 use ottla_messages::alter_client_quotas_request::AlterClientQuotasRequest;
@@ -34,6 +33,7 @@ use ottla_messages::txn_offset_commit_request::TxnOffsetCommitRequest;
 use ottla_messages::update_features_request::UpdateFeaturesRequest;
 use ottla_messages::write_share_group_state_request::WriteShareGroupStateRequest;
 use ottla_messages::write_txn_markers_request::WriteTxnMarkersRequest;
+use ottla_types::protocol::header::Prefix;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 /// Largest frame that is handled on the shared threads. Larger ones take longer and would delay other clients.

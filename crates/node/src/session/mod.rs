@@ -8,6 +8,8 @@ pub(crate) mod answer;
 pub(crate) mod authentication;
 pub(crate) mod connections;
 pub(crate) mod context;
+#[cfg(feature = "gssapi")]
+mod kerberos;
 pub(crate) mod logins;
 pub(crate) mod memory;
 pub(crate) mod outcome;

@@ -1,9 +1,9 @@
 //! What a connection does after a request: respond now, respond later, stay silent, or close.
 
-use ottla_base::protocol::header;
-use ottla_base::protocol::header::Prefix;
 use ottla_messages::Message;
 use ottla_messages::writer::Part;
+use ottla_types::protocol::header;
+use ottla_types::protocol::header::Prefix;
 use std::pin::Pin;
 
 /// Result of a request.

@@ -2,10 +2,10 @@
 
 use crate::session::refused_batches::RefusedBatches;
 use crate::session::telemetry::Reporter;
-use ottla_base::clock::milliseconds;
-use ottla_base::protocol::principal::Principal;
-use ottla_base::system::Container;
 use ottla_decisions::metadata::Endpoint;
+use ottla_system::Container;
+use ottla_types::clock::milliseconds;
+use ottla_types::protocol::principal::Principal;
 use std::any::Any;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};

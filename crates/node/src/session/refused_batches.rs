@@ -7,13 +7,13 @@
 //! No time limit tells which batches were sent behind a refused one, because a connection may wait for any time between two requests.
 //! Instead, each batch is refused only once for this reason. A producer that repeats it has seen the earlier answers, too.
 
-use ottla_base::locks::Mutex;
-use ottla_base::record::header::BatchHeader;
-use ottla_base::system::rules::{Rule, holds};
-use ottla_base::types::{ErrorCode, PartitionId, ProducerEpoch, ProducerId, Uuid};
 use ottla_messages::produce_request::{PartitionProduceData, TopicProduceData};
 use ottla_messages::wire::MAX_TOPIC_LENGTH;
 use ottla_messages::writer::Records;
+use ottla_records::header::BatchHeader;
+use ottla_system::locks::Mutex;
+use ottla_types::rules::{Rule, holds};
+use ottla_types::{ErrorCode, PartitionId, ProducerEpoch, ProducerId, Uuid};
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -4,7 +4,7 @@
 //! is sent. This is on the path of every request, so it takes no lock and allocates only for the first request of an
 //! API: each step adds 1 to a bucket of a histogram. A node without an HTTP listener measures nothing.
 
-use ottla_base::system::Instant;
+use ottla_system::Instant;
 use std::pin::Pin;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};

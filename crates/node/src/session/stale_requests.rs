@@ -1,7 +1,5 @@
 //! Which requests must not run after their client has left.
 
-use ottla_base::protocol::header::{Prefix, after_client_id};
-use ottla_base::system::rules::{Rule, holds};
 use ottla_messages::Message;
 use ottla_messages::alter_configs_request::AlterConfigsRequest;
 use ottla_messages::alter_partition_reassignments_request::AlterPartitionReassignmentsRequest;
@@ -17,6 +15,8 @@ use ottla_messages::produce_request::ProduceRequest;
 use ottla_messages::share_fetch_request::ShareFetchRequest;
 use ottla_messages::txn_offset_commit_request::TxnOffsetCommitRequest;
 use ottla_messages::write_txn_markers_request::WriteTxnMarkersRequest;
+use ottla_types::protocol::header::{Prefix, after_client_id};
+use ottla_types::rules::{Rule, holds};
 
 /// The harm that a request can do after its client has closed the connection. The client may have sent newer requests on another one.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -4,12 +4,12 @@
 
 use crate::session::context::Context;
 use compact_str::CompactString;
-use ottla_base::clock::Uptime;
-use ottla_base::config::alter::client_match;
-use ottla_base::locks::Mutex;
-use ottla_base::types::{ErrorCode, Uuid};
+use ottla_config::alter::client_match;
 use ottla_decisions::metadata::{Image, ResourceKind};
 use ottla_messages::push_telemetry_request::PushTelemetryRequest;
+use ottla_system::locks::Mutex;
+use ottla_types::clock::Uptime;
+use ottla_types::{ErrorCode, Uuid};
 use regex::RegexBuilder;
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock, Weak};

@@ -9,11 +9,7 @@
 use crate::quorum::observer::Published;
 use crate::session::context::Context;
 use compact_str::CompactString;
-use ottla_base::clock::{SharedClock, Uptime, milliseconds};
-use ottla_base::config::{BrokerConfig, registry};
-use ottla_base::locks::Mutex;
-use ottla_base::system::Instant;
-use ottla_base::types::ErrorCode;
+use ottla_config::{BrokerConfig, registry};
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::controller::{Permits, Refusal};
 use ottla_decisions::quota::Windows;
@@ -24,6 +20,10 @@ use ottla_messages::Message;
 use ottla_messages::fetch_request::FetchRequest;
 use ottla_messages::produce_request::ProduceRequest;
 use ottla_messages::share_fetch_request::ShareFetchRequest;
+use ottla_system::Instant;
+use ottla_system::locks::Mutex;
+use ottla_types::ErrorCode;
+use ottla_types::clock::{SharedClock, Uptime, milliseconds};
 use std::net::IpAddr;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -37,15 +37,15 @@ const STEP_MS: i64 = 500;
 /// Resource usage of the clients of this node.
 pub struct Usage {
     /// Bytes that clients produce.
-    produced: Meter<Used>,
+    produced: Mutex<Meter<Used>>,
     /// Bytes that consumers fetch.
-    fetched: Meter<Used>,
+    fetched: Mutex<Meter<Used>>,
     /// Time spent on requests, in percent of a thread.
-    worked: Meter<Used>,
+    worked: Mutex<Meter<Used>>,
     /// Partitions that clients create or delete (KIP-599).
-    changed: Meter<Bucket>,
+    changed: Mutex<Meter<Bucket>>,
     /// New connections of each address (KIP-612).
-    connected: Meter<Used>,
+    connected: Mutex<Meter<Used>>,
     /// Time spent on requests that are exempt from quotas, in percent of a thread.
     exempt: Mutex<Samples>,
     /// Time window over which metrics are averaged.
@@ -78,11 +78,11 @@ impl Usage {
             values.int("controller.quota.window.size.seconds"),
         );
         Usage {
-            produced: Meter::new(windows),
-            fetched: Meter::new(windows),
-            worked: Meter::new(windows),
-            changed: Meter::new(of_controller),
-            connected: Meter::new(windows),
+            produced: Mutex::new(Meter::new(windows)),
+            fetched: Mutex::new(Meter::new(windows)),
+            worked: Mutex::new(Meter::new(windows)),
+            changed: Mutex::new(Meter::new(of_controller)),
+            connected: Mutex::new(Meter::new(windows)),
             exempt: Mutex::default(),
             watched: Windows {
                 count: usize::try_from(values.int("metrics.num.samples")).unwrap_or(1),
@@ -102,8 +102,8 @@ impl Usage {
             ("Fetch", &self.fetched),
             ("Request", &self.worked),
         ];
-        let of = |(resource, meter): (&'static str, &Meter<Used>)| {
-            let seen = meter.seen(self.watched, now).into_iter();
+        let of = |(resource, meter): (&'static str, &Mutex<Meter<Used>>)| {
+            let seen = meter.lock().seen(self.watched, now).into_iter();
             seen.map(move |recent| Seen {
                 resource,
                 user: recent.sharers.user,
@@ -125,12 +125,12 @@ impl Usage {
     pub fn too_often(&self, address: IpAddr) -> Option<Duration> {
         let quota = of_address(&self.published.image(), address.to_canonical())?;
         let (usage, now) = (&self.connected, self.clock.uptime());
-        let pause = usage.note(&quota, 1.0, now);
+        let pause = usage.lock().note(&quota, 1.0, now);
         if pause == 0 {
             return None;
         }
         // The connection is refused, so it must not count towards the rate.
-        usage.note(&quota, -1.0, now);
+        usage.lock().note(&quota, -1.0, now);
         let steps = (pause.min(self.max_ms) + STEP_MS - 1) / STEP_MS;
         Some(milliseconds(steps * STEP_MS))
     }
@@ -169,7 +169,9 @@ impl Context {
             return 0;
         };
         let usage = &self.usage.produced;
-        self.mute(usage.note(&quota, bytes as f64, self.usage.clock.uptime()))
+        let now = self.usage.clock.uptime();
+        let pause = usage.lock().note(&quota, bytes as f64, now);
+        self.mute(pause)
     }
 
     /// Fetch quota of this consumer.
@@ -187,9 +189,9 @@ impl Context {
         let room = (self.max_fetch_bytes(quota) as usize).saturating_sub(records);
         let bytes = records + room.min(WITHOUT_RECORDS * partitions);
         let (usage, now) = (&self.usage.fetched, self.usage.clock.uptime());
-        let pause = usage.note(quota, bytes as f64, now);
+        let pause = usage.lock().note(quota, bytes as f64, now);
         if pause > 0 || for_time_ms > 0 {
-            usage.note(quota, -(bytes as f64), now);
+            usage.lock().note(quota, -(bytes as f64), now);
         }
         self.mute(pause)
     }
@@ -208,7 +210,7 @@ impl Context {
 
     /// Maximum number of bytes for one response. More would exceed the quota each time and never be sent.
     pub fn max_fetch_bytes(&self, quota: &Quota) -> u32 {
-        self.usage.fetched.max_at_once(quota) as u32
+        self.usage.fetched.lock().max_at_once(quota) as u32
     }
 
     /// Handles a request, counts the time that it took, and returns the throttle time for it in milliseconds.
@@ -245,7 +247,7 @@ impl Context {
     /// Adds request time to the quota, or takes it back if it is negative. Returns the throttle time in milliseconds.
     fn note_time(&self, quota: &Quota, percent: f64) -> i32 {
         let (usage, now) = (&self.usage, self.usage.clock.uptime());
-        usage.worked.note(quota, percent, now).min(usage.max_ms) as i32
+        usage.worked.lock().note(quota, percent, now).min(usage.max_ms) as i32
     }
 
     /// Adds the throttle time to the metrics. If two quotas are exceeded, only the one with the longer time is counted,
@@ -262,7 +264,8 @@ impl Context {
         };
         if let Some(quota) = self.quota(what) {
             let pause_ms = for_bytes_ms.max(for_time_ms);
-            meter.note_pause(&quota, pause_ms, usage.watched, self.usage.clock.uptime());
+            let now = usage.clock.uptime();
+            meter.lock().note_pause(&quota, pause_ms, usage.watched, now);
         }
     }
 
@@ -315,7 +318,7 @@ impl Permits for MutationQuota {
     fn take(&self, partitions: usize) -> Result<(), Refusal> {
         let Some(quota) = &self.quota else { return Ok(()) };
         let (usage, now) = (&self.usage.changed, self.usage.clock.uptime());
-        let pause = usage.take(quota, partitions as f64, !self.strict, now);
+        let pause = usage.lock().take(quota, partitions as f64, !self.strict, now);
         self.pause_ms.fetch_max(pause, Ordering::Relaxed);
         if self.strict && pause > 0 {
             Err(Refusal::bare(ErrorCode::ThrottlingQuotaExceeded))

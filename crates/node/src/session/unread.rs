@@ -3,7 +3,7 @@
 //! A client that sends requests and never reads could otherwise fill the memory. While an account is over its limit,
 //! `net/send.rs` disconnects clients that make it wait, and requests with large responses are delayed.
 
-use ottla_base::system;
+use ottla_system as system;
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;

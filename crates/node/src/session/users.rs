@@ -8,26 +8,24 @@
 //! - GSSAPI: the Kerberos ticket names a principal, which rules turn into a user name.
 
 use crate::quorum::observer::Published;
-use ottla_base::clock::SharedClock;
-use ottla_base::config::bearer::Tokens;
-use ottla_base::config::listener::mechanism_key;
-use ottla_base::config::{BrokerConfig, LiveConfig};
 #[cfg(feature = "gssapi")]
-use ottla_base::kerberos::Credentials;
+use crate::session::kerberos;
+use ottla_config::listener::mechanism_key;
+use ottla_config::{BrokerConfig, LiveConfig};
 #[cfg(feature = "gssapi")]
-use ottla_base::kerberos::exchange::Acceptor;
-#[cfg(feature = "gssapi")]
-use ottla_base::kerberos::exchange::default_realm;
-#[cfg(feature = "gssapi")]
-use ottla_base::kerberos::rules::Rules;
-use ottla_base::locks::Mutex;
-use ottla_base::system;
-use ottla_base::types::{Timestamp, Uuid};
-use ottla_decisions::auth::jaas::Login;
+use ottla_decisions::auth::sasl::{Denied, gssapi::Acceptor};
 use ottla_decisions::auth::sasl::{Mechanism, Proven, Token, Users, missing, same};
+use ottla_decisions::auth::scram;
 use ottla_decisions::auth::tokens::{Secret, is_expired, parts};
-use ottla_decisions::auth::{jaas, scram};
 use ottla_decisions::metadata::{Image, ScramCredential};
+use ottla_security::jaas;
+use ottla_security::jaas::Login;
+use ottla_security::oauth::listener_settings;
+use ottla_security::oauth::listener_settings::Tokens;
+use ottla_system as system;
+use ottla_system::locks::Mutex;
+use ottla_types::clock::SharedClock;
+use ottla_types::{Timestamp, Uuid};
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -141,24 +139,7 @@ fn written<'c>(config: &'c BrokerConfig, listener: &str, mechanism: Mechanism) -
 /// The listener's rules for OAUTHBEARER tokens, from its configuration and the options of its login module.
 fn tokens(config: &BrokerConfig, listener: &str, login: Option<&Login>) -> Result<Tokens, String> {
     let none = BTreeMap::new();
-    config.tokens(listener, login.map_or(&none, |login| &login.options))
-}
-
-/// The Kerberos credentials that the login module names for this broker.
-#[cfg(feature = "gssapi")]
-fn credentials(login: Option<&Login>) -> Result<Credentials, String> {
-    let login = login.ok_or("GSSAPI: there is no sasl.jaas.config that names a keytab")?;
-    Ok(Credentials::new(&login.options))
-}
-
-/// The rules that turn a Kerberos principal into a user name.
-#[cfg(feature = "gssapi")]
-fn rules(config: &BrokerConfig, listener: &str, default_realm: String) -> Result<Rules, String> {
-    let key = "sasl.kerberos.principal.to.local.rules";
-    let rules = config
-        .listener_value(listener, key)
-        .map_err(|error| error.to_string())?;
-    Rules::parse(rules.as_list(), default_realm).map_err(|reason| format!("{key}: {reason}"))
+    listener_settings::tokens(config, listener, login.map_or(&none, |login| &login.options))
 }
 
 /// Checks the SASL configuration of a listener. The error says why clients could not log in.
@@ -182,8 +163,8 @@ pub fn check(config: &BrokerConfig, listener: &str) -> Result<(), String> {
         }
         #[cfg(feature = "gssapi")]
         if mechanism == Mechanism::Gssapi {
-            system::may_take_long(|| credentials(login.as_ref())?.to_accept())?;
-            rules(config, listener, String::new())?;
+            system::may_take_long(|| kerberos::credentials(login.as_ref())?.to_accept())?;
+            kerberos::rules(config, listener, String::new())?;
         }
         if login.is_none() && mechanism == Mechanism::Plain {
             let listener = listener.to_lowercase();
@@ -218,13 +199,8 @@ impl Users for UserDirectory {
     }
 
     #[cfg(feature = "gssapi")]
-    fn acceptor(&self) -> Result<Acceptor, String> {
-        Acceptor::new(&credentials(self.login.as_deref())?)
-    }
-
-    #[cfg(feature = "gssapi")]
-    fn name_of(&self, principal: &str) -> Result<String, String> {
-        rules(&self.config, &self.listener, default_realm())?.name(principal)
+    fn acceptor(&self) -> Result<Acceptor, Denied> {
+        kerberos::acceptor(self.config.clone(), self.listener.clone(), self.login.as_deref())
     }
 
     fn scram(&self, user: &str, hash: scram::Mechanism) -> Option<ScramCredential> {

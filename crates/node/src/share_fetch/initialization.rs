@@ -4,9 +4,9 @@
 use crate::coordinator::groups::GroupCoordinators;
 use crate::share_fetch::SharePartitionManager;
 use compact_str::CompactString;
-use ottla_base::types::ErrorCode;
 use ottla_decisions::group::{Command, PartitionSet, PartitionsChange, Reply, SharePartitions};
 use ottla_decisions::share::{ShareError, ShareKey, StateOperation};
+use ottla_types::ErrorCode;
 use std::sync::Arc;
 use tracing::{info, warn};
 

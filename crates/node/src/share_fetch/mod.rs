@@ -25,11 +25,11 @@ use crate::replication::traffic::Count;
 use crate::share_fetch::partition::LedPartition;
 use crate::share_fetch::sessions::Sessions;
 use compact_str::CompactString;
-use ottla_base::locks::Mutex;
-use ottla_base::system::RuntimeHandle;
-use ottla_base::types::{ErrorCode, PartitionId, Uuid};
 use ottla_decisions::metadata::Image;
 use ottla_decisions::share::{AcknowledgeType, Acknowledgement, ShareError, ShareKey, ShareSettings};
+use ottla_system::RuntimeHandle;
+use ottla_system::locks::Mutex;
+use ottla_types::{ErrorCode, PartitionId, Uuid};
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 

@@ -9,12 +9,12 @@
 use crate::replication::partition::{FetchIsolation, Partition};
 use crate::replication::waiters::Waiters;
 use crate::share_fetch::SharePartitionManager;
-use ottla_base::clock::Uptime;
-use ottla_base::clock::milliseconds;
-use ottla_base::locks::Mutex;
-use ottla_base::system;
-use ottla_base::types::{ErrorCode, LeaderEpoch, Offset};
 use ottla_decisions::share::{OffsetReset, ShareError, ShareKey, SharePartition, ShareState, StateOperation};
+use ottla_system as system;
+use ottla_system::locks::Mutex;
+use ottla_types::clock::Uptime;
+use ottla_types::clock::milliseconds;
+use ottla_types::{ErrorCode, LeaderEpoch, Offset};
 use std::ops::Deref;
 use std::sync::Arc;
 use tokio::sync::{Notify, watch};

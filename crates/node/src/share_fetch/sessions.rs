@@ -9,9 +9,9 @@
 use crate::replication::waiters::{Inbox, Subscription};
 use crate::share_fetch::{Lease, SharePartitionManager, Source, TopicPartition};
 use compact_str::CompactString;
-use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::authorizer::Permissions;
 use ottla_decisions::metadata::Image;
+use ottla_types::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Weak};
 

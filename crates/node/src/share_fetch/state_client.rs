@@ -5,10 +5,6 @@ use crate::coordinator::shares::ShareCoordinators;
 use crate::replication::partition::FetchIsolation;
 use compact_str::CompactString;
 use dashmap::DashMap;
-use ottla_base::locks::{DASHMAP_SHARDS, Mutex};
-use ottla_base::system::Instant;
-use ottla_base::topics::SHARE_GROUP_STATE;
-use ottla_base::types::{ErrorCode, NodeId, Offset};
 use ottla_client::peers::broker::RemoteBroker;
 use ottla_decisions::share::{ShareError, ShareKey, ShareState, StateOperation, state_batches};
 use ottla_messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
@@ -18,6 +14,10 @@ use ottla_messages::{
     read_share_group_state_request as read, read_share_group_state_summary_request as summary,
     write_share_group_state_request as write,
 };
+use ottla_system::Instant;
+use ottla_system::locks::{DASHMAP_SHARDS, Mutex};
+use ottla_types::topics::SHARE_GROUP_STATE;
+use ottla_types::{ErrorCode, NodeId, Offset};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Semaphore;

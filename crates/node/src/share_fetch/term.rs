@@ -5,8 +5,8 @@
 use crate::coordinator::Host;
 use crate::coordinator::groups::GroupCoordinators;
 use crate::share_fetch::SharePartitionManager;
-use ottla_base::types::{ErrorCode, LeaderEpoch, PartitionId};
 use ottla_decisions::share::ShareError;
+use ottla_types::{ErrorCode, LeaderEpoch, PartitionId};
 use std::future::poll_fn;
 use std::pin::pin;
 use std::task::Poll;

@@ -2,9 +2,9 @@
 //!
 //! Pushes never wait for the collector. If it is slow or gone, their metrics are dropped.
 
-use ottla_base::http_client;
-use ottla_base::locks::Mutex;
-use ottla_base::system;
+use ottla_http::client as http_client;
+use ottla_system as system;
+use ottla_system::locks::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, watch};

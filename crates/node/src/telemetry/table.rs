@@ -3,8 +3,8 @@
 use crate::telemetry::Sender;
 use crate::telemetry::otlp::Point;
 use compact_str::CompactString;
-use ottla_base::clock::Uptime;
-use ottla_base::types::Uuid;
+use ottla_types::Uuid;
+use ottla_types::clock::Uptime;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Weak};
 

@@ -1,7 +1,7 @@
 use super::otlp::{encode, points, put, resource, text_attribute, within};
 use super::table::Sample;
 use super::*;
-use ottla_base::config::broker::HTTP_LISTENER;
+use ottla_config::broker::HTTP_LISTENER;
 
 /// A push with one sum that counts since the last push.
 fn push(name: &str, attributes: &[(&str, &str)], value: i64) -> Vec<u8> {

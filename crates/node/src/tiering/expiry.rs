@@ -3,14 +3,14 @@
 
 use crate::quorum::current::CurrentMetadata;
 use crate::tiering::{JobError, RemoteLogManager, TieredReplica, blocking};
-use ottla_base::system::rules::{Rule, holds};
-use ottla_base::topics::REMOTE_LOG_METADATA;
 use ottla_disk::log::Tiering;
 use ottla_tier::catalog::Listed;
 use ottla_tier::health::Operation;
 use ottla_tier::records::State;
 use ottla_tier::retention::{Expiry, NEVER, Retention};
 use ottla_tier::segment::PartitionKey;
+use ottla_types::rules::{Rule, holds};
+use ottla_types::topics::REMOTE_LOG_METADATA;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tracing::warn;

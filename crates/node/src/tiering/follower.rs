@@ -4,7 +4,6 @@
 use crate::replication::partition::Partition;
 use crate::tiering::topic_client::{EARLIEST, EARLIEST_LOCAL, EARLIEST_PENDING_UPLOAD, Leader};
 use crate::tiering::{JobError, RemoteLogManager, check};
-use ottla_base::types::{ErrorCode, LeaderEpoch, Offset};
 use ottla_decisions::metadata::MetadataVersion;
 use ottla_disk::log::TierBoundary;
 use ottla_disk::storage::{epoch_checkpoint, producer_snapshot};
@@ -16,6 +15,7 @@ use ottla_tier::remote_log::copied;
 use ottla_tier::segment::{PartitionKey, RemoteSegment};
 use ottla_tier::storage::IndexKind;
 use ottla_tier::store::StoreError;
+use ottla_types::{ErrorCode, LeaderEpoch, Offset};
 use std::sync::Arc;
 
 const OFFSET_FOR_LEADER_EPOCH_VERSION: i16 = 4;

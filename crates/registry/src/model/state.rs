@@ -6,7 +6,7 @@ use crate::model::fields::{Object, PackedObject};
 use crate::model::records::{Record, SchemaValue};
 use crate::model::settings::{LEVEL, Level, Mode};
 use imbl::OrdMap;
-use ottla_base::types::Timestamp;
+use ottla_types::Timestamp;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock};

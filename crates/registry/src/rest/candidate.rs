@@ -7,9 +7,9 @@ use crate::model::references::{Dependencies, MAX_REFERENCES};
 use crate::model::settings::Level;
 use crate::model::state::Version;
 use crate::rest::call::{BYTES_PER_STEP, Call, MAX_NAME_BYTES, no_reference, valid_subject};
-use ottla_base::locks::Mutex;
 use ottla_decisions::auth::resource::Operation;
 use ottla_schemas::{Direction, Format, Origin, Schema};
+use ottla_system::locks::Mutex;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

@@ -20,10 +20,10 @@ use crate::model::state::State;
 use crate::rest::call::Call;
 use crate::rest::candidate::Memo;
 use crate::rest::query::Query;
-use ottla_base::http_server::Request;
-use ottla_base::percent;
 use ottla_client::hosting::Caller;
+use ottla_http::server::Request;
 use ottla_schemas::{Budget, Format};
+use ottla_text::percent;
 use serde_json::{Value, json};
 use std::sync::Arc;
 

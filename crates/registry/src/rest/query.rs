@@ -2,7 +2,7 @@
 
 use crate::error::{Code, Result};
 use crate::model::state::Version;
-use ottla_base::percent::decode_leniently;
+use ottla_text::percent::decode_leniently;
 
 #[derive(Default)]
 pub struct Query(Vec<(String, String)>);

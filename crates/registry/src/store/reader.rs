@@ -3,9 +3,9 @@
 
 use crate::store::snapshot::Snapshot;
 use crate::topic::{EARLIEST, LATEST, TOPIC, Topic, TopicError};
-use ottla_base::record::batches;
-use ottla_base::system::Instant;
-use ottla_base::types::ErrorCode;
+use ottla_records::batches;
+use ottla_system::Instant;
+use ottla_types::ErrorCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;

@@ -3,8 +3,8 @@
 use crate::model::records::Record;
 use crate::model::state::State;
 use crate::topic::{Leader, TOPIC};
-use ottla_base::record::Batch;
-use ottla_base::types::{LeaderEpoch, Offset, ProducerId};
+use ottla_records::Batch;
+use ottla_types::{LeaderEpoch, Offset, ProducerId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tracing::warn;

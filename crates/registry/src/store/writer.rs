@@ -6,9 +6,9 @@ use crate::store::reader::Reader;
 use crate::store::snapshot::{MAX_BATCH_BYTES, PRODUCER_ID, Snapshot};
 use crate::topic::{CONFLUENT_GROUP, Leader, TOPIC, Topic, TopicError};
 use bytes::Bytes;
-use ottla_base::record::compress::Compression;
-use ottla_base::record::{BatchBuilder, BatchSpec, Codec, batches};
-use ottla_base::types::{ErrorCode, Offset, Timestamp, Uuid};
+use ottla_records::compress::Compression;
+use ottla_records::{BatchBuilder, BatchSpec, Codec, batches};
+use ottla_types::{ErrorCode, Offset, Timestamp, Uuid};
 
 /// A larger batch is compressed, so that the deletion of thousands of versions fits into one.
 const MAX_PLAIN_BYTES: usize = 512 << 10;

@@ -5,10 +5,10 @@ use crate::reader::RemoteRead;
 use crate::segment::RemoteSegment;
 use crate::store::StoreError;
 use bytes::Bytes;
-use ottla_base::locks::Mutex;
-use ottla_base::record::batch::batches;
-use ottla_base::record::header::MAGIC;
-use ottla_base::types::{Offset, part};
+use ottla_records::batch::batches;
+use ottla_records::header::MAGIC;
+use ottla_system::locks::Mutex;
+use ottla_types::{Offset, part};
 use std::ops::Range;
 
 /// The default of `max.partition.fetch.bytes`, so that most fetches take one whole block.

@@ -5,8 +5,8 @@
 
 use crate::memory::{Memory, Reservation};
 use crate::store::StoreError;
-use ottla_base::locks::Mutex;
-use ottla_base::system::{Instant, Lane, Tasks, aside};
+use ottla_system::locks::Mutex;
+use ottla_system::{Instant, Lane, Tasks, aside};
 use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;

@@ -5,10 +5,10 @@ use crate::segment::RemoteSegment;
 use crate::storage::{RemoteStorage, damaged};
 use crate::store::StoreError;
 use bytes::Bytes;
-use ottla_base::record::batch::{Batch, batches};
-use ottla_base::record::header::BatchHeader;
-use ottla_base::types::{Offset, ProducerId, part};
 use ottla_disk::log::FIRST_RESTORED_PRODUCER_ID;
+use ottla_records::batch::{Batch, batches};
+use ottla_records::header::BatchHeader;
+use ottla_types::{Offset, ProducerId, part};
 use std::ops::Range;
 
 const CHUNK_BYTES: usize = 4 << 20;

@@ -4,7 +4,7 @@
 //! same epoch at an offset are equal up to there, so a copy can be used as far as its epochs agree with the later ones.
 
 use crate::segment::RemoteSegment;
-use ottla_base::types::Offset;
+use ottla_types::Offset;
 use std::cmp::Reverse;
 use std::ops::Range;
 

@@ -1,7 +1,7 @@
 use super::*;
 use crate::store::memory::MemoryStore;
-use ottla_base::types::Uuid;
 use ottla_disk::storage::epoch_checkpoint::EpochEntry;
+use ottla_types::Uuid;
 
 pub fn segment(size: usize) -> RemoteSegment {
     RemoteSegment {

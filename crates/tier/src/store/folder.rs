@@ -5,7 +5,7 @@
 
 use super::{Call, Store, StoreError, Upload, is_valid_key};
 use bytes::Bytes;
-use ottla_base::system;
+use ottla_system as system;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
 use std::ops::Range;

@@ -2,7 +2,7 @@
 
 use super::{Call, Store, StoreError, Upload};
 use bytes::Bytes;
-use ottla_base::locks::Mutex;
+use ottla_system::locks::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;

@@ -6,13 +6,13 @@ use crate::containers::redpanda::Keys;
 use crate::tools::exit::ToolExit;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use ottla_base::config::tls::client_security;
-use ottla_base::config::voters::parse_address;
-use ottla_base::http_client;
-use ottla_base::http_client::HttpResponse;
-use ottla_base::json::Json;
-use ottla_base::system;
-use ottla_base::tls::Security;
+use ottla_config::voters::parse_address;
+use ottla_http::client as http_client;
+use ottla_http::client::HttpResponse;
+use ottla_security::tls::client_security;
+use ottla_system as system;
+use ottla_text::json::Json;
+use ottla_tls::Security;
 use std::io;
 
 /// The admin API of a cluster, and how to reach it.

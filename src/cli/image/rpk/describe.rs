@@ -5,12 +5,12 @@ use crate::cli::image::rpk::{cannot, client, table, topics};
 use crate::containers::redpanda::Keys;
 use crate::tools::exit::ToolExit;
 use crate::tools::{say, topic_configs};
-use ottla_base::types::ErrorCode;
 use ottla_client::client::Client;
 use ottla_client::client::failure::Failure;
 use ottla_client::client::partitions::{EARLIEST, LATEST, TopicPartition};
 use ottla_messages::describe_configs_response::DescribeConfigsResult;
 use ottla_messages::metadata_response::MetadataResponseTopic;
+use ottla_types::ErrorCode;
 use std::collections::BTreeMap;
 
 /// Flags of `rpk topic describe`, in the notation of `flags.rs`.

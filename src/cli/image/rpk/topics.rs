@@ -6,7 +6,6 @@ use crate::containers::redpanda::Keys;
 use crate::tools::exit::ToolExit;
 use crate::tools::say;
 use compact_str::CompactString;
-use ottla_base::error_code::ErrorCode;
 use ottla_client::client::To;
 use ottla_messages::create_topics_request as wanted;
 use ottla_messages::create_topics_request::CreateTopicsRequest;
@@ -14,6 +13,7 @@ use ottla_messages::create_topics_response::CreateTopicsResponse;
 use ottla_messages::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
 use ottla_messages::delete_topics_response::DeleteTopicsResponse;
 use ottla_messages::metadata_response::MetadataResponseTopic;
+use ottla_types::ErrorCode;
 use regex::Regex;
 
 /// Flags of `rpk topic create`, in the notation of `flags.rs`. The next two constants are those of `delete` and `list`.

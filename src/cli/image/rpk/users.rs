@@ -6,8 +6,8 @@ use crate::cli::image::rpk::{FILE, table};
 use crate::containers::redpanda::Keys;
 use crate::tools::exit::ToolExit;
 use crate::tools::say;
-use ottla_base::json::Json;
-use ottla_base::percent;
+use ottla_text::json::Json;
+use ottla_text::percent;
 use std::fs;
 
 /// Flags of `rpk security user`, in the notation of `flags.rs`.

@@ -6,11 +6,11 @@
 use crate::client::failure::Failure;
 use bytes::Bytes;
 use compact_str::CompactString;
-use ottla_base::error_code::ErrorCode;
-use ottla_base::record::control::EndMarker;
-use ottla_base::record::{Batch, Record, RecordCursor, batches};
-use ottla_base::types::{LeaderEpoch, NodeId, Offset, ProducerId};
 use ottla_messages::fetch_response::AbortedTransaction;
+use ottla_records::control::EndMarker;
+use ottla_records::{Batch, Record, RecordCursor, batches};
+use ottla_types::ErrorCode;
+use ottla_types::{LeaderEpoch, NodeId, Offset, ProducerId};
 use std::borrow::Cow;
 
 /// Maximum decompressed size of a batch. It is the largest that a broker accepts.
@@ -208,8 +208,8 @@ fn read_batch<'a>(
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
-    use ottla_base::record::compress::Compression;
-    use ottla_base::record::{BatchBuilder, BatchSpec};
+    use ottla_records::compress::Compression;
+    use ottla_records::{BatchBuilder, BatchSpec};
 
     pub fn batch(base_offset: Offset, producer_id: ProducerId, values: &[&str]) -> Bytes {
         let mut builder = BatchBuilder::new(BatchSpec {

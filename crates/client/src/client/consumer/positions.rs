@@ -10,8 +10,6 @@ use crate::client::coordinators::is_retriable;
 use crate::client::failure::Failure;
 use crate::client::partitions::{EARLIEST, LATEST};
 use compact_str::CompactString;
-use ottla_base::error_code::ErrorCode;
-use ottla_base::types::NodeId;
 use ottla_messages::Message;
 use ottla_messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
 use ottla_messages::list_offsets_response::ListOffsetsResponse;
@@ -21,6 +19,8 @@ use ottla_messages::offset_commit_request::{
 use ottla_messages::offset_commit_response::OffsetCommitResponse;
 use ottla_messages::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use ottla_messages::offset_fetch_response::{OffsetFetchResponse, OffsetFetchResponsePartitions};
+use ottla_types::ErrorCode;
+use ottla_types::NodeId;
 
 /// Last version of OffsetCommit and OffsetFetch that contains topic names. Later versions contain topic ids.
 const NEWEST: i16 = 9;

@@ -5,8 +5,8 @@ use crate::client::consumer::{AssignmentChange, Consumer, Partition, Start, Subs
 use crate::client::coordinators::is_retriable;
 use crate::client::failure::Failure;
 use compact_str::CompactString;
-use ottla_base::system;
 use ottla_messages::metadata_response::MetadataResponse;
+use ottla_system as system;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 

@@ -2,7 +2,7 @@
 
 use crate::client::properties::ClientProperties;
 use crate::client::settings::ClientSettings;
-use ottla_base::config::Properties;
+use ottla_config::Properties;
 use std::time::Duration;
 
 /// Where to start if there is no committed offset, or if the position is out of range (`auto.offset.reset`).

@@ -11,10 +11,6 @@ use crate::client::failure::Failure;
 use crate::client::link::Link;
 use crate::client::{BACKOFF, Client};
 use compact_str::CompactString;
-use ottla_base::clock::milliseconds;
-use ottla_base::error_code::ErrorCode;
-use ottla_base::system::Instant;
-use ottla_base::types::{NodeId, Offset, PartitionId, Uuid};
 use ottla_messages::Message;
 use ottla_messages::share_fetch_request::{
     AcknowledgementBatch, FetchPartition, FetchTopic, ForgottenTopic, ShareFetchRequest,
@@ -23,6 +19,10 @@ use ottla_messages::share_fetch_response::{PartitionData, ShareFetchResponse};
 use ottla_messages::share_group_heartbeat_request::ShareGroupHeartbeatRequest;
 use ottla_messages::share_group_heartbeat_response::ShareGroupHeartbeatResponse;
 use ottla_messages::writer::Records;
+use ottla_system::Instant;
+use ottla_types::ErrorCode;
+use ottla_types::clock::milliseconds;
+use ottla_types::{NodeId, Offset, PartitionId, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};

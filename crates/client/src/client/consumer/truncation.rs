@@ -5,13 +5,13 @@
 use crate::client::consumer::settings::Reset;
 use crate::client::consumer::{Consumer, Partition};
 use crate::client::failure::Failure;
-use ottla_base::error_code::ErrorCode;
-use ottla_base::types::NodeId;
 use ottla_messages::Message;
 use ottla_messages::offset_for_leader_epoch_request::{
     OffsetForLeaderEpochRequest, OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
 use ottla_messages::offset_for_leader_epoch_response::{EpochEndOffset, OffsetForLeaderEpochResponse};
+use ottla_types::ErrorCode;
+use ottla_types::NodeId;
 use std::collections::BTreeMap;
 use tokio::time::timeout;
 

@@ -7,11 +7,11 @@ use crate::client::producer::sender::Sender;
 use crate::client::producer::transaction::coordinator;
 use crate::client::producer::{Delivery, Shared, transaction};
 use crate::client::{Client, To};
-use ottla_base::error_code::ErrorCode;
-use ottla_base::system::{Instant, Tasks};
 use ottla_messages::Message;
 use ottla_messages::init_producer_id_request::InitProducerIdRequest;
 use ottla_messages::init_producer_id_response::InitProducerIdResponse;
+use ottla_system::{Instant, Tasks};
+use ottla_types::ErrorCode;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
@@ -207,7 +207,7 @@ mod tests {
     use super::*;
     use crate::client::producer::settings::ProducerSettings;
     use crate::client::producer::{Outgoing, Producer};
-    use ottla_base::config::Properties;
+    use ottla_config::Properties;
     use ottla_messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 
     #[tokio::test]

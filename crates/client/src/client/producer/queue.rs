@@ -5,12 +5,11 @@
 
 use bytes::{Bytes, BytesMut};
 use compact_str::CompactString;
-use ottla_base::record;
-use ottla_base::record::compress::Compression;
-use ottla_base::record::header::HEADER_SIZE;
-use ottla_base::record::{BatchBuilder, BatchHeader, BatchSpec, Record};
-use ottla_base::system::Instant;
-use ottla_base::types::{LeaderEpoch, NodeId, ProducerEpoch, ProducerId, Uuid};
+use ottla_records::compress::Compression;
+use ottla_records::header::HEADER_SIZE;
+use ottla_records::{BatchBuilder, BatchHeader, BatchSpec, Record};
+use ottla_system::Instant;
+use ottla_types::{LeaderEpoch, NodeId, ProducerEpoch, ProducerId, Uuid};
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -101,7 +100,7 @@ impl Batch {
     }
 
     fn read(bytes: &[u8], visit: impl FnMut(Record<'_>) -> bool) -> Option<()> {
-        record::Batch::parse(bytes)?
+        ottla_records::Batch::parse(bytes)?
             .for_each_record(usize::MAX >> 1, visit)
             .ok()
     }
@@ -367,7 +366,7 @@ mod tests {
 
     fn sent(batch: &mut Batch) -> (u64, i32) {
         let bytes = batch.bytes(Some((7, 1)), Compression::NONE, false);
-        let parsed = record::Batch::parse(&bytes).unwrap();
+        let parsed = ottla_records::Batch::parse(&bytes).unwrap();
         assert!(parsed.is_intact() && parsed.header.producer_id == 7);
         assert_eq!(parsed.header.count as usize, batch.marks.len());
         (batch.marks[0], parsed.header.base_sequence)
@@ -429,7 +428,7 @@ mod tests {
         }
         queue.may_pipeline = true;
         let mut whole = take(&mut queue).unwrap();
-        whole.bytes(None, Compression::of(record::Codec::Gzip), false);
+        whole.bytes(None, Compression::of(ottla_records::Codec::Gzip), false);
         queue.in_flight -= 1;
         for part in whole.split() {
             queue.in_flight += 1;

@@ -3,9 +3,9 @@
 use crate::client::properties::ClientProperties;
 use crate::client::settings::ClientSettings;
 use compact_str::CompactString;
-use ottla_base::config::Properties;
-use ottla_base::record::Codec;
-use ottla_base::record::compress::Compression;
+use ottla_config::Properties;
+use ottla_records::Codec;
+use ottla_records::compress::Compression;
 use std::time::Duration;
 
 /// The settings of a producer.

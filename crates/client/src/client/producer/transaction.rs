@@ -10,12 +10,12 @@ use crate::client::failure::Failure;
 use crate::client::producer::queue::Identity;
 use crate::client::producer::{Producer, Shared};
 use compact_str::CompactString;
-use ottla_base::error_code::ErrorCode;
-use ottla_base::types::NodeId;
 use ottla_messages::add_partitions_to_txn_request::{AddPartitionsToTxnRequest, AddPartitionsToTxnTopic};
 use ottla_messages::add_partitions_to_txn_response::AddPartitionsToTxnResponse;
 use ottla_messages::end_txn_request::EndTxnRequest;
 use ottla_messages::end_txn_response::EndTxnResponse;
+use ottla_types::ErrorCode;
+use ottla_types::NodeId;
 
 /// Last versions of AddPartitionsToTxn and EndTxn before KIP-890. With later versions, the end of a transaction changes
 /// the producer epoch.
@@ -157,7 +157,7 @@ async fn add_partitions(
 mod tests {
     use super::*;
     use crate::client::producer::settings::ProducerSettings;
-    use ottla_base::config::Properties;
+    use ottla_config::Properties;
     use std::time::Duration;
     use tokio::time::timeout;
 

@@ -1,9 +1,13 @@
-//! GSSAPI: the client authenticates with a Kerberos ticket.
+//! GSSAPI: the client authenticates with a Kerberos ticket. The system's library reads files and asks the KDC for that,
+//! so the caller supplies both sides of the exchange.
 
-use crate::auth::sasl::{Denied, Proven, Step, Users};
-use ottla_base::kerberos::exchange::{Acceptor, ExchangeStep, TicketRefusal};
-use ottla_base::system::may_take_long;
-use tracing::info;
+use crate::auth::sasl::{Denied, Step, Users};
+
+/// Answers each message of a client.
+pub type Acceptor = Box<dyn FnMut(&[u8]) -> Result<Step, Denied> + Send + Sync>;
+
+/// Answers each message of a server. Returns `None` when the exchange is complete.
+pub type Initiator = Box<dyn FnMut(&[u8]) -> Result<Option<Vec<u8>>, String> + Send + Sync>;
 
 /// The server's side of a GSSAPI login. It holds the Kerberos context from the client's first message on, because the
 /// exchange takes several.
@@ -12,29 +16,7 @@ pub struct Server(Option<Acceptor>);
 
 impl Server {
     pub fn step(&mut self, users: &dyn Users, token: &[u8]) -> Result<Step, Denied> {
-        let heard = may_take_long(|| {
-            let acceptor = match self.0.take() {
-                Some(begun) => begun,
-                None => users.acceptor()?,
-            };
-            match self.0.insert(acceptor).step(token)? {
-                ExchangeStep::Answer(answer) => Ok(Step::Ask(answer)),
-                ExchangeStep::Principal(principal) => {
-                    let proven = Proven {
-                        user: users.name_of(&principal)?,
-                        until: None,
-                        by_token: false,
-                    };
-                    Ok(Step::Done(Vec::new(), proven))
-                }
-            }
-        });
-        heard.map_err(|refused| match refused {
-            TicketRefusal::ForNow(reason) => Denied::ForNow(reason),
-            TicketRefusal::ForGood(reason) => {
-                info!("a login by Kerberos has failed: {reason}");
-                Denied::Hidden("its ticket is not taken")
-            }
-        })
+        let acceptor = self.0.take().map_or_else(|| users.acceptor(), Ok)?;
+        self.0.insert(acceptor)(token)
     }
 }

@@ -5,17 +5,13 @@
 
 pub mod bearer;
 #[cfg(feature = "gssapi")]
-mod gssapi;
+pub mod gssapi;
 pub(crate) mod plain;
 pub mod scram;
 
 use crate::auth::scram::Mechanism as Hash;
 use crate::metadata::ScramCredential;
-#[cfg(feature = "gssapi")]
-use ottla_base::kerberos::exchange::Acceptor;
-#[cfg(feature = "gssapi")]
-use ottla_base::kerberos::exchange::Initiator;
-use ottla_base::types::Timestamp;
+use ottla_types::Timestamp;
 
 /// The supported SASL mechanisms. `Bearer` is OAUTHBEARER.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,13 +66,8 @@ pub trait Users {
     fn token(&self, id: &str, hash: Hash) -> Option<Token>;
     /// The server's side of a Kerberos login.
     #[cfg(feature = "gssapi")]
-    fn acceptor(&self) -> Result<Acceptor, String> {
-        Err("there is no key for logins by Kerberos".to_owned())
-    }
-    /// Maps a Kerberos principal to a user name.
-    #[cfg(feature = "gssapi")]
-    fn name_of(&self, principal: &str) -> Result<String, String> {
-        Err(format!("there is no rule for {principal}"))
+    fn acceptor(&self) -> Result<gssapi::Acceptor, Denied> {
+        Err(Denied::Hidden("there is no Kerberos key"))
     }
 }
 
@@ -162,7 +153,7 @@ pub enum Client {
     Bearer(Vec<u8>),
     /// Contains the first message.
     #[cfg(feature = "gssapi")]
-    Gssapi(Box<Initiator>, Vec<u8>),
+    Gssapi(gssapi::Initiator, Vec<u8>),
     Scram(scram::Client),
 }
 
@@ -198,7 +189,7 @@ impl Client {
             Client::Plain { .. } => Ok(None),
             Client::Bearer(_) => Ok(bearer::answer(token)),
             #[cfg(feature = "gssapi")]
-            Client::Gssapi(initiator, _) => initiator.step(token),
+            Client::Gssapi(initiator, _) => initiator(token),
             Client::Scram(client) => client.step(token),
         }
     }

@@ -11,7 +11,7 @@ use crate::auth::scram::{MIN_ITERATIONS, Mechanism};
 use crate::metadata::ScramCredential;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use ottla_base::types::Timestamp;
+use ottla_types::Timestamp;
 
 /// Maximum number of iterations that a client accepts. A server that asks for more would only waste the client's CPU
 /// time.

@@ -6,7 +6,7 @@ use crate::group::consumer;
 use crate::group::context::CommandContext;
 use bytes::Bytes;
 use compact_str::CompactString;
-use ottla_base::types::{ErrorCode, Timestamp};
+use ottla_types::{ErrorCode, Timestamp};
 
 impl Member {
     /// Returns `None` if the member does not use the classic protocol.

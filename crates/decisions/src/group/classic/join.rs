@@ -6,11 +6,11 @@ use crate::group::classic::{
 };
 use crate::group::context::CommandContext;
 use crate::group::{Client, Reply};
+use crate::machine::Ticket;
 use compact_str::{CompactString, format_compact};
-use ottla_base::machine::Ticket;
-use ottla_base::types::{ErrorCode, Uuid};
 use ottla_messages::join_group_request::JoinGroupRequest;
 use ottla_messages::join_group_response::{JoinGroupResponse, JoinGroupResponseMember};
+use ottla_types::{ErrorCode, Uuid};
 
 /// Session timeout of a new member until its first JoinGroup response, as in Kafka. It cannot send heartbeats before
 /// that.

@@ -3,9 +3,9 @@
 use crate::group::classic::ClassicGroup;
 use crate::group::context::CommandContext;
 use crate::group::{Client, Groups};
-use ottla_base::types::ErrorCode;
 use ottla_messages::leave_group_request::{LeaveGroupRequest, MemberIdentity};
 use ottla_messages::leave_group_response::{LeaveGroupResponse, MemberResponse};
+use ottla_types::ErrorCode;
 
 /// Before this version, a request could name only one member.
 const FIRST_WITH_MEMBERS: i16 = 3;

@@ -1,8 +1,8 @@
 //! A member of a classic group.
 
+use crate::machine::Ticket;
 use bytes::Bytes;
 use compact_str::CompactString;
-use ottla_base::machine::Ticket;
 use ottla_messages::describe_groups_response::DescribedGroupMember;
 use ottla_messages::group_metadata_value::MemberMetadata;
 use ottla_messages::join_group_request::JoinGroupRequestProtocol;

@@ -26,8 +26,8 @@ use crate::group::context::CommandContext;
 use crate::group::sorted::{SortedMap, SortedSet};
 use crate::group::{Reply, Timer};
 use compact_str::CompactString;
-use ottla_base::types::{ErrorCode, Timestamp};
 use ottla_messages::sync_group_response::SyncGroupResponse;
+use ottla_types::{ErrorCode, Timestamp};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 

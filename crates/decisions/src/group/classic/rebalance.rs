@@ -5,7 +5,7 @@ use crate::group::context::CommandContext;
 use crate::group::{Reply, Timer};
 use bytes::Bytes;
 use compact_str::CompactString;
-use ottla_base::types::ErrorCode;
+use ottla_types::ErrorCode;
 
 /// Minimum time for static members to return, so that a rebalance timeout of zero does not make the timer fire
 /// continuously.

@@ -4,9 +4,9 @@ use crate::group::classic::member::Member;
 use crate::group::classic::{ClassicGroup, ClassicGroupState};
 use crate::group::records::Record;
 use compact_str::CompactString;
-use ottla_base::types::NO_TIMESTAMP;
 use ottla_messages::group_metadata_key::GroupMetadataKey;
 use ottla_messages::group_metadata_value::GroupMetadataValue;
+use ottla_types::NO_TIMESTAMP;
 
 impl ClassicGroup {
     /// The record with the group's generation and members. It has no field for the state, so it is written only for a
@@ -75,7 +75,7 @@ mod tests {
     #[test]
     fn a_group_without_members_is_written_without_protocol_and_leader() {
         let record = ClassicGroup::new("g".into(), Some(5)).record_of_new();
-        let (_, value) = ottla_base::machine::Written::encode(&record).unwrap();
+        let (_, value) = crate::machine::Written::encode(&record).unwrap();
         let bytes = b"\0\x03\0\0\0\0\0\0\xff\xff\xff\xff\0\0\0\0\0\0\0\x05\0\0\0\0";
         assert_eq!(value.as_deref(), Some(bytes.as_slice()));
     }

@@ -3,13 +3,13 @@
 use crate::group::classic::{ClassicGroup, ClassicGroupState, answer_sync, session};
 use crate::group::context::CommandContext;
 use crate::group::{Reply, Timer};
+use crate::machine::Ticket;
 use bytes::Bytes;
 use compact_str::CompactString;
-use ottla_base::machine::Ticket;
-use ottla_base::types::ErrorCode;
 use ottla_messages::heartbeat_request::HeartbeatRequest;
 use ottla_messages::sync_group_request::SyncGroupRequest;
 use ottla_messages::sync_group_response::SyncGroupResponse;
+use ottla_types::ErrorCode;
 use std::collections::HashMap;
 
 impl ClassicGroup {

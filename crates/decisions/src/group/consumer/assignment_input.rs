@@ -6,7 +6,7 @@ use crate::group::consumer::member::{MemberInfo, Partitions, topic_ids};
 use crate::group::sorted::SortedSet;
 use crate::metadata::Image;
 use compact_str::CompactString;
-use ottla_base::types::Uuid;
+use ottla_types::Uuid;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 

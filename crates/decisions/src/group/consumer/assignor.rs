@@ -3,7 +3,7 @@
 use crate::group::consumer::member::Partitions;
 use crate::group::consumer::{range, uniform, uniform_mixed};
 use compact_str::CompactString;
-use ottla_base::types::{PartitionId, Uuid};
+use ottla_types::{PartitionId, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

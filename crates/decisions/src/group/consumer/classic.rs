@@ -13,7 +13,6 @@ use crate::group::membership::MemberState;
 use crate::group::{Client, embedded};
 use crate::metadata::{CoordinatorInputs, Image};
 use compact_str::CompactString;
-use ottla_base::types::{ErrorCode, Uuid};
 use ottla_messages::consumer_group_heartbeat_request::TopicPartitions;
 use ottla_messages::consumer_group_member_metadata_value::ClassicMemberMetadata;
 use ottla_messages::consumer_protocol_subscription::ConsumerProtocolSubscription;
@@ -23,6 +22,7 @@ use ottla_messages::join_group_response::JoinGroupResponse;
 use ottla_messages::leave_group_request::MemberIdentity;
 use ottla_messages::sync_group_request::SyncGroupRequest;
 use ottla_messages::sync_group_response::SyncGroupResponse;
+use ottla_types::{ErrorCode, Uuid};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

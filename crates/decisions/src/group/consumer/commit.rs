@@ -3,7 +3,7 @@
 use crate::group::consumer::ConsumerGroup;
 use crate::group::consumer::member::Member;
 use crate::group::membership::{Committer, KNOWS_MEMBER_EPOCHS, Refusal};
-use ottla_base::types::{ErrorCode, PartitionId, Uuid};
+use ottla_types::{ErrorCode, PartitionId, Uuid};
 
 /// Which partitions a client may commit offsets for.
 #[derive(Debug)]

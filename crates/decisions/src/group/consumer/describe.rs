@@ -5,11 +5,11 @@ use crate::group::consumer::member::{Member, PartitionEpochs, Partitions};
 use crate::group::hash;
 use crate::group::membership::GroupState;
 use crate::metadata::{CoordinatorInputs, Image};
-use ottla_base::types::{PartitionId, Uuid};
 use ottla_messages::consumer_group_describe_response::{
     Assignment, DescribedGroup, Member as Described, TopicPartitions,
 };
 use ottla_messages::list_groups_response::ListedGroup;
+use ottla_types::{PartitionId, Uuid};
 use std::collections::BTreeMap;
 
 impl ConsumerGroup {

@@ -20,11 +20,11 @@ use crate::group::membership::{JOIN, LEAVE, LEAVE_FOR_NOW, MemberState, Refusal,
 use crate::group::records::Record;
 use crate::metadata::CoordinatorInputs;
 use compact_str::CompactString;
-use ottla_base::types::ErrorCode;
 use ottla_messages::consumer_group_heartbeat_request::{ConsumerGroupHeartbeatRequest, TopicPartitions};
 use ottla_messages::consumer_group_heartbeat_response::{
     Assignment, ConsumerGroupHeartbeatResponse, TopicPartitions as Given,
 };
+use ottla_types::ErrorCode;
 use std::sync::Arc;
 
 /// From this version on, clients choose their own member ids (KIP-1082).

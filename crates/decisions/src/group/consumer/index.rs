@@ -3,7 +3,7 @@
 use crate::group::consumer::member::{CurrentAssignment, MemberInfo};
 use crate::group::sorted::SortedMap;
 use compact_str::CompactString;
-use ottla_base::types::{PartitionId, Uuid};
+use ottla_types::{PartitionId, Uuid};
 use std::collections::BTreeSet;
 
 /// Counters and lookup tables over all members.

@@ -5,10 +5,10 @@ use crate::group::membership::{LEAVE_FOR_NOW, Refusal};
 use crate::group::records::Record;
 use crate::metadata::CoordinatorInputs;
 use compact_str::CompactString;
-use ottla_base::clock::Uptime;
-use ottla_base::types::ErrorCode;
 use ottla_messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
 use ottla_messages::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
+use ottla_types::ErrorCode;
+use ottla_types::clock::Uptime;
 use std::collections::{BTreeMap, BTreeSet};
 
 impl ConsumerGroup {

@@ -6,7 +6,6 @@ use crate::group::{Client, membership};
 use crate::metadata::Image;
 use bytes::Bytes;
 use compact_str::CompactString;
-use ottla_base::types::{PartitionId, Uuid};
 use ottla_messages::consumer_group_current_member_assignment_value as current;
 use ottla_messages::consumer_group_current_member_assignment_value::ConsumerGroupCurrentMemberAssignmentValue;
 use ottla_messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
@@ -15,6 +14,7 @@ use ottla_messages::consumer_group_member_metadata_value::{
 };
 use ottla_messages::consumer_protocol_subscription::ConsumerProtocolSubscription;
 use ottla_messages::join_group_request::JoinGroupRequest;
+use ottla_types::{PartitionId, Uuid};
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 

@@ -50,9 +50,9 @@ use crate::group::records::Record;
 use crate::group::sorted::{SortedMap, SortedSet};
 use crate::metadata::CoordinatorInputs;
 use compact_str::CompactString;
-use ottla_base::clock::Uptime;
-use ottla_base::types::{ErrorCode, Offset, Timestamp};
 use ottla_messages::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
+use ottla_types::clock::Uptime;
+use ottla_types::{ErrorCode, Offset, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

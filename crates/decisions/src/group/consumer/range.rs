@@ -6,7 +6,7 @@
 
 use crate::group::consumer::assignor::{Candidate, Group};
 use crate::group::consumer::member::Partitions;
-use ottla_base::types::{PartitionId, Uuid};
+use ottla_types::{PartitionId, Uuid};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

@@ -6,8 +6,8 @@
 use crate::group::consumer::member::{CurrentAssignment, PartitionEpochs, Partitions};
 use crate::group::membership::{MemberState, Refusal};
 use crate::group::sorted::SortedSet;
-use ottla_base::types::{ErrorCode, PartitionId, Uuid};
 use ottla_messages::consumer_group_heartbeat_request::TopicPartitions;
+use ottla_types::{ErrorCode, PartitionId, Uuid};
 use std::collections::BTreeSet;
 
 /// Everything that the next step of a member depends on.

@@ -12,7 +12,7 @@ use crate::group::membership::Refusal;
 use crate::group::sorted::SortedMap;
 use crate::metadata::{CoordinatorInputs, Image};
 use compact_str::CompactString;
-use ottla_base::types::{ErrorCode, Offset};
+use ottla_types::{ErrorCode, Offset};
 use std::sync::Arc;
 
 /// Minimum time between two rounds of matching for one group.

@@ -16,7 +16,7 @@ use crate::group::records::Record;
 use crate::group::sorted::SortedMap;
 use crate::metadata::{CoordinatorInputs, Image};
 use compact_str::CompactString;
-use ottla_base::types::Uuid;
+use ottla_types::Uuid;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

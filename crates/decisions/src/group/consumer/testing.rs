@@ -5,14 +5,14 @@ use crate::group::consumer::{Changes, ConsumerGroup, Timer};
 use crate::group::membership::Refusal;
 use crate::group::records::Record;
 use crate::group::{Client, VisibleTopics, consumer};
+use crate::machine::Written;
 pub use crate::metadata::testing::Cluster;
 use crate::metadata::{CoordinatorInputs, Image};
-use ottla_base::clock::Uptime;
-use ottla_base::config::{BrokerConfig, Properties};
-use ottla_base::machine::Written;
-use ottla_base::types::{Timestamp, Uuid};
+use ottla_config::{BrokerConfig, Properties};
 use ottla_messages::consumer_group_heartbeat_request::{ConsumerGroupHeartbeatRequest, TopicPartitions};
 use ottla_messages::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
+use ottla_types::clock::Uptime;
+use ottla_types::{Timestamp, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

@@ -5,7 +5,7 @@
 
 use crate::group::consumer::assignor::{Group, give, take};
 use crate::group::consumer::member::Partitions;
-use ottla_base::types::{PartitionId, Uuid};
+use ottla_types::{PartitionId, Uuid};
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -6,7 +6,6 @@ use crate::group::consumer::member::{CurrentAssignment, MemberInfo, Partitions};
 use crate::group::consumer::{ConsumerGroup, Resolved};
 use crate::group::records::Record;
 use compact_str::CompactString;
-use ottla_base::types::Timestamp;
 use ottla_messages::consumer_group_current_member_assignment_key::ConsumerGroupCurrentMemberAssignmentKey;
 use ottla_messages::consumer_group_member_metadata_key::ConsumerGroupMemberMetadataKey;
 use ottla_messages::consumer_group_metadata_key::ConsumerGroupMetadataKey;
@@ -20,6 +19,7 @@ use ottla_messages::consumer_group_target_assignment_member_value::{
 };
 use ottla_messages::consumer_group_target_assignment_metadata_key::ConsumerGroupTargetAssignmentMetadataKey;
 use ottla_messages::consumer_group_target_assignment_metadata_value::ConsumerGroupTargetAssignmentMetadataValue;
+use ottla_types::Timestamp;
 
 impl ConsumerGroup {
     /// The record with the group epoch, and the hash of the topics' metadata at that epoch.

@@ -5,7 +5,7 @@
 use crate::group::sorted::SortedMap;
 use crate::metadata::{Image, Topic};
 use compact_str::CompactString;
-use ottla_base::types::{NodeId, Offset};
+use ottla_types::{NodeId, Offset};
 use std::sync::Arc;
 use twox_hash::XxHash3_64;
 
@@ -112,7 +112,7 @@ fn put_string(bytes: &mut Vec<u8>, text: &str) {
 mod tests {
     use super::*;
     use crate::group::consumer::testing::Cluster;
-    use ottla_base::types::Uuid;
+    use ottla_types::Uuid;
 
     /// The expected numbers were computed with the code of Kafka 4.3.1.
     #[test]

@@ -3,7 +3,7 @@
 
 use crate::group::membership::{JOIN, Membership, Refusal};
 use compact_str::CompactString;
-use ottla_base::types::ErrorCode;
+use ottla_types::ErrorCode;
 use std::sync::Arc;
 
 /// A member with what it has reported (`Info`) and the partitions or tasks that it has (`Held`). The two parts are

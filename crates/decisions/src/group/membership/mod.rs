@@ -22,7 +22,7 @@ use crate::group::records::Record;
 use crate::group::size;
 use crate::group::sorted::SortedMap;
 use compact_str::CompactString;
-use ottla_base::types::{ErrorCode, Timestamp};
+use ottla_types::{ErrorCode, Timestamp};
 
 /// Member epoch in the heartbeat with which a member joins.
 pub const JOIN: i32 = 0;

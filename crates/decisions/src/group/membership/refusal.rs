@@ -1,7 +1,7 @@
 //! Errors that members of all group types can get.
 
 use crate::share::ShareError;
-use ottla_base::types::ErrorCode;
+use ottla_types::ErrorCode;
 
 /// An error response to a member. The message is sent to the client and follows Kafka's wording.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -2,7 +2,7 @@
 
 use crate::metadata::{ConfigMap, ConfigResource, CoordinatorInputs, ResourceKind};
 use compact_str::CompactString;
-use ottla_base::config::{BrokerConfig, Properties, group};
+use ottla_config::{BrokerConfig, Properties, group};
 use std::sync::Arc;
 
 /// The configurations from which a group's settings were read. They are kept to notice a change.

@@ -8,9 +8,7 @@ use crate::group::offsets::{key, tombstone};
 use crate::group::records::Record;
 use crate::group::size::MAX_TEXT_LENGTH;
 use crate::group::{Client, Groups, consumer_dispatch};
-use ottla_base::config::BrokerConfig;
-use ottla_base::system::rules::{Rule, holds};
-use ottla_base::types::{ErrorCode, Uuid};
+use ottla_config::BrokerConfig;
 use ottla_messages::offset_commit_request::{OffsetCommitRequest, OffsetCommitRequestPartition};
 use ottla_messages::offset_commit_response::{
     OffsetCommitResponse, OffsetCommitResponsePartition, OffsetCommitResponseTopic,
@@ -20,6 +18,8 @@ use ottla_messages::offset_delete_request::{OffsetDeleteRequest, OffsetDeleteReq
 use ottla_messages::offset_delete_response::{
     OffsetDeleteResponse, OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
 };
+use ottla_types::rules::{Rule, holds};
+use ottla_types::{ErrorCode, Uuid};
 use std::collections::BTreeSet;
 
 /// From this version on, an unknown group has its own error code.

@@ -9,7 +9,7 @@ use crate::group::offsets::{Committed, tombstone};
 use crate::group::{DeletedTopics, Groups, Timer};
 use crate::metadata::Image;
 use compact_str::CompactString;
-use ottla_base::types::{ErrorCode, Timestamp, Uuid};
+use ottla_types::{ErrorCode, Timestamp, Uuid};
 use std::collections::HashMap;
 use std::ops::Bound;
 

@@ -11,7 +11,7 @@ use crate::group::offsets::{ByTopic, Committed, tombstone};
 use crate::group::records::Record;
 use crate::group::{Groups, Timer};
 use compact_str::CompactString;
-use ottla_base::types::{PartitionId, Timestamp};
+use ottla_types::{PartitionId, Timestamp};
 use std::ops::Bound;
 
 /// Maximum number of groups and offsets that one step looks at, so that other requests to this coordinator can run in

@@ -4,11 +4,11 @@ use crate::group::groups::Group;
 use crate::group::offsets::{ByTopic, Committed, Offsets};
 use crate::group::{Groups, Stability};
 use crate::metadata::Image;
-use ottla_base::types::{ErrorCode, PartitionId, Uuid};
 use ottla_messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use ottla_messages::offset_fetch_response::{
     OffsetFetchResponseGroup, OffsetFetchResponsePartitions, OffsetFetchResponseTopics,
 };
+use ottla_types::{ErrorCode, PartitionId, Uuid};
 
 impl Groups {
     /// Returns the offsets of one group: those of the requested partitions, or all if the request has no list of

@@ -19,9 +19,9 @@ use crate::group::offsets::pending::Pending;
 pub use crate::group::offsets::transactional::answer_to_transactional_commit;
 use crate::group::records::Record;
 use compact_str::CompactString;
-use ottla_base::types::{PartitionId, ProducerId, Uuid};
 use ottla_messages::offset_commit_key::OffsetCommitKey;
 use ottla_messages::offset_commit_value::OffsetCommitValue;
+use ottla_types::{PartitionId, ProducerId, Uuid};
 use std::collections::BTreeMap;
 
 /// Offsets are boxed, because most groups have only one or two, and a B-tree node reserves room for eleven.

@@ -6,8 +6,8 @@
 
 use crate::group::offsets::Committed;
 use compact_str::CompactString;
-use ottla_base::types::{PartitionId, ProducerId};
 use ottla_messages::offset_commit_key::OffsetCommitKey;
+use ottla_types::{PartitionId, ProducerId};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 type TopicPartition = (CompactString, PartitionId);

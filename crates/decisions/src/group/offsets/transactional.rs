@@ -11,13 +11,13 @@ use crate::group::offsets::deleted_topics::check_topics;
 use crate::group::offsets::key;
 use crate::group::records::Record;
 use crate::group::size::MAX_TEXT_LENGTH;
-use ottla_base::config::BrokerConfig;
-use ottla_base::types::ErrorCode;
+use ottla_config::BrokerConfig;
 use ottla_messages::offset_commit_value::OffsetCommitValue;
 use ottla_messages::txn_offset_commit_request::{TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition};
 use ottla_messages::txn_offset_commit_response::{
     TxnOffsetCommitResponse, TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
 };
+use ottla_types::ErrorCode;
 
 impl Groups {
     /// Handles TxnOffsetCommit. The records become pending offsets when they are applied as part of the producer's

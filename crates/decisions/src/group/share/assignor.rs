@@ -6,7 +6,7 @@
 use crate::group::share::PartitionSet;
 use crate::metadata::Image;
 use compact_str::CompactString;
-use ottla_base::types::{PartitionId, Uuid};
+use ottla_types::{PartitionId, Uuid};
 use std::collections::BTreeMap;
 
 /// The name of Kafka's only assignor for share groups.

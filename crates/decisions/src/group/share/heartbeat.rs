@@ -13,12 +13,12 @@ use crate::group::{Client, Groups, Timer};
 use crate::metadata::Image;
 use crate::share::{ShareError, ShareSettings};
 use compact_str::{CompactString, format_compact};
-use ottla_base::types::ErrorCode;
 use ottla_messages::share_group_heartbeat_request::ShareGroupHeartbeatRequest as Request;
 use ottla_messages::share_group_heartbeat_response::{Assignment, ShareGroupHeartbeatResponse, TopicPartitions};
 use ottla_messages::share_group_member_metadata_value::ShareGroupMemberMetadataValue;
 use ottla_messages::share_group_metadata_value::ShareGroupMetadataValue;
 use ottla_messages::share_group_target_assignment_metadata_value::ShareGroupTargetAssignmentMetadataValue;
+use ottla_types::ErrorCode;
 use std::collections::BTreeSet;
 
 /// Maximum number of topics in the subscriptions of all members together. Each change of the group walks through them.

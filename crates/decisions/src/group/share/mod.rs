@@ -24,11 +24,11 @@ use crate::group::share::partitions::StatePartitions;
 use crate::metadata::Image;
 use crate::share::ShareError;
 use compact_str::{CompactString, format_compact};
-use ottla_base::clock::Uptime;
-use ottla_base::types::{ErrorCode, Offset, PartitionId, Uuid};
 use ottla_messages::list_groups_response::ListedGroup;
 use ottla_messages::share_group_describe_response::{self as described, DescribedGroup};
 use ottla_messages::share_group_member_metadata_value::ShareGroupMemberMetadataValue;
+use ottla_types::clock::Uptime;
+use ottla_types::{ErrorCode, Offset, PartitionId, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The group type and the protocol type of share groups.

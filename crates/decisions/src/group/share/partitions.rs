@@ -11,12 +11,12 @@ use crate::group::size::MAX_TEXT_LENGTH;
 use crate::metadata::Image;
 use crate::share::ShareError;
 use compact_str::CompactString;
-use ottla_base::clock::Uptime;
-use ottla_base::types::{ErrorCode, Uuid};
 use ottla_messages::share_group_metadata_value::ShareGroupMetadataValue;
 use ottla_messages::share_group_state_partition_metadata_value::{
     ShareGroupStatePartitionMetadataValue, TopicInfo, TopicPartitionsInfo,
 };
+use ottla_types::clock::Uptime;
+use ottla_types::{ErrorCode, Uuid};
 use std::collections::BTreeSet;
 
 /// A step in creating, resetting or deleting states.

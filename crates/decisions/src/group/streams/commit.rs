@@ -4,7 +4,7 @@ use crate::group::membership::{Committer, KNOWS_MEMBER_EPOCHS};
 use crate::group::streams::tasks::{Role, Task, TaskId};
 use crate::group::streams::{Member, StreamsGroup};
 use compact_str::CompactString;
-use ottla_base::types::{ErrorCode, PartitionId};
+use ottla_types::{ErrorCode, PartitionId};
 
 impl StreamsGroup {
     /// A member that has not received its new epoch yet may commit for the active tasks that it has had since the epoch

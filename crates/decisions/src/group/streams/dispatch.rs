@@ -5,8 +5,8 @@ use crate::group::groups::Group;
 use crate::group::membership::{JOIN, LEAVE, Refusal};
 use crate::group::streams::{StreamsGroup, StreamsHeartbeat, StreamsRequest, StreamsTargets, StreamsTimer};
 use crate::group::{Client, Groups};
-use ottla_base::types::ErrorCode;
 use ottla_messages::streams_group_describe_response::DescribedGroup;
+use ottla_types::ErrorCode;
 
 impl Groups {
     pub(in crate::group) fn streams_heartbeat(

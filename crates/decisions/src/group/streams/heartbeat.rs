@@ -22,11 +22,11 @@ use crate::group::streams::{
 };
 use crate::metadata::Image;
 use compact_str::ToCompactString;
-use ottla_base::types::ErrorCode;
 use ottla_messages::create_topics_request::CreatableTopic;
 use ottla_messages::streams_group_heartbeat_response::{Status, StreamsGroupHeartbeatResponse, TaskIds};
 use ottla_messages::streams_group_member_metadata_value::StreamsGroupMemberMetadataValue;
 use ottla_messages::streams_group_metadata_value::{LastAssignmentConfig, StreamsGroupMetadataValue};
+use ottla_types::ErrorCode;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

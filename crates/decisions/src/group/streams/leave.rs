@@ -4,9 +4,9 @@ use crate::group::context::CommandContext;
 use crate::group::membership::{MemberState, RETRY_MS, Refusal, write};
 use crate::group::streams::{StreamsGroup, StreamsHeartbeat, StreamsRequest, StreamsTimer};
 use compact_str::CompactString;
-use ottla_base::types::ErrorCode;
 use ottla_messages::streams_group_heartbeat_response::StreamsGroupHeartbeatResponse;
 use ottla_messages::streams_group_metadata_value::StreamsGroupMetadataValue;
+use ottla_types::ErrorCode;
 use std::sync::Arc;
 
 impl StreamsGroup {

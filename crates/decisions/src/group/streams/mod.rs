@@ -41,10 +41,10 @@ use crate::group::streams::tasks::{TaskEpochs, Tasks};
 use crate::group::streams::topology::Topology;
 use crate::metadata::CoordinatorInputs;
 use compact_str::CompactString;
-use ottla_base::clock::Uptime;
-use ottla_base::types::Offset;
 use ottla_messages::streams_group_member_metadata_value::StreamsGroupMemberMetadataValue;
 use ottla_messages::streams_group_metadata_value::StreamsGroupMetadataValue;
+use ottla_types::Offset;
+use ottla_types::clock::Uptime;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

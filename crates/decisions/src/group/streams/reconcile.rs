@@ -8,7 +8,7 @@ use crate::group::membership::{MemberState, Refusal};
 use crate::group::sorted::SortedMap;
 use crate::group::streams::tasks::{Role, Task, TaskEpochs, TaskId, Tasks};
 use crate::group::streams::{CurrentTasks, Member, StreamsGroup, StreamsRequest};
-use ottla_base::types::ErrorCode;
+use ottla_types::ErrorCode;
 use std::sync::Arc;
 
 /// For each task, the members that have it or still have to revoke it, with their roles.

@@ -7,10 +7,10 @@ use crate::group::size::MAX_TEXT_LENGTH;
 use crate::group::streams::tasks::{ROLES, Role, Task, listed};
 use crate::group::streams::topology::{Topology, copartitioned, internal_topics, invalid, record_value};
 use compact_str::CompactString;
-use ottla_base::types::ErrorCode;
 use ottla_messages::streams_group_heartbeat_request::{StreamsGroupHeartbeatRequest as Request, TaskIds};
 use ottla_messages::streams_group_member_metadata_value::{Endpoint, KeyValue, StreamsGroupMemberMetadataValue};
 use ottla_messages::streams_group_topology_value::{StreamsGroupTopologyValue, Subtopology, TopicInfo};
+use ottla_types::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

@@ -13,7 +13,7 @@ use crate::group::streams::layout::{BYTES_OF_TASK, Layout};
 use crate::group::streams::tasks::Tasks;
 use crate::group::streams::{Member, Settings, StreamsGroup};
 use compact_str::CompactString;
-use ottla_base::types::Timestamp;
+use ottla_types::Timestamp;
 use std::sync::Arc;
 use tracing::warn;
 

@@ -2,7 +2,7 @@
 
 use crate::group::sorted::{SortedMap, SortedSet};
 use compact_str::CompactString;
-use ottla_base::types::PartitionId;
+use ottla_types::PartitionId;
 use std::sync::Arc;
 
 /// The role in which a member has a task.

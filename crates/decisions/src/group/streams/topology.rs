@@ -2,11 +2,11 @@
 
 use crate::group::membership::Refusal;
 use compact_str::CompactString;
-use ottla_base::types::ErrorCode;
 use ottla_messages::streams_group_heartbeat_request as request;
 use ottla_messages::streams_group_topology_value::{
     CopartitionGroup, StreamsGroupTopologyValue, Subtopology, TopicConfig, TopicInfo,
 };
+use ottla_types::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

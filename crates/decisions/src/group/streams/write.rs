@@ -5,7 +5,6 @@ use crate::group::records::Record;
 use crate::group::streams::tasks::{ROLES, Role, TaskEpochs, Tasks, list};
 use crate::group::streams::{CurrentTasks, StreamsGroup};
 use compact_str::CompactString;
-use ottla_base::types::Timestamp;
 use ottla_messages::streams_group_current_member_assignment_key::StreamsGroupCurrentMemberAssignmentKey as CurrentKey;
 use ottla_messages::streams_group_current_member_assignment_value as current;
 use ottla_messages::streams_group_member_metadata_key::StreamsGroupMemberMetadataKey as MemberKey;
@@ -18,6 +17,7 @@ use ottla_messages::streams_group_target_assignment_metadata_key::StreamsGroupTa
 use ottla_messages::streams_group_target_assignment_metadata_value::StreamsGroupTargetAssignmentMetadataValue;
 use ottla_messages::streams_group_topology_key::StreamsGroupTopologyKey as TopologyKey;
 use ottla_messages::streams_group_topology_value::StreamsGroupTopologyValue;
+use ottla_types::Timestamp;
 
 impl StreamsGroup {
     pub(super) fn epoch_record(&self, value: Option<StreamsGroupMetadataValue>) -> Record {

@@ -5,14 +5,14 @@ use crate::group::groups::Group;
 use crate::group::records::Record;
 use crate::group::testing::{Driver, INITIAL_DELAY_MS, REBALANCE_MS, SESSION_MS, client, join, protocols};
 use crate::group::{Command, Reply};
+use crate::machine::Written;
 use compact_str::CompactString;
-use ottla_base::machine::Written;
-use ottla_base::types::ErrorCode;
 use ottla_messages::consumer_group_describe_response::DescribedGroup;
 use ottla_messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
 use ottla_messages::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
 use ottla_messages::join_group_request::JoinGroupRequest;
 use ottla_messages::join_group_response::JoinGroupResponse;
+use ottla_types::ErrorCode;
 use std::sync::Arc;
 
 const CONSUMER_SESSION_MS: i64 = 45_000;

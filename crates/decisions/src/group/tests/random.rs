@@ -5,16 +5,16 @@
 
 use crate::group::testing::{Driver, client, join, protocols};
 use crate::group::{Command, Reply};
+use crate::machine::Ticket;
 use bytes::Bytes;
 use compact_str::{CompactString, format_compact};
-use ottla_base::machine::Ticket;
-use ottla_base::system::seeded::SeededRandom;
-use ottla_base::types::ErrorCode;
 use ottla_messages::describe_groups_response::DescribedGroup;
 use ottla_messages::join_group_request::JoinGroupRequest;
 use ottla_messages::join_group_response::JoinGroupResponse;
 use ottla_messages::sync_group_request::{SyncGroupRequest, SyncGroupRequestAssignment};
 use ottla_messages::sync_group_response::SyncGroupResponse;
+use ottla_types::ErrorCode;
+use ottla_types::seeded::SeededRandom;
 use std::collections::HashMap;
 
 #[derive(Clone, Copy, PartialEq)]

@@ -3,9 +3,9 @@
 use crate::group::consumer::testing::{Cluster, beat, join};
 use crate::group::testing::{Driver, client};
 use crate::group::{Command, Reply};
-use ottla_base::types::ErrorCode;
 use ottla_messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
 use ottla_messages::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
+use ottla_types::ErrorCode;
 use std::sync::Arc;
 
 fn send(driver: &mut Driver, request: ConsumerGroupHeartbeatRequest) -> ConsumerGroupHeartbeatResponse {

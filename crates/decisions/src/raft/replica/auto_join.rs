@@ -8,10 +8,10 @@ use crate::raft::replica::calls::{Call, Lane};
 use crate::raft::replica::messages::{LeaderHint, Request, Response, convert_endpoints};
 use crate::raft::replica::roles::Role;
 use crate::raft::replica::voters::endpoint;
-use ottla_base::types::ErrorCode;
 use ottla_messages::add_raft_voter_request::{self, AddRaftVoterRequest};
 use ottla_messages::remove_raft_voter_request::RemoveRaftVoterRequest;
 use ottla_messages::update_raft_voter_request::{self, KRaftVersionFeature, UpdateRaftVoterRequest};
+use ottla_types::ErrorCode;
 
 impl Replica {
     pub(super) fn maintain_own_entry(&mut self) {

@@ -1,9 +1,9 @@
 //! The requests that this node has sent and that are not answered yet, and the delays before their retries.
 
 use crate::raft::replica::interface::CallId;
-use ottla_base::clock::Uptime;
-use ottla_base::config::voters::Address;
-use ottla_base::types::NodeId;
+use ottla_config::voters::Address;
+use ottla_types::NodeId;
+use ottla_types::clock::Uptime;
 use std::collections::BTreeMap;
 
 /// The delay before a retry doubles this many times. It stays short, because a retry may find a new leader.

@@ -6,12 +6,12 @@ use crate::raft::replica::interface::Now;
 use crate::raft::replica::messages::{Response, convert_endpoints, metadata_topic, only_partition};
 use crate::raft::replica::roles::Role;
 use crate::raft::replica::voters::key_of;
-use ottla_base::clock::Uptime;
-use ottla_base::types::{ErrorCode, Offset};
 use ottla_messages::describe_quorum_request::{self, DescribeQuorumRequest};
 use ottla_messages::describe_quorum_response::{
     DescribeQuorumResponse, Listener, Node, PartitionData, ReplicaState, TopicData,
 };
+use ottla_types::clock::Uptime;
+use ottla_types::{ErrorCode, Offset};
 
 impl Replica {
     pub(super) fn describe(&mut self, request: &DescribeQuorumRequest) -> Response {

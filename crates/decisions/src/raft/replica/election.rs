@@ -12,10 +12,10 @@ use crate::raft::replica::messages::{
 use crate::raft::replica::roles::{Election, Role};
 use crate::raft::replica::rules::{Rule, holds};
 use crate::raft::replica::voters::{address_on, stands_for};
-use ottla_base::types::{ErrorCode, LeaderEpoch, NodeId};
 use ottla_messages::vote_request::{PartitionData, VoteRequest};
 use ottla_messages::vote_response::VoteResponse;
 use ottla_messages::voters_record::Voter;
+use ottla_types::{ErrorCode, LeaderEpoch, NodeId};
 use std::collections::BTreeMap;
 
 /// How far the epoch of a request may be ahead. One faulty request with the last epoch would otherwise prevent all

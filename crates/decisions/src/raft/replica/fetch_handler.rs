@@ -9,13 +9,13 @@ use crate::raft::replica::rules::{Rule, holds};
 use crate::raft::requests::TOPIC;
 use crate::raft::snapshot::SnapshotId;
 use compact_str::CompactString;
-use ottla_base::clock::Uptime;
-use ottla_base::types::{ErrorCode, Offset, Uuid};
 use ottla_messages::fetch_request::{FetchPartition, FetchRequest};
 use ottla_messages::fetch_response::{self, FetchResponse, FetchableTopicResponse, PartitionData};
 use ottla_messages::fetch_snapshot_request::{self, FetchSnapshotRequest};
 use ottla_messages::fetch_snapshot_response::{self, FetchSnapshotResponse, PartitionSnapshot, TopicSnapshot};
 use ottla_messages::writer::Records;
+use ottla_types::clock::Uptime;
+use ottla_types::{ErrorCode, Offset, Uuid};
 
 /// Maximum number of fetches that wait for records. Each node has one. Any further fetch is answered at once.
 const MAX_WAITING: usize = 2_048;

@@ -7,13 +7,13 @@
 use crate::raft::replica::{Fatal, LogEnd, LogOutline};
 use crate::raft::snapshot::SnapshotId;
 use bytes::Bytes;
-use ottla_base::config::voters::Address;
-use ottla_base::record::batch::batches;
-use ottla_base::record::header::MAGIC;
-use ottla_base::types::{LeaderEpoch, Offset, Uuid};
+use ottla_config::voters::Address;
 use ottla_messages::fetch_response::{FetchResponse, PartitionData};
 use ottla_messages::fetch_snapshot_response::PartitionSnapshot;
 use ottla_messages::writer::Records;
+use ottla_records::batch::batches;
+use ottla_records::header::MAGIC;
+use ottla_types::{LeaderEpoch, Offset, Uuid};
 
 /// Maximum size of a snapshot. The metadata of a larger one would not fit into memory.
 pub const MAX_SNAPSHOT_BYTES: i64 = 1 << 31;

@@ -17,11 +17,11 @@ use crate::raft::replica::{Fatal, LogEnd};
 use crate::raft::requests::Position;
 use crate::raft::snapshot::{SnapshotId, read_snapshot};
 use bytes::Bytes;
-use ottla_base::clock::Uptime;
-use ottla_base::config::voters::Address;
-use ottla_base::types::{ErrorCode, Offset};
+use ottla_config::voters::Address;
 use ottla_messages::fetch_response::FetchResponse;
 use ottla_messages::fetch_snapshot_response::FetchSnapshotResponse;
+use ottla_types::clock::Uptime;
+use ottla_types::{ErrorCode, Offset};
 
 /// The state of a follower.
 pub struct Following {

@@ -8,10 +8,10 @@ use crate::raft::requests::Requester;
 use crate::raft::snapshot::SnapshotId;
 use bytes::Bytes;
 use compact_str::CompactString;
-use ottla_base::clock::Uptime;
-use ottla_base::config::voters::Address;
-use ottla_base::types::{ErrorCode, LeaderEpoch, NodeId, Offset, Timestamp};
+use ottla_config::voters::Address;
 use ottla_messages::voters_record::Endpoint;
+use ottla_types::clock::Uptime;
+use ottla_types::{ErrorCode, LeaderEpoch, NodeId, Offset, Timestamp};
 
 /// Settings that do not change while a node runs. The names of the times are those of `controller.quorum.*`.
 #[derive(Clone, Debug)]

@@ -15,9 +15,9 @@ use crate::raft::replica::rules::{Rule, holds};
 use crate::raft::replica::voters::{key_of, stands_for};
 use crate::raft::replica::{Replica, Shutdown};
 use bytes::Bytes;
-use ottla_base::clock::Uptime;
-use ottla_base::types::{ErrorCode, LeaderEpoch, NodeId, Offset};
 use ottla_messages::voters_record::{Endpoint, Voter};
+use ottla_types::clock::Uptime;
+use ottla_types::{ErrorCode, LeaderEpoch, NodeId, Offset};
 use std::cmp::{Ordering, Reverse};
 use std::collections::BTreeMap;
 

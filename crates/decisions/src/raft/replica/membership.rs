@@ -13,8 +13,6 @@ use crate::raft::replica::roles::Role;
 use crate::raft::replica::rules::{Rule, holds};
 use crate::raft::replica::voters::{Voters, address_on, key_of, key_text};
 use compact_str::CompactString;
-use ottla_base::clock::Uptime;
-use ottla_base::types::{ErrorCode, Offset, Uuid};
 use ottla_messages::add_raft_voter_request::AddRaftVoterRequest;
 use ottla_messages::add_raft_voter_response::AddRaftVoterResponse;
 use ottla_messages::api_versions_request::ApiVersionsRequest;
@@ -22,6 +20,8 @@ use ottla_messages::api_versions_response::ApiVersionsResponse;
 use ottla_messages::remove_raft_voter_request::RemoveRaftVoterRequest;
 use ottla_messages::remove_raft_voter_response::RemoveRaftVoterResponse;
 use ottla_messages::voters_record::{Endpoint, KRaftVersionFeature, Voter};
+use ottla_types::clock::Uptime;
+use ottla_types::{ErrorCode, Offset, Uuid};
 
 pub const FEATURE: &str = "kraft.version";
 /// Maximum number of voters, and of endpoints of one voter. Both are far above any real quorum.

@@ -2,7 +2,6 @@
 
 use crate::raft::requests::{FIRST_FETCH, LAST_FETCH, LAST_SNAPSHOT};
 use crate::raft::snapshot::SnapshotId;
-use ottla_base::types::{ErrorCode, LeaderEpoch, NodeId, Offset};
 use ottla_messages::add_raft_voter_request::AddRaftVoterRequest;
 use ottla_messages::add_raft_voter_response::AddRaftVoterResponse;
 use ottla_messages::api_versions_request::ApiVersionsRequest;
@@ -26,6 +25,7 @@ use ottla_messages::vote_response::VoteResponse;
 use ottla_messages::voters_record::Endpoint;
 use ottla_messages::writer::Records;
 use ottla_messages::{Failing, Message};
+use ottla_types::{ErrorCode, LeaderEpoch, NodeId, Offset};
 
 /// Declares `Request` and `Response` with one variant for each API.
 macro_rules! apis {
@@ -226,7 +226,7 @@ macro_rules! name_leader {
         let hint = $hint;
         let partition = PartitionData {
             partition_index: 0,
-            error_code: $error.map_or(0, ottla_base::types::ErrorCode::code),
+            error_code: $error.map_or(0, ottla_types::ErrorCode::code),
             leader_id: hint.leader_id,
             leader_epoch: hint.epoch,
             $($field: $value,)?

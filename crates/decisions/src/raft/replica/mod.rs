@@ -83,11 +83,11 @@ pub use voters::Voters;
 
 use crate::raft::quorum_state::QuorumState;
 use calls::{Call, Calls, Lane};
-use ottla_base::clock::Uptime;
-use ottla_base::config::voters::Address;
-use ottla_base::system::seeded::SplitMix;
-use ottla_base::types::{ErrorCode, NodeId, Offset};
+use ottla_config::voters::Address;
 use ottla_messages::voters_record::Endpoint;
+use ottla_types::clock::Uptime;
+use ottla_types::seeded::SplitMix;
+use ottla_types::{ErrorCode, NodeId, Offset};
 use outbox::Outbox;
 use roles::{Election, Role};
 

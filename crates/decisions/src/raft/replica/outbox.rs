@@ -3,8 +3,8 @@
 //! Only one flush runs at a time. Writes that are made meanwhile share the next one.
 
 use crate::raft::replica::interface::{Action, Write};
-use ottla_base::clock::Uptime;
-use ottla_base::types::Offset;
+use ottla_types::Offset;
+use ottla_types::clock::Uptime;
 use std::collections::VecDeque;
 
 /// Maximum number of actions that wait for a flush. With more, the disk is stuck, and new requests are refused.

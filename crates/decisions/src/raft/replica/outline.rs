@@ -11,9 +11,9 @@ use crate::raft::replica::rules::{Rule, holds};
 use crate::raft::replica::voters::Voters;
 use crate::raft::snapshot::SnapshotId;
 use bytes::Bytes;
-use ottla_base::record::batch::{Batch, batches};
-use ottla_base::record::control::ControlType;
-use ottla_base::types::{LeaderEpoch, Offset};
+use ottla_records::batch::{Batch, batches};
+use ottla_records::control::ControlType;
+use ottla_types::{LeaderEpoch, Offset};
 
 /// Maximum number of snapshots that are served. Followers only start to fetch the latest one.
 const MAX_SNAPSHOTS: usize = 16;

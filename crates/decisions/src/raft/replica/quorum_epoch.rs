@@ -10,12 +10,12 @@ use crate::raft::replica::messages::{
 use crate::raft::replica::roles::Role;
 use crate::raft::replica::voters::{Voters, address_on, stands_for};
 use crate::raft::replica::{Fatal, Replica};
-use ottla_base::types::{ErrorCode, NodeId, Uuid};
 use ottla_messages::begin_quorum_epoch_request::{self as begin, BeginQuorumEpochRequest};
 use ottla_messages::begin_quorum_epoch_response::BeginQuorumEpochResponse;
 use ottla_messages::end_quorum_epoch_request::{self as end, EndQuorumEpochRequest};
 use ottla_messages::end_quorum_epoch_response::EndQuorumEpochResponse;
 use ottla_messages::voters_record::{Endpoint, Voter};
+use ottla_types::{ErrorCode, NodeId, Uuid};
 
 /// The state of a leader that has resigned.
 pub struct Resigning {

@@ -13,10 +13,10 @@ use crate::raft::replica::quorum_epoch::Resigning;
 use crate::raft::replica::rules::{Rule, holds};
 use crate::raft::replica::voters::{address_on, on_listener};
 use crate::raft::replica::{Replica, Shutdown};
-use ottla_base::clock::Uptime;
-use ottla_base::config::voters::Address;
-use ottla_base::types::{LeaderEpoch, NodeId, Uuid};
+use ottla_config::voters::Address;
 use ottla_messages::voters_record::Endpoint;
+use ottla_types::clock::Uptime;
+use ottla_types::{LeaderEpoch, NodeId, Uuid};
 
 /// A role, with the state that ends when the role ends.
 pub enum Role {

@@ -1,12 +1,12 @@
 //! Lets a test switch off one safety rule of the quorum, to show that the simulation notices.
 //!
-//! `ottla_base::system::rules` does that for a whole process. The tests of this crate share one process, so they have a
+//! `ottla_types::rules` does that for a whole process. The tests of this crate share one process, so they have a
 //! switch for each thread in addition.
 
-pub use ottla_base::system::rules::Rule;
+pub use ottla_types::rules::Rule;
 
 #[cfg(not(test))]
-pub use ottla_base::system::rules::holds;
+pub use ottla_types::rules::holds;
 
 #[cfg(test)]
 thread_local! {

@@ -11,10 +11,10 @@ use crate::raft::replica::membership::{FEATURE, supports};
 use crate::raft::replica::messages::{Response, convert_endpoints};
 use crate::raft::replica::roles::Role;
 use crate::raft::replica::voters::{Voters, key_of};
-use ottla_base::types::{ErrorCode, LeaderEpoch, Uuid};
 use ottla_messages::update_raft_voter_request::UpdateRaftVoterRequest;
 use ottla_messages::update_raft_voter_response::{CurrentLeader, UpdateRaftVoterResponse};
 use ottla_messages::voters_record::{Endpoint, KRaftVersionFeature, Voter};
+use ottla_types::{ErrorCode, LeaderEpoch, Uuid};
 
 impl Replica {
     /// The response does not wait for the commit. The voter repeats the request until it finds its entry in the log.

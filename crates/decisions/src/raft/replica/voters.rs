@@ -4,11 +4,11 @@ use crate::raft::epoch::VoterSet;
 use crate::raft::observers::ReplicaKey;
 use crate::raft::replica::fetched;
 use crate::raft::replica::rules::{Rule, holds};
-use ottla_base::config::voters::Address;
-use ottla_base::types::{NodeId, Uuid};
+use ottla_config::voters::Address;
 use ottla_messages::Message;
 use ottla_messages::voters_record::{Endpoint, Voter, VotersRecord};
 use ottla_messages::wire::Reader;
+use ottla_types::{NodeId, Uuid};
 use std::fmt;
 use std::sync::Arc;
 

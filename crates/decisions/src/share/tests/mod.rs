@@ -3,9 +3,9 @@ mod storing;
 
 use crate::metadata::Image;
 use crate::share::{AcknowledgeType, Acknowledgement, AcquireLimits, BatchSpan, SharePartition, ShareSettings};
-use ottla_base::clock::Uptime;
-use ottla_base::config::BrokerConfig;
-use ottla_base::types::{ErrorCode, Offset};
+use ottla_config::BrokerConfig;
+use ottla_types::clock::Uptime;
+use ottla_types::{ErrorCode, Offset};
 use std::ops::Range;
 use std::sync::LazyLock;
 

@@ -6,9 +6,9 @@ use crate::metadata::driver::Driver;
 use crate::metadata::testing::Cluster;
 use crate::share::AcknowledgeType::{Accept, Release};
 use crate::share::{AVAILABLE, Command, Reply, ShareKey, ShareState, ShareStates, StateBatch, StateOperation};
-use ottla_base::system::seeded::SeededRandom;
-use ottla_base::topics::SHARE_GROUP_STATE;
 use ottla_messages::config_record::ConfigRecord;
+use ottla_types::seeded::SeededRandom;
+use ottla_types::topics::SHARE_GROUP_STATE;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

@@ -3,7 +3,7 @@
 
 use crate::transaction::testing::{Driver, TIMEOUT_MS, with_transaction_version};
 use crate::transaction::{Command, ExpectedOutcome, OWN_EPOCHS, OpenTransaction, Producer, Reply, SHARED_EPOCH};
-use ottla_base::system::seeded::{SeededRandom, SplitMix};
+use ottla_types::seeded::{SeededRandom, SplitMix};
 
 /// One producer, its coordinator, and what partition 0 has seen.
 struct Model {

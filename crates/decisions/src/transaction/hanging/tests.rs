@@ -1,10 +1,10 @@
 //! Tests of the outcomes that a coordinator reports for open transactions.
 
 use super::*;
+use crate::machine::Machine;
 use crate::transaction::records::Record;
 use crate::transaction::testing::{Driver, with_transaction_version};
 use crate::transaction::{Command, Reply, SHARED_EPOCH};
-use ottla_base::machine::Machine;
 
 const ABORTED: ExpectedOutcome = ExpectedOutcome::Ended {
     commit: false,

@@ -1,9 +1,9 @@
+use crate::machine::Written;
 use crate::transaction::records::Record;
 use crate::transaction::testing::{Driver, TIMEOUT_MS, with_transaction_version};
 use crate::transaction::{Command, ExpectedOutcome, Filter, OpenTransaction, Producer, Reply, SHARED_EPOCH};
 use compact_str::CompactString;
-use ottla_base::machine::Written;
-use ottla_base::types::ErrorCode;
+use ottla_types::ErrorCode;
 use std::sync::Arc;
 
 const COMMIT: bool = true;

@@ -2,13 +2,13 @@ use crate::metadata::{Image, MetadataRecord, Replay};
 use crate::transaction::delivery::{Delivery, MarkerDelivery, Source, request};
 use crate::transaction::testing::Driver;
 use crate::transaction::{Command, Marker, Producer, SHARED_EPOCH};
-use ottla_base::types::{ErrorCode, NodeId, PartitionId, ProducerId, Uuid};
 use ottla_messages::partition_record::PartitionRecord;
 use ottla_messages::remove_topic_record::RemoveTopicRecord;
 use ottla_messages::topic_record::TopicRecord;
 use ottla_messages::write_txn_markers_response::{
     WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult, WriteTxnMarkersResponse,
 };
+use ottla_types::{ErrorCode, NodeId, PartitionId, ProducerId, Uuid};
 
 const TOPIC: Uuid = Uuid([7; 16]);
 const NOBODY: NodeId = -1;

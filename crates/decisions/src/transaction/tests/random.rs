@@ -6,7 +6,7 @@
 
 use crate::transaction::testing::Driver;
 use crate::transaction::{Marker, Producer};
-use ottla_base::types::{ErrorCode, PartitionId, ProducerId};
+use ottla_types::{ErrorCode, PartitionId, ProducerId};
 use std::collections::{BTreeMap, HashMap};
 
 const IDS: [&str; 3] = ["a", "b", "c"];

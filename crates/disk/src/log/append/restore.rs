@@ -3,9 +3,9 @@
 use crate::log::append::Appended;
 use crate::log::dirs::space::SpaceUse;
 use crate::log::replica::{Log, half_done};
-use ottla_base::record::batch::batches;
-use ottla_base::record::validate::Rejection;
-use ottla_base::types::{ErrorCode, LeaderEpoch, Offset, ProducerId, Timestamp};
+use ottla_records::batch::batches;
+use ottla_records::validate::Rejection;
+use ottla_types::{ErrorCode, LeaderEpoch, Offset, ProducerId, Timestamp};
 use std::ops::Range;
 
 /// Restored batches have producer ids from here on. A controller counts up from 0, so no new producer gets one of them,

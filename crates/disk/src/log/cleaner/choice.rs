@@ -1,7 +1,7 @@
 //! Decides which part of a log is dirty, whether it is worth a round of compaction, and which segments are merged. Pure
 //! functions.
 
-use ottla_base::types::{Offset, Timestamp};
+use ottla_types::{Offset, Timestamp};
 
 /// What the cleaner needs to know about a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,10 +2,10 @@
 //! has passed.
 
 use crate::log::cleaner::offset_map::OffsetMap;
-use ottla_base::record::header::BatchHeader;
-use ottla_base::record::retain::Filter;
-use ottla_base::record::seen::Seen;
-use ottla_base::types::{Offset, ProducerEpoch, ProducerId, Timestamp};
+use ottla_records::header::BatchHeader;
+use ottla_records::retain::Filter;
+use ottla_records::seen::Seen;
+use ottla_types::{Offset, ProducerEpoch, ProducerId, Timestamp};
 use std::collections::HashMap;
 
 /// The last batch that a producer has written.
@@ -102,10 +102,10 @@ impl Round<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_base::record::batch::Batch;
-    use ottla_base::record::build::{BatchBuilder, BatchSpec};
-    use ottla_base::record::compress::Compression;
-    use ottla_base::record::seen::hash;
+    use ottla_records::batch::Batch;
+    use ottla_records::build::{BatchBuilder, BatchSpec};
+    use ottla_records::compress::Compression;
+    use ottla_records::seen::hash;
 
     const NOW: Timestamp = 1_000;
 

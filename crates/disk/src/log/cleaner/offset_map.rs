@@ -3,8 +3,8 @@
 //! It stores hashes instead of keys, so its memory does not depend on their length. Collisions of slots are resolved by
 //! linear probing.
 
-use ottla_base::record::seen::KeyHash;
-use ottla_base::types::Offset;
+use ottla_records::seen::KeyHash;
+use ottla_types::Offset;
 
 /// The hash of the key in two numbers, and the offset plus one. All zeros in a free slot.
 type Entry = [u64; 3];
@@ -87,7 +87,7 @@ impl OffsetMap {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_base::record::seen::hash;
+    use ottla_records::seen::hash;
     use std::collections::HashMap;
 
     #[test]

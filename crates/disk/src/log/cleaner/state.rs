@@ -1,9 +1,9 @@
 //! State that each log keeps for its compaction.
 
 use crate::log::replica::Log;
-use ottla_base::clock::ClockStep;
-use ottla_base::locks::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
-use ottla_base::types::{Offset, Timestamp};
+use ottla_system::locks::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
+use ottla_types::clock::ClockStep;
+use ottla_types::{Offset, Timestamp};
 
 /// Value of `cleaned_to` before the first round.
 const NEVER: Offset = -1;

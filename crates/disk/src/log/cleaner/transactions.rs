@@ -1,10 +1,10 @@
 //! Tracks transactions while the cleaner reads a log, and finds transaction markers that are no longer needed.
 
 use crate::storage::txn_index::AbortedTxn;
-use ottla_base::record::batch::Batch;
-use ottla_base::record::control::ControlType;
-use ottla_base::record::header::BatchHeader;
-use ottla_base::types::{Offset, ProducerEpoch, ProducerId};
+use ottla_records::batch::Batch;
+use ottla_records::control::ControlType;
+use ottla_records::header::BatchHeader;
+use ottla_types::{Offset, ProducerEpoch, ProducerId};
 use std::collections::{BTreeMap, HashMap};
 
 /// The transactions at the cleaner's current position in the log.
@@ -140,10 +140,10 @@ impl Transactions {
 mod tests {
     use super::*;
     use bytes::Bytes;
-    use ottla_base::record::build::{BatchBuilder, BatchSpec};
-    use ottla_base::record::compress::Compression;
-    use ottla_base::record::control::EndMarker;
-    use ottla_base::record::retain;
+    use ottla_records::build::{BatchBuilder, BatchSpec};
+    use ottla_records::compress::Compression;
+    use ottla_records::control::EndMarker;
+    use ottla_records::retain;
 
     fn spec(producer_id: ProducerId, base_offset: Offset) -> BatchSpec {
         BatchSpec {

@@ -13,9 +13,9 @@ use crate::log::dirs::{HostedLog, LogDirs};
 use crate::log::read::ReadError;
 use crate::log::replica::Log;
 use crate::storage::{folder, replace};
-use ottla_base::record::validate::Rejection;
-use ottla_base::system::rules::{Rule, holds};
-use ottla_base::types::{ErrorCode, LeaderEpoch, Offset, PartitionId, Timestamp, Uuid};
+use ottla_records::validate::Rejection;
+use ottla_types::rules::{Rule, holds};
+use ottla_types::{ErrorCode, LeaderEpoch, Offset, PartitionId, Timestamp, Uuid};
 use std::path::Path;
 use std::sync::Arc;
 

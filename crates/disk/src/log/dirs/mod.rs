@@ -20,9 +20,9 @@ use crate::log::settings::LogSettings;
 use crate::storage::file_pool::FilePool;
 use crate::storage::limits;
 use crate::storage::replace::rename_if_there;
-use ottla_base::locks::{RwLock, RwLockReadGuard, RwLockWriteGuard};
-use ottla_base::record::validate::Rejection;
-use ottla_base::types::{ErrorCode, Offset, PartitionId, Timestamp, Uuid};
+use ottla_records::validate::Rejection;
+use ottla_system::locks::{RwLock, RwLockReadGuard, RwLockWriteGuard};
+use ottla_types::{ErrorCode, Offset, PartitionId, Timestamp, Uuid};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -510,7 +510,7 @@ impl LogDirs {
         dirs.map(|dir| {
             let stalled = dir.activity.is_stalled();
             let space = (dir.is_online() && !stalled)
-                .then(|| ottla_base::system::disk_space(dir.path()).ok())
+                .then(|| ottla_system::disk_space(dir.path()).ok())
                 .flatten();
             DirInfo {
                 path: dir.path().to_path_buf(),

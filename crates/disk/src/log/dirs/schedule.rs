@@ -6,8 +6,8 @@
 //! The times of a task are a plain array. That needs less memory than a priority queue, and is searched quickly.
 
 use crate::log::replica::Log;
-use ottla_base::locks::Mutex;
-use ottla_base::types::Timestamp;
+use ottla_system::locks::Mutex;
+use ottla_types::Timestamp;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 

@@ -6,11 +6,11 @@
 
 use crate::log::replica::Log;
 use crate::storage::limits;
-use ottla_base::config::reserve::default_reserve;
-use ottla_base::record::validate::Rejection;
-use ottla_base::system;
-use ottla_base::topics;
-use ottla_base::types::ErrorCode;
+use ottla_config::reserve::default_reserve;
+use ottla_records::validate::Rejection;
+use ottla_system as system;
+use ottla_types::ErrorCode;
+use ottla_types::topics;
 use std::io;
 use std::path::Path;
 use std::sync::atomic::Ordering::Relaxed;

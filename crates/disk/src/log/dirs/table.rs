@@ -7,7 +7,7 @@ use crate::log::dirs::dir::Dir;
 use crate::log::dirs::maintenance::FailedDir;
 use crate::log::replica::Log;
 use crate::storage::checkpoint::TopicPartition;
-use ottla_base::types::{PartitionId, Timestamp, Uuid};
+use ottla_types::{PartitionId, Timestamp, Uuid};
 use std::collections::{HashMap, HashSet};
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -9,10 +9,10 @@
 
 use crate::log::recovery::seal;
 use crate::storage::replace::{read_if_small, remove_if_there};
-use ottla_base::locks::Mutex;
-use ottla_base::system;
-use ottla_base::system::SharedCells;
-use ottla_base::types::{Offset, PartitionId, Uuid};
+use ottla_system as system;
+use ottla_system::SharedCells;
+use ottla_system::locks::Mutex;
+use ottla_types::{Offset, PartitionId, Uuid};
 use std::collections::{BTreeSet, HashMap};
 use std::fs::File;
 use std::io;

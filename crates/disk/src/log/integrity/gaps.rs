@@ -5,9 +5,9 @@
 //! leads.
 
 use crate::log::replica::Log;
-use ottla_base::record::batch::batches;
-use ottla_base::record::header::BatchHeader;
-use ottla_base::types::Timestamp;
+use ottla_records::batch::batches;
+use ottla_records::header::BatchHeader;
+use ottla_types::Timestamp;
 
 /// Whether fetched batches lack tombstones or markers that this follower needs for records that it already has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -1,6 +1,6 @@
 //! The health of a replica, its damaged ranges, and all ways in which they change. This file does no I/O.
 
-use ottla_base::types::Offset;
+use ottla_types::Offset;
 use std::ops::Range;
 
 /// Beyond this number, the last damaged ranges are merged.

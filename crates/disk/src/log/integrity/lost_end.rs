@@ -2,10 +2,10 @@
 
 use crate::log::integrity::health::{Event, Health};
 use crate::log::replica::{Log, segment_of};
-use ottla_base::blocking::may_take_long;
-use ottla_base::locks::atomic::Ordering;
-use ottla_base::record::validate::Rejection;
-use ottla_base::types::{Offset, Timestamp};
+use ottla_records::validate::Rejection;
+use ottla_system::blocking::may_take_long;
+use ottla_system::locks::atomic::Ordering;
+use ottla_types::{Offset, Timestamp};
 use std::io;
 use tracing::{error, warn};
 

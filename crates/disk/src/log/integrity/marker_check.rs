@@ -2,9 +2,9 @@
 
 use crate::log::producers::Producers;
 use crate::log::replica::Log;
-use ottla_base::locks::atomic::Ordering;
-use ottla_base::record::validate::Rejection;
-use ottla_base::types::{Offset, ProducerId};
+use ottla_records::validate::Rejection;
+use ottla_system::locks::atomic::Ordering;
+use ottla_types::{Offset, ProducerId};
 
 /// The value of `held_below` while no transaction is held.
 pub(crate) const NOTHING_HELD: Offset = -1;

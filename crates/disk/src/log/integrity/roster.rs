@@ -10,7 +10,7 @@ use crate::log::replica::Log;
 use crate::storage::checkpoint::{ROSTER, TopicPartition};
 use crate::storage::checksummed;
 use crate::storage::replace::replace;
-use ottla_base::types::{Offset, PartitionId, Uuid};
+use ottla_types::{Offset, PartitionId, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::io;

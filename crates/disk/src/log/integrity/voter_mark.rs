@@ -9,7 +9,7 @@
 //! how far a damaged log reached that was set aside. A fourth line is there while the log is replaced.
 
 use crate::storage::replace::{read_small, replace, sync};
-use ottla_base::types::{LeaderEpoch, Offset, Uuid};
+use ottla_types::{LeaderEpoch, Offset, Uuid};
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::unix::fs::FileExt;

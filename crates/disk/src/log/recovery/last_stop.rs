@@ -14,8 +14,8 @@
 use crate::log::integrity::extents;
 use crate::log::recovery::seal;
 use crate::storage::replace::{read_small, remove_if_there, replace, sync_folder};
-use ottla_base::system;
-use ottla_base::types::Uuid;
+use ottla_system as system;
+use ottla_types::Uuid;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;

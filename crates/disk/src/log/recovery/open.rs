@@ -29,8 +29,8 @@ use crate::storage::replace::{read_if_small, remove_if_there, replace, sync_fold
 use crate::storage::scan::SMALL_WINDOW;
 use crate::storage::segment::{Layout, Segment, SegmentError};
 use crate::storage::{epoch_checkpoint, folder, limits};
-use ottla_base::topics::TRANSACTION_STATE;
-use ottla_base::types::{LeaderEpoch, Offset, Timestamp};
+use ottla_types::topics::TRANSACTION_STATE;
+use ottla_types::{LeaderEpoch, Offset, Timestamp};
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;

@@ -4,7 +4,7 @@
 use crate::log::integrity::extents::Extent;
 use crate::log::integrity::health::{Event, Health, Integrity};
 use crate::log::integrity::manifest::Manifest;
-use ottla_base::types::Offset;
+use ottla_types::Offset;
 use std::collections::BTreeMap;
 use std::ops::Range;
 

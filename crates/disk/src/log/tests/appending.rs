@@ -4,9 +4,9 @@ use crate::log::AppendOptions;
 use crate::log::read::ReadError;
 use crate::log::tests::world::{NOW, World, batch, batch_of, produced};
 use bytes::Bytes;
-use ottla_base::record::batch::batches;
-use ottla_base::record::build::BatchSpec;
-use ottla_base::types::ErrorCode;
+use ottla_records::batch::batches;
+use ottla_records::build::BatchSpec;
+use ottla_types::ErrorCode;
 
 #[test]
 fn appended_batches_get_their_offsets_and_leader_epoch() {

@@ -4,10 +4,10 @@ use crate::log::cleaner::DirtyRange;
 use crate::log::tests::world::{Known, NOW, World, marker, produced};
 use crate::log::{AppendOptions, CleanError, CleanReport, CleanerLimits, CleanerThrottle, LogSettings, Missed};
 use bytes::Bytes;
-use ottla_base::record::batch::batches;
-use ottla_base::record::build::{BatchBuilder, BatchSpec};
-use ottla_base::record::compress::Compression;
-use ottla_base::types::{Offset, Timestamp};
+use ottla_records::batch::batches;
+use ottla_records::build::{BatchBuilder, BatchSpec};
+use ottla_records::compress::Compression;
+use ottla_types::{Offset, Timestamp};
 use std::cell::Cell;
 use std::collections::BTreeMap;
 
@@ -68,7 +68,7 @@ impl World {
         let mut found = Vec::new();
         self.each_batch(|bytes| {
             for batch in batches(bytes).filter(|batch| !batch.header.is_control()) {
-                let visit = |record: ottla_base::record::Record<'_>| {
+                let visit = |record: ottla_records::Record<'_>| {
                     found.push((record.offset, text(record.key), text(record.value)));
                     true
                 };

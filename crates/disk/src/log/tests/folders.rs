@@ -9,8 +9,8 @@ use crate::storage::file_pool::FilePool;
 use crate::storage::meta_properties::MetaProperties;
 use crate::storage::segment::Segment;
 use crate::storage::{checkpoint, meta_properties, partition_metadata};
-use ottla_base::record::batch::Batch;
-use ottla_base::types::{ErrorCode, PartitionId, Uuid};
+use ottla_records::batch::Batch;
+use ottla_types::{ErrorCode, PartitionId, Uuid};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -451,7 +451,7 @@ fn later_records_are_flushed_before_the_segments_of_deleted_ones_are_removed() {
 fn a_kill_at_the_end_of_a_move_keeps_the_new_records_of_a_log_that_was_once_compacted() {
     let broker = Broker::start();
     // Without that, a kill cannot be told from a power failure.
-    assert!(ottla_base::system::mount_id(&broker.path("one")).is_some());
+    assert!(ottla_system::mount_id(&broker.path("one")).is_some());
     broker.dirs.dirs().iter().for_each(|dir| dir.begin(Uuid::ONE).unwrap());
     broker.create(0);
     let before = broker.fill_with_gaps();
@@ -1211,7 +1211,7 @@ fn a_partition_that_was_never_created_here_does_not_count_as_lost() {
         let broker = Broker::start();
         // Without a mount id there is no extents file, and the checkpoint still lists the deleted log if the broker is
         // killed at once.
-        if is_killed_at_once && ottla_base::system::mount_id(&broker.path("one")).is_none() {
+        if is_killed_at_once && ottla_system::mount_id(&broker.path("one")).is_none() {
             return;
         }
         broker.dirs.begin(Uuid([8; 16]));
@@ -1305,7 +1305,7 @@ fn expect_no_loss_after(error: std::io::Error) {
     assert_eq!(broker.dirs.close_clean(20, 2, NOW).len(), 1);
     let (broker, report) = broker.restart(false);
     assert!(report.doubtful.is_empty());
-    let knows_mount = ottla_base::system::mount_id(broker.dirs.dirs()[0].path()).is_some();
+    let knows_mount = ottla_system::mount_id(broker.dirs.dirs()[0].path()).is_some();
     for dir in broker.dirs.dirs() {
         assert_eq!(
             dir.last_stop().intact.contains(&id),
@@ -1403,7 +1403,7 @@ fn a_folder_without_a_topic_id_is_set_aside_after_a_kill_if_the_last_process_had
         broker.fill(0, 3);
         std::fs::remove_file(broker.path("one/t-0/partition.metadata")).unwrap();
         // On other file systems, a kill cannot be told from a power failure.
-        let knows_mount = ottla_base::system::mount_id(&broker.path("one")).is_some();
+        let knows_mount = ottla_system::mount_id(&broker.path("one")).is_some();
         let strays = if knows_mount { strays } else { 0 };
         assert_eq!(broker.restart(false).1.strays.len(), strays);
     }
@@ -1433,7 +1433,7 @@ fn records_without_a_topic_id_are_set_aside_if_the_dir_has_no_trace_of_their_top
     drop(made.unwrap());
     broker.fill(0, 3);
     std::fs::remove_file(broker.path("one/t-0/partition.metadata")).unwrap();
-    let knows_mount = ottla_base::system::mount_id(&broker.path("one")).is_some();
+    let knows_mount = ottla_system::mount_id(&broker.path("one")).is_some();
     assert_eq!(broker.restart(false).1.strays.len(), usize::from(knows_mount));
 }
 

@@ -3,13 +3,13 @@
 use crate::log::AppendOptions;
 use crate::log::tests::world::{World, unverified};
 use bytes::Bytes;
-use ottla_base::record::batch::{Batch, batches};
-use ottla_base::record::build::{BatchBuilder, BatchSpec, RecordHeader};
-use ottla_base::record::compress::{Codec, Compression};
-use ottla_base::record::header::{BatchHeader, HEADER_SIZE};
-use ottla_base::record::validate;
-use ottla_base::record::validate::Origin;
-use ottla_base::types::Timestamp;
+use ottla_records::batch::{Batch, batches};
+use ottla_records::build::{BatchBuilder, BatchSpec, RecordHeader};
+use ottla_records::compress::{Codec, Compression};
+use ottla_records::header::{BatchHeader, HEADER_SIZE};
+use ottla_records::validate;
+use ottla_records::validate::Origin;
+use ottla_types::Timestamp;
 
 const TIME: Timestamp = 1_700_000_000_000;
 

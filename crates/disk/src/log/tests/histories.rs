@@ -3,10 +3,10 @@
 use crate::log::CleanerLimits;
 use crate::log::tests::compacting::{compacted, table};
 use crate::log::tests::world::World;
-use ottla_base::record::batch::batches;
-use ottla_base::record::build::{BatchBuilder, BatchSpec};
-use ottla_base::record::compress::{Codec, Compression};
-use ottla_base::types::{Offset, Timestamp};
+use ottla_records::batch::batches;
+use ottla_records::build::{BatchBuilder, BatchSpec};
+use ottla_records::compress::{Codec, Compression};
+use ottla_types::{Offset, Timestamp};
 use std::collections::HashSet;
 
 /// After any number of compactions of a random log, three things must hold: a consumer builds the same table, the

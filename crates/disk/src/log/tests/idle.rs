@@ -4,8 +4,8 @@ use crate::log::tests::folders::Broker;
 use crate::log::tests::world::{NOW, TOPIC_ID, produced};
 use crate::log::{AppendOptions, Choice, Log, LogSettings};
 use crate::storage::checkpoint::{HIGH_WATERMARKS, LOG_STARTS, RECOVERY_POINTS};
-use ottla_base::clock::ClockStep;
-use ottla_base::types::{PartitionId, Timestamp, Uuid};
+use ottla_types::clock::ClockStep;
+use ottla_types::{PartitionId, Timestamp, Uuid};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 

@@ -5,9 +5,9 @@ use crate::log::tests::compacting::{compacted, record, spec};
 use crate::log::tests::losses::{COUNT, PAGE, Stopped, halve, lose_page, stopped};
 use crate::log::tests::world::{Known, NOW, World, batch_of, marker, transactional};
 use bytes::Bytes;
-use ottla_base::record::batch::batches;
-use ottla_base::record::build::BatchSpec;
-use ottla_base::types::Offset;
+use ottla_records::batch::batches;
+use ottla_records::build::BatchSpec;
+use ottla_types::Offset;
 use std::fs::{File, OpenOptions};
 use std::os::unix::fs::FileExt;
 

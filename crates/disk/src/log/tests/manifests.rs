@@ -6,7 +6,7 @@ use crate::log::tests::world::{Known, NOW, TOPIC_ID, World};
 use crate::log::{Health, Log, LogLocation, LogOpenOptions};
 use crate::storage::checkpoint::{CLEANER_OFFSETS, RECOVERY_POINTS, ROSTER};
 use crate::storage::folder::{MANIFEST, START};
-use ottla_base::topics::TRANSACTION_STATE;
+use ottla_types::topics::TRANSACTION_STATE;
 use std::fs;
 use std::sync::Arc;
 

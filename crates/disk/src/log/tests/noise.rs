@@ -5,13 +5,13 @@ use crate::log::AppendOptions;
 use crate::log::tests::world::{Known, NOW, World, batch, produced};
 use crate::storage::{epoch_checkpoint, producer_snapshot};
 use bytes::Bytes;
-use ottla_base::record::batch::{Batch, batches};
-use ottla_base::record::build::{BatchBuilder, BatchSpec};
-use ottla_base::record::compress::{Codec, Compression};
-use ottla_base::record::header::{BatchHeader, HEADER_SIZE};
-use ottla_base::record::validate;
-use ottla_base::record::validate::Origin;
-use ottla_base::system::seeded::SeededRandom;
+use ottla_records::batch::{Batch, batches};
+use ottla_records::build::{BatchBuilder, BatchSpec};
+use ottla_records::compress::{Codec, Compression};
+use ottla_records::header::{BatchHeader, HEADER_SIZE};
+use ottla_records::validate;
+use ottla_records::validate::Origin;
+use ottla_types::seeded::SeededRandom;
 
 /// Flips, overwrites, cuts or repeats a few bytes.
 fn spoil(random: &mut SeededRandom, bytes: &mut Vec<u8>) {

@@ -4,9 +4,9 @@ use crate::log::producers::{Producers, ValidationRules, Verdict};
 use crate::log::tests::world::{NOW, World, batch, marker, produced, transactional};
 use crate::log::{AppendOptions, Proof, TxnProducer};
 use crate::storage::producer_snapshot::ProducerEntry;
-use ottla_base::record::batch::Batch;
-use ottla_base::record::retain;
-use ottla_base::types::ErrorCode;
+use ottla_records::batch::Batch;
+use ottla_records::retain;
+use ottla_types::ErrorCode;
 use std::time::{Duration, UNIX_EPOCH};
 
 #[test]

@@ -4,8 +4,8 @@ use crate::log::tests::compacting::{compacted, record, spec, table};
 use crate::log::tests::replicas::IN_SYNC;
 use crate::log::tests::world::{Known, NOW, World, batch, marker, produced, transactional};
 use crate::log::{AppendOptions, RepairSource};
-use ottla_base::record::batch::batches;
-use ottla_base::types::{LeaderEpoch, Offset};
+use ottla_records::batch::batches;
+use ottla_types::{LeaderEpoch, Offset};
 use std::fs;
 
 const OUT_OF_SYNC: RepairSource = RepairSource {

@@ -3,8 +3,8 @@
 use crate::log::RepairSource;
 use crate::log::tests::world::{Known, World};
 use bytes::Bytes;
-use ottla_base::record::batch::batches;
-use ottla_base::types::{LeaderEpoch, Offset};
+use ottla_records::batch::batches;
+use ottla_types::{LeaderEpoch, Offset};
 use std::io;
 use std::ops::Range;
 

@@ -3,7 +3,7 @@
 use crate::log::tests::compacting::compacted;
 use crate::log::tests::losses::{COUNT, WAYS_TO_STOP, stopped};
 use crate::log::tests::world::{Known, NOW, World};
-use ottla_base::record::batch::batches;
+use ottla_records::batch::batches;
 use std::fs::File;
 
 #[test]

@@ -5,8 +5,8 @@ use crate::log::tests::folders::Broker;
 use crate::log::tests::world::{NOW, TOPIC_ID, World, batch, marker};
 use crate::log::{AppendOptions, Choice, CleanError, LogSettings};
 use crate::storage::checkpoint;
-use ottla_base::system::seeded::SeededRandom;
-use ottla_base::types::{Offset, PartitionId};
+use ottla_types::seeded::SeededRandom;
+use ottla_types::{Offset, PartitionId};
 use std::sync::Arc;
 
 const KINDS: [&str; 4] = [".log", ".index", ".timeindex", ".txnindex"];

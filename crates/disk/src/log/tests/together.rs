@@ -3,7 +3,7 @@
 use crate::log::AppendOptions;
 use crate::log::read::ReadError;
 use crate::log::tests::world::{NOW, World, batch, produced};
-use ottla_base::record::batch::batches;
+use ottla_records::batch::batches;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Reads the log to its end repeatedly. Every batch must be complete, intact and the next one in order.

@@ -5,8 +5,8 @@ use crate::log::tests::compacting::compacted;
 use crate::log::tests::losses::{COUNT, PAGE, lose_page, stopped};
 use crate::log::tests::world::{NOW, World, batch_of, marker, transactional, unverified};
 use bytes::Bytes;
-use ottla_base::record::build::BatchSpec;
-use ottla_base::types::Offset;
+use ottla_records::build::BatchSpec;
+use ottla_types::Offset;
 use std::fs::{File, OpenOptions};
 use std::os::unix::fs::FileExt;
 

@@ -7,9 +7,9 @@ use super::{
 };
 use crate::faults::request::{Faultable, Field, Filter, Target};
 use compact_str::CompactString;
-use ottla_base::types::{ErrorCode, Uuid};
 use ottla_messages::Failing;
 use ottla_node::broker::NodeAccess;
+use ottla_types::{ErrorCode, Uuid};
 use std::collections::BTreeSet;
 
 impl Faultable for MetadataRequest {

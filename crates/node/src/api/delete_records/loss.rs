@@ -7,8 +7,6 @@ use crate::replication::loss::Loss;
 use crate::replication::partition::Partition;
 use crate::services::Partitions;
 use crate::session::context::Context;
-use ottla_base::system::spawn_blocking;
-use ottla_base::types::{ErrorCode, PartitionId};
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::metadata::Image;
 use ottla_messages::delete_records_request::{AcceptedLoss, DeleteRecordsRequest};
@@ -16,6 +14,8 @@ use ottla_messages::delete_records_response::{
     AffectedTransaction, DeleteRecordsPartitionResult, DeleteRecordsResponse, DeleteRecordsTopicResult, LossAtStake,
     LostRange,
 };
+use ottla_system::spawn_blocking;
+use ottla_types::{ErrorCode, PartitionId};
 use std::sync::Arc;
 
 /// Maximum number of ranges in a request. A leader never shows more.

@@ -10,16 +10,16 @@ use crate::replication::partition::Appended;
 use crate::services::Partitions;
 use crate::session::context::Context;
 use crate::session::outcome::Reply;
-use ottla_base::blocking::may_take_long;
-use ottla_base::clock::milliseconds;
-use ottla_base::record::validate::Rejection;
-use ottla_base::topics;
-use ottla_base::types::ErrorCode;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::metadata::Image;
 use ottla_messages::produce_request::{ProduceRequest, TopicProduceData};
 use ottla_messages::produce_response::{PartitionProduceResponse, ProduceResponse, TopicProduceResponse};
 use ottla_messages::writer::Records;
+use ottla_records::validate::Rejection;
+use ottla_system::blocking::may_take_long;
+use ottla_types::ErrorCode;
+use ottla_types::clock::milliseconds;
+use ottla_types::topics;
 use tokio::time::timeout;
 
 pub async fn handle(

@@ -10,13 +10,13 @@ use crate::services::{Coordination, Partitions};
 use crate::session::context::Context;
 use bytes::Bytes;
 use compact_str::format_compact;
-use ottla_base::record::header::BatchHeader;
-use ottla_base::record::validate::Rejection;
-use ottla_base::types::{ErrorCode, ProducerEpoch, ProducerId, Uuid};
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::metadata::{Image, Topic};
 use ottla_messages::produce_request::{PartitionProduceData, ProduceRequest};
 use ottla_messages::writer::Records;
+use ottla_records::header::BatchHeader;
+use ottla_records::validate::Rejection;
+use ottla_types::{ErrorCode, ProducerEpoch, ProducerId, Uuid};
 use std::sync::Arc;
 
 /// Whether a Produce request contains transactional batches, and of which producer.

@@ -93,7 +93,7 @@ impl Node {
         let (published, heard) = (Arc::new(Published::default()), Arc::new(RecordingListener::default()));
         let observer = Observer::new(Arc::new(quorum.handle()));
         let (listener, publishing) = (heard.clone(), published.clone());
-        let following = ottla_base::system::spawn(async move { observer.run(listener, publishing).await });
+        let following = ottla_system::spawn(async move { observer.run(listener, publishing).await });
         Node {
             quorum,
             published,

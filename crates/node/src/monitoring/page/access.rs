@@ -11,16 +11,17 @@ use crate::monitoring::page::schemas::Schemas;
 use crate::monitoring::page::sessions::Credentials;
 use crate::monitoring::page::{Answer, Form, OwnListener, cluster};
 use crate::session::users;
-use ottla_base::config::BrokerConfig;
-use ottla_base::config::listener::Endpoint;
-use ottla_base::error_code::ErrorCode;
-use ottla_base::json::Json;
-use ottla_base::protocol::principal::Principal;
 use ottla_client::client::Client;
 use ottla_client::client::settings::{ClientSettings, Login};
+use ottla_config::BrokerConfig;
+use ottla_config::listener::Endpoint;
 use ottla_decisions::auth::authorizer::Requester;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::auth::sasl::Mechanism;
+use ottla_security::tls;
+use ottla_text::json::Json;
+use ottla_types::ErrorCode;
+use ottla_types::protocol::principal::Principal;
 use std::net::{Ipv4Addr, ToSocketAddrs};
 use std::sync::Arc;
 use std::time::Duration;
@@ -42,7 +43,7 @@ enum Proof {
 impl Proof {
     fn of(config: &BrokerConfig, endpoint: &Endpoint) -> Proof {
         let takes_password = |mechanism: &Mechanism| matches!(mechanism, Mechanism::Plain | Mechanism::Scram(_));
-        let secured = config.secured(&endpoint.listener);
+        let secured = tls::listener_keys(config, &endpoint.listener);
         if secured.is_some_and(|secured| secured.requires_certificate()) {
             Proof::Other
         } else if !endpoint.protocol.uses_sasl() {
@@ -253,7 +254,7 @@ impl<'a> Entry<'a> {
             bootstrap: vec![self.own.address.clone()],
             controllers: false,
             home: Some(self.own.address.clone()),
-            security: self.config.way(self.listener).security().nameless(),
+            security: tls::access(&self.config, self.listener).security().nameless(),
             login: viewer.credentials.as_deref().map(|credentials| self.login(credentials)),
             client_id: "ottla-page".to_owned(),
             timeout,

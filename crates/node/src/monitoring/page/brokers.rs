@@ -3,10 +3,10 @@
 use crate::monitoring::MonitoredNode;
 use crate::monitoring::page::cluster::{Cluster, name_of};
 use crate::monitoring::page::{Answer, optional};
-use ottla_base::json::Json;
-use ottla_base::types::NodeId;
 use ottla_messages::describe_log_dirs_response::{DescribeLogDirsResult, UnhealthyReplica};
 use ottla_messages::metadata_response::MetadataResponseTopic;
+use ottla_text::json::Json;
+use ottla_types::NodeId;
 use std::collections::BTreeSet;
 
 /// All brokers, also fenced ones. The page counts their leaders and replicas in `topics`.

@@ -3,12 +3,6 @@
 use crate::monitoring::http::Response;
 use crate::monitoring::page::cluster::{Cluster, Offsets, leaders_of};
 use crate::monitoring::page::{Answer, Form, invalid, optional, short};
-use ottla_base::error_code::ErrorCode;
-use ottla_base::json::Json;
-use ottla_base::record::build::BatchSpec;
-use ottla_base::record::compress::Compression;
-use ottla_base::record::{BatchBuilder, Codec};
-use ottla_base::types::{NodeId, Timestamp};
 use ottla_client::client::To;
 use ottla_client::client::failure::Failure;
 use ottla_client::client::offsets::{commit, committed};
@@ -19,6 +13,12 @@ use ottla_messages::create_topics_response::CreateTopicsResponse;
 use ottla_messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use ottla_messages::produce_response::ProduceResponse;
 use ottla_messages::writer::Records;
+use ottla_records::build::BatchSpec;
+use ottla_records::compress::Compression;
+use ottla_records::{BatchBuilder, Codec};
+use ottla_text::json::Json;
+use ottla_types::ErrorCode;
+use ottla_types::{NodeId, Timestamp};
 use std::collections::BTreeSet;
 
 /// How long a broker may wait for the controller or for followers. It is less than the client waits for the broker.

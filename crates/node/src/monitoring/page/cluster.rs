@@ -3,8 +3,6 @@
 //! People open the page when something is wrong. So a broker that does not answer is asked only once, and the page
 //! shows the data of the others, with a warning.
 
-use ottla_base::json::Json;
-use ottla_base::types::{NodeId, Offset};
 use ottla_client::client::Client;
 use ottla_client::client::failure::Failure;
 use ottla_client::client::partitions::{TopicPartition, list_offsets};
@@ -14,6 +12,8 @@ use ottla_messages::describe_log_dirs_response::DescribeLogDirsResponse;
 use ottla_messages::list_offsets_request::ListOffsetsRequest;
 use ottla_messages::list_offsets_response::ListOffsetsResponse;
 use ottla_messages::metadata_response::MetadataResponseTopic;
+use ottla_text::json::Json;
+use ottla_types::{NodeId, Offset};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 

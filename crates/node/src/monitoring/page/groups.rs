@@ -8,8 +8,6 @@ use crate::monitoring::page::cluster::{Cluster, Offsets, leaders_of};
 use crate::monitoring::page::share_groups::{self, Progress, SharePartitions};
 use crate::monitoring::page::{Answer, optional};
 use compact_str::CompactString;
-use ottla_base::json::Json;
-use ottla_base::types::NodeId;
 use ottla_client::client::failure::Failure;
 use ottla_client::client::partitions::{LATEST, TopicPartition};
 use ottla_messages::Message;
@@ -27,6 +25,8 @@ use ottla_messages::share_group_describe_response::ShareGroupDescribeResponse;
 use ottla_messages::streams_group_describe_request::StreamsGroupDescribeRequest;
 use ottla_messages::streams_group_describe_response::StreamsGroupDescribeResponse;
 use ottla_messages::wire::Reader;
+use ottla_text::json::Json;
+use ottla_types::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Last version of OffsetFetch that uses topic names instead of ids.

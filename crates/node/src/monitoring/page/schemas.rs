@@ -3,10 +3,10 @@
 use crate::monitoring::http::{Request, Response};
 use crate::monitoring::page::Answer;
 use crate::monitoring::page::cluster::Cluster;
-use ottla_base::http_server;
-use ottla_base::json::Json;
-use ottla_base::percent;
 use ottla_client::hosting::{Caller, DecodedPart, EncodedPart, Registry};
+use ottla_http::server as http_server;
+use ottla_text::json::Json;
+use ottla_text::percent;
 use std::sync::Arc;
 
 /// The registry, as one viewer sees it.

@@ -5,9 +5,9 @@
 //! page logs in to the brokers again. So a changed password ends the session at once.
 
 use crate::monitoring::http::Request;
-use ottla_base::clock::Uptime;
-use ottla_base::locks::Mutex;
-use ottla_base::system;
+use ottla_system as system;
+use ottla_system::locks::Mutex;
+use ottla_types::clock::Uptime;
 use std::collections::HashMap;
 use std::io;
 use std::net::IpAddr;

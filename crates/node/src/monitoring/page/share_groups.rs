@@ -2,7 +2,6 @@
 
 use crate::monitoring::page::cluster::Cluster;
 use compact_str::CompactString;
-use ottla_base::types::{NodeId, Offset, Uuid};
 use ottla_client::client::partitions::TopicPartition;
 use ottla_decisions::share::{AVAILABLE, ShareKey};
 use ottla_messages::Message;
@@ -14,6 +13,7 @@ use ottla_messages::find_coordinator_request::FindCoordinatorRequest;
 use ottla_messages::find_coordinator_response::FindCoordinatorResponse;
 use ottla_messages::read_share_group_state_request::{PartitionData, ReadShareGroupStateRequest, ReadStateData};
 use ottla_messages::read_share_group_state_response::{ReadShareGroupStateResponse, StateBatch};
+use ottla_types::{NodeId, Offset, Uuid};
 use std::collections::BTreeMap;
 
 /// The key type of FindCoordinator for share partitions.

@@ -3,14 +3,14 @@
 use crate::monitoring::MonitoredNode;
 use crate::monitoring::page::cluster::{Cluster, Offsets, leaders_of, name_of};
 use crate::monitoring::page::{Answer, optional};
-use ottla_base::json::Json;
-use ottla_base::types::NodeId;
 use ottla_client::client::To;
 use ottla_client::client::failure::Failure;
 use ottla_client::client::partitions::{EARLIEST, LATEST, TopicPartition};
 use ottla_messages::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
 use ottla_messages::describe_configs_response::DescribeConfigsResponse;
 use ottla_messages::metadata_response::MetadataResponseTopic;
+use ottla_text::json::Json;
+use ottla_types::NodeId;
 use std::collections::{BTreeMap, HashSet};
 use std::slice;
 

@@ -1,9 +1,6 @@
 use super::*;
 use crate::quorum::metadata_log::{MetadataLog, MetadataRead};
 use crate::quorum::testing::{DIRECTORY, Folder, change, change_record, committed_image, identity};
-use ottla_base::record::control::ControlType;
-use ottla_base::system;
-use ottla_base::types::Uuid;
 use ottla_decisions::controller::{Caller, MAX_RECORDS_PER_COMMAND};
 use ottla_decisions::metadata::feature;
 use ottla_decisions::raft::entries::{Entry, each_batch};
@@ -15,6 +12,9 @@ use ottla_messages::remove_topic_record::RemoveTopicRecord;
 use ottla_messages::update_features_request::{FeatureUpdateKey, UpdateFeaturesRequest};
 use ottla_messages::voters_record::VotersRecord;
 use ottla_messages::wire::Reader;
+use ottla_records::control::ControlType;
+use ottla_system as system;
+use ottla_types::Uuid;
 
 fn sign_of_life(_: &Controller, _: &mut Moment<'_>) -> Outcome<()> {
     Outcome::of(vec![NoOpRecord::default().into()], ())

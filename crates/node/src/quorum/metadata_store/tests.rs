@@ -1,9 +1,6 @@
 use super::*;
 use crate::quorum::testing::{Folder, config};
 use bytes::Bytes;
-use ottla_base::record::build::BatchSpec;
-use ottla_base::record::control::{ControlType, control_batch, kraft_version, leader_change};
-use ottla_base::types::Uuid;
 use ottla_decisions::metadata::{MetadataVersion, feature};
 use ottla_decisions::raft::entries::data_batch;
 use ottla_decisions::raft::replica::LogEnd;
@@ -13,6 +10,9 @@ use ottla_messages::begin_transaction_record::BeginTransactionRecord;
 use ottla_messages::end_transaction_record::EndTransactionRecord;
 use ottla_messages::feature_level_record::FeatureLevelRecord;
 use ottla_messages::topic_record::TopicRecord;
+use ottla_records::build::BatchSpec;
+use ottla_records::control::{ControlType, control_batch, kraft_version, leader_change};
+use ottla_types::Uuid;
 use std::path::PathBuf;
 
 const NOW: Timestamp = 1_000;

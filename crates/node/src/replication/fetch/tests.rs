@@ -3,13 +3,13 @@
 use super::*;
 use crate::replication::partition::Follower;
 use crate::replication::session::FetchPartition;
-use ottla_base::clock::ManualClock;
-use ottla_base::record::build::{BatchBuilder, BatchSpec};
-use ottla_base::record::compress::Compression;
-use ottla_base::system::Scratch;
 use ottla_decisions::metadata::{self, Replay};
 use ottla_disk::log::{Choice, Log, LogLocation, Proof};
 use ottla_messages::register_broker_record::RegisterBrokerRecord;
+use ottla_records::build::{BatchBuilder, BatchSpec};
+use ottla_records::compress::Compression;
+use ottla_system::Scratch;
+use ottla_types::clock::ManualClock;
 use std::sync::Arc;
 
 const MAX_LAG_MS: i64 = 30_000;

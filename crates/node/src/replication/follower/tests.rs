@@ -5,13 +5,13 @@ use crate::replication::brokers::Brokers;
 use crate::replication::fetch_tags::{Question, describe_log};
 use crate::replication::partition::Follower;
 use crate::replication::session::FetchPartition;
-use ottla_base::clock::ManualClock;
-use ottla_base::record::build::{BatchBuilder, BatchSpec};
-use ottla_base::record::compress::Compression;
-use ottla_base::system::Scratch;
-use ottla_base::types::Uuid;
 use ottla_decisions::metadata::{self, directory};
 use ottla_disk::log::{LogLocation, LogOpenOptions, LogSettings};
+use ottla_records::build::{BatchBuilder, BatchSpec};
+use ottla_records::compress::Compression;
+use ottla_system::Scratch;
+use ottla_types::Uuid;
+use ottla_types::clock::ManualClock;
 use std::sync::Arc;
 
 const OWN: NodeId = 1;

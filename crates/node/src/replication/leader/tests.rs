@@ -1,5 +1,5 @@
 use super::*;
-use ottla_base::types::Uuid;
+use ottla_types::Uuid;
 
 const LAG: i64 = 30_000;
 const TERMS: IsrSettings = IsrSettings {

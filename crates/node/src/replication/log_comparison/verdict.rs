@@ -4,9 +4,9 @@
 
 use crate::replication::fetch_tags::{LogReport, Question};
 use crate::replication::leader::FollowerFetch;
-use ottla_base::clock::Uptime;
-use ottla_base::system::rules::{Rule, holds};
-use ottla_base::types::{LeaderEpoch, NodeId, Offset};
+use ottla_types::clock::Uptime;
+use ottla_types::rules::{Rule, holds};
+use ottla_types::{LeaderEpoch, NodeId, Offset};
 use std::collections::BTreeMap;
 
 /// A follower that has not shown more records in this many fetches has none. The second one would do, but a response

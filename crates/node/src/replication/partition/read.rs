@@ -3,12 +3,12 @@
 use crate::replication::fetch_tags::{Question, describe_log};
 use crate::replication::partition::{FetchIsolation, Follower, Partition, ReadRequest, Role, offsets_of};
 use crate::replication::session::FetchPartition;
-use ottla_base::system::rules::{Rule, holds};
-use ottla_base::types::{ErrorCode, Offset};
 use ottla_disk::log::{Log, LogSlice, ReadError};
 use ottla_messages::fetch_response::{AbortedTransaction, EpochEndOffset, PartitionData};
 use ottla_messages::file_range::FileRange;
 use ottla_messages::writer::Records;
+use ottla_types::rules::{Rule, holds};
+use ottla_types::{ErrorCode, Offset};
 
 impl Partition {
     /// Reads one partition for a fetch, without waiting. The records are ranges of files, which are read only when the

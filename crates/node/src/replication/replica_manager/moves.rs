@@ -2,9 +2,9 @@
 
 use crate::replication::partition::Partition;
 use crate::replication::replica_manager::ReplicaManager;
-use ottla_base::record::validate::Rejection;
-use ottla_base::types::{PartitionId, Timestamp};
 use ottla_disk::log::{Copied, Move};
+use ottla_records::validate::Rejection;
+use ottla_types::{PartitionId, Timestamp};
 use std::path::Path;
 use tracing::{error, warn};
 

@@ -1,13 +1,13 @@
 use super::*;
-use ottla_base::clock::ManualClock;
-use ottla_base::record::build::{BatchBuilder, BatchSpec};
-use ottla_base::record::compress::Compression;
-use ottla_base::system::Scratch;
 use ottla_decisions::metadata::{MetadataRecord, Replay};
 use ottla_disk::log::{FilePool, RepairSource};
 use ottla_messages::partition_record::PartitionRecord;
 use ottla_messages::register_broker_record::RegisterBrokerRecord;
 use ottla_messages::topic_record::TopicRecord;
+use ottla_records::build::{BatchBuilder, BatchSpec};
+use ottla_records::compress::Compression;
+use ottla_system::Scratch;
+use ottla_types::clock::ManualClock;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
 use super::*;
-use ottla_base::system::seeded::SplitMix;
+use ottla_types::seeded::SplitMix;
 
 #[test]
 fn lists_follow_their_parameters() {

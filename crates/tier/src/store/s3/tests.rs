@@ -28,7 +28,7 @@ fn open(variables: &[(&str, &str)]) -> Result<S3Store, String> {
 async fn refusing_store(status: u16, code: &'static str) -> S3Store {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
-    ottla_base::system::spawn(async move {
+    ottla_system::spawn(async move {
         while let Ok((socket, _)) = listener.accept().await {
             let (mut socket, mut request) = (BufReader::new(socket), String::new());
             while socket.read_line(&mut request).await.unwrap() > 2 {}

@@ -58,7 +58,7 @@ pub struct Connector;
 impl HttpConnector for Connector {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
         // reqwest uses the default of the process. This fails only if there is one already.
-        let _ = ottla_base::tls::provider().install_default();
+        let _ = ottla_tls::provider().install_default();
         Ok(HttpClient::new(GuardedClient(ReqwestConnector {}.connect(options)?)))
     }
 }

@@ -2,10 +2,10 @@
 
 use crate::group::records::Record;
 use crate::group::testing::{Driver, INITIAL_DELAY_MS, SESSION_MS, join, protocols};
+use crate::machine::Written;
 use bytes::Bytes;
-use ottla_base::machine::Written;
-use ottla_base::types::ErrorCode;
 use ottla_messages::join_group_request::JoinGroupRequest;
+use ottla_types::ErrorCode;
 
 #[test]
 fn values_that_are_too_large_for_a_record_do_not_break_a_group() {

@@ -2,9 +2,9 @@
 
 use crate::group::Command;
 use crate::group::testing::{Driver, INITIAL_DELAY_MS, REBALANCE_MS, SESSION_MS, client, join, protocols};
-use ottla_base::types::ErrorCode;
 use ottla_messages::join_group_request::JoinGroupRequest;
 use ottla_messages::sync_group_request::SyncGroupRequest;
+use ottla_types::ErrorCode;
 
 #[test]
 fn members_can_join_a_group_sync_and_leave() {

@@ -3,8 +3,8 @@
 use crate::group::consumer::assignor::{Assignor, Candidate, Group};
 use crate::group::consumer::member::Partitions;
 use crate::group::sorted::SortedSet;
-use ottla_base::system::seeded::SplitMix;
-use ottla_base::types::Uuid;
+use ottla_types::Uuid;
+use ottla_types::seeded::SplitMix;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

@@ -4,7 +4,7 @@ use crate::group::consumer::member::{CurrentAssignment, PartitionEpochs};
 use crate::group::consumer::testing::{GroupHarness, beat, given, join, owning};
 use crate::group::membership::Committer;
 use compact_str::CompactString;
-use ottla_base::types::ErrorCode;
+use ottla_types::ErrorCode;
 
 #[test]
 fn heartbeats_with_a_wrong_member_epoch_are_fenced() {

@@ -4,9 +4,9 @@ use crate::group::consumer::testing::{GroupHarness, START, beat, given, join, ow
 use crate::group::consumer::{ConsumerGroup, Timer};
 use crate::group::membership::GroupState;
 use crate::group::records::Record;
-use ottla_base::clock::Uptime;
-use ottla_base::types::ErrorCode;
 use ottla_messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
+use ottla_types::ErrorCode;
+use ottla_types::clock::Uptime;
 
 fn kinds(records: &[Record]) -> Vec<&'static str> {
     let kind = |record: &Record| match record {

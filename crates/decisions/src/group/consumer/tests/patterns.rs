@@ -2,8 +2,8 @@
 
 use crate::group::consumer::testing::{GroupHarness, beat, given, join};
 use crate::group::records::Record;
-use ottla_base::types::ErrorCode;
 use ottla_messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
+use ottla_types::ErrorCode;
 
 fn pattern(member: &str, epoch: i32, regex: &str) -> ConsumerGroupHeartbeatRequest {
     ConsumerGroupHeartbeatRequest {

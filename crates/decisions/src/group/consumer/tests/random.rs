@@ -5,9 +5,9 @@
 
 use crate::group::consumer::testing::{GroupHarness, beat};
 use crate::group::membership::GroupState;
-use ottla_base::system::seeded::SplitMix;
-use ottla_base::types::Uuid;
 use ottla_messages::consumer_group_heartbeat_request::{ConsumerGroupHeartbeatRequest, TopicPartitions};
+use ottla_types::Uuid;
+use ottla_types::seeded::SplitMix;
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Clone, Default)]

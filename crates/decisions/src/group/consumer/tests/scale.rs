@@ -2,7 +2,7 @@
 
 use crate::group::consumer::testing::{GroupHarness, beat, join, owning};
 use crate::group::membership::GroupState;
-use ottla_base::system::Instant;
+use std::time::Instant;
 
 /// Measures joins, heartbeats without news, and a member that leaves.
 fn measure(members: usize, partitions: usize, mixed: bool) {

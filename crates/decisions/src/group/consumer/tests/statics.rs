@@ -6,9 +6,9 @@ use crate::group::consumer::testing::{GroupHarness, beat, given, join};
 use crate::group::membership::Committer;
 use crate::group::records::Record;
 use bytes::Bytes;
-use ottla_base::types::ErrorCode;
 use ottla_messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
 use ottla_messages::consumer_group_member_metadata_value::{ClassicMemberMetadata, ClassicProtocol};
+use ottla_types::ErrorCode;
 use std::collections::BTreeMap;
 
 fn fixed(request: ConsumerGroupHeartbeatRequest) -> ConsumerGroupHeartbeatRequest {

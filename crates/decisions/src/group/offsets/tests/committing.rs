@@ -4,8 +4,7 @@ use crate::group::consumer::testing::Cluster;
 use crate::group::records::Record;
 use crate::group::testing::{Driver, client, commit, join, protocols};
 use crate::group::{Command, Reply, Stability};
-use ottla_base::machine::{Machine, Written};
-use ottla_base::types::{ErrorCode, Uuid};
+use crate::machine::{Machine, Written};
 use ottla_messages::consumer_group_metadata_key::ConsumerGroupMetadataKey;
 use ottla_messages::consumer_group_metadata_value::ConsumerGroupMetadataValue;
 use ottla_messages::group_metadata_key::GroupMetadataKey;
@@ -16,6 +15,7 @@ use ottla_messages::offset_delete_request::{
 };
 use ottla_messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use ottla_messages::offset_fetch_response::OffsetFetchResponsePartitions;
+use ottla_types::{ErrorCode, Uuid};
 use std::sync::Arc;
 
 const DAY_MS: i64 = 24 * 60 * 60 * 1000;

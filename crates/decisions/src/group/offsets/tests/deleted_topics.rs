@@ -6,11 +6,11 @@ use crate::group::offsets::tests::transactions::{commit_as, fetch, request};
 use crate::group::records::Record;
 use crate::group::testing::{Driver, commit};
 use crate::group::{Command, Stability};
-use ottla_base::machine::{Machine, Written};
-use ottla_base::types::{ErrorCode, Uuid};
+use crate::machine::{Machine, Written};
 use ottla_messages::offset_commit_key::OffsetCommitKey;
 use ottla_messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use ottla_messages::offset_commit_value::OffsetCommitValue;
+use ottla_types::{ErrorCode, Uuid};
 use std::sync::Arc;
 
 /// Longer than the time after which offsets of deleted topics are checked again.

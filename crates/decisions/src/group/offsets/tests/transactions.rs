@@ -2,8 +2,7 @@
 
 use crate::group::testing::{Driver, INITIAL_DELAY_MS};
 use crate::group::{Command, Reply, Stability};
-use ottla_base::machine::{Machine, Ticket};
-use ottla_base::types::{ErrorCode, ProducerId};
+use crate::machine::{Machine, Ticket};
 use ottla_messages::offset_delete_request::{
     OffsetDeleteRequest, OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
 };
@@ -11,6 +10,7 @@ use ottla_messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchR
 use ottla_messages::txn_offset_commit_request::{
     TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
+use ottla_types::{ErrorCode, ProducerId};
 use std::sync::Arc;
 
 /// Appends and applies the records separately, as the coordinator runtime does for transactional commits.

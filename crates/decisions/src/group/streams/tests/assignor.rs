@@ -1,7 +1,7 @@
 use crate::group::streams::assignor::{Candidate, assign};
 use crate::group::streams::layout::{Layout, TaskRange};
 use crate::group::streams::tasks::{Role, Tasks};
-use ottla_base::system::seeded::SplitMix;
+use ottla_types::seeded::SplitMix;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

@@ -11,12 +11,12 @@ use crate::group::streams::{StreamsHeartbeat, StreamsRequest, StreamsStatus};
 use crate::group::testing::{Driver, client};
 use crate::group::{Command, Refusal, Reply};
 use crate::metadata::testing::Cluster;
-use ottla_base::types::ErrorCode;
 use ottla_messages::streams_group_describe_response::DescribedGroup;
 use ottla_messages::streams_group_heartbeat_request::{
     StreamsGroupHeartbeatRequest as Request, Subtopology, TaskIds, TopicInfo, Topology,
 };
 use ottla_messages::streams_group_heartbeat_response::{self as response, StreamsGroupHeartbeatResponse as Response};
+use ottla_types::ErrorCode;
 use std::sync::Arc;
 
 const SESSION_MS: i64 = 45_000;

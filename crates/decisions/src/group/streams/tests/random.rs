@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::group::groups::Group;
-use ottla_base::system::seeded::SplitMix;
+use ottla_types::seeded::SplitMix;
 use std::collections::BTreeSet;
 
 const PARTITIONS: usize = 5;

@@ -1,6 +1,6 @@
 use super::*;
 use crate::group::records::Record;
-use ottla_base::machine::Written;
+use crate::machine::Written;
 use ottla_messages::streams_group_heartbeat_request::{Endpoint, KeyValue};
 
 fn with_configs(name: &str, replication_factor: i16, configs: &[(&str, &str)]) -> TopicInfo {

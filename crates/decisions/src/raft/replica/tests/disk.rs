@@ -6,11 +6,11 @@ use crate::raft::quorum_state::QuorumState;
 use crate::raft::replica::{LogEnd, LogOutline, Source, StoredSnapshot, Voters, Write};
 use crate::raft::snapshot::{SnapshotBuilder, SnapshotHead, SnapshotId, read_snapshot};
 use bytes::Bytes;
-use ottla_base::record::batch::batches;
-use ottla_base::record::control::ControlType;
-use ottla_base::system::seeded::SplitMix;
-use ottla_base::types::{LeaderEpoch, Offset};
 use ottla_messages::writer::Records;
+use ottla_records::batch::batches;
+use ottla_records::control::ControlType;
+use ottla_types::seeded::SplitMix;
+use ottla_types::{LeaderEpoch, Offset};
 
 /// The state of a log at the end of a batch or of a snapshot.
 #[derive(Clone, Debug, PartialEq)]

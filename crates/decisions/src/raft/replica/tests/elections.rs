@@ -5,8 +5,8 @@ use super::node::{Node, disk_with};
 use super::*;
 use crate::raft::quorum_state::QuorumState;
 use crate::raft::replica::{Event, Failure, Fatal, KnownLeader, Leadership, Request, RoleName, Ticket, Write};
-use ottla_base::record::control::leader_change;
-use ottla_base::types::{ErrorCode, Uuid};
+use ottla_records::control::leader_change;
+use ottla_types::{ErrorCode, Uuid};
 
 #[test]
 fn the_only_voter_leads_at_once_in_the_next_epoch() {

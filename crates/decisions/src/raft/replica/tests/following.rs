@@ -7,9 +7,9 @@ use super::*;
 use crate::raft::epoch::{VoterSet, change_voters};
 use crate::raft::replica::{Event, Failure, Fatal, LogEnd, Response, RoleName};
 use bytes::Bytes;
-use ottla_base::types::ErrorCode;
 use ottla_messages::fetch_snapshot_response::{FetchSnapshotResponse, PartitionSnapshot, TopicSnapshot};
 use ottla_messages::writer::Records;
+use ottla_types::ErrorCode;
 
 fn broker() -> Node {
     let mut settings = settings(0, &[]);

@@ -7,10 +7,10 @@ use super::node::{Node, batch};
 use super::*;
 use crate::raft::replica::{Action, Event, Response, Ticket};
 use crate::raft::snapshot::SnapshotId;
-use ottla_base::clock::Uptime;
-use ottla_base::system::seeded::SplitMix;
 use ottla_messages::Message;
 use ottla_messages::wire::Reader;
+use ottla_types::clock::Uptime;
+use ottla_types::seeded::SplitMix;
 
 /// Overwrites some bytes of the message with extreme values. Keeps the original if that cannot be read.
 fn garbled<M: Message>(message: M, random: &mut SplitMix) -> M {

@@ -7,10 +7,10 @@ use crate::raft::replica::messages::metadata_topic;
 use crate::raft::replica::{Event, Leadership, NotLeader, Response, RoleName};
 use crate::raft::snapshot::SnapshotId;
 use bytes::Bytes;
-use ottla_base::types::ErrorCode;
 use ottla_messages::describe_quorum_request::DescribeQuorumRequest;
 use ottla_messages::describe_quorum_response::ReplicaState;
 use ottla_messages::writer::Records;
+use ottla_types::ErrorCode;
 
 /// The leader of epoch 5, whose log starts at offset 3 and has the epochs 2, 4, 4, 5 from there.
 fn leader_with_snapshot() -> (Node, SnapshotId) {

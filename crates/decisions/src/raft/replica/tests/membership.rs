@@ -5,8 +5,8 @@ use super::messages::*;
 use super::node::{Node, disk_with};
 use super::*;
 use crate::raft::replica::{Event, Failure, Response, RoleName};
-use ottla_base::types::ErrorCode;
 use ottla_messages::update_raft_voter_request::{self, KRaftVersionFeature, UpdateRaftVoterRequest};
+use ottla_types::ErrorCode;
 
 fn leader() -> Node {
     Node::dynamic(&[0, 1, 2]).leading()

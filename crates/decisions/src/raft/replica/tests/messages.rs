@@ -7,10 +7,10 @@ use crate::raft::replica::{Request, Response};
 use crate::raft::requests::{self, Requester};
 use crate::raft::snapshot::SnapshotId;
 use bytes::Bytes;
-use ottla_base::types::{ErrorCode, LeaderEpoch, NodeId, Offset, Uuid};
 use ottla_messages::fetch_response::{FetchResponse, FetchableTopicResponse, NodeEndpoint, PartitionData};
 use ottla_messages::writer::Records;
 use ottla_messages::{begin_quorum_epoch_request as begin, end_quorum_epoch_request as end, vote_request};
+use ottla_types::{ErrorCode, LeaderEpoch, NodeId, Offset, Uuid};
 
 /// The epoch of a log's last record, and its end offset.
 pub type Position = (LeaderEpoch, Offset);

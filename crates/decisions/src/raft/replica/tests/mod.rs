@@ -17,12 +17,12 @@ use crate::raft::observers::ReplicaKey;
 use crate::raft::replica::messages::convert_endpoints;
 use crate::raft::replica::{Request, Settings, Voters};
 use crate::raft::requests::Requester;
-use ottla_base::config::voters::Address;
-use ottla_base::types::{NodeId, Uuid};
+use ottla_config::voters::Address;
 use ottla_messages::add_raft_voter_request::{AddRaftVoterRequest, Listener};
 use ottla_messages::api_versions_response::{ApiVersionsResponse, SupportedFeatureKey};
 use ottla_messages::remove_raft_voter_request::RemoveRaftVoterRequest;
 use ottla_messages::voters_record::Endpoint;
+use ottla_types::{NodeId, Uuid};
 
 const CLUSTER: &str = "cluster";
 const LISTENER: &str = "CONTROLLER";

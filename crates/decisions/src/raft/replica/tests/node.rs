@@ -9,8 +9,8 @@ use crate::raft::replica::{
     Write,
 };
 use bytes::Bytes;
-use ottla_base::clock::Uptime;
-use ottla_base::types::{LeaderEpoch, NodeId, Offset};
+use ottla_types::clock::Uptime;
+use ottla_types::{LeaderEpoch, NodeId, Offset};
 use std::collections::BTreeMap;
 
 /// The date at uptime 0.

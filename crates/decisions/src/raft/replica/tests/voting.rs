@@ -4,7 +4,7 @@ use super::messages::*;
 use super::node::{Node, disk_with};
 use super::*;
 use crate::raft::replica::{Event, LogEnd, RoleName};
-use ottla_base::types::ErrorCode;
+use ottla_types::ErrorCode;
 
 fn resigned() -> Node {
     let mut node = Node::with_log(&[1]).leading();

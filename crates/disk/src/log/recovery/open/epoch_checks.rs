@@ -7,8 +7,8 @@ use crate::log::recovery::recover;
 use crate::log::replica::header_at;
 use crate::storage::epoch_checkpoint::EpochEntry;
 use crate::storage::segment::Segment;
-use ottla_base::record::header::BatchHeader;
-use ottla_base::types::{LeaderEpoch, Offset};
+use ottla_records::header::BatchHeader;
+use ottla_types::{LeaderEpoch, Offset};
 use std::io;
 use std::sync::Arc;
 

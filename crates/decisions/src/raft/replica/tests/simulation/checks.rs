@@ -5,7 +5,7 @@ use crate::raft::observers::ReplicaKey;
 use crate::raft::replica::tests::disk::{Files, Point};
 use crate::raft::replica::tests::key;
 use crate::raft::replica::{Action, Leadership, LogEnd, Request, Response, RoleName, Status, Write};
-use ottla_base::types::{LeaderEpoch, NodeId, Offset, Uuid};
+use ottla_types::{LeaderEpoch, NodeId, Offset, Uuid};
 use std::collections::BTreeMap;
 
 /// The history of the whole quorum, against which each step is checked.

@@ -5,8 +5,8 @@ use crate::raft::replica::tests::disk::Disk;
 use crate::raft::replica::tests::{add_voter, address, key_with_new_disk, remove_voter, settings, voters};
 use crate::raft::replica::voters::key_of;
 use crate::raft::replica::{Event, RoleName, Status};
-use ottla_base::system::seeded::SplitMix;
-use ottla_base::types::NodeId;
+use ottla_types::NodeId;
+use ottla_types::seeded::SplitMix;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {

@@ -5,7 +5,7 @@ use super::world::{Checked, SimulationEvent, World};
 use crate::raft::replica::rules::{Rule, SWITCHED_OFF};
 use crate::raft::replica::tests::{ELECTION_TIMEOUT, FETCH_TIMEOUT, add_voter, key, key_with_new_disk, remove_voter};
 use crate::raft::replica::{Event, Request, RoleName};
-use ottla_base::types::NodeId;
+use ottla_types::NodeId;
 
 fn dynamic(voters: usize) -> Plan {
     Plan {

@@ -9,9 +9,9 @@ use crate::raft::replica::{
     Action, CallId, Event, Failure, Leadership, Now, Replica, Request, Response, RoleName, Settings, Status, Ticket,
 };
 use bytes::Bytes;
-use ottla_base::clock::Uptime;
-use ottla_base::system::seeded::SplitMix;
-use ottla_base::types::{LeaderEpoch, Offset};
+use ottla_types::clock::Uptime;
+use ottla_types::seeded::SplitMix;
+use ottla_types::{LeaderEpoch, Offset};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A description of the invariant that was broken.

@@ -1,0 +1,20 @@
+//! Turns the security settings of a node or a client into keys, tokens and tickets.
+//!
+//! - `tls` reads the settings `ssl.*`, and has the key stores of a node's listeners.
+//! - `jaas` parses a login, and `jaas_file` finds the logins in Java's JAAS file.
+//! - `oauth` gets and checks the tokens of identity providers.
+//! - `kerberos` uses the library of the system, in builds with the feature `gssapi`.
+//!
+//! The SASL exchanges and the ACLs need no I/O, and are in `ottla_decisions::auth`.
+#![cfg_attr(test, allow(clippy::too_many_lines))]
+#![warn(clippy::unwrap_used)]
+
+pub mod jaas;
+pub mod jaas_file;
+pub mod jaas_words;
+mod java_options;
+#[cfg(any(test, feature = "gssapi"))]
+pub mod kerberos;
+mod node_keys;
+pub mod oauth;
+pub mod tls;

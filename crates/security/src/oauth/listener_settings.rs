@@ -1,0 +1,95 @@
+//! Settings `sasl.oauthbearer.*` for the tokens that a listener accepts.
+//!
+//! The general key, the listener's key and the key for the mechanism on that listener all count; the most specific one
+//! wins. A listener that could not verify signatures is refused.
+
+use crate::node_keys::NodeKeys;
+use crate::oauth::client_settings::allowed;
+use crate::oauth::issuer::{Issuer, KeySource};
+use crate::oauth::jwt::Expected;
+use crate::tls;
+use ottla_config::BrokerConfig;
+use ottla_http::client::file_of;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tracing::warn;
+
+/// The only supported handler. Kafka's other one accepts unsigned tokens, so a client could claim to be any user.
+const HANDLER: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler";
+
+/// How to check the tokens of a listener.
+pub struct Tokens {
+    /// The identity provider, whose public keys verify the signature.
+    pub issuer: Arc<Issuer>,
+    pub expected: Expected,
+}
+
+impl Tokens {
+    /// Warns if the expected audience or issuer is not set, and says what follows from that.
+    pub fn warn(&self, listener: &str) {
+        if self.expected.audiences.is_empty() {
+            let key = "sasl.oauthbearer.expected.audience";
+            warn!("the listener {listener} accepts only tokens that name no audience: {key} is not set");
+        }
+        if self.expected.issuer.is_none() {
+            let key = "sasl.oauthbearer.expected.issuer";
+            warn!("the listener {listener} does not check the issuer of tokens: {key} is not set");
+        }
+    }
+}
+
+/// `login` contains the options of `sasl.jaas.config`. They can include the trusted certificates of the identity
+/// provider.
+pub fn tokens(config: &BrokerConfig, listener: &str, login: &BTreeMap<String, String>) -> Result<Tokens, String> {
+    let value = |name: &str| {
+        config
+            .mechanism_value(listener, "OAUTHBEARER", name)
+            .map_err(|error| error.to_string())
+    };
+    let text = |name: &str| Ok::<_, String>(value(name)?.as_text().map(|text| text.trim().to_owned()));
+    let number = |name: &str| Ok::<_, String>(value(name)?.as_number().unwrap_or(0.0) as i64);
+    if text("sasl.server.callback.handler.class")?.as_deref() != Some(HANDLER) {
+        return Err(format!(
+            "the listener {listener} offers OAUTHBEARER, but its key \
+             oauthbearer.sasl.server.callback.handler.class is not {HANDLER}: anybody could be whom he likes"
+        ));
+    }
+    let url = text("sasl.oauthbearer.jwks.endpoint.url")?.filter(|url| !url.is_empty());
+    let url = url.ok_or_else(|| {
+        format!(
+            "the listener {listener} offers OAUTHBEARER, but sasl.oauthbearer.jwks.endpoint.url is not set: without \
+             its keys no token could be told from a forged one"
+        )
+    })?;
+    let refresh = number("sasl.oauthbearer.jwks.endpoint.refresh.ms")?;
+    let refresh = Duration::from_millis(refresh.max(1) as u64);
+    allowed("urls", "sasl.oauthbearer.jwks.endpoint.url", &url)?;
+    let refuse = |reason: String| format!("sasl.oauthbearer.jwks.endpoint.url: {reason}");
+    let place = place(url, refresh, login).map_err(refuse)?;
+    Ok(Tokens {
+        issuer: NodeKeys::of(config).issuers.at(&place).map_err(refuse)?,
+        expected: Expected {
+            audiences: value("sasl.oauthbearer.expected.audience")?.as_list().to_vec(),
+            issuer: text("sasl.oauthbearer.expected.issuer")?.filter(|name| !name.is_empty()),
+            skew: number("sasl.oauthbearer.clock.skew.seconds")?,
+            subject_claim: text("sasl.oauthbearer.sub.claim.name")?.unwrap_or_default(),
+            scope_claim: text("sasl.oauthbearer.scope.claim.name")?.unwrap_or_default(),
+        },
+    })
+}
+
+/// Where the provider's keys are read from, by the scheme of the URL. `login` can contain `ssl.*` options for HTTPS.
+fn place(url: String, refresh: Duration, login: &BTreeMap<String, String>) -> Result<KeySource, String> {
+    if let Some(path) = file_of(&url) {
+        return Ok(KeySource::File(path));
+    }
+    let (scheme, _) = url.split_once(':').ok_or("it is no URL")?;
+    match scheme.to_lowercase().as_str() {
+        "http" | "https" => {
+            let settings = tls::client_settings(login).map_err(|error| error.to_string())?.into();
+            Ok(KeySource::Web { url, settings, refresh })
+        }
+        _ => Err(format!("{scheme} is neither http, https nor file")),
+    }
+}

@@ -1,0 +1,57 @@
+//! Signals that ask this process to stop.
+
+use crate::{Next, Worker};
+use rustix::process::Signal;
+use std::io::Read;
+use std::time::Duration;
+use tokio::signal::unix::{SignalKind, signal};
+
+/// Resolves at SIGTERM or Ctrl-C. Signals are handled from this call on.
+pub fn asked_to_stop() -> Result<impl Future<Output = ()>, String> {
+    let signal = first_signal(false)?;
+    Ok(async {
+        signal.await;
+    })
+}
+
+/// Like `asked_to_stop`, for tools. It also resolves when the terminal is closed, except under `nohup`, and returns the number of the signal.
+pub fn stop_signal() -> Result<impl Future<Output = u8>, String> {
+    first_signal(!ignores_hangup())
+}
+
+fn first_signal(hears_hangup: bool) -> Result<impl Future<Output = u8>, String> {
+    let listen = |kind| signal(kind).map_err(|error| format!("signals cannot be heard: {error}"));
+    let (mut terminate, mut interrupt) = (listen(SignalKind::terminate())?, listen(SignalKind::interrupt())?);
+    let mut hangup = hears_hangup.then(|| listen(SignalKind::hangup())).transpose()?;
+    Ok(async move {
+        tokio::select! {
+            _ = terminate.recv() => 15,
+            _ = interrupt.recv() => 2,
+            Some(()) = async { hangup.as_mut()?.recv().await } => 1,
+        }
+    })
+}
+
+fn ignores_hangup() -> bool {
+    // SAFETY: all zeros are a valid `sigaction`, and without a new action the call only fills in the current one.
+    unsafe {
+        let mut current: libc::sigaction = std::mem::zeroed();
+        libc::sigaction(libc::SIGHUP, std::ptr::null(), &raw mut current) == 0 && current.sa_sigaction == libc::SIG_IGN
+    }
+}
+
+/// Treats the end of standard input like SIGTERM. Standard input ends when the parent process dies, whatever the
+/// reason.
+pub fn stop_when_input_ends() -> std::io::Result<()> {
+    let listen = || match std::io::stdin().read(&mut [0; 64]) {
+        // The input itself is ignored.
+        Ok(1..) => Next::After(Duration::ZERO),
+        _ => {
+            let own = rustix::process::getpid();
+            // A process may always send signals to itself.
+            let _ = rustix::process::kill_process(own, Signal::TERM);
+            Next::Ends
+        }
+    };
+    Worker::start("input", listen).map(drop)
+}

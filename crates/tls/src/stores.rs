@@ -1,0 +1,106 @@
+//! The current key stores and trust stores of a node's listeners. All versions of the node's configuration share them.
+
+use crate::secured::{Secured, Security};
+use crate::settings::TlsSettings;
+use arc_swap::ArcSwap;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use tracing::info;
+
+type ByListener = BTreeMap<String, Arc<Secured>>;
+
+/// The loaded stores by listener.
+#[derive(Debug, Default)]
+pub struct Stores(ArcSwap<ByListener>);
+
+/// TLS settings of a listener.
+pub struct ListenerTls {
+    pub listener: String,
+    pub settings: TlsSettings,
+    /// Whether this node listens on it, and does not only connect to other nodes through it.
+    pub opened: bool,
+    /// Whether nodes with the same configuration connect to each other on this listener.
+    pub among_peers: bool,
+}
+
+/// How to connect to the nodes that use a certain listener. It always uses the current stores.
+#[derive(Clone, Debug, Default)]
+pub struct ListenerAccess {
+    pub stores: Arc<Stores>,
+    pub listener: String,
+    /// Whether the listener uses TLS.
+    pub secure: bool,
+}
+
+impl ListenerAccess {
+    /// The security for a new connection. Ask again for each one, because the stores may have been replaced.
+    pub fn security(&self) -> Security {
+        match self.stores.of(&self.listener) {
+            Some(secured) => Security::Tls(secured),
+            None if self.secure => Security::Unread,
+            None => Security::None,
+        }
+    }
+}
+
+impl Stores {
+    /// `None` if the listener uses no TLS, or if its stores have not been read.
+    pub fn of(&self, listener: &str) -> Option<Arc<Secured>> {
+        self.0.load().get(listener).cloned()
+    }
+
+    /// Checks whether all these settings could be applied now.
+    pub fn check(&self, wanted: Vec<ListenerTls>) -> Result<(), String> {
+        wanted
+            .into_iter()
+            .try_for_each(|wanted| self.next(wanted, true).map(drop))
+    }
+
+    /// Reads stores that have changed. A store keeps its content if it cannot be read, or if it must not change while
+    /// the node `serves` clients. The reasons are returned.
+    pub fn follow(&self, wanted: Vec<ListenerTls>, serves: bool) -> Vec<String> {
+        let (mut by_listener, mut refused) = (ByListener::new(), Vec::new());
+        for wanted in wanted {
+            let listener = wanted.listener.clone();
+            let (held, next) = (self.of(&listener), self.next(wanted, serves));
+            let next = next
+                .map_err(|reason| refused.push(format!("{listener}: {reason}")))
+                .ok();
+            if let (Some(held), Some(next)) = (&held, &next)
+                && !Arc::ptr_eq(held, next)
+            {
+                info!("new sessions of TLS by {listener} begin with its changed stores");
+            }
+            by_listener.extend(next.or(held).map(|next| (listener, next)));
+        }
+        self.0.store(Arc::new(by_listener));
+        refused
+    }
+
+    /// The stores that a listener should use from now on: the current ones if nothing has changed, or else newly read
+    /// and checked ones.
+    ///
+    /// On the inter-broker listener, old and new stores must accept each other, because brokers do not all change at
+    /// the same time.
+    fn next(&self, wanted: ListenerTls, serves: bool) -> Result<Arc<Secured>, String> {
+        let held = self.of(&wanted.listener);
+        if let Some(held) = held.as_ref().filter(|held| held.is_current(&wanted.settings)) {
+            return Ok(held.clone());
+        }
+        let next = Secured::new(wanted.settings)?;
+        if wanted.opened && !next.serves() {
+            return Err("ssl.keystore.location: a listener that speaks TLS needs a key".to_owned());
+        }
+        // Before clients are served there is nothing to stay compatible with, so the new stores are compared with
+        // themselves.
+        let old = held.as_deref().filter(|_| serves).unwrap_or(&next);
+        next.may_follow(old)?;
+        if wanted.opened && wanted.among_peers {
+            let both = next.lets_in(old).and_then(|()| old.lets_in(&next));
+            both.map_err(|reason| {
+                format!("ssl.truststore.location: nodes with these stores would not trust each other: {reason}")
+            })?;
+        }
+        Ok(Arc::new(next))
+    }
+}
