@@ -10,20 +10,17 @@
 //! [`Cluster`] is one broker or several, on free ports and with their data in memory. It can kill nodes, reset all data,
 //! advance the clock, and inject faults. `examples/embedded.rs` shows that, and `docs/testing.md` is the guide.
 //!
-//! The hidden modules are the program `ottla`. Begin reading at `cli::parse`, which decides what a command line means. `tools`
-//! has Kafka's command line tools, `containers` the configuration rules of other products' images, and `run` and
-//! `local_cluster` start nodes with this library. `ARCHITECTURE.md` describes the crates.
+//! The hidden modules are the command line of the program `ottla`; begin reading at `cli::parse`. The broker is in the
+//! crates `ottla-*`, which `ARCHITECTURE.md` describes. Their APIs may change with any release.
 #![cfg(not(schedules))]
 #![warn(clippy::unwrap_used)]
 #![cfg_attr(test, allow(clippy::too_many_lines))]
 
 #[doc(hidden)]
 pub mod cli;
-mod containers;
 #[doc(hidden)]
 pub mod local_cluster;
 #[doc(hidden)]
 pub mod run;
-mod tools;
 
 pub use ottla_embedded::{Builder, Cluster, Error, NodeAction, NodeError, NodeState, NodeStatus, Supervisor};

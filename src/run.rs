@@ -1,10 +1,10 @@
 //! Runs a node until it is told to stop. This adds what only a program does: signals, output, the log, and systemd.
 
-use crate::containers::logging::ImageLogging;
 use ottla_config::BrokerConfig;
 use ottla_config::loggers::Loggers;
 use ottla_disk::storage::limits;
 use ottla_embedded::{Builder, Cluster, Supervisor};
+use ottla_images::ImageLogging;
 use ottla_node::broker::NodeOptions;
 use ottla_node::broker::startup_lines::StartupLines;
 use ottla_node::logging::Logging;

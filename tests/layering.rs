@@ -1,4 +1,4 @@
-//! Checks which module may import which others. `docs/internals/modules.md` has the same table for readers.
+//! Checks which module may import which others.
 //!
 //! Cargo separates the crates. This test does the same for the top-level modules of all crates: it reads
 //! paths like `crate::…` and `ottla_disk::…`. A new import between modules needs a line in this file, and a
@@ -158,15 +158,14 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     ("supervisor", &["builder", "controls", "error", "nodes"]),
     ("cluster", &["builder", "error", "nodes", "supervisor"]),
-    ("run", &["broker", "containers", "logging", "storage"]),
+    ("run", &["broker", "images", "logging", "storage"]),
     ("local_cluster", &["logging", "run", "storage"]),
     (
         "monitoring",
         &[
             "auth",
-            "client",
+            "page",
             "group",
-            "hosting",
             "metadata",
             "registry_host",
             "replication",
@@ -194,20 +193,9 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "tier",
         ],
     ),
-    ("containers", &["broker"]),
-    (
-        "cli",
-        &[
-            "broker",
-            "client",
-            "containers",
-            "format",
-            "local_cluster",
-            "run",
-            "storage",
-            "tools",
-        ],
-    ),
+    ("images", &["broker", "client", "format", "tools"]),
+    ("page", &["auth", "client", "hosting", "metadata", "share"]),
+    ("cli", &["broker", "images", "format", "local_cluster", "run", "tools"]),
 ];
 
 /// Modules that build and start a node, so they may import everything.
@@ -241,11 +229,11 @@ fn no_allowed_import_is_unused() {
         let uses = uses(&file).into_iter().map(|(_, module)| module);
         used.entry(module_of(&file)).or_default().extend(uses);
     }
-    for (module, allowed) in ALLOWED {
-        for import in *allowed {
-            assert!(used[*module].contains(*import), "{module} does not import {import}");
-        }
-    }
+    let imports = ALLOWED
+        .iter()
+        .flat_map(|(module, allowed)| allowed.iter().map(move |import| (*module, *import)));
+    let unused = Vec::from_iter(imports.filter(|(module, import)| !used[*module].contains(*import)));
+    assert_eq!(unused, []);
 }
 
 #[test]
@@ -355,10 +343,13 @@ const CRATES: &[&str] = &[
     "ottla_tier",
     "ottla_registry",
     "ottla_schemas",
+    "ottla_page",
+    "ottla_tools",
+    "ottla_images",
 ];
 
 /// Crates that count as one module each.
-const UNDIVIDED: &[&str] = &["tier", "registry", "schemas"];
+const UNDIVIDED: &[&str] = &["tier", "registry", "schemas", "page", "tools", "images"];
 
 /// All source files of the program and its crates.
 fn sources() -> Vec<PathBuf> {

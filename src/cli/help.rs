@@ -1,8 +1,8 @@
 //! The layout of `ottla --help`, `ottla help COMMAND`, and the answer to a command that does not exist.
 
-use crate::cli::{cluster, completions, storage};
-use crate::tools;
-use crate::tools::{TOOLS, Tool, doctor, partitions, restore, similar};
+use crate::cli::{cluster, completions};
+use ottla_tools::storage;
+use ottla_tools::{TOOLS, Tool, doctor, partitions, restore, similar};
 use std::ffi::OsString;
 use std::path::Path;
 use std::process::ExitCode;
@@ -56,7 +56,7 @@ pub fn answer(arguments: &[OsString]) -> Option<ExitCode> {
     let words: Vec<String> = words.collect();
     let unknown = match &words[..] {
         [help, name, rest @ ..] if help == NAME => {
-            if tools::plain(name) == storage::NAME {
+            if ottla_tools::plain(name) == storage::NAME {
                 return Some(storage::run(&[rest, &["--help".to_owned()]].concat()));
             }
             // `ottla help cluster` is about the local cluster. With a command, it is about Kafka's tool.
@@ -79,11 +79,11 @@ pub fn answer(arguments: &[OsString]) -> Option<ExitCode> {
 fn may_be_a_file(word: &str) -> bool {
     let path = Path::new(word);
     // Bytes that are not UTF-8 were replaced, so such a file would not be found here.
-    tools::plain(word).contains(['/', '.', char::REPLACEMENT_CHARACTER]) || path.exists() && !path.is_dir()
+    ottla_tools::plain(word).contains(['/', '.', char::REPLACEMENT_CHARACTER]) || path.exists() && !path.is_dir()
 }
 
 fn advice(word: &str) -> String {
-    let name = tools::plain(word).to_lowercase();
+    let name = ottla_tools::plain(word).to_lowercase();
     if ONLY_IN_KAFKA.contains(&name.as_str()) {
         return format!("Kafka's tool {name} is not in this program yet. `ottla --help` lists the commands.");
     }

@@ -3,7 +3,7 @@
 //! started under the name of such a tool, for example through a link called `kafka-topics.sh`, it behaves like that
 //! tool.
 //!
-//! Begin reading at `parse`. It first looks for the commands of container images (`image/`), then for Kafka's tools,
+//! Begin reading at `parse`. It first looks for the commands of container images (`image.rs`), then for Kafka's tools,
 //! then for `help` and unknown commands (`help.rs`), and only then parses the program's own options (`start.rs`,
 //! `cluster.rs`). Tools run to their end inside `parse`; a broker or a cluster is returned to `main` as an
 //! `Action`.
@@ -12,17 +12,14 @@ mod cluster;
 mod completions;
 mod help;
 mod image;
-mod providers;
 mod start;
-mod storage;
 mod testing;
 
 use crate::local_cluster::ClusterOptions;
 use crate::run::StartOptions;
-use crate::tools;
-use crate::tools::{TOOLS, Tool, doctor, partitions, restore};
 use clap::Command;
 use clap::error::ErrorKind;
+use ottla_tools::{TOOLS, Tool, doctor, partitions, restore, storage};
 use std::ffi::OsString;
 use std::path::Path;
 use std::process::ExitCode;
@@ -97,7 +94,7 @@ pub fn parse(arguments: impl Iterator<Item = OsString>) -> Action {
 
 /// Returns the tool that the program was started as, or that its first argument names, with the remaining arguments.
 fn tool(arguments: &[OsString]) -> Option<(&str, &[OsString])> {
-    let known = |name: &str| tools::plain(name) == storage::NAME || Tool::find(name).is_some();
+    let known = |name: &str| ottla_tools::plain(name) == storage::NAME || Tool::find(name).is_some();
     let (program, rest) = arguments.split_first()?;
     let name = Path::new(program).file_name()?.to_str()?;
     if known(name) {

@@ -1,19 +1,21 @@
 //! Starting a broker: its configuration file, and values from the command line, which win over the file.
 
-use crate::cli::{image, providers, testing};
-use crate::containers::logging::ImageLogging;
+use crate::cli::testing;
 use crate::run::StartOptions;
-use crate::tools::shell_word;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use ottla_config::broker::HTTP_LISTENER;
 use ottla_config::providers::expand;
 use ottla_config::registry;
-use ottla_config::{BrokerConfig, ConfigError, Properties, properties};
+use ottla_config::{BrokerConfig, Properties};
+use ottla_images::ImageLogging;
 use ottla_node::format::World;
 use ottla_node::format::start::{all_dirs, would_create_cluster};
 use ottla_security::jaas_file;
 use ottla_system as system;
 use ottla_system::Scratch;
+use ottla_tools::config_providers;
+use ottla_tools::server_properties::{checked, read};
+use ottla_tools::shell_word;
 use std::path::{Path, PathBuf};
 
 /// The text at the top of `ottla --help`.
@@ -132,7 +134,7 @@ pub fn require_formatted(matches: &ArgMatches, config: &BrokerConfig) -> Result<
     let Some(file) = file(matches) else { return Ok(()) };
     if matches.get_flag("format")
         || testing::is_in_memory(matches)
-        || image::is_inside()
+        || ottla_images::is_inside()
         || !would_create_cluster(config)
     {
         return Ok(());
@@ -150,7 +152,7 @@ pub fn require_formatted(matches: &ArgMatches, config: &BrokerConfig) -> Result<
 
 /// The command that formats a single node. `None` if the file alone describes another node, as with overrides.
 fn format_command(file: &Path, config: &BrokerConfig) -> Option<String> {
-    let given = expand(&read(file).ok()?, providers::open).ok()?;
+    let given = expand(&read(file).ok()?, config_providers::open).ok()?;
     let in_file = BrokerConfig::from_properties(&given).ok()?;
     let is_same = in_file.node_id == config.node_id
         && in_file.log_dirs() == config.log_dirs()
@@ -243,36 +245,6 @@ fn in_memory(given: &mut Properties) -> Result<Scratch, String> {
         .entry("log.segment.delete.delay.ms".to_owned())
         .or_insert_with(|| "1000".to_owned());
     Ok(scratch)
-}
-
-/// Resolves the references to config providers, checks the whole configuration and prints its warnings.
-pub fn checked(given: &Properties) -> Result<BrokerConfig, String> {
-    valid(given).map_err(|error| format!("invalid configuration: {error}"))
-}
-
-/// Like `checked`, but returns the error as Kafka words it.
-pub fn valid(given: &Properties) -> Result<BrokerConfig, ConfigError> {
-    let given = expand(given, providers::open)?;
-    let config = BrokerConfig::from_properties(&given)?;
-    let unknown = config.unknown_keys();
-    if !unknown.is_empty() {
-        let names = unknown.join(", ");
-        system::complain(format!(
-            "ottla: warning: unknown configuration keys are ignored: {names}"
-        ));
-    }
-    config
-        .warnings
-        .iter()
-        .for_each(|line| system::complain(format!("ottla: warning: {line}")));
-    Ok(config)
-}
-
-/// Reads a properties file. The error is one line for the user.
-pub fn read(file: &Path) -> Result<Properties, String> {
-    let name = file.display();
-    let bytes = std::fs::read(file).map_err(|error| format!("cannot read {name}: {error}"))?;
-    properties::parse(&String::from_utf8_lossy(&bytes)).map_err(|error| format!("{name}, {error}"))
 }
 
 #[cfg(test)]

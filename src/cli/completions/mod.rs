@@ -2,8 +2,8 @@
 //! options.
 
 use crate::cli::help;
-use crate::tools::TOOLS;
 use clap::{Arg, ArgMatches, Command};
+use ottla_tools::TOOLS;
 
 pub const NAME: &str = "completions";
 

@@ -3,13 +3,14 @@
 use crate::broker::sockets::Bound;
 use crate::broker::{NodeError, sockets};
 use crate::monitoring;
-use crate::monitoring::{Connections, MonitoredNode, OwnListener, Page, Writes};
+use crate::monitoring::{Connections, MonitoredNode, PageHost};
 use crate::registry_host::HostedRegistry;
 use crate::services::Services;
 use ottla_config::broker::{HTTP_CLIENT_LISTENER, HTTP_LISTENER, HTTP_WRITES};
 use ottla_config::listener::{Endpoint, SecurityProtocol};
 use ottla_config::voters::Address;
 use ottla_config::{BrokerConfig, ConfigError};
+use ottla_page::{OwnListener, Page, Writes};
 use ottla_system as system;
 use ottla_system::JoinHandle;
 use ottla_system::TcpListener;
@@ -136,8 +137,14 @@ impl HttpListener {
         registry: Option<Arc<HostedRegistry>>,
     ) -> HttpListener {
         let (stop, stopping) = watch::channel(false);
-        let page = Page::new(own_listeners(sockets), http.writes, registry);
-        let watched = Arc::new(MonitoredNode::new(services.clone(), connections, page));
+        let is_open = Arc::default();
+        let host = PageHost {
+            services: services.clone(),
+            registry,
+            is_open: Arc::clone(&is_open),
+        };
+        let page = Page::new(own_listeners(sockets), http.writes, Box::new(host));
+        let watched = Arc::new(MonitoredNode::new(services.clone(), connections, page, is_open));
         let serving = system::spawn(monitoring::serve(http.socket, watched.clone(), stopping));
         HttpListener { watched, stop, serving }
     }

@@ -1,11 +1,11 @@
 //! Monitoring over HTTP: `/metrics` for Prometheus, `/health` for probes, and a web page. It has its own listener,
 //! which is open only if it is configured.
 //!
-//! Begin with `answer`, which maps paths to responses. `http` checks and limits the requests.
+//! Begin with `answer`, which maps paths to responses. `ottla_page::http` checks and limits the requests.
 //!
 //! - The metrics are collected for each request, from the state of this node, so they need no login: `broker`,
 //!   `clients`, `controller`, `groups`, `process`, `quotas`, `requests`, `tier` and `topics` write them through `exposition`.
-//! - The page (`page`) shows the whole cluster. It gets its data as an ordinary Kafka client with the viewer's
+//! - The page (`ottla_page`) shows the whole cluster. It gets its data as an ordinary Kafka client with the viewer's
 //!   password, so it shows only what ACLs allow that user to see.
 
 mod broker;
@@ -13,20 +13,20 @@ mod clients;
 mod controller;
 mod exposition;
 mod groups;
-mod http;
-mod page;
+mod page_host;
 mod process;
 mod quotas;
 mod requests;
 mod tier;
 mod topics;
 
-pub use page::{OwnListener, Page, Writes};
+pub use page_host::PageHost;
 
 use crate::monitoring::exposition::Exposition;
-use crate::monitoring::http::{HEALTH, METRICS, Request, Response, Site};
 use crate::services::Services;
 use crate::session::peer::ListenerCounts;
+use ottla_page::http::{HEALTH, METRICS, Request, Response, Site};
+use ottla_page::{Page, http};
 use ottla_system as system;
 use ottla_system::locks::Mutex;
 use ottla_system::{Instant, TcpListener};
@@ -42,9 +42,9 @@ pub type Connections = Box<dyn Fn() -> Vec<ListenerCounts> + Send + Sync>;
 pub struct MonitoredNode {
     services: Arc<Services>,
     connections: Connections,
-    page: Page,
+    page: Arc<Page>,
     /// Whether clients are served: false while this node starts, and once it stops.
-    pub is_open: AtomicBool,
+    pub is_open: Arc<AtomicBool>,
     /// CPU time of the threads at the last request.
     worked: Mutex<(Instant, Duration)>,
     /// Earlier request times, to tell the recent ones.
@@ -53,12 +53,17 @@ pub struct MonitoredNode {
 
 impl MonitoredNode {
     /// The node counts as not open until `is_open` is set, so `/health` fails while it starts.
-    pub fn new(services: Arc<Services>, connections: Connections, page: Page) -> MonitoredNode {
+    pub fn new(
+        services: Arc<Services>,
+        connections: Connections,
+        page: Page,
+        is_open: Arc<AtomicBool>,
+    ) -> MonitoredNode {
         MonitoredNode {
             services,
             connections,
-            page,
-            is_open: AtomicBool::new(false),
+            page: Arc::new(page),
+            is_open,
             worked: Mutex::new((Instant::now(), Duration::ZERO)),
             window: Mutex::default(),
         }
@@ -77,7 +82,7 @@ impl MonitoredNode {
 
 /// Serves until `stop` changes.
 pub async fn serve(socket: Arc<TcpListener>, watched: Arc<MonitoredNode>, stop: watch::Receiver<bool>) {
-    http::serve(socket, watched, stop).await;
+    http::serve(socket, Running(watched), stop).await;
 }
 
 /// Answers all requests with 503 until `stop` changes or is dropped. A node may wait long for its controllers.
@@ -98,16 +103,18 @@ impl Site for Starting {
     }
 }
 
-impl Site for Arc<MonitoredNode> {
+struct Running(Arc<MonitoredNode>);
+
+impl Site for Running {
     fn is_called(&self, name: &str) -> bool {
-        let image = self.services.metadata.image();
-        let own = image.broker(self.services.metadata.node_id);
+        let image = self.0.services.metadata.image();
+        let own = image.broker(self.0.services.metadata.node_id);
         let mut endpoints = own.iter().flat_map(|broker| &broker.endpoints);
         endpoints.any(|endpoint| endpoint.host.eq_ignore_ascii_case(name))
     }
 
     fn answer(&self, request: Request) -> impl Future<Output = Response> + Send {
-        answer(self.clone(), request)
+        answer(self.0.clone(), request)
     }
 }
 
@@ -115,7 +122,7 @@ async fn answer(watched: Arc<MonitoredNode>, request: Request) -> Response {
     match request.path.as_str() {
         METRICS => metrics(watched).await,
         HEALTH => health(&watched),
-        _ => page::answer(watched, request).await,
+        _ => ottla_page::answer(watched.page.clone(), request).await,
     }
 }
 

@@ -1,0 +1,233 @@
+//! `rpk`, Redpanda's command line tool: the commands that test modules, health checks, compose files and scripts call.
+//!
+//! `run` finds the command, parses its flags (`flags.rs`) and collects the connection settings (`keys`). Commands about
+//! topics then speak Kafka's protocol to the brokers; those about health and users call the admin API
+//! (`administration.rs`). `redpanda start` starts the broker itself (`start.rs`).
+
+mod administration;
+mod cluster;
+mod consume;
+mod describe;
+mod flags;
+mod input;
+mod layout;
+mod places;
+mod produce;
+mod start;
+mod topics;
+mod users;
+
+use crate::Action;
+use crate::rpk::flags::Flags;
+use crate::settings::redpanda::{ConnectionSettings, Keys};
+use crate::settings::{Environment, redpanda};
+use crate::{environment, port};
+use ottla_client::client::Client;
+use ottla_client::client::failure::Failure;
+use ottla_client::client::settings::ClientSettings;
+use ottla_tools::exit::ToolExit;
+use std::fs;
+
+/// Configuration file of the node.
+const FILE: &str = "/etc/redpanda/redpanda.yaml";
+
+/// Time limit for requests.
+const TIMEOUT_MS: &str = "10000";
+
+/// The keys of `-X`, and older flags with the same meaning. Only keys for connections are supported.
+const KEYS: [(&str, &str); 15] = [
+    ("brokers", "brokers"),
+    ("user", "user"),
+    ("pass", "password"),
+    ("sasl.mechanism", "sasl-mechanism"),
+    ("tls.enabled", "tls-enabled"),
+    ("tls.insecure_skip_verify", ""),
+    ("tls.ca", "tls-truststore"),
+    ("tls.cert", "tls-cert"),
+    ("tls.key", "tls-key"),
+    ("admin.hosts", "api-urls"),
+    ("admin.tls.enabled", "admin-api-tls-enabled"),
+    ("admin.tls.insecure_skip_verify", ""),
+    ("admin.tls.ca", "admin-api-tls-truststore"),
+    ("admin.tls.cert", "admin-api-tls-cert"),
+    ("admin.tls.key", "admin-api-tls-key"),
+];
+/// Keys that start like this are accepted, but have no effect.
+const WITHOUT_EFFECT: [&str; 3] = ["registry.", "cloud.", "globals."];
+
+/// The error for a command that is not supported.
+const KNOWN: &str = "rpk: only redpanda start, cluster health or info, security user, and topic create, delete, describe, list, produce or consume are known here";
+
+/// Runs a command; `words` are the arguments after `rpk`. Only `redpanda start` returns a broker to start. All other
+/// commands have ended when this returns.
+pub fn run(words: &[String]) -> Result<Action, String> {
+    if let [redpanda, start, options @ ..] = words
+        && redpanda == "redpanda"
+        && start == "start"
+    {
+        return start::start(options);
+    }
+    let (command, rest) = flags::command(words);
+    let known = match command {
+        ["cluster", "health"] => cluster::HEALTH,
+        ["cluster", "info" | "metadata" | "status"] => cluster::INFO,
+        // Older versions call it `acl user`.
+        ["security" | "acl", "user"] => users::FLAGS,
+        ["topic", "create"] => topics::CREATE,
+        ["topic", "delete"] => topics::DELETE,
+        ["topic", "describe" | "info"] => describe::FLAGS,
+        ["topic", "list" | "ls"] => topics::LIST,
+        ["topic", "produce"] => produce::FLAGS,
+        ["topic", "consume"] => consume::FLAGS,
+        _ => return Err(KNOWN.to_owned()),
+    };
+    let mut flags = Flags::read(&rest, known)?;
+    if command[1] == "user" {
+        users::read_password(&mut flags);
+    }
+    let ended = ottla_tools::run_to_end(async {
+        let keys = keys(&flags, &environment()).map_err(ToolExit::failed)?;
+        match command {
+            ["cluster", "health"] => cluster::health(&flags, &keys).await,
+            ["cluster", _] => cluster::info(&flags, &keys).await,
+            [_, "user"] => users::run(&flags, &keys).await,
+            [_, "create"] => topics::create(&flags, &keys).await,
+            [_, "delete"] => topics::delete(&flags, &keys).await,
+            [_, "describe" | "info"] => describe::run(&flags, &keys).await,
+            [_, "produce"] => produce::run(&flags, &keys).await,
+            [_, "consume"] => consume::run(&flags, &keys).await,
+            _ => topics::list(&flags, &keys).await,
+        }
+    });
+    Ok(Action::Done(ended))
+}
+
+/// Collects the connection settings. `-X` wins over the older flags, and these win over variables like `RPK_TLS_CA`.
+fn keys(flags: &Flags, environment: &Environment) -> Result<Keys, String> {
+    // A profile or another file may ask for TLS, so ignoring it could expose a password.
+    if flags.last("profile").is_some() || environment.get("RPK_PROFILE").is_some_and(|name| !name.is_empty()) {
+        return Err("--profile and RPK_PROFILE are not supported; use -X".to_owned());
+    }
+    if flags.last("config").is_some_and(|path| path != FILE) {
+        return Err(format!("--config supports only {FILE}; use -X"));
+    }
+    let mut keys = Keys::new();
+    if let Some(brokers) = environment.get("REDPANDA_BROKERS") {
+        keys.insert("brokers".to_owned(), brokers.clone());
+    }
+    for (key, flag) in KEYS {
+        let variable = format!("RPK_{}", key.replace('.', "_").to_uppercase());
+        let said = flags.last(flag).or(environment.get(&variable).map(String::as_str));
+        keys.extend(said.map(|value| (key.to_owned(), value.to_owned())));
+    }
+    for option in flags.all("config-opt") {
+        // Errors must not repeat the value, because it may be a password.
+        let (key, value) = option.split_once('=').ok_or("-X wants key=value")?;
+        let key = key.trim();
+        match KEYS.iter().any(|(known, _)| *known == key) {
+            true => drop(keys.insert(key.to_owned(), value.to_owned())),
+            false if WITHOUT_EFFECT.iter().any(|area| key.starts_with(area)) => {}
+            false => return Err(format!("unknown -X key {key}")),
+        }
+    }
+    Ok(keys)
+}
+
+/// Replaces the paths of certificates by the contents of the files, and adds the settings that all connections share.
+fn ready(way: Result<ConnectionSettings, String>) -> Result<ConnectionSettings, ToolExit> {
+    let mut way = way.map_err(ToolExit::failed)?;
+    redpanda::read_files(&mut way.properties, port::read).map_err(ToolExit::failed)?;
+    let timeout = ("default.api.timeout.ms", TIMEOUT_MS);
+    let id = ("client.id", "rpk");
+    way.properties
+        .extend([timeout, id].map(|(key, value)| (key.to_owned(), value.to_owned())));
+    Ok(way)
+}
+
+/// Returns the addresses of the brokers and the client properties for them, with the certificates loaded.
+fn to_brokers(keys: &Keys) -> Result<ConnectionSettings, ToolExit> {
+    ready(redpanda::to_brokers(
+        keys,
+        &fs::read_to_string(FILE).unwrap_or_default(),
+    ))
+}
+
+fn client(keys: &Keys) -> Result<Client, ToolExit> {
+    let way = to_brokers(keys)?;
+    let settings = ClientSettings::new(&way.servers, &way.properties, "rpk").map_err(ToolExit::failed)?;
+    Ok(Client::new(settings))
+}
+
+/// Formats a broker's error like `rpk`.
+fn told(failure: &Failure) -> String {
+    if failure.code.is_none() {
+        failure.to_string()
+    } else {
+        format!("{}: {failure}", failure.code.name())
+    }
+}
+
+/// Returns a function that turns a failure into the error `unable to WHAT: REASON`.
+fn cannot<'f>(what: &'f str) -> impl Fn(Failure) -> ToolExit + 'f {
+    move |failure| ToolExit::failed(format!("unable to {what}: {}", told(&failure)))
+}
+
+/// Formats a table. Columns are as wide as their longest cell, and two spaces apart.
+fn table(rows: &[Vec<String>]) -> String {
+    let width = |column: usize| {
+        let cells = rows.iter().filter_map(|row| row.get(column));
+        cells.map(|cell| cell.chars().count()).max().unwrap_or_default()
+    };
+    let line = |row: &Vec<String>| {
+        let cells = row.iter().enumerate();
+        let cells: String = cells
+            .map(|(column, cell)| format!("{cell:<0$}  ", width(column)))
+            .collect();
+        cells.trim_end().to_owned()
+    };
+    rows.iter().map(line).collect::<Vec<String>>().join("\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn flags_override_variables_and_new_names_override_old_ones() {
+        let words = "--user a --tls-enabled -X user=b -X brokers=h:1 -X globals.dial_timeout=3s";
+        let words: Vec<String> = words.split_whitespace().map(str::to_owned).collect();
+        let environment = [
+            ("RPK_USER", "c"),
+            ("RPK_PASS", "d"),
+            ("RPK_TLS_CA", "ca.pem"),
+            ("RPK_ADMIN_HOSTS", "h:2"),
+            ("REDPANDA_BROKERS", "h:3"),
+        ];
+        let environment = environment
+            .map(|(name, value)| (name.to_owned(), value.to_owned()))
+            .into();
+        let keys = keys(&Flags::read(&words, &[]).unwrap(), &environment).unwrap();
+        let keys: Vec<String> = keys.iter().map(|(key, value)| format!("{key}={value}")).collect();
+        assert_eq!(
+            keys.join(" "),
+            "admin.hosts=h:2 brokers=h:1 pass=d tls.ca=ca.pem tls.enabled=true user=b"
+        );
+        for ignored in ["--profile=a", "--config=a.yaml"] {
+            let flags = Flags::read(&[ignored.to_owned()], &[]).unwrap();
+            assert!(super::keys(&flags, &Environment::new()).is_err(), "{ignored}");
+        }
+        for wrong in ["secret", "password=secret"] {
+            let words = ["-X".to_owned(), wrong.to_owned()];
+            let flags = Flags::read(&words, &[]).unwrap();
+            let refused = super::keys(&flags, &Environment::new()).expect_err(wrong);
+            assert!(!refused.contains("secret"), "{refused}");
+        }
+    }
+
+    #[test]
+    fn columns_are_as_wide_as_their_longest_cell() {
+        let rows = [["NAME", "PARTITIONS"], ["a-topic", "3"]];
+        let rows = rows.map(|row| row.map(str::to_owned).to_vec());
+        assert_eq!(table(&rows), "NAME     PARTITIONS\na-topic  3");
+    }
+}

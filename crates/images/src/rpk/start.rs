@@ -1,0 +1,116 @@
+//! `rpk redpanda start`: starts a node with Redpanda's options and configuration files.
+//!
+//! The translation into Kafka's configuration is in `settings/redpanda.rs`. This file reads the files for it, and
+//! starts the admin API beside the broker.
+
+use crate::Action;
+use crate::administration::Cluster;
+use crate::rpk::FILE;
+use crate::settings::redpanda;
+use crate::settings::redpanda::{AdminApi, Settings};
+use crate::{port, read_if_there, server};
+use ottla_config::Properties;
+use ottla_node::broker::startup_lines::StartupLines;
+use ottla_node::format;
+use ottla_node::format::{World, scram};
+use ottla_system as system;
+use ottla_system::Instant;
+use ottla_tools::server_properties;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::time::Duration;
+
+/// Configuration file of the cluster. Test modules copy it before the container starts, but copy the node's file only
+/// after the start script has called `rpk`. Redpanda starts so slowly that this is early enough; this program has to
+/// wait for the node's file. The presence of the cluster's file is the sign that the node's file will come.
+const BOOTSTRAP_FILE: &str = ".bootstrap.yaml";
+/// Environment variable with a user that a new cluster has from the beginning.
+const FIRST_USER: &str = "RP_BOOTSTRAP_USER";
+/// How long to wait for the node's configuration file.
+const TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Opens the ports of Redpanda's other services, creates the first user if one is wanted, and returns the broker to
+/// start.
+pub fn start(options: &[String]) -> Result<Action, String> {
+    let settings = settings(options)?;
+    let mut given = redpanda::configure(options, &settings, &password()?)?;
+    let admin = AdminApi::read(&settings)?;
+    redpanda::read_files(&mut given, port::read)?;
+    let cluster = Cluster {
+        servers: redpanda::inside(&given),
+        login: redpanda::own_login(&given).cloned(),
+        is_guarded: admin.is_guarded,
+        superusers: admin.superusers,
+        certificates: admin.certificates,
+    };
+    // The helper process loads the certificates again, but its failure would not stop the start.
+    port::security(Some(&cluster)).map_err(|reason| format!("admin_api_tls: {reason}"))?;
+    let mut addresses = vec![admin.address.to_string()];
+    addresses.extend(
+        port::STUBS
+            .iter()
+            .map(|port| SocketAddr::new(admin.address.ip(), *port).to_string()),
+    );
+    port::open_beside(&addresses, Some(&cluster))?;
+    if let Ok(user) = std::env::var(FIRST_USER) {
+        make_first_user(&given, &user)?;
+    }
+    server::prepare_broker(given, StartupLines::Redpanda).map(Action::from)
+}
+
+/// Reads all settings. Options win over the node's file, and that wins over the cluster's file, which may be
+/// beside it or in the default directory.
+fn settings(options: &[String]) -> Result<Settings, String> {
+    let (node, path) = match redpanda::config_path(options) {
+        Some(path) if path != FILE => (port::read(&path)?, path),
+        _ => (file(redpanda::names_listeners(options))?, FILE.to_owned()),
+    };
+    let mut files = Vec::new();
+    for beside in [FILE, &path] {
+        let cluster_path = Path::new(beside).with_file_name(BOOTSTRAP_FILE);
+        files.extend(read_if_there(&cluster_path)?.map(|text| (cluster_path, text)));
+    }
+    files.push((path.into(), node));
+    let mut settings = Settings::default();
+    for (path, text) in files {
+        settings
+            .add_file(&text)
+            .map_err(|reason| format!("{}: {reason}", path.display()))?;
+    }
+    settings.add_options(options)?;
+    Ok(settings)
+}
+
+/// Creates the first user, but only if this node starts a new cluster.
+fn make_first_user(given: &Properties, user: &str) -> Result<(), String> {
+    let [name, password, mechanism] = redpanda::first_user(user)
+        .ok_or_else(|| format!("{FIRST_USER} is not NAME:PASSWORD or NAME:PASSWORD:MECHANISM"))?;
+    let config = server_properties::checked(given)?;
+    let made = World::with(|world| {
+        let user = scram::of_password(mechanism, name, password, world)?;
+        format::start::prepare_with(&config, vec![user], world)
+    });
+    made.map(|_| ()).map_err(|error| error.to_string())
+}
+
+/// Creates a random password. Only this process and the one for the admin API know it, for as long as they run.
+fn password() -> Result<String, String> {
+    let mut bytes = [0; 32];
+    system::fill_random(&mut bytes).map_err(|error| format!("no password for this node: {error}"))?;
+    Ok(bytes.iter().map(|byte| format!("{byte:02x}")).collect())
+}
+
+/// Reads the node's configuration file. If a test module has yet to copy it, waits for it first. `is_complete` means
+/// that the options name the listeners, so there is no need to wait.
+fn file(is_complete: bool) -> Result<String, String> {
+    let until = Instant::now() + TIMEOUT;
+    let is_expected = !is_complete && Path::new(FILE).with_file_name(BOOTSTRAP_FILE).exists();
+    loop {
+        // A file that is just being copied may not have its permissions yet.
+        let text = read_if_there(Path::new(FILE)).map(Option::unwrap_or_default);
+        if !is_expected || text.as_ref().is_ok_and(|text| !text.is_empty()) || Instant::now() >= until {
+            return text;
+        }
+        system::pause(Duration::from_millis(10));
+    }
+}

@@ -1,0 +1,89 @@
+//! `rpk security user`: manages the cluster's users through the admin API.
+
+use crate::rpk::administration::Administration;
+use crate::rpk::flags::Flags;
+use crate::rpk::{FILE, table};
+use crate::settings::redpanda::Keys;
+use ottla_text::json::Json;
+use ottla_text::percent;
+use ottla_tools::exit::ToolExit;
+use ottla_tools::say;
+use std::fs;
+
+/// Flags of `rpk security user`, in the notation of `flags.rs`.
+pub const FLAGS: &[&str] = &["p:new-password=", "mechanism="];
+
+const PATH: &str = "/v1/security/users";
+const DEFAULT_MECHANISM: &str = "SCRAM-SHA-256";
+
+/// Settles what `--password` means. Alone, it is the password of the new user. Together with `--new-password`, it is
+/// that of the caller. Call this before the connection settings are collected.
+pub fn read_password(flags: &mut Flags) {
+    if flags.last("new-password").is_none() {
+        flags.rename("password", "new-password");
+    }
+}
+
+/// Runs `list`, `create`, `update` or `delete`, which is the first of the remaining arguments.
+pub async fn run(flags: &Flags, keys: &Keys) -> Result<(), ToolExit> {
+    let administration = Administration::new(keys, &fs::read_to_string(FILE).unwrap_or_default())?;
+    let arguments: Vec<&str> = flags.arguments.iter().map(String::as_str).collect();
+    let (method, path, body, done) = match arguments[..] {
+        ["list" | "ls"] => return list(&administration).await,
+        ["create", name] => {
+            let body = body(name, flags)?;
+            ("POST", PATH.to_owned(), body, format!("Created user \"{name}\"."))
+        }
+        ["update", name] => {
+            let done = format!("Updated user \"{name}\" successfully.");
+            ("PUT", path_of(name), body(name, flags)?, done)
+        }
+        ["delete", name] => {
+            let done = format!("Deleted user \"{name}\".");
+            ("DELETE", path_of(name), String::new(), done)
+        }
+        _ => {
+            return Err(ToolExit::failed(
+                "rpk security user: only list, and create, update or delete with the name of one user, are known here",
+            ));
+        }
+    };
+    let asked = administration.ask(method, &path, &body).await;
+    asked.map_err(|reason| {
+        ToolExit::failed(format!(
+            "unable to {} user \"{}\": {reason}",
+            arguments[0], arguments[1]
+        ))
+    })?;
+    say(done);
+    Ok(())
+}
+
+async fn list(administration: &Administration) -> Result<(), ToolExit> {
+    let told = administration.ask("GET", PATH, "").await;
+    let failed = |reason: String| ToolExit::failed(format!("unable to list users: {reason}"));
+    let told = told.map_err(failed)?;
+    let mut rows = vec![vec!["USERNAME".to_owned()]];
+    for name in told.list().map_err(failed)? {
+        rows.push(vec![name.as_text().map_err(failed)?.to_owned()]);
+    }
+    say(table(&rows));
+    Ok(())
+}
+
+/// Returns the path of one user. The name is percent-encoded, because it may contain any character.
+fn path_of(name: &str) -> String {
+    format!("{PATH}/{}", percent::encode(name))
+}
+
+fn body(name: &str, flags: &Flags) -> Result<String, ToolExit> {
+    let password = flags.last("new-password");
+    let password = password.ok_or_else(|| ToolExit::failed("missing required flag --new-password"))?;
+    let algorithm = flags.last("mechanism").unwrap_or(DEFAULT_MECHANISM).to_uppercase();
+    let body = Json::of([
+        ("username", Json::text(name)),
+        ("password", Json::text(password)),
+        ("algorithm", Json::text(algorithm)),
+    ]);
+    Ok(body.to_string())
+}

@@ -1,0 +1,80 @@
+//! The node's side of the web page. The page itself is in `crates/page`.
+
+use crate::registry_host::HostedRegistry;
+use crate::services::Services;
+use crate::session::users;
+use ottla_config::BrokerConfig;
+use ottla_decisions::auth::authorizer::{Authorizer, Requester};
+use ottla_decisions::auth::sasl::Mechanism;
+use ottla_decisions::metadata::Image;
+use ottla_page::{Node, Schemas, Traffic};
+use ottla_types::NodeId;
+use ottla_types::clock::Clock;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// This node, as the page sees it.
+pub struct PageHost {
+    pub services: Arc<Services>,
+    pub registry: Option<Arc<HostedRegistry>>,
+    pub is_open: Arc<AtomicBool>,
+}
+
+impl Node for PageHost {
+    fn id(&self) -> NodeId {
+        self.services.metadata.node_id
+    }
+
+    fn cluster_id(&self) -> &str {
+        &self.services.metadata.cluster_id
+    }
+
+    fn is_serving(&self) -> bool {
+        self.is_open.load(Ordering::Relaxed)
+    }
+
+    fn clock(&self) -> &dyn Clock {
+        &*self.services.process.clock
+    }
+
+    fn config(&self) -> Arc<BrokerConfig> {
+        self.services.metadata.config()
+    }
+
+    fn image(&self) -> Arc<Image> {
+        self.services.metadata.image()
+    }
+
+    fn active_controller(&self) -> Option<NodeId> {
+        self.services.controller.quorum.status().leader
+    }
+
+    fn authorizer(&self) -> Option<&Authorizer> {
+        self.services.security.authorizer.as_deref()
+    }
+
+    fn mechanisms(&self, config: &BrokerConfig, listener: &str) -> Vec<Mechanism> {
+        users::mechanisms(config, listener)
+    }
+
+    fn traffic(&self) -> Vec<(String, Traffic)> {
+        let topics = self.services.partitions.replica_manager.brokers.topics.all();
+        let topics = topics.into_iter().map(|(topic, counts)| {
+            let traffic = Traffic {
+                bytes_in: counts.bytes_in.get(),
+                bytes_out: counts.bytes_out.get(),
+                messages_in: counts.messages_in.get(),
+            };
+            (topic.to_string(), traffic)
+        });
+        topics.collect()
+    }
+
+    fn schemas(&self, listener: &str, user: Option<&str>, requester: &Requester) -> Option<Schemas> {
+        let hosted = self.registry.as_ref()?;
+        hosted.admits(listener, user).then(|| Schemas {
+            registry: hosted.registry.clone(),
+            caller: hosted.caller(requester.clone()),
+        })
+    }
+}

@@ -1,0 +1,392 @@
+//! Groups of all types with their members and their lag.
+//!
+//! Each coordinator is asked for all its groups at once, so the number of requests does not grow with that of the
+//! groups.
+
+use crate::cluster::{Cluster, Offsets, leaders_of};
+use crate::http::Response;
+use crate::share_groups;
+use crate::share_groups::{Progress, SharePartitions};
+use crate::{Answer, optional};
+use compact_str::CompactString;
+use ottla_client::client::failure::Failure;
+use ottla_client::client::partitions::{LATEST, TopicPartition};
+use ottla_messages::Message;
+use ottla_messages::consumer_group_describe_request::ConsumerGroupDescribeRequest;
+use ottla_messages::consumer_group_describe_response::ConsumerGroupDescribeResponse;
+use ottla_messages::consumer_protocol_assignment::ConsumerProtocolAssignment;
+use ottla_messages::describe_groups_request::DescribeGroupsRequest;
+use ottla_messages::describe_groups_response::{DescribeGroupsResponse, DescribedGroupMember};
+use ottla_messages::list_groups_request::ListGroupsRequest;
+use ottla_messages::list_groups_response::{ListGroupsResponse, ListedGroup};
+use ottla_messages::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestGroup};
+use ottla_messages::offset_fetch_response::OffsetFetchResponse;
+use ottla_messages::share_group_describe_request::ShareGroupDescribeRequest;
+use ottla_messages::share_group_describe_response::ShareGroupDescribeResponse;
+use ottla_messages::streams_group_describe_request::StreamsGroupDescribeRequest;
+use ottla_messages::streams_group_describe_response::StreamsGroupDescribeResponse;
+use ottla_messages::wire::Reader;
+use ottla_text::json::Json;
+use ottla_types::NodeId;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Last version of OffsetFetch that uses topic names instead of ids.
+const WITH_NAMES: i16 = 9;
+/// Limit for the partitions that are read from the assignments of all classic groups of one coordinator.
+const MAX_ASSIGNED: usize = 100_000;
+
+/// Groups by id.
+type Groups = BTreeMap<CompactString, Group>;
+
+struct Group {
+    listed: ListedGroup,
+    coordinator: NodeId,
+    members: Vec<Member>,
+    committed: Offsets,
+    /// Share groups have these instead of committed offsets.
+    shared: SharePartitions,
+}
+
+struct Member {
+    id: CompactString,
+    instance: Option<CompactString>,
+    client: CompactString,
+    host: CompactString,
+    assigned: Vec<TopicPartition>,
+}
+
+/// All groups. With a topic, only the groups that read it, and their lag in that topic.
+pub async fn list(cluster: &mut Cluster, topic: Option<&str>) -> Answer {
+    let (groups, ends) = survey(cluster, None).await?;
+    let summaries = groups.values().filter_map(|group| {
+        let mut partitions = group.partitions();
+        partitions.retain(|partition| topic.is_none_or(|topic| topic == partition.topic));
+        (topic.is_none() || !partitions.is_empty()).then(|| group.summary(&partitions, &ends))
+    });
+    Ok(Json::of([("groups", Json::List(summaries.collect()))]))
+}
+
+/// One group with its members and its offsets. `with_states`: whether the viewer may read the states of share partitions.
+pub async fn describe(cluster: &mut Cluster, id: &str, with_states: bool) -> Answer {
+    let (mut groups, ends) = survey(cluster, Some(id)).await?;
+    let missing = "This group does not exist, you may not see it, or its coordinator is not available.";
+    let group = groups.get_mut(id).ok_or_else(|| Response::text(404, missing))?;
+    if with_states && !group.shared.is_empty() {
+        share_groups::add_redeliveries(cluster, group.coordinator, id, &mut group.shared).await;
+    }
+    let partitions = group.partitions();
+    let offsets = partitions.iter().map(|partition| {
+        let of_share = |field: fn(&Progress) -> Option<i64>| group.shared.get(partition).and_then(field);
+        let committed = group.committed.get(partition).copied();
+        Json::of([
+            ("topic", Json::text(partition.topic.as_str())),
+            ("partition", Json::number(partition.index)),
+            ("committed", optional(committed.or(of_share(|known| known.start)))),
+            ("redeliveries", optional(of_share(|known| known.redeliveries))),
+            ("end", optional(ends.get(partition).copied())),
+            ("lag", optional(group.lag(partition, &ends))),
+        ])
+    });
+    Ok(Json::of([
+        ("summary", group.summary(&partitions, &ends)),
+        ("members", Json::List(group.members.iter().map(Member::json).collect())),
+        ("offsets", Json::List(offsets.collect())),
+    ]))
+}
+
+impl Group {
+    /// The partitions that have a committed offset or are assigned to a member.
+    fn partitions(&self) -> BTreeSet<&TopicPartition> {
+        let assigned = self.members.iter().flat_map(|member| &member.assigned);
+        self.committed
+            .keys()
+            .chain(self.shared.keys())
+            .chain(assigned)
+            .collect()
+    }
+
+    fn lag(&self, partition: &TopicPartition, ends: &Offsets) -> Option<i64> {
+        if let Some(progress) = self.shared.get(partition) {
+            return progress.lag;
+        }
+        Some(
+            ends.get(partition)?
+                .saturating_sub(*self.committed.get(partition)?)
+                .max(0),
+        )
+    }
+
+    fn summary(&self, partitions: &BTreeSet<&TopicPartition>, ends: &Offsets) -> Json {
+        let lags = partitions.iter().filter_map(|partition| self.lag(partition, ends));
+        let is_partial = partitions.iter().any(|partition| !ends.contains_key(partition));
+        let topics: BTreeSet<&str> = partitions.iter().map(|partition| partition.topic.as_str()).collect();
+        Json::of([
+            ("id", Json::text(self.listed.group_id.as_str())),
+            ("state", Json::text(self.listed.group_state.as_str())),
+            ("type", Json::text(self.listed.group_type.as_str())),
+            ("coordinator", Json::number(self.coordinator)),
+            ("members", Json::number(self.members.len())),
+            ("topics", Json::List(topics.into_iter().map(Json::text).collect())),
+            ("lag", optional(lags.reduce(i64::saturating_add))),
+            ("isLagPartial", Json::Bool(is_partial)),
+        ])
+    }
+}
+
+impl Member {
+    fn json(&self) -> Json {
+        let pair = |partition: &TopicPartition| {
+            Json::List(vec![
+                Json::text(partition.topic.as_str()),
+                Json::number(partition.index),
+            ])
+        };
+        Json::of([
+            ("id", Json::text(self.id.as_str())),
+            ("instance", self.instance.as_deref().map_or(Json::Null, Json::text)),
+            ("client", Json::text(self.client.as_str())),
+            ("host", Json::text(self.host.trim_start_matches('/'))),
+            ("assigned", Json::List(self.assigned.iter().map(pair).collect())),
+        ])
+    }
+}
+
+/// All groups that the viewer may describe, or only one, and the end offsets of the partitions that they read.
+async fn survey(cluster: &mut Cluster, only: Option<&str>) -> Result<(Groups, Offsets), Failure> {
+    let known = cluster.topics().await?;
+    let topics: BTreeSet<&str> = known.iter().filter_map(|topic| topic.name.as_deref()).collect();
+    let mut leaders = leaders_of(&known);
+    let brokers: Vec<NodeId> = cluster.client.known().iter().map(|(id, _)| *id).collect();
+    let mut all = Groups::new();
+    for broker in brokers {
+        let mut groups = list_of_broker(cluster, broker).await;
+        groups.retain(|id, _| only.is_none_or(|only| only == id));
+        if !groups.is_empty() {
+            add_offsets(cluster, broker, &mut groups).await;
+            add_consumer_members(cluster, broker, &mut groups).await;
+            add_streams_members(cluster, broker, &mut groups).await;
+            add_classic_members(cluster, broker, &mut groups, &topics).await;
+            add_share_members(cluster, broker, &mut groups).await;
+            add_share_partitions(cluster, broker, &mut groups).await;
+        }
+        all.append(&mut groups);
+    }
+    let read: BTreeSet<&TopicPartition> = all.values().flat_map(Group::partitions).collect();
+    leaders.retain(|partition, _| read.contains(partition));
+    let ends = cluster.offsets(&leaders, LATEST).await;
+    Ok((all, ends))
+}
+
+/// The groups that a broker coordinates, without members and offsets.
+async fn list_of_broker(cluster: &mut Cluster, broker: NodeId) -> Groups {
+    let request = ListGroupsRequest::default();
+    let answer: Option<ListGroupsResponse> = cluster.ask(broker, ListGroupsRequest::LAST_VERSION, &request).await;
+    let Some(answer) = answer.filter(|answer| answer.error_code == 0) else {
+        cluster.note_silent(broker);
+        return Groups::new();
+    };
+    let groups = answer.groups.into_iter().map(|listed| {
+        let group = Group {
+            listed,
+            coordinator: broker,
+            members: Vec::new(),
+            committed: Offsets::new(),
+            shared: SharePartitions::new(),
+        };
+        (group.listed.group_id.clone(), group)
+    });
+    groups.collect()
+}
+
+async fn add_offsets(cluster: &mut Cluster, broker: NodeId, groups: &mut Groups) {
+    let whole = |id: &CompactString| OffsetFetchRequestGroup {
+        group_id: id.clone(),
+        topics: None,
+        ..OffsetFetchRequestGroup::default()
+    };
+    let request = OffsetFetchRequest {
+        groups: groups.keys().map(whole).collect(),
+        ..OffsetFetchRequest::default()
+    };
+    let answer: Option<OffsetFetchResponse> = cluster.ask(broker, WITH_NAMES, &request).await;
+    for fetched in answer.into_iter().flat_map(|answer| answer.groups) {
+        let Some(group) = groups.get_mut(&fetched.group_id) else {
+            continue;
+        };
+        for topic in &fetched.topics {
+            for partition in topic.partitions.iter().filter(|found| found.committed_offset >= 0) {
+                let key = TopicPartition::new(topic.name.as_str(), partition.partition_index);
+                group.committed.insert(key, partition.committed_offset);
+            }
+        }
+    }
+}
+
+/// The ids of the groups of one type that have members.
+fn active(groups: &Groups, kind: &str) -> Vec<CompactString> {
+    let listed = groups.values().map(|group| &group.listed);
+    let active = listed.filter(|group| group.group_type.eq_ignore_ascii_case(kind) && group.group_state != "Empty");
+    active.map(|group| group.group_id.clone()).collect()
+}
+
+/// Adds the members of groups with the consumer protocol (KIP-848).
+async fn add_consumer_members(cluster: &mut Cluster, broker: NodeId, groups: &mut Groups) {
+    let request = ConsumerGroupDescribeRequest {
+        group_ids: active(groups, "consumer"),
+        include_authorized_operations: false,
+    };
+    if request.group_ids.is_empty() {
+        return;
+    }
+    let last = ConsumerGroupDescribeRequest::LAST_VERSION;
+    let answer: Option<ConsumerGroupDescribeResponse> = cluster.ask(broker, last, &request).await;
+    for described in answer.into_iter().flat_map(|answer| answer.groups) {
+        let Some(group) = groups.get_mut(&described.group_id) else {
+            continue;
+        };
+        for member in described.members {
+            let topics = member.assignment.topic_partitions.iter();
+            let assigned = topics.flat_map(|topic| partitions_of(&topic.topic_name, &topic.partitions));
+            group.members.push(Member {
+                assigned: assigned.collect(),
+                id: member.member_id,
+                instance: member.instance_id,
+                client: member.client_id,
+                host: member.client_host,
+            });
+        }
+    }
+}
+
+async fn add_share_members(cluster: &mut Cluster, broker: NodeId, groups: &mut Groups) {
+    let request = ShareGroupDescribeRequest {
+        group_ids: active(groups, "share"),
+        include_authorized_operations: false,
+    };
+    if request.group_ids.is_empty() {
+        return;
+    }
+    let last = ShareGroupDescribeRequest::LAST_VERSION;
+    let answer: Option<ShareGroupDescribeResponse> = cluster.ask(broker, last, &request).await;
+    for described in answer.into_iter().flat_map(|answer| answer.groups) {
+        let Some(group) = groups.get_mut(&described.group_id) else {
+            continue;
+        };
+        for member in described.members {
+            let topics = member.assignment.topic_partitions.iter();
+            let assigned = topics.flat_map(|topic| partitions_of(&topic.topic_name, &topic.partitions));
+            group.members.push(Member {
+                assigned: assigned.collect(),
+                id: member.member_id,
+                instance: None,
+                client: member.client_id,
+                host: member.client_host,
+            });
+        }
+    }
+}
+
+async fn add_share_partitions(cluster: &mut Cluster, broker: NodeId, groups: &mut Groups) {
+    let sharing = groups
+        .iter()
+        .filter(|(_, group)| group.listed.group_type.eq_ignore_ascii_case("share"));
+    let ids = sharing.map(|(id, _)| id.clone()).collect();
+    for (id, partitions) in share_groups::partitions(cluster, broker, ids).await {
+        groups.entry(id).and_modify(|group| group.shared = partitions);
+    }
+}
+
+/// Adds the members of streams groups (KIP-1071), with the partitions that their active tasks read.
+async fn add_streams_members(cluster: &mut Cluster, broker: NodeId, groups: &mut Groups) {
+    let request = StreamsGroupDescribeRequest {
+        group_ids: active(groups, "streams"),
+        ..Default::default()
+    };
+    if request.group_ids.is_empty() {
+        return;
+    }
+    let answer: Option<StreamsGroupDescribeResponse> = cluster.ask(broker, 0, &request).await;
+    for described in answer.into_iter().flat_map(|answer| answer.groups) {
+        let Some(group) = groups.get_mut(&described.group_id) else {
+            continue;
+        };
+        let subtopologies = described
+            .topology
+            .iter()
+            .flat_map(|topology| topology.subtopologies.iter().flatten());
+        let subtopologies: BTreeMap<_, _> = subtopologies.map(|known| (&known.subtopology_id, known)).collect();
+        for member in described.members {
+            let mut assigned = Vec::new();
+            for tasks in &member.assignment.active_tasks {
+                let topics = subtopologies
+                    .get(&tasks.subtopology_id)
+                    .into_iter()
+                    .flat_map(|subtopology| {
+                        let repartitioned = subtopology.repartition_source_topics.iter().map(|topic| &topic.name);
+                        subtopology.source_topics.iter().chain(repartitioned)
+                    });
+                assigned.extend(topics.flat_map(|topic| partitions_of(topic, &tasks.partitions)));
+            }
+            group.members.push(Member {
+                assigned,
+                id: member.member_id,
+                instance: member.instance_id,
+                client: member.client_id,
+                host: member.client_host,
+            });
+        }
+    }
+}
+
+/// Adds the members of classic groups. Only partitions of `topics` count as assigned.
+async fn add_classic_members(cluster: &mut Cluster, broker: NodeId, groups: &mut Groups, topics: &BTreeSet<&str>) {
+    let request = DescribeGroupsRequest {
+        groups: active(groups, "classic"),
+        include_authorized_operations: false,
+    };
+    if request.groups.is_empty() {
+        return;
+    }
+    let last = DescribeGroupsRequest::LAST_VERSION;
+    let answer: Option<DescribeGroupsResponse> = cluster.ask(broker, last, &request).await;
+    let mut room = MAX_ASSIGNED;
+    for described in answer.into_iter().flat_map(|answer| answer.groups) {
+        let Some(group) = groups.get_mut(&described.group_id) else {
+            continue;
+        };
+        // Other protocol types, such as that of Kafka Connect, have assignments in their own formats.
+        let has_consumers = described.protocol_type == "consumer";
+        for member in described.members {
+            let assigned = if has_consumers {
+                assigned(&member, topics, room)
+            } else {
+                Vec::new()
+            };
+            room -= assigned.len();
+            group.members.push(Member {
+                assigned,
+                id: member.member_id,
+                instance: member.group_instance_id,
+                client: member.client_id,
+                host: member.client_host,
+            });
+        }
+    }
+}
+
+/// Decodes the assignment of a classic member. All its versions begin with the fields of version 0. A client has
+/// written it, so it may be invalid, or repeat a huge topic name for countless partitions.
+fn assigned(member: &DescribedGroupMember, known: &BTreeSet<&str>, max: usize) -> Vec<TopicPartition> {
+    let mut reader = Reader::new(member.member_assignment.clone());
+    let assignment = reader
+        .i16()
+        .and_then(|_| ConsumerProtocolAssignment::decode(&mut reader, 0));
+    let topics = assignment.iter().flat_map(|assignment| &assignment.assigned_partitions);
+    let topics = topics.filter(|topic| known.contains(topic.topic.as_str()));
+    let partitions = topics.flat_map(|topic| partitions_of(&topic.topic, &topic.partitions));
+    partitions.take(max).collect()
+}
+
+fn partitions_of(topic: &str, indexes: &[i32]) -> impl Iterator<Item = TopicPartition> {
+    indexes.iter().map(move |index| TopicPartition::new(topic, *index))
+}

@@ -1,0 +1,451 @@
+//! Messages of a topic, a page at a time.
+//!
+//! Each partition has a range of offsets. A page is read from the start of these ranges, or from their end, and the
+//! partitions are merged by timestamp. The response says which offsets it covers, so that the next request can continue
+//! there: with older messages, with newer ones, or as a live tail.
+//!
+//! Transaction markers are left out, but records of aborted transactions are shown.
+
+use crate::Answer;
+use crate::cluster::{Cluster, leaders_of};
+use crate::http::Request;
+use crate::schemas::Schemas;
+use bytes::Bytes;
+use ottla_client::client::failure::Failure;
+use ottla_client::client::partitions::{EARLIEST, LATEST, TopicPartition};
+use ottla_client::hosting::EncodedPart;
+use ottla_messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
+use ottla_messages::fetch_response::FetchResponse;
+use ottla_messages::metadata_response::MetadataResponseTopic;
+use ottla_messages::writer::Records;
+use ottla_records::{Record, batches};
+use ottla_text::json::Json;
+use ottla_types::ErrorCode;
+use ottla_types::{NodeId, Offset, PartitionId, Timestamp};
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+/// Last version of Fetch that uses topic names instead of ids.
+const WITH_NAMES: i16 = 12;
+/// Maximum number of messages on the page. More would be too many to read.
+const MAX_MESSAGES: usize = 500;
+/// A page ends once its keys, values and headers have this many bytes. A few compressed batches could otherwise become
+/// hundreds of megabytes.
+const MAX_BYTES: usize = 1 << 20;
+/// Maximum length of a key or value on the page, in bytes.
+const MAX_LENGTH: usize = 16 << 10;
+/// Maximum length of the name or value of a header, in bytes.
+const MAX_IN_HEADER: usize = 1 << 10;
+/// Maximum number of headers on the page. A record may have millions.
+const MAX_HEADERS: usize = 32;
+/// Maximum decompressed size of a batch.
+const MAX_BATCH_BYTES: usize = 16 << 20;
+/// Maximum number of bytes that one request reads from a partition.
+const PIECE: i32 = 256 << 10;
+/// Maximum number of requests for one range of offsets.
+const ROUNDS: usize = 16;
+/// Maximum number of attempts to find the newest messages of one partition.
+const WINDOWS: usize = 24;
+
+/// The messages that the viewer wants, from the query string.
+struct Query<'a> {
+    topic: &'a str,
+    partition: Option<PartitionId>,
+    count: usize,
+    /// Whether to read from the end of the ranges, newest first. This is the default; `order=oldest` is the opposite.
+    newest_first: bool,
+    /// The ranges start at this `offset`, or at this `time`.
+    offset: Option<Offset>,
+    time: Option<Timestamp>,
+    /// Starts and ends of the ranges of single partitions, written `PARTITION:OFFSET,PARTITION:OFFSET`.
+    starts: BTreeMap<PartitionId, Offset>,
+    ends: BTreeMap<PartitionId, Offset>,
+}
+
+impl Query<'_> {
+    fn of(request: &Request) -> Query<'_> {
+        let number = |name: &str| request.value(name).and_then(|text| text.parse::<i64>().ok());
+        let positions = |name: &str| {
+            let pairs = request.value(name).unwrap_or_default().split(',');
+            let pairs = pairs.filter_map(|pair| pair.split_once(':'));
+            let pairs = pairs.filter_map(|(partition, offset)| Some((partition.parse().ok()?, offset.parse().ok()?)));
+            pairs.collect()
+        };
+        Query {
+            topic: request.value("topic").unwrap_or_default(),
+            partition: number("partition").and_then(|partition| partition.try_into().ok()),
+            count: number("count").map_or(50, |count| count.clamp(1, MAX_MESSAGES as i64) as usize),
+            newest_first: request.value("order") != Some("oldest"),
+            offset: number("offset"),
+            time: number("time").map(|time| time.max(0)),
+            starts: positions("starts"),
+            ends: positions("ends"),
+        }
+    }
+}
+
+/// A message as JSON, with what is needed to merge it with others.
+struct Shown {
+    timestamp: Timestamp,
+    partition: PartitionId,
+    offset: Offset,
+    json: Json,
+    /// Size of the parts of this message that are shown.
+    bytes: usize,
+    /// The key and the value, with these names, if a schema may turn them into JSON.
+    encoded: Vec<(&'static str, EncodedPart)>,
+}
+
+impl Shown {
+    fn comes_before(&self, other: &Shown, newest_first: bool) -> bool {
+        if newest_first {
+            self.timestamp > other.timestamp
+        } else {
+            self.timestamp < other.timestamp
+        }
+    }
+
+    fn of(partition: PartitionId, record: &Record<'_>, has_schemas: bool) -> Shown {
+        let mut encoded = Vec::new();
+        if has_schemas {
+            encoded.extend(EncodedPart::key_of(record).map(|part| ("key", part)));
+            encoded.extend(EncodedPart::value_of(record).map(|part| ("value", part)));
+        }
+        let kept = encoded.iter().map(|(_, part)| part.payload.len());
+        let length = |bytes: Option<&[u8]>, longest: usize| bytes.map_or(0, |bytes| bytes.len().min(longest));
+        let headers = record.headers().take(MAX_HEADERS);
+        let headers = headers.map(|(name, value)| length(Some(name), MAX_IN_HEADER) + length(value, MAX_IN_HEADER));
+        Shown {
+            timestamp: record.timestamp,
+            partition,
+            offset: record.offset,
+            json: shown(partition, record),
+            bytes: length(record.key, MAX_LENGTH)
+                + length(record.value, MAX_LENGTH)
+                + headers.chain(kept).sum::<usize>(),
+            encoded,
+        }
+    }
+}
+
+/// The length of a full page, if these messages fill one.
+fn full_page(messages: &[Shown], count: usize) -> Option<usize> {
+    let mut bytes = 0;
+    (1..).zip(messages).find_map(|(length, message)| {
+        bytes += message.bytes;
+        (length >= count || bytes >= MAX_BYTES).then_some(length)
+    })
+}
+
+/// One page of messages. `covered` has the offsets of each partition that need not be read again, and `more` says
+/// whether the ranges go on after this page. `incomplete` lists the partitions with messages that could not be read.
+pub async fn read(cluster: &mut Cluster, request: &Request, schemas: Option<Schemas>) -> Answer {
+    let query = Query::of(request);
+    let topic = cluster.topic(query.topic).await?;
+    let ranges = ranges(cluster, &topic, &query).await?;
+    let all = topic.partitions.iter().map(|partition| partition.partition_index);
+    let mut incomplete: BTreeSet<_> = all
+        .filter(|index| query.partition.is_none_or(|only| only == *index))
+        .collect();
+    let (mut page, mut covered) = (Vec::new(), BTreeMap::new());
+    for (partition, leader, range) in &ranges {
+        let mut source = Source {
+            cluster,
+            partition,
+            leader: *leader,
+            is_complete: true,
+            has_schemas: schemas.is_some(),
+        };
+        let (messages, read) = source.read_for(&page, range, &query).await?;
+        if source.is_complete {
+            incomplete.remove(&partition.index);
+        }
+        covered.insert(partition.index, read);
+        page = merge(page, messages, query.newest_first);
+        // Messages that do not fit are left for the next page.
+        for left in page.drain(full_page(&page, query.count).unwrap_or(page.len())..) {
+            match covered.get_mut(&left.partition) {
+                Some(read) if query.newest_first => read.start = read.start.max(left.offset.saturating_add(1)),
+                Some(read) => read.end = read.end.min(left.offset),
+                None => {}
+            }
+        }
+    }
+    if let Some(schemas) = &schemas {
+        decode(&mut page, schemas).await;
+    }
+    let more = ranges
+        .iter()
+        .any(|(partition, _, range)| covered.get(&partition.index) != Some(range));
+    let covered = covered.into_iter().map(|(partition, read)| {
+        let bounds = vec![Json::number(read.start), Json::number(read.end)];
+        (partition.to_string(), Json::List(bounds))
+    });
+    Ok(Json::of([
+        (
+            "messages",
+            Json::List(page.into_iter().map(|message| message.json).collect()),
+        ),
+        ("covered", Json::Object(covered.collect())),
+        ("more", Json::Bool(more)),
+        ("incomplete", Json::List(incomplete.iter().map(Json::number).collect())),
+        ("id", Json::text(topic.topic_id.to_string())),
+    ]))
+}
+
+/// Replaces keys and values by JSON. `keySchema` and `valueSchema` name the schema, or say why there is no JSON.
+async fn decode(page: &mut [Shown], schemas: &Schemas) {
+    let (mut places, mut parts) = (Vec::new(), Vec::new());
+    for (index, message) in page.iter_mut().enumerate() {
+        for (name, part) in message.encoded.drain(..) {
+            places.push((index, name));
+            parts.push(part);
+        }
+    }
+    for ((index, name), result) in places.into_iter().zip(schemas.decode(parts, MAX_LENGTH).await) {
+        let message = &mut page[index].json;
+        let schema = match result {
+            Ok(decoded) => {
+                message.set(name, Json::Text(decoded.json));
+                if name == "value" {
+                    message.set("cut", Json::Bool(decoded.is_cut));
+                }
+                Json::of([
+                    ("subject", Json::Text(decoded.subject)),
+                    ("version", Json::number(decoded.version)),
+                ])
+            }
+            Err(problem) => Json::of([("problem", Json::Text(problem))]),
+        };
+        message.set(&format!("{name}Schema"), schema);
+    }
+}
+
+/// The leader and the wanted offsets of each partition. Partitions that are not available are left out.
+async fn ranges(
+    cluster: &mut Cluster,
+    topic: &MetadataResponseTopic,
+    query: &Query<'_>,
+) -> Result<Vec<(TopicPartition, NodeId, Range<Offset>)>, Failure> {
+    let mut leaders = leaders_of(std::slice::from_ref(topic));
+    leaders.retain(|partition, _| query.partition.is_none_or(|index| index == partition.index));
+    let (log_starts, log_ends) = (
+        cluster.offsets(&leaders, EARLIEST).await,
+        cluster.offsets(&leaders, LATEST).await,
+    );
+    let at_time = match query.time {
+        Some(time) => Some(cluster.offsets(&leaders, time).await),
+        None => None,
+    };
+    let ranges = leaders.into_iter().filter_map(|(partition, leader)| {
+        let (log_start, log_end) = (*log_starts.get(&partition)?, *log_ends.get(&partition)?);
+        let by_time = at_time
+            .as_ref()
+            .map(|found| found.get(&partition).copied().unwrap_or(log_end));
+        let start = query.starts.get(&partition.index).copied().or(by_time).or(query.offset);
+        let start = start.unwrap_or(log_start).max(log_start).min(log_end);
+        let end = query
+            .ends
+            .get(&partition.index)
+            .map_or(log_end, |end| log_end.min(*end));
+        Some((partition, leader, start..end.max(start)))
+    });
+    Ok(ranges.collect())
+}
+
+/// Merges two lists by timestamp. Each list keeps its own order even where its timestamps do not, so a page never has
+/// a gap within a partition.
+fn merge(one: Vec<Shown>, other: Vec<Shown>, newest_first: bool) -> Vec<Shown> {
+    let (mut merged, mut other) = (Vec::new(), other.into_iter().peekable());
+    for message in one {
+        while let Some(earlier) = other.next_if(|candidate| candidate.comes_before(&message, newest_first)) {
+            merged.push(earlier);
+        }
+        merged.push(message);
+    }
+    merged.extend(other);
+    merged
+}
+
+/// A partition at its leader. Its methods return messages, and the offsets that were searched for them.
+struct Source<'a> {
+    cluster: &'a mut Cluster,
+    partition: &'a TopicPartition,
+    leader: NodeId,
+    /// `false` once a request has failed, or a batch could not be read.
+    is_complete: bool,
+    has_schemas: bool,
+}
+
+impl Source<'_> {
+    /// The messages that may get on the page. If that is full already, this reads only a few at first, so that a topic
+    /// with many partitions does not use up the viewer's fetch quota.
+    async fn read_for(
+        &mut self,
+        page: &[Shown],
+        range: &Range<Offset>,
+        query: &Query<'_>,
+    ) -> Result<(Vec<Shown>, Range<Offset>), Failure> {
+        let rival = page.last().filter(|_| full_page(page, query.count).is_some());
+        let mut count = if rival.is_some() { 1 } else { query.count };
+        loop {
+            let (messages, read) = if query.newest_first {
+                self.last(range.clone(), count).await?
+            } else {
+                self.first(range.clone(), count).await?
+            };
+            let fits = messages
+                .last()
+                .zip(rival)
+                .is_some_and(|(own, rival)| own.comes_before(rival, query.newest_first));
+            if !fits || count >= query.count || read == *range {
+                return Ok((messages, read));
+            }
+            count = query.count.min(count * 4);
+        }
+    }
+
+    /// Up to `count` messages from the end of the range, newest first. A log can only be read forwards, so this reads
+    /// windows of offsets, each before the last one. Compaction and transaction markers leave fewer messages than offsets.
+    async fn last(&mut self, range: Range<Offset>, count: usize) -> Result<(Vec<Shown>, Range<Offset>), Failure> {
+        let (mut newest, mut end, mut length) = (Vec::new(), range.end, count as Offset);
+        for _ in 0..WINDOWS {
+            if end <= range.start || length == 0 || full_page(&newest, count).is_some() {
+                break;
+            }
+            let start = end.saturating_sub(length).max(range.start);
+            let (messages, read) = self.first(start..end, count).await?;
+            if read.end == end {
+                newest.extend(messages.into_iter().rev());
+                (end, length) = (start, length.saturating_mul(4));
+            } else if read.is_empty() {
+                break;
+            } else {
+                // The window has more than a page, so its newest messages were not reached.
+                length = (end - read.end).min((end - start) / 2);
+            }
+        }
+        Ok((newest, end..range.end))
+    }
+
+    /// Up to `count` messages from the start of the range. There are fewer if `ROUNDS` requests do not suffice.
+    async fn first(&mut self, range: Range<Offset>, count: usize) -> Result<(Vec<Shown>, Range<Offset>), Failure> {
+        let (mut next, mut messages) = (range.start, Vec::new());
+        for _ in 0..ROUNDS {
+            if next >= range.end || full_page(&messages, count).is_some() {
+                break;
+            }
+            let before = next;
+            for batch in batches(&self.fetch(next).await?) {
+                // Skip unreadable records, so that the page shows the others.
+                let walked = batch.for_each_record(MAX_BATCH_BYTES, |record| {
+                    if !batch.header.is_control() && (next..range.end).contains(&record.offset) {
+                        messages.push(Shown::of(self.partition.index, &record, self.has_schemas));
+                    }
+                    record.offset < range.end && full_page(&messages, count).is_none()
+                });
+                self.is_complete &= walked.is_ok();
+                // A small batch may take long to decompress, and all viewers share one thread.
+                tokio::task::yield_now().await;
+                if let Some(last) = messages.last().filter(|_| full_page(&messages, count).is_some()) {
+                    next = last.offset + 1;
+                    break;
+                }
+                next = next.max(batch.header.next_offset()).min(range.end);
+            }
+            if next == before {
+                break;
+            }
+        }
+        Ok((messages, range.start..next))
+    }
+
+    /// The batches from this offset on. Empty if the leader does not answer, or has just changed.
+    async fn fetch(&mut self, from: Offset) -> Result<Bytes, Failure> {
+        let request = fetch(&self.partition.topic, self.partition.index, from);
+        let answer: Option<FetchResponse> = self.cluster.ask(self.leader, WITH_NAMES, &request).await;
+        let is_throttled = answer.as_ref().is_some_and(|answer| answer.throttle_time_ms > 0);
+        let topics = answer.into_iter().flat_map(|answer| answer.responses);
+        let found = topics.flat_map(|topic| topic.partitions).next();
+        self.is_complete &= found.as_ref().is_some_and(|found| found.error_code == 0);
+        let Some(found) = found else {
+            let message = "The fetch quota of this user is used up. Choose one partition, or try again later.";
+            return if is_throttled {
+                Err(Failure::new(ErrorCode::ThrottlingQuotaExceeded, message))
+            } else {
+                Ok(Bytes::new())
+            };
+        };
+        if found.error_code != ErrorCode::NotLeaderOrFollower.code() {
+            Failure::check(found.error_code, None)?;
+        }
+        match found.records {
+            Some(Records::Bytes(records)) => Ok(records),
+            _ => Ok(Bytes::new()),
+        }
+    }
+}
+
+/// A request for one piece of a partition, which the leader answers without waiting.
+fn fetch(topic: &str, partition: i32, from: Offset) -> FetchRequest {
+    FetchRequest {
+        max_wait_ms: 0,
+        min_bytes: 0,
+        max_bytes: PIECE,
+        topics: vec![FetchTopic {
+            topic: topic.into(),
+            partitions: vec![FetchPartition {
+                partition,
+                fetch_offset: from,
+                partition_max_bytes: PIECE,
+                ..FetchPartition::default()
+            }],
+            ..FetchTopic::default()
+        }],
+        ..FetchRequest::default()
+    }
+}
+
+/// One record as JSON. Long keys and values are cut off, and `size` has the full length of the value.
+fn shown(partition: i32, record: &Record<'_>) -> Json {
+    let header = |(name, value)| {
+        let part = |bytes| text(bytes, MAX_IN_HEADER);
+        Json::List(vec![part(Some(name)), part(value)])
+    };
+    let mut headers: Vec<Json> = record.headers().take(MAX_HEADERS + 1).map(header).collect();
+    if let Some(rest) = headers.get_mut(MAX_HEADERS) {
+        *rest = Json::List(vec![Json::text("\u{2026}"), Json::text("and more")]);
+    }
+    Json::of([
+        ("partition", Json::number(partition)),
+        ("offset", Json::number(record.offset)),
+        ("time", Json::number(record.timestamp)),
+        ("key", text(record.key, MAX_LENGTH)),
+        ("value", text(record.value, MAX_LENGTH)),
+        ("size", Json::number(record.value.map_or(0, <[u8]>::len))),
+        ("cut", Json::Bool(record.value.is_some_and(is_cut))),
+        ("headers", Json::List(headers)),
+    ])
+}
+
+/// Whether `text` shows only the beginning of this value.
+fn is_cut(value: &[u8]) -> bool {
+    value.len() > MAX_LENGTH || (value.len() > MAX_LENGTH / 8 && std::str::from_utf8(value).is_err())
+}
+
+/// Shows a key or value as text, or in hexadecimal if it is not UTF-8.
+fn text(bytes: Option<&[u8]>, longest: usize) -> Json {
+    let Some(bytes) = bytes else { return Json::Null };
+    let shown = bytes.get(..longest).unwrap_or(bytes);
+    match std::str::from_utf8(shown) {
+        Ok(text) => Json::text(text),
+        // The length limit has cut a character in half.
+        Err(error) if error.error_len().is_none() && shown.len() < bytes.len() => {
+            Json::text(String::from_utf8_lossy(shown).trim_end_matches('\u{fffd}'))
+        }
+        Err(_) => {
+            let digits = shown.iter().take(longest / 8).map(|byte| format!("{byte:02x}"));
+            Json::text(format!("0x{}", digits.collect::<String>()))
+        }
+    }
+}

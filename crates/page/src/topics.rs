@@ -1,0 +1,181 @@
+//! The list of topics, and the partitions and the configuration of one topic.
+
+use crate::Page;
+use crate::cluster::{Cluster, Offsets, leaders_of, name_of};
+use crate::{Answer, optional};
+use ottla_client::client::To;
+use ottla_client::client::failure::Failure;
+use ottla_client::client::partitions::{EARLIEST, LATEST, TopicPartition};
+use ottla_messages::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
+use ottla_messages::describe_configs_response::DescribeConfigsResponse;
+use ottla_messages::metadata_response::MetadataResponseTopic;
+use ottla_text::json::Json;
+use ottla_types::NodeId;
+use std::collections::{BTreeMap, HashSet};
+use std::slice;
+
+/// Kafka's code for a topic in DescribeConfigs.
+const TOPIC_RESOURCE: i8 = 2;
+/// Kafka's codes for the source of a value: set for this topic, or Kafka's default. The others are broker settings.
+const SET_ON_TOPIC: i8 = 1;
+const DEFAULT: i8 = 5;
+
+/// Offsets and sizes of logs, from their leaders. Partitions whose leader does not answer are missing.
+#[derive(Default)]
+struct Logs {
+    starts: Offsets,
+    ends: Offsets,
+    /// Bytes of the leader's replica.
+    sizes: BTreeMap<TopicPartition, i64>,
+    /// Only tiered partitions have these.
+    local_starts: Offsets,
+    remote_sizes: BTreeMap<TopicPartition, i64>,
+    copy_lags: BTreeMap<TopicPartition, i64>,
+}
+
+impl Logs {
+    async fn of(cluster: &mut Cluster, topics: &[MetadataResponseTopic]) -> Logs {
+        let leaders = leaders_of(topics);
+        let mut logs = Logs {
+            starts: cluster.offsets(&leaders, EARLIEST).await,
+            ends: cluster.offsets(&leaders, LATEST).await,
+            ..Logs::default()
+        };
+        for (broker, dirs) in cluster.log_dirs(leaders.values().copied().collect()).await {
+            for topic in dirs.results.iter().flat_map(|dir| &dir.topics) {
+                for replica in topic.partitions.iter().filter(|replica| !replica.is_future_key) {
+                    let partition = TopicPartition::new(topic.name.as_str(), replica.partition_index);
+                    if leaders.get(&partition) == Some(&broker) {
+                        if let Some(tier) = &replica.ottla_tier {
+                            logs.local_starts.insert(partition.clone(), tier.local_start_offset);
+                            logs.remote_sizes.insert(partition.clone(), tier.remote_bytes);
+                            logs.copy_lags.insert(partition.clone(), tier.copy_lag_bytes);
+                        }
+                        logs.sizes.insert(partition, replica.partition_size);
+                    }
+                }
+            }
+        }
+        logs
+    }
+
+    /// The totals of a topic. The number of messages is the sum of the offset ranges, so it also counts transaction
+    /// markers and records that compaction has removed. A total is null unless all partitions are known.
+    fn summary(&self, topic: &MetadataResponseTopic) -> Json {
+        let partitions = || topic.partitions.iter();
+        let sum = |values: &BTreeMap<TopicPartition, i64>| {
+            partitions().try_fold(0_i64, |sum, partition| {
+                let value = values.get(&TopicPartition::new(name_of(topic), partition.partition_index))?;
+                sum.checked_add(*value)
+            })
+        };
+        let (start, end) = (sum(&self.starts), sum(&self.ends));
+        let behind = partitions().filter(|partition| partition.isr_nodes.len() < partition.replica_nodes.len());
+        let offline = partitions().filter(|partition| partition.leader_id < 0);
+        let replicas = partitions().next().map_or(0, |first| first.replica_nodes.len());
+        Json::of([
+            ("name", Json::text(name_of(topic))),
+            ("internal", Json::Bool(topic.is_internal)),
+            ("partitions", Json::number(topic.partitions.len())),
+            ("replicas", Json::number(replicas)),
+            ("underReplicated", Json::number(behind.count())),
+            ("offline", Json::number(offline.count())),
+            ("messages", optional(start.zip(end).map(|(start, end)| end - start))),
+            ("end", optional(end)),
+            ("size", optional(sum(&self.sizes))),
+            ("remoteSize", optional(sum(&self.remote_sizes))),
+            ("copyLag", optional(sum(&self.copy_lags))),
+        ])
+    }
+}
+
+/// All topics with their totals.
+pub async fn list(cluster: &mut Cluster) -> Answer {
+    let topics = cluster.topics().await?;
+    let logs = Logs::of(cluster, &topics).await;
+    let topics = topics.iter().map(|topic| logs.summary(topic));
+    Ok(Json::of([("topics", Json::List(topics.collect()))]))
+}
+
+/// One topic with its partitions and its configuration.
+pub async fn describe(cluster: &mut Cluster, name: &str, with_configs: bool) -> Answer {
+    let topic = cluster.topic(name).await?;
+    let logs = Logs::of(cluster, slice::from_ref(&topic)).await;
+    let ids = |ids: &[NodeId]| Json::List(ids.iter().map(Json::number).collect());
+    let partitions = topic.partitions.iter().map(|partition| {
+        let key = TopicPartition::new(name, partition.partition_index);
+        Json::of([
+            ("index", Json::number(partition.partition_index)),
+            ("leader", Json::number(partition.leader_id)),
+            ("replicas", ids(&partition.replica_nodes)),
+            ("isr", ids(&partition.isr_nodes)),
+            ("start", optional(logs.starts.get(&key).copied())),
+            ("end", optional(logs.ends.get(&key).copied())),
+            ("size", optional(logs.sizes.get(&key).copied())),
+            ("localStart", optional(logs.local_starts.get(&key).copied())),
+            ("remoteSize", optional(logs.remote_sizes.get(&key).copied())),
+            ("copyLag", optional(logs.copy_lags.get(&key).copied())),
+        ])
+    });
+    let partitions = Json::List(partitions.collect());
+    Ok(Json::of([
+        ("summary", logs.summary(&topic)),
+        ("partitions", partitions),
+        (
+            "configs",
+            if with_configs {
+                configs(cluster, name).await?
+            } else {
+                Json::Null
+            },
+        ),
+    ]))
+}
+
+/// The configuration of a topic, or null if the viewer may not see it.
+async fn configs(cluster: &mut Cluster, name: &str) -> Result<Json, Failure> {
+    let request = DescribeConfigsRequest {
+        resources: vec![DescribeConfigsResource {
+            resource_type: TOPIC_RESOURCE,
+            resource_name: name.into(),
+            configuration_keys: None,
+        }],
+        ..DescribeConfigsRequest::default()
+    };
+    let answer: DescribeConfigsResponse = cluster.client.ask("describeConfigs", To::Anyone, &request).await?;
+    let Some(result) = answer.results.iter().find(|result| result.error_code == 0) else {
+        return Ok(Json::Null);
+    };
+    let configs = result.configs.iter().map(|config| {
+        let source = match config.config_source {
+            SET_ON_TOPIC => "topic",
+            DEFAULT => "default",
+            _ => "broker",
+        };
+        Json::of([
+            ("name", Json::text(config.name.as_str())),
+            ("value", config.value.as_deref().map_or(Json::Null, Json::text)),
+            ("source", Json::text(source)),
+        ])
+    });
+    Ok(Json::List(configs.collect()))
+}
+
+/// Bytes in, bytes out and messages of each topic since this broker started, with the current time. Only includes
+/// topics that the viewer may describe.
+pub async fn traffic(page: &Page, cluster: &mut Cluster) -> Answer {
+    let known = cluster.topics().await?;
+    let visible: HashSet<&str> = known.iter().map(name_of).collect();
+    let topics = page.node.traffic().into_iter();
+    let topics = topics.filter(|(topic, _)| visible.contains(&**topic));
+    let topics = topics.map(|(topic, traffic)| {
+        let counts = [traffic.bytes_in, traffic.bytes_out, traffic.messages_in];
+        let counts = counts.iter().map(Json::number);
+        (topic, Json::List(counts.collect()))
+    });
+    Ok(Json::of([
+        ("node", Json::number(page.node.id())),
+        ("time", Json::number(page.node.clock().uptime().0)),
+        ("topics", Json::Object(topics.collect())),
+    ]))
+}

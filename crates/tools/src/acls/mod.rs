@@ -1,0 +1,255 @@
+//! `kafka-acls`: lists, adds and removes access control lists.
+//!
+//! `wanted.rs` turns the options into resources and entries, `binding.rs` prints them, and this file sends the
+//! requests.
+
+mod binding;
+mod wanted;
+
+use crate::acls::binding::{Entry, Lists, Pattern, lines};
+use crate::exit::ToolExit;
+use crate::options::Options;
+use crate::{Bootstrap, connect, java_exceptions, java_order, say};
+use ottla_client::client::failure::Failure;
+use ottla_client::client::{Client, To};
+use ottla_decisions::auth::resource::{Operation, PatternType, Permission, ResourceType};
+use ottla_messages::create_acls_request::{AclCreation, CreateAclsRequest};
+use ottla_messages::create_acls_response::CreateAclsResponse;
+use ottla_messages::delete_acls_request::{DeleteAclsFilter, DeleteAclsRequest};
+use ottla_messages::delete_acls_response::DeleteAclsResponse;
+use ottla_messages::describe_acls_request::DescribeAclsRequest;
+use ottla_messages::describe_acls_response::DescribeAclsResponse;
+use std::collections::BTreeSet;
+use std::io;
+use std::io::IsTerminal;
+
+const PURPOSE: &str = "This tool helps to manage acls on kafka.";
+/// The error that Kafka's tool prints if there is no terminal to ask for confirmation: the message of a
+/// `NullPointerException`.
+const NOBODY_THERE: &str =
+    "Cannot invoke \"java.io.Console.readLine()\" because the return value of \"java.lang.System.console()\" is null";
+
+pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
+    let options = Options::parse_or_explain(include_str!("../help/acls.txt"), &arguments)?;
+    options.help_or_version(PURPOSE)?;
+    wanted::check(&options)?;
+    let mut client = open(&options).map_err(executing)?;
+    if options.has("add") {
+        add(&mut client, &options).await
+    } else if options.has("remove") {
+        remove(&mut client, &options).await
+    } else {
+        list(&mut client, &options).await
+    }
+}
+
+fn open(options: &Options) -> Result<Client, ToolExit> {
+    let config = options.text("command-config")?;
+    if config.is_none() && options.has("command-config") {
+        say("Did not load any properties since the property file is not specified");
+    }
+    match options.text("bootstrap-server")? {
+        Some(brokers) => connect(&Bootstrap::Brokers(brokers), config),
+        None => {
+            let controllers = options.text("bootstrap-controller")?.unwrap_or_default();
+            connect(&Bootstrap::Controllers(controllers), config)
+        }
+    }
+}
+
+/// Adds the prefix with which Kafka's tool reports errors. It prints them to standard output, like its results.
+fn executing(wrong: ToolExit) -> ToolExit {
+    ToolExit::failed_openly(format!("Error while executing ACL command: {}", wrong.into_text()))
+}
+
+fn refused(failure: Failure) -> ToolExit {
+    executing(ToolExit::failed(java_exceptions::exception(&failure)))
+}
+
+/// Creates the entries, one resource at a time. Entries that already exist are reported and not sent again.
+async fn add(client: &mut Client, options: &Options) -> Result<(), ToolExit> {
+    let pattern_type = wanted::pattern_type(options).map_err(executing)?;
+    if matches!(pattern_type, PatternType::Any | PatternType::Match) {
+        return Err(options.usage(format_args!(
+            "A '--resource-pattern-type' value of '{pattern_type}' is not valid when adding acls."
+        )));
+    }
+    let lists = wanted::lists(options)?;
+    if lists.values().any(BTreeSet::is_empty) {
+        return Err(
+            options.usage("You must specify one of: --allow-principal, --deny-principal when trying to add ACLs.")
+        );
+    }
+    for (pattern, entries) in &lists {
+        let there = describe(client, Some(pattern)).await.map_err(refused)?;
+        let there = there.get(pattern);
+        let (known, new): (BTreeSet<&Entry>, BTreeSet<&Entry>) = entries
+            .iter()
+            .partition(|entry| there.is_some_and(|there| there.contains(entry)));
+        for entry in known {
+            say(format_args!("Acl (pattern={pattern}, entry={entry}) already exists."));
+        }
+        if !new.is_empty() {
+            let new = new.into_iter().cloned().collect();
+            say(format_args!(
+                "Adding ACLs for resource `{pattern}`: \n {}\n",
+                lines(&new)
+            ));
+            create(client, pattern, &new).await.map_err(refused)?;
+        }
+    }
+    Ok(())
+}
+
+async fn create(client: &mut Client, pattern: &Pattern, entries: &BTreeSet<Entry>) -> Result<(), Failure> {
+    let creations = entries.iter().map(|entry| AclCreation {
+        resource_type: pattern.resource_type,
+        resource_name: pattern.name.as_str().into(),
+        resource_pattern_type: pattern.pattern_type,
+        principal: entry.principal.as_str().into(),
+        host: entry.host.as_str().into(),
+        operation: entry.operation,
+        permission_type: entry.permission,
+    });
+    let request = CreateAclsRequest {
+        creations: creations.collect(),
+    };
+    let answer: CreateAclsResponse = client.ask("createAcls", To::Anyone, &request).await?;
+    let mut results = answer.results.iter();
+    results.try_for_each(|result| Failure::check(result.error_code, result.error_message.as_deref()))
+}
+
+/// Deletes the entries, one resource at a time. The user must confirm each resource unless `--force` is given. A
+/// refusal skips only that resource.
+async fn remove(client: &mut Client, options: &Options) -> Result<(), ToolExit> {
+    for (pattern, entries) in wanted::lists(options)? {
+        let question = if entries.is_empty() {
+            format!("Are you sure you want to delete all ACLs for resource filter `{pattern}`? (y/n)")
+        } else {
+            format!(
+                "Are you sure you want to remove ACLs: \n {}\n from resource filter `{pattern}`? (y/n)",
+                lines(&entries)
+            )
+        };
+        if options.has("force") || confirms(&question)? {
+            delete(client, &pattern, &entries).await.map_err(refused)?;
+        }
+    }
+    Ok(())
+}
+
+/// Asks the user, and returns whether the answer is `y`. Fails without a terminal, as Kafka's tool does, so scripts
+/// need `--force`.
+fn confirms(question: &str) -> Result<bool, ToolExit> {
+    say(question);
+    if !io::stdin().is_terminal() || !io::stdout().is_terminal() {
+        return Err(executing(ToolExit::failed(NOBODY_THERE)));
+    }
+    let mut answer = String::new();
+    let read = io::stdin().read_line(&mut answer);
+    read.map_err(|error| executing(ToolExit::failed(error.to_string())))?;
+    Ok(answer.trim_end_matches(['\r', '\n']).eq_ignore_ascii_case("y"))
+}
+
+/// Deletes these entries from the resources that match the pattern. Without entries, deletes all of their entries.
+async fn delete(client: &mut Client, pattern: &Pattern, entries: &BTreeSet<Entry>) -> Result<(), Failure> {
+    let all = DeleteAclsFilter {
+        resource_type_filter: pattern.resource_type,
+        resource_name_filter: Some(pattern.name.as_str().into()),
+        pattern_type_filter: pattern.pattern_type,
+        principal_filter: None,
+        host_filter: None,
+        operation: Operation::Any.code(),
+        permission_type: Permission::Any.code(),
+    };
+    let filters = entries.iter().map(|entry| DeleteAclsFilter {
+        principal_filter: Some(entry.principal.as_str().into()),
+        host_filter: Some(entry.host.as_str().into()),
+        operation: entry.operation,
+        permission_type: entry.permission,
+        ..all.clone()
+    });
+    let filters: Vec<DeleteAclsFilter> = filters.collect();
+    let request = DeleteAclsRequest {
+        filters: if filters.is_empty() { vec![all] } else { filters },
+    };
+    let answer: DeleteAclsResponse = client.ask("deleteAcls", To::Anyone, &request).await?;
+    for result in &answer.filter_results {
+        Failure::check(result.error_code, result.error_message.as_deref())?;
+        // Besides the filter as a whole, each entry that it matched has an error code.
+        let mut removed = result.matching_acls.iter();
+        removed.try_for_each(|acl| Failure::check(acl.error_code, acl.error_message.as_deref()))?;
+    }
+    Ok(())
+}
+
+/// Prints the entries of the named resources, or of all. With `--principal`, prints a separate list for each principal.
+async fn list(client: &mut Client, options: &Options) -> Result<(), ToolExit> {
+    let patterns = wanted::patterns(options).map_err(executing)?;
+    let mut principals = options.principals("principal").map_err(executing)?;
+    principals.sort();
+    principals.dedup();
+    let mut lists = Lists::new();
+    if patterns.is_empty() {
+        lists = describe(client, None).await.map_err(refused)?;
+    }
+    for pattern in &patterns {
+        for (found, entries) in describe(client, Some(pattern)).await.map_err(refused)? {
+            lists.entry(found).or_default().extend(entries);
+        }
+    }
+    if principals.is_empty() {
+        show(&lists);
+    }
+    java_order::sort_principals(&mut principals);
+    for principal in principals {
+        say(format_args!("ACLs for principal `{principal}`"));
+        let own = lists.iter().filter_map(|(pattern, entries)| {
+            let own = entries.iter().filter(|entry| entry.principal == principal);
+            let own: BTreeSet<Entry> = own.cloned().collect();
+            (!own.is_empty()).then(|| (pattern.clone(), own))
+        });
+        show(&own.collect());
+    }
+    Ok(())
+}
+
+fn show(lists: &Lists) {
+    for (pattern, entries) in lists {
+        say(format_args!(
+            "Current ACLs for resource `{pattern}`:\n{}\n",
+            lines(entries)
+        ));
+    }
+}
+
+/// Fetches the entries for the given resources, or for all.
+async fn describe(client: &mut Client, pattern: Option<&Pattern>) -> Result<Lists, Failure> {
+    let request = DescribeAclsRequest {
+        resource_type_filter: pattern.map_or(ResourceType::Any.code(), |pattern| pattern.resource_type),
+        resource_name_filter: pattern.map(|pattern| pattern.name.as_str().into()),
+        pattern_type_filter: pattern.map_or(PatternType::Any.code(), |pattern| pattern.pattern_type),
+        principal_filter: None,
+        host_filter: None,
+        operation: Operation::Any.code(),
+        permission_type: Permission::Any.code(),
+    };
+    let answer: DescribeAclsResponse = client.ask("describeAcls", To::Anyone, &request).await?;
+    Failure::check(answer.error_code, answer.error_message.as_deref())?;
+    let mut lists = Lists::new();
+    for resource in answer.resources {
+        let pattern = Pattern {
+            resource_type: resource.resource_type,
+            name: resource.resource_name.into(),
+            pattern_type: resource.pattern_type,
+        };
+        let entries = resource.acls.into_iter().map(|acl| Entry {
+            principal: acl.principal.into(),
+            host: acl.host.into(),
+            operation: acl.operation,
+            permission: acl.permission_type,
+        });
+        lists.entry(pattern).or_default().extend(entries);
+    }
+    Ok(lists)
+}

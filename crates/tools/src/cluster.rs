@@ -1,0 +1,112 @@
+//! `kafka-cluster`: prints a cluster's id and endpoints, and unregisters brokers.
+
+use crate::commands::{Arguments, NotRun};
+use crate::exit::ToolExit;
+use crate::{Bootstrap, connect, java_exceptions, say};
+use ottla_client::client::failure::Failure;
+use ottla_client::client::{Client, To};
+use ottla_messages::unregister_broker_request::UnregisterBrokerRequest;
+use ottla_messages::unregister_broker_response::UnregisterBrokerResponse;
+use ottla_types::ErrorCode;
+
+const OLD_CONFIG: &str =
+    "Option --config has been deprecated and will be removed in a future version. Use --command-config instead.";
+
+pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
+    let help = include_str!("help/cluster.txt");
+    let arguments = Arguments::parse(help, &arguments, &[("--id", "Integer")]).map_err(|wrong| match wrong {
+        // Kafka's tool prints the help to standard output, but exits with an error code.
+        NotRun::Help(help) => ToolExit::failed_openly(help.trim_end()),
+        wrong => wrong.into(),
+    })?;
+    let config = match (arguments.text("--config"), arguments.text("--command-config")) {
+        (Some(_), Some(_)) => {
+            return Err(ToolExit::failed(
+                "--config and --command-config cannot be specified together.",
+            ));
+        }
+        (Some(old), None) => {
+            say(OLD_CONFIG);
+            Some(old)
+        }
+        (None, config) => config,
+    };
+    let controllers = arguments.text("--bootstrap-controller");
+    let bootstrap = Bootstrap::new(arguments.text("--bootstrap-server"), controllers).map_err(ToolExit::failed)?;
+    let mut client = connect(&bootstrap, config)?;
+    let done = match arguments.command {
+        "cluster-id" => id(&mut client).await,
+        "unregister" => unregister(&mut client, arguments.number("--id").unwrap_or_default()).await,
+        _ => {
+            let fenced = arguments.has("--include-fenced-brokers");
+            if fenced && controllers.is_some() {
+                return Err(ToolExit::failed(
+                    "The option --include-fenced-brokers is only supported with --bootstrap-server option",
+                ));
+            }
+            endpoints(&mut client, controllers.is_some(), fenced).await
+        }
+    };
+    done.map_err(|failure| ToolExit::failed(java_exceptions::exception(&failure)))
+}
+
+async fn id(client: &mut Client) -> Result<(), Failure> {
+    say(format_args!("Cluster ID: {}", client.cluster(false).await?.cluster_id));
+    Ok(())
+}
+
+/// Removes the registration of a broker. If the cluster does not support the request, says so and still succeeds.
+async fn unregister(client: &mut Client, broker_id: i32) -> Result<(), Failure> {
+    let request = UnregisterBrokerRequest { broker_id };
+    let answer = client.ask("unregisterBroker", To::Anyone, &request).await;
+    let answer = answer.and_then(|answer: UnregisterBrokerResponse| {
+        Failure::check(answer.error_code, answer.error_message.as_deref())
+    });
+    match answer {
+        Ok(()) => say(format_args!("Broker {broker_id} is no longer registered.")),
+        Err(failure) if failure.code == ErrorCode::UnsupportedVersion => {
+            say("The target cluster does not support the broker unregistration API.");
+        }
+        Err(failure) => return Err(failure),
+    }
+    Ok(())
+}
+
+/// Prints a table of the brokers, or with `controllers` of the controllers. `fenced` includes fenced brokers.
+async fn endpoints(client: &mut Client, controllers: bool, fenced: bool) -> Result<(), Failure> {
+    let cluster = client.cluster(fenced).await?;
+    let nodes = cluster.brokers.iter();
+    let hosts = nodes.clone().map(|node| node.host.len()).max().unwrap_or(100);
+    let racks = nodes
+        .clone()
+        .filter_map(|node| node.rack.as_ref())
+        .map(|rack| rack.len())
+        .max()
+        .unwrap_or(10);
+    let line = |id: &str, host: &str, port: &str, rack: &str, state: &str, kind: &str| {
+        // Controllers have no such column, because they cannot be fenced.
+        let state = if controllers {
+            String::new()
+        } else {
+            format!("{state:<10} ")
+        };
+        say(format_args!(
+            "{id:<10} {host:<hosts$} {port:<10} {rack:<racks$} {state}{kind:<15}"
+        ));
+    };
+    line("ID", "HOST", "PORT", "RACK", "STATE", "ENDPOINT_TYPE");
+    for node in nodes {
+        let rack = node.rack.as_deref().unwrap_or("null");
+        let state = if node.is_fenced { "fenced" } else { "unfenced" };
+        let kind = if controllers { "controller" } else { "broker" };
+        line(
+            &node.broker_id.to_string(),
+            &node.host,
+            &node.port.to_string(),
+            rack,
+            state,
+            kind,
+        );
+    }
+    Ok(())
+}

@@ -1,0 +1,256 @@
+//! `kafka-console-producer`: sends each line of its input as a record.
+//!
+//! `lines.rs` splits the input into lines, and `form.rs` splits a line into headers, key and value. Without `--sync`, a
+//! record that cannot be delivered is only logged, and the exit code stays 0.
+
+mod form;
+mod lines;
+
+use crate::console_producer::form::{LineFormat, Parts};
+use crate::console_producer::lines::Lines;
+use crate::exit::ToolExit;
+use crate::java_exceptions::exception;
+use crate::options::Options;
+use crate::{complain, exit, log_error, properties, say};
+use ottla_client::client::Client;
+use ottla_client::client::failure::Failure;
+use ottla_client::client::producer::settings::ProducerSettings;
+use ottla_client::client::producer::{Delivery, Outgoing, Producer};
+use ottla_config::Properties;
+use ottla_system as system;
+use ottla_system::locks::Mutex;
+use ottla_types::ErrorCode;
+use std::io;
+use std::io::{BufReader, IsTerminal, Write};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+const HELP: &str = include_str!("../help/console-producer.txt");
+const PURPOSE: &str = "This tool helps to read data from standard input and publish it to Kafka.";
+
+/// Set by a signal to stop. With fast input, the last flush would never end otherwise.
+static IS_STOPPING: AtomicBool = AtomicBool::new(false);
+
+/// Kafka's class that reads the input. No other class is supported.
+const READER: &str = "org.apache.kafka.tools.LineMessageReader";
+
+/// Size of the input buffer.
+const BUFFER: usize = 256 << 10;
+
+/// How many bytes a line may be longer than `max.request.size`, because it also contains separators.
+const MARGIN: usize = 64 << 10;
+
+/// Options, the producer properties that they set, and the tool's defaults, some of which differ from the producer's
+/// own. If two options set the same property, the later entry wins.
+const MERGED: &[(&str, &str, &str)] = &[
+    ("timeout", "linger.ms", "1000"),
+    ("request-required-acks", "acks", "-1"),
+    ("request-timeout-ms", "request.timeout.ms", "1500"),
+    ("message-send-max-retries", "retries", "3"),
+    ("retry-backoff-ms", "retry.backoff.ms", "100"),
+    ("socket-buffer-size", "send.buffer.bytes", "102400"),
+    ("max-memory-bytes", "buffer.memory", "33554432"),
+    ("batch-size", "batch.size", "16384"),
+    ("max-partition-memory-bytes", "batch.size", "16384"),
+    ("metadata-expiry-ms", "metadata.max.age.ms", "300000"),
+    ("max-block-ms", "max.block.ms", "60000"),
+];
+
+/// Deprecated options and their replacements.
+const RENAMED: &[(&str, &str)] = &[
+    ("producer-property", "command-property"),
+    ("producer.config", "command-config"),
+    ("property", "reader-property"),
+];
+
+pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
+    let options = Options::parse_or_explain(HELP, &arguments)?;
+    check(&options)?;
+    let reader = options.text("line-reader")?.unwrap_or(READER);
+    if reader != READER {
+        // Java's exception for an unknown class contains nothing but its name.
+        return Err(ToolExit::failed(reader));
+    }
+    let form = LineFormat::new(&reader_properties(&options)?)?;
+    let settings = settings(&options)?;
+    let lines = Lines::new(
+        BufReader::with_capacity(BUFFER, io::stdin()),
+        settings.max_request_size.saturating_add(MARGIN),
+    );
+    if io::stdin().is_terminal() {
+        system::spawn(check_connection(Client::new(settings.client.clone())));
+    }
+    let is_sync = options.has("sync");
+    // With `--sync`, the callback leaves a failure here for `send_all`. Otherwise it logs each lost record itself.
+    let last_failure = Arc::new(Mutex::new(None));
+    let failed = Arc::clone(&last_failure);
+    let on_delivery = move |delivery: &Delivery<'_>| match &delivery.outcome {
+        Err(failure) if is_sync => *failed.lock() = Some(failure.clone()),
+        Err(failure) => delivery
+            .marks
+            .iter()
+            .for_each(|mark| tell(delivery.topic, *mark, failure)),
+        Ok(_) => {}
+    };
+    let producer = Arc::new(Producer::start(settings, Box::new(on_delivery)));
+    finish_when_stopped(Arc::clone(&producer))?;
+    let topic = options.text("topic")?.unwrap_or_default();
+    let ended = send_all(lines, &form, topic, &producer, is_sync.then_some(&last_failure)).await;
+    producer.flush().await;
+    ended
+}
+
+/// Connects once, so that a person learns of a wrong address before typing. The producer connects only for a record.
+async fn check_connection(mut client: Client) {
+    match client.brokers("listNodes").await {
+        // The client has already said why it gets no answer.
+        Err(failure) if failure.code != ErrorCode::RequestTimedOut => {
+            complain(format_args!("ottla: warning: {failure}"))
+        }
+        _ => {}
+    }
+}
+
+/// Sends each line as a record. With `last_failure` (`--sync`), waits for each record and stops at the first failure.
+async fn send_all(
+    mut lines: Lines<BufReader<io::Stdin>>,
+    form: &LineFormat,
+    topic: &str,
+    producer: &Producer,
+    last_failure: Option<&Arc<Mutex<Option<Failure>>>>,
+) -> Result<(), ToolExit> {
+    // The prompt is for a person who types; it must not appear in pipes and files.
+    let prompts = io::stdin().is_terminal() && io::stdout().is_terminal();
+    for number in 1.. {
+        if prompts {
+            let mut output = io::stdout();
+            let _ = output.write_all(b">").and_then(|()| output.flush());
+        }
+        let line = lines.next().map_err(|error| ToolExit::failed(error.to_string()))?;
+        if IS_STOPPING.load(Ordering::Relaxed) {
+            // `finish_when_stopped` ends the process.
+            std::future::pending::<()>().await;
+        }
+        let Some(line) = line else { break };
+        let Parts { key, value, headers } = form.split(&line, number)?;
+        let record = Outgoing {
+            topic,
+            partition: None,
+            timestamp: system::date(),
+            key,
+            value,
+            headers: &headers,
+            mark: mark(key, value),
+        };
+        let sent = producer.send(&record).await;
+        let Some(last_failure) = last_failure else {
+            if let Err(failure) = sent {
+                tell(topic, record.mark, &failure);
+            }
+            continue;
+        };
+        producer.flush().await;
+        let late = last_failure.lock().take();
+        if let Some(failure) = sent.err().or(late) {
+            return Err(ToolExit::failed(exception(&failure)));
+        }
+    }
+    Ok(())
+}
+
+/// On a signal to stop, sends the lines that were already read and then ends the process, like Kafka's tool. This needs
+/// a task of its own, because the main one may be blocked on standard input.
+fn finish_when_stopped(producer: Arc<Producer>) -> Result<(), ToolExit> {
+    let asked = system::stop_signal().map_err(ToolExit::failed)?;
+    system::spawn(async move {
+        let signal = asked.await;
+        IS_STOPPING.store(true, Ordering::Relaxed);
+        producer.flush().await;
+        system::end(exit::by_signal(signal).into());
+    });
+    Ok(())
+}
+
+fn check(options: &Options) -> Result<(), ToolExit> {
+    options.help_or_version(PURPOSE)?;
+    options.require(&["topic"])?;
+    // Kafka's tool checks the options in this order.
+    for (old, new) in [
+        ("producer.config", "command-config"),
+        ("producer-property", "command-property"),
+        ("property", "reader-property"),
+    ] {
+        if options.has(old) && options.has(new) {
+            return Err(options.usage(format_args!(
+                "Options --{new} and --{old} cannot be specified together."
+            )));
+        }
+    }
+    for (old, new) in RENAMED {
+        if options.has(old) {
+            say(format_args!(
+                "Warning: --{old} is deprecated and will be removed in a future version. Use --{new} instead."
+            ));
+        }
+    }
+    if options.has("max-partition-memory-bytes") {
+        say(
+            "Warning: --max-partition-memory-bytes is deprecated and will be removed in Apache Kafka 5.0. Use --batch-size instead.",
+        );
+    }
+    options.check_servers()
+}
+
+/// Returns the name under which an option was given.
+fn named<'n>(options: &Options, old: &'n str, new: &'n str) -> &'n str {
+    if options.has(old) { old } else { new }
+}
+
+fn reader_properties(options: &Options) -> Result<Properties, ToolExit> {
+    properties::given(options, "reader-config", named(options, "property", "reader-property"))
+}
+
+/// Builds the producer's settings. Options like `--batch-size` win over `--command-property`, which wins over the file
+/// in `--command-config`.
+fn settings(options: &Options) -> Result<ProducerSettings, ToolExit> {
+    let file = named(options, "producer.config", "command-config");
+    let words = named(options, "producer-property", "command-property");
+    let mut given = properties::given(options, file, words)?;
+    // `--compression-codec` without a value means gzip. The result replaces a `compression.type` in the properties,
+    // even if the option is not given.
+    let codec = match options.text("compression-codec")? {
+        _ if !options.has("compression-codec") => "none",
+        None | Some("") => "gzip",
+        Some(codec) => codec,
+    };
+    given.insert("compression.type".to_owned(), codec.to_owned());
+    let client_id = given.entry("client.id".to_owned());
+    client_id.or_insert_with(|| "console-producer".to_owned());
+    for (option, key, default) in MERGED {
+        properties::merge(&mut given, key, options, option, default)?;
+    }
+    let servers = options.text("bootstrap-server")?.unwrap_or_default();
+    ProducerSettings::without_transactions(servers, &given).map_err(ToolExit::failed)
+}
+
+/// Packs the sizes of key and value into the record's mark, for the error message if the record is lost. Each size is
+/// stored plus one, because 0 stands for null.
+fn mark(key: Option<&[u8]>, value: Option<&[u8]>) -> u64 {
+    let size = |bytes: Option<&[u8]>| bytes.map_or(0, |bytes| bytes.len() as u64 + 1);
+    size(key) << 32 | size(value)
+}
+
+/// Logs that a record is lost.
+fn tell(topic: &str, mark: u64, failure: &Failure) {
+    let shown = |size: u64| match size {
+        0 => "null".to_owned(),
+        size => format!("{} bytes", size - 1),
+    };
+    let (key, value) = (shown(mark >> 32), shown(mark & u64::from(u32::MAX)));
+    log_error(
+        "org.apache.kafka.clients.producer.internals.ErrorLoggingCallback",
+        format_args!(
+            "Error when sending message to topic {topic} with key: {key}, value: {value} with error: {failure}"
+        ),
+    );
+}

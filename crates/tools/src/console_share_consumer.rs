@@ -1,0 +1,88 @@
+//! `kafka-console-share-consumer`: prints the records of a topic as a member of a share group.
+//!
+//! The records are printed as by the console consumer. They are acknowledged only after the output was flushed.
+
+use crate::console_consumer::arguments::{formatter, group, renamed_options};
+use crate::console_consumer::{Printer, Source, processed};
+use crate::exit::ToolExit;
+use crate::options::Options;
+use crate::{complain, log_error, properties};
+use ottla_client::client::consumer::chunk::FetchedRecord;
+use ottla_client::client::consumer::settings::ConsumerSettings;
+use ottla_client::client::consumer::share::{Outcome, ShareConsumer};
+use ottla_client::client::failure::Failure;
+use ottla_config::Properties;
+use ottla_system::Instant;
+
+const HELP: &str = include_str!("help/console-share-consumer.txt");
+const PURPOSE: &str =
+    "This tool helps to read data from Kafka topics using share groups and outputs it to standard output.";
+/// The Java class that log lines name as their source.
+const LOGGER: &str = "org.apache.kafka.tools.consumer.ConsoleShareConsumer";
+/// The default of the group id and of the client id.
+const NAME: &str = "console-share-consumer";
+
+pub async fn run(words: Vec<String>) -> Result<(), ToolExit> {
+    let options = Options::parse_or_explain(HELP, &words)?;
+    options.help_or_version(PURPOSE)?;
+    let topic = options.text("topic")?;
+    let topic = topic.ok_or_else(|| options.usage("--topic is a required argument"))?;
+    options.require(&["bootstrap-server"])?;
+    let outcome = match (options.has("reject"), options.has("release")) {
+        (true, true) => return Err(options.usage("At most one of --reject and --release may be specified.")),
+        (true, false) => Outcome::Reject,
+        (false, true) => Outcome::Release,
+        (false, false) => Outcome::Accept,
+    };
+    let given = consumer_properties(&options)?;
+    let formatter = formatter(&options, None)?;
+    let mut printing = Printer::new(&options, &formatter, LOGGER)?;
+    printing.on_error = options.has("reject-message-on-error").then_some("rejecting");
+    let unknown = |reason: String| {
+        log_error(LOGGER, format_args!("Unknown error when running consumer: {reason}"));
+        ToolExit::with(1)
+    };
+    let servers = options.text("bootstrap-server")?.unwrap_or_default();
+    let settings = ConsumerSettings::for_share_group(servers, &given).map_err(unknown)?;
+    let consumer = ShareConsumer::new(settings, topic).map_err(|failure| unknown(failure.to_string()))?;
+    let mut source = Acknowledging { consumer, outcome };
+    let signal = printing.run(&mut source).await;
+    if printing.is_output_closed {
+        source.consumer.forget_outcomes();
+    }
+    source.consumer.close().await;
+    complain(processed(printing.count));
+    printing.finish(signal)
+}
+
+/// `--command-property` wins over the file in `--command-config`.
+fn consumer_properties(options: &Options) -> Result<Properties, ToolExit> {
+    let (words, file) = renamed_options(options, "consumer-config")?;
+    let file = options.text(file)?.map(properties::in_file).transpose()?;
+    let (mut given, words) = (file.unwrap_or_default(), properties::of_words(&options.texts(words)));
+    let group = group(options, [&given, &words], "consumer-config")?;
+    given.extend(words);
+    given.entry("client.id".to_owned()).or_insert_with(|| NAME.to_owned());
+    given.insert("group.id".to_owned(), group.unwrap_or_else(|| NAME.to_owned()));
+    Ok(given)
+}
+
+/// A share consumer that gives each printed record the same outcome.
+struct Acknowledging {
+    consumer: ShareConsumer,
+    outcome: Outcome,
+}
+
+impl Source for Acknowledging {
+    async fn poll(&mut self, until: Instant, printing: &mut Printer<'_>) -> Result<usize, Failure> {
+        let mut visit = |arrived: &FetchedRecord<'_>| {
+            let outcome = match (printing.print(arrived), printing.on_error) {
+                (true, _) => self.outcome,
+                (false, Some(_)) => Outcome::Reject,
+                (false, None) => Outcome::Release,
+            };
+            (outcome, printing.goes_on())
+        };
+        self.consumer.poll(until, &mut visit).await
+    }
+}

@@ -1,0 +1,53 @@
+//! `kafka-consumer-groups --delete` and `--delete-offsets`: delete groups or their committed offsets.
+
+use crate::consumer_groups::meant;
+use crate::exit::ToolExit;
+use crate::group_offsets::delete::Outcomes;
+use crate::group_offsets::{delete, error};
+use crate::options::Options;
+use crate::{java_exceptions, java_order, say};
+use ottla_client::client::Client;
+use std::collections::BTreeSet;
+
+/// Deletes the selected groups one by one. A failure is printed, but does not stop the others or change the exit code.
+pub async fn groups(client: &mut Client, options: &Options) -> Result<(), ToolExit> {
+    let mut deleted = Vec::new();
+    let mut failed = Vec::new();
+    let meant: BTreeSet<String> = meant(client, options).await?.into_iter().collect();
+    for id in meant {
+        match delete::group(client, &id).await {
+            Ok(()) => deleted.push(id),
+            Err(failure) => failed.push((id, failure)),
+        }
+    }
+    java_order::sort(&mut deleted, java_order::DEFAULT_CAPACITY, |id| id);
+    java_order::sort(&mut failed, java_order::DEFAULT_CAPACITY, |(id, _)| id);
+    let deleted: Vec<String> = deleted.iter().map(|id| format!("'{id}'")).collect();
+    let deleted = deleted.join(", ");
+    if failed.is_empty() {
+        say(format_args!(
+            "Deletion of requested consumer groups ({deleted}) was successful."
+        ));
+        return Ok(());
+    }
+    say(error("Deletion of some consumer groups failed:"));
+    for (id, failure) in &failed {
+        let reason = java_exceptions::exception(failure);
+        say(format_args!("* Group '{id}' could not be deleted due to: {reason}"));
+    }
+    if !deleted.is_empty() {
+        say(format_args!(
+            "\nThese consumer groups were deleted successfully: {deleted}"
+        ));
+    }
+    Ok(())
+}
+
+/// Deletes a group's committed offsets for the partitions in `--topic`, and prints the result for each.
+pub async fn offsets(client: &mut Client, options: &Options) -> Result<(), ToolExit> {
+    let group = options.text("group")?.unwrap_or_default();
+    let mut outcomes = Outcomes::new();
+    let partitions = delete::wanted(client, options, options.texts("topic"), &mut outcomes).await?;
+    delete::offsets(client, group, &partitions, outcomes).await;
+    Ok(())
+}

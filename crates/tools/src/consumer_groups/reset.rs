@@ -1,0 +1,131 @@
+//! `kafka-consumer-groups --reset-offsets`: changes the committed offsets of groups.
+//!
+//! For each group, `scope` selects the partitions and `target` computes their new offsets. They are committed only with
+//! `--execute`; otherwise they are just printed. Groups with active members are refused.
+
+use crate::consumer_groups::members::DescribeGroupError;
+use crate::consumer_groups::{ended, failed, json, meant, members, wrapped};
+use crate::exit::ToolExit;
+use crate::group_offsets::error;
+use crate::group_offsets::reset::{NumberOptions, Offsets, check, exported, partitions_of, show, target};
+use crate::options::Options;
+use crate::output::Output;
+use crate::{java_order, output, progress, say};
+use ottla_client::client::partitions::TopicPartition;
+use ottla_client::client::{Client, offsets};
+use ottla_types::ErrorCode;
+
+pub async fn run(client: &mut Client, options: &Options, format: Output) -> Result<(), ToolExit> {
+    let numbers = NumberOptions::read(options).map_err(ended)?;
+    let mut reset: Vec<(String, Vec<(TopicPartition, i64)>)> = Vec::new();
+    let mut groups = meant(client, options).await?;
+    groups.sort_unstable();
+    groups.dedup();
+    java_order::sort(&mut groups, java_order::DEFAULT_CAPACITY, |id| id);
+    let (count, mut errors) = (groups.len(), Vec::new());
+    for (id, number) in groups.into_iter().zip(1..) {
+        let step = |what: &str, partitions: usize| {
+            progress::show(format_args!("Group {number} of {count}: {what} {partitions} offsets"));
+        };
+        let offsets = match reset_group(client, options, &id, numbers, step).await {
+            Ok(Ok(offsets)) => offsets,
+            // The groups before this one may have been changed, so they are printed first.
+            Err(ended) if format == Output::Json && !reset.is_empty() => {
+                errors.push(ended.into_text());
+                break;
+            }
+            Err(ended) => return Err(ended),
+            Ok(Err(ActiveGroup { state })) => {
+                let refusal = error(format_args!(
+                    "Assignments can only be reset if the group '{id}' is inactive, but the current state is {state}."
+                ));
+                match format {
+                    Output::Text => say(refusal),
+                    Output::Json => errors.push(refusal),
+                }
+                Offsets::new()
+            }
+        };
+        let mut offsets: Vec<(TopicPartition, i64)> = offsets.into_iter().collect();
+        java_order::sort_partitions(&mut offsets, |(partition, _)| partition);
+        reset.push((id, offsets));
+    }
+    if format == Output::Json {
+        let offsets = reset
+            .iter()
+            .flat_map(|(id, offsets)| offsets.iter().map(move |new| (id, new)));
+        output::print(offsets.map(|(id, (partition, offset))| json::new_offset(id, partition, *offset)));
+    } else if options.has("export") {
+        say(exported(&reset, options.texts("group").len() == 1))
+    } else {
+        show(&reset)
+    }
+    if errors.is_empty() {
+        Ok(())
+    } else {
+        Err(ToolExit::failed(errors.concat()))
+    }
+}
+
+/// A group that cannot be reset because it has members.
+struct ActiveGroup {
+    state: String,
+}
+
+/// Computes the new offsets of a group, and commits them with `--execute`. `step` shows the progress.
+async fn reset_group(
+    client: &mut Client,
+    options: &Options,
+    id: &str,
+    numbers: NumberOptions,
+    step: impl Fn(&str, usize),
+) -> Result<Result<Offsets, ActiveGroup>, ToolExit> {
+    // A group that does not exist yet can be reset, too. Committing its offsets creates it.
+    if let Some(state) = state(client, id)
+        .await?
+        .filter(|state| state != "Empty" && state != "Dead")
+    {
+        return Ok(Err(ActiveGroup { state }));
+    }
+    let partitions = scope(client, options, id).await?;
+    step("looking up", partitions.len());
+    check(client, &partitions).await.map_err(ended)?;
+    let offsets = target(client, options, id, partitions, numbers).await.map_err(ended)?;
+    if options.has("execute") {
+        step("committing", offsets.len());
+        offsets::commit(client, id, &offsets).await.map_err(failed)?;
+    }
+    Ok(Ok(offsets))
+}
+
+/// Returns the state of a group, or `None` if the group does not exist yet.
+async fn state(client: &mut Client, id: &str) -> Result<Option<String>, ToolExit> {
+    match members::describe(client, id).await {
+        Ok(group) => Ok(Some(group.state)),
+        Err(DescribeGroupError::Refused(failure)) if failure.code == ErrorCode::GroupIdNotFound => Ok(None),
+        Err(DescribeGroupError::Refused(failure)) => Err(wrapped(failure)),
+        Err(DescribeGroupError::NoConsumers(text)) => {
+            let cause = "java.util.concurrent.ExecutionException: java.lang.IllegalArgumentException";
+            Err(failed(format_args!("{cause}: {text}")))
+        }
+    }
+}
+
+/// Returns the partitions whose offsets are to be reset. `--all-topics` means those with a committed offset. `--topic`
+/// names a whole topic, or some of its partitions. `--from-file` needs neither, because the file lists the partitions.
+async fn scope(client: &mut Client, options: &Options, id: &str) -> Result<Vec<TopicPartition>, ToolExit> {
+    if options.has("all-topics") {
+        let committed = offsets::committed(client, id).await.map_err(wrapped)?;
+        return Ok(committed.into_keys().collect());
+    }
+    if !options.has("topic") {
+        return if options.has("from-file") {
+            Ok(Vec::new())
+        } else {
+            Err(options.usage("One of the reset scopes should be defined: --all-topics, --topic."))
+        };
+    }
+    partitions_of(client, options, options.texts("topic"))
+        .await
+        .map_err(ended)
+}

@@ -1,0 +1,199 @@
+//! `kafka-delete-records`: deletes all records before the given offsets.
+//!
+//! This moves the log start offset of each partition forward (KIP-107). The result is printed for each partition, and a
+//! failed partition does not change the exit code.
+
+use crate::exit::ToolExit;
+use crate::options::Options;
+use crate::{admin, java_exceptions, java_order, say, text_of};
+use ottla_client::client::failure::Failure;
+use ottla_client::client::partitions::{Leaders, TopicPartition, by_topic};
+use ottla_client::client::{BACKOFF, Client};
+use ottla_messages::Message;
+use ottla_messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
+use ottla_messages::delete_records_response::DeleteRecordsResponse;
+use ottla_system::Instant;
+use ottla_text::json::Json;
+use ottla_types::ErrorCode;
+use ottla_types::NodeId;
+use std::collections::{BTreeMap, BTreeSet};
+use tokio::time::sleep;
+
+const PURPOSE: &str = "This tool helps to delete records of the given partitions down to the specified offset.";
+
+/// The offset before which to delete, for each partition.
+type Offsets = BTreeMap<TopicPartition, i64>;
+/// For each partition the new start of its log, or the reason why no records were deleted.
+type Outcomes = Vec<(TopicPartition, Result<i64, Failure>)>;
+
+pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
+    let options = Options::parse(include_str!("help/delete-records.txt"), &arguments)?;
+    options.help_or_version(PURPOSE)?;
+    options.require(&["bootstrap-server", "offset-json-file"])?;
+    let mut client = admin(&options)?;
+    let text = text_of(options.text("offset-json-file")?.unwrap_or_default())?;
+    let wanted = read(&text).map_err(ToolExit::failed)?;
+    say("Executing records delete operation");
+    let mut outcomes = delete(&mut client, &wanted).await;
+    say("Records delete operation completed:");
+    outcomes.sort_by(|(one, _), (other, _)| one.cmp(other));
+    for (partition, outcome) in outcomes {
+        say(match outcome {
+            Ok(start) => format!("partition: {partition}\tlow_watermark: {start}"),
+            Err(failure) => format!(
+                "partition: {partition}\terror: {}",
+                java_exceptions::exception(&failure)
+            ),
+        });
+    }
+    Ok(())
+}
+
+/// Parses a file like `{"partitions": [{"topic": "t", "partition": 0, "offset": 5}], "version": 1}`. A partition may
+/// occur only once.
+fn read(text: &str) -> Result<Offsets, String> {
+    let json = Json::parse(text).ok_or("The input string is not a valid JSON")?;
+    let version = json.find("version")?.map_or(Ok(1), Json::as_int)?;
+    if version != 1 {
+        return Err(format!("Not supported version field value {version}"));
+    }
+    let mut offsets = Offsets::new();
+    let mut twice: Vec<TopicPartition> = Vec::new();
+    for entry in json.find("partitions")?.ok_or("Missing partitions field")?.list()? {
+        let topic = entry.field("topic")?.as_text()?;
+        let partition = TopicPartition::new(topic, entry.field("partition")?.as_int()?);
+        let offset = entry.field("offset")?.as_long()?;
+        if offsets.insert(partition.clone(), offset).is_some() && !twice.contains(&partition) {
+            twice.push(partition);
+        }
+    }
+    java_order::sort_partitions(&mut twice, |partition| partition);
+    let twice: Vec<String> = twice.iter().map(TopicPartition::to_string).collect();
+    if twice.is_empty() {
+        Ok(offsets)
+    } else {
+        Err(format!(
+            "Offset json file contains duplicate topic partitions: {}",
+            twice.join(",")
+        ))
+    }
+}
+
+/// Deletes records. Retries partitions whose leader is gone or has changed, until the client's time limit.
+async fn delete(client: &mut Client, wanted: &Offsets) -> Outcomes {
+    let until = Instant::now() + client.timeout();
+    let (mut wanted, mut outcomes) = (wanted.clone(), Outcomes::new());
+    loop {
+        let (moving, done): (Outcomes, Outcomes) = delete_once(client, &wanted).await.into_iter().partition(is_moving);
+        outcomes.extend(done);
+        if moving.is_empty() || Instant::now() + BACKOFF >= until {
+            outcomes.extend(moving);
+            return outcomes;
+        }
+        wanted.retain(|partition, _| moving.iter().any(|(other, _)| other == partition));
+        sleep(BACKOFF).await;
+    }
+}
+
+/// Whether the error may pass once the partition has a new leader, so that a retry makes sense.
+fn is_moving((_, outcome): &(TopicPartition, Result<i64, Failure>)) -> bool {
+    let moving = [
+        ErrorCode::LeaderNotAvailable,
+        ErrorCode::NetworkException,
+        ErrorCode::NotLeaderOrFollower,
+    ];
+    outcome.as_ref().is_err_and(|failure| moving.contains(&failure.code))
+}
+
+/// Looks up the leaders, and sends each of them one request for its partitions.
+async fn delete_once(client: &mut Client, wanted: &Offsets) -> Outcomes {
+    let topics: BTreeSet<&str> = wanted.keys().map(|partition| partition.topic.as_str()).collect();
+    let mut outcomes = Outcomes::new();
+    let mut by_leader: BTreeMap<NodeId, Vec<(&TopicPartition, i64)>> = BTreeMap::new();
+    for topic in topics {
+        // Ask for each topic separately, because a missing topic makes the whole request fail.
+        let leaders = client.leaders(&BTreeSet::from([topic])).await;
+        for (partition, offset) in wanted.iter().filter(|(partition, _)| partition.topic == topic) {
+            match leader_of(partition, &leaders) {
+                Ok(leader) => by_leader.entry(leader).or_default().push((partition, *offset)),
+                Err(failure) => outcomes.push((partition.clone(), Err(failure))),
+            }
+        }
+    }
+    for (leader, partitions) in by_leader {
+        let asked: Vec<TopicPartition> = partitions.iter().map(|(partition, _)| (*partition).clone()).collect();
+        let last = DeleteRecordsRequest::LAST_VERSION;
+        match client
+            .ask_leader(last, "deleteRecords", leader, &request(partitions))
+            .await
+        {
+            Ok(answer) => outcomes.extend(answered(answer)),
+            Err(failure) => outcomes.extend(asked.into_iter().map(|partition| (partition, Err(failure.clone())))),
+        }
+    }
+    outcomes
+}
+
+/// The leader of a partition, from the lookup of its topic. If the lookup has failed, that is the partition's error.
+pub(super) fn leader_of(partition: &TopicPartition, leaders: &Result<Leaders, Failure>) -> Result<NodeId, Failure> {
+    let code = match leaders.as_ref().map_err(Failure::clone)?.get(partition) {
+        Some(Some(leader)) => return Ok(*leader),
+        Some(None) => ErrorCode::LeaderNotAvailable,
+        None => ErrorCode::UnknownTopicOrPartition,
+    };
+    Err(Failure::new(code, code.text()))
+}
+
+fn request(partitions: Vec<(&TopicPartition, i64)>) -> DeleteRecordsRequest {
+    let topics = by_topic(partitions).into_iter().map(|(name, partitions)| {
+        let partitions = partitions.into_iter();
+        let partitions = partitions.map(|(partition_index, offset)| DeleteRecordsPartition {
+            partition_index,
+            offset,
+            ottla_accepted_loss: None,
+        });
+        DeleteRecordsTopic {
+            name: name.into(),
+            partitions: partitions.collect(),
+        }
+    });
+    DeleteRecordsRequest {
+        topics: topics.collect(),
+        timeout_ms: 30_000,
+    }
+}
+
+fn answered(answer: DeleteRecordsResponse) -> Outcomes {
+    let topics = answer.topics.into_iter();
+    let partitions = topics.flat_map(|topic| {
+        let name = topic.name;
+        topic.partitions.into_iter().map(move |partition| {
+            let start = Failure::check(partition.error_code, None).map(|()| partition.low_watermark);
+            (TopicPartition::new(name.as_str(), partition.partition_index), start)
+        })
+    });
+    partitions.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_leader_lookup_keeps_its_error() {
+        let partition = TopicPartition::new("t", 0);
+        let known = |leader| Ok(Leaders::from([(partition.clone(), leader)]));
+        let denied = ErrorCode::TopicAuthorizationFailed;
+        for (leaders, expected) in [
+            (known(Some(1)), Ok(1)),
+            (known(None), Err(ErrorCode::LeaderNotAvailable)),
+            (Ok(Leaders::new()), Err(ErrorCode::UnknownTopicOrPartition)),
+            (Err(Failure::new(denied, "denied")), Err(denied)),
+        ] {
+            assert_eq!(
+                leader_of(&partition, &leaders).map_err(|failure| failure.code),
+                expected
+            );
+        }
+    }
+}

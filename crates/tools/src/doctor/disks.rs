@@ -1,0 +1,68 @@
+//! Checks that all log dirs are online and have free space. `integrity.rs` and `tiers.rs` examine the same responses.
+
+use crate::doctor::cluster::{BROKER, Brokers, Cluster, config_request, config_value};
+use crate::doctor::report::Finding;
+use crate::doctor::{integrity, tiers};
+use ottla_client::client::failure::Failure;
+use ottla_config::reserve::{RESERVED_BYTES, default_reserve};
+use ottla_messages::describe_log_dirs_request::DescribeLogDirsRequest;
+
+/// A disk on which producers were stopped stays close to its reserve, on either side of it.
+const MARGIN: i64 = 256 << 10;
+
+pub async fn check(cluster: &Cluster, brokers: &Brokers, min_free_percent: u32) -> Vec<Finding> {
+    let (answers, configs) = tokio::join!(
+        cluster.ask_each(brokers, |_| DescribeLogDirsRequest {
+            topics: Some(Vec::new()),
+            ottla_include_integrity: true,
+        }),
+        cluster.ask_each(brokers, |id| config_request(BROKER, [id], RESERVED_BYTES))
+    );
+    let answered = answers
+        .iter()
+        .filter_map(|(id, answer)| Some((*id, answer.as_ref().ok()?)));
+    let tiers = tiers::check(answered.clone());
+    let replicas = integrity::check(cluster, answered);
+    let command = || cluster.command("log-dirs", "--describe");
+    let advice = "The broker's log has the cause. Repair or replace the disk, and restart the broker.";
+    let mut offline = Finding::error("offline log dirs", advice, command());
+    let advice = "Enlarge the disk, lower retention.ms, or delete topics or records. This shows their sizes:";
+    let mut nearly_full = Finding::warning("nearly full disks", advice, command());
+    let advice = "Ottla refuses writes to them; Kafka soon fails. Enlarge the disk, or delete topics or records:";
+    let mut full = Finding::error("full disks", advice, command());
+    let advice = "They complete no writes. Check the disk and the kernel's log. The broker recovers by itself.";
+    let mut stalled = Finding::error("stalled disks", advice, command());
+    let mut skipped = None;
+    for ((id, answer), (_, config)) in answers.into_iter().zip(configs) {
+        let dirs = answer.and_then(|answer| Failure::check(answer.error_code, None).map(|()| answer.results));
+        let reserve = config.and_then(|config| config.results.first().map_or(Ok(None), config_value));
+        if let Some(failure) = dirs.as_ref().err().or(reserve.as_ref().err()) {
+            let rights = "Describe and DescribeConfigs on the cluster";
+            let finding = skipped.get_or_insert_with(|| Finding::skipped("", rights, failure).affecting([]));
+            finding.affected.push(format!("disks of broker {id}"));
+        }
+        let reserve = reserve.unwrap_or(None);
+        for dir in dirs.unwrap_or_default() {
+            // Both are -1 if the broker does not know them.
+            let (free, total) = (dir.usable_bytes, dir.total_bytes);
+            let reserve = reserve.unwrap_or(default_reserve(total.unsigned_abs()) as i64);
+            let name = format!("{} on broker {id}", dir.log_dir);
+            let with_space = format!("{name} ({} of {} MiB free)", free >> 20, total >> 20);
+            if dir.error_code != 0 {
+                offline.affected.push(name);
+            } else if dir.ottla_is_stalled {
+                stalled.affected.push(name);
+            } else if total > 0 && (0..reserve.saturating_add(MARGIN)).contains(&free) {
+                full.affected.push(with_space);
+            } else if (0..total / 100 * i64::from(min_free_percent)).contains(&free) {
+                nearly_full.affected.push(with_space);
+            }
+        }
+    }
+    [offline, stalled, full, nearly_full]
+        .into_iter()
+        .chain(replicas)
+        .chain(tiers)
+        .chain(skipped)
+        .collect()
+}

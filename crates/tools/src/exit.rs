@@ -1,0 +1,88 @@
+//! How a tool ends early: its last message and its exit code.
+
+use ottla_client::client::failure::Failure;
+use std::process::ExitCode;
+
+/// The release of Apache Kafka whose tools these correspond to.
+const VERSION: &str = "4.3.1";
+
+/// Last message and exit code of a tool. Tools return it as their error, also for the help and the version, so that `?`
+/// ends them from anywhere. Nothing is printed until `tell` is called.
+#[derive(Debug, PartialEq, Eq)]
+pub struct ToolExit {
+    code: u8,
+    /// Text for standard output.
+    output: Option<String>,
+    /// Text for standard error.
+    error: Option<String>,
+}
+
+impl ToolExit {
+    /// Prints an error to standard error. The exit code is 1.
+    pub fn failed(error: impl Into<String>) -> ToolExit {
+        ToolExit {
+            code: 1,
+            output: None,
+            error: Some(error.into()),
+        }
+    }
+
+    /// Prints an error to standard output, as some of Kafka's tools do. The exit code is 1.
+    pub fn failed_openly(output: impl Into<String>) -> ToolExit {
+        ToolExit {
+            code: 1,
+            output: Some(output.into()),
+            error: None,
+        }
+    }
+
+    /// Prints nothing more and exits with this code.
+    pub fn with(code: u8) -> ToolExit {
+        ToolExit {
+            code,
+            output: None,
+            error: None,
+        }
+    }
+
+    /// Prints a text to standard output. The exit code is 0, which some of Kafka's tools return even after an error.
+    pub fn told(output: impl Into<String>) -> ToolExit {
+        ToolExit {
+            code: 0,
+            output: Some(output.into()),
+            error: None,
+        }
+    }
+
+    /// The answer to `--version`. It is Kafka's version, not that of this program.
+    pub fn version() -> ToolExit {
+        ToolExit::told(VERSION)
+    }
+
+    /// The message, for a tool that prints it differently.
+    pub fn into_text(self) -> String {
+        self.error.or(self.output).unwrap_or_default()
+    }
+
+    /// Prints the message and returns the exit code.
+    pub fn tell(self) -> ExitCode {
+        if let Some(output) = self.output {
+            crate::say(output);
+        }
+        if let Some(error) = self.error {
+            crate::complain(error);
+        }
+        ExitCode::from(self.code)
+    }
+}
+
+/// Exit code of a process that was ended by a signal, as shells report it.
+pub fn by_signal(number: u8) -> u8 {
+    128 + number
+}
+
+impl From<Failure> for ToolExit {
+    fn from(failure: Failure) -> ToolExit {
+        ToolExit::failed(failure.to_string())
+    }
+}

@@ -1,0 +1,219 @@
+//! `kafka-features`: prints and changes the feature levels of a cluster.
+//!
+//! The levels are read from an ApiVersions response and changed with UpdateFeatures (KIP-584). `version-mapping` and
+//! `feature-dependencies` need no cluster.
+
+use crate::commands::{Arguments, NotRun};
+use crate::exit::ToolExit;
+use crate::{Bootstrap, connect, feature_levels, java_exceptions, say};
+use ottla_client::client::failure::Failure;
+use ottla_client::client::{Client, To};
+use ottla_decisions::metadata::feature::METADATA_VERSION;
+use ottla_messages::api_versions_request::ApiVersionsRequest;
+use ottla_messages::api_versions_response::ApiVersionsResponse;
+use ottla_messages::update_features_request::{FeatureUpdateKey, UpdateFeaturesRequest};
+use ottla_messages::update_features_response::UpdateFeaturesResponse;
+use ottla_node::format::features;
+use ottla_node::format::features::FEATURES;
+use std::collections::BTreeMap;
+
+// Upgrade types of the UpdateFeatures request.
+const UPGRADE: i8 = 1;
+const SAFE_DOWNGRADE: i8 = 2;
+const UNSAFE_DOWNGRADE: i8 = 3;
+
+pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
+    let help = include_str!("help/features.txt");
+    let mistake = |message: &str| ToolExit::failed(format!("Command line error: {message}. Type --help for help."));
+    let arguments = Arguments::parse(help, &arguments, &[("--node-id", "Integer")]).map_err(|wrong| match wrong {
+        NotRun::Mistake(wrong) => mistake(&wrong.message),
+        wrong => wrong.into(),
+    })?;
+    match arguments.command {
+        "version-mapping" => {
+            say(feature_levels::mapping(arguments.text("--release-version")).map_err(ToolExit::failed)?);
+            return Ok(());
+        }
+        "feature-dependencies" => return dependencies(&arguments.texts("--feature")).map_err(ToolExit::failed),
+        _ => {}
+    }
+    let bootstrap = Bootstrap::new(
+        arguments.text("--bootstrap-server"),
+        arguments.text("--bootstrap-controller"),
+    );
+    let mut client = connect(&bootstrap.map_err(mistake)?, arguments.text("--command-config"))?;
+    let done = match arguments.command {
+        "describe" => describe(&mut client, arguments.number("--node-id")).await,
+        "disable" => disable(&mut client, &arguments).await,
+        _ => change(&mut client, &arguments).await,
+    };
+    done.map_err(ToolExit::failed)
+}
+
+fn dependencies(wanted: &[&str]) -> Result<(), String> {
+    for text in wanted {
+        let (name, level) = feature_levels::name_and_level(text)?;
+        let unsupported = format!("No feature:{name} with feature level {level}");
+        say(feature_levels::dependencies(&name, level, &unsupported)?);
+    }
+    Ok(())
+}
+
+/// Prints the supported range and the finalized level of each feature, as `node` or any node reports them. A feature
+/// that is not finalized has level 0.
+async fn describe(client: &mut Client, node: Option<i32>) -> Result<(), String> {
+    let to = match node {
+        None => To::Anyone,
+        Some(id) if id < 0 => return Err(format!("Invalid node id {id}: must be non-negative.")),
+        Some(id) => To::Node(id),
+    };
+    let request = ApiVersionsRequest {
+        client_software_name: env!("CARGO_PKG_NAME").into(),
+        client_software_version: env!("CARGO_PKG_VERSION").into(),
+        ..ApiVersionsRequest::default()
+    };
+    let told = client.ask("describeFeatures", to, &request).await;
+    let told: ApiVersionsResponse = told.map_err(|failure| java_exceptions::exception(&failure))?;
+    let finalized: BTreeMap<&str, i16> = told
+        .finalized_features
+        .iter()
+        .map(|feature| (feature.name.as_str(), feature.max_version_level))
+        .collect();
+    let epoch = match told.finalized_features_epoch {
+        ..0 => "-".to_owned(),
+        epoch => epoch.to_string(),
+    };
+    let mut supported: Vec<_> = told.supported_features.iter().collect();
+    supported.sort_by_key(|feature| feature.name.as_str());
+    for feature in supported {
+        let name = feature.name.as_str();
+        let current = finalized.get(name).copied().unwrap_or(0);
+        let [min, max, current] = [feature.min_version, feature.max_version, current].map(|level| shown(name, level));
+        say(format_args!(
+            "Feature: {name:<40}  SupportedMinVersion: {min:<15}  SupportedMaxVersion: {max:<15}  \
+             FinalizedVersionLevel: {current:<15}  Epoch: {epoch}"
+        ));
+    }
+    Ok(())
+}
+
+/// Formats a feature level. Levels of `metadata.version` are shown as release names.
+fn shown(feature: &str, level: i16) -> String {
+    match feature {
+        METADATA_VERSION => match features::release_of_level(level) {
+            Ok(release) => release.name().to_owned(),
+            Err(_) => format!("UNKNOWN {level}"),
+        },
+        _ => level.to_string(),
+    }
+}
+
+/// The wanted level of each feature.
+type Levels = BTreeMap<String, i16>;
+
+fn add(levels: &mut Levels, name: String, level: i16) -> Result<(), String> {
+    match levels.insert(name.clone(), level) {
+        None => Ok(()),
+        Some(_) => Err(format!("Feature {name} was specified more than once.")),
+    }
+}
+
+/// Returns the upgrade type for a downgrade. `--unsafe` allows one that may lose metadata.
+fn downgrade(arguments: &Arguments) -> i8 {
+    if arguments.has("--unsafe") {
+        UNSAFE_DOWNGRADE
+    } else {
+        SAFE_DOWNGRADE
+    }
+}
+
+/// Runs `disable`, which is a downgrade to level 0.
+async fn disable(client: &mut Client, arguments: &Arguments) -> Result<(), String> {
+    let mut levels = Levels::new();
+    for name in arguments.texts("--feature") {
+        add(&mut levels, name.to_owned(), 0)?;
+    }
+    update(client, arguments, &levels, downgrade(arguments)).await
+}
+
+/// Runs `upgrade` or `downgrade`. `--release-version` stands for the default levels of all features in that release.
+async fn change(client: &mut Client, arguments: &Arguments) -> Result<(), String> {
+    let upgrade = arguments.command == "upgrade";
+    let kind = if upgrade { UPGRADE } else { downgrade(arguments) };
+    let mut levels = Levels::new();
+    let level_of = |name: &str| features::release_of_name(name, true).map_err(|error| error.0);
+    if let Some(name) = arguments.text("--release-version") {
+        if arguments.has("--metadata") || arguments.has("--feature") {
+            return Err("Can not specify `release-version` with other feature flags.".to_owned());
+        }
+        let release = level_of(name)?;
+        levels.insert(METADATA_VERSION.to_owned(), release.0);
+        let all = FEATURES
+            .iter()
+            .map(|feature| (feature.name.to_owned(), feature.default_level(release)));
+        // An upgrade to level 0 is invalid, because 0 disables a feature.
+        levels.extend(all.filter(|(_, level)| !upgrade || *level > 0));
+    }
+    if let Some(name) = arguments.text("--metadata") {
+        say(" `metadata` flag is deprecated and may be removed in a future release.");
+        levels.insert(METADATA_VERSION.to_owned(), level_of(name)?.0);
+    }
+    for text in arguments.texts("--feature") {
+        let (name, level) = feature_levels::name_and_level(text)?;
+        add(&mut levels, name, level)?;
+    }
+    update(client, arguments, &levels, kind).await
+}
+
+/// Sends the levels and prints a line for each feature. Fails if any of them was refused.
+async fn update(client: &mut Client, arguments: &Arguments, levels: &Levels, kind: i8) -> Result<(), String> {
+    let action = arguments.command;
+    if levels.is_empty() {
+        return Err(format!("You must specify at least one feature to {action}"));
+    }
+    let dry = arguments.has("--dry-run");
+    let updates = levels.iter().map(|(name, level)| FeatureUpdateKey {
+        feature: name.as_str().into(),
+        max_version_level: *level,
+        upgrade_type: kind,
+        allow_downgrade: kind != UPGRADE,
+    });
+    let request = UpdateFeaturesRequest {
+        feature_updates: updates.collect(),
+        validate_only: dry,
+        ..UpdateFeaturesRequest::default()
+    };
+    let answer: Result<UpdateFeaturesResponse, Failure> = client.ask("updateFeatures", To::Anyone, &request).await;
+    // The cluster changes all features or none. Only older brokers return a result for each feature.
+    let outcome = |name: &str| {
+        let answer = answer.as_ref().map_err(Failure::clone)?;
+        Failure::check(answer.error_code, answer.error_message.as_deref())?;
+        let own = answer.results.iter().find(|result| result.feature == name);
+        own.map_or(Ok(()), |own| {
+            Failure::check(own.error_code, own.error_message.as_deref())
+        })
+    };
+    let mut failures = 0;
+    for (name, level) in levels {
+        let to = if action == "disable" {
+            String::new()
+        } else {
+            format!(" to {level}")
+        };
+        match outcome(name) {
+            Ok(()) => {
+                let verb = if dry { "can be" } else { "was" };
+                say(format_args!("{name} {verb} {action}d{to}."));
+            }
+            Err(failure) => {
+                failures += 1;
+                let verb = if dry { "Can not" } else { "Could not" };
+                say(format_args!("{verb} {action} {name}{to}. {failure}"));
+            }
+        }
+    }
+    match failures {
+        0 => Ok(()),
+        _ => Err(format!("{failures} out of {} operation(s) failed.", levels.len())),
+    }
+}

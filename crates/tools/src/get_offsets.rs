@@ -1,0 +1,220 @@
+//! `kafka-get-offsets`: prints the first or last offset of partitions, or the offset at a time.
+//!
+//! The tool lists all topics, filters their partitions (`PartitionFilter`), and sends ListOffsets for the rest. Each
+//! result is a line `topic:partition:offset`.
+
+use crate::exit::ToolExit;
+use crate::options::Options;
+use crate::output::Output;
+use crate::topics::{all_topics, pattern};
+use crate::{admin, complain, java_exceptions, output, say};
+use ottla_client::client::failure::Failure;
+use ottla_client::client::partitions::TopicPartition;
+use ottla_text::json::Json;
+use ottla_types::topics::is_internal;
+use regex::Regex;
+use std::collections::BTreeMap;
+
+const PURPOSE: &str = "An interactive shell for getting topic-partition offsets.";
+/// Names of the special timestamps in ListOffsets: -1, -2 and so on.
+const TIMES: [&str; 6] = [
+    "latest",
+    "earliest",
+    "max-timestamp",
+    "earliest-local",
+    "latest-tiered",
+    "earliest-pending-upload",
+];
+
+pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
+    let done = show(&arguments).await;
+    done.map_err(|wrong| match wrong {
+        GetOffsetsError::Ended(ended) => ended,
+        GetOffsetsError::Said(reason) => ToolExit::failed(format!("Error occurred: {reason}")),
+    })
+}
+
+/// Why the tool ends early.
+enum GetOffsetsError {
+    Ended(ToolExit),
+    /// A reason that is printed after `Error occurred:`.
+    Said(String),
+}
+
+fn said(ended: ToolExit) -> GetOffsetsError {
+    GetOffsetsError::Said(ended.into_text())
+}
+
+async fn show(arguments: &[String]) -> Result<(), GetOffsetsError> {
+    let options =
+        Options::parse_with(include_str!("help/get-offsets.txt"), &[output::OPTION], arguments).map_err(said)?;
+    let format = Output::read(&options, &[]).map_err(GetOffsetsError::Ended)?;
+    options.help_or_version(PURPOSE).map_err(GetOffsetsError::Ended)?;
+    options.require(&["bootstrap-server"]).map_err(GetOffsetsError::Ended)?;
+    check_servers(&options).map_err(GetOffsetsError::Ended)?;
+    if options.has("topic-partitions") && (options.has("topic") || options.has("partitions")) {
+        let reason = "--topic-partitions cannot be used with --topic or --partitions";
+        return Err(GetOffsetsError::Said(reason.to_owned()));
+    }
+    let time = time(options.text("time").map_err(said)?.unwrap_or("latest"))?;
+    let rules = rules(&options)?;
+    let mut client = admin(&options).map_err(said)?;
+    let thrown = |failure| GetOffsetsError::Said(java_exceptions::exception(&failure));
+    let topics = all_topics(&mut client).await.map_err(thrown)?.topics;
+    let shown = |topic: &str| !(options.has("exclude-internal-topics") && is_internal(topic));
+    let named = topics
+        .iter()
+        .map(|topic| (topic.name.as_deref().unwrap_or_default(), topic));
+    let partitions = named.filter(|(name, _)| shown(name)).flat_map(|(name, topic)| {
+        let partitions = topic.partitions.iter();
+        partitions.map(move |partition| TopicPartition::new(name, partition.partition_index))
+    });
+    let wanted = partitions.filter(|partition| rules.iter().any(|rule| rule.includes(partition)));
+    let wanted: BTreeMap<TopicPartition, i64> = wanted.map(|partition| (partition, time)).collect();
+    if wanted.is_empty() {
+        let reason = "Could not match any topic-partitions with the specified filters";
+        return Err(GetOffsetsError::Said(reason.to_owned()));
+    }
+    let offsets = client.offsets(&wanted).await.map_err(thrown)?;
+    let is_complete = offsets.values().all(Result::is_ok);
+    print(offsets, format);
+    if format == Output::Json && !is_complete {
+        return Err(GetOffsetsError::Ended(ToolExit::with(1)));
+    }
+    Ok(())
+}
+
+/// Prints the offsets, and a line on standard error for each partition that failed.
+fn print(offsets: BTreeMap<TopicPartition, Result<i64, Failure>>, format: Output) {
+    let mut found: Vec<(TopicPartition, i64)> = Vec::with_capacity(offsets.len());
+    for (partition, offset) in offsets {
+        match offset {
+            // The partition has no such offset, for example no record since that time. Nothing is printed for it.
+            Ok(-1) => {}
+            Ok(offset) => found.push((partition, offset)),
+            Err(failure) => complain(format_args!(
+                "Skip getting offsets for topic-partition {partition} due to error: {}",
+                java_exceptions::exception(&failure)
+            )),
+        }
+    }
+    if format == Output::Json {
+        return output::print(found.into_iter().map(|(partition, offset)| {
+            Json::of([
+                ("topic", Json::text(partition.topic)),
+                ("partition", Json::number(partition.index)),
+                ("offset", Json::number(offset)),
+            ])
+        }));
+    }
+    // Sort by topic and number as one text, as Kafka's tool does: 10 comes before 2.
+    found.sort_by_cached_key(|(partition, _)| partition.to_string());
+    for (TopicPartition { topic, index }, offset) in found {
+        say(format_args!("{topic}:{index}:{offset}"));
+    }
+}
+
+fn check_servers(options: &Options) -> Result<(), ToolExit> {
+    let servers = options.text("bootstrap-server")?.unwrap_or_default();
+    let has_port = |server: &str| {
+        let port = server.rsplit_once(':').map(|(_, port)| port);
+        port.is_some_and(|port| port.parse::<u32>().is_ok())
+    };
+    if servers.trim().is_empty() {
+        Err(options.usage("Error while validating the bootstrap address\n"))
+    } else if !servers.split(',').all(has_port) {
+        Err(options.usage("Please provide valid host:port like host1:9091,host2:9092\n"))
+    } else {
+        Ok(())
+    }
+}
+
+/// Converts `--time` to the timestamp of a ListOffsets request: one of the names in `TIMES`, or a number.
+fn time(text: &str) -> Result<i64, GetOffsetsError> {
+    if let Some(index) = TIMES.iter().position(|name| *name == text) {
+        return Ok(-1 - index as i64);
+    }
+    text.parse().map_err(|_| {
+        let names = TIMES
+            .iter()
+            .zip(1..)
+            .map(|(name, number)| format!("-{number} or {name}"));
+        let names = names.collect::<Vec<_>>().join(" / ");
+        GetOffsetsError::Said(format!(
+            "Malformed time argument {text}. Please use {names}, or a specified long format timestamp"
+        ))
+    })
+}
+
+/// A filter for partitions.
+struct PartitionFilter {
+    topic: Regex,
+    partitions: Partitions,
+}
+
+/// The partitions that a filter includes.
+enum Partitions {
+    /// These partitions, or all if the list is empty.
+    These(Vec<i32>),
+    /// From the first number up to the second, which is not included.
+    Range(i32, i32),
+}
+
+impl PartitionFilter {
+    fn includes(&self, partition: &TopicPartition) -> bool {
+        let right = match &self.partitions {
+            Partitions::These(these) => these.is_empty() || these.contains(&partition.index),
+            Partitions::Range(from, to) => (*from..*to).contains(&partition.index),
+        };
+        right && self.topic.is_match(&partition.topic)
+    }
+}
+
+/// Reads the filters from `--topic-partitions`, or else one filter from `--topic` and `--partitions`. A partition is
+/// printed if any filter includes it.
+fn rules(options: &Options) -> Result<Vec<PartitionFilter>, GetOffsetsError> {
+    if let Some(list) = options.text("topic-partitions").map_err(said)? {
+        return list.trim_end_matches(',').split(',').map(rule).collect();
+    }
+    let these = options.text("partitions").map_err(said)?.unwrap_or_default();
+    let numbers: Result<Vec<i32>, _> = match these {
+        "" => Ok(Vec::new()),
+        these => these.split(',').map(str::parse).collect(),
+    };
+    let numbers = numbers.map_err(|_| {
+        GetOffsetsError::Said(format!(
+            "--partitions expects a comma separated list of numeric partition ids, but received: {these}"
+        ))
+    })?;
+    Ok(vec![PartitionFilter {
+        topic: pattern(options.text("topic").map_err(said)?.unwrap_or(".*")).map_err(said)?,
+        partitions: Partitions::These(numbers),
+    }])
+}
+
+/// Reads a filter like `topic:1`, `topic:1-3`, `topic:1-`, `topic:-3` or `topic`. The topic may be missing. The topic
+/// is a regular expression, and a range does not include its end: `topic:1-3` means partitions 1 and 2.
+fn rule(text: &str) -> Result<PartitionFilter, GetOffsetsError> {
+    let invalid = || {
+        GetOffsetsError::Said(format!(
+            "org.apache.kafka.tools.TerseException: Invalid rule specification: {text}"
+        ))
+    };
+    let (topic, partitions) = text.split_once(':').unwrap_or((text, ""));
+    let number = |text: &str, default: i32| match text {
+        "" => Ok(default),
+        text if text.chars().all(|letter| letter.is_ascii_digit()) => text
+            .parse()
+            .map_err(|_| GetOffsetsError::Said(format!("For input string: \"{text}\""))),
+        _ => Err(invalid()),
+    };
+    let partitions = match partitions.split_once('-') {
+        Some((from, to)) => Partitions::Range(number(from, 0)?, number(to, i32::MAX)?),
+        None if partitions.is_empty() => Partitions::Range(0, i32::MAX),
+        None => Partitions::These(vec![number(partitions, 0)?]),
+    };
+    Ok(PartitionFilter {
+        topic: pattern(if topic.is_empty() { ".*" } else { topic }).map_err(said)?,
+        partitions,
+    })
+}

@@ -1,0 +1,154 @@
+//! `--delete` and `--delete-offsets`: deletes a group, or some of its committed offsets.
+
+use crate::exit::ToolExit;
+use crate::group_offsets::error;
+use crate::group_offsets::reset::named_partitions;
+use crate::options::Options;
+use crate::table::widest;
+use crate::{java_exceptions, say};
+use ottla_client::client::Client;
+use ottla_client::client::coordinators::CoordinatorKey;
+use ottla_client::client::failure::Failure;
+use ottla_client::client::partitions::{TopicPartition, by_topic};
+use ottla_messages::Message;
+use ottla_messages::delete_groups_request::DeleteGroupsRequest;
+use ottla_messages::delete_groups_response::DeleteGroupsResponse;
+use ottla_messages::offset_delete_request::{
+    OffsetDeleteRequest, OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
+};
+use ottla_messages::offset_delete_response::OffsetDeleteResponse;
+use ottla_types::ErrorCode;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Sends DeleteGroups to the group's coordinator.
+pub async fn group(client: &mut Client, id: &str) -> Result<(), Failure> {
+    let request = DeleteGroupsRequest {
+        groups_names: vec![id.into()],
+    };
+    let last = DeleteGroupsRequest::LAST_VERSION;
+    let code = |answer: &DeleteGroupsResponse| answer.results.first().map_or(0, |group| group.error_code);
+    let of = CoordinatorKey::Group(id);
+    let answer = client
+        .ask_coordinator(last, "deleteConsumerGroups", of, &request, code)
+        .await?;
+    Failure::check(code(&answer), None)
+}
+
+/// Result for each partition. If a topic cannot be looked up, its partition is `None`.
+pub type Outcomes = BTreeMap<(String, Option<i32>), Result<(), Failure>>;
+
+/// Deletes a group's committed offsets, and prints the result for each partition, together with the earlier `outcomes`.
+pub async fn offsets(client: &mut Client, group: &str, partitions: &BTreeSet<TopicPartition>, mut outcomes: Outcomes) {
+    let refused = delete_offsets(client, group, partitions, &mut outcomes).await;
+    // The first line sums up the first error. The table below it has the result for each partition.
+    say(match refused.map(|failure| failure.code) {
+        None => format!("Request succeeded for deleting offsets from group {group}."),
+        Some(
+            code @ (ErrorCode::InvalidGroupId
+            | ErrorCode::GroupIdNotFound
+            | ErrorCode::GroupAuthorizationFailed
+            | ErrorCode::NonEmptyGroup),
+        ) => error(code.text()),
+        Some(
+            ErrorCode::GroupSubscribedToTopic
+            | ErrorCode::TopicAuthorizationFailed
+            | ErrorCode::UnknownTopicOrPartition,
+        ) => error("Encountered some partition-level error, see the follow-up details."),
+        Some(code) => error(format_args!("Encountered some unknown error: {}", code.name())),
+    });
+    show(&outcomes);
+}
+
+fn show(outcomes: &Outcomes) {
+    let width = widest(outcomes.keys().map(|(topic, _)| topic.as_str()));
+    let line = |topic: &str, partition: &str, status: &str| format!("\n{topic:<width$} {partition:<10} {status:<15}");
+    let mut lines = line("TOPIC", "PARTITION", "STATUS");
+    let mut sorted: Vec<_> = outcomes.iter().collect();
+    // Topic and number are sorted as one text, so partition 10 comes before partition 2.
+    sorted.sort_by_key(|((topic, index), _)| format!("{topic}{}", index.unwrap_or(-1)));
+    for ((topic, index), outcome) in sorted {
+        let index = index.map_or_else(|| "-".to_owned(), |index| index.to_string());
+        lines += &match outcome {
+            Ok(()) => line(topic, &index, "Successful"),
+            Err(failure) => line(
+                topic,
+                &index,
+                &format!("Error: {}", java_exceptions::exception(failure)),
+            ),
+        };
+    }
+    say(lines);
+}
+
+/// Returns the partitions that the arguments name. A topic without partition numbers stands for all of its partitions.
+/// Topics that cannot be looked up are added to `outcomes` as failures.
+pub async fn wanted(
+    client: &mut Client,
+    options: &Options,
+    topics: Vec<&str>,
+    outcomes: &mut Outcomes,
+) -> Result<BTreeSet<TopicPartition>, ToolExit> {
+    let mut partitions = BTreeSet::new();
+    for topic in topics {
+        if topic.contains(':') {
+            partitions.extend(named_partitions(options, topic)?);
+            continue;
+        }
+        match client.leaders(&BTreeSet::from([topic])).await {
+            Ok(leaders) => partitions.extend(leaders.into_keys()),
+            Err(failure) => {
+                outcomes.insert((topic.to_owned(), None), Err(failure));
+            }
+        }
+    }
+    Ok(partitions)
+}
+
+/// Deletes committed offsets and stores the result for each partition. Returns the first failure.
+async fn delete_offsets(
+    client: &mut Client,
+    group: &str,
+    partitions: &BTreeSet<TopicPartition>,
+    outcomes: &mut Outcomes,
+) -> Option<Failure> {
+    let pairs = partitions.iter().map(|partition| (partition, ()));
+    let topics = by_topic(pairs)
+        .into_iter()
+        .map(|(name, partitions)| OffsetDeleteRequestTopic {
+            name: name.into(),
+            partitions: partitions
+                .into_iter()
+                .map(|(partition_index, ())| OffsetDeleteRequestPartition { partition_index })
+                .collect(),
+        });
+    let request = OffsetDeleteRequest {
+        group_id: group.into(),
+        topics: topics.collect(),
+    };
+    let last = OffsetDeleteRequest::LAST_VERSION;
+    let code = |answer: &OffsetDeleteResponse| answer.error_code;
+    let of = CoordinatorKey::Group(group);
+    let answer = client.ask_coordinator(last, "offsetDelete", of, &request, code).await;
+    // An error for the whole group counts as the result of every partition.
+    let answer = answer.and_then(|answer| Failure::check(answer.error_code, None).map(|()| answer));
+    let key = |topic: &str, index| (topic.to_owned(), Some(index));
+    match answer {
+        Err(failure) => {
+            for TopicPartition { topic, index } in partitions {
+                outcomes.insert(key(topic, *index), Err(failure.clone()));
+            }
+            Some(failure)
+        }
+        Ok(answer) => {
+            let mut first = None;
+            for topic in &answer.topics {
+                for partition in &topic.partitions {
+                    let outcome = Failure::check(partition.error_code, None);
+                    first = first.or(outcome.clone().err());
+                    outcomes.insert(key(&topic.name, partition.partition_index), outcome);
+                }
+            }
+            first
+        }
+    }
+}

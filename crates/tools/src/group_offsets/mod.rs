@@ -1,0 +1,48 @@
+//! Resets and deletes the committed offsets of a group, for the tools for consumer, share and streams groups.
+
+pub mod delete;
+pub mod reset;
+mod time;
+
+use crate::exit::ToolExit;
+use crate::java_exceptions;
+use ottla_client::client::failure::Failure;
+use std::fmt::Display;
+
+/// Why a step has failed.
+pub enum OffsetsError {
+    /// The command line is wrong.
+    Usage(ToolExit),
+    /// Anything else. Each tool reports the reason in its own words, and with its own exit code.
+    Failed(String),
+}
+
+impl OffsetsError {
+    /// `failed` is how the tool reports a reason.
+    pub fn into_ended(self, failed: fn(String) -> ToolExit) -> ToolExit {
+        match self {
+            OffsetsError::Usage(ended) => ended,
+            OffsetsError::Failed(reason) => failed(reason),
+        }
+    }
+}
+
+impl From<ToolExit> for OffsetsError {
+    fn from(ended: ToolExit) -> OffsetsError {
+        OffsetsError::Usage(ended)
+    }
+}
+
+/// Formats an error that does not end the tool.
+pub fn error(text: impl Display) -> String {
+    format!("\nError: {text}")
+}
+
+fn failed(reason: impl Display) -> OffsetsError {
+    OffsetsError::Failed(reason.to_string())
+}
+
+/// For failures that Kafka's tools print as the cause of an `ExecutionException`.
+fn wrapped(failure: Failure) -> OffsetsError {
+    failed(java_exceptions::wrapped(&failure))
+}

@@ -1,0 +1,160 @@
+//! What `kafka-share-groups` and `kafka-streams-groups` have in common: how they connect, list and select groups, and some
+//! checks of their options.
+
+use crate::exit::ToolExit;
+use crate::options::Options;
+use crate::table::widest;
+use crate::{admin, complain, java_exceptions, java_order, missing_config, say};
+use ottla_client::client::Client;
+use ottla_client::client::failure::Failure;
+use ottla_messages::list_groups_response::ListedGroup;
+use std::time::Duration;
+
+pub const ACTIONS: [&str; 5] = ["list", "describe", "reset-offsets", "delete", "delete-offsets"];
+
+/// A tool for groups of one type.
+pub struct GroupTool {
+    /// The type, as ListGroups names it.
+    pub group_type: &'static str,
+    /// States that such a group may be in.
+    pub states: &'static [&'static str],
+    /// Ends the tool with this reason.
+    pub failed: fn(String) -> ToolExit,
+}
+
+impl GroupTool {
+    pub fn connect(&self, options: &Options) -> Result<Client, ToolExit> {
+        if let Some(file) = missing_config(options)? {
+            return Err((self.failed)(format!("java.nio.file.NoSuchFileException: {file}")));
+        }
+        let mut client = admin(options).map_err(|ended| {
+            let text = ended.into_text();
+            let (text, reason) = text.split_once('\n').unwrap_or((&text, ""));
+            complain(reason);
+            (self.failed)(text.to_owned())
+        })?;
+        let timeout = options.parsed("timeout");
+        let timeout = timeout.map_err(|ended| options.usage(ended.into_text()))?;
+        client.set_timeout(Duration::from_millis(timeout.unwrap_or(30_000)));
+        Ok(client)
+    }
+
+    /// Prints the ids of the groups. `--state` adds a column, and also filters if it has a value.
+    pub async fn list(&self, client: &mut Client, options: &Options) -> Result<(), ToolExit> {
+        if !options.has("state") {
+            self.groups(client).await?.iter().for_each(|group| say(&group.group_id));
+            return Ok(());
+        }
+        let list = options.text("state")?.unwrap_or_default();
+        let find = |name: &str| {
+            self.states
+                .iter()
+                .copied()
+                .find(|state| state.eq_ignore_ascii_case(name.trim()))
+        };
+        let states: Option<Vec<&str>> = list.split_terminator(',').map(find).collect();
+        let states = states.ok_or_else(|| {
+            let valid = self.states.join(", ");
+            options.usage(format_args!("Invalid state list '{list}'. Valid states are: {valid}"))
+        })?;
+        let groups = self.groups_in(client, &states).await;
+        let groups = groups.map_err(|failure| (self.failed)(java_exceptions::exception(&failure)))?;
+        let width = widest(groups.iter().map(|group| group.group_id.as_str()));
+        say(format_args!("{:<width$} STATE", "GROUP"));
+        for group in &groups {
+            say(format_args!(
+                "{:<width$} {}",
+                group.group_id.as_str(),
+                group.group_state
+            ));
+        }
+        Ok(())
+    }
+
+    /// Fetches all groups of the type.
+    pub async fn groups(&self, client: &mut Client) -> Result<Vec<ListedGroup>, ToolExit> {
+        let groups = self.groups_in(client, &[]).await;
+        groups.map_err(|failure| (self.failed)(java_exceptions::wrapped(&failure)))
+    }
+
+    /// Fetches groups in the order in which Kafka's client returns them.
+    async fn groups_in(&self, client: &mut Client, states: &[&str]) -> Result<Vec<ListedGroup>, Failure> {
+        let mut groups: Vec<ListedGroup> = client.groups(states, &[self.group_type]).await?.into_values().collect();
+        java_order::sort(&mut groups, java_order::DEFAULT_CAPACITY, |group| &group.group_id);
+        Ok(groups)
+    }
+
+    /// Returns the groups that `--group` or `--all-groups` selects.
+    pub async fn meant(&self, client: &mut Client, options: &Options) -> Result<Vec<String>, ToolExit> {
+        if !options.has("all-groups") {
+            return Ok(options.texts("group").into_iter().map(str::to_owned).collect());
+        }
+        let groups = self.groups(client).await?;
+        Ok(groups.into_iter().map(|group| group.group_id.into()).collect())
+    }
+
+    /// Like `meant`, but each group once, and in the order of a Java hash map.
+    pub async fn each_meant(&self, client: &mut Client, options: &Options) -> Result<Vec<String>, ToolExit> {
+        let mut groups = self.meant(client, options).await?;
+        groups.sort_unstable();
+        groups.dedup();
+        java_order::sort(&mut groups, java_order::DEFAULT_CAPACITY, |id| id);
+        Ok(groups)
+    }
+}
+
+/// Formats ids like `'a', 'b'`.
+pub fn quoted<'a>(ids: impl Iterator<Item = &'a String>) -> String {
+    ids.map(|id| format!("'{id}'")).collect::<Vec<_>>().join(", ")
+}
+
+/// How many of these options are given.
+pub fn count(options: &Options, names: &[&str]) -> usize {
+    names.iter().filter(|name| options.has(name)).count()
+}
+
+pub fn refuse_if(options: &Options, is_wrong: bool, message: &str) -> Result<(), ToolExit> {
+    if is_wrong { Err(options.usage(message)) } else { Ok(()) }
+}
+
+/// Reports options that are given without the option they belong to.
+pub fn check_available(options: &Options) -> Result<(), ToolExit> {
+    let belongs = |option: &str| options.has("describe") || option == "state" && options.has("list");
+    let given = ["state", "members", "offsets", "verbose"].into_iter();
+    let lost: Vec<&str> = given.filter(|option| options.has(option) && !belongs(option)).collect();
+    if lost.is_empty() {
+        return Ok(());
+    }
+    let lost = lost.join(", ");
+    Err(ToolExit::failed(format!(
+        "Option(s) [{lost}] are unavailable given other options on the command line"
+    )))
+}
+
+/// If this action is given, it needs groups.
+pub fn check_scope(options: &Options, action: &str) -> Result<(), ToolExit> {
+    let is_missing = options.has(action) && count(options, &["group", "all-groups"]) == 0;
+    let message = format!("Option [{action}] takes one of these options: [all-groups], [group]");
+    refuse_if(options, is_missing, &message)
+}
+
+pub fn check_describe(options: &Options) -> Result<(), ToolExit> {
+    if !options.has("describe") {
+        return Ok(());
+    }
+    check_scope(options, "describe")?;
+    let reports = count(options, &["members", "offsets", "state"]);
+    let message = "Option [describe] takes at most one of these options: [members], [offsets], [state]";
+    refuse_if(options, reports > 1, message)?;
+    let message = "Option [describe] does not take a value for [state]";
+    refuse_if(options, options.text("state")?.is_some(), message)
+}
+
+/// A reset needs either `--dry-run` or `--execute`.
+pub fn check_reset_mode(options: &Options) -> Result<(), ToolExit> {
+    match count(options, &["dry-run", "execute"]) {
+        0 => Err(options.usage("Option [reset-offsets] takes the option: [execute] or [dry-run]")),
+        1 => Ok(()),
+        _ => Err(options.usage("Option [reset-offsets] only accepts one of [execute] and [dry-run]")),
+    }
+}

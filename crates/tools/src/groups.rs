@@ -1,0 +1,111 @@
+//! `kafka-groups`: lists groups of all types.
+//!
+//! Unlike `kafka-consumer-groups`, it also shows share groups, streams groups, and classic groups of other protocols
+//! such as Kafka Connect's.
+
+use crate::exit::ToolExit;
+use crate::options::Options;
+use crate::{admin, java_order, missing_config, say};
+use ottla_messages::list_groups_response::ListedGroup;
+
+const PURPOSE: &str = "This tool helps to list groups of all types.";
+/// The group types, spelled as the tool prints them.
+const TYPES: [&str; 4] = ["Classic", "Consumer", "Share", "Streams"];
+
+pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
+    let help = include_str!("help/groups.txt");
+    let options = Options::parse(help, &arguments).map_err(|ended| {
+        let text = ended.into_text();
+        ToolExit::failed(format!("{text}\n{}", help.trim_end_matches('\n')))
+    })?;
+    options.help_or_version(PURPOSE)?;
+    if !options.has("list") {
+        return Err(options.usage("Command must include exactly one action: --list."));
+    }
+    let wanted = GroupFilter::read(&options)?;
+    options.exclude("consumer", &["group-type", "protocol", "share", "streams"])?;
+    options.exclude("share", &["consumer", "group-type", "protocol", "streams"])?;
+    options.exclude("streams", &["consumer", "group-type", "protocol", "share"])?;
+    let failed = |reason: String| ToolExit::failed_openly(format!("Error while executing groups command : {reason}"));
+    if let Some(file) = missing_config(&options)? {
+        return Err(ToolExit::failed(file));
+    }
+    let mut client = admin(&options).map_err(|ended| failed(ended.into_text()))?;
+    let groups = client
+        .groups(&[], &[])
+        .await
+        .map_err(|failure| failed(failure.to_string()))?;
+    let mut groups: Vec<ListedGroup> = groups.into_values().filter(|group| wanted.includes(group)).collect();
+    java_order::sort(&mut groups, java_order::DEFAULT_CAPACITY, |group| &group.group_id);
+    let lines = groups
+        .iter()
+        .map(|group| [group.group_id.as_str(), type_of(group), &group.protocol_type]);
+    let width = lines
+        .clone()
+        .flatten()
+        .map(|cell| cell.chars().count())
+        .max()
+        .unwrap_or(0)
+        .max(20);
+    for [id, kind, protocol] in std::iter::once(["GROUP", "TYPE", "PROTOCOL"]).chain(lines) {
+        say(format_args!("{id:<width$} {kind:<width$} {protocol:<width$}"));
+    }
+    Ok(())
+}
+
+/// Returns the type of a group as the tools print it. Brokers may spell it in another case.
+pub fn type_of(group: &ListedGroup) -> &'static str {
+    let known = |kind: &&str| kind.eq_ignore_ascii_case(&group.group_type);
+    match TYPES.into_iter().find(known) {
+        Some(kind) => kind,
+        None if group.group_type.is_empty() => "",
+        None => "Unknown",
+    }
+}
+
+/// Selects the groups to print.
+struct GroupFilter<'a> {
+    /// The value of `--group-type`, spelled as in `TYPES`.
+    kind: Option<&'static str>,
+    protocol: Option<&'a str>,
+    /// Whether `--consumer` is given. It selects consumer groups of both protocols, and groups that only store offsets.
+    consumer: bool,
+    share: bool,
+    streams: bool,
+}
+
+impl GroupFilter<'_> {
+    fn read(options: &Options) -> Result<GroupFilter<'_>, ToolExit> {
+        let kind = match options.text("group-type")? {
+            None => None,
+            Some(name) => {
+                let kind = TYPES.into_iter().find(|kind| kind.eq_ignore_ascii_case(name));
+                Some(kind.ok_or_else(|| ToolExit::failed("--group-type must be a valid group type."))?)
+            }
+        };
+        Ok(GroupFilter {
+            kind,
+            protocol: options.text("protocol")?,
+            consumer: options.has("consumer"),
+            share: options.has("share"),
+            streams: options.has("streams"),
+        })
+    }
+
+    /// Whether a group is printed. If both `--group-type` and `--protocol` are given, both must match.
+    fn includes(&self, group: &ListedGroup) -> bool {
+        let protocol = group.protocol_type.as_str();
+        let is = |kind: &str| type_of(group) == kind;
+        if self.kind.is_some() || self.protocol.is_some() {
+            self.kind.is_none_or(is) && self.protocol.is_none_or(|wanted| wanted == protocol)
+        } else if self.consumer {
+            protocol == "consumer" || protocol.is_empty() || is("Consumer")
+        } else if self.share {
+            is("Share")
+        } else if self.streams {
+            is("Streams")
+        } else {
+            true
+        }
+    }
+}

@@ -1,0 +1,117 @@
+//! `kafka-log-dirs`: prints the contents of the brokers' log dirs as JSON.
+//!
+//! Each broker is asked for all of its replicas; `--topic-list` only filters the output. The JSON is the last line,
+//! after two lines of progress.
+
+use crate::exit::ToolExit;
+use crate::options::Options;
+use crate::{admin, java_exceptions, java_order, say};
+use ottla_client::client::To;
+use ottla_client::client::failure::Failure;
+use ottla_client::client::partitions::TopicPartition;
+use ottla_messages::describe_log_dirs_request::DescribeLogDirsRequest;
+use ottla_messages::describe_log_dirs_response::{
+    DescribeLogDirsPartition, DescribeLogDirsResponse, DescribeLogDirsResult,
+};
+use ottla_text::json::Json;
+use ottla_types::NodeId;
+use std::collections::BTreeSet;
+
+const PURPOSE: &str = "This tool helps to query log directory usage on the specified brokers.";
+
+pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
+    let options = Options::parse(include_str!("help/log-dirs.txt"), &arguments)?;
+    options.help_or_version(PURPOSE)?;
+    options.require(&["bootstrap-server", "describe"])?;
+    let mut client = admin(&options)?;
+    let entries = |option| -> Result<_, ToolExit> {
+        Ok(options
+            .text(option)?
+            .unwrap_or_default()
+            .split(',')
+            .filter(|entry| !entry.is_empty()))
+    };
+    let topics: BTreeSet<&str> = entries("topic-list")?.collect();
+    let thrown = |failure: Failure| ToolExit::failed(java_exceptions::exception(&failure));
+    let known = client.brokers("listNodes").await.map_err(thrown)?;
+    let known: BTreeSet<NodeId> = known.into_iter().map(|(id, _)| id).collect();
+    let asked: Result<BTreeSet<NodeId>, ToolExit> = entries("broker-list")?
+        .map(|id| {
+            id.parse()
+                .map_err(|_| ToolExit::failed(format!("For input string: \"{id}\"")))
+        })
+        .collect();
+    let asked = asked?;
+    let missing: BTreeSet<NodeId> = asked.difference(&known).copied().collect();
+    if !missing.is_empty() {
+        return Err(ToolExit::failed(format!(
+            "ERROR: The given brokers do not exist from --broker-list: {}. Current existent brokers: {}",
+            listed(&missing),
+            listed(&known)
+        )));
+    }
+    let brokers = if asked.is_empty() { known } else { asked };
+    say("Querying brokers for log directories information");
+    let mut described = Vec::with_capacity(brokers.len());
+    for broker in &brokers {
+        let all = DescribeLogDirsRequest {
+            topics: None,
+            ..DescribeLogDirsRequest::default()
+        };
+        let answer: Result<DescribeLogDirsResponse, Failure> =
+            client.ask("describeLogDirs", To::Node(*broker), &all).await;
+        let answer = answer.map_err(thrown)?;
+        Failure::check(answer.error_code, None).map_err(thrown)?;
+        described.push(Json::Object(vec![
+            ("broker".to_owned(), Json::number(broker)),
+            ("logDirs".to_owned(), dirs(answer.results, &topics)),
+        ]));
+    }
+    say(format_args!(
+        "Received log directory information from brokers {}",
+        listed(&brokers)
+    ));
+    say(Json::Object(vec![
+        ("brokers".to_owned(), Json::List(described)),
+        ("version".to_owned(), Json::number(1)),
+    ]));
+    Ok(())
+}
+
+fn listed(brokers: &BTreeSet<NodeId>) -> String {
+    brokers.iter().map(NodeId::to_string).collect::<Vec<_>>().join(",")
+}
+
+/// Converts the log dirs of one broker to JSON. Only replicas of `topics` are listed, or all if that set is empty.
+fn dirs(mut dirs: Vec<DescribeLogDirsResult>, topics: &BTreeSet<&str>) -> Json {
+    java_order::sort(&mut dirs, java_order::DEFAULT_CAPACITY, |dir| &dir.log_dir);
+    let dirs = dirs.into_iter().map(|dir| {
+        let error = Failure::check(dir.error_code, None).err();
+        let error = error.map_or(Json::Null, |failure| Json::text(java_exceptions::class(failure.code)));
+        let wanted = dir
+            .topics
+            .into_iter()
+            .filter(|topic| topics.is_empty() || topics.contains(topic.name.as_str()));
+        let replicas = wanted.flat_map(|topic| {
+            let name = topic.name;
+            let partitions = topic.partitions.into_iter();
+            partitions.map(move |replica| (TopicPartition::new(name.as_str(), replica.partition_index), replica))
+        });
+        let mut replicas: Vec<(TopicPartition, DescribeLogDirsPartition)> = replicas.collect();
+        java_order::sort_partitions(&mut replicas, |(partition, _)| partition);
+        let replicas = replicas.into_iter().map(|(partition, replica)| {
+            Json::Object(vec![
+                ("partition".to_owned(), Json::text(partition.to_string())),
+                ("size".to_owned(), Json::number(replica.partition_size)),
+                ("offsetLag".to_owned(), Json::number(replica.offset_lag)),
+                ("isFuture".to_owned(), Json::Bool(replica.is_future_key)),
+            ])
+        });
+        Json::Object(vec![
+            ("partitions".to_owned(), Json::List(replicas.collect())),
+            ("error".to_owned(), error),
+            ("logDir".to_owned(), Json::text(dir.log_dir)),
+        ])
+    });
+    Json::List(dirs.collect())
+}

@@ -1,0 +1,167 @@
+//! The log dirs of replicas: where each replica is, and where it is being moved to.
+//!
+//! While a replica moves within a broker, it exists twice: the current log serves requests, and a future log in the
+//! other log dir catches up and then replaces it.
+
+use crate::reassign_partitions::plan::{Assignment, Dirs};
+use crate::reassign_partitions::{ReassignmentError, Replica, joined, plural};
+use crate::say;
+use ottla_client::client::failure::Failure;
+use ottla_client::client::partitions::{TopicPartition, by_topic};
+use ottla_client::client::{Client, To};
+use ottla_messages::alter_replica_log_dirs_request::{
+    AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,
+};
+use ottla_messages::alter_replica_log_dirs_response::AlterReplicaLogDirsResponse;
+use ottla_messages::describe_log_dirs_request::{DescribableLogDirTopic, DescribeLogDirsRequest};
+use ottla_messages::describe_log_dirs_response::DescribeLogDirsResponse;
+use ottla_system::Instant;
+use ottla_types::ErrorCode;
+use ottla_types::NodeId;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use tokio::time::sleep;
+
+/// Pause between attempts. A replica cannot change its log dir until it has been copied to its new broker.
+const BETWEEN: Duration = Duration::from_millis(100);
+
+/// The log dir of a replica, and the one that it is being copied to.
+#[derive(Default)]
+pub struct ReplicaDirs {
+    /// `None` if the replica is in none of the broker's online log dirs.
+    pub current: Option<String>,
+    /// `None` if no move is under way.
+    pub future: Option<String>,
+    /// Size of the log in `current`, in bytes.
+    pub size: u64,
+    /// Size of the log in `future`, in bytes.
+    pub future_size: u64,
+}
+
+/// Asks the brokers for the log dirs of replicas. Every replica that is asked for is in the result, even if its broker
+/// does not have it.
+pub async fn places(
+    client: &mut Client,
+    replicas: impl Iterator<Item = &Replica>,
+) -> Result<BTreeMap<Replica, ReplicaDirs>, Failure> {
+    let mut places: BTreeMap<Replica, ReplicaDirs> = replicas
+        .map(|replica| (replica.clone(), ReplicaDirs::default()))
+        .collect();
+    let brokers: BTreeSet<NodeId> = places.keys().map(|replica| replica.broker).collect();
+    for broker in brokers {
+        let own = places.keys().filter(|replica| replica.broker == broker);
+        let topics = by_topic(own.map(|replica| (&replica.partition, ())));
+        let topics = topics.into_iter().map(|(topic, partitions)| DescribableLogDirTopic {
+            topic: topic.into(),
+            partitions: partitions.into_iter().map(|(index, ())| index).collect(),
+        });
+        let request = DescribeLogDirsRequest {
+            ottla_include_integrity: false,
+            topics: Some(topics.collect()),
+        };
+        let answer: DescribeLogDirsResponse = client.ask("describeReplicaLogDirs", To::Node(broker), &request).await?;
+        Failure::check(answer.error_code, None)?;
+        for dir in answer.results.iter().filter(|dir| dir.error_code == 0) {
+            for topic in &dir.topics {
+                for found in &topic.partitions {
+                    let partition = TopicPartition::new(topic.name.as_str(), found.partition_index);
+                    let place = places.entry(Replica { broker, partition }).or_default();
+                    let path = Some(dir.log_dir.to_string());
+                    let size = u64::try_from(found.partition_size).unwrap_or(0);
+                    if found.is_future_key {
+                        (place.future, place.future_size) = (path, size)
+                    } else {
+                        (place.current, place.size) = (path, size)
+                    }
+                }
+            }
+        }
+    }
+    Ok(places)
+}
+
+/// Returns the log dirs of all replicas, except of those on brokers that are down.
+pub async fn current(client: &mut Client, assignment: &Assignment) -> Result<Dirs, Failure> {
+    let live = client.brokers("describeReplicaLogDirs").await?;
+    let replicas = assignment.iter().flat_map(|(partition, brokers)| {
+        let replica = |broker: &NodeId| Replica {
+            broker: *broker,
+            partition: partition.clone(),
+        };
+        let is_live = |broker: &&NodeId| live.iter().any(|(id, _)| id == *broker);
+        brokers.iter().filter(is_live).map(replica)
+    });
+    let replicas: Vec<Replica> = replicas.collect();
+    let places = places(client, replicas.iter()).await?;
+    Ok(places
+        .into_iter()
+        .filter_map(|(replica, place)| Some((replica, place.current?)))
+        .collect())
+}
+
+/// Moves replicas to other log dirs. Retries for replicas that are not on their broker yet, until the time limit.
+pub async fn move_replicas(client: &mut Client, mut pending: Dirs, timeout: Duration) -> Result<(), ReassignmentError> {
+    let until = Instant::now() + timeout;
+    loop {
+        for replica in start(client, &pending).await? {
+            let Some(dir) = pending.remove(&replica) else {
+                continue;
+            };
+            let Replica { broker, partition } = replica;
+            say(format_args!(
+                "Successfully started moving log directory to {dir} for replica {partition} with broker {broker} "
+            ));
+        }
+        if pending.is_empty() {
+            return Ok(());
+        }
+        if Instant::now() >= until {
+            return Err(ReassignmentError::Told(format!(
+                "Timed out before log directory move{} could be started for: {}",
+                plural(pending.len()),
+                joined(pending.keys())
+            )));
+        }
+        sleep(BETWEEN).await;
+    }
+}
+
+/// Starts moves between log dirs. Returns the replicas that are moving now.
+async fn start(client: &mut Client, wanted: &Dirs) -> Result<BTreeSet<Replica>, ReassignmentError> {
+    let mut started = BTreeSet::new();
+    let brokers: BTreeSet<NodeId> = wanted.keys().map(|replica| replica.broker).collect();
+    for broker in brokers {
+        let mut dirs: BTreeMap<&str, Vec<&TopicPartition>> = BTreeMap::new();
+        for (replica, dir) in wanted.iter().filter(|(replica, _)| replica.broker == broker) {
+            dirs.entry(dir).or_default().push(&replica.partition);
+        }
+        let dirs = dirs.into_iter().map(|(path, partitions)| {
+            let topics = by_topic(partitions.into_iter().map(|partition| (partition, ())));
+            let topics = topics.into_iter().map(|(name, partitions)| AlterReplicaLogDirTopic {
+                name: name.into(),
+                partitions: partitions.into_iter().map(|(index, ())| index).collect(),
+            });
+            AlterReplicaLogDir {
+                path: path.into(),
+                topics: topics.collect(),
+            }
+        });
+        let request = AlterReplicaLogDirsRequest { dirs: dirs.collect() };
+        let answer: AlterReplicaLogDirsResponse = client.ask("alterReplicaLogDirs", To::Node(broker), &request).await?;
+        for topic in answer.results {
+            for result in topic.partitions {
+                let partition = TopicPartition::new(topic.topic_name.as_str(), result.partition_index);
+                let replica = Replica { broker, partition };
+                match ErrorCode::from_code(result.error_code) {
+                    ErrorCode::None => {
+                        started.insert(replica);
+                    }
+                    // The replica is not on this broker yet. The caller tries again.
+                    ErrorCode::ReplicaNotAvailable => {}
+                    _ => return Err(ReassignmentError::Error(format!("Failed to alter dir for {replica}"))),
+                }
+            }
+        }
+    }
+    Ok(started)
+}

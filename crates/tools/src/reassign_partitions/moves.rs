@@ -1,0 +1,131 @@
+//! The replicas of partitions, and the reassignments that are under way.
+
+use crate::reassign_partitions::joined;
+use crate::reassign_partitions::plan::Assignment;
+use ottla_client::client::failure::Failure;
+use ottla_client::client::partitions::{TopicPartition, by_topic};
+use ottla_client::client::{Client, To};
+use ottla_messages::alter_partition_reassignments_request::{
+    AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
+};
+use ottla_messages::alter_partition_reassignments_response::AlterPartitionReassignmentsResponse;
+use ottla_messages::list_partition_reassignments_request::ListPartitionReassignmentsRequest;
+use ottla_messages::list_partition_reassignments_response::{
+    ListPartitionReassignmentsResponse, OngoingPartitionReassignment,
+};
+use ottla_types::ErrorCode;
+use ottla_types::NodeId;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Reassignments that are under way.
+pub type Moves = BTreeMap<TopicPartition, OngoingPartitionReassignment>;
+
+/// Fetches all reassignments that are under way.
+pub async fn current(client: &mut Client) -> Result<Moves, Failure> {
+    let all = ListPartitionReassignmentsRequest::default();
+    let answer: ListPartitionReassignmentsResponse = client.ask("listPartitionReassignments", To::Anyone, &all).await?;
+    Failure::check(answer.error_code, answer.error_message.as_deref())?;
+    let topics = answer.topics.into_iter().flat_map(|topic| {
+        let name = topic.name;
+        let partitions = topic.partitions.into_iter();
+        partitions.map(move |partition| (TopicPartition::new(name.as_str(), partition.partition_index), partition))
+    });
+    Ok(topics.collect())
+}
+
+/// Returns the text of `--list`.
+pub async fn listed(client: &mut Client) -> Result<String, Failure> {
+    let moves = current(client).await?;
+    if moves.is_empty() {
+        return Ok("No partition reassignments found.".to_owned());
+    }
+    let lines = moves.iter().map(|(partition, moving)| {
+        let changing = |what: &str, replicas: &[NodeId]| {
+            if replicas.is_empty() {
+                String::new()
+            } else {
+                format!(" {what}: {}.", joined(replicas))
+            }
+        };
+        format!(
+            "\n{partition}: replicas: {}.{}{}",
+            joined(&moving.replicas),
+            changing("adding", &moving.adding_replicas),
+            changing("removing", &moving.removing_replicas)
+        )
+    });
+    Ok(format!("Current partition reassignments:{}", lines.collect::<String>()))
+}
+
+/// The replicas of all partitions of these topics.
+pub async fn replicas(client: &mut Client, topics: &BTreeSet<&str>) -> Result<Assignment, Failure> {
+    let mut found = Assignment::new();
+    if topics.is_empty() {
+        return Ok(found);
+    }
+    for topic in client.topics("describeTopics", Some(topics)).await?.topics {
+        let name = topic.name.unwrap_or_default();
+        let missing = format!("Topic {name} not found.");
+        let unknown = topic.error_code == ErrorCode::UnknownTopicOrPartition.code();
+        Failure::check(topic.error_code, unknown.then_some(missing.as_str()))?;
+        found.extend(topic.partitions.into_iter().map(|partition| {
+            (
+                TopicPartition::new(name.as_str(), partition.partition_index),
+                partition.replica_nodes,
+            )
+        }));
+    }
+    Ok(found)
+}
+
+/// Starts reassignments; an entry with `None` cancels one. Returns the partitions that were refused. If the response
+/// has an error for the whole request, all partitions get that error.
+pub async fn alter(
+    client: &mut Client,
+    wanted: &BTreeMap<TopicPartition, Option<Vec<NodeId>>>,
+    allow_replication_factor_change: bool,
+) -> Result<BTreeMap<TopicPartition, Failure>, Failure> {
+    let topics = by_topic(wanted).into_iter().map(|(name, partitions)| {
+        let partitions = partitions
+            .into_iter()
+            .map(|(partition_index, replicas)| ReassignablePartition {
+                partition_index,
+                replicas: replicas.clone(),
+            });
+        ReassignableTopic {
+            name: name.into(),
+            partitions: partitions.collect(),
+        }
+    });
+    let request = AlterPartitionReassignmentsRequest {
+        allow_replication_factor_change,
+        topics: topics.collect(),
+        ..AlterPartitionReassignmentsRequest::default()
+    };
+    let answer: AlterPartitionReassignmentsResponse =
+        client.ask("alterPartitionReassignments", To::Anyone, &request).await?;
+    let whole = Failure::check(answer.error_code, answer.error_message.as_deref());
+    let mut refused = BTreeMap::new();
+    if let Err(failure) = whole {
+        refused.extend(wanted.keys().map(|partition| (partition.clone(), failure.clone())));
+    }
+    for topic in answer.responses {
+        for partition in topic.partitions {
+            if let Err(failure) = Failure::check(partition.error_code, partition.error_message.as_deref()) {
+                refused.insert(
+                    TopicPartition::new(topic.name.as_str(), partition.partition_index),
+                    failure,
+                );
+            }
+        }
+    }
+    Ok(refused)
+}
+
+/// Formats errors, each on a line of its own.
+pub fn lines(refused: &BTreeMap<TopicPartition, Failure>) -> String {
+    refused
+        .iter()
+        .map(|(partition, failure)| format!("\n{partition}: {failure}"))
+        .collect()
+}

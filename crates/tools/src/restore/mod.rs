@@ -1,0 +1,129 @@
+//! `ottla restore`: brings the tiered records of a topic into a cluster, at the same offsets. It only reads the store.
+//!
+//! `source` decides what is restored, and `topic` creates the topic. `partition` checks what each partition has,
+//! and sends the rest. The tool keeps no state, so running it again resumes. `requests` has the calls to the leaders.
+
+mod partition;
+mod requests;
+mod source;
+mod topic;
+
+use crate::exit::ToolExit;
+use crate::{Bootstrap, connect, run_to_end, say};
+use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
+use ottla_client::client::partitions::TopicPartition;
+use ottla_tier::store::StoreError;
+use ottla_types::{Offset, PartitionId};
+use partition::PartitionRestore;
+use std::ffi::OsString;
+use std::ops::Range;
+use std::process::ExitCode;
+
+pub const NAME: &str = "restore";
+
+pub fn command() -> Command {
+    let option = |name: &'static str, value: &'static str, help: &'static str| {
+        Arg::new(name).long(name).value_name(value).help(help)
+    };
+    Command::new(NAME)
+        .bin_name("ottla restore")
+        .about("Bring a topic back from tiered storage, at the same offsets")
+        .args([
+            option("bootstrap-server", "HOST:PORT,...", "Brokers to connect to").required(true),
+            option(
+                "command-config",
+                "FILE",
+                "Client properties, such as those for TLS and SASL",
+            ),
+            option("from", "URL", "The store: file:///PATH or s3://BUCKET/PREFIX").required(true),
+            option("topic", "NAME", "The topic in the store").required(true),
+            option("topic-id", "ID", "Its id, if the store has several topics of that name").allow_hyphen_values(true),
+            option("new-name", "NAME", "Restore it under this name"),
+            option("partitions", "N", "Number of partitions [default: as in the store]")
+                .value_parser(value_parser!(i32).range(1..)),
+            option("replication-factor", "N", "Number of replicas [default: the cluster's]")
+                .value_parser(value_parser!(i16).range(1..)),
+            option("config", "KEY=VALUE", "A config of the new topic; can be repeated")
+                .value_parser(parse_config)
+                .action(ArgAction::Append),
+            option(
+                "offsets",
+                "PARTITION:FIRST-LAST",
+                "Limit a partition, as in 0:500- or 0:-99; can be repeated",
+            )
+            .value_parser(|text: &str| parse_offsets(text).ok_or("expected PARTITION:FIRST-LAST"))
+            .action(ArgAction::Append),
+        ])
+}
+
+fn parse_config(text: &str) -> Result<(String, String), &'static str> {
+    let (key, value) = text.split_once('=').ok_or("expected KEY=VALUE")?;
+    Ok((key.into(), value.into()))
+}
+
+fn parse_offsets(text: &str) -> Option<(PartitionId, Range<Offset>)> {
+    let (partition, offsets) = text.split_once(':')?;
+    let (first, last) = offsets.split_once('-')?;
+    let offset = |text: &str, default| text.parse().ok().or(text.is_empty().then_some(default));
+    let offsets = offset(first, 0)?..offset(last, Offset::MAX)?.saturating_add(1);
+    (!offsets.is_empty()).then_some((partition.parse().ok()?, offsets))
+}
+
+/// `arguments` begin with the name of this command.
+pub fn run(arguments: &[OsString]) -> ExitCode {
+    run_to_end(restore(&command().get_matches_from(arguments)))
+}
+
+async fn restore(options: &ArgMatches) -> Result<(), ToolExit> {
+    let servers = text(options, "bootstrap-server").unwrap_or_default();
+    let client = &mut connect(&Bootstrap::Brokers(servers), text(options, "command-config"))?;
+    let name = text(options, "new-name").or(text(options, "topic")).unwrap_or_default();
+    requests::check_support(client, name).await?;
+    let existing = topic::find(client, name).await?;
+    let source = source::find(options, existing.as_ref().map(|topic| topic.topic_id)).await?;
+    let histories = source::histories(&source, options).await?;
+
+    let needed = histories.keys().last().map_or(0, |last| last.saturating_add(1));
+    let count = existing.as_ref().map(|topic| topic.partitions.len() as i32);
+    let count = count.or(options.get_one("partitions").copied()).unwrap_or(needed);
+    if count < needed {
+        return Err(ToolExit::failed(format!(
+            "The topic {name} needs at least {needed} partitions, not {count}."
+        )));
+    }
+    if existing.is_none() {
+        topic::create(client, name, count, options).await?;
+    }
+    // All partitions are checked before any is written.
+    let mut restores = Vec::new();
+    for index in 0..count {
+        let restore = PartitionRestore {
+            target: TopicPartition::new(name, index),
+            storage: &source.storage,
+            pieces: histories.get(&index).map_or(&[], Vec::as_slice),
+        };
+        restores.push((restore.resume_offset(client).await?, restore));
+    }
+    if existing.is_some() {
+        topic::check_configs(client, name, options).await?;
+    }
+    for (from, restore) in restores {
+        restore.run(client, from).await?;
+    }
+    say(format!("Restored topic {name}."));
+    Ok(())
+}
+
+fn text<'a>(options: &'a ArgMatches, name: &str) -> Option<&'a str> {
+    options.get_one::<String>(name).map(String::as_str)
+}
+
+impl From<StoreError> for ToolExit {
+    fn from(error: StoreError) -> ToolExit {
+        let advice = match error {
+            StoreError::Unavailable(_) => "Running the command again resumes the restore.",
+            _ => "To restore only what is before or after it, use --offsets PARTITION:FIRST-LAST.",
+        };
+        ToolExit::failed(format!("Cannot read the store: {error}.\n{advice}"))
+    }
+}

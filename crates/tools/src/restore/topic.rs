@@ -1,0 +1,125 @@
+//! Creates the topic, or checks that an existing one would keep the records.
+
+use crate::exit::ToolExit;
+use crate::{say, topic_configs};
+use clap::ArgMatches;
+use ottla_client::client::failure::Failure;
+use ottla_client::client::{Client, To};
+use ottla_messages::create_topics_request::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
+use ottla_messages::create_topics_response::CreateTopicsResponse;
+use ottla_messages::metadata_response::MetadataResponseTopic;
+use ottla_types::ErrorCode;
+use std::collections::BTreeMap;
+
+/// The records keep their timestamps, so the cluster's defaults might delete them at once.
+const KEEP_ALL: [(&str, &str); 3] = [
+    ("cleanup.policy", "delete"),
+    ("retention.bytes", "-1"),
+    ("retention.ms", "-1"),
+];
+/// Without a local limit, endless retention would also apply to the brokers' disks.
+const LOCAL_RETENTION_MS: u64 = 24 * 3_600_000;
+
+type Configs = BTreeMap<String, String>;
+
+pub async fn find(client: &mut Client, name: &str) -> Result<Option<MetadataResponseTopic>, Failure> {
+    let topic = client
+        .topics("describeTopics", Some(&[name].into()))
+        .await?
+        .topics
+        .pop();
+    let topic = topic.filter(|topic| topic.error_code != ErrorCode::UnknownTopicOrPartition.code());
+    topic
+        .map(|topic| Failure::check(topic.error_code, None).map(|()| topic))
+        .transpose()
+}
+
+pub async fn create(client: &mut Client, name: &str, partitions: i32, options: &ArgMatches) -> Result<(), Failure> {
+    let topic = CreatableTopic {
+        name: name.into(),
+        num_partitions: partitions,
+        replication_factor: options.get_one("replication-factor").copied().unwrap_or(-1),
+        ..CreatableTopic::default()
+    };
+    let plain = wanted_configs(options);
+    let local_ms = LOCAL_RETENTION_MS.min(plain["retention.ms"].parse().unwrap_or(u64::MAX));
+    let mut configs = plain.clone();
+    if configs.entry("remote.storage.enable".into()).or_insert("true".into()) == "true" {
+        configs
+            .entry("local.retention.ms".into())
+            .or_insert(local_ms.to_string());
+    }
+    match create_with(client, topic.clone(), &configs).await {
+        Err(failure) if failure.code == ErrorCode::InvalidConfig => {
+            configs = plain;
+            create_with(client, topic, &configs).await?;
+            say(format!(
+                "The topic is not tiered, so it must fit on the brokers' disks. {failure}"
+            ));
+        }
+        created => created?,
+    }
+    let listed = Vec::from_iter(configs.iter().map(|(key, value)| format!("{key}={value}")));
+    say(format!(
+        "Created topic {name} with {partitions} partition(s) and {}.",
+        listed.join(", ")
+    ));
+    if configs["retention.ms"] == "-1" {
+        say("Retention by time is off, because the records keep their timestamps. Set it later with `ottla configs`.");
+    }
+    Ok(())
+}
+
+async fn create_with(client: &mut Client, mut topic: CreatableTopic, configs: &Configs) -> Result<(), Failure> {
+    topic
+        .configs
+        .extend(configs.iter().map(|(key, value)| CreatableTopicConfig {
+            name: key.into(),
+            value: Some(value.into()),
+        }));
+    let request = CreateTopicsRequest {
+        topics: vec![topic],
+        ..CreateTopicsRequest::default()
+    };
+    let answer: CreateTopicsResponse = client.ask("createTopics", To::Anyone, &request).await?;
+    answer
+        .topics
+        .iter()
+        .try_for_each(|topic| Failure::check(topic.error_code, topic.error_message.as_deref()))
+}
+
+pub async fn check_configs(client: &mut Client, name: &str, options: &ArgMatches) -> Result<(), ToolExit> {
+    let wanted = wanted_configs(options);
+    for config in topic_configs::configs(client, &[name])
+        .await?
+        .iter()
+        .flat_map(|topic| &topic.configs)
+    {
+        let (key, value) = (config.name.as_str(), config.value.as_deref().unwrap_or_default());
+        if let Some((_, safe)) = KEEP_ALL.iter().find(|(known, _)| *known == key)
+            && value != *safe
+            && value != wanted[key]
+        {
+            return Err(ToolExit::failed(format!(
+                "The topic {name} has {key}={value}, which may delete restored records at once. Change it to {safe}, \
+                 or confirm it with --config {key}={value}"
+            )));
+        }
+    }
+    say(format!(
+        "The topic {name} exists, and keeps its partitions, replicas and configs."
+    ));
+    Ok(())
+}
+
+fn wanted_configs(options: &ArgMatches) -> Configs {
+    let mut configs = Configs::from(KEEP_ALL.map(|(key, value)| (key.into(), value.into())));
+    configs.extend(
+        options
+            .get_many::<(String, String)>("config")
+            .into_iter()
+            .flatten()
+            .cloned(),
+    );
+    configs
+}

@@ -1,0 +1,37 @@
+//! Reads and checks the configuration file of a node, for a start and for `kafka-storage`.
+
+use crate::config_providers;
+use ottla_config::providers::expand;
+use ottla_config::{BrokerConfig, ConfigError, Properties, properties};
+use ottla_system as system;
+use std::path::Path;
+
+/// Resolves the references to config providers, checks the whole configuration and prints its warnings.
+pub fn checked(given: &Properties) -> Result<BrokerConfig, String> {
+    valid(given).map_err(|error| format!("invalid configuration: {error}"))
+}
+
+/// Like `checked`, but returns the error as Kafka words it.
+pub fn valid(given: &Properties) -> Result<BrokerConfig, ConfigError> {
+    let given = expand(given, config_providers::open)?;
+    let config = BrokerConfig::from_properties(&given)?;
+    let unknown = config.unknown_keys();
+    if !unknown.is_empty() {
+        let names = unknown.join(", ");
+        system::complain(format!(
+            "ottla: warning: unknown configuration keys are ignored: {names}"
+        ));
+    }
+    config
+        .warnings
+        .iter()
+        .for_each(|line| system::complain(format!("ottla: warning: {line}")));
+    Ok(config)
+}
+
+/// Reads a properties file. The error is one line for the user.
+pub fn read(file: &Path) -> Result<Properties, String> {
+    let name = file.display();
+    let bytes = std::fs::read(file).map_err(|error| format!("cannot read {name}: {error}"))?;
+    properties::parse(&String::from_utf8_lossy(&bytes)).map_err(|error| format!("{name}, {error}"))
+}

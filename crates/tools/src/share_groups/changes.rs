@@ -1,0 +1,188 @@
+//! The actions of `kafka-share-groups` that change something: `--delete`, `--reset-offsets` and `--delete-offsets`.
+
+use crate::exit::ToolExit;
+use crate::group_offsets::reset::{NumberOptions, Offsets, check, partitions_of, show, target};
+use crate::group_offsets::{OffsetsError, delete, error};
+use crate::group_tool::quoted;
+use crate::options::Options;
+use crate::share_groups::{TOOL, described, failed, start_offsets};
+use crate::table::widest;
+use crate::{java_exceptions, java_order, say};
+use ottla_client::client::Client;
+use ottla_client::client::coordinators::CoordinatorKey;
+use ottla_client::client::failure::Failure;
+use ottla_client::client::offsets::check_altered;
+use ottla_client::client::partitions::{TopicPartition, by_topic};
+use ottla_messages::alter_share_group_offsets_request::{
+    AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
+};
+use ottla_messages::alter_share_group_offsets_response::AlterShareGroupOffsetsResponse;
+use ottla_messages::delete_share_group_offsets_request::{
+    DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequestTopic,
+};
+use ottla_messages::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponse;
+use ottla_messages::list_groups_response::ListedGroup;
+use ottla_types::ErrorCode;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Deletes the selected groups one by one. A failure is printed, but does not stop the others.
+pub async fn delete_groups(client: &mut Client, options: &Options) -> Result<(), ToolExit> {
+    let listed = TOOL.groups(client).await?;
+    let (mut deleted, mut failures) = (Vec::new(), Vec::new());
+    for id in TOOL.each_meant(client, options).await? {
+        match delete_group(client, &id, &listed).await {
+            Ok(()) => deleted.push(id),
+            Err(reason) => failures.push(format!("* Group '{id}' could not be deleted due to: {reason}")),
+        }
+    }
+    let names = quoted(deleted.iter());
+    if failures.is_empty() {
+        say(format_args!(
+            "Deletion of requested share groups ({names}) was successful."
+        ));
+        return Ok(());
+    }
+    say(error("Deletion of some share groups failed:"));
+    failures.iter().for_each(say);
+    if !deleted.is_empty() {
+        say(format_args!("\nThese share groups were deleted successfully: {names}"));
+    }
+    Ok(())
+}
+
+/// The error is the reason to print.
+async fn delete_group(client: &mut Client, id: &str, listed: &[ListedGroup]) -> Result<(), String> {
+    // DeleteGroups would delete a group of any type.
+    match listed.iter().find(|group| group.group_id == id) {
+        None => Err(format!(
+            "java.lang.IllegalArgumentException: Group '{id}' is not a share group."
+        )),
+        Some(group) if group.group_state != "Empty" => {
+            let class = java_exceptions::class(ErrorCode::NonEmptyGroup);
+            Err(format!("{class}: Share group '{id}' is not EMPTY."))
+        }
+        Some(_) => delete::group(client, id)
+            .await
+            .map_err(|failure| java_exceptions::exception(&failure)),
+    }
+}
+
+/// Computes new start offsets, and stores them with `--execute`. A group that does not exist yet is created.
+pub async fn reset_offsets(client: &mut Client, options: &Options) -> Result<(), ToolExit> {
+    let id = options.text("group")?.unwrap_or_default();
+    match described(client, id).await {
+        Ok(group) if group.group_state != "Empty" => {
+            return Err(ToolExit::failed(format!("Share group '{id}' is not empty.")));
+        }
+        Err(failure) if failure.code != ErrorCode::GroupIdNotFound => {
+            return Err(ToolExit::failed(failure.to_string()));
+        }
+        _ => {}
+    }
+    let ended = |error: OffsetsError| error.into_ended(failed);
+    let refused = |failure: Failure| failed(failure.to_string());
+    let partitions = if options.has("topic") {
+        partitions_of(client, options, options.texts("topic"))
+            .await
+            .map_err(ended)?
+    } else {
+        start_offsets(client, id).await.map_err(refused)?.into_keys().collect()
+    };
+    check(client, &partitions).await.map_err(ended)?;
+    let offsets = target(client, options, id, partitions, NumberOptions::default());
+    let offsets = offsets.await.map_err(ended)?;
+    if options.has("execute") {
+        alter(client, id, &offsets).await.map_err(refused)?;
+    }
+    let mut offsets: Vec<(TopicPartition, i64)> = offsets.into_iter().collect();
+    java_order::sort_partitions(&mut offsets, |(partition, _)| partition);
+    show(&[(id.to_owned(), offsets)]);
+    Ok(())
+}
+
+/// Stores start offsets. The error names the partitions that were refused.
+async fn alter(client: &mut Client, id: &str, offsets: &Offsets) -> Result<(), Failure> {
+    let partition = |(partition_index, offset): (i32, &i64)| AlterShareGroupOffsetsRequestPartition {
+        partition_index,
+        start_offset: *offset,
+    };
+    let topics = by_topic(offsets).into_iter();
+    let topics = topics.map(|(name, partitions)| AlterShareGroupOffsetsRequestTopic {
+        topic_name: name.into(),
+        partitions: partitions.into_iter().map(partition).collect(),
+    });
+    let request = AlterShareGroupOffsetsRequest {
+        group_id: id.into(),
+        topics: topics.collect(),
+    };
+    let code = |answer: &AlterShareGroupOffsetsResponse| answer.error_code;
+    let answer = client.ask_coordinator(0, "alterShareGroupOffsets", CoordinatorKey::Group(id), &request, code);
+    let answer = answer.await?;
+    let mut codes: BTreeMap<TopicPartition, i16> = offsets.keys().map(|key| (key.clone(), answer.error_code)).collect();
+    for topic in &answer.responses {
+        for result in topic.partitions.iter().filter(|result| result.error_code != 0) {
+            codes.insert(
+                TopicPartition::new(topic.topic_name.as_str(), result.partition_index),
+                result.error_code,
+            );
+        }
+    }
+    let mut refused: Vec<(TopicPartition, i16)> = codes.into_iter().filter(|(_, code)| *code != 0).collect();
+    java_order::sort_partitions(&mut refused, |(partition, _)| partition);
+    check_altered(&refused)
+}
+
+/// Deletes a group's state of whole topics, and prints the result for each.
+pub async fn delete_offsets(client: &mut Client, options: &Options) -> Result<(), ToolExit> {
+    let id = options.text("group")?.unwrap_or_default();
+    let topics: BTreeSet<&str> = options.texts("topic").into_iter().collect();
+    let answer = delete_topics(client, id, &topics).await;
+    let outcome = |topic: &str| {
+        let results = &answer.as_ref().map_err(Failure::clone)?.responses;
+        let result = results.iter().find(|result| result.topic_name == topic);
+        let missing = || format!("Offset deletion result for topic \"{topic}\" was not included in the response");
+        let result = result.ok_or_else(|| Failure::new(ErrorCode::UnknownServerError, missing()))?;
+        Failure::check(result.error_code, result.error_message.as_deref())
+    };
+    if let Some(failure) = topics.iter().find_map(|topic| outcome(topic).err()) {
+        match failure.code {
+            ErrorCode::InvalidGroupId
+            | ErrorCode::GroupIdNotFound
+            | ErrorCode::GroupAuthorizationFailed
+            | ErrorCode::NonEmptyGroup => say(error(&failure)),
+            // The table shows these.
+            ErrorCode::TopicAuthorizationFailed | ErrorCode::UnknownTopicOrPartition => {}
+            _ => say(error(format_args!(
+                "Encounter some unknown error: {}",
+                java_exceptions::exception(&failure)
+            ))),
+        }
+    }
+    let width = widest(topics.iter().copied());
+    let mut lines = format!("\n{:<width$} STATUS", "TOPIC");
+    for topic in &topics {
+        let status = outcome(topic).map_or_else(|failure| format!("Error: {failure}"), |()| "Successful".to_owned());
+        lines += &format!("\n{topic:<width$} {status}");
+    }
+    say(lines);
+    Ok(())
+}
+
+async fn delete_topics(
+    client: &mut Client,
+    id: &str,
+    topics: &BTreeSet<&str>,
+) -> Result<DeleteShareGroupOffsetsResponse, Failure> {
+    let topic = |name: &&str| DeleteShareGroupOffsetsRequestTopic {
+        topic_name: (*name).into(),
+    };
+    let request = DeleteShareGroupOffsetsRequest {
+        group_id: id.into(),
+        topics: topics.iter().map(topic).collect(),
+    };
+    let code = |answer: &DeleteShareGroupOffsetsResponse| answer.error_code;
+    let answer = client.ask_coordinator(0, "deleteShareGroupOffsets", CoordinatorKey::Group(id), &request, code);
+    let answer = answer.await?;
+    Failure::check(answer.error_code, answer.error_message.as_deref())?;
+    Ok(answer)
+}

@@ -1,0 +1,101 @@
+//! `kafka-share-groups`: lists, describes, resets and deletes share groups (KIP-932).
+//!
+//! As in `kafka-consumer-groups`, most errors are printed to standard output, and the exit code stays 0.
+
+mod arguments;
+mod changes;
+mod describe;
+
+use crate::exit::ToolExit;
+use crate::group_offsets::error;
+use crate::group_tool::GroupTool;
+use crate::options::Options;
+use ottla_client::client::Client;
+use ottla_client::client::coordinators::CoordinatorKey;
+use ottla_client::client::failure::Failure;
+use ottla_client::client::partitions::TopicPartition;
+use ottla_messages::Message;
+use ottla_messages::describe_share_group_offsets_request::{
+    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
+};
+use ottla_messages::describe_share_group_offsets_response::{
+    DescribeShareGroupOffsetsResponse, DescribeShareGroupOffsetsResponsePartition,
+};
+use ottla_messages::share_group_describe_request::ShareGroupDescribeRequest;
+use ottla_messages::share_group_describe_response::{DescribedGroup, ShareGroupDescribeResponse};
+use std::collections::BTreeMap;
+
+const TOOL: GroupTool = GroupTool {
+    group_type: "Share",
+    states: &["Stable", "Dead", "Empty"],
+    failed,
+};
+/// The name of Kafka's admin call, for error messages.
+const DESCRIBE_CALL: &str = "describeShareGroups";
+
+pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
+    let options = Options::parse(include_str!("../help/share-groups.txt"), &arguments)?;
+    arguments::check(&options)?;
+    let mut client = TOOL.connect(&options)?;
+    if options.has("list") {
+        TOOL.list(&mut client, &options).await
+    } else if options.has("describe") {
+        describe::run(&mut client, &options).await
+    } else if options.has("delete") {
+        changes::delete_groups(&mut client, &options).await
+    } else if options.has("reset-offsets") {
+        changes::reset_offsets(&mut client, &options).await
+    } else {
+        changes::delete_offsets(&mut client, &options).await
+    }
+}
+
+fn failed(reason: String) -> ToolExit {
+    ToolExit::told(error(format_args!(
+        "Executing share group command failed due to {reason}"
+    )))
+}
+
+async fn described(client: &mut Client, id: &str) -> Result<DescribedGroup, Failure> {
+    let request = ShareGroupDescribeRequest {
+        group_ids: vec![id.into()],
+        ..Default::default()
+    };
+    let code = |answer: &ShareGroupDescribeResponse| answer.groups.first().map_or(0, |group| group.error_code);
+    let (last, of) = (ShareGroupDescribeRequest::LAST_VERSION, CoordinatorKey::Group(id));
+    let answer = client.ask_coordinator(last, DESCRIBE_CALL, of, &request, code).await?;
+    let group = answer.groups.into_iter().next().unwrap_or_default();
+    Failure::check(group.error_code, group.error_message.as_deref())?;
+    Ok(group)
+}
+
+/// The start offset and the lag of each share partition of a group. Partitions with an error are left out.
+async fn start_offsets(
+    client: &mut Client,
+    id: &str,
+) -> Result<BTreeMap<TopicPartition, DescribeShareGroupOffsetsResponsePartition>, Failure> {
+    let request = DescribeShareGroupOffsetsRequest {
+        groups: vec![DescribeShareGroupOffsetsRequestGroup {
+            group_id: id.into(),
+            topics: None,
+        }],
+    };
+    let code = |answer: &DescribeShareGroupOffsetsResponse| answer.groups.first().map_or(0, |group| group.error_code);
+    let (last, of) = (
+        DescribeShareGroupOffsetsRequest::LAST_VERSION,
+        CoordinatorKey::Group(id),
+    );
+    let answer = client.ask_coordinator(last, "describeShareGroupOffsets", of, &request, code);
+    let group = answer.await?.groups.into_iter().next().unwrap_or_default();
+    Failure::check(group.error_code, group.error_message.as_deref())?;
+    let mut offsets = BTreeMap::new();
+    for topic in group.topics {
+        for found in topic.partitions.into_iter().filter(|found| found.error_code == 0) {
+            offsets.insert(
+                TopicPartition::new(topic.topic_name.as_str(), found.partition_index),
+                found,
+            );
+        }
+    }
+    Ok(offsets)
+}

@@ -1,0 +1,101 @@
+//! `kafka-streams-groups`: lists, describes, resets and deletes streams groups (KIP-1071).
+//!
+//! `arguments.rs` checks the options, and `run` passes each action to the file of that name. Unlike in
+//! `kafka-consumer-groups`, an error that ends the tool makes the exit code 1.
+
+mod arguments;
+mod delete;
+mod describe;
+mod internal_topics;
+mod reset;
+
+use crate::exit::ToolExit;
+use crate::group_offsets::{OffsetsError, error};
+use crate::group_tool::GroupTool;
+use crate::java_exceptions;
+use crate::options::Options;
+use ottla_client::client::coordinators::CoordinatorKey;
+use ottla_client::client::failure::Failure;
+use ottla_client::client::partitions::TopicPartition;
+use ottla_client::client::{Client, offsets};
+use ottla_messages::streams_group_describe_request::StreamsGroupDescribeRequest;
+use ottla_messages::streams_group_describe_response::{DescribedGroup, StreamsGroupDescribeResponse, Subtopology};
+use std::fmt::Display;
+
+const TOOL: GroupTool = GroupTool {
+    group_type: "Streams",
+    states: &["Stable", "Dead", "Empty", "Assigning", "Reconciling", "NotReady"],
+    failed,
+};
+/// The name of Kafka's admin call, for error messages.
+const DESCRIBE_CALL: &str = "describeStreamsGroups";
+
+pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
+    let options = Options::parse(include_str!("../help/streams-groups.txt"), &arguments)?;
+    arguments::check(&options)?;
+    let mut client = TOOL.connect(&options)?;
+    if options.has("list") {
+        TOOL.list(&mut client, &options).await
+    } else if options.has("describe") {
+        describe::run(&mut client, &options).await
+    } else if options.has("reset-offsets") {
+        reset::run(&mut client, &options).await
+    } else if options.has("delete") {
+        delete::groups(&mut client, &options).await
+    } else {
+        delete::offsets(&mut client, &options).await
+    }
+}
+
+/// Ends the tool with an error on standard output.
+fn failed(reason: impl Display) -> ToolExit {
+    ToolExit::failed_openly(error(format_args!(
+        "Executing streams group command failed due to {reason}"
+    )))
+}
+
+fn ended(error: OffsetsError) -> ToolExit {
+    error.into_ended(failed)
+}
+
+/// For failures that Kafka's tool prints directly.
+fn thrown(failure: Failure) -> ToolExit {
+    failed(java_exceptions::exception(&failure))
+}
+
+/// For failures that Kafka's tool prints as the cause of an `ExecutionException`.
+fn wrapped(failure: Failure) -> ToolExit {
+    failed(java_exceptions::wrapped(&failure))
+}
+
+async fn described(client: &mut Client, id: &str) -> Result<DescribedGroup, Failure> {
+    let request = StreamsGroupDescribeRequest {
+        group_ids: vec![id.into()],
+        ..Default::default()
+    };
+    let code = |answer: &StreamsGroupDescribeResponse| answer.groups.first().map_or(0, |group| group.error_code);
+    let answer = client.ask_coordinator(0, DESCRIBE_CALL, CoordinatorKey::Group(id), &request, code);
+    let group = answer.await?.groups.into_iter().next().unwrap_or_default();
+    Failure::check(group.error_code, group.error_message.as_deref())?;
+    Ok(group)
+}
+
+fn subtopologies(group: &DescribedGroup) -> impl Iterator<Item = &Subtopology> {
+    group
+        .topology
+        .iter()
+        .flat_map(|topology| topology.subtopologies.iter().flatten())
+}
+
+fn is_source(group: &DescribedGroup, topic: &str) -> bool {
+    subtopologies(group).any(|subtopology| subtopology.source_topics.iter().any(|source| source == topic))
+}
+
+/// The partitions that `--all-input-topics` means: those of source topics for which the group has committed an offset.
+async fn input_partitions(client: &mut Client, id: &str) -> Result<Vec<TopicPartition>, ToolExit> {
+    let group = described(client, id).await.map_err(wrapped)?;
+    let committed = offsets::committed(client, id).await.map_err(wrapped)?.into_keys();
+    Ok(committed
+        .filter(|partition| is_source(&group, &partition.topic))
+        .collect())
+}

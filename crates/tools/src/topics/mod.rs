@@ -1,0 +1,206 @@
+//! `kafka-topics`: creates, deletes, describes and changes topics.
+//!
+//! For every action but `--create`, `--topic` is a regular expression, so one command can change or delete many topics.
+
+mod arguments;
+mod describe;
+
+use crate::exit::ToolExit;
+use crate::options::Options;
+use crate::output::Output;
+use crate::topics::arguments::TopicSpec;
+use crate::{admin, output, say};
+use ottla_client::client::failure::Failure;
+use ottla_client::client::{Client, To};
+use ottla_messages::create_partitions_request::{
+    CreatePartitionsAssignment, CreatePartitionsRequest, CreatePartitionsTopic,
+};
+use ottla_messages::create_partitions_response::CreatePartitionsResponse;
+use ottla_messages::create_topics_request::{
+    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
+};
+use ottla_messages::create_topics_response::CreateTopicsResponse;
+use ottla_messages::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
+use ottla_messages::delete_topics_response::DeleteTopicsResponse;
+use ottla_messages::metadata_response::MetadataResponse;
+use ottla_text::java_regex;
+use ottla_text::json::Json;
+use ottla_types::topics::is_internal;
+use ottla_types::{ErrorCode, Uuid};
+use regex::Regex;
+
+/// Printed when a topic with a period or an underscore in its name is created.
+const COLLIDE: &str = "WARNING: Due to limitations in metric names, topics with a period ('.') or underscore ('_') could collide. \
+                       To avoid issues it is best to use either, but not both.";
+
+pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
+    let options = Options::parse_with(include_str!("../help/topics.txt"), &[output::OPTION], &arguments)?;
+    let format = Output::read(&options, &["create", "alter", "delete"])?;
+    arguments::check(&options, format)?;
+    let client = admin(&options)?;
+    act(client, &options, format).await.map_err(|error| {
+        let text = format!("Error while executing topic command : {}", error.into_text());
+        format.failure(ToolExit::failed_openly(text))
+    })
+}
+
+async fn act(mut client: Client, options: &Options, format: Output) -> Result<(), ToolExit> {
+    if options.has("create") {
+        create(&mut client, options).await
+    } else if options.has("alter") {
+        add_partitions(&mut client, options).await
+    } else if options.has("list") {
+        let topics = matching(&mut client, options).await?;
+        let names: Vec<&str> = topics.iter().map(|(name, _)| name.as_str()).collect();
+        match format {
+            Output::Text => say(names.join("\n")),
+            Output::Json => output::print(names.into_iter().map(Json::text)),
+        }
+        Ok(())
+    } else if options.has("describe") {
+        describe::run(&mut client, options, format).await
+    } else {
+        delete(&mut client, options).await
+    }
+}
+
+/// Creates one topic. With `--if-not-exists`, a topic that already exists is no error and prints nothing.
+async fn create(client: &mut Client, options: &Options) -> Result<(), ToolExit> {
+    let wanted = TopicSpec::read(options)?;
+    if wanted.name.contains(['.', '_']) {
+        say(COLLIDE);
+    }
+    wanted.check()?;
+    let assignments = wanted.assignment.iter().zip(0..);
+    let configs = wanted.configs.iter().map(|(name, value)| CreatableTopicConfig {
+        name: name.as_str().into(),
+        value: Some(value.as_str().into()),
+    });
+    let assigned = !wanted.assignment.is_empty();
+    // -1 means the broker's default. With an explicit assignment, the protocol requires -1 for both numbers.
+    let topic = CreatableTopic {
+        name: wanted.name.into(),
+        num_partitions: wanted.partitions.filter(|_| !assigned).unwrap_or(-1),
+        replication_factor: wanted.replication_factor.filter(|_| !assigned).unwrap_or(-1),
+        assignments: assignments
+            .map(|(brokers, partition_index)| CreatableReplicaAssignment {
+                partition_index,
+                broker_ids: brokers.clone(),
+            })
+            .collect(),
+        configs: configs.collect(),
+    };
+    let request = CreateTopicsRequest {
+        topics: vec![topic],
+        ..CreateTopicsRequest::default()
+    };
+    let answer: CreateTopicsResponse = client.ask("createTopics", To::Anyone, &request).await?;
+    for topic in &answer.topics {
+        match Failure::check(topic.error_code, topic.error_message.as_deref()) {
+            Ok(()) => say(format_args!("Created topic {}.", topic.name)),
+            Err(failure) if failure.code == ErrorCode::TopicAlreadyExists && options.has("if-not-exists") => {}
+            Err(failure) => return Err(failure.into()),
+        }
+    }
+    Ok(())
+}
+
+/// `--alter`: raises the number of partitions of all matching topics to `--partitions`.
+async fn add_partitions(client: &mut Client, options: &Options) -> Result<(), ToolExit> {
+    let wanted = TopicSpec::read(options)?;
+    let topics = existing(client, options).await?;
+    if topics.is_empty() {
+        return Ok(());
+    }
+    let mut asked = Vec::with_capacity(topics.len());
+    for (name, partitions) in topics {
+        // `--replica-assignment` lists all partitions, but the request takes only the new ones.
+        let added = wanted.assignment.iter().skip(partitions);
+        let assignments = added.map(|brokers| CreatePartitionsAssignment {
+            broker_ids: brokers.clone(),
+        });
+        asked.push(CreatePartitionsTopic {
+            name: name.into(),
+            count: wanted.partitions.unwrap_or_default(),
+            assignments: (!wanted.assignment.is_empty()).then(|| assignments.collect()),
+        });
+    }
+    let request = CreatePartitionsRequest {
+        topics: asked,
+        timeout_ms: 30_000,
+        validate_only: false,
+    };
+    let answer: CreatePartitionsResponse = client.ask("createPartitions", To::Anyone, &request).await?;
+    for topic in &answer.results {
+        Failure::check(topic.error_code, topic.error_message.as_deref())?;
+    }
+    Ok(())
+}
+
+/// Deletes all matching topics with one request. Prints nothing if that succeeds.
+async fn delete(client: &mut Client, options: &Options) -> Result<(), ToolExit> {
+    let topics = existing(client, options).await?;
+    if topics.is_empty() {
+        return Ok(());
+    }
+    let names = topics.into_iter().map(|(name, _)| name);
+    let states = names.clone().map(|name| DeleteTopicState {
+        name: Some(name.into()),
+        topic_id: Uuid::ZERO,
+    });
+    let request = DeleteTopicsRequest {
+        // The request has the names twice: `topics` is sent from version 6 on, `topic_names` before that.
+        topics: states.collect(),
+        topic_names: names.map(Into::into).collect(),
+        timeout_ms: 30_000,
+    };
+    let answer: DeleteTopicsResponse = client.ask("deleteTopics", To::Anyone, &request).await?;
+    for topic in &answer.responses {
+        Failure::check(topic.error_code, topic.error_message.as_deref())?;
+    }
+    Ok(())
+}
+
+/// Like `matching`, but fails if there are no such topics, unless `--if-exists` is given.
+async fn existing(client: &mut Client, options: &Options) -> Result<Vec<(String, usize)>, ToolExit> {
+    let topics = matching(client, options).await?;
+    match options.text("topic")? {
+        Some(name) if !name.is_empty() && topics.is_empty() && !options.has("if-exists") => {
+            Err(ToolExit::failed(format!("Topic '{name}' does not exist as expected")))
+        }
+        _ => Ok(topics),
+    }
+}
+
+/// Returns the topics that `--topic` selects, sorted by name, each with its number of partitions.
+async fn matching(client: &mut Client, options: &Options) -> Result<Vec<(String, usize)>, ToolExit> {
+    let pattern = options.text("topic")?.map(pattern).transpose()?;
+    let cluster = all_topics(client).await?;
+    let wanted = |name: &str| {
+        let hidden = options.has("exclude-internal") && is_internal(name);
+        !hidden && pattern.as_ref().is_none_or(|pattern| pattern.is_match(name))
+    };
+    let named = cluster
+        .topics
+        .iter()
+        .filter_map(|topic| Some((topic.name.as_deref()?, topic)));
+    let found = named.filter(|(name, _)| wanted(name));
+    let mut topics: Vec<(String, usize)> = found
+        .map(|(name, topic)| (name.to_owned(), topic.partitions.len()))
+        .collect();
+    topics.sort_unstable();
+    Ok(topics)
+}
+
+/// Fetches the metadata of all topics, including the internal ones.
+pub async fn all_topics(client: &mut Client) -> Result<MetadataResponse, Failure> {
+    client.topics("listTopics", None).await
+}
+
+/// Compiles a list of topic names or regular expressions, separated by commas. The result matches only whole names.
+/// Spaces, and quotes around the list, are removed.
+pub fn pattern(text: &str) -> Result<Regex, ToolExit> {
+    let text = text.trim().replace(',', "|").replace(' ', "");
+    let text = text.trim_matches(['"', '\'']);
+    java_regex::whole(text).map_err(|_| ToolExit::failed(format!("{text} is an invalid regex.")))
+}

@@ -1,0 +1,191 @@
+//! `kafka-transactions`: lists, describes and aborts transactions, and finds hanging ones.
+//!
+//! `list` and `describe` show what the coordinators know, and `describe-producers` what a partition knows.
+//! `find-hanging` compares the two views, and `abort` repairs what it finds.
+
+mod abort;
+mod hanging;
+mod producers;
+
+use crate::commands::{Arguments, NotRun};
+use crate::exit::ToolExit;
+use crate::{Bootstrap, connect, java_order, table};
+use ottla_client::client::coordinators::CoordinatorKey;
+use ottla_client::client::failure::Failure;
+use ottla_client::client::partitions::TopicPartition;
+use ottla_client::client::{Client, To};
+use ottla_messages::describe_transactions_request::DescribeTransactionsRequest;
+use ottla_messages::describe_transactions_response::DescribeTransactionsResponse;
+use ottla_messages::list_transactions_request::ListTransactionsRequest;
+use ottla_messages::list_transactions_response::ListTransactionsResponse;
+use ottla_messages::{Message, describe_transactions_response as described, list_transactions_response as listed};
+use ottla_system as system;
+use ottla_types::ErrorCode;
+use ottla_types::NodeId;
+use std::path::Path;
+
+/// Options with numeric values, and their Java types.
+const NUMBERS: [(&str, &str); 8] = [
+    ("--partition", "Integer"),
+    ("--broker-id", "Integer"),
+    ("--max-transaction-timeout", "Integer"),
+    ("--coordinator-epoch", "Integer"),
+    ("--duration-filter", "Long"),
+    ("--start-offset", "Long"),
+    ("--producer-id", "Long"),
+    ("--producer-epoch", "Short"),
+];
+
+pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
+    let help = include_str!("../help/transactions.txt");
+    let arguments = Arguments::parse(help, &arguments, &NUMBERS).map_err(|wrong| match wrong {
+        // Kafka's tool prints the help to standard output, but exits with an error code.
+        NotRun::Help(help) => ToolExit::failed_openly(help.trim_end()),
+        wrong => wrong.into(),
+    })?;
+    let bootstrap = arguments.text("--bootstrap-server").unwrap_or_default();
+    let config = arguments.text("--command-config");
+    if let Some(file) = config.filter(|file| !Path::new(file).exists()) {
+        let more = "Enable debug logging for additional detail.";
+        return Err(ToolExit::failed(format!(
+            "Failed to load admin client properties: {file}. {more}"
+        )));
+    }
+    let mut client = connect(&Bootstrap::Brokers(bootstrap), config)?;
+    match arguments.command {
+        "list" => list(&mut client, &arguments).await,
+        "describe" => describe(&mut client, &arguments).await,
+        "describe-producers" => producers::describe(&mut client, &arguments).await,
+        "abort" => abort::hanging(&mut client, &arguments).await,
+        "find-hanging" => hanging::find(&mut client, &arguments).await,
+        _ => abort::by_id(&mut client, &arguments).await,
+    }
+}
+
+/// Ends the tool with the wording that Kafka's tool has for all failed requests.
+fn failed(what: impl std::fmt::Display, failure: &Failure) -> ToolExit {
+    ToolExit::failed(format!(
+        "{what}: {failure}. Enable debug logging for additional detail."
+    ))
+}
+
+/// Fetches all transactions that match the request, with their coordinators. Every broker is asked, because each knows
+/// only the transactions that it coordinates.
+async fn listings(
+    client: &mut Client,
+    request: &ListTransactionsRequest,
+) -> Result<Vec<(NodeId, listed::TransactionState)>, Failure> {
+    let mut found = Vec::new();
+    for (broker, _) in client.brokers("listTransactions(api=METADATA)").await? {
+        let answer: ListTransactionsResponse = client.ask("listTransactions", To::Node(broker), request).await?;
+        let unexpected =
+            format!("ListTransactions request sent to broker {broker} failed with an unexpected exception");
+        Failure::check(answer.error_code, Some(&unexpected))?;
+        found.extend(
+            answer
+                .transaction_states
+                .into_iter()
+                .map(|transaction| (broker, transaction)),
+        );
+    }
+    Ok(found)
+}
+
+async fn list(client: &mut Client, arguments: &Arguments) -> Result<(), ToolExit> {
+    let pattern = arguments.text("--transactional-id-pattern");
+    let request = ListTransactionsRequest {
+        // -1 lists transactions regardless of how long they have been running.
+        duration_filter: arguments.number("--duration-filter").unwrap_or(-1),
+        transactional_id_pattern: pattern.map(Into::into),
+        ..ListTransactionsRequest::default()
+    };
+    let found = listings(client, &request)
+        .await
+        .map_err(|failure| failed("Failed to list transactions", &failure))?;
+    let titles = ["TransactionalId", "Coordinator", "ProducerId", "TransactionState"];
+    let mut rows = vec![titles.map(str::to_owned)];
+    rows.extend(found.into_iter().map(|(broker, transaction)| {
+        [
+            transaction.transactional_id.into(),
+            broker.to_string(),
+            transaction.producer_id.to_string(),
+            transaction.transaction_state.into(),
+        ]
+    }));
+    table::show(&rows);
+    Ok(())
+}
+
+/// Describes the transaction of a transactional id. Also returns its coordinator.
+async fn state_of(client: &mut Client, id: &str) -> Result<(NodeId, described::TransactionState), Failure> {
+    let request = DescribeTransactionsRequest {
+        transactional_ids: vec![id.into()],
+    };
+    let last = DescribeTransactionsRequest::LAST_VERSION;
+    let code =
+        |answer: &DescribeTransactionsResponse| answer.transaction_states.first().map_or(0, |state| state.error_code);
+    let of = CoordinatorKey::Transactions(id);
+    let answer = client
+        .ask_coordinator(last, "describeTransactions", of, &request, code)
+        .await?;
+    let state = answer.transaction_states.into_iter().next().unwrap_or_default();
+    let missing = state.error_code == ErrorCode::TransactionalIdNotFound.code();
+    let reason = if missing {
+        "the ID could not be found"
+    } else {
+        "unexpected error"
+    };
+    let text = format!("DescribeTransactions request for transactionalId `{id}` failed because {reason}");
+    Failure::check(state.error_code, Some(&text))?;
+    Ok((client.coordinator("describeTransactions", of).await?, state))
+}
+
+/// Returns the partitions that take part in a transaction, in the order in which Kafka's tool prints them.
+fn partitions(state: &described::TransactionState) -> Vec<TopicPartition> {
+    let partitions = state.topics.iter().flat_map(|topic| {
+        let partitions = topic.partitions.iter();
+        partitions.map(|index| TopicPartition::new(topic.topic.as_str(), *index))
+    });
+    let mut partitions: Vec<TopicPartition> = partitions.collect();
+    java_order::sort_partitions(&mut partitions, |partition| partition);
+    partitions
+}
+
+/// Prints one transaction. Start time and duration are `None` if no transaction is open.
+async fn describe(client: &mut Client, arguments: &Arguments) -> Result<(), ToolExit> {
+    let id = arguments.text("--transactional-id").unwrap_or_default();
+    let what = format!("Failed to describe transaction state of transactional-id `{id}`");
+    let (coordinator, state) = state_of(client, id).await.map_err(|failure| failed(what, &failure))?;
+    let started = state.transaction_start_time_ms;
+    let [start, duration] = match started {
+        ..0 => ["None".to_owned(), "None".to_owned()],
+        started => [started.to_string(), system::date().saturating_sub(started).to_string()],
+    };
+    let partitions: Vec<String> = partitions(&state).iter().map(TopicPartition::to_string).collect();
+    let titles = [
+        "CoordinatorId",
+        "TransactionalId",
+        "ProducerId",
+        "ProducerEpoch",
+        "TransactionState",
+        "TransactionTimeoutMs",
+        "CurrentTransactionStartTimeMs",
+        "TransactionDurationMs",
+        "TopicPartitions",
+    ];
+    table::show(&[
+        titles.map(str::to_owned),
+        [
+            coordinator.to_string(),
+            id.to_owned(),
+            state.producer_id.to_string(),
+            state.producer_epoch.to_string(),
+            state.transaction_state.into(),
+            state.transaction_timeout_ms.to_string(),
+            start,
+            duration,
+            partitions.join(","),
+        ],
+    ]);
+    Ok(())
+}

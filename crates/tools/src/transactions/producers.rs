@@ -1,0 +1,94 @@
+//! `kafka-transactions describe-producers`: lists the producers that write to a partition.
+
+use crate::commands::Arguments;
+use crate::exit::ToolExit;
+use crate::table;
+use crate::transactions::failed;
+use ottla_client::client::failure::Failure;
+use ottla_client::client::partitions::TopicPartition;
+use ottla_client::client::{Client, To};
+use ottla_messages::describe_producers_request::{DescribeProducersRequest, TopicRequest};
+use ottla_messages::describe_producers_response::{DescribeProducersResponse, ProducerState};
+use ottla_types::ErrorCode;
+use ottla_types::NodeId;
+use std::collections::BTreeSet;
+
+/// Returns the partition that the command line names.
+pub fn wanted(arguments: &Arguments) -> TopicPartition {
+    let topic = arguments.text("--topic").unwrap_or_default();
+    TopicPartition::new(topic, arguments.number("--partition").unwrap_or_default())
+}
+
+/// Returns the active producers of a partition, as known to its leader or to the given broker.
+pub async fn producers(
+    client: &mut Client,
+    partition: &TopicPartition,
+    broker: Option<NodeId>,
+) -> Result<Vec<ProducerState>, Failure> {
+    let broker = match broker {
+        Some(broker) => broker,
+        None => leader(client, partition).await?,
+    };
+    let request = DescribeProducersRequest {
+        topics: vec![TopicRequest {
+            name: partition.topic.as_str().into(),
+            partition_indexes: vec![partition.index],
+        }],
+    };
+    let answer: DescribeProducersResponse = client.ask("describeProducers", To::Node(broker), &request).await?;
+    let topic = answer.topics.into_iter().next().unwrap_or_default();
+    let found = topic.partitions.into_iter().next().unwrap_or_default();
+    Failure::check(found.error_code, found.error_message.as_deref())?;
+    Ok(found.active_producers)
+}
+
+/// Looks up the leader of a partition. Fails if the partition does not exist or has no leader.
+pub async fn leader(client: &mut Client, partition: &TopicPartition) -> Result<NodeId, Failure> {
+    let leaders = client.leaders(&BTreeSet::from([partition.topic.as_str()])).await?;
+    let missing = match leaders.get(partition) {
+        Some(Some(leader)) => return Ok(*leader),
+        Some(None) => ErrorCode::LeaderNotAvailable,
+        None => ErrorCode::UnknownTopicOrPartition,
+    };
+    Failure::check(missing.code(), None).map(|()| -1)
+}
+
+/// Prints a row for each producer that the partition remembers. With `--broker-id`, that replica is asked instead of
+/// the leader.
+pub async fn describe(client: &mut Client, arguments: &Arguments) -> Result<(), ToolExit> {
+    let partition = wanted(arguments);
+    let broker = arguments.number("--broker-id");
+    let found = producers(client, &partition, broker).await.map_err(|failure| {
+        let whom = broker.map_or_else(|| "leader".to_owned(), |id| format!("broker {id}"));
+        failed(
+            format_args!("Failed to describe producers for partition {partition} on {whom}"),
+            &failure,
+        )
+    })?;
+    let titles = [
+        "ProducerId",
+        "ProducerEpoch",
+        "LatestCoordinatorEpoch",
+        "LastSequence",
+        "LastTimestamp",
+        "CurrentTransactionStartOffset",
+    ];
+    let mut rows = vec![titles.map(str::to_owned)];
+    rows.extend(found.iter().map(|producer| {
+        let start = producer.current_txn_start_offset;
+        [
+            producer.producer_id.to_string(),
+            producer.producer_epoch.to_string(),
+            producer.coordinator_epoch.to_string(),
+            producer.last_sequence.to_string(),
+            producer.last_timestamp.to_string(),
+            if start < 0 {
+                "None".to_owned()
+            } else {
+                start.to_string()
+            },
+        ]
+    }));
+    table::show(&rows);
+    Ok(())
+}

@@ -1,0 +1,242 @@
+//! `kafka-verifiable-consumer`: reads records as a member of a group, and prints each step as JSON.
+//!
+//! It is the counterpart of `kafka-verifiable-producer`. System tests read the events of both to check that every
+//! acknowledged record arrives.
+
+use crate::commands::Arguments;
+use crate::exit::ToolExit;
+use crate::verifiable_producer::{config, event};
+use crate::{exit, log_error, say};
+use compact_str::CompactString;
+use ottla_client::client::consumer::Position;
+use ottla_client::client::consumer::chunk::FetchedRecord;
+use ottla_client::client::consumer::settings::ConsumerSettings;
+use ottla_client::client::consumer::{AssignmentChange, Consumer};
+use ottla_client::client::failure::Failure;
+use ottla_system as system;
+use ottla_system::Instant;
+use ottla_text::json::Json;
+use ottla_types::{LeaderEpoch, Offset};
+use std::time::Duration;
+
+const HELP: &str = include_str!("help/verifiable-consumer.txt");
+
+/// Options with numeric values, and their Java types.
+const NUMBERS: &[(&str, &str)] = &[("--max-messages", "Integer"), ("--session-timeout", "Integer")];
+
+/// Maximum number of records of one poll, as in Kafka's consumer.
+const AT_ONCE: u64 = 500;
+
+/// Time limit of a single poll.
+const POLL: Duration = Duration::from_secs(1);
+/// A poll may take this long if it has to join the group.
+const TIME_TO_PREPARE: Duration = Duration::from_secs(10);
+
+/// The records of a single poll. They all come from one partition.
+#[derive(Default)]
+struct Came {
+    topic: CompactString,
+    partition: i32,
+    /// Number of records in the poll.
+    all: u64,
+    /// Number of those records that are within `--max-messages`. `first` and `last` are their offsets.
+    count: u64,
+    first: Offset,
+    last: Offset,
+    last_epoch: LeaderEpoch,
+    /// Events about single records, for `--verbose`.
+    shown: Vec<Json>,
+}
+
+/// Consumes until it has enough records, an error occurs or a signal arrives. In each case it closes the consumer and
+/// prints `shutdown_complete`.
+pub async fn run(words: Vec<String>) -> Result<(), ToolExit> {
+    if words.is_empty() {
+        return Err(ToolExit::told(HELP.trim_end()));
+    }
+    let arguments = Arguments::parse_alone(HELP, &words, NUMBERS)?;
+    let mut consumer = Consumer::new(settings(&arguments)?);
+    let signal = system::stop_signal().map_err(ToolExit::failed)?;
+    say(event("startup_complete", []));
+    let consumed = tokio::select! {
+        consumed = consume(&mut consumer, &arguments) => Ok(consumed),
+        number = signal => Err(number),
+    };
+    if consumed.is_err() {
+        say(event("shutdown_requested", []));
+    }
+    if let Ok(Err(failure)) = &consumed {
+        log_error(
+            "org.apache.kafka.tools.VerifiableConsumer",
+            format_args!("Error during processing, terminating consumer process: {failure}"),
+        );
+    }
+    let revoked = consumer.close().await;
+    if !revoked.is_empty() {
+        tell_of(AssignmentChange::Revoked(revoked));
+    }
+    say(event("shutdown_complete", []));
+    if consumed.is_ok() {
+        // Kafka's tool prints this event whenever its JVM ends, even without a signal.
+        say(event("shutdown_requested", []));
+    }
+    consumed
+        .map(drop)
+        .map_err(|number| ToolExit::with(exit::by_signal(number)))
+}
+
+/// Builds the consumer's settings. The options and their defaults win over the properties file.
+fn settings(arguments: &Arguments) -> Result<ConsumerSettings, ToolExit> {
+    let mut given = config(HELP, arguments, "--consumer.config")?;
+    let protocol = arguments.text("--group-protocol").unwrap_or("classic");
+    let is_classic = protocol.eq_ignore_ascii_case("classic");
+    let options = [
+        ("group.protocol", protocol),
+        ("group.id", arguments.text("--group-id").unwrap_or_default()),
+        (
+            "auto.offset.reset",
+            arguments.text("--reset-policy").unwrap_or("earliest"),
+        ),
+        (
+            "enable.auto.commit",
+            if arguments.has("--enable-autocommit") {
+                "true"
+            } else {
+                "false"
+            },
+        ),
+    ];
+    let perhaps = [
+        ("session.timeout.ms", "--session-timeout"),
+        ("group.instance.id", "--group-instance-id"),
+    ];
+    let perhaps = perhaps
+        .iter()
+        .filter_map(|(key, option)| Some((*key, arguments.text(option)?)));
+    let assignor = arguments.text("--group-remote-assignor").filter(|_| !is_classic);
+    let assignor = assignor.map(|assignor| ("group.remote.assignor", assignor));
+    let all = options.into_iter().chain(perhaps).chain(assignor);
+    given.extend(all.map(|(key, value)| (key.to_owned(), value.to_owned())));
+    let servers = arguments.text("--bootstrap-server").unwrap_or_default();
+    ConsumerSettings::new(servers, &given).map_err(ToolExit::failed)
+}
+
+/// Polls until `--max-messages` is reached, or forever if it is negative. Unless `--enable-autocommit` is given,
+/// commits after each poll that returned records.
+async fn consume(consumer: &mut Consumer, arguments: &Arguments) -> Result<(), Failure> {
+    let topic = arguments.text("--topic").unwrap_or_default();
+    let max: i64 = arguments.number("--max-messages").unwrap_or(-1);
+    let max = u64::try_from(max).unwrap_or(u64::MAX);
+    let (is_verbose, commits) = (arguments.has("--verbose"), !arguments.has("--enable-autocommit"));
+    consumer.subscribe(&[topic])?;
+    consumer.time_to_prepare = TIME_TO_PREPARE;
+    let mut consumed = 0;
+    while consumed < max {
+        let mut came = Came::default();
+        let mut take = |arrived: &FetchedRecord<'_>| came.take(arrived, max - consumed, is_verbose);
+        let polled = consumer.poll(Instant::now() + POLL, &mut take).await;
+        // Report rebalances before the records, and even if the poll has failed.
+        for (_, change) in consumer.changes.drain(..) {
+            tell_of(change);
+        }
+        if polled? == 0 {
+            continue;
+        }
+        consumed += came.count;
+        came.shown.iter().for_each(say);
+        came.tell();
+        // Continue after the last counted record, so that other consumers can read those beyond the limit.
+        consumer.seek(&came.topic, came.partition, came.last + 1, came.last_epoch);
+        if commits {
+            tell_of_commit(consumer.commit().await, &came);
+        }
+    }
+    Ok(())
+}
+
+impl Came {
+    /// Counts a record. Returns whether this poll may deliver more. `wanted` is the number of records that were still
+    /// missing before this poll.
+    fn take(&mut self, arrived: &FetchedRecord<'_>, wanted: u64, is_verbose: bool) -> bool {
+        let offset = arrived.record.offset;
+        if self.all == 0 {
+            self.topic = arrived.topic.into();
+            self.partition = arrived.partition;
+            self.first = offset;
+        }
+        self.all += 1;
+        if self.count < wanted {
+            self.count += 1;
+            (self.last, self.last_epoch) = (offset, arrived.leader_epoch);
+            if is_verbose {
+                self.shown.push(of_record(arrived));
+            }
+        }
+        self.all < AT_ONCE
+    }
+
+    /// Prints the event `records_consumed`. Its outer count includes records beyond `--max-messages`; that of the
+    /// partition does not.
+    fn tell(&self) {
+        let partition = Json::of([
+            ("topic", Json::text(self.topic.as_str())),
+            ("partition", Json::number(self.partition)),
+            ("count", Json::number(self.count)),
+            ("minOffset", Json::number(self.first)),
+            ("maxOffset", Json::number(self.last)),
+        ]);
+        let partitions = Json::List(vec![partition]);
+        say(event(
+            "records_consumed",
+            [("count", Json::number(self.all)), ("partitions", partitions)],
+        ));
+    }
+}
+
+fn of_record(arrived: &FetchedRecord<'_>) -> Json {
+    let text = |field: Option<&[u8]>| match field {
+        Some(bytes) => Json::text(String::from_utf8_lossy(bytes)),
+        None => Json::Null,
+    };
+    event(
+        "record_data",
+        [
+            ("key", text(arrived.record.key)),
+            ("value", text(arrived.record.value)),
+            ("topic", Json::text(arrived.topic)),
+            ("partition", Json::number(arrived.partition)),
+            ("offset", Json::number(arrived.record.offset)),
+        ],
+    )
+}
+
+fn tell_of(change: AssignmentChange) {
+    let (name, partitions) = match change {
+        AssignmentChange::Revoked(partitions) => ("partitions_revoked", partitions),
+        AssignmentChange::Assigned(partitions) => ("partitions_assigned", partitions),
+    };
+    let partitions = partitions.iter().map(|(topic, partition)| {
+        Json::of([
+            ("topic", Json::text(topic.as_str())),
+            ("partition", Json::number(partition)),
+        ])
+    });
+    say(event(name, [("partitions", Json::List(partitions.collect()))]));
+}
+
+/// Prints the event `offsets_committed`, also for a failed commit. The offset is that of the next record to read.
+fn tell_of_commit(committed: Result<Vec<Position>, Failure>, came: &Came) {
+    let offset = Json::of([
+        ("topic", Json::text(came.topic.as_str())),
+        ("partition", Json::number(came.partition)),
+        ("offset", Json::number(came.last + 1)),
+    ]);
+    let offsets = ("offsets", Json::List(vec![offset]));
+    say(match committed {
+        Ok(_) => event("offsets_committed", [offsets, ("success", Json::Bool(true))]),
+        Err(failure) => {
+            let error = ("error", Json::text(failure.to_string()));
+            event("offsets_committed", [offsets, error, ("success", Json::Bool(false))])
+        }
+    });
+}

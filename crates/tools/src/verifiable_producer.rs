@@ -1,0 +1,215 @@
+//! `kafka-verifiable-producer`: sends numbers as records, and prints the result of each as JSON.
+//!
+//! The mark of each record is its number. Key and value follow from that number, so they can be printed on delivery
+//! without being kept.
+
+use crate::commands::Arguments;
+use crate::exit::ToolExit;
+use crate::java_exceptions::exception;
+use crate::throttle::Throttle;
+use crate::{exit, properties, say};
+use ottla_client::client::producer::settings::ProducerSettings;
+use ottla_client::client::producer::{Delivery, Outgoing, Producer};
+use ottla_config::Properties;
+use ottla_config::value::java_double;
+use ottla_system as system;
+use ottla_text::json::Json;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+const HELP: &str = include_str!("help/verifiable-producer.txt");
+
+/// Options with numeric values, and their Java types.
+const NUMBERS: &[(&str, &str)] = &[
+    ("--max-messages", "Integer"),
+    ("--throughput", "Integer"),
+    ("--acks", "Integer"),
+    ("--message-create-time", "Long"),
+    ("--value-prefix", "Integer"),
+    ("--repeating-keys", "Integer"),
+];
+
+/// How the key and value of a record are made from its number.
+#[derive(Clone, Copy)]
+struct RecordFormat {
+    /// With `--value-prefix`, values look like `prefix.number`.
+    prefix: Option<i32>,
+    /// With `--repeating-keys`, keys count from 0 to below this number and start again. Otherwise keys are null.
+    repeating: Option<u64>,
+}
+
+impl RecordFormat {
+    fn key(self, number: u64) -> Option<String> {
+        self.repeating.map(|keys| (number % keys.max(1)).to_string())
+    }
+
+    fn value(self, number: u64) -> String {
+        match self.prefix {
+            Some(prefix) => format!("{prefix}.{number}"),
+            None => number.to_string(),
+        }
+    }
+}
+
+/// Builds an event: a JSON object with the current time, the name and these fields. Each event is printed as one line.
+pub fn event<const N: usize>(name: &str, fields: [(&str, Json); N]) -> Json {
+    let first = [("timestamp", Json::number(system::date())), ("name", Json::text(name))];
+    let all = first.into_iter().chain(fields);
+    Json::Object(all.map(|(name, value)| (name.to_owned(), value)).collect())
+}
+
+/// Number of records that were sent, and of those that were acknowledged.
+#[derive(Default)]
+struct Counted {
+    sent: AtomicU64,
+    acked: AtomicU64,
+}
+
+/// Sends until `--max-messages` is reached or a signal arrives. Then waits for the records on their way, and prints the
+/// totals as the event `tool_data`.
+pub async fn run(words: Vec<String>) -> Result<(), ToolExit> {
+    if words.is_empty() {
+        return Err(ToolExit::told(HELP.trim_end()));
+    }
+    let arguments = Arguments::parse_alone(HELP, &words, NUMBERS)?;
+    let repeating: Option<i64> = arguments.number("--repeating-keys");
+    let form = RecordFormat {
+        prefix: arguments.number("--value-prefix"),
+        repeating: repeating.map(i64::unsigned_abs),
+    };
+    let counted = Arc::new(Counted::default());
+    let told = Arc::clone(&counted);
+    let on_delivery = Box::new(move |delivery: &Delivery<'_>| tell(form, &told, delivery));
+    let producer = Producer::start(settings(&arguments)?, on_delivery);
+    let per_second = arguments.number("--throughput").unwrap_or(-1);
+    let began = system::date();
+    let signal = system::stop_signal().map_err(ToolExit::failed)?;
+    say(event("startup_complete", []));
+    let number = tokio::select! {
+        () = send_all(&producer, &arguments, form, &counted) => None,
+        number = signal => Some(number),
+    };
+    producer.flush().await;
+    say(event("shutdown_complete", []));
+    let acked = counted.acked.load(Ordering::Relaxed);
+    let average = 1000.0 * (acked as f64 / (system::date() - began) as f64);
+    say(event(
+        "tool_data",
+        [
+            ("sent", Json::number(counted.sent.load(Ordering::Relaxed))),
+            ("acked", Json::number(acked)),
+            ("target_throughput", Json::number(per_second)),
+            ("avg_throughput", Json::Number(java_double(average))),
+        ],
+    ));
+    number.map_or(Ok(()), |number| Err(ToolExit::with(exit::by_signal(number))))
+}
+
+/// Sends `--max-messages` records, or sends forever if that is negative. Does not wait for the acknowledgements.
+async fn send_all(producer: &Producer, arguments: &Arguments, form: RecordFormat, counted: &Counted) {
+    let max: i64 = arguments.number("--max-messages").unwrap_or(-1);
+    let max = u64::try_from(max).unwrap_or(u64::MAX);
+    let began = system::date();
+    let mut create_time: Option<i64> = arguments.number("--message-create-time").filter(|time| *time != -1);
+    let throttle = Throttle::new(arguments.number("--throughput").unwrap_or(-1.0));
+    let topic = arguments.text("--topic").unwrap_or_default();
+    for number in 0..max {
+        let now = system::date();
+        let (key, value) = (form.key(number), form.value(number));
+        let record = Outgoing {
+            topic,
+            partition: None,
+            timestamp: create_time.unwrap_or(now),
+            key: key.as_deref().map(str::as_bytes),
+            value: Some(value.as_bytes()),
+            headers: &[],
+            mark: number,
+        };
+        create_time = create_time.map(|time| time + now - began);
+        counted.sent.fetch_add(1, Ordering::Relaxed);
+        // A record that the producer does not even accept is reported like a failed delivery.
+        if let Err(failure) = producer.send(&record).await {
+            let lost = Delivery {
+                topic,
+                partition: -1,
+                marks: &[number],
+                outcome: Err(failure),
+            };
+            tell(form, counted, &lost);
+        }
+        throttle.hold(number + 1).await;
+    }
+}
+
+/// Prints an event for each record of a batch that was acknowledged or has failed.
+fn tell(form: RecordFormat, counted: &Counted, delivery: &Delivery<'_>) {
+    for (number, place) in delivery.marks.iter().zip(0..) {
+        let key = form.key(*number).map_or(Json::Null, Json::Text);
+        let value = Json::Text(form.value(*number));
+        let topic = Json::text(delivery.topic);
+        match &delivery.outcome {
+            Ok(offset) => {
+                counted.acked.fetch_add(1, Ordering::Relaxed);
+                let offset = if *offset < 0 { -1 } else { offset + place };
+                say(event(
+                    "producer_send_success",
+                    [
+                        ("key", key),
+                        ("value", value),
+                        ("offset", Json::number(offset)),
+                        ("topic", topic),
+                        ("partition", Json::number(delivery.partition)),
+                    ],
+                ));
+            }
+            Err(failure) => {
+                let thrown = exception(failure);
+                let class = thrown.split(": ").next().unwrap_or_default();
+                say(event(
+                    "producer_send_error",
+                    [
+                        ("topic", topic),
+                        ("key", key),
+                        ("value", value),
+                        ("exception", Json::Text(format!("class {class}"))),
+                        ("message", Json::text(failure.to_string())),
+                    ],
+                ));
+            }
+        }
+    }
+}
+
+/// Builds the producer's settings. The properties file wins over `--acks`, and may also turn retries on.
+fn settings(arguments: &Arguments) -> Result<ProducerSettings, ToolExit> {
+    let mut given = Properties::new();
+    let acks = arguments.text("--acks").unwrap_or("-1");
+    if !["0", "1", "-1"].contains(&acks) {
+        let wrong = format!("argument --acks: invalid choice: '{acks}' (choose from {{0,1,-1}})");
+        return Err(Arguments::refuse(HELP, wrong));
+    }
+    given.insert("acks".to_owned(), acks.to_owned());
+    // Retries would hide failures, which this tool must report.
+    given.insert("retries".to_owned(), "0".to_owned());
+    given.extend(config(HELP, arguments, "--producer.config")?);
+    let servers = arguments.text("--bootstrap-server").unwrap_or_default();
+    ProducerSettings::without_transactions(servers, &given).map_err(ToolExit::failed)
+}
+
+/// Reads the properties file. Two options can name it, of which `old` is deprecated.
+pub fn config(help: &'static str, arguments: &Arguments, old: &str) -> Result<Properties, ToolExit> {
+    let new = "--command-config";
+    if arguments.has(old) && arguments.has(new) {
+        let wrong = format!("Options {old} and {new} are mutually exclusive.");
+        return Err(Arguments::refuse(help, wrong));
+    }
+    if arguments.has(old) {
+        say(format_args!(
+            "Option {old} has been deprecated and will be removed in a future version. Use {new} instead."
+        ));
+    }
+    match arguments.text(old).or(arguments.text(new)) {
+        Some(file) => properties::in_file(file).map_err(|wrong| Arguments::refuse(help, wrong.into_text())),
+        None => Ok(Properties::new()),
+    }
+}
