@@ -1,0 +1,157 @@
+"""Kafka's tools and Ottla's give the same output, errors and exit status for the command lines in tools/*.txt.
+
+A line is `TOOL ARGUMENT...` or `INPUT | TOOL ARGUMENT...`. The lines of a file run in order, on a cluster of their own.
+
+    @                        a letter that differs between both tools, so that each has its own topics and groups
+    BOOT, CONTROLLER, DATA   the addresses and the log dir of the first node
+    FILE                     a file with the input, which the tool then does not get on standard input
+    LOGIN                    a client configuration for the user alice
+    HMAC                     the last HMAC that the tool has printed
+
+    brokers N KEY=VALUE...   as the first line: the size and the settings of the cluster
+    prepare LINE             runs Kafka's tool for both letters
+    running LINE             the same in the background; goes on after the first line of output
+    member GROUP ID [TOPIC]  a member that reads this topic joins a streams group; without a topic, it leaves
+"""
+
+import contextlib
+import difflib
+import re
+import shlex
+import subprocess
+
+import pytest
+
+from harness import COMPAT, KAFKA, Node, Process, ottla, run, wait_until
+from harness.kafka import Toolbox
+from harness.settings import QUICK_GROUPS
+from support.tool_output import HMAC, normalize, without_ottla_notes, without_stack_traces
+
+pytestmark = pytest.mark.needs("kafka")
+
+# These are so far apart that a Java hash map puts both names at the same position.
+LETTERS = KAFKA_LETTER, OTTLA_LETTER = "Aa"
+LOGIN = """security.protocol=SASL_PLAINTEXT
+sasl.mechanism=PLAIN
+sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required username="alice" password="secret";
+"""
+# The coordinator is loading, not available, or not yet on this broker.
+COORDINATOR_ERRORS = (14, 15, 16)
+
+
+@pytest.fixture(scope="module")
+def toolbox():
+    with Toolbox(separate_streams=True) as toolbox:
+        yield toolbox
+
+
+@pytest.mark.parametrize("file", sorted(COMPAT.glob("tools/*.txt")), ids=lambda file: file.stem)
+def test_tool_behaves_like_kafkas(file, toolbox):
+    lines = [line for line in file.read_text().splitlines() if line.strip() and not line.startswith("#")]
+    differences = []
+    with Comparison(toolbox) as comparison:
+        comparison.start_cluster(lines.pop(0) if lines[0].startswith("brokers ") else "brokers 1")
+        steps = {"prepare": comparison.prepare, "running": comparison.start_tool, "member": comparison.heartbeat}
+        for line in lines:
+            keyword, _, rest = line.partition(" ")
+            if keyword in steps:
+                for letter in LETTERS:
+                    steps[keyword](rest, letter)
+            else:
+                expected = comparison.run(comparison.kafka_tool, line, KAFKA_LETTER)
+                actual = comparison.run(comparison.ottla_tool, line, OTTLA_LETTER)
+                differences += difflib.unified_diff(expected, actual, f"Kafka: {line}", "Ottla", lineterm="", n=1)
+    assert not differences, "\n".join(differences)
+
+
+class Comparison(contextlib.ExitStack):
+    """The cluster and the background tools of one file."""
+
+    def __init__(self, toolbox):
+        super().__init__()
+        self.toolbox = toolbox
+        self.node = Node()
+        self.hmacs = {}
+        self.placeholders = {
+            "BOOT": self.node.address,
+            "CONTROLLER": self.node.controller_address,
+            "DATA": self.node.data,
+            "FILE": self.node.dir / "file",
+            "LOGIN": self.node.dir / "login",
+        }
+        self.placeholders["LOGIN"].write_text(LOGIN)
+
+    def start_cluster(self, line):
+        _, count, *properties = self.split(line, "")
+        settings = QUICK_GROUPS | {
+            "controller.quorum.voters": f"1@{self.node.controller_address}",
+            "controller.quorum.bootstrap.servers": None,
+            "transaction.state.log.num.partitions": 3,
+        }
+        for node in [self.node, *(Node(id=id, roles="broker") for id in range(2, int(count) + 1))]:
+            node.settings = settings | dict(pair.split("=", 1) for pair in properties)
+            node.cluster_id = "AAAAAAAAAAAAAAAAAAAAAQ"
+            node.format_options = ""
+            self.enter_context(node)
+
+    def expand(self, text, letter):
+        text = text.replace("@", letter).replace("HMAC", self.hmacs.get(letter, "HMAC"))
+        return re.sub("|".join(self.placeholders), lambda name: str(self.placeholders[name[0]]), text)
+
+    def split(self, command, letter):
+        return [self.expand(argument, letter) for argument in shlex.split(command)]
+
+    def run(self, run_tool, line, letter):
+        """Returns the exit status, the output and the errors as comparable lines."""
+        input, _, command = line.rpartition(" | ")
+        input = self.expand(input, letter)
+        if "FILE" in command:
+            self.placeholders["FILE"].write_text(unescape(input))
+            input = ""
+        status, output, errors = run_tool(self.split(command, letter), input)
+        if hmacs := re.findall(HMAC, output):
+            self.hmacs[letter] = hmacs[-1]
+        # Java's stack traces repeat messages of the output.
+        errors = "\n".join(error for error in errors.split("\n") if not error or error not in output)
+        return f"exit {status}\n--- output\n{normalize(output)}\n--- errors\n{normalize(errors)}\n".splitlines()
+
+    def kafka_tool(self, command, input):
+        result = self.toolbox.run(command, input=input)
+        output = without_stack_traces(result.stdout)
+        return result.returncode, output, without_stack_traces(result.stderr, output)
+
+    def ottla_tool(self, command, input):
+        result = run(ottla(), f"kafka-{command[0]}", command[1:], input=unescape(input), check=False, timeout=60)
+        return result.returncode, result.stdout, without_ottla_notes(result.stderr)
+
+    def prepare(self, line, letter):
+        result = self.run(self.kafka_tool, line, letter)
+        assert result[0] == "exit 0", "\n".join([line, *result])
+
+    def start_tool(self, line, letter):
+        tool, *args = self.split(line, letter)
+        self.enter_context(Process(tool).spawn(KAFKA.tool(tool), args, stderr=subprocess.DEVNULL)).wait_for_log("\n")
+
+    def heartbeat(self, line, letter):
+        """Single heartbeats give the tools a streams group to look at, without a running application."""
+        group, member, *topics = self.split(line, letter)
+        request = dict(group_id=group, member_id=member, process_id=f"process-of-{member}")
+        request |= dict(rebalance_timeout_ms=600_000, active_tasks=[], standby_tasks=[], warmup_tasks=[])
+        request |= dict(topology=word_count_topology(group, topics)) if topics else dict(member_epoch=-1)
+
+        def send():
+            response = self.node.call("StreamsGroupHeartbeat", 0, **request)
+            return response.error_code not in COORDINATOR_ERRORS and response
+
+        assert wait_until(send, "the coordinator answers").error_code == 0
+
+
+def word_count_topology(group, topics):
+    repartition = f"{group}-word-repartition"
+    split = dict(subtopology_id="0", source_topics=topics, repartition_sink_topics=[repartition])
+    count = dict(subtopology_id="1", repartition_source_topics=[{"name": repartition}])
+    return {"subtopologies": [split, count | {"state_changelog_topics": [{"name": f"{group}-store-changelog"}]}]}
+
+
+def unescape(text):
+    return text.encode().decode("unicode_escape").encode("latin-1").decode()
