@@ -1,4 +1,4 @@
-//! Tests the library and the test controls. Real clients meet them in `compat/faults`.
+//! Tests the library and the test controls. Real clients meet them in `compat/tests/test_fault_injection.py`.
 
 mod actions;
 mod clock;

@@ -1,4 +1,4 @@
-// franz-go's driver for ../faults, which describes the commands.
+// franz-go's driver for tests/support/drivers.py, which describes the commands.
 package main
 
 import (

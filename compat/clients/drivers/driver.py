@@ -1,4 +1,4 @@
-"""librdkafka's driver for ../faults, which describes the commands. Needs confluent-kafka-python."""
+"""librdkafka's driver for tests/support/drivers.py, which describes the commands."""
 
 import os
 import queue

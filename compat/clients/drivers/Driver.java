@@ -1,4 +1,4 @@
-// The Java client's driver for ../faults, which describes the commands.
+// The Java client's driver for tests/support/drivers.py, which describes the commands.
 import java.io.*;
 import java.time.Duration;
 import java.util.*;
