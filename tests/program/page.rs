@@ -1,4 +1,5 @@
-//! The login, the permissions and the data of the web page. `compat/page` tests the page itself, in a browser.
+//! The login, the permissions and the data of the web page. `compat/tests/test_page.py` tests the page itself, in a
+//! browser.
 
 use crate::monitoring::free_port;
 use crate::support::certificates::Authority;

@@ -1,0 +1,346 @@
+"""The web page in a headless Chromium."""
+
+import datetime
+import json
+import struct
+import urllib.parse
+
+import pytest
+import requests
+
+from harness import Node, Process, run, wait_for_value
+from harness.browser import Page, chromium
+from harness.settings import QUICK_GROUPS
+
+pytestmark = pytest.mark.needs("chromium", "kcat")
+
+# If the page parsed this as HTML, there would be an image.
+HOSTILE = "<img src=x onerror=alert(1)>"
+
+
+@pytest.fixture(scope="module")
+def browser():
+    with chromium() as browser:
+        yield browser
+
+
+@pytest.fixture
+def page(browser):
+    page = Page(browser)
+    yield page
+    page.tab.close()
+    assert not page.errors
+
+
+@pytest.fixture
+def broker(page):
+    """A broker with 60 records in the topic `orders`, which the page has created and now shows."""
+    with node_with_page() as broker:
+        page.open(broker)
+        create_topic(page, "orders", "2")
+        records = [(b"k%d" % number, b'{"order":%d,"id":12345678901234567890}' % number) for number in range(60)]
+        produce(broker, records, "-H", f"trace={HOSTILE}")
+        page.click("button", "Reload")
+        yield broker
+
+
+@pytest.fixture
+def registry(page):
+    """A broker with schemas of all formats, and records that use them."""
+    with node_with_page({"ottla.schema.registry.listeners": "127.0.0.1:$second_port"}) as broker:
+        produce(broker, records_with_schemas(broker.second_port))
+        page.open(broker)
+        yield
+
+
+def test_messages_are_listed_newest_first_and_can_be_searched(page, broker):
+    page.expect("summary", lambda lines: len(lines) == 50 and "k59" in lines[0])
+    page.click("button", "Older")
+    page.expect("summary", lambda lines: len(lines) == 60 and "k0" in lines[-1])
+    assert not page.texts("dl"), "messages are folded"
+    page.click("summary", "k59")
+    page.shows("dl", '"id": 12345678901234567890', f"trace: {HOSTILE}")
+    assert_renders_well(page)
+    page.fill("[type=search]", "K42")
+    page.expect("summary", lambda lines: len(lines) == 1 and "k42" in lines[0])
+    page.fill("[type=search]", "")
+    page.shows("summary", "k59")
+
+
+def test_messages_can_be_followed_live_or_from_a_time_or_offset(page, broker):
+    page.click("button", "Live")
+    page.shows("summary", "k59")
+    # The field accepts only the shortest form of a time.
+    between = datetime.datetime.now().isoformat(timespec="milliseconds").rstrip("0").rstrip(".")
+    produce(broker, [(HOSTILE.encode(), b"\xff\x00")])
+    page.expect("summary", lambda lines: len(lines) == 51 and f"{HOSTILE} 0xff00" in lines[0])
+    page.fill("[aria-label=Start]", "time")
+    page.fill("[aria-label=Time]", between)
+    page.expect("summary", lambda lines: len(lines) == 1 and "0xff00" in lines[0])
+    page.fill("[aria-label=Start]", "offset")
+    page.fill("[aria-label=Offset]", "58")
+    page.expect("summary", lambda lines: len(lines) == 3 and "k58" in lines[0])
+
+
+def test_page_produces_a_message(page, broker):
+    page.click("button", "Produce message")
+    for name, value in ("key", "from-page"), ("value", HOSTILE), ("headers", "origin=page"), ("partition", "0"):
+        page.fill(f"[name={name}]", value)
+    page.click("dialog button", "Produce")
+    page.shows("dialog", "partition 0 at offset 60")
+    assert_renders_well(page)
+    page.click("dialog button", "Close")
+    page.click("summary", "from-page")
+    page.shows("dl", HOSTILE, "origin: page")
+
+
+def test_topic_shows_its_own_settings_first_and_its_sizes(page, broker):
+    page.click("nav a", "Configuration")
+    page.expect("tbody tr", lambda rows: rows[:1] == ["retention.ms 86400000 (1 day) topic"])
+    assert_renders_well(page)
+    page.click("nav a", "Partitions")
+    page.shows("tr", "0 60", "kB")
+    assert_renders_well(page)
+    page.click("nav a", "Topics")
+    page.shows("tr", "orders 2 1 60", "kB")
+    assert_renders_well(page)
+
+
+def test_groups_are_sorted_by_lag_and_only_idle_ones_can_be_reset(page, broker):
+    with Process("consumer").spawn("kcat -q -G billing -X client.id=cashier -b", broker.bootstrap, "orders"):
+        page.click("nav a", "Consumers")
+        page.shows("tr", "billing", "Stable")
+        commit(broker, f"z/{HOSTILE}", "orders", 20)
+        page.click("nav a", "Groups")
+        page.shows("main h2", "Groups")
+        page.expect("tbody tr", lambda rows: len(rows) == 2 and HOSTILE in rows[0] and rows[0].endswith(" 40"))
+        assert_renders_well(page)
+        page.click("td a", "billing")
+        page.shows("tr", "cashier", "127.0.0.1", "orders 0, 1")
+        assert_renders_well(page)
+        page.click("button", "Reset offsets")
+        page.fill("[name=topic]", "orders")
+        page.click("dialog .primary")
+        page.shows("dialog .bad", "Stop its consumers")
+    page.tab.keyboard.press("Escape")
+    page.click("nav a", "Groups")
+    page.click("td a", HOSTILE)
+    page.shows(".card", "Lag 40")
+    page.click("button", "Reset offsets")
+    page.fill("[name=to]", "offset")
+    page.fill("[name=offset]", "55")
+    page.shows("dialog tr", "orders-0 20 55")
+    assert_renders_well(page)
+    page.click("dialog .primary")
+    page.shows(".card", "Lag 5")
+
+
+def test_share_group_shows_redeliveries_and_lag(page, broker):
+    broker.tool("share-groups --group workers --topic orders --reset-offsets --to-earliest --execute")
+    one_at_a_time = "--command-property max.poll.records=1 --command-property share.acquire.mode=record_limit"
+    broker.tool("console-share-consumer --group workers --topic orders --release --max-messages 1", one_at_a_time)
+    page.click("nav a", "Groups")
+    page.click("td a", "workers")
+    page.shows("thead", "Start offset End offset Redeliveries Lag")
+    page.shows("tr", "orders 0 0 60 1 60")
+    assert_renders_well(page)
+
+
+def test_long_lists_are_shortened_and_can_be_searched(page, broker):
+    names = [f"many-{number:04}" for number in range(1000)]
+    broker.call("CreateTopics", 2, topics=[dict(name=name, num_partitions=1, replication_factor=1) for name in names])
+    for name in names:
+        commit(broker, f"group-of-{name}", name, 0)
+    for view in "Topics", "Groups":
+        page.click("nav a", view)
+        page.shows("main h2", view)
+        page.shows("button", "Show more", "of 1,00")
+        page.fill("[type=search]", names[-1])
+        page.expect("tbody tr", lambda rows: len(rows) == 1 and names[-1] in rows[0])
+
+
+def test_page_reports_that_its_broker_is_gone(page, broker):
+    page.click("nav a", "Groups")
+    broker.kill()
+    page.shows("#gone", "does not answer")
+
+
+def test_page_offers_only_what_is_enabled(page):
+    with node_with_page({"ottla.http.writes": "false"}) as broker:
+        page.open(broker)
+        page.shows(".rows", "No topic")
+        assert "Create topic" not in page.texts("button")
+        assert "Schemas" not in page.texts("nav a")
+
+
+def test_subjects_show_their_versions_and_references(page, registry):
+    page.click("nav a", "Schemas")
+    expected = [
+        "common/money.proto PROTOBUF 1 4",
+        "orders-key AVRO 1 3",
+        "orders-value AVRO 2 2",
+        "payments-value PROTOBUF 1 5",
+        f"z/{HOSTILE} JSON 1 6",
+    ]
+    page.expect("tbody tr", lambda rows: rows == expected)
+    assert_renders_well(page)
+    page.click("td a", "orders-value")
+    page.shows("pre", '"name": "quantity"', HOSTILE)
+    page.shows("[aria-label=Version]", "Version 2 Version 1")
+    assert_renders_well(page)
+    page.fill("[aria-label=Version]", "1")
+    page.expect("pre", lambda texts: texts and "quantity" not in texts[0])
+    page.click("nav a", "Schemas")
+    page.fill("[type=search]", "payments")
+    page.expect("tbody tr", lambda rows: rows == [expected[3]])
+    page.click("td a", "payments-value")
+    page.shows("pre", "Money total = 2;")
+    assert_renders_well(page)
+    page.click("main a", "common/money.proto, version 1")
+    page.shows("pre", "int32 cents = 1;")
+
+
+def test_records_are_decoded_and_link_to_their_schemas(page, registry):
+    page.click("nav a", "Topics")
+    page.click("td a", "orders")
+    for key, *parts in [
+        ('"avro"', f'"item": "{HOSTILE}"', "Key schema orders-key, version 1", "Value schema orders-value, version 1"),
+        ("protobuf", '"total": { "cents": 42 }', "payments-value, version 1"),
+        ("json", f'"note": "{HOSTILE}"', f"z/{HOSTILE}, version 1"),
+        ("unknown", "0x00000003e7ff", "999 not found"),
+    ]:
+        page.click("summary", key)
+        page.shows("dl", *parts)
+    assert len(page.texts("dl a")) == 4, "only known schemas have a link"
+    assert_renders_well(page)
+    page.click("dl a", HOSTILE)
+    page.shows("main h2", f"z/{HOSTILE}")
+    page.shows("pre", f'"title": "{HOSTILE}"')
+    assert_renders_well(page)
+
+
+def test_tiered_topic_shows_local_and_remote_sizes(page, tmp_path):
+    settings = {"ottla.remote.storage.url": f"file://{tmp_path}", "log.initial.task.delay.ms": 0}
+    settings |= {"remote.log.manager.task.interval.ms": 50, "log.retention.check.interval.ms": 50}
+    with node_with_page(settings) as broker:
+        broker.create_topic("archive", "--config=remote.storage.enable=true --config=local.retention.ms=1")
+        broker.tool("console-producer --topic archive", input="long ago\n")
+        page.open(broker)
+        page.shows("tr", "archive", "0 B local, 76 B remote")
+        assert_renders_well(page)
+        page.click("td a", "archive")
+        page.shows("summary", "long ago")
+        page.shows(".cards", "Local size", "Remote size", "76 B", "Copy lag")
+        page.click("nav a", "Partitions")
+        page.shows("tr", "0 1 0 B 1 76 B 0 B")
+        assert_renders_well(page)
+
+
+def test_data_is_shown_only_between_login_and_logout(page):
+    module = "org.apache.kafka.common.security.plain.PlainLoginModule"
+    users = 'username="a" password="b" user_a="b" user_alice="secret"'
+    settings = {
+        "listeners": "SASL_PLAINTEXT://127.0.0.1:0",
+        "security.inter.broker.protocol": "SASL_PLAINTEXT",
+        "sasl.enabled.mechanisms": "PLAIN",
+        "sasl.mechanism.inter.broker.protocol": "PLAIN",
+        "listener.name.sasl_plaintext.plain.sasl.jaas.config": f"{module} required {users};",
+    }
+    with node_with_page(settings) as broker:
+        page.open(broker, "#brokers")
+        page.fill("[name=user]", "alice")
+        page.fill("[name=password]", "wrong")
+        page.click("button", "Log in")
+        page.shows("form", "password is wrong")
+        assert_renders_well(page)
+        page.fill("[name=password]", "secret")
+        page.click("button", "Log in")
+        page.shows(".broker", "running")
+        page.shows("header", "alice")
+        assert_renders_well(page)
+        page.click("button", "Log out")
+        page.expect("main", lambda texts: "Password" in texts[0] and "Broker" not in texts[0])
+
+
+def test_page_of_a_cluster_shows_leaders_moving_from_a_killed_broker(page):
+    with Node(flags="cluster --port 0 --http 127.0.0.1:0 --dir $dir/cluster") as cluster:
+        page.open(cluster)
+        page.click("nav a", "Topics")
+        create_topic(page, "payments", "6")
+        page.click("nav a", "Brokers")
+        page.shows(".card", "Controller Node 100")
+        page.shows(".broker", "Broker 1 running", "Leads 2 of its 6", "free")
+        # Broker 1 has served the page so far.
+        cluster.send("kill 1")
+        page.shows(".broker", "Broker 1 fenced", "Leads 0")
+        page.expect("tr", lambda rows: sum("1 →" in row for row in rows) == 2)
+        assert len(page.texts(".chip.moved")) == 2, "moved leaders are marked"
+        assert_renders_well(page)
+        cluster.send("restart 1")
+        page.shows(".broker", "Broker 1 running")
+    page.shows("#gone", "Trying again")
+
+
+def node_with_page(settings=None):
+    defaults = QUICK_GROUPS | {"listeners": "PLAINTEXT://127.0.0.1:$port"}
+    return Node(defaults | (settings or {}), flags="--memory --http 127.0.0.1:0")
+
+
+def assert_renders_well(page):
+    """The current view has no injected HTML, and fits on a phone and on a desktop."""
+    assert page.tab.locator("img").count() == 0
+    for width in 375, 1280:
+        page.tab.set_viewport_size({"width": width, "height": 860})
+        boxes = page.tab.locator("html, .rows, dialog, nav")
+        assert boxes.evaluate_all("boxes => boxes.every(box => box.scrollWidth <= box.clientWidth)"), width
+
+
+def create_topic(page, name, partitions):
+    page.click("button", "Create topic")
+    page.fill("[name=topic]", name)
+    page.fill("[name=partitions]", partitions)
+    page.fill("[name=configs]", "retention.ms=86400000")
+    page.click("dialog button", "Create")
+    page.shows("main h2", name)
+
+
+def produce(broker, records, *options):
+    lines = b"".join(b"%s|%s\n" % record for record in records)
+    run("kcat -P -t orders -p0 -K| -b", broker.bootstrap, options, input=lines, text=False)
+
+
+def commit(broker, group, topic, offset):
+    broker.call("FindCoordinator", 0, key=group)
+    request = dict(group_id=group, topics=[dict(name=topic, partitions=[dict(committed_offset=offset)])])
+    wait_for_value(lambda: broker.call("OffsetCommit", 2, **request).topics[0].partitions[0].error_code, 0)
+
+
+def register(port, subject, kind, schema, references=()):
+    """Returns the bytes with which the records of this schema begin."""
+    url = f"http://127.0.0.1:{port}/subjects/{urllib.parse.quote(subject, safe='')}/versions"
+    text = schema if kind == "PROTOBUF" else json.dumps(schema)
+    response = requests.post(url, json={"schemaType": kind, "schema": text, "references": references})
+    assert response.ok, response.text
+    return struct.pack(">bi", 0, response.json()["id"])
+
+
+def records_with_schemas(port):
+    """Registers schemas of all formats, and returns pairs of key and value."""
+    order = {"type": "record", "name": "Order", "doc": HOSTILE, "fields": [{"name": "item", "type": "string"}]}
+    avro = register(port, "orders-value", "AVRO", order)
+    order["fields"].append({"name": "quantity", "type": "int", "default": 1})
+    register(port, "orders-value", "AVRO", order)
+    key = register(port, "orders-key", "AVRO", "string")
+    register(port, "common/money.proto", "PROTOBUF", 'syntax = "proto3"; message Money { int32 cents = 1; }')
+    payment = 'syntax = "proto3"; import "money.proto"; message Payment { Money total = 2; }'
+    references = [{"name": "money.proto", "subject": "common/money.proto", "version": 1}]
+    protobuf = register(port, "payments-value", "PROTOBUF", payment, references)
+    note = register(port, f"z/{HOSTILE}", "JSON", {"type": "object", "title": HOSTILE})
+    return [
+        # Avro writes twice the length before a string.
+        (key + b"\x08avro", avro + bytes([2 * len(HOSTILE)]) + HOSTILE.encode()),
+        # The index of the message, and then field 2 with two bytes: field 1 is 42.
+        (b"protobuf", protobuf + b"\x00\x12\x02\x08\x2a"),
+        (b"json", note + json.dumps({"note": HOSTILE}).encode()),
+        (b"unknown", struct.pack(">bi", 0, 999) + b"\xff"),
+    ]
