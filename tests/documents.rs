@@ -1,4 +1,5 @@
-//! Checks the Markdown documents: links, paths, sizes and line widths. `compat/documents` runs their commands.
+//! Checks the Markdown documents: links, paths, sizes and line widths. `compat/tests/test_documents.py` runs their
+//! commands.
 
 use std::fs;
 use std::path::{Path, PathBuf};

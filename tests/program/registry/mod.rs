@@ -1,5 +1,5 @@
-//! The schema registry on real nodes. The rules of its API have tables in `crates/registry`, and `compat/registry` runs
-//! Confluent's serializers.
+//! The schema registry on real nodes. The rules of its API have tables in `crates/registry`, and
+//! `compat/tests/test_schema_registry.py` runs Confluent's serializers.
 
 mod cluster;
 mod recorded;

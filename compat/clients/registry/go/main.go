@@ -1,4 +1,4 @@
-// Confluent's serializers for Go. ../serializers.py describes the arguments, jobs and answers.
+// Confluent's serializers for Go. tests/test_schema_registry.py describes the arguments, jobs and answers.
 package main
 
 import (

@@ -1,4 +1,4 @@
-"""Confluent's serializers for Python. ../serializers.py describes the arguments, jobs and answers."""
+"""Confluent's serializers for Python. tests/test_schema_registry.py describes the arguments, jobs and answers."""
 
 import base64
 import json

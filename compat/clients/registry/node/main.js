@@ -1,4 +1,4 @@
-// Confluent's serializers for JavaScript. ../serializers.py describes the arguments, jobs and answers.
+// Confluent's serializers for JavaScript. tests/test_schema_registry.py describes the arguments, jobs and answers.
 const fs = require('node:fs');
 const { json } = require('node:stream/consumers');
 const { createFileRegistry, fromBinary, fromJson, toJson } = require('@bufbuild/protobuf');

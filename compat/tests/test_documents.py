@@ -1,0 +1,160 @@
+"""The commands in the README and in the guides work. Each machine of a guide is a directory and a loopback address.
+
+The commands find only what the .deb contains and what every Debian has. `systemctl` is imitated from the package's
+unit file; test_service.py uses the real one.
+
+A code block runs if it is marked with its language and its machines. `client` marks the client's file, not the
+broker's. A command that should print nothing is repeated until it does, and so is one with the comment
+`# soon prints: TEXT`. `# prints: TEXT` is checked once. `ID_OF_A` is the directory id with which machine a last ran.
+"""
+
+import contextlib
+import os
+import re
+import shutil
+import socket
+import subprocess
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+
+from harness import ROOT, Node, Process, free_port, ottla, run, wait_for_value, wait_until
+from harness.settings import read_properties
+
+BLOCK = re.compile(r"(?ms)^```(\w+) ([\w ]+)\n(.*?)^```")
+GUIDES = [document for document in sorted(ROOT.glob("docs/*.md")) if BLOCK.search(document.read_text())]
+ADDRESSES = {"a": "127.0.21.1", "b": "127.0.21.2", "c": "127.0.21.3"}
+PRINTS_NOTHING = "--under-replicated-partitions"
+# The id that stands for the user `ottla`. Only root can give files to another user.
+SERVICE_USER = os.geteuid() or 54321
+SYSTEM_PROGRAMS = "cat chmod chown cp cut echo find grep head install mkdir openssl printf rm sed sh tar gzip"
+
+
+def test_index_lists_every_document():
+    links = re.findall(r"\]\((.*?)\)", (ROOT / "docs/README.md").read_text())
+    assert {document.name for document in ROOT.glob("docs/*.md")} <= {"README.md", *links}
+
+
+@pytest.mark.needs("kcat")
+def test_readme_example_prints_what_it_says():
+    block = next(block for block in (ROOT / "README.md").read_text().split("```")[1::2] if "kcat" in block)
+    with Node(flags="--port $port") as broker:
+        commands = block.removeprefix("sh").replace(":9092", f":{broker.port}")
+        assert run("sh -ec", [commands], timeout=60).stdout == block.split("# prints: ")[1]
+
+
+@pytest.mark.needs("openssl", "dpkg-deb")
+@pytest.mark.parametrize("guide", GUIDES, ids=lambda guide: guide.stem)
+def test_commands_of_the_guide_work(guide, machines):
+    for language, names, block in BLOCK.findall(guide.read_text()):
+        targets = [machines[name] for name in names.removesuffix(" client").split()]
+        if language == "properties":
+            for machine in targets:
+                machine.write_config("client" if names.endswith(" client") else "server", block)
+        else:
+            # Nodes start side by side, because none serves before a majority of the controllers runs.
+            with ThreadPoolExecutor(len(targets) if re.search("systemctl (start|enable)", block) else 1) as pool:
+                list(pool.map(lambda machine: machine.run_block(block), targets))
+        for machine in targets:
+            machine.assert_secrets_are_private()
+
+
+@pytest.fixture(scope="module")
+def package(tmp_path_factory):
+    """The unpacked .deb. Its bin/ has the system's programs, so that commands find no other installation of Kafka."""
+    root = tmp_path_factory.mktemp("package")
+    run(ROOT / "packages/debian/build", ottla(), "1 all", root, env={"DPKG_DEB_COMPRESSOR_TYPE": "none"})
+    run("dpkg-deb --extract ottla_1_all.deb .", cwd=root)
+    (root / "bin").mkdir()
+    for name in SYSTEM_PROGRAMS.split():
+        (root / "bin" / name).symlink_to(shutil.which(name))
+    yield root
+    shutil.rmtree(root)
+
+
+@pytest.fixture
+def machines(package, tmp_path):
+    port = free_port(2)
+    with contextlib.ExitStack() as stack:
+        yield {name: stack.enter_context(Machine(tmp_path / name, port, package)) for name in ADDRESSES}
+
+
+class Machine(Process):
+    """A machine with the package installed. The process is its service."""
+
+    def __init__(self, home, port, package):
+        super().__init__(f"machine {home.name}", home)
+        self.port = port
+        unit = (package / "usr/lib/systemd/system/ottla.service").read_text()
+        self.unit = unit.replace("/usr/bin/", f"{package}/usr/bin/")
+        self.clean_env = ["env", "-i", f"HOME={home}", f"PATH={package}/usr/bin:{package}/bin"]
+        (home / "etc").mkdir()
+        (home / "backups").mkdir()
+        self.write_config("server", (package / "etc/ottla/server.properties").read_text())
+
+    def localize(self, text):
+        """Replaces the addresses, ports, paths and users of the guides by those of this test."""
+        text = re.sub(r"ID_OF_(\w)", lambda match: (self.dir.parent / match[1].lower() / "id").read_text(), text)
+        text = re.sub(r"(?<=chown )ottla|(?<=-o )ottla", str(SERVICE_USER), text).replace("scp ", "cp ")
+        for name, address in ADDRESSES.items():
+            text = text.replace(f"{name}.example:/var/lib/ottla", f"{self.dir.parent / name}/data")
+            text = text.replace(f"{name}.example:~", str(self.dir.parent / name))
+            text = text.replace(f"DNS:{name}.example", f"IP:{address}").replace(f"{name}.example", address)
+        text = text.replace(":9092", f":{self.port}").replace(":9093", f":{self.port + 1}")
+        text = text.replace("/var/backups", f"{self.dir}/backups").replace("/mnt/tier", f"{self.dir.parent}/tier")
+        return text.replace("/etc/ottla", f"{self.dir}/etc").replace("/var/lib/ottla", f"{self.dir}/data")
+
+    def write_config(self, name, text):
+        (self.dir / f"etc/{name}.properties").write_text(self.localize(text))
+
+    def run_block(self, block):
+        for command in block.splitlines():
+            print(f"{self}: {command}")
+            if re.fullmatch("systemctl (start|enable --now( --no-block)?) ottla", command):
+                self.start_service()
+            elif command == "systemctl stop ottla":
+                if self.is_running():
+                    self.stop()
+            elif PRINTS_NOTHING in command or "# soon" in command:
+                wait_for_value(lambda: self.failure_of(command), None, timeout=60)
+            else:
+                failure = self.failure_of(command)
+                assert not failure, failure
+
+    def failure_of(self, command):
+        """Runs the command. Returns its output if it fails or prints something unexpected, and otherwise None."""
+        shell = [*self.clean_env, "sh", "-ec", self.localize(command)]
+        result = run(shell, cwd=self.dir, umask=0o022, input="", stderr=subprocess.STDOUT, check=False, timeout=120)
+        output = result.stdout
+        is_expected = not output.strip() if PRINTS_NOTHING in command else command.partition(" prints: ")[2] in output
+        # Kafka's tool for groups exits with 0 after an error.
+        return None if result.returncode == 0 and "\nError: " not in output and is_expected else f"{command}\n{output}"
+
+    def start_service(self):
+        self.assert_service_can_read_its_files()
+        assert "\nType=notify\n" in self.unit
+        format_option = "" if self.popen else re.search(r"(?m)^Environment=FORMAT=(.*)", self.unit)[1]
+        command = self.localize(re.search(r"(?m)^ExecStart=(.*)", self.unit)[1]).replace("$FORMAT", format_option)
+
+        def is_ready():
+            self.assert_running()
+            with contextlib.suppress(BlockingIOError):
+                return b"READY=1" in systemd.recv(1000, socket.MSG_DONTWAIT)
+
+        with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
+            systemd.bind("")
+            self.spawn(self.clean_env, f"NOTIFY_SOCKET=@{systemd.getsockname()[1:].decode()}", command)
+            wait_until(is_ready, f"{self} is ready", timeout=120)
+        (self.dir / "id").write_text(read_properties(self.dir / "data/meta.properties")["directory.id"])
+
+    def assert_service_can_read_its_files(self):
+        config = self.dir / "etc/server.properties"
+        for file in [config, *map(Path, re.findall(r"store\.location=(.*)", config.read_text()))]:
+            assert file.stat().st_uid == SERVICE_USER or file.stat().st_mode & 0o004, f"ottla cannot read {file}"
+
+    def assert_secrets_are_private(self):
+        for file in self.dir.rglob("*"):
+            is_brokers = file == self.log_file or file.is_relative_to(self.dir / "data")
+            if not is_brokers and file.is_file() and file.stat().st_mode & 0o077:
+                assert not re.search(b"PRIVATE KEY|password=", file.read_bytes()), f"other users can read {file}"
