@@ -12,6 +12,8 @@ from harness import Cluster, Node, Process
 from harness.settings import QUICK_GROUPS, REPLICATED
 from support import require
 
+pytest_plugins = ["support.isolation"]
+
 LOG_LINES = 60
 # These files take longest. They start first, so that parallel workers end at about the same time.
 LONGEST = r"test_(clients|tools|mixed_clusters|data_directories|tiered_storage|fault_injection|security|kafka_suite)"
@@ -62,6 +64,8 @@ def pytest_addoption(parser):
     group.addoption("--ottla", default=os.environ.get("OTTLA"), help="the program to test (default: a debug build)")
     group.addoption("--keep", action="store_true", help="keep the directories and logs of all nodes")
     group.addoption("--bootstrap", metavar="HOST:PORT", help="a running broker for test_clients.py")
+    group.addoption("--packages", type=Path, help="the output of scripts/release, for test_packages.py")
+    group.addoption("--record", action="store_true", help="store the instruction counts of test_hot_path.py")
     group.addoption("--seed", type=int, help="the seed of tests with random faults")
 
 

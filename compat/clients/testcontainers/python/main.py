@@ -1,4 +1,4 @@
-"""Testcontainers for Python, with Ottla's images instead of the original ones: see ../run."""
+"""Testcontainers for Python, with Ottla's images instead of the original ones: see tests/test_testcontainers.py."""
 
 import time
 

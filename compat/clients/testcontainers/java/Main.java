@@ -1,4 +1,4 @@
-// Testcontainers for Java, with Ottla's images instead of the original ones: see ../run.
+// Testcontainers for Java, with Ottla's images instead of the original ones: see tests/test_testcontainers.py.
 
 import java.net.URI;
 import java.net.http.HttpClient;

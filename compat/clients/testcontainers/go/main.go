@@ -1,4 +1,4 @@
-// Testcontainers for Go, with images of Ottla in the place of those it knows: see ../run.
+// Testcontainers for Go, with images of Ottla in the place of those it knows: see tests/test_testcontainers.py.
 package main
 
 import (

@@ -1,4 +1,4 @@
-// Testcontainers for Node.js, with images of Ottla in the place of those it knows: see ../run.
+// Testcontainers for Node.js, with images of Ottla in the place of those it knows: see tests/test_testcontainers.py.
 const { execFileSync } = require('node:child_process')
 const { mkdtempSync, readFileSync, rmSync } = require('node:fs')
 const { tmpdir } = require('node:os')

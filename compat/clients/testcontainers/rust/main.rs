@@ -1,4 +1,4 @@
-//! Testcontainers for Rust, with images of Ottla in the place of those it knows: see ../run.
+//! Testcontainers for Rust, with images of Ottla in the place of those it knows: see tests/test_testcontainers.py.
 use rskafka::client::ClientBuilder;
 use rskafka::client::partition::{Compression, UnknownTopicHandling};
 use rskafka::record::Record;

@@ -1,0 +1,124 @@
+"""Runs the container image, with chroot or with podman. Both are for tests with the marker `isolated`."""
+
+import json
+import os
+import re
+import resource
+import shutil
+import socket
+import subprocess
+from pathlib import Path
+
+from harness import ROOT, Process, ottla, run, wait_until
+
+DOCKERFILE = (ROOT / "Dockerfile").read_text()
+STAGES = {stage.split()[0]: stage for stage in re.split(r"(?m)^FROM \S+ AS ", DOCKERFILE)}
+ENV = dict(re.findall(r"(?m)^ENV (\w+)=(.*)", DOCKERFILE))
+WORKDIR = re.search(r"WORKDIR (.*)", STAGES["common"])[1]
+# The namespace of an ordinary user has only one user id.
+HAS_USERS = os.environ.get("OUTER_UID") == "0"
+
+
+def lay_out(root):
+    """Creates the image's files around the program under test, which may need libraries, unlike the image's own."""
+    run(ROOT / "packages/image/lay-out", root, ottla())
+    for library in re.findall(r"(/\S+) \(", run("ldd", ottla(), check=False).stdout):
+        run("install -D", [library, f"{root}{library}"])
+
+
+def default_command(target, arguments=None):
+    """The entry point and the arguments of a target of the Dockerfile."""
+    stage = {name: json.loads(value) for name, value in re.findall(r"(?m)^(ENTRYPOINT|CMD) (.*)", STAGES[target])}
+    return stage.get("ENTRYPOINT", []) + (arguments or stage["CMD"])
+
+
+class Container(Process):
+    """A copy of the image's files, and a process that has them as its root."""
+
+    def __init__(self, name="broker", variables=None, target="apache", user=1000):
+        super().__init__(name)
+        self.variables = variables or {}
+        self.command = default_command(target)
+        self.user = user
+        self.root = self.dir / "root"
+        self.enter_network = []
+        lay_out(self.root)
+        socket.sethostname("broker")
+        self.write("/etc/hosts", "127.0.0.1 localhost broker\n")
+        # Single devices, never their directory, so that deleting this tree cannot delete those of the host.
+        for device in "/dev/null", "/dev/zero", "/dev/random", "/dev/urandom", "/dev/tty":
+            self.write(device, "")
+            run("mount --bind", device, self.path(device))
+        self.path("/proc").mkdir()
+        run("mount -t proc proc", self.path("/proc"))
+
+    def path(self, path):
+        return self.root / path.lstrip("/")
+
+    def write(self, path, text, mode=0o644, owner=0):
+        """Writes a file atomically, like one that is copied into a container."""
+        new = self.path(f"{path}.new")
+        new.parent.mkdir(parents=True, exist_ok=True)
+        new.write_text(text)
+        new.chmod(mode)
+        if HAS_USERS:
+            os.chown(new, owner, 0)
+        new.rename(self.path(path))
+
+    def launch(self):
+        command = self._inside(self.command, self.user, self.variables)
+        return self.spawn(command, stdin=subprocess.DEVNULL, start_new_session=True)
+
+    def start(self, ready="Kafka Server started"):
+        self.launch().wait_for_log(ready)
+        return self
+
+    def shell(self, script):
+        """Runs a script that must succeed, like a health check. Returns its output and errors."""
+        return run(self._inside(["sh", "-c", script], 1000, {}), stderr=subprocess.STDOUT, timeout=60).stdout
+
+    def _inside(self, command, user, variables):
+        env = ["env", "-i", *(f"{name}={value}" for name, value in (ENV | variables).items())]
+        chroot = [shutil.which("chroot"), *([f"--userspec={user}:0"] if HAS_USERS else []), self.root]
+        return [*self.enter_network, *env, *chroot, "/bin/sh", "-c", 'cd "$0" && exec "$@"', WORKDIR, *command]
+
+
+def connect(containers):
+    """Gives each container an address of its own, which its name resolves to, as in a compose file."""
+    addresses = {container: f"10.9.0.{number}" for number, container in enumerate(containers, 11)}
+    hosts = "".join(f"{address} {container}\n" for container, address in addresses.items())
+    run("ip link add compose up type bridge")
+    for container, address in addresses.items():
+        holder = Process("network").spawn("unshare --net sh -c 'echo ready; exec sleep infinity'")
+        holder.wait_for_log("ready")
+        run(f"ip link add {container} up master compose type veth peer name eth0 netns", holder.popen.pid)
+        container.enter_network = ["nsenter", "--net", f"--target={holder.popen.pid}"]
+        for change in f"address add {address}/24 dev eth0", "link set eth0 up", "link set lo up":
+            run(container.enter_network, "ip", change)
+        container.write("/etc/hosts", f"127.0.0.1 localhost\n{hosts}")
+
+
+class Podman(Process):
+    """A container engine with its own storage. The process serves Docker's API at `url`."""
+
+    def __init__(self):
+        super().__init__("podman")
+        Path("/run/containers").mkdir(exist_ok=True)
+        run("mount -t tmpfs tmpfs /run/containers")
+        # With the current limits, containers also start if this process may not raise them.
+        files = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+        config = self.env["CONTAINERS_CONF"] = self.dir / "containers.conf"
+        config.write_text(f'[containers]\ndefault_ulimits = ["nofile={files}:{files}", "nproc=4096:4096"]\n')
+        self.command = ["podman", "--runtime=runc", "--root", self.dir / "storage", "--runroot", self.dir / "run"]
+        self.url = f"unix://{self.dir}/docker.sock"
+        self.spawn(self.command, "system service --time 0", self.url)
+        wait_until((self.dir / "docker.sock").exists, "podman listens")
+        # The first call is so slow that clients might time out.
+        self.run("info")
+
+    def run(self, *args, **options):
+        return run(self.command, *args, env=self.env, **options)
+
+    def close(self):
+        """Removes the containers, whose control groups would outlast the namespaces."""
+        self.run("rm --all --force --time 0")

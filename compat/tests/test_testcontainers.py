@@ -1,0 +1,52 @@
+"""The published Testcontainers modules take Ottla's images for Kafka's and Redpanda's.
+
+Each program in clients/testcontainers/ starts the containers of its module, creates a topic, sends a record and polls
+it. It prints a line for each container, which begins with PASS or FAIL.
+"""
+
+import pytest
+
+from harness import COMPAT, run
+from harness.install import build_tools, install
+from support import require
+from support.containers import DOCKERFILE, Podman, lay_out
+
+# The modules behave differently for some names and versions. These versions do not exist, so nothing is downloaded.
+IMAGES = {
+    "apache": ["docker.io/apache/kafka:99.9.9", "docker.io/apache/kafka-native:99.9.9"],
+    "confluent": [
+        "docker.io/confluentinc/cp-kafka:99.9.9",
+        "docker.io/confluentinc/cp-kafka:7.3.99",
+        "docker.io/confluentinc/confluent-local:99.9.9",
+    ],
+    "redpanda": ["docker.io/redpandadata/redpanda:v99.9.9", "docker.redpanda.com/redpandadata/redpanda:v99.9.9"],
+}
+VARIABLES = {
+    "TESTCONTAINERS_RYUK_DISABLED": "true",
+    # Without these, some modules use another address if the test itself runs in a container.
+    "TESTCONTAINERS_HOST_OVERRIDE": "localhost",
+    "TESTCONTAINERS_CONNECTION_MODE": "docker_host",
+}
+
+
+@pytest.fixture(params=sorted(COMPAT.glob("clients/testcontainers/*")), ids=lambda source: source.name)
+def program(request):
+    require(*build_tools(request.param))
+    return install(request.param, f"testcontainers-{request.param.name}")
+
+
+@pytest.mark.slow
+@pytest.mark.isolated
+@pytest.mark.needs("root", "bash-static", "busybox", "deb:runc", "deb:iptables", "deb:netavark", "deb:podman")
+def test_module_starts_the_images(program, tmp_path):
+    # The program under test takes the place of the Dockerfile's first stage.
+    lay_out(tmp_path / "image")
+    stages = DOCKERFILE[DOCKERFILE.index("FROM scratch") :].replace("--from=build /image", "image")
+    # podman reports exposed ports as if they were published, and the module for Node.js waits for all of them.
+    (tmp_path / "Dockerfile").write_text(stages.replace("EXPOSE", "# EXPOSE"))
+    home, command = program
+    with Podman() as podman:
+        for target, names in IMAGES.items():
+            podman.run("build --quiet --target", target, [f"--tag={name}" for name in names], tmp_path)
+        output = run(command, cwd=home, env=VARIABLES | {"DOCKER_HOST": podman.url}, timeout=300).stdout
+    assert {line.partition(" ")[0] for line in output.splitlines()} == {"PASS"}, output
