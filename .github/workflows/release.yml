@@ -57,7 +57,9 @@ jobs:
       - run: scripts/release
       # One of the tests needs a user namespace, which Ubuntu restricts.
       - run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
-      - run: packages/test target/{x86_64,aarch64}-unknown-linux-gnu/dist/ottla
+      - run: >-
+          compat/python -m pytest compat/tests/test_packages.py --all -k 'release or curl'
+          --packages=target/packages --ottla=target/x86_64-unknown-linux-gnu/dist/ottla
       - uses: actions/upload-artifact@v5
         with: { name: packages, path: target/packages, if-no-files-found: error }
 

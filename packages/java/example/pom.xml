@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- A Spring Boot application whose tests use ottla-junit. packages/test runs them. -->
+<!-- A Spring Boot application whose tests use ottla-junit. compat/tests/test_packages.py runs them. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <parent>

@@ -1,4 +1,4 @@
-// packages/test compiles this file to check index.d.ts.
+// compat/tests/test_packages.py compiles this file to check index.d.ts.
 import { start } from 'ottla'
 
 export async function lag(): Promise<number | null> {

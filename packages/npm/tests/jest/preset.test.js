@@ -1,4 +1,4 @@
-// Runs in Jest, with the preset and the options that packages/test configures.
+// Runs in Jest, with the preset and the options that compat/tests/test_packages.py configures.
 'use strict'
 const controls = require('ottla').attach()
 

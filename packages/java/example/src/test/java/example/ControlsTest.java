@@ -155,7 +155,7 @@ class ControlsTest {
         }
     }
 
-    /** The broker stays open, and packages/test checks that its report is shown when the JVM ends. */
+    /** The broker stays open, and compat/tests/test_packages.py checks that its report is shown when the JVM ends. */
     @Test
     void theSystemPropertyTurnsChaosOn() {
         String before = System.setProperty("ottla.chaos", "7");

@@ -1,0 +1,257 @@
+"""Installs the packages as users would, and runs their own tests and the recipes of docs/testing.md.
+
+There are three builds: `libraries` has only those for tests, `packed` has all packages around the program under test,
+and `release` has all packages around static programs for x86-64 and ARM.
+"""
+
+import json
+import os
+import platform
+import re
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import psutil
+import pytest
+import requests
+
+from harness import COMPAT, ROOT, Node, ottla, run
+from harness.settings import read_properties
+from support import require, slow
+
+SOURCES = ROOT / "packages"
+MACHINE = platform.machine()
+RECIPES = dict(re.findall(r"(?ms)^```\w+ file=(\S+)\n(.*?)^```", (ROOT / "docs/testing.md").read_text()))
+# These JVMs live for seconds, so their optimizing compiler is not worth its cost.
+JVM_OPTIONS = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC"
+
+# Building a release for two machines can take hours.
+pytestmark = [pytest.mark.needs("javac", "mvn", "npm"), pytest.mark.timeout(3 * 3600)]
+all_builds = pytest.mark.parametrize("packages", ["libraries", slow("packed"), slow("release")], indirect=True)
+full_builds = pytest.mark.parametrize("packages", [slow("packed"), slow("release")], indirect=True)
+arm_build = pytest.mark.parametrize("packages", [slow("release")], indirect=True)
+
+
+@all_builds
+def test_wheel_passes_its_tests_and_recipes(packages):
+    install_python(find(packages, f"*_{MACHINE}.whl"))
+    run("venv/bin/python -m pytest -q tests", write_recipes(".py"), timeout=300)
+
+
+@all_builds
+def test_npm_package_passes_its_tests_and_recipes(packages):
+    install_npm(packages)
+    run("node --test --test-reporter spec", *Path("tests").glob("*.test.js"), write_recipes(".test.js"), timeout=300)
+    run("node tests/lifecycle.js", timeout=60)
+
+
+@all_builds
+def test_jar_passes_its_tests_and_recipes(packages):
+    # With a group of its own, other projects on this machine never get this jar in place of a release.
+    pom = re.sub("<groupId>.*<", "<groupId>ottla.tested<", find(packages, "*.pom").read_text(), count=1)
+    Path("tested.pom").write_text(pom)
+    shutil.copytree(SOURCES / "java/example", ".", dirs_exist_ok=True)
+    write_recipes(".java", "src/test/java")
+    jar = find(packages, "*.jar")
+    options = [f"-Dfile={jar}", f"-Dottla.version={jar.stem.removeprefix('ottla-junit-')}", f"-DargLine={JVM_OPTIONS}"]
+    output = maven("install:install-file test -DpomFile=tested.pom -Dottla.group=ottla.tested", options)
+    assert re.search("Chaos has injected.*-Dottla.chaos=7", output)
+    assert re.search(r"Tests run: [1-9]\d*, Failures: 0, Errors: 0, Skipped: 0\n", output)
+
+
+@pytest.mark.needs("curl", "kcat")
+def test_curl_recipe_duplicates_a_record():
+    flags = RECIPES["start.sh"].removeprefix("ottla").replace("9092", "$port").replace("9099", "$second_port")
+    with Node(flags=flags) as broker:
+        script = RECIPES["curl.sh"].replace(":9092", f":{broker.port}").replace(":9099", f":{broker.second_port}")
+        assert "}\none\none\n{" in run("sh -ec", [script], timeout=60).stdout
+
+
+@full_builds
+def test_checksums_match(packages):
+    run("sha256sum --check SHA256SUMS", cwd=packages)
+
+
+@full_builds
+def test_npm_package_works_with_jest_and_typescript(packages):
+    install_npm(packages, "jest@30 typescript@5")
+    config = {"preset": "ottla", "globals": {"ottla": {"topics": ["orders:2"], "schemaRegistry": True}}}
+    run("node_modules/.bin/jest --rootDir tests/jest --config", [json.dumps(config)], timeout=120)
+    run("node_modules/.bin/tsc --noEmit --strict --target es2022 --module node16 tests/types.ts")
+
+
+@full_builds
+def test_deb_and_archive_have_every_tool_under_kafkas_name(packages):
+    architecture = run("dpkg --print-architecture").stdout.strip()
+    run("dpkg-deb --extract", find(packages, f"*_{architecture}.deb"), "deb")
+    run("deb/usr/bin/ottla --version")
+    if shutil.which("man"):
+        assert "single node" in run("man -l deb/usr/share/man/man1/ottla.1.gz").stdout
+    run("tar --strip-components 1 -xf", find(packages, f"*-{MACHINE}-linux.tar.gz"))
+
+    def help_of(command):
+        return run(command, "--help", check=False, stderr=subprocess.STDOUT).stdout
+
+    sections = "".join(re.findall(r" commands:\n(?:.+\n)+", help_of("./ottla")))
+    tools = set(re.findall(r"(?m)^  ([a-z0-9-]+) ", sections))
+    assert "topics" in tools
+    for tool in tools - {"completions", "doctor", "help", "partitions", "restore"}:
+        for link in f"deb/usr/bin/kafka-{tool}.sh", f"./kafka-{tool}.sh", f"./kafka-{tool}":
+            assert help_of(link) == help_of(f"./ottla kafka-{tool}")
+
+
+@full_builds
+def test_action_starts_a_broker_with_its_inputs(packages, request):
+    properties = "num.partitions=3\nauto.create.topics.enable=false"
+    result = action(packages, PROPERTIES=properties, TOPICS="one:2\ntwo\n", TEST_CONTROLS=0, CHAOS=7, SCHEMA_REGISTRY=0)
+    assert result.returncode == 0
+    outputs = read_properties(Path("OUTPUT"))
+    request.addfinalizer(psutil.Process(int(outputs["pid"])).kill)
+    env = read_properties(Path("ENV"))
+    tool = Path(Path("PATH").read_text().strip(), "kafka-topics.sh")
+    topic = f"--bootstrap-server {env['KAFKA_BOOTSTRAP_SERVERS']} --topic orders"
+    run(tool, topic, "--create")
+    assert "PartitionCount: 3" in run(tool, topic, "--describe").stdout
+    assert requests.get(f"{env['OTTLA_CONTROLS_URL']}/chaos").json()["seed"] == 7
+    for name in "one", "two":
+        assert f'"topic":"{name}"' in requests.get(f"{env['OTTLA_CONTROLS_URL']}/topics/{name}").text
+    assert outputs["schema-registry-url"] == env["SCHEMA_REGISTRY_URL"]
+    assert requests.get(f"{env['SCHEMA_REGISTRY_URL']}/subjects").json() == []
+
+
+@full_builds
+def test_action_reports_a_wrong_setting_and_a_damaged_download(packages):
+    assert re.match("(?s)::error.*Invalid value many", action(packages, PROPERTIES="num.partitions=many").stdout)
+    shutil.copy(packages / "SHA256SUMS", ".")
+    for archive in packages.glob("*.tar.gz"):
+        Path(archive.name).write_text("damaged")
+    assert re.search("::error.*checksum", action(Path.cwd()).stdout)
+
+
+@arm_build
+@pytest.mark.needs("user-namespaces")
+def test_wheel_works_on_arm_without_name_service_modules(packages):
+    install_python()
+    options = "--target . --platform manylinux2014_aarch64 --only-binary :all: --no-deps --no-index"
+    run("venv/bin/pip install ottla", options, "--find-links", packages)
+    emulate("ottla/ottla")
+    run("venv/bin/python -m pytest -q tests/test_orders.py", timeout=120)
+    # Those modules are built for the system's C library, so a static program must not load any.
+    Path("nsswitch.conf").write_text("hosts: nowhere\n")
+    Path("start.py").write_text("import ottla; ottla.Broker(listeners='PLAINTEXT://localhost:0').stop()")
+    script = "mount --bind nsswitch.conf /etc/nsswitch.conf && venv/bin/python start.py"
+    run("unshare --map-root-user --mount sh -c", [script])
+
+
+@arm_build
+def test_npm_package_works_on_arm(packages):
+    install_npm(packages)
+    emulate("node_modules/ottla/bin/ottla-arm64")
+    run("node --eval", ["Object.defineProperty(process, 'arch', { value: 'arm64' }); require('./tests/lifecycle.js')"])
+
+
+@arm_build
+def test_deb_and_jar_have_the_program_for_arm(packages):
+    deb = find(packages, "*_arm64.deb")
+    assert run("dpkg-deb --field", deb, "Architecture").stdout == "arm64\n"
+    run("dpkg-deb --extract", deb, "deb")
+    run("qemu-aarch64-static deb/usr/bin/ottla --version")
+    run("jar --extract --file", find(packages, "*.jar"))
+    run("cmp ottla/junit/ottla-aarch64 deb/usr/bin/ottla")
+
+
+@pytest.fixture
+def packages(request, tmp_path, monkeypatch):
+    """The directory with the packages of a build. The test runs in an empty one."""
+    directory = request.getfixturevalue(request.param)
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.delenv("OTTLA_CHAOS", raising=False)
+    # The packages must use the program that they contain.
+    monkeypatch.delenv("OTTLA", raising=False)
+    return directory
+
+
+@pytest.fixture(scope="module")
+def libraries(tmp_path_factory):
+    """Compressing a debug build three times takes most of a minute, so these contain a script that starts it."""
+    output = tmp_path_factory.mktemp("libraries")
+    script = write_launcher(output / "ottla", f'"{ottla()}"')
+    run([sys.executable], SOURCES / "python/wheel.py", script, "0.0.0", MACHINE, output)
+    npm = shutil.copytree(SOURCES / "npm", output / "package")
+    run("install -D", script, npm / f"bin/ottla-{run('node --print process.arch').stdout.strip()}")
+    run("tar -czf ottla-0.0.0.tgz package", cwd=output)
+    java = shutil.copytree(SOURCES / "java", output / "java", ignore=shutil.ignore_patterns("target"))
+    run("install -D", script, java / f"src/main/resources/ottla/junit/ottla-{MACHINE}")
+    maven("package -f", java)
+    shutil.copy(find(java, "target/*.jar"), output)
+    shutil.copy(java / "pom.xml", output / "ottla-junit-0.0.0.pom")
+    return output
+
+
+@pytest.fixture(scope="module")
+def packed(tmp_path_factory):
+    require("dpkg-deb", "curl")
+    env = {"OTTLA_PACKAGES": tmp_path_factory.mktemp("packed"), "DPKG_DEB_COMPRESSOR_TYPE": "none"}
+    run(ROOT / "scripts/release", "--binary", ottla(), env=env)
+    return env["OTTLA_PACKAGES"]
+
+
+@pytest.fixture(scope="module")
+def release(pytestconfig):
+    require("dpkg-deb", "curl", "qemu-aarch64-static")
+    if pytestconfig.option.packages:
+        return pytestconfig.option.packages.resolve()
+    require("aarch64-linux-gnu-gcc")
+    run("nice", ROOT / "scripts/release", env={"CARGO_PROFILE_DIST_LTO": "off", "CARGO_PROFILE_DIST_CODEGEN_UNITS": 16})
+    return ROOT / "target/packages"
+
+
+def find(directory, pattern):
+    [path] = directory.glob(pattern)
+    return path
+
+
+def write_recipes(suffix, directory="."):
+    files = [Path(directory, name) for name in RECIPES if name.endswith(suffix)]
+    assert files
+    for file in files:
+        file.write_text(RECIPES[file.name])
+    return files
+
+
+def install_python(*wheels):
+    clients = [f"-r{COMPAT}/clients/{name}/requirements.txt" for name in ("kafka-python", "confluent-kafka-python")]
+    run("python3 -m venv venv")
+    run("venv/bin/pip install pytest", clients, wheels)
+    shutil.copytree(SOURCES / "python/tests", "tests")
+
+
+def install_npm(packages, tools=""):
+    options = "--prefix . --no-audit --no-fund --ignore-scripts --prefer-offline"
+    run("npm install kafkajs@2.2.4", find(packages, "*.tgz"), tools, options)
+    shutil.copytree(SOURCES / "npm/tests", "tests")
+
+
+def maven(*args):
+    return run("mvn -B", *args, env={"MAVEN_OPTS": JVM_OPTIONS}, stderr=subprocess.STDOUT).stdout
+
+
+def action(downloads, **inputs):
+    """Runs the script of action.yml with the variables that GitHub would set."""
+    env = {f"GITHUB_{name}": Path(name).absolute() for name in ("PATH", "ENV", "OUTPUT")}
+    env |= {f"INPUT_{name}": value for name, value in dict(inputs, PORT=0, DOWNLOAD_URL=downloads.as_uri()).items()}
+    return run(SOURCES / "action/start", env=env | {"RUNNER_TEMP": os.getcwd()}, check=False)
+
+
+def write_launcher(path, command):
+    path.write_text(f'#!/bin/sh\nexec {command} "$@"\n')
+    path.chmod(0o755)
+    return path
+
+
+def emulate(program):
+    """Replaces a program for ARM by a script that runs it in the emulator."""
+    moved = Path(program).rename(f"{program}.arm").absolute()
+    write_launcher(Path(program), f'qemu-aarch64-static "{moved}"')
