@@ -1,5 +1,5 @@
 //! Appends records to one partition, and fetches them in the sessions of a follower and a consumer that also have idle
-//! partitions. `bench/hot-path/check` counts the instructions inside `measured`.
+//! partitions. `compat/tests/test_hot_path.py` counts the instructions inside `measured`.
 
 #[path = "../../tests/support/fetching.rs"]
 mod fetching;

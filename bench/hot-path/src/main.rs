@@ -1,5 +1,5 @@
-//! Runs fixed steps of producing and fetching records. `bench/hot-path/check` counts the instructions of each and
-//! compares them with `expected`.
+//! Runs fixed steps of producing and fetching records. `compat/tests/test_hot_path.py` counts the instructions of each
+//! and compares them with `expected`.
 //!
 //! Only the work inside `measured` is counted.
 
