@@ -160,12 +160,22 @@ class Codec:
         return self.decode(field.fields, reader)
 
 
+def encode_request(api, version, /, **fields):
+    """A request with its length and its header."""
+    request = MESSAGES[api + "Request"]
+    codec = Codec(version, version in request.flexible)
+    header = struct.pack(">hhih", request.key, version, 0, 4) + b"wire" + b"\0" * codec.is_flexible
+    frame = header + codec.encode(request.fields, fields)
+    return struct.pack(">i", len(frame)) + frame
+
+
 class Connection:
     """A connection to HOST:PORT. `tls` is an `ssl.SSLContext`."""
 
     def __init__(self, address, tls=None, timeout=60):
         host, port = address.rsplit(":", 1)
         self.socket = socket.create_connection((host, int(port)), timeout=timeout)
+        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if tls:
             self.socket = tls.wrap_socket(self.socket, server_hostname=host)
         self.responses = self.socket.makefile("rb")
@@ -178,15 +188,15 @@ class Connection:
 
     def call(self, api, version, /, **fields):
         """Sends a request, and returns its response: `call("Metadata", 9, topics=[{"name": "orders"}])`."""
-        request = MESSAGES[api + "Request"]
-        codec = Codec(version, version in request.flexible)
-        header = struct.pack(">hhih", request.key, version, 0, 4) + b"wire" + b"\0" * codec.is_flexible
-        frame = header + codec.encode(request.fields, fields)
-        self.socket.sendall(struct.pack(">i", len(frame)) + frame)
-        reader = Reader(self.receive(int.from_bytes(self.receive(4), "big"))[4:])
+        self.socket.sendall(encode_request(api, version, **fields))
+        codec = Codec(version, version in MESSAGES[api + "Request"].flexible)
+        reader = Reader(self.receive_frame()[4:])
         if api != "ApiVersions":
             codec.skip_tagged_fields(reader)
         return codec.decode(MESSAGES[api + "Response"].fields, reader)
+
+    def receive_frame(self):
+        return self.receive(int.from_bytes(self.receive(4), "big"))
 
     def receive(self, size):
         data = self.responses.read(size)

@@ -1,0 +1,100 @@
+"""Draws the stored results into the README's chart and into docs/performance.md."""
+
+from statistics import median
+
+import svg
+from figures import ROWS, load, ratios, short, summary, table, verdict
+from harness import ROOT
+
+BEGIN = "<!-- bench/run --report writes from here -->"
+END = "<!-- to here -->"
+PEERS = {"ottla": "Ottla", "kafka": "Kafka"}
+# The title, the unit, which direction is better, and the name of the figure in the results.
+PANELS = [
+    ("Start on a formatted directory", "ms", "less", "start again: ms"),
+    ("Memory when idle", "MB", "less", "memory when idle: MB"),
+    ("Broker CPU per GB produced", "s", "less", "produce 1 KiB acks=1: broker CPU s/GB"),
+    ("Broker CPU per GB consumed", "s", "less", "consume 1 KiB: broker CPU s/GB"),
+    ("One producer, 1 KiB records", "MB/s", "more", "produce 1 KiB acks=1: MB/s"),
+    ("One consumer, 1 KiB records", "MB/s", "more", "consume 1 KiB: MB/s"),
+]
+# For each row in a chart, the title of its panel.
+IDLE_PANELS = {
+    "idle-cpu": "Idle partitions: CPU per record",
+    "idle-p50": "Idle partitions: median latency",
+    "idle-rest": "Idle partitions: CPU at rest",
+    "idle-cpu-acls": "Idle partitions, ACLs: CPU per record",
+    "consumer": "A consumer's partitions: CPU per record",
+    "share": "The same for a share consumer",
+    "connections": "Idle connections: CPU per record",
+    "groups": "Idle groups: CPU per commit",
+}
+TRAFFIC_PANELS = {
+    "bare-produce": "Bare produce: CPU",
+    "bare-fetch": "Bare fetch: CPU",
+    "spread": "Produce over {busy_partitions:,} partitions: CPU",
+    "flush-kafka": "Flushed records (more is better)",
+    "start": "Start",
+    "memory": "Memory when idle",
+}
+
+
+def write():
+    draw_readme_chart(load(ROOT / "bench/results/chart.json"))
+    figures = load(ROOT / "bench/results/performance.json")
+    head = ["row", "work", "measured", "against", "ratio (min–max)", "limit"]
+    parts = [
+        draw_rows(figures, IDLE_PANELS, "idle-cost", "What idle partitions, connections and groups cost"),
+        draw_rows(figures, TRAFFIC_PANELS, "traffic-cost", "Ottla against the machine's limits and other brokers"),
+        table(head, (cells(name, figures[name]) for name in ROWS)),
+        table(["phase of `restarts`", "seconds", "memory of all nodes after it, MB"], phases(figures)),
+    ]
+    document = ROOT / "docs/performance.md"
+    before, rest = document.read_text().split(BEGIN)
+    document.write_text("\n\n".join([before + BEGIN, *parts, END + rest.split(END)[1]]))
+
+
+def draw_readme_chart(figures):
+    panels = []
+    for title, unit, better, name in PANELS:
+        figure = figures[name]
+        bars = {label: median(figure["sides"][peer]) for peer, label in PEERS.items()}
+        panels.append(svg.Panel(title, f"{better} is better", unit, bars))
+    versions = " against ".join(figure["versions"][peer] for peer in PEERS)
+    footer = [
+        f"{versions}, one node. Medians of {len(figure['sides']['ottla'])} rounds, {figure['date']}.",
+        f"Broker and client (librdkafka) share {figure['machine']}.",
+    ]
+    lines = svg.chart("Ottla and Apache Kafka on the same machine", panels, footer)
+    (ROOT / "docs/images/benchmark.svg").write_text("\n".join(lines))
+
+
+def draw_rows(figures, panel_titles, file, title):
+    """Writes a chart, and returns its Markdown."""
+    panels = []
+    for name, panel_title in panel_titles.items():
+        sides = figures[name]["sides"]
+        bars = {label: median(sides[label]) for label in reversed(sides)}
+        ratio = f"{short(median(ratios(*sides.values())))} ×"
+        panels.append(svg.Panel(panel_title.format(**figures[name]["sizes"]), ratio, ROWS[name]["unit"], bars))
+    dates, machines = (", ".join(sorted({figure[key] for figure in figures.values()})) for key in ("date", "machine"))
+    lines = svg.chart(title, panels, [f"Brokers and clients share {machines}. {dates}."], label_width=66, bar_width=190)
+    (ROOT / f"docs/images/{file}.svg").write_text("\n".join(lines))
+    return f"![{title}](images/{file}.svg)"
+
+
+def cells(name, figure):
+    row = ROWS[name]
+    *references, (_, measured) = figure["sides"].items()
+    against = ratio = ""
+    for label, reference in references:
+        against = f"{label}: {short(median(reference))} {row['unit']}"
+        ratio = summary(ratios(reference, measured), " ×")
+    value = summary([median(measured)], f" {row['unit']}")
+    return [f"`{name}`", row["title"].format(**figure["sizes"]), value, against, ratio, verdict(row, figure)]
+
+
+def phases(figures):
+    for phase in (name.removesuffix(": seconds") for name in figures if name.endswith(": seconds")):
+        seconds, memory = (figures[f"{phase}: {unit}"]["sides"]["Ottla"][0] for unit in ("seconds", "MB afterwards"))
+        yield [phase, f"{seconds:.1f}", f"{memory:,.0f}"]

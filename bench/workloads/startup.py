@@ -1,0 +1,93 @@
+"""How long brokers take to start and stop, and what they cost at rest."""
+
+import shutil
+import time
+
+from harness import run
+from measurement import milliseconds
+from peers import many_topics, wait_for_brokers
+
+
+def bench_empty(bench):
+    """Start, restart, idle cost and size of each of --peers."""
+    seconds = bench.options.seconds
+
+    def measure(name):
+        peer = bench.peer(name, brokers=bench.options.brokers)
+        figures = {"start in an empty folder: ms": milliseconds(peer.start)}
+        time.sleep(2 * seconds)
+        figures["CPU when idle: % of a core"] = idle_percent(peer, 3 * seconds)
+        figures["memory when idle: MB"] = peer.memory()
+        peer.stop()
+        figures["start again: ms"] = milliseconds(peer.start)
+        peer.stop()
+        size = int(run("du --total -sbL", peer.files, check=False).stdout.split()[-2])
+        return figures | {"size of what is installed: MB": size / 1e6}
+
+    bench.compare(measure, {name: name for name in bench.peer_names}, warm_ups=0)
+
+
+def bench_against_kfake(bench):
+    """The rows `start` and `memory`."""
+
+    def measure(name):
+        peer = bench.peer(name)
+        start = milliseconds(peer.start)
+        time.sleep(bench.options.seconds)
+        memory = peer.memory()
+        peer.stop()
+        return {"start": start, "memory": memory}
+
+    bench.compare(measure, {"kfake": "kfake", "Ottla": "ottla"})
+
+
+def bench_partitions(bench):
+    """Stop and restart of a node with many partitions."""
+    for _ in range(bench.options.rounds):
+        peer = bench.start()
+        large = {"large": bench.options.busy_partitions}
+        figures = {"create a large topic: ms (aim: 100)": milliseconds(peer.request_topics, large)}
+        peer.wait_for_replicas(large)
+        peer.with_topics(**many_topics(max(1, bench.options.partitions - large["large"])))
+        figures["SIGTERM until exit: ms (aim: 200)"] = milliseconds(peer.stop)
+        bench.record("Ottla", figures | {"restart: ms (aim: 2,000)": milliseconds(peer.start)})
+        peer.close()
+        shutil.rmtree(peer.nodes[0].data)
+
+
+def bench_crash(bench):
+    """Restart after kill -9, with a gigabyte of log."""
+    peer = bench.start().with_topics(large=1)
+    peer.kbench("rawproduce", topic="large", partitions=1, secs=120, bytes=2e6 * bench.options.megabytes)
+    peer.nodes[0].kill()
+    bench.record("Ottla", {"restart: ms (aim: 1,000)": milliseconds(peer.start)})
+
+
+def bench_cluster(bench):
+    """A controller and three brokers: start, idle CPU, a broker that returns, and one that joins."""
+
+    def join(broker, count):
+        broker.launch()
+        wait_for_brokers(broker, count)
+
+    for _ in range(bench.options.rounds):
+        peer = bench.peer(settings={"broker.session.timeout.ms": 4000}, brokers=3)
+        for node in peer.nodes:
+            node.format()
+        figures = {"start until all are unfenced: ms (aim: 300)": milliseconds(peer.start)}
+        time.sleep(1)
+        figures["CPU when idle: % of a core (aim: 0.2)"] = idle_percent(peer, 20 * bench.options.seconds)
+        peer.brokers[0].kill()
+        wait_for_brokers(peer.brokers[1], 2)
+        figures["a killed and fenced broker returns: ms (aim: 1,000)"] = milliseconds(join, peer.brokers[0], 3)
+        topics = [dict(name=f"t{n}", num_partitions=1, replication_factor=1) for n in range(bench.options.partitions)]
+        for first in range(0, len(topics), 100):
+            peer.call("CreateTopics", 4, topics=topics[first : first + 100])
+        late = peer.cluster.add_broker()
+        late.format()
+        bench.record("Ottla", figures | {"a broker joins many topics: ms (aim: 1,000)": milliseconds(join, late, 4)})
+        peer.close()
+
+
+def idle_percent(peer, seconds):
+    return 100 * peer.cpu_during(time.sleep, seconds) / seconds
