@@ -1,4 +1,5 @@
-//! Deletes old segments by age and size. Their files are removed some time after the records became invisible.
+//! Deletes old segments by age and size, in three steps: the start offset moves past them and is flushed, their files
+//! are renamed, and after `file.delete.delay.ms` the files are removed.
 
 use crate::log::dirs::schedule::{NEVER, NEXT_RUN};
 use crate::log::dirs::space::Space;
@@ -17,8 +18,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 impl Log {
-    /// A follower deletes only what its leader has deleted. With a wrong clock or outdated configs it would otherwise delete too
-    /// much and stay in the ISR, and after its election the other replicas would do the same.
+    /// A follower deletes only what its leader has deleted. Otherwise a wrong clock or outdated configs could make it
+    /// delete too much. It would stay in the ISR, and once it is elected, all replicas would adopt its log start.
     pub fn set_follower(&self, is_follower: bool) {
         if self.is_follower.swap(is_follower, Ordering::Relaxed) != is_follower {
             self.note_new_setting();
@@ -29,24 +30,27 @@ impl Log {
     /// Returns their number.
     pub fn apply_retention(&self, now: Timestamp) -> Result<usize, Rejection> {
         self.usable()?;
-        // The log start offset could jump over the missing records, and the replica that has them would delete them, too.
+        // A log that has lost its end deletes nothing. Its start offset could pass the lost records, and the replica
+        // that still has them would adopt that offset and delete them.
         if self.missing_until().is_some() {
             return Ok(0);
         }
-        // As in Kafka, compaction comes first. Otherwise old values of a few keys could push the only values of all others out of the log.
+        // As in Kafka, records count towards `retention.bytes` only after their compaction. Otherwise outdated values
+        // of a few keys could push the only values of all other keys out of the log.
         let counted_below = match self.settings().local_limits().1 {
-            // A limit that is set meanwhile applies from the next round on.
+            // There is no size limit. If one is set during this call, it applies from the next call on.
             ..0 => 0,
             _ => self.awaits_compaction_from(now).unwrap_or(Offset::MAX),
         };
         // Checked without the lock first. This reads missing timestamps from disk, so that the second check under the
         // lock is fast. An error does not fail the log here, because a truncation may be removing the files.
-        match self.expendable(&self.segments(), &self.settings(), counted_below, now) {
+        match self.count_deletable(&self.segments(), &self.settings(), counted_below, now) {
             Ok(0) => return Ok(0),
             Ok(_) => {}
             Err(error) => drop(self.replace_deleted_files(&error)),
         }
-        // Records may have been deleted because later ones replace them, as in `__share_group_state`. These must be safe first.
+        // In logs like `__share_group_state`, DeleteRecords removes records because later ones replace them. The later
+        // records must be on disk before the old segments go.
         if self
             .segments()
             .get(1)
@@ -55,10 +59,11 @@ impl Log {
             self.flush(self.end_offset(), now)?;
         }
         if self.settings().tiering == Tiering::Copying {
-            // The new local start may reach the disk at any moment, and recovery then begins there.
+            // Recovery begins at the new local start, which may reach the disk at any moment. So the closed segments
+            // are flushed first.
             self.flush_if_due(now)?;
         }
-        let passed = self.pass_expendable(&mut self.writer(), counted_below, now);
+        let passed = self.advance_start_for_retention(&mut self.writer(), counted_below, now);
         let Some(start) = self.guarded_unless_full(passed)? else {
             return Ok(0);
         };
@@ -68,35 +73,36 @@ impl Log {
             flushed => flushed.and_then(|()| self.delete_below(&mut self.writer(), start, now)),
         };
         if deleted.as_ref().is_ok_and(|count| *count > 0) {
-            // The disk may be full. A start ignores listed segments below the log start offset.
+            // This fails on a full disk. That is harmless: recovery ignores manifest entries below the log start.
             let _ = self.unlist_below(start);
         }
         self.guarded(deleted)
     }
 
-    /// Moves the log start offset past the expendable segments, and returns where the others begin. If all are expendable, a new
-    /// active one is started first, so that the log end offset is kept.
-    fn pass_expendable(
+    /// Moves the start offset past the deletable segments, and returns it. If all segments are deletable, a new active
+    /// one is created first, so that the log end offset is kept.
+    fn advance_start_for_retention(
         &self,
         writer: &mut Writer,
         counted_below: Offset,
         now: Timestamp,
     ) -> io::Result<Option<Offset>> {
-        // The settings are read anew, because a limit that was lifted must not apply to the records that were written since.
+        // The settings are read again under the lock. If a limit was just lifted, it must not delete records that were
+        // written after that.
         let (segments, settings) = (self.segments(), self.settings());
-        let expendable = self.expendable(&segments, &settings, counted_below, now)?;
-        if expendable == 0 {
+        let deletable = self.count_deletable(&segments, &settings, counted_below, now)?;
+        if deletable == 0 {
             return Ok(None);
         }
-        if expendable == segments.len() {
+        if deletable == segments.len() {
             let end = self.end_offset();
             self.roll_at(writer, end, now)?;
         }
         let segments = self.segments();
         let mut start = segments
-            .get(expendable)
+            .get(deletable)
             .map_or(self.end_offset(), |first| first.base_offset);
-        // The start offset moves first, so that a reader that misses a segment sees why.
+        // The start offset moves before the files go, so that a reader that finds no file gets OFFSET_OUT_OF_RANGE.
         if settings.tiering == Tiering::Copying {
             // A segment that was active a moment ago has to be copied first.
             start = start.min(self.segment_start(self.removable_below()));
@@ -131,7 +137,7 @@ impl Log {
     /// How many of the oldest segments can be deleted.
     /// A segment can go if it lies below the log start offset, if the log is still at least `retention.bytes` large
     /// without it, or if it is older than `retention.ms`. Only the records below `counted_below` count towards the size.
-    fn expendable(
+    fn count_deletable(
         &self,
         segments: &[Arc<Segment>],
         settings: &LogSettings,
@@ -142,7 +148,7 @@ impl Log {
         let (start, high_watermark) = (self.local_start(), self.high_watermark());
         // Bytes above `retention.bytes`; negative if there are none, or if there is no limit.
         let mut surplus = if max_bytes >= 0 {
-            // Uncommitted records may be truncated, and nothing would bring back what was deleted for them.
+            // Uncommitted records do not count. They may be truncated, and the log would then be below its limit.
             self.bytes_below(segments, high_watermark.min(counted_below)) as i64 - max_bytes
         } else {
             -1
@@ -173,7 +179,8 @@ impl Log {
         Ok(count)
     }
 
-    /// Whether a segment that ends at this offset waits for its copy or for the leader, however old or large the log is.
+    /// Whether the segment that ends at this offset must stay regardless of age and size, because it is not in remote
+    /// storage yet, or because the leader has not deleted it.
     fn must_keep(&self, settings: &LogSettings, end: Offset, is_active: bool) -> bool {
         if settings.tiering == Tiering::Copying {
             !is_active && end > self.removable_below()
@@ -182,7 +189,7 @@ impl Log {
         }
     }
 
-    /// The earliest time at which the first segment may be `expendable`, unless the log changes.
+    /// The earliest time at which the first segment may become deletable, unless the log changes.
     pub(super) fn next_retention(&self) -> Timestamp {
         let (settings, segments, start) = (self.settings(), self.segments(), self.local_start());
         let (first, end) = match &*segments {
@@ -205,8 +212,8 @@ impl Log {
         }
     }
 
-    /// Whether records may be missing right after the first `count` segments. They may not have expired, and the replica that
-    /// has them would delete them if the log start offset moved past them.
+    /// Whether the first `count` segments end with missing records. Their age is unknown, so the log start offset must
+    /// not pass them: the replica that still has them would delete them.
     fn would_pass_hole(&self, segments: &[Arc<Segment>], count: usize) -> bool {
         let start = segments.get(count).map_or(self.end_offset(), |next| next.base_offset);
         count > 0 && self.damage_in(start - 1..start).is_some()
@@ -257,15 +264,15 @@ impl Log {
     fn is_too_old(&self, segment: &Segment, max_age_ms: i64, now: Timestamp) -> io::Result<bool> {
         let now = now.saturating_add(self.advanced_ms(segment));
         let is_expired = |time: Timestamp| now.saturating_sub(time) > max_age_ms;
-        let seems_so = || latest_time(segment).map(is_expired);
-        if max_age_ms < 0 || !seems_so()? {
+        let has_expired = || latest_time(segment).map(is_expired);
+        if max_age_ms < 0 || !has_expired()? {
             return Ok(false);
         }
-        // Usually the time of the file confirms the index, and the segment need not be read.
+        // A damaged time index could make the segment seem old. So its batches are read if the file is young.
         let is_file_young = segment.modified().is_ok_and(|time| !is_expired(time));
         // A segment that cannot be read must expire, too.
         let _ = segment.confirm_largest(is_file_young);
-        seems_so()
+        has_expired()
     }
 }
 

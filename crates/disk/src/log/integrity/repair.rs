@@ -1,9 +1,10 @@
-//! Builds damaged segments anew beside the old ones, and replaces these at the very end. A repair that fails has
-//! changed nothing.
+//! Rebuilds damaged segments in new files, which replace the old ones only at the end. A repair that fails has changed
+//! nothing. After `Log::begin_repair`, the caller fills the offsets in order with `take_own`, `take` or `give_up`, and
+//! then calls `finish`.
 //!
-//! Usually one segment is built, from the log's own intact batches and those of any other replicas. But the replicas of
-//! a compacted log differ: one may still have a record whose tombstone or marker another has removed. So the log's
-//! whole beginning is built then, from a single replica.
+//! Usually one segment is rebuilt, from the log's own intact batches and those of any other replicas. But the replicas
+//! of a compacted log differ: one may still have a record whose tombstone or marker another has removed. Mixing them
+//! could bring that record back, so such a log is copied from its start, from a single replica.
 
 use crate::log::dirs::space::SpaceUse;
 use crate::log::integrity::health::Event;
@@ -35,7 +36,8 @@ const BUFFER_BYTES: usize = 64 << 10;
 #[derive(Clone, Copy)]
 pub struct RepairSource {
     pub is_in_sync: bool,
-    /// Whether it stops at records that it has lost. Kafka skips them.
+    /// Whether the replica fails a fetch of records that it has lost, so that a gap in its response is no loss. Kafka
+    /// skips lost records silently.
     pub detects_holes: bool,
 }
 
@@ -47,10 +49,10 @@ type LostMarker = (Offset, OpenTransaction, bool);
 /// A repair that is under way. The log is not compacted meanwhile.
 pub struct Repair {
     log: Arc<Log>,
-    /// `CleanerState::cuts` at the beginning.
+    /// The value of `CleanerState::cuts` when the repair began. If it changes, the repair is outdated.
     cuts: u64,
     old: Vec<Arc<Segment>>,
-    /// Each base offset of `old` begins one of these, so that a start can complete the replacement by their names.
+    /// Their base offsets include those of `old`. So after a crash, the file names show which segments they replace.
     new: Vec<CleanedSegment>,
     /// The offsets that are still to be written.
     rest: Range<Offset>,
@@ -58,7 +60,7 @@ pub struct Repair {
     aborted: Vec<AbortedTxn>,
     /// The last transactional batch that was written for each producer; `None` if that is a marker.
     transactions: BTreeMap<ProducerId, Option<BatchHeader>>,
-    /// The batches that the list of leader epochs is wrong about.
+    /// Offsets for which `leader-epoch-checkpoint` is wrong, each with the right epoch.
     corrected: Vec<(LeaderEpoch, Range<Offset>)>,
     /// The offset after the last gap, or after the last batch that lacks records.
     gaps_below: Offset,
@@ -68,8 +70,8 @@ pub struct Repair {
 }
 
 impl Log {
-    /// If pieces of different replicas must not be mixed: the offset that a copy of another one has to reach, before the own
-    /// records may follow.
+    /// The offset up to which a compacted log must be copied from a single replica, before its own records may follow.
+    /// `None` if batches of different replicas may be mixed.
     pub fn copy_must_reach(&self) -> Option<Offset> {
         let may_differ = self.settings().batches.compacted || (self.was_compacted() && self.has_transactions());
         let damaged_until = self.damaged_ranges().last().filter(|_| may_differ)?.end;
@@ -200,8 +202,8 @@ impl Repair {
         Ok(self.rest.start > from)
     }
 
-    /// An offset and a leader epoch identify a batch. But the list of epochs may be damaged, too, so an in-sync replica
-    /// overrules it for committed records.
+    /// Whether a fetched batch has the leader epoch that this log expects at its offset, which proves that it is the
+    /// same batch. This log's epochs may be damaged, too, so for committed records an in-sync replica corrects them.
     fn accept_epoch(&mut self, header: &BatchHeader, source: RepairSource, is_first: bool) -> bool {
         let (epoch, offsets) = (header.leader_epoch, header.base_offset..header.next_offset());
         if self.log.epoch_at(header.last_offset()).unwrap_or(-1) == epoch {
@@ -213,14 +215,14 @@ impl Repair {
         match self.corrected.last_mut() {
             Some((known, range)) if *known == epoch => range.end = offsets.end,
             _ if is_first => self.corrected.push((epoch, offsets)),
-            // The other replica may be damaged here, so the own batch is tried first.
+            // The epoch may be damaged in the other replica instead, so the caller tries this log's batch first.
             _ => return false,
         }
         true
     }
 
-    /// Leaves a gap up to the next batch that this log still has, or that another replica has at `offered_from`. The gap
-    /// does not reach beyond `limit`.
+    /// Accepts the loss of the next records. The gap ends at the next batch that this log still has, at `offered_from`
+    /// where another replica continues, or at `limit`, whichever comes first.
     pub fn give_up(&mut self, limit: Offset, offered_from: Offset) -> io::Result<()> {
         let (log, from) = (self.log.clone(), self.rest.start);
         let writer = log.writer();
@@ -232,7 +234,8 @@ impl Repair {
             let lost = from..damaged.end.min(offered_from);
             (lost.clone(), self.listed_markers(&lost, open))
         } else {
-            // Any open transaction may have been aborted in the gap, which needs an offset for each marker.
+            // It is unknown which open transactions were aborted in the gap, so all of them are aborted. The gap needs
+            // one offset for each marker.
             let lost = from..damaged.end.min(offered_from.max(from + open.len() as Offset));
             self.needs_replay |= !open.is_empty();
             let markers = lost.clone().zip(open).map(|(offset, txn)| (offset, txn, false));
@@ -263,7 +266,7 @@ impl Repair {
             });
             batches(&marker).try_for_each(|marker| self.push(&marker))?;
         }
-        // Readers could not reach the end of a log that ends with a gap.
+        // An empty batch closes the gap, because consumers could not reach the end of a log that ends with one.
         if self.rest.start < lost.end && lost.end == self.rest.end {
             let mut last = BatchBuilder::new(spec(lost.end - 1));
             last.push(-1, None, None, &[]);
@@ -281,7 +284,7 @@ impl Repair {
     /// The transactions that are open after the batches written so far. The old segments may lack these batches.
     fn open_transactions(&self) -> io::Result<Vec<OpenTransaction>> {
         let begins = self.log.segment_start(self.old[0].base_offset);
-        // A bad sector must not keep the administrator from giving it up.
+        // `accept-loss` must work even if a bad sector hides the transactions.
         let mut open = match self.log.transactions_at(begins, self.now) {
             Err(error) if limits::is_bad_sector(&error) => Vec::new(),
             open => open?,
@@ -292,7 +295,7 @@ impl Repair {
         Ok(open)
     }
 
-    /// Whether the old transaction indexes cover these offsets. A missing segment usually takes its index along.
+    /// Whether the old transaction indexes cover these offsets. If a segment is missing, its index usually is, too.
     fn knows_aborted(&self, damaged: &Range<Offset>) -> bool {
         let old = &self.old[segment_of(&self.old, damaged.start)];
         old.damage().iter().any(|damage| damage.next_offset > damaged.start)
@@ -300,7 +303,8 @@ impl Repair {
             || self.aborted.iter().any(|txn| damaged.contains(&txn.last_offset))
     }
 
-    /// The markers to write among these offsets. Without them, the producer's next marker would decide two transactions.
+    /// The markers that were among the lost offsets, according to the old transaction indexes. They are written again,
+    /// because otherwise the producer's next marker would end two transactions.
     fn listed_markers(&mut self, lost: &Range<Offset>, mut open: Vec<OpenTransaction>) -> Vec<LostMarker> {
         let mut markers = Vec::new();
         for txn in self.aborted.iter().filter(|txn| lost.contains(&txn.last_offset)) {
@@ -308,7 +312,8 @@ impl Repair {
             if txn.first_offset < lost.start {
                 markers.push((txn.last_offset, (txn.first_offset, txn.producer_id), false));
             } else {
-                // The producer's previous transaction has ended here, too, and is not listed as aborted.
+                // The aborted transaction began in the gap, so the producer's previous one ended there. That one is not
+                // in the index, so it was committed.
                 markers.extend(earlier.map(|earlier| (txn.last_offset, earlier, true)));
             }
         }
@@ -349,7 +354,7 @@ impl Repair {
         Ok(())
     }
 
-    /// Begins a segment for each old one that begins after the last batch, and not after `offset`.
+    /// Begins a new segment at each old base offset between the last written batch and `offset`.
     fn begin_segments_up_to(&mut self, offset: Offset) -> io::Result<()> {
         let passed = self
             .new
@@ -401,13 +406,14 @@ impl Repair {
         })
     }
 
-    /// Makes all other files fit both the old segments and the new ones.
+    /// Updates checkpoints, snapshots and the manifest so that they are valid for both the old segments and the new
+    /// ones, because a crash may leave either.
     fn prepare_swap(&self, offsets: &Range<Offset>) -> io::Result<()> {
         let (log, segments) = (&self.log, self.log.segments());
         log.forget_cleaned(offsets.start)?;
         log.note_purged(self.gaps_below);
         if offsets.start < log.local_start() {
-            // The deleted batches are left out, and may have ended transactions of this snapshot.
+            // The new segments lack the deleted batches, which may end transactions that are open in this snapshot.
             replace::remove_if_there(&self.old[0].snapshot_path())?;
         }
         if !self.corrected.is_empty() {
