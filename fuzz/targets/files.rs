@@ -5,7 +5,7 @@ use ottla_config::{BrokerConfig, properties};
 use ottla_decisions::metadata::MetadataRecord;
 use ottla_decisions::raft::quorum_state::QuorumState;
 use ottla_decisions::raft::{entries, snapshot};
-use ottla_disk::log::{AppendOptions, Log, LogLocation, LogOpenOptions, LogSettings};
+use ottla_disk::log::{AppendOptions, DirHistory, Log, LogLocation, LogOpenOptions, LogSettings, Replication, Stop};
 use ottla_disk::storage::{checkpoint, epoch_checkpoint, meta_properties, partition_metadata, producer_snapshot};
 use ottla_records::compress::Compression;
 use ottla_records::{BatchBuilder, BatchSpec, Codec, batches};
@@ -123,12 +123,12 @@ pub fn partition(data: &[u8]) {
         let all_there = !damaged.ends_with(".log") && !believed;
         let known = if clean || how & 2 == 2 { BATCHES } else { 0 };
         let how = LogOpenOptions {
-            clean,
+            stop: if clean { Stop::Clean(None) } else { Stop::PowerFailure },
             recovery_point: known,
             log_start: 0,
             high_watermark: known,
-            replicated: false,
-            is_own: true,
+            replication: Replication::OnlyReplica,
+            dir_history: DirHistory::OttlaLast,
             now: NOW,
             ..LogOpenOptions::default()
         };

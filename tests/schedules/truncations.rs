@@ -4,7 +4,7 @@
 //! failure does not check anything below it, so a lost page there would go unnoticed.
 
 use crate::scene::{NOW, Scene, TOPIC_ID};
-use ottla_disk::log::{Log, LogLocation, LogOpenOptions, LogSettings};
+use ottla_disk::log::{DirHistory, Log, LogLocation, LogOpenOptions, LogSettings, Replication, Stop};
 use ottla_records::compress::Compression;
 use ottla_records::{BatchBuilder, BatchSpec};
 use ottla_types::{LeaderEpoch, Offset};
@@ -76,12 +76,12 @@ pub fn delete_late(scene: &Scene) {
 /// After a start, retention has to read the timestamps of the segments from their files.
 fn reopen(scene: &Scene, settings: LogSettings) -> Arc<Log> {
     let how = LogOpenOptions {
-        clean: true,
+        stop: Stop::Clean(None),
         recovery_point: 0,
         log_start: 0,
         high_watermark: END,
-        replicated: false,
-        is_own: true,
+        replication: Replication::OnlyReplica,
+        dir_history: DirHistory::OttlaLast,
         now: NOW,
         ..LogOpenOptions::default()
     };

@@ -207,7 +207,7 @@ mod tests {
     use crate::replication::brokers::Brokers;
     use ottla_decisions::group::Groups;
     use ottla_decisions::metadata;
-    use ottla_disk::log::{LogLocation, LogOpenOptions, LogSettings};
+    use ottla_disk::log::{DirHistory, LogLocation, LogOpenOptions, LogSettings, Replication, Stop};
     use ottla_records::build::{BatchBuilder, BatchSpec};
     use ottla_records::compress::Compression;
     use ottla_records::control::EndMarker;
@@ -246,12 +246,12 @@ mod tests {
     /// Opens the files of an only replica again, which was flushed up to `end`.
     fn reopen(log: &Log, clean: bool, end: Offset) -> Log {
         let how = LogOpenOptions {
-            clean,
+            stop: if clean { Stop::Clean(None) } else { Stop::PowerFailure },
             recovery_point: end,
             log_start: 0,
             high_watermark: end,
-            replicated: false,
-            is_own: true,
+            replication: Replication::OnlyReplica,
+            dir_history: DirHistory::OttlaLast,
             now: 0,
             ..LogOpenOptions::default()
         };

@@ -12,7 +12,7 @@ use ottla_decisions::raft::entries::{Entry, of_batch};
 use ottla_decisions::raft::epoch::VoterSet;
 use ottla_decisions::raft::replica::LogOutline;
 use ottla_decisions::raft::snapshot::{SnapshotError, SnapshotHead, SnapshotId, read_snapshot};
-use ottla_disk::log::{Log, LogLocation, LogOpenOptions};
+use ottla_disk::log::{Log, LogLocation, LogOpenOptions, Replication, Stop};
 use ottla_messages::no_op_record::NoOpRecord;
 use ottla_records::batch::{Batch, batches};
 use ottla_records::control::ControlType;
@@ -296,11 +296,11 @@ fn open_log(
 fn open_options(log_start: Offset, from: Offset, now: Timestamp) -> LogOpenOptions {
     LogOpenOptions {
         // The metadata log is always recovered from the snapshot on, whether the last stop was clean or not.
-        clean: false,
+        stop: Stop::PowerFailure,
         recovery_point: from,
         log_start,
         high_watermark: from,
-        replicated: false,
+        replication: Replication::OnlyReplica,
         now,
         ..LogOpenOptions::default()
     }

@@ -9,7 +9,8 @@ use crate::log::integrity::health::Health;
 use crate::log::integrity::roster::{ClosedLog, DirState, Roster};
 use crate::log::read::ReadError;
 use crate::log::recovery::inventory::Inventory;
-use crate::log::recovery::open::{LogOpenOptions, OpenReport};
+use crate::log::recovery::open::OpenReport;
+use crate::log::recovery::options::{DirHistory, FolderOrigin, LogOpenOptions, Replication, Stop, TopicIdCheck};
 use crate::log::replica::Log;
 use crate::log::settings::LogSettings;
 use crate::storage::checkpoint::{Offsets, TopicPartition};
@@ -106,16 +107,37 @@ impl FoundFolder {
         }
     }
 
-    fn how_to_open(&self, topic_id: Uuid, has_topic_id: bool, replicated: bool, now: Timestamp) -> LogOpenOptions {
+    fn open_options(
+        &self,
+        topic_id: Uuid,
+        topic_id_check: TopicIdCheck,
+        replication: Replication,
+        now: Timestamp,
+    ) -> LogOpenOptions {
         let (key, checkpoints) = ((self.topic.clone(), self.partition), &self.checkpoints);
         let offset = |offsets: &Offsets| offsets.get(&key).copied().filter(|_| !self.is_future);
         let (entry, closed) = (checkpoints.roster.replicas.get(&key), checkpoints.closed(&key));
         // The clean shutdown proves nothing about a folder that was put here afterwards, or that it had not opened.
-        let is_foreign = replicated && entry.is_none() && checkpoints.is_own_stop;
+        let is_added = replication == Replication::Replicated && entry.is_none() && checkpoints.is_own_stop;
         let was_broken = entry.is_some() && closed.is_none() && checkpoints.is_own_stop;
         let entry = entry.filter(|entry| entry.topic_id == topic_id && !self.is_future);
+        let extent = self.extent_at_stop(&key, topic_id);
         LogOpenOptions {
-            clean: self.dir.last_stop.clean && !was_broken && !is_foreign,
+            stop: if self.dir.last_stop.clean && !was_broken && !is_added {
+                Stop::Clean(extent)
+            } else {
+                Stop::crash(extent)
+            },
+            dir_history: self.dir_history(),
+            origin: if is_added {
+                FolderOrigin::AddedByHand
+            } else if self.dir.is_backup() {
+                FolderOrigin::Backup
+            } else {
+                FolderOrigin::LastProcess
+            },
+            replication,
+            topic_id_check,
             recovery_point: offset(&checkpoints.recovery_points).unwrap_or(0),
             roster_recovery_point: entry
                 .filter(|_| !checkpoints.may_be_from_kafka)
@@ -128,15 +150,18 @@ impl FoundFolder {
             },
             log_start: offset(&checkpoints.log_starts).unwrap_or(0),
             high_watermark: offset(&checkpoints.high_watermarks).unwrap_or(0),
-            replicated,
-            extent_at_stop: self.extent_at_stop(&key, topic_id),
-            has_topic_id,
-            is_own: self.dir.last_stop.known_here,
-            is_foreign,
-            is_backup: self.dir.is_backup(),
-            may_follow_kafka: checkpoints.may_be_from_kafka,
             cleaned_to: offset(&checkpoints.cleaned),
             now,
+        }
+    }
+
+    fn dir_history(&self) -> DirHistory {
+        if !self.dir.last_stop.known_here {
+            DirHistory::NeverOttla
+        } else if self.checkpoints.may_be_from_kafka {
+            DirHistory::MaybeKafkaLast
+        } else {
+            DirHistory::OttlaLast
         }
     }
 
@@ -646,17 +671,17 @@ impl LogDirs {
         now: Timestamp,
     ) -> io::Result<Opened> {
         let read = partition_metadata::read(&path.join(folder::METADATA))?;
-        let told = match read {
+        let stored_id = match read {
             partition_metadata::MetadataContent::TopicId(id) => Some(id),
             partition_metadata::MetadataContent::Missing | partition_metadata::MetadataContent::Noise => None,
         };
-        let known = catalogue.topic_id(&found.topic, found.partition, told);
-        let mut known = known.filter(|id| told.is_none_or(|told| told == *id));
+        let known = catalogue.topic_id(&found.topic, found.partition, stored_id);
+        let mut known = known.filter(|id| stored_id.is_none_or(|stored_id| stored_id == *id));
         let key = (found.topic.clone(), found.partition);
         // With other replicas, a log that has no topic id and a wrong size is copied again.
         let is_alone = || !catalogue.is_replicated(&found.topic, found.partition);
         if let Some(id) = known
-            && told.is_none()
+            && stored_id.is_none()
             && (found.had_other_topic(&key, id) || (is_alone() && found.lacks_proof(&key, id)?))
         {
             known = None;
@@ -685,8 +710,14 @@ impl LogDirs {
         // A copy that may take the place of its log needs the same checks, because it may never have been flushed.
         let replicated =
             (!found.is_future || holds(Rule::DoubtOrphans)) && catalogue.is_replicated(&found.topic, found.partition);
-        let how = found.how_to_open(topic_id, told == Some(topic_id), replicated, now);
-        let (log, report) = Log::open(place, settings, &how)?;
+        let replication = if replicated {
+            Replication::Replicated
+        } else {
+            Replication::OnlyReplica
+        };
+        let topic_id_check = stored_id.map_or(TopicIdCheck::Pending, |_| TopicIdCheck::Passed);
+        let options = found.open_options(topic_id, topic_id_check, replication, now);
+        let (log, report) = Log::open(place, settings, &options)?;
         Ok(Opened::Log(Box::new(log), report))
     }
 

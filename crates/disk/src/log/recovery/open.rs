@@ -11,12 +11,13 @@ mod evidence;
 mod txn_indexes;
 
 use crate::log::epochs::Epochs;
-use crate::log::integrity::extents::Extent;
 use crate::log::integrity::health::{Event, Health};
 use crate::log::integrity::manifest::Manifest;
 use crate::log::producers::Producers;
 use crate::log::recovery::history::{Load, oldest_snapshot};
 use crate::log::recovery::inventory::{Files, Inventory};
+use crate::log::recovery::log_start::{self, StartEvidence};
+use crate::log::recovery::options::{DirHistory, FolderOrigin, LogOpenOptions};
 use crate::log::recovery::recover;
 use crate::log::recovery::recover::{Recovered, Replay};
 use crate::log::recovery::verdict::Evidence;
@@ -30,48 +31,12 @@ use crate::storage::scan::SMALL_WINDOW;
 use crate::storage::segment::{Layout, Segment, SegmentError};
 use crate::storage::{epoch_checkpoint, folder, limits};
 use ottla_types::topics::TRANSACTION_STATE;
-use ottla_types::{LeaderEpoch, Offset, Timestamp};
+use ottla_types::{LeaderEpoch, Offset};
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-
-/// What checkpoints and metadata say about a log before it is opened.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct LogOpenOptions {
-    /// The broker shut down cleanly, so the file sizes can be trusted.
-    pub clean: bool,
-    /// All records below this offset were flushed to disk.
-    pub recovery_point: Offset,
-    /// The same from the roster, which has a checksum, but may lack the latest closed segments.
-    pub roster_recovery_point: Option<Offset>,
-    /// The log start offset that DeleteRecords has set, or 0.
-    pub log_start: Offset,
-    pub high_watermark: Offset,
-    /// Whether the partition has other replicas. Only then is it useful to look for losses, because the records can be
-    /// copied again.
-    pub replicated: bool,
-    /// The least that the log contained when the last process ended; `None` if unknown.
-    pub extent_at_stop: Option<Extent>,
-    /// The checksum of the active segment's transaction index at a clean stop.
-    pub txn_checksum_at_stop: Option<u32>,
-    /// The health that the roster has for this replica.
-    pub health: Health,
-    /// Whether the caller has already found the right topic id in `partition.metadata`.
-    pub has_topic_id: bool,
-    /// Whether Ottla has used the log dir before.
-    pub is_own: bool,
-    /// Whether the folder was put here by hand, so that its recovery point is unknown. All its records count as flushed.
-    pub is_foreign: bool,
-    /// Whether files of the log dir were restored from a copy. They may lie among newer ones.
-    pub is_backup: bool,
-    /// Whether the last process in this log dir may have been Kafka's.
-    pub may_follow_kafka: bool,
-    /// How far the log was compacted, according to the cleaner's checkpoint.
-    pub cleaned_to: Option<Offset>,
-    pub now: Timestamp,
-}
 
 /// Result of opening a log, besides the log itself.
 #[derive(Debug, Default)]
@@ -85,6 +50,8 @@ pub struct OpenReport {
     pub deleted_below: Offset,
     /// The first offset from which records are missing or damaged.
     pub lost_from: Option<Offset>,
+    /// See `Log::has_lost_records`.
+    has_lost_records: bool,
     /// Whether the log has another size than when the last process ended.
     pub has_wrong_size: bool,
     /// One sentence for each problem found.
@@ -104,82 +71,31 @@ pub struct Damaged {
     pub next_offset: Offset,
 }
 
-impl LogOpenOptions {
-    /// A recovery point beyond the known end of the log is damaged. An only replica would fence off the offsets up to it for good.
-    fn with_possible_recovery_point(mut self, inventory: &Inventory) -> LogOpenOptions {
-        if let Some(had) = self.extent_at_stop.filter(|_| !self.replicated) {
-            self.recovery_point = self.recovery_point.min(had.end);
-        }
-        if let Some(confirmed) = self.roster_recovery_point.filter(|_| !self.replicated) {
-            let active = inventory.segments.keys().next_back().copied().unwrap_or(0);
-            self.recovery_point = self.recovery_point.min(confirmed.max(active));
-        }
-        self
-    }
-
-    /// Whether everything that was not flushed may be gone.
-    fn lost_power(&self) -> bool {
-        !self.clean && self.extent_at_stop.is_none()
-    }
-}
-
 impl Log {
     /// Opens the folder of a replica. An error takes only this replica offline.
-    pub fn open(place: LogLocation, settings: Arc<LogSettings>, how: &LogOpenOptions) -> io::Result<(Log, OpenReport)> {
+    pub fn open(
+        place: LogLocation,
+        settings: Arc<LogSettings>,
+        options: &LogOpenOptions,
+    ) -> io::Result<(Log, OpenReport)> {
         let folder = Arc::new(Folder::new(place.folder.clone()));
         let inventory = Inventory::take(&folder)?;
-        let how = &how.with_possible_recovery_point(&inventory);
-        let stored_start = if inventory.has_start {
-            start::read(&folder, &place)?
-        } else {
-            Some(StoredStart::default())
-        };
-        let manifest = if inventory.has_manifest {
-            Manifest::read(&folder, &place)?
-        } else {
-            None
-        };
-        let is_imported = !inventory.has_manifest && (how.may_follow_kafka || how.is_foreign || !how.is_own);
-        let manifest = manifest.unwrap_or_default();
-        let mut opening = LogOpener {
-            place: &place,
-            folder: &folder,
-            settings: &settings,
-            how: *how,
-            report: OpenReport::default(),
-            untrusted_lists: Vec::new(),
-            has_lost_records: how.replicated && manifest.integrity.health.certain_below() < Offset::MAX,
-            epochs_are_new: false,
-            flushed_to: how.recovery_point.max(manifest.listed_end()),
-            stored_start: stored_start.unwrap_or_default(),
-            local_start: 0,
-            has_foreign_start: stored_start.is_none(),
-            is_imported,
-            stored: manifest.clone(),
-            manifest,
-        };
-        opening.manifest.integrity.apply(Event::Degraded(how.health));
-        opening.note_strange(&inventory);
-        opening.find_log_start(&inventory)?;
-        opening.find_local_start(&inventory);
-        opening.report.deleted_below = opening.how.log_start;
-        // Old damage among deleted records must not end a log that has lost its recovery point.
-        opening.raise_recovery_point(Some(opening.flushed_to.max(opening.local_start)));
-        let beginning = opening.begin(inventory)?;
-        let is_stored = opening.manifest == opening.stored;
-        let LogOpener {
-            mut report,
-            has_lost_records,
-            ..
-        } = opening;
-        let log = Log::begin(place, folder, beginning);
-        *log.is_manifest_stored.lock() = is_stored;
-        log.set_cleaned_to(how.cleaned_to);
+        let mut opener = LogOpener::new(&place, &folder, &settings, options, &inventory)?;
+        let stored_epochs = opener.stored_epochs(&inventory)?;
+        opener.warn_of_unknown_files(&inventory);
+        opener.find_start(&inventory, stored_epochs.first());
+        let state = opener.run(inventory, stored_epochs)?;
+        let is_manifest_stored = opener.manifest == opener.stored_manifest;
+        let mut report = opener.report;
+
+        let log = Log::begin(place, folder, state);
+        *log.is_manifest_stored.lock() = is_manifest_stored;
+        log.set_cleaned_to(options.cleaned_to);
         if log.was_compacted() {
             log.note_purged(log.end_offset());
         }
-        log.has_lost_records.store(has_lost_records, Ordering::Release);
-        if how.replicated && log.lacks_tiered_producers() {
+        log.has_lost_records.store(report.has_lost_records, Ordering::Release);
+        if options.is_replicated() && log.lacks_tiered_producers() {
             report
                 .warnings
                 .push("the producer snapshot at the local start is lost".into());
@@ -195,45 +111,132 @@ struct LogOpener<'a> {
     place: &'a LogLocation,
     folder: &'a Arc<Folder>,
     settings: &'a Arc<LogSettings>,
-    how: LogOpenOptions,
+    options: &'a LogOpenOptions,
     report: OpenReport,
-    /// Base offsets of the segments whose transaction index cannot be trusted.
-    untrusted_lists: Vec<Offset>,
-    /// See `Log::has_lost_records`.
-    has_lost_records: bool,
-    /// Whether the leader epochs must be rebuilt from the batches, because their file was lost.
-    epochs_are_new: bool,
-    /// The recovery point of the checkpoint or the manifest. That in `how` is raised to the log start offset.
-    flushed_to: Offset,
-    /// The log start offset that was stored in the folder.
-    stored_start: StoredStart,
-    /// The records below this offset were removed from this disk on purpose.
+    written_by: WrittenBy,
+    start_file: StartFile,
+    epoch_source: EpochSource,
+    /// The records below this offset were deleted on purpose.
+    log_start: Offset,
+    /// The records below this offset were removed from this disk on purpose, but may be in remote storage.
     local_start: Offset,
-    /// Whether that file belongs to another partition. So may the records.
-    has_foreign_start: bool,
-    /// See `Evidence::is_imported`.
-    is_imported: bool,
+    /// The records below this offset were flushed, according to the checkpoint or the manifest.
+    flushed_to: Offset,
+    /// Damage below this offset stays in its file, and does not end the log. It is at least `flushed_to`.
+    keep_below: Offset,
+    /// Base offsets of the segments whose transaction index cannot be trusted.
+    suspect_txn_indexes: Vec<Offset>,
     manifest: Manifest,
     /// The manifest as the file has it.
-    stored: Manifest,
+    stored_manifest: Manifest,
 }
 
-impl LogOpener<'_> {
+/// Which broker has last written to the log.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum WrittenBy {
+    Ottla,
+    /// The log has no manifest, and Kafka may be the reason.
+    MaybeKafka,
+}
+
+/// The file in which the folder stores its log start offset.
+#[derive(Clone, Copy)]
+enum StartFile {
+    /// A missing or damaged file counts as offset 0.
+    Own(StoredStart),
+    /// The file names another partition, so the records may belong to that one, too.
+    Foreign,
+}
+
+impl StartFile {
+    fn content(self) -> StoredStart {
+        match self {
+            StartFile::Own(start) => start,
+            StartFile::Foreign => StoredStart::default(),
+        }
+    }
+
+    fn is_foreign(self) -> bool {
+        matches!(self, StartFile::Foreign)
+    }
+}
+
+/// Where the leader epochs come from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum EpochSource {
+    Checkpoint,
+    /// `leader-epoch-checkpoint` is lost or incomplete, so they are rebuilt.
+    Batches,
+}
+
+impl<'a> LogOpener<'a> {
+    /// Reads the stored start offset and the manifest.
+    fn new(
+        place: &'a LogLocation,
+        folder: &'a Arc<Folder>,
+        settings: &'a Arc<LogSettings>,
+        options: &'a LogOpenOptions,
+        inventory: &Inventory,
+    ) -> io::Result<LogOpener<'a>> {
+        let start_file = if inventory.has_start {
+            start::read(folder, place)?.map_or(StartFile::Foreign, StartFile::Own)
+        } else {
+            StartFile::Own(StoredStart::default())
+        };
+        let (stored_manifest, written_by) = if inventory.has_manifest {
+            (Manifest::read(folder, place)?.unwrap_or_default(), WrittenBy::Ottla)
+        } else if options.dir_history == DirHistory::OttlaLast && options.origin != FolderOrigin::AddedByHand {
+            (Manifest::default(), WrittenBy::Ottla)
+        } else {
+            (Manifest::default(), WrittenBy::MaybeKafka)
+        };
+        let mut manifest = stored_manifest.clone();
+        manifest.integrity.apply(Event::Degraded(options.health));
+        let active_base_offset = inventory.segments.keys().next_back().copied().unwrap_or(0);
+        let flushed_to = options
+            .plausible_recovery_point(active_base_offset)
+            .max(manifest.listed_end());
+        let was_doubtful = stored_manifest.integrity.health.certain_below() < Offset::MAX;
+        Ok(LogOpener {
+            place,
+            folder,
+            settings,
+            options,
+            report: OpenReport {
+                has_lost_records: options.is_replicated() && was_doubtful,
+                ..OpenReport::default()
+            },
+            written_by,
+            start_file,
+            epoch_source: EpochSource::Checkpoint,
+            log_start: options.log_start,
+            local_start: options.log_start,
+            flushed_to,
+            keep_below: flushed_to,
+            suspect_txn_indexes: Vec::new(),
+            manifest,
+            stored_manifest,
+        })
+    }
+
     fn warn(&mut self, message: String) {
         self.report.warnings.push(message);
     }
 
     /// Whether compaction may have left gaps in the log, even if it has been turned off since.
     fn was_compacted(&self) -> bool {
-        self.settings.batches.compacted || self.manifest.has_gaps || self.how.cleaned_to.is_some()
+        self.settings.batches.compacted || self.manifest.has_gaps || self.options.cleaned_to.is_some()
     }
 
-    /// Damage below this offset is fenced off, and does not end the log.
-    fn raise_recovery_point(&mut self, to: Option<Offset>) {
-        self.how.recovery_point = self.how.recovery_point.max(to.unwrap_or(0));
+    fn is_imported(&self) -> bool {
+        self.written_by == WrittenBy::MaybeKafka
     }
 
-    fn note_strange(&mut self, inventory: &Inventory) {
+    fn keep_at_least_below(&mut self, offset: Offset) {
+        self.keep_below = self.keep_below.max(offset);
+    }
+
+    fn warn_of_unknown_files(&mut self, inventory: &Inventory) {
         if !inventory.strange.is_empty() {
             self.warn(format!(
                 "ignored files of unknown names: {}",
@@ -242,94 +245,79 @@ impl LogOpener<'_> {
         }
     }
 
-    /// Takes the higher of the log start offsets in the checkpoint and in the folder. A wrong number would make all replicas delete
-    /// records, so the start of the first leader epoch has to confirm it where that is possible.
-    fn find_log_start(&mut self, inventory: &Inventory) -> io::Result<()> {
-        let (claimed, stored) = (self.how.log_start, self.stored_start.offset);
-        // The metadata log begins at its oldest snapshot. If that is lost, the records before it are needed again.
-        if claimed == stored || self.settings.is_metadata_log {
-            self.raise_recovery_point(Some(stored));
-            return Ok(());
+    /// Sets `log_start` and `local_start`.
+    fn find_start(&mut self, inventory: &Inventory, first_epoch: Option<&EpochEntry>) {
+        let stored = self.start_file.content();
+        let first_segment = inventory.segments.keys().next().copied();
+        if self.settings.is_metadata_log {
+            // This log begins at its oldest snapshot, which the caller knows. If a later snapshot is lost, the records
+            // before the stored start are needed again.
+            self.keep_at_least_below(stored.offset);
+        } else {
+            let evidence = StartEvidence {
+                stored: stored.offset,
+                first_epoch: first_epoch.map(|first| first.start),
+                first_segment,
+                deleted_below: self.manifest.local_start,
+                was_compacted: self.was_compacted(),
+            };
+            self.log_start = log_start::choose(self.options, &evidence);
         }
-        // An administrator has restored deleted segments. As in Kafka, only the checkpoint counts then.
-        let has_restored = inventory.segments.range(..self.manifest.local_start).next().is_some();
-        if stored > claimed && has_restored && !self.how.replicated {
-            return Ok(());
-        }
-        let epochs = self.stored_epochs(inventory)?.unwrap_or_default();
-        let first_epoch = epochs.first().map(|first| first.start);
-        if stored > claimed {
-            // The stored offset may be too high if old files were restored. It counts alone only if
-            // a power failure has taken the epochs, or if the first segment begins there.
-            let begins_there = inventory.segments.keys().next() == Some(&stored);
-            let counts_alone = (self.how.lost_power() || begins_there) && self.how.is_own;
-            let confirmed = first_epoch.or(counts_alone.then_some(stored)).unwrap_or(0);
-            self.how.log_start = stored.min(confirmed).max(claimed);
-        } else if self.doubts_checkpoint(first_epoch) {
-            // The checkpoint may be an old copy with the entry of an earlier topic. If a follower's files are outdated instead, it
-            // learns the offset from its leader again.
+        if self.log_start < self.options.log_start {
             self.warn(format!(
-                "the log start offset {claimed} of the checkpoint does not fit the leader epochs and is ignored"
+                "the log start offset {} of the checkpoint does not fit the leader epochs and is ignored",
+                self.options.log_start
             ));
-            self.how.log_start = stored;
         }
-        Ok(())
-    }
-
-    fn find_local_start(&mut self, inventory: &Inventory) {
-        let unnoted = match self.settings.tiering {
-            Tiering::Off => 0,
+        self.report.deleted_below = self.log_start;
+        let default_local_start = match (self.settings.tiering, self.written_by) {
+            (Tiering::Off, _) => 0,
             // Kafka knows the local start only from the first segment.
-            _ if self.is_imported => inventory.segments.keys().next().copied().unwrap_or(0),
-            _ => self.manifest.local_start,
+            (_, WrittenBy::MaybeKafka) => first_segment.unwrap_or(0),
+            (_, WrittenBy::Ottla) => self.manifest.local_start,
         };
-        self.local_start = self.stored_start.local.unwrap_or(unnoted).max(self.how.log_start);
+        self.local_start = stored.local.unwrap_or(default_local_start).max(self.log_start);
+        // Old damage among deleted records must not end a log that has lost its recovery point.
+        self.keep_at_least_below(self.local_start);
     }
 
     /// The log start offset, if the local records begin at this offset.
     fn log_start_for(&self, local_start: Offset) -> Offset {
-        if self.settings.tiering == Tiering::Off && self.local_start == self.how.log_start {
+        if self.settings.tiering == Tiering::Off && self.local_start == self.log_start {
             local_start
         } else {
-            self.how.log_start
-        }
-    }
-
-    /// Whether the start of the first leader epoch speaks against the log start offset in the checkpoint. A deletion makes both equal.
-    fn doubts_checkpoint(&self, first_epoch: Option<Offset>) -> bool {
-        let (how, claimed) = (&self.how, self.how.log_start);
-        if how.is_own && how.replicated {
-            // A later epoch comes from a later deletion, except in the copy of a compacted log.
-            first_epoch.is_none_or(|start| start < claimed || (start > claimed && self.was_compacted()))
-        } else {
-            (how.is_own || how.extent_at_stop.is_some()) && first_epoch.is_some_and(|start| start < claimed)
+            self.log_start
         }
     }
 
     /// The steps of opening, in order: read the epochs and the segments, find the first segment that cannot be trusted,
     /// rebuild the producer state up to there, recover the rest, and repair the files that are derived from the
     /// batches.
-    fn begin(&mut self, mut inventory: Inventory) -> io::Result<InitialState> {
-        let mut epochs;
-        (epochs, self.epochs_are_new) = self.epochs(&inventory)?;
-        if self.how.is_foreign {
-            self.raise_recovery_point(inventory.segments.keys().next_back().copied());
+    fn run(&mut self, mut inventory: Inventory, stored_epochs: Vec<EpochEntry>) -> io::Result<InitialState> {
+        if stored_epochs.is_empty() && inventory.bytes() > 0 {
+            self.warn("leader-epoch-checkpoint was lost or damaged and is made anew".into());
+            self.epoch_source = EpochSource::Batches;
+        }
+        let mut epochs = Epochs::new(stored_epochs);
+        if self.options.origin == FolderOrigin::AddedByHand {
+            self.keep_at_least_below(inventory.segments.keys().next_back().copied().unwrap_or(0));
         }
         let mut evidence = self.evidence_of(&mut inventory, &epochs)?;
         let mut segments = self.segments(&inventory)?;
-        if self.how.is_foreign {
+        if self.options.origin == FolderOrigin::AddedByHand {
             let end = self.clean_end(&segments)?;
-            self.raise_recovery_point(end.map(|(end, _)| end));
+            self.keep_at_least_below(end.map_or(0, |(end, _)| end));
         }
         if self.begin_too_late(&epochs, &segments)? {
             // If Kafka loses this file, it begins a new one at the log end.
             self.warn("leader-epoch-checkpoint begins later than the log and is made anew".into());
-            (epochs, self.epochs_are_new) = (Epochs::default(), true);
+            epochs = Epochs::default();
+            self.epoch_source = EpochSource::Batches;
         }
         let snapshots = std::mem::take(&mut inventory.snapshots);
         let first_scanned = self.first_scanned(&segments, &evidence)?;
-        if self.epochs_are_new {
-            let until = first_scanned.map_or(segments.len(), |index| index);
+        if self.epoch_source == EpochSource::Batches {
+            let until = first_scanned.unwrap_or(segments.len());
             epochs = self.rebuild_epochs(&segments[..until])?;
         }
         let before = epochs.clone();
@@ -339,7 +327,7 @@ impl LogOpener<'_> {
         let (producers, last_snapshot, end_offset) = match until {
             Some(until) => {
                 let (producers, snapshot) = self.load(&segments, until, &snapshots)?;
-                let mut replay = Replay::new(producers, epochs, self.how.now);
+                let mut replay = Replay::new(producers, epochs, self.options.now);
                 replay.listed_below = self.listed_below(&inventory);
                 let end = self.recover(&mut segments, first_scanned.unwrap_or(0), &mut replay, evidence)?;
                 epochs = replay.epochs;
@@ -357,6 +345,20 @@ impl LogOpener<'_> {
         let trusted = first_scanned.unwrap_or(segments.len()).min(segments.len());
         self.verify_txn_indexes(&segments, &inventory, &producers);
         self.repair_txn_indexes(&segments[..trusted], &snapshots)?;
+        let epochs = self.store_epochs(epochs, &before, &segments, end_offset)?;
+        self.keep_beginning(&mut segments)?;
+        self.remove_stray_snapshots(&snapshots, &segments, end_offset)?;
+        self.finish(segments, (end_offset, last_snapshot), epochs, producers)
+    }
+
+    /// Fits the epochs to the recovered log, and writes their file unless they are as they were `before` the recovery.
+    fn store_epochs(
+        &mut self,
+        mut epochs: Epochs,
+        before: &Epochs,
+        segments: &[Arc<Segment>],
+        end_offset: Offset,
+    ) -> io::Result<Epochs> {
         let cut = epochs.truncate_end(end_offset.saturating_add(1));
         let filled = segments.iter().rposition(|segment| segment.size() > 0).unwrap_or(0);
         if cut
@@ -364,18 +366,16 @@ impl LogOpener<'_> {
             && epochs.latest().unwrap_or(-1) < epoch
         {
             self.warn("leader-epoch-checkpoint does not fit the log and is made anew".into());
-            epochs = self.rebuild_epochs(&segments)?;
+            epochs = self.rebuild_epochs(segments)?;
         }
-        self.look_for_wrong_epoch(&segments, end_offset, &before, &epochs)?;
+        self.look_for_wrong_epoch(segments, end_offset, before, &epochs)?;
         // The epochs have to confirm the log start offset at the next start, too.
-        epochs.truncate_start(self.how.log_start);
-        if cut || self.epochs_are_new || epochs != before {
+        epochs.truncate_start(self.log_start);
+        if cut || self.epoch_source == EpochSource::Batches || epochs != *before {
             let text = epoch_checkpoint::encode(epochs.entries());
             replace(&self.folder.named(folder::EPOCHS), text.as_bytes(), false)?;
         }
-        self.keep_beginning(&mut segments)?;
-        self.remove_stray_snapshots(&snapshots, &segments, end_offset)?;
-        self.finish(segments, (end_offset, last_snapshot), epochs, producers)
+        Ok(epochs)
     }
 
     /// Brings the manifest up to date with the recovered log.
@@ -386,14 +386,17 @@ impl LogOpener<'_> {
             .local_start
             .min(segments.first().map_or(0, |first| first.base_offset));
         manifest.has_gaps |= was_compacted && segments.len() > 1;
-        manifest.may_lack_markers |= self.how.lost_power() || self.report.lost_from.is_some();
+        manifest.may_lack_markers |= self.options.stop.lost_power() || self.report.lost_from.is_some();
         manifest.may_lack_markers &= producers.ongoing().next().is_some();
-        if self.how.lost_power() && self.how.is_own && *self.place.topic == *TRANSACTION_STATE {
-            manifest.power_failed_at = Some(self.how.now);
+        if self.options.stop.lost_power()
+            && self.options.dir_history.includes_ottla()
+            && *self.place.topic == *TRANSACTION_STATE
+        {
+            manifest.power_failed_at = Some(self.options.now);
         }
         match self.store_manifest() {
             // A log on a full disk must still be readable.
-            Err(error) if limits::is_disk_full(&error) && self.manifest.extends(&self.stored) => Ok(()),
+            Err(error) if limits::is_disk_full(&error) && self.manifest.extends(&self.stored_manifest) => Ok(()),
             stored => stored,
         }
     }
@@ -419,24 +422,24 @@ impl LogOpener<'_> {
             end_offset = local_start;
             producers = Producers::default();
         }
-        // A short log may begin at its first segment only because it has lost all records.
-        let on_purpose = if self.manifest.integrity.health.certain_below() == Offset::MAX {
+        // A short log may begin late only because it has lost records. That start must not be stored as a deletion.
+        let deleted_below = if self.manifest.integrity.health.certain_below() == Offset::MAX {
             local_start
         } else {
             self.local_start
         };
         let (stored, start) = (
-            self.stored_start,
-            StoredStart::new(self.log_start_for(on_purpose), None, on_purpose),
+            self.start_file.content(),
+            StoredStart::new(self.log_start_for(deleted_below), None, deleted_below),
         );
-        // In the metadata log, a higher offset proves how far a lost snapshot reached.
-        let is_proof = self.settings.is_metadata_log && stored.offset > start.offset;
-        if (stored.offset, stored.local) != (start.offset, start.local) && !is_proof {
+        // In the metadata log, a higher stored offset is kept, because it shows how far a lost snapshot reached.
+        let shows_lost_snapshot = self.settings.is_metadata_log && stored.offset > start.offset;
+        if (stored.offset, stored.local) != (start.offset, start.local) && !shows_lost_snapshot {
             // A power failure has lost the file, or Kafka has moved the start.
             start::note(self.folder, self.place, start)?;
             start::flush(self.folder)?;
         }
-        let high_watermark = self.how.high_watermark.clamp(local_start, end_offset);
+        let high_watermark = self.options.high_watermark.clamp(local_start, end_offset);
         producers.on_high_watermark(high_watermark);
         self.update_manifest(&segments, &producers)?;
         Ok(InitialState {
@@ -451,7 +454,7 @@ impl LogOpener<'_> {
             producers,
             last_snapshot,
             manifest: self.manifest.clone(),
-            now: self.how.now,
+            now: self.options.now,
         })
     }
 
@@ -464,7 +467,7 @@ impl LogOpener<'_> {
                 ..self.settings.layout()
             };
             let empty = Segment::create(self.folder, base, &layout, &self.place.pool)?;
-            // If the loss is accepted, retention judges it by this time.
+            // Retention goes by this time if the missing records are given up.
             empty
                 .file()?
                 .set_modified(segments[0].file()?.metadata()?.modified()?)?;
@@ -480,7 +483,7 @@ impl LogOpener<'_> {
         }
         if segments.is_empty() {
             // Continues after the recovery point: offsets are never assigned twice, even if their records are lost.
-            let base = self.local_start.max(self.how.recovery_point).max(0);
+            let base = self.local_start.max(self.keep_below).max(0);
             let segment = Segment::create(self.folder, base, &self.settings.layout(), &self.place.pool)?;
             segments.push(Arc::new(segment));
         }
@@ -500,8 +503,8 @@ impl LogOpener<'_> {
         // one.
         let enough = u64::from(self.settings.index_interval_bytes.max(4096)).saturating_mul(16);
         let lost = size > enough && (segment.index.file.count() == 0 || segment.time_index.file.count() == 0);
-        let sealed_size = size > 0 && self.how.clean;
-        if sealed_size && (lost || whole.contains(&false)) {
+        let is_size_trusted = size > 0 && self.options.stop.is_clean();
+        if is_size_trusted && (lost || whole.contains(&false)) {
             self.warn(format!(
                 "the indexes of segment {base} were lost or damaged and are made anew"
             ));
@@ -514,31 +517,20 @@ impl LogOpener<'_> {
         // index is missing, too, both may be lost.
         let is_lost = size > 0 && files.index.is_none() && files.txn_index.is_none();
         if is_lost || !segment.txn_index.adopt(files.txn_index.unwrap_or(0))? {
-            self.untrusted_lists.push(base);
+            self.suspect_txn_indexes.push(base);
         }
         Ok(segment)
     }
 
-    /// Reads the leader epochs. The second value tells whether they must be rebuilt from the batches.
-    fn epochs(&mut self, inventory: &Inventory) -> io::Result<(Epochs, bool)> {
-        let has_data = inventory.segments.values().any(|files| files.log.unwrap_or(0) > 0);
-        match self.stored_epochs(inventory)? {
-            Some(entries) if !(entries.is_empty() && has_data) => Ok((Epochs::new(entries), false)),
-            Some(_) | None if !has_data => Ok((Epochs::default(), false)),
-            Some(_) | None => {
-                self.warn("leader-epoch-checkpoint was lost or damaged and is made anew".into());
-                Ok((Epochs::default(), true))
-            }
-        }
-    }
-
-    /// The content of `leader-epoch-checkpoint`; `None` if it is missing or damaged.
-    fn stored_epochs(&self, inventory: &Inventory) -> io::Result<Option<Vec<EpochEntry>>> {
+    /// The content of `leader-epoch-checkpoint`; empty if it is missing or damaged.
+    fn stored_epochs(&self, inventory: &Inventory) -> io::Result<Vec<EpochEntry>> {
         if !inventory.has_epochs {
-            return Ok(None);
+            return Ok(Vec::new());
         }
         let bytes = read_if_small(&self.folder.named(folder::EPOCHS), epoch_checkpoint::MAX_BYTES)?;
-        Ok(bytes.and_then(|bytes| epoch_checkpoint::decode(&bytes)))
+        Ok(bytes
+            .and_then(|bytes| epoch_checkpoint::decode(&bytes))
+            .unwrap_or_default())
     }
 
     /// End offset and latest leader epoch according to the last batch headers. `None` if the file holds anything but
@@ -573,7 +565,7 @@ impl LogOpener<'_> {
         snapshots: &BTreeMap<Offset, PathBuf>,
     ) -> io::Result<(Producers, Offset)> {
         // Compaction never goes beyond the recovery point.
-        let oldest = oldest_snapshot(segments, until.max(self.how.recovery_point), self.was_compacted());
+        let oldest = oldest_snapshot(segments, until.max(self.keep_below), self.was_compacted());
         self.load_since(oldest, segments, until, snapshots)
     }
 
@@ -589,7 +581,7 @@ impl LogOpener<'_> {
             segments,
             until,
             oldest,
-            now: self.how.now,
+            now: self.options.now,
             warnings,
             broken: None,
         };
@@ -601,24 +593,26 @@ impl LogOpener<'_> {
         Ok((producers, snapshot))
     }
 
-    /// Call this if damage has hidden batches. An only replica goes on with what it knows.
+    /// Has the producer state rebuilt after the repair, because damage has hidden batches. An only replica cannot be
+    /// repaired, so it keeps the incomplete state.
     fn request_replay(&mut self, from: Offset) {
-        if self.how.replicated && !self.settings.is_metadata_log {
+        if self.options.is_replicated() && !self.settings.is_metadata_log {
             self.manifest.integrity.apply(Event::ProducersUnknown(from));
         }
     }
 
-    /// See `Flushed::uncompacted_from`. Segments are listed before they are compacted.
+    /// See `Flushed::uncompacted_from`. The cleaner lists a segment in the manifest before it compacts it, so
+    /// unlisted ones are not compacted.
     fn uncompacted_from(&self) -> Offset {
-        if self.is_imported {
+        if self.is_imported() {
             return Offset::MAX;
         }
-        self.manifest.listed_end().max(self.how.cleaned_to.unwrap_or(0))
+        self.manifest.listed_end().max(self.options.cleaned_to.unwrap_or(0))
     }
 
     /// Describes which records are known to be flushed, for `recover::scan_all`.
     fn flushed(&self) -> recover::Flushed {
-        let recovery_point = self.how.recovery_point;
+        let recovery_point = self.keep_below;
         // The latest snapshot has all metadata before its end, so these records are as good as deleted.
         let needed_from = if self.settings.is_metadata_log {
             self.flushed_to
@@ -628,15 +622,15 @@ impl LogOpener<'_> {
         recover::Flushed {
             recovery_point,
             log_start: needed_from,
-            complete_below: recovery_point.max(self.how.extent_at_stop.map_or(0, |had| had.end)),
+            complete_below: recovery_point.max(self.options.stop.extent().map_or(0, |had| had.end)),
             // Kafka may have copied the gaps of a log that was once compacted, and notes that nowhere.
-            is_dense: !self.is_imported && !self.was_compacted(),
+            is_dense: !self.is_imported() && !self.was_compacted(),
             uncompacted_from: self.uncompacted_from(),
-            is_replicated: self.how.replicated,
-            lost_power: self.how.lost_power(),
-            is_backup: self.how.is_backup,
-            suspects_any_zero: self.how.lost_power() && !self.settings.is_metadata_log,
-            ignores_epochs: !self.how.replicated && !self.settings.is_metadata_log,
+            is_replicated: self.options.is_replicated(),
+            lost_power: self.options.stop.lost_power(),
+            is_backup: self.options.origin == FolderOrigin::Backup,
+            suspects_any_zero: self.options.stop.lost_power() && !self.settings.is_metadata_log,
+            ignores_epochs: !self.options.is_replicated() && !self.settings.is_metadata_log,
         }
     }
 
@@ -649,20 +643,20 @@ impl LogOpener<'_> {
         replay: &mut Replay,
         mut evidence: Evidence,
     ) -> io::Result<Offset> {
-        let mut recovery_point = self.how.recovery_point;
+        let mut recovery_point = self.keep_below;
         let flushed = self.flushed();
         let scanned = recover::scan_all(segments, first, flushed, self.settings, replay)?;
         if flushed.may_end_earlier() {
             // The deleted records may never have been flushed, so the files may end before the log begins.
             recovery_point = recovery_point.min(scanned.end());
         }
-        let (trusted, looked_through) = segments.split_at(first.min(segments.len()));
+        let (trusted, scanned_segments) = segments.split_at(first.min(segments.len()));
         (evidence.end, evidence.bytes) = (scanned.end(), bytes_of(trusted) + scanned.bytes());
-        evidence.scans = scanned.by_segment(looked_through, self.doubts_last_gap(scanned.end()));
+        evidence.scans = scanned.by_segment(scanned_segments, self.doubts_last_gap(scanned.end()));
         self.store_verdict(evidence, segments)?;
         self.doubt_header(replay.epoch_order.broken_at)?;
         let before = segments.len();
-        let recovered = recover::settle_all(segments, first, recovery_point, self.how.replicated, scanned)?;
+        let recovered = recover::settle_all(segments, first, recovery_point, self.options.is_replicated(), scanned)?;
         if segments.len() < before {
             // If a power failure brought a removed segment back, it would overlap the records that take its place.
             sync_folder(&self.place.folder)?;
@@ -678,7 +672,7 @@ impl LogOpener<'_> {
             let segment = Segment::create(self.folder, end_offset, &self.settings.layout(), &self.place.pool)?;
             segments.push(Arc::new(segment));
         }
-        // The caller has reported records of which nothing is left.
+        // `store_verdict` has already warned of records of which no bytes are left.
         for damage in damaged.iter().filter(|damage| damage.from < damage.to) {
             self.report.warnings.push(format!(
                 "bytes {}..{} of {} are damaged: offsets {}..{} cannot be read until they are repaired",

@@ -4,19 +4,10 @@
 use crate::log::integrity::extents::Extent;
 use crate::log::integrity::health::{Event, Health, Integrity};
 use crate::log::integrity::manifest::Manifest;
+use crate::log::recovery::options::Stop;
 use ottla_types::Offset;
 use std::collections::BTreeMap;
 use std::ops::Range;
-
-/// How the last process has left a log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Stop {
-    /// The extent is unknown after a stop of Kafka, or if the roster is lost.
-    Clean(Option<Extent>),
-    Killed(Extent),
-    /// Or any other crash after which the extent is unknown.
-    PowerFailure,
-}
 
 /// How the `.log` file of a segment compares with the manifest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -110,7 +101,7 @@ pub(crate) fn compare(manifest: &mut Manifest, sizes: &BTreeMap<Offset, u64>) ->
 pub(crate) fn assess(evidence: &Evidence) -> Verdict {
     let (mut holes, mut suspect) = evidence.holes();
     let (log_start, end) = (evidence.log_start, evidence.end);
-    let former_end = evidence.flushed_to.max(evidence.extent().map_or(0, |had| had.end));
+    let former_end = evidence.flushed_to.max(evidence.stop.extent().map_or(0, |had| had.end));
     if end.max(log_start) < former_end {
         holes.push(end..former_end);
     }
@@ -172,20 +163,12 @@ pub(crate) fn assess(evidence: &Evidence) -> Verdict {
 }
 
 impl Evidence {
-    fn extent(&self) -> Option<Extent> {
-        match self.stop {
-            Stop::Clean(extent) => extent,
-            Stop::Killed(extent) => Some(extent),
-            Stop::PowerFailure => None,
-        }
-    }
-
     /// Whether the log has another size than when the last process ended. After a kill, that is only a lower bound, and
     /// an administrator may add segments to an only replica.
     pub fn has_wrong_size(&self) -> bool {
         let may_be_larger = !self.is_replicated || matches!(self.stop, Stop::Killed(_));
         let is_wrong = |had: Extent| self.bytes < had.bytes || (self.bytes > had.bytes && !may_be_larger);
-        !self.is_imported && self.extent().is_some_and(is_wrong)
+        !self.is_imported && self.stop.extent().is_some_and(is_wrong)
     }
 
     /// Whether a gap that ends at this offset counts as the work of compaction, although the manifest does not say so.
@@ -193,7 +176,7 @@ impl Evidence {
         if self.is_imported {
             self.was_compacted || next <= self.flushed_to
         } else {
-            self.was_compacted && self.extent().is_some() && !self.has_wrong_size()
+            self.was_compacted && self.stop.extent().is_some() && !self.has_wrong_size()
         }
     }
 

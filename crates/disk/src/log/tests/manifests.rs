@@ -3,7 +3,7 @@
 use crate::log::tests::compacting::compacted;
 use crate::log::tests::folders::Broker;
 use crate::log::tests::world::{Known, NOW, TOPIC_ID, World};
-use crate::log::{Health, Log, LogLocation, LogOpenOptions};
+use crate::log::{DirHistory, Health, Log, LogLocation, LogOpenOptions, Stop};
 use crate::storage::checkpoint::{CLEANER_OFFSETS, RECOVERY_POINTS, ROSTER};
 use crate::storage::folder::{MANIFEST, START};
 use ottla_types::topics::TRANSACTION_STATE;
@@ -161,7 +161,7 @@ fn a_flipped_base_offset_in_a_log_from_kafka_sets_no_segment_aside() {
         world.log.roll(NOW).unwrap();
     }
     let known = Known {
-        is_own: false,
+        dir_history: DirHistory::NeverOttla,
         ..world.stop()
     };
     fs::remove_file(world.path(MANIFEST)).unwrap();
@@ -201,8 +201,8 @@ fn the_log_of_a_transaction_coordinator_remembers_a_power_failure_after_a_clean_
     let open = |clean, now| {
         let place = LogLocation::alone(world.log.path().to_path_buf(), TRANSACTION_STATE, 0, TOPIC_ID);
         let how = LogOpenOptions {
-            clean,
-            is_own: true,
+            stop: if clean { Stop::Clean(None) } else { Stop::PowerFailure },
+            dir_history: DirHistory::OttlaLast,
             now,
             ..LogOpenOptions::default()
         };

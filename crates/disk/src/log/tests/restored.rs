@@ -1,5 +1,6 @@
 //! Old files that are put back into a log neither hide its records nor bring removed ones back.
 
+use crate::log::FolderOrigin;
 use crate::log::tests::compacting::compacted;
 use crate::log::tests::losses::{COUNT, WAYS_TO_STOP, stopped};
 use crate::log::tests::world::{Known, NOW, World};
@@ -86,7 +87,11 @@ fn restored_segments_that_compaction_has_merged_are_set_aside() {
         for (clean, knows_extent) in WAYS_TO_STOP {
             expect_merged_segment_aside(clean, |world| Known {
                 replicated,
-                is_backup: !knows_extent,
+                origin: if knows_extent {
+                    FolderOrigin::LastProcess
+                } else {
+                    FolderOrigin::Backup
+                },
                 extent_at_stop: knows_extent.then(|| world.log.current_extent()),
                 ..world.stop()
             });
@@ -141,7 +146,7 @@ fn an_old_copy_of_a_segment_does_not_make_the_start_remove_the_later_ones() {
     let first = &stopped.logs()[0];
     std::fs::write(first, stopped.whole[..3].concat()).unwrap();
     let known = Known {
-        is_backup: true,
+        origin: FolderOrigin::Backup,
         ..Known::flushed_to(0, 0)
     };
     assert_eq!(stopped.world.reopen(false, known).lost_from, Some(3));

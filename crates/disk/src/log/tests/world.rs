@@ -3,7 +3,10 @@
 use crate::log::append::Appended;
 use crate::log::integrity::extents::Extent;
 use crate::log::read::ReadError;
-use crate::log::{AppendOptions, Log, LogLocation, LogOpenOptions, LogSettings, OpenReport, Proof};
+use crate::log::{
+    AppendOptions, DirHistory, FolderOrigin, Log, LogLocation, LogOpenOptions, LogSettings, OpenReport, Proof,
+    Replication, Stop,
+};
 use crate::storage::file_pool::FilePool;
 use bytes::Bytes;
 use ottla_records::batch::batches;
@@ -43,8 +46,8 @@ pub struct Known {
     pub log_start: Offset,
     pub replicated: bool,
     pub extent_at_stop: Option<Extent>,
-    pub is_own: bool,
-    pub is_backup: bool,
+    pub dir_history: DirHistory,
+    pub origin: FolderOrigin,
 }
 
 impl Known {
@@ -56,8 +59,8 @@ impl Known {
             log_start: 0,
             replicated: false,
             extent_at_stop: None,
-            is_own: true,
-            is_backup: false,
+            dir_history: DirHistory::OttlaLast,
+            origin: FolderOrigin::LastProcess,
         }
     }
 }
@@ -174,14 +177,21 @@ impl World {
 
     pub fn reopen(&mut self, clean: bool, known: Known) -> OpenReport {
         let how = LogOpenOptions {
-            clean,
+            stop: if clean {
+                Stop::Clean(known.extent_at_stop)
+            } else {
+                Stop::crash(known.extent_at_stop)
+            },
             recovery_point: known.recovery_point,
             log_start: known.log_start,
             high_watermark: known.high_watermark,
-            replicated: known.replicated,
-            extent_at_stop: known.extent_at_stop,
-            is_own: known.is_own,
-            is_backup: known.is_backup,
+            replication: if known.replicated {
+                Replication::Replicated
+            } else {
+                Replication::OnlyReplica
+            },
+            dir_history: known.dir_history,
+            origin: known.origin,
             now: self.now,
             ..LogOpenOptions::default()
         };

@@ -6,7 +6,7 @@ use crate::replication::fetch_tags::{Question, describe_log};
 use crate::replication::partition::Follower;
 use crate::replication::session::FetchPartition;
 use ottla_decisions::metadata::{self, directory};
-use ottla_disk::log::{LogLocation, LogOpenOptions, LogSettings};
+use ottla_disk::log::{DirHistory, LogLocation, LogOpenOptions, LogSettings, Replication, Stop};
 use ottla_records::build::{BatchBuilder, BatchSpec};
 use ottla_records::compress::Compression;
 use ottla_system::Scratch;
@@ -626,12 +626,12 @@ fn a_log_that_is_cut_within_its_compacted_part_is_copied_again() {
         let log = partition.log();
         log.append_as_follower(&record_of_epoch(1, 0), 0, 0).unwrap();
         let how = LogOpenOptions {
-            clean: false,
+            stop: Stop::PowerFailure,
             recovery_point: 2,
             log_start: 0,
             high_watermark: 2,
-            replicated: true,
-            is_own: true,
+            replication: Replication::Replicated,
+            dir_history: DirHistory::OttlaLast,
             cleaned_to: Some(cleaned_to),
             now: 0,
             ..LogOpenOptions::default()

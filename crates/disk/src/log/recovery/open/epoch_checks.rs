@@ -2,7 +2,7 @@
 //! wrong one, an uncommitted batch could pass for the one that the next leader has written in its place.
 
 use crate::log::epochs::Epochs;
-use crate::log::recovery::open::{LogOpener, first_offset};
+use crate::log::recovery::open::{EpochSource, LogOpener, first_offset};
 use crate::log::recovery::recover;
 use crate::log::replica::header_at;
 use crate::storage::epoch_checkpoint::EpochEntry;
@@ -27,7 +27,7 @@ impl LogOpener<'_> {
             let before = header_at(segments, entry.start - 1);
             before.is_some_and(|before| before.base_offset < entry.start && before.leader_epoch == entry.epoch)
         };
-        if self.how.replicated && later.iter().rev().take(CHECKED_EPOCHS).any(is_late) {
+        if self.options.is_replicated() && later.iter().rev().take(CHECKED_EPOCHS).any(is_late) {
             return Ok(true);
         }
         let start = first.start;
@@ -69,7 +69,7 @@ impl LogOpener<'_> {
         stored: &Epochs,
         found: &Epochs,
     ) -> io::Result<()> {
-        if stored == found || self.epochs_are_new || self.how.extent_at_stop.is_none() {
+        if stored == found || self.epoch_source == EpochSource::Batches || self.options.stop.extent().is_none() {
             return Ok(());
         }
         let is_alone_wrong = |batch: &BatchHeader| {

@@ -4,7 +4,8 @@ use crate::log::epochs::Epochs;
 use crate::log::integrity::health::{Event, Health, Integrity};
 use crate::log::recovery::inventory::{Inventory, remove_indexes};
 use crate::log::recovery::open::LogOpener;
-use crate::log::recovery::verdict::{self, Evidence, SegmentScan, SegmentState, Stop};
+use crate::log::recovery::options::TopicIdCheck;
+use crate::log::recovery::verdict::{self, Evidence, SegmentScan, SegmentState};
 use crate::log::replica::segment_of;
 use crate::log::start;
 use crate::storage::replace::{rename_if_there, sync_folder};
@@ -41,13 +42,10 @@ impl LogOpener<'_> {
             }
         }
         let mut evidence = Evidence {
-            stop: match self.how.extent_at_stop {
-                extent if self.how.clean => Stop::Clean(extent),
-                extent => extent.map_or(Stop::PowerFailure, Stop::Killed),
-            },
-            is_imported: self.is_imported,
-            has_identity: self.has_topic_id(inventory.segments.is_empty())? && !self.has_foreign_start,
-            is_replicated: self.how.replicated,
+            stop: self.options.stop,
+            is_imported: self.is_imported(),
+            has_identity: self.has_topic_id(inventory.segments.is_empty())? && !self.start_file.is_foreign(),
+            is_replicated: self.options.is_replicated(),
             was_compacted: self.was_compacted(),
             known: Default::default(),
             log_start: self.local_start,
@@ -64,12 +62,7 @@ impl LogOpener<'_> {
     /// Decides whether the log lacks its beginning. The manifest cannot tell, because it is updated after a deletion.
     fn add_missing(&self, evidence: &mut Evidence, inventory: &Inventory, epochs: &Epochs) {
         let log_start = self.local_start;
-        let first = inventory
-            .segments
-            .keys()
-            .next()
-            .copied()
-            .unwrap_or(self.how.recovery_point);
+        let first = inventory.segments.keys().next().copied().unwrap_or(self.keep_below);
         evidence
             .segments
             .retain(|base, state| *base >= first || *state == SegmentState::Superseded);
@@ -83,16 +76,20 @@ impl LogOpener<'_> {
             .first()
             .map_or(0, |first| first.start)
             .max(log_start)
-            .max(self.stored_start.offset);
+            .max(self.start_file.content().offset);
         // A compacted log may have lost an empty segment.
-        let has_same_size = self.how.extent_at_stop.is_some_and(|had| had.bytes == evidence.bytes);
+        let has_same_size = self
+            .options
+            .stop
+            .extent()
+            .is_some_and(|had| had.bytes == evidence.bytes);
         let is_believed =
-            (self.is_imported && !inventory.segments.is_empty()) || (has_same_size && !evidence.was_compacted);
+            (self.is_imported() && !inventory.segments.is_empty()) || (has_same_size && !evidence.was_compacted);
         if first > begins && !is_believed && !self.settings.is_metadata_log {
             evidence.segments.insert(log_start, SegmentState::Missing);
         }
         // Without a manifest, only their indexes tell of missing segments.
-        if self.is_imported && self.how.replicated {
+        if self.is_imported() && self.options.is_replicated() {
             let missing = inventory.missing.iter().filter(|base| **base >= begins.min(first));
             evidence
                 .segments
@@ -102,7 +99,7 @@ impl LogOpener<'_> {
 
     /// Whether `partition.metadata` has the expected topic id. Fails if it has another one.
     fn has_topic_id(&self, is_new: bool) -> io::Result<bool> {
-        if self.how.has_topic_id {
+        if self.options.topic_id_check == TopicIdCheck::Passed {
             return Ok(true);
         }
         let path = self.folder.named(folder::METADATA);
@@ -124,18 +121,18 @@ impl LogOpener<'_> {
         segments: &[Arc<Segment>],
         evidence: &Evidence,
     ) -> io::Result<Option<usize>> {
-        let mut first = segment_of(segments, self.how.recovery_point);
-        if self.how.clean {
+        let mut first = segment_of(segments, self.keep_below);
+        if self.options.stop.is_clean() {
             let end = self.clean_end(segments)?;
-            let is_whole = end.is_some_and(|(end, _)| end >= self.how.recovery_point && !self.has_grown_to(end));
+            let is_whole = end.is_some_and(|(end, _)| end >= self.keep_below && !self.has_grown_to(end));
             if !is_whole {
                 self.warn("the log is not as the clean stop left it and is looked through".into());
             }
             first = segments.len() - usize::from(!is_whole);
         }
-        if self.how.replicated {
+        if self.options.is_replicated() {
             first = self.first_suspect(segments, evidence, first);
-            if !self.how.clean {
+            if !self.options.stop.is_clean() {
                 first = self.first_recently_damaged(segments, first)?.unwrap_or(first);
             }
         }
@@ -199,15 +196,15 @@ impl LogOpener<'_> {
 
     /// Whether this end offset is higher than the one with which the last process ended.
     fn has_grown_to(&self, end: Offset) -> bool {
-        self.how.extent_at_stop.is_some_and(|had| end > had.end)
+        self.options.stop.extent().is_some_and(|had| end > had.end)
     }
 
     /// Whether a gap before the last batch, which ends at `end`, may come from a flipped bit in its base offset. No
     /// checksum covers that, and no later batch confirms it. In a compacted log, the gap is real if the log is known to
     /// have reached that far.
     pub(super) fn doubts_last_gap(&self, end: Offset) -> bool {
-        let is_unconfirmed = self.how.lost_power() && end > self.how.recovery_point.max(self.how.high_watermark);
-        self.how.replicated && (!self.was_compacted() || self.has_grown_to(end) || is_unconfirmed)
+        let is_unconfirmed = self.options.stop.lost_power() && end > self.keep_below.max(self.options.high_watermark);
+        self.options.is_replicated() && (!self.was_compacted() || self.has_grown_to(end) || is_unconfirmed)
     }
 
     /// Stores the verdict. Only then may the traces of a loss be removed.
@@ -231,10 +228,11 @@ impl LogOpener<'_> {
             .map(|lost| lost.start);
         self.report.lost_from = starts.filter(|start| *start >= first_base).min();
         self.report.has_wrong_size = evidence.has_wrong_size();
-        self.has_lost_records |= !verdict.losses.is_empty();
+        self.report.has_lost_records |= !verdict.losses.is_empty();
         self.manifest.integrity = verdict.integrity;
         // A lone coordinator skips damage, and a controller has its own checks.
-        let skips_damage = self.settings.is_metadata_log || (!self.how.replicated && is_internal(&self.place.topic));
+        let skips_damage =
+            self.settings.is_metadata_log || (!self.options.is_replicated() && is_internal(&self.place.topic));
         if skips_damage || !holds(Rule::CopyDoubtful) {
             let health = self.manifest.integrity.health.min(Health::Unproven);
             self.manifest.integrity = Integrity {
@@ -249,8 +247,8 @@ impl LogOpener<'_> {
             );
             partition_metadata::write(&self.folder.named(folder::METADATA), self.place.topic_id)?;
         }
-        if self.has_foreign_start {
-            start::keep(self.folder, self.place, self.how.log_start)?;
+        if self.start_file.is_foreign() {
+            start::keep(self.folder, self.place, self.log_start)?;
         }
         let mut superseded = evidence
             .segments
@@ -276,11 +274,11 @@ impl LogOpener<'_> {
 
     /// Marks a replicated log as doubtful from a batch on whose header cannot be right.
     pub(super) fn doubt_header(&mut self, offset: Option<Offset>) -> io::Result<()> {
-        let Some(offset) = offset.filter(|_| self.how.replicated) else {
+        let Some(offset) = offset.filter(|_| self.options.is_replicated()) else {
             return Ok(());
         };
         self.warn(format!("a batch header is damaged at or after offset {offset}"));
-        self.has_lost_records = true;
+        self.report.has_lost_records = true;
         self.manifest
             .integrity
             .apply(Event::Degraded(Health::doubtful(offset.max(self.local_start))));
@@ -288,9 +286,10 @@ impl LogOpener<'_> {
     }
 
     pub(super) fn store_manifest(&mut self) -> io::Result<()> {
-        if self.manifest != self.stored && !self.settings.is_metadata_log {
-            self.manifest.store(Some(&self.stored), self.folder, self.place)?;
-            self.stored.clone_from(&self.manifest);
+        if self.manifest != self.stored_manifest && !self.settings.is_metadata_log {
+            self.manifest
+                .store(Some(&self.stored_manifest), self.folder, self.place)?;
+            self.stored_manifest.clone_from(&self.manifest);
         }
         Ok(())
     }

@@ -19,7 +19,7 @@ impl LogOpener<'_> {
     /// The offset below which the transaction indexes are known to list all aborted transactions.
     pub(super) fn listed_below(&self, inventory: &Inventory) -> Offset {
         let are_whole = |had: &Extent| inventory.listed_aborted() >= had.aborted;
-        self.how.extent_at_stop.filter(are_whole).map_or(0, |had| had.end)
+        self.options.stop.extent().filter(are_whole).map_or(0, |had| had.end)
     }
 
     /// Finds the transaction indexes that differ from their checksum, or whose checksum is lost. Kafka's have none.
@@ -29,7 +29,8 @@ impl LogOpener<'_> {
         inventory: &Inventory,
         producers: &Producers,
     ) {
-        let had_aborted = inventory.listed_aborted() > 0 || self.how.extent_at_stop.is_some_and(|had| had.aborted > 0);
+        let had_aborted =
+            inventory.listed_aborted() > 0 || self.options.stop.extent().is_some_and(|had| had.aborted > 0);
         let has_transactions = had_aborted || producers.saw_transactions();
         for (index, segment) in segments.iter().enumerate() {
             let is_active = index + 1 == segments.len();
@@ -38,13 +39,16 @@ impl LogOpener<'_> {
                 .segments
                 .get(&segment.base_offset)
                 .map(|listed| listed.txn_checksum);
-            let is_suspect = match listed.or(self.how.txn_checksum_at_stop.filter(|_| is_active)) {
+            let is_suspect = match listed.or(self.options.txn_checksum_at_stop.filter(|_| is_active)) {
                 Some(stored) => stored != segment.txn_index.checksum(),
                 // A log with one segment has no manifest, so it seems to be Kafka's once the roster is lost.
-                None => has_transactions && (!self.is_imported || (segments.len() == 1 && self.how.is_own)),
+                None => {
+                    has_transactions
+                        && (!self.is_imported() || (segments.len() == 1 && self.options.dir_history.includes_ottla()))
+                }
             };
             if is_suspect && holds(Rule::RebuildRestoredIndexes) {
-                self.untrusted_lists.push(segment.base_offset);
+                self.suspect_txn_indexes.push(segment.base_offset);
             }
         }
     }
@@ -56,7 +60,7 @@ impl LogOpener<'_> {
         segments: &[Arc<Segment>],
         snapshots: &BTreeMap<Offset, PathBuf>,
     ) -> io::Result<()> {
-        let mut untrusted = std::mem::take(&mut self.untrusted_lists);
+        let mut untrusted = std::mem::take(&mut self.suspect_txn_indexes);
         // The scan has rebuilt the later ones.
         untrusted.retain(|base| segments.last().is_some_and(|last| *base <= last.base_offset));
         for segment in segments
@@ -69,7 +73,7 @@ impl LogOpener<'_> {
             ));
             // Any snapshot will do: a transaction whose marker is gone adds nothing to the list.
             let (producers, _) = self.load_since(0, segments, segment.base_offset, snapshots)?;
-            let mut replay = Replay::new(producers, Epochs::default(), self.how.now);
+            let mut replay = Replay::new(producers, Epochs::default(), self.options.now);
             replay.walk(segment, 0, Offset::MAX)?;
             // A power failure may bring back segments of deleted records, in any state.
             if replay.broken.is_some_and(|base| base >= self.local_start) {

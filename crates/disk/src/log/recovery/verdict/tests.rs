@@ -126,7 +126,12 @@ impl Case {
 
     /// The records that a crash alone cannot have taken.
     fn safe(&self) -> Range<Offset> {
-        self.evidence.log_start..self.evidence.extent().map_or(self.evidence.flushed_to, |had| had.end)
+        self.evidence.log_start
+            ..self
+                .evidence
+                .stop
+                .extent()
+                .map_or(self.evidence.flushed_to, |had| had.end)
     }
 }
 
