@@ -8,6 +8,7 @@ pub(super) mod restore;
 use crate::log::dirs::activity::{Access, Activity};
 use crate::log::dirs::space::{Space, SpaceUse};
 use crate::log::integrity::extents::OwnExtent;
+use crate::log::invariants::WriterGuard;
 use crate::log::producers::{Change, ValidationRules, Verdict};
 use crate::log::replica::{Log, Writer, half_done};
 use crate::log::settings::LogSettings;
@@ -19,7 +20,6 @@ use ottla_records::header::{BatchHeader, HEADER_SIZE, MAGIC};
 use ottla_records::validate;
 use ottla_records::validate::{Accepted, Origin, Rejection};
 use ottla_system::blocking::{Attempt, may_block, may_take_long};
-use ottla_system::locks::MutexGuard;
 use ottla_types::{ErrorCode, LeaderEpoch, Offset, Timestamp};
 
 /// How a leader appends a batch: its leader epoch, the source of the batch, and the proof that a transaction may begin.
@@ -151,11 +151,12 @@ impl Log {
     }
 
     /// Retention or compaction may hold the lock while their disk has stalled, so the wait counts as a disk access.
-    fn writer_for_append(&self) -> MutexGuard<'_, Writer> {
-        self.writer.try_lock().unwrap_or_else(|| {
+    fn writer_for_append(&self) -> WriterGuard<'_> {
+        let writer = self.writer.try_lock().unwrap_or_else(|| {
             let _access = self.begin_access(Access::Flush);
-            self.writer()
-        })
+            self.writer.lock()
+        });
+        WriterGuard { log: self, writer }
     }
 
     /// Assigns the offsets, checks producer epoch and sequence number, and writes the batch unless it is a duplicate.
@@ -345,7 +346,7 @@ impl Log {
 
     /// A follower checks only the format and the checksum. The leader has validated the records.
     fn check_replicated(&self, batch: &Batch<'_>) -> Result<(), Rejection> {
-        if batch.header.magic != MAGIC || !batch.is_intact() {
+        if batch.header.magic != MAGIC || batch.header.last_offset_delta < 0 || !batch.is_intact() {
             let message = format!(
                 "Record is corrupt (stored crc = {}) in topic partition {}.",
                 batch.header.crc, self.name

@@ -65,6 +65,7 @@ impl Log {
         if offset <= writer.last_snapshot {
             return Ok(());
         }
+        self.check_open_transactions(&writer.producers);
         let path = self.folder.file(offset, folder::SNAPSHOT);
         producer_snapshot::write(&path, &writer.producers.to_snapshot())?;
         writer.last_snapshot = offset;

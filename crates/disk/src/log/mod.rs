@@ -3,7 +3,7 @@
 //! All functions are synchronous and may block on disk access. A writer holds a lock for a short time; readers do not
 //! wait for it.
 //!
-//! Begin with `replica`, which defines `Log`. The other files add methods to it:
+//! Begin with `replica`, which defines `Log`, and with its `invariants`. The other files add methods to it:
 //! - `append`, `read`, `times`, `truncate` and `durable` serve requests and flush.
 //! - `producers`, `verification` and `epochs` have the state that appends are checked against.
 //! - `retention` and `cleaner` remove old records. `tier` is for those that are in remote storage.
@@ -19,6 +19,7 @@ pub(crate) mod dirs;
 mod durable;
 pub(crate) mod epochs;
 mod integrity;
+mod invariants;
 pub(crate) mod producers;
 mod read;
 mod recovery;

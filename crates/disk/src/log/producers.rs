@@ -335,6 +335,8 @@ impl Producers {
         let mut producers = Producers::default();
         for entry in entries {
             let (id, producer) = producer(entry, now);
+            // If a snapshot lists a producer twice, only its last entry counts.
+            producers.end_without_marker(id);
             if let Some(first) = producer.txn_first_offset {
                 producers.ongoing.insert(first, id);
             }

@@ -12,6 +12,7 @@ use crate::log::epochs::Epochs;
 use crate::log::integrity::extents::{Extent, OwnExtent};
 use crate::log::integrity::manifest::{IntegritySummary, Manifest};
 use crate::log::integrity::marker_check::NOTHING_HELD;
+use crate::log::invariants::WriterGuard;
 use crate::log::producers::{Producer, Producers};
 use crate::log::recovery::last_stop;
 use crate::log::settings::LogSettings;
@@ -144,7 +145,7 @@ pub struct Log {
     high_watermark: AtomicI64,
     /// First offset of the earliest transaction that is open or whose marker is not below the high watermark;
     /// `i64::MAX` if there is none.
-    first_unstable: AtomicI64,
+    pub(super) first_unstable: AtomicI64,
     /// No other lock is taken under this one.
     pub(super) manifest: Mutex<Manifest>,
     /// Held while the manifest is changed. It is `false` after a write has failed.
@@ -338,6 +339,7 @@ impl Log {
         };
         log.summary.set(&log.manifest.lock().integrity);
         log.tell_extent();
+        log.check_invariants();
         log
     }
 
@@ -571,6 +573,7 @@ impl Log {
 
     /// Replaces `leader-epoch-checkpoint`. With `durable`, it is also flushed.
     pub(crate) fn write_epochs(&self, epochs: &Epochs, durable: bool) -> io::Result<()> {
+        self.check_epoch_order(epochs);
         let path = self.folder.named(folder::EPOCHS);
         replace::replace(&path, epoch_checkpoint::encode(epochs.entries()).as_bytes(), durable)?;
         self.epochs_unwritten.store(false, Ordering::Release);
@@ -745,8 +748,9 @@ impl Log {
         }
     }
 
-    pub(crate) fn writer(&self) -> MutexGuard<'_, Writer> {
-        self.writer.lock()
+    pub(crate) fn writer(&self) -> WriterGuard<'_> {
+        let writer = self.writer.lock();
+        WriterGuard { log: self, writer }
     }
 
     pub(crate) fn tail(&self) -> MutexGuard<'_, Tail> {
@@ -759,6 +763,7 @@ impl Log {
     }
 
     pub(crate) fn set_segments(&self, segments: Vec<Arc<Segment>>) {
+        self.check_segment_order(&segments);
         *self.segments.write() = Arc::from(segments);
         self.note_change();
     }

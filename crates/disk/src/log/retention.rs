@@ -26,6 +26,10 @@ impl Log {
         }
     }
 
+    pub fn is_follower(&self) -> bool {
+        self.is_follower.load(Ordering::Relaxed)
+    }
+
     /// Deletes the oldest segments, as the topic's retention settings demand, but never above the high watermark.
     /// Returns their number.
     pub fn apply_retention(&self, now: Timestamp) -> Result<usize, Rejection> {
@@ -185,7 +189,7 @@ impl Log {
         if settings.tiering == Tiering::Copying {
             !is_active && end > self.removable_below()
         } else {
-            self.is_follower.load(Ordering::Relaxed) && end > self.local_start()
+            self.is_follower() && end > self.local_start()
         }
     }
 

@@ -114,7 +114,11 @@ impl Partition {
         }
         let terms = self.terms(&held.log.settings());
         let committed = leader.committed(terms, &self.brokers.active(), self.brokers.now());
-        committed.is_some_and(|to| to > before && held.log.advance_high_watermark(to) > before)
+        let Some(to) = committed.filter(|to| *to > before) else {
+            return false;
+        };
+        leader.check_committed(to);
+        held.log.advance_high_watermark(to) > before
     }
 
     /// Includes this partition in the next check for followers that lag.

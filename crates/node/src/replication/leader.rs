@@ -250,6 +250,16 @@ impl Leader {
     }
 
     fn propose(&mut self, isr: &[NodeId]) {
+        debug_assert!(self.proposed.is_none(), "only one proposal may be pending: {self:?}");
+        debug_assert!(
+            isr.contains(&self.id) || !self.is_in_sync(self.id),
+            "the proposal {isr:?} removes the leader: {self:?}"
+        );
+        debug_assert!(
+            isr.iter()
+                .all(|&id| id == self.id || self.is_in_sync(id) || self.has_follower(id)),
+            "the proposal {isr:?} adds a broker that has no replica: {self:?}"
+        );
         let with_epoch = |id: &NodeId| {
             let known = self.followers.iter().find(|follower| follower.id == *id);
             (*id, known.map_or(ANY_EPOCH, |follower| follower.broker_epoch))
@@ -259,6 +269,10 @@ impl Leader {
 
     fn proposed_ids(&self) -> impl Iterator<Item = NodeId> {
         self.proposed.iter().flatten().map(|(id, _)| *id)
+    }
+
+    pub(crate) fn epoch(&self) -> LeaderEpoch {
+        self.epoch
     }
 
     /// The log end offset when this broker became leader. Until the high watermark has reached it, the leader does not
@@ -431,6 +445,23 @@ impl Leader {
         ends.min()
             .unwrap_or(Some(self.own_end))
             .map(|end| end.min(self.own_end))
+    }
+
+    /// Checks in debug builds that each replica that could be elected has the records below a new high watermark.
+    pub(super) fn check_committed(&self, high_watermark: Offset) {
+        if cfg!(debug_assertions) && holds(Rule::WaitForReplicas) {
+            assert!(
+                high_watermark <= self.own_end,
+                "the leader lacks records below {high_watermark}: {self:?}"
+            );
+            for follower in &self.followers {
+                assert!(
+                    follower.end() >= Some(high_watermark) || !self.is_in_maximal_isr(follower.id),
+                    "replica {} is in sync, but lacks records below {high_watermark}: {self:?}",
+                    follower.id
+                );
+            }
+        }
     }
 
     /// Whether the replica is in the confirmed or in the proposed ISR. The controller may have accepted the proposal

@@ -127,7 +127,7 @@ impl Partition {
         if has_doubtful_records || log.missing_until().is_some() || log.needs_replay() {
             return None;
         }
-        self.held.write().offered_in = Some(leader_epoch);
+        self.held_mut().offered_in = Some(leader_epoch);
         let end = log.end_as_leader();
         Some(alter_partition_request::PartitionData {
             partition_index: self.index,
@@ -250,7 +250,7 @@ impl Partition {
         if self.held().comparison.is_none() {
             return false;
         }
-        let mut held = self.held.write();
+        let mut held = self.held_mut();
         learn(&mut held);
         match self.verdict(&mut held) {
             Verdict::Wait => {}

@@ -59,7 +59,7 @@ impl Partition {
             .is_elected()
             .then(|| self.log())
             .ok_or(ErrorCode::NotLeaderOrFollower)?;
-        if lost_end && let Some(comparison) = &mut self.held.write().comparison {
+        if lost_end && let Some(comparison) = &mut self.held_mut().comparison {
             comparison.accept_loss();
         }
         self.check_comparison();

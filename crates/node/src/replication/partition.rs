@@ -8,6 +8,7 @@
 //! Appends hold the partition's lock for reading, and a change of the role or of the log takes it for writing. So a
 //! batch is always written in the leader epoch in which it was admitted.
 
+mod invariants;
 mod read;
 
 use crate::replication::brokers::Brokers;
@@ -24,6 +25,7 @@ use crate::replication::traffic::Traffic;
 use crate::replication::waiters::Waiters;
 use bytes::Bytes;
 use compact_str::CompactString;
+use invariants::WriteGuard;
 use ottla_decisions::metadata;
 use ottla_decisions::metadata::directory;
 pub use ottla_disk::log::Appended;
@@ -256,7 +258,7 @@ impl Partition {
     pub(super) fn apply_metadata(&self, known: &metadata::Partition) {
         let is_elected = known.leader == self.brokers.own;
         let lacks = is_elected && self.brokers.placements.still_lacks(self.topic_id, known);
-        let mut held = self.held.write();
+        let mut held = self.held_mut();
         self.update_comparison(&mut held, known, lacks);
         let role = Role {
             leads: is_elected && held.comparison.is_none(),
@@ -347,7 +349,7 @@ impl Partition {
 
     /// The replica was removed from this broker.
     pub fn leave(&self) {
-        let mut held = self.held.write();
+        let mut held = self.held_mut();
         held.role.leads = false;
         held.leader = None;
         held.comparison = None;
@@ -357,7 +359,7 @@ impl Partition {
 
     /// Replaces the log if `replace` returns a new one. Appends wait meanwhile. Returns whether the log was replaced.
     pub(crate) fn replace_log<E>(&self, replace: impl FnOnce() -> Result<Option<Arc<Log>>, E>) -> Result<bool, E> {
-        let mut held = self.held.write();
+        let mut held = self.held_mut();
         // A repair may have begun since the caller has looked.
         let log = if held.is_being_repaired() { None } else { replace()? };
         let replaced = log.is_some();
@@ -380,6 +382,12 @@ impl Partition {
         // A change of the role may be waiting for a follower's flush. Its readers must not occupy the threads of all other clients.
         let read = || may_take_long(|| self.held.read());
         self.held.try_read().unwrap_or_else(read)
+    }
+
+    /// Locks the role and the log for a change.
+    pub(super) fn held_mut(&self) -> WriteGuard<'_> {
+        let held = self.held.write();
+        WriteGuard { partition: self, held }
     }
 
     /// Appends a client's batch. `wants_all` is set for acks=all. A batch that takes long to validate is not appended:

@@ -5,13 +5,13 @@
 //! has nothing to note has no manifest. Kafka removes the file when it opens the log, so it is never outdated.
 
 use crate::log::integrity::health::{Event, Health, Integrity};
-use crate::log::replica::{Log, LogLocation, Writer};
+use crate::log::invariants::WriterGuard;
+use crate::log::replica::{Log, LogLocation};
 use crate::storage::folder::{Folder, MANIFEST};
 use crate::storage::segment::Segment;
 use crate::storage::{checksummed, limits, replace};
 use ottla_records::validate::Rejection;
 use ottla_system::blocking::may_take_long;
-use ottla_system::locks::MutexGuard;
 use ottla_system::locks::atomic::{AtomicBool, AtomicI64, Ordering};
 use ottla_types::{Offset, Timestamp};
 use std::collections::BTreeMap;
@@ -226,7 +226,7 @@ impl Log {
     }
 
     /// Lists the segments that the running flush has covered. Appends need not wait for the file.
-    pub(crate) fn list_flushed(&self, writer: MutexGuard<'_, Writer>) -> io::Result<()> {
+    pub(crate) fn list_flushed(&self, writer: WriterGuard<'_>) -> io::Result<()> {
         let (segments, flushed_to) = (self.segments(), writer.flushing_to);
         let last = segments.iter().skip(1).rfind(|next| next.base_offset <= flushed_to);
         if last.is_none_or(|next| next.base_offset == self.manifest.lock().listed_end()) {

@@ -77,7 +77,7 @@ fn periodic_tasks_do_not_visit_idle_logs() {
     new.set_follower(true);
     let (done, is_done) = mpsc::channel();
     std::thread::scope(|scope| {
-        let _locked = [&plain, &compacted, &new].map(|log| (log.writer(), log.tail()));
+        let _locked = [&plain, &compacted, &new].map(|log| (log.writer.lock(), log.tail()));
         scope.spawn(|| {
             run_tasks(&broker, NOW + 1_000);
             done.send(()).unwrap();

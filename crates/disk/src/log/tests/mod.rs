@@ -7,6 +7,8 @@ mod folders;
 mod golden;
 mod histories;
 mod idle;
+#[cfg(debug_assertions)]
+mod invariants;
 mod losses;
 mod lost_writes;
 mod manifests;
