@@ -20,6 +20,8 @@ pub const HTTP_LISTENER: &str = "ottla.http.listener";
 pub const HTTP_CLIENT_LISTENER: &str = "ottla.http.client.listener.name";
 /// Whether the web page may make changes.
 pub const HTTP_WRITES: &str = "ottla.http.writes";
+/// Further host names by which the page, the schema registry and the test controls may be called.
+const HTTP_ALLOWED_HOSTS: &str = "ottla.http.allowed.hosts";
 /// URL of the collector to which the metrics of clients are sent.
 const OTLP_ENDPOINT: &str = "ottla.telemetry.otlp.endpoint";
 /// Whether a controller fences a broker as soon as its process has ended.
@@ -51,6 +53,7 @@ const OF_OTHERS: &[&str] = &[
     HTTP_LISTENER,
     HTTP_CLIENT_LISTENER,
     HTTP_WRITES,
+    HTTP_ALLOWED_HOSTS,
     registry::LISTENERS,
     registry::AUTHENTICATION,
     registry::CLIENT_LISTENER,
@@ -212,6 +215,25 @@ impl BrokerConfig {
     /// The listener that the web page has to use. `None` lets the page choose.
     pub fn http_client_listener(&self) -> Option<&str> {
         self.given.get(HTTP_CLIENT_LISTENER).map(|name| name.trim())
+    }
+
+    /// The names by which HTTP clients may call this node: those of its listeners, and `ottla.http.allowed.hosts`.
+    pub fn http_hosts(&self) -> Vec<String> {
+        let registry = self.registry_endpoints().unwrap_or_default();
+        let endpoints = self
+            .listeners
+            .iter()
+            .chain(self.advertised.iter().flatten())
+            .chain(&registry);
+        let own = endpoints
+            .filter_map(|endpoint| endpoint.host.as_deref())
+            .chain(self.http_listener());
+        let further = self
+            .given
+            .get(HTTP_ALLOWED_HOSTS)
+            .into_iter()
+            .flat_map(|list| list.split(','));
+        own.chain(further).map(|name| name.trim().to_owned()).collect()
     }
 
     pub fn otlp_endpoint(&self) -> Option<&str> {

@@ -2,7 +2,7 @@
 //! that keep expensive requests from delaying a health probe.
 
 use ottla_http::server as http_server;
-use ottla_http::server::{Handler, Options, ResponseFuture, Server};
+use ottla_http::server::{ForeignHost, Handler, Options, ResponseFuture, Server};
 use ottla_system::TcpListener;
 use ottla_text::percent::decode_leniently;
 use std::net::IpAddr;
@@ -62,28 +62,9 @@ pub struct Request {
     pub is_cross_site: bool,
     /// Whether a proxy says that it has forwarded this request.
     pub is_forwarded: bool,
-    /// Whether it has a header that browsers always send, and that scripts cannot remove.
-    is_of_browser: bool,
-    /// Host name in the request; `None` for an IP address or `localhost`.
-    host_name: Option<String>,
 }
 
 impl Request {
-    /// Protects against DNS rebinding: a foreign web page can let its own host name resolve to this node, and the
-    /// browser then allows it to read the response. So a request must name this node by an IP address, by `localhost`,
-    /// or by one of its own names.
-    ///
-    /// On addresses other than loopback, names without a dot are accepted, too, because only the local network can define
-    /// those. There, probes and Prometheus may use any name for `/health` and `/metrics`, but browsers may not.
-    fn may_be_answered(&self, is_local: bool, is_own: impl Fn(&str) -> bool) -> bool {
-        let is_probe = !self.is_of_browser && [HEALTH, METRICS].contains(&self.path.as_str());
-        match &self.host_name {
-            None => true,
-            Some(name) if is_own(name) => true,
-            Some(name) => !is_local && (!name.contains('.') || is_probe),
-        }
-    }
-
     /// The value of a parameter in the query string. If it is repeated, the first one counts.
     pub fn value(&self, name: &str) -> Option<&str> {
         let found = self.query.iter().find(|(known, _)| known == name);
@@ -108,8 +89,8 @@ impl Response {
 
 /// Handles the requests.
 pub trait Site: Send + Sync + 'static {
-    /// Whether this is an advertised host name of this node.
-    fn is_called(&self, name: &str) -> bool;
+    /// The configured names by which clients may call this node.
+    fn hosts(&self) -> Vec<String>;
 
     /// Creates the response to a request that has passed all checks. For HEAD, the server leaves out the body.
     fn answer(&self, request: Request) -> impl Future<Output = Response> + Send;
@@ -145,15 +126,12 @@ struct GuardedSite<S> {
 impl<S: Site> Handler for GuardedSite<S> {
     fn handle<'a>(&'a self, request: http_server::Request, server: &'a Server) -> ResponseFuture<'a> {
         Box::pin(async move {
-            let is_local = request.is_local;
+            let host_check = check_host(&request, &self.site.hosts());
             let Some(request) = decode(request) else {
                 return Ok(http_server::Response::text(405, "only GET, HEAD and POST\n"));
             };
-            if !request.may_be_answered(is_local, |name| self.site.is_called(name)) {
-                return Ok(http_server::Response::text(
-                    403,
-                    "call this node by its address or by its advertised name\n",
-                ));
+            if let Err(foreign) = host_check {
+                return Ok(http_server::Response::text(403, format!("{foreign}\n")));
             }
             // A health probe does not wait for other requests.
             let _permit = match request.path.as_str() {
@@ -166,6 +144,14 @@ impl<S: Site> Handler for GuardedSite<S> {
             Ok(http_server::Response { status, kind, body })
         })
     }
+}
+
+/// Probes and Prometheus on other machines may use any name for `/health` and `/metrics`, but browsers may not.
+fn check_host(request: &http_server::Request, allowed: &[String]) -> Result<(), ForeignHost> {
+    // Browsers always send this header, and scripts cannot remove it.
+    let is_browser = request.header("accept-language").is_some();
+    let is_probe = !is_browser && !request.is_local && [HEALTH, METRICS].contains(&request.path.as_str());
+    if is_probe { Ok(()) } else { request.check_host(allowed) }
 }
 
 /// Returns `None` for a method that is not served.
@@ -189,8 +175,6 @@ fn decode(request: http_server::Request) -> Option<Request> {
         token: authorization.and_then(|text| Some(text.strip_prefix("Bearer ")?.to_owned())),
         is_cross_site: is_cross_site(&request, method),
         is_forwarded: FORWARDING.iter().any(|name| request.header(name).is_some()),
-        is_of_browser: request.header("accept-language").is_some(),
-        host_name: request.header("host").and_then(host_name),
         body: request.body,
     })
 }
@@ -217,23 +201,12 @@ fn is_cross_site(request: &http_server::Request, method: Method) -> bool {
     is_foreign || (method == Method::Post && !is_json)
 }
 
-/// The name in a `Host` header, or `None` for an IP address or `localhost`. Those cannot be used for DNS rebinding.
-fn host_name(host: &str) -> Option<String> {
-    let name = match host.rsplit_once(':') {
-        Some((name, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => name,
-        _ => host,
-    };
-    let address = name.trim_matches(['[', ']']);
-    let is_near = name.eq_ignore_ascii_case("localhost") || address.parse::<IpAddr>().is_ok();
-    (!is_near).then(|| name.trim_end_matches('.').to_lowercase())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn get(path: &str, query: &str, headers: &[(&str, &str)]) -> Request {
-        let request = http_server::Request {
+    fn get(path: &str, query: &str, headers: &[(&str, &str)]) -> http_server::Request {
+        http_server::Request {
             method: "GET".to_owned(),
             path: path.to_owned(),
             query: query.to_owned(),
@@ -243,15 +216,14 @@ mod tests {
                 .collect(),
             body: Vec::new(),
             peer: [127, 0, 0, 1].into(),
-            is_local: true,
+            is_local: false,
             certified_user: None,
-        };
-        decode(request).unwrap()
+        }
     }
 
     #[test]
     fn the_path_and_query_of_an_http_request_are_decoded() {
-        let request = get("/api/x%2Fy", "topic=a+b%C3%BC&last&z=%zz", &[]);
+        let request = decode(get("/api/x%2Fy", "topic=a+b%C3%BC&last&z=%zz", &[])).unwrap();
         assert_eq!(request.path, "/api/x/y");
         assert_eq!(request.value("topic"), Some("a b\u{fc}"));
         assert_eq!(
@@ -274,12 +246,14 @@ mod tests {
             ("Own.example.:8080", "/api/messages", false, true),
             ("own.example", "/metrics", true, true),
             ("neighbour", "/", false, true),
-            ("neighbour", "/", true, false),
+            ("neighbour", "/", true, true),
         ] {
-            let answered = get(path, "", &[("host", host)]).may_be_answered(is_local, |name| name == "own.example");
+            let mut request = get(path, "", &[("host", host)]);
+            request.is_local = is_local;
+            let answered = check_host(&request, &["own.example".into()]).is_ok();
             assert_eq!(answered, may, "{host} {path}");
         }
         let of_browser = get("/metrics", "", &[("host", "evil.example"), ("accept-language", "en")]);
-        assert!(!of_browser.may_be_answered(false, |_| false));
+        assert!(check_host(&of_browser, &[]).is_err());
     }
 }

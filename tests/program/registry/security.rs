@@ -17,6 +17,8 @@ fn users_get_the_subjects_of_their_topics_from_the_api_and_on_the_page() {
     let (broker, anonymous) = start(browser.served_by(users::broker(folder.path())));
     let [admin, alice, bob] =
         ["admin", "alice", "bob"].map(|user| anonymous.with_login(&format!("{user}:{user}-secret")));
+    // A login protects against DNS rebinding, so any host name will do.
+    assert_eq!(alice.code("GET http://any.example/subjects", &Value::Null), 200);
     for stranger in [
         anonymous.clone(),
         alice.with_login("alice:bob-secret"),
@@ -172,4 +174,30 @@ fn hostile_requests_get_a_4xx_and_open_nothing() {
     );
     let large = json!({"schemaType": "JSON", "schema": json!({"title": "x".repeat(1_000_000)}).to_string()});
     assert_eq!(rest.register("s", &large), 1);
+}
+
+#[test]
+fn without_a_login_the_registry_and_the_page_refuse_foreign_host_names() {
+    let folder = TestFolder::make();
+    let browser = page::Browser::on_free_port();
+    let node = Start::on(folder.path()).set("ottla.http.allowed.hosts", "own.example, *.lb.example");
+    let (_broker, rest) = start(browser.served_by(node));
+    for (host, expected) in [
+        ("evil.test", 403),
+        ("EVIL.test.:8081", 403),
+        ("localhost:8081", 200),
+        ("schema_registry:8081", 200),
+        ("registry.dev.svc.cluster.local", 200),
+        ("own.example:443", 200),
+        ("a.lb.example", 200),
+    ] {
+        let by_header = rest.with_header(&format!("Host: {host}"));
+        assert_eq!(by_header.code("GET /subjects", &Value::Null), expected, "{host}");
+        let (status, _) = browser.get(&format!("http://{host}/api/session"));
+        assert_eq!(u64::from(status), expected, "{host}");
+    }
+    let twice = rest.with_header("Host: localhost\r\nHost: evil.test");
+    let (status, refusal) = twice.send("GET /subjects", &Value::Null).unwrap();
+    assert_eq!(status, 403);
+    assert!(refusal.to_string().contains("ottla.http.allowed.hosts"), "{refusal}");
 }

@@ -133,7 +133,7 @@ fn in_an_image_the_options_come_from_a_variable() {
 
 #[test]
 fn web_pages_cannot_call_the_controls() {
-    let program = Program::start("--memory --port 0 --test-controls 0");
+    let program = Program::start("--memory --port 0 --test-controls 0 --override ottla.http.allowed.hosts=own.example");
     assert!(program.lines.contains("controls are at http://127.0.0.1:"));
     for (headers, status) in [
         (String::new(), 415),
@@ -141,6 +141,8 @@ fn web_pages_cannot_call_the_controls() {
         (format!("{JSON}Host: evil.example:9099\r\n"), 403),
         (format!("{JSON}Origin: http://evil.example\r\n"), 403),
         (format!("{JSON}Host: localhost:9099\r\n"), 201),
+        (format!("{JSON}Host: my_broker:9099\r\n"), 201),
+        (format!("{JSON}Host: own.example\r\n"), 201),
         (format!("{JSON}Host: [::1]\r\n"), 201),
     ] {
         assert_eq!(program.call("POST /v1/faults", &headers, "{}").0, status, "{headers}");

@@ -46,8 +46,6 @@ struct Api {
     nodes: Arc<Nodes>,
     /// The calls that wait, oldest first. Dropping an entry ends its call.
     waits: Arc<Mutex<VecDeque<oneshot::Sender<()>>>>,
-    /// Whether it listens on loopback only.
-    is_local: bool,
 }
 
 type Answer = Result<Json, Refusal>;
@@ -64,7 +62,6 @@ impl Controls {
         let api = Api {
             nodes,
             waits: Arc::default(),
-            is_local: address.ip().is_loopback(),
         };
         Ok(Controls {
             socket: Arc::new(socket),
@@ -128,17 +125,12 @@ impl Api {
     /// Keeps web pages out. A browser sends JSON to another site only if that agrees, and names the site in `Origin`. A page
     /// can also make its own name resolve to this machine, which shows in `Host`.
     fn check_origin(&self, request: &Request) -> Result<(), Refusal> {
-        let host = request.header("host").unwrap_or("localhost");
-        let name = host
-            .rsplit_once(':')
-            .filter(|(_, port)| !port.ends_with(']'))
-            .map_or(host, |(name, _)| name);
-        let is_own = name.eq_ignore_ascii_case("localhost") || name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
-        if request.header("origin").is_some() || (self.is_local && !is_own) {
-            return Err(Refusal::new(
-                403,
-                "Web pages may not use the test controls. Call localhost or an IP address, without Origin",
-            ));
+        if let Err(foreign) = request.check_host(&self.nodes.http_hosts()) {
+            return Err(Refusal::new(403, foreign.to_string()));
+        }
+        if request.header("origin").is_some() {
+            let message = "Web pages may not use the test controls. Send the request without Origin";
+            return Err(Refusal::new(403, message));
         }
         let kind = request
             .header("content-type")

@@ -320,6 +320,14 @@ impl Nodes {
         Vec::from_iter(self.statuses().into_iter().filter_map(|node| node.address)).join(",")
     }
 
+    /// The names by which HTTP clients may call any of the nodes.
+    pub fn http_hosts(&self) -> Vec<String> {
+        self.members
+            .iter()
+            .flat_map(|member| member.config().http_hosts())
+            .collect()
+    }
+
     pub fn page_address(&self) -> Option<SocketAddr> {
         self.page.as_ref().map(|page| page.address)
     }

@@ -161,11 +161,12 @@ impl Connection<'_> {
         let body = self.read_body(body, memory).await?;
         let headers = head.headers.iter();
         let headers = headers.map(|(name, value)| (name.to_string(), String::from_utf8_lossy(value.as_bytes()).into()));
+        let host_in_target = head.uri.authority().map(|host| ("host".to_owned(), host.to_string()));
         Ok(Request {
             method: head.method.to_string(),
             path: head.uri.path().to_owned(),
             query: head.uri.query().unwrap_or_default().to_owned(),
-            headers: headers.collect(),
+            headers: headers.chain(host_in_target).collect(),
             body,
             peer: self.peer,
             is_local: self.is_local,

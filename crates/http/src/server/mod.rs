@@ -8,9 +8,12 @@
 //! connection for each request to avoid brokers that have failed.
 
 mod connection;
+mod hosts;
 #[cfg(test)]
 mod tests;
 mod transport;
+
+pub use hosts::ForeignHost;
 
 use ottla_system as system;
 use ottla_system::TcpListener;
@@ -90,7 +93,8 @@ pub struct Request {
     pub path: String,
     /// The text after `?`, still percent-encoded.
     pub query: String,
-    /// Names in lower case, and their values. Invalid UTF-8 is replaced.
+    /// Names in lower case, and their values. Invalid UTF-8 is replaced. If the target is a whole URL, its host is
+    /// added as a further `host`.
     pub headers: Vec<(String, String)>,
     pub body: Vec<u8>,
     /// The address of the client.

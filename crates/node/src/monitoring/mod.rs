@@ -93,9 +93,9 @@ pub async fn serve_while_starting(socket: Arc<TcpListener>, stop: watch::Receive
 struct Starting;
 
 impl Site for Starting {
-    fn is_called(&self, _: &str) -> bool {
+    fn hosts(&self) -> Vec<String> {
         // The response contains nothing that needs protection.
-        true
+        vec!["*".to_owned()]
     }
 
     async fn answer(&self, _: Request) -> Response {
@@ -106,11 +106,8 @@ impl Site for Starting {
 struct Running(Arc<MonitoredNode>);
 
 impl Site for Running {
-    fn is_called(&self, name: &str) -> bool {
-        let image = self.0.services.metadata.image();
-        let own = image.broker(self.0.services.metadata.node_id);
-        let mut endpoints = own.iter().flat_map(|broker| &broker.endpoints);
-        endpoints.any(|endpoint| endpoint.host.eq_ignore_ascii_case(name))
+    fn hosts(&self) -> Vec<String> {
+        self.0.services.metadata.http_hosts()
     }
 
     fn answer(&self, request: Request) -> impl Future<Output = Response> + Send {

@@ -84,6 +84,16 @@ impl HostedRegistry {
         is_enough && !tls::listener_keys(&config, LISTENER_NAME).is_some_and(|tls| tls.requires_certificate())
     }
 
+    /// Whether each client needs a password, a token or a certificate, which a foreign web page does not have.
+    fn requires_login(&self) -> bool {
+        let config = self.services.metadata.config();
+        match config.registry_login() {
+            Ok(RegistryLogin::Basic) => true,
+            Ok(RegistryLogin::AsOn(kafka)) => config.requires_login(kafka),
+            Ok(RegistryLogin::Off) | Err(_) => false,
+        }
+    }
+
     /// The rights of a client that has logged in.
     pub fn caller(&self, requester: Requester) -> Arc<dyn Caller> {
         let metadata = &self.services.metadata;
@@ -99,6 +109,11 @@ struct RestApi(Arc<HostedRegistry>);
 impl Handler for RestApi {
     fn handle<'a>(&'a self, request: Request, _: &'a Server) -> ResponseFuture<'a> {
         Box::pin(async move {
+            if !self.0.requires_login()
+                && let Err(foreign) = request.check_host(&self.0.services.metadata.http_hosts())
+            {
+                return Ok(self.refusal(403, &foreign.to_string()));
+            }
             // Browsers name the origin of each change. Any web page could otherwise change a registry on localhost.
             if request.header("origin").is_some() && !matches!(request.method.as_str(), "GET" | "HEAD") {
                 return Ok(self.refusal(403, "Web pages may not change the schema registry"));

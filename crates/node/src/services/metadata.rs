@@ -104,6 +104,15 @@ impl Metadata {
         listed.map(|(broker, endpoint)| (broker, self.told(peer, broker, endpoint)))
     }
 
+    /// The names by which HTTP clients may call this node. A listener without a host registers that of the machine.
+    pub fn http_hosts(&self) -> Vec<String> {
+        let mut hosts = self.config().http_hosts();
+        if let Some(broker) = self.image().broker(self.node_id) {
+            hosts.extend(broker.endpoints.iter().map(|endpoint| endpoint.host.to_string()));
+        }
+        hosts
+    }
+
     /// The endpoint that `peer` is told for `broker`. For this broker it may differ from the registered `endpoint`.
     pub fn told<'a>(&self, peer: &'a Peer, broker: &Broker, endpoint: &'a Endpoint) -> &'a Endpoint {
         let own = peer.told.as_ref().filter(|_| broker.id == self.node_id);
