@@ -8,7 +8,7 @@ use crate::cluster::Cluster;
 use crate::http::{Request, Response};
 use crate::schemas::Schemas;
 use crate::sessions::Credentials;
-use crate::{Answer, Form, Node, OwnListener, Page, cluster};
+use crate::{Answer, Node, OwnListener, Page, cluster, parse_form, required, to_json};
 use ottla_client::client::Client;
 use ottla_client::client::settings::{ClientSettings, Login};
 use ottla_config::BrokerConfig;
@@ -17,9 +17,9 @@ use ottla_decisions::auth::authorizer::Requester;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::auth::sasl::Mechanism;
 use ottla_security::tls;
-use ottla_text::json::Json;
 use ottla_types::ErrorCode;
 use ottla_types::protocol::principal::Principal;
+use serde::{Deserialize, Serialize};
 use std::net::{Ipv4Addr, ToSocketAddrs};
 use std::sync::Arc;
 use std::time::Duration;
@@ -104,6 +104,17 @@ impl Viewer {
     pub fn user(&self) -> Option<&str> {
         self.credentials.as_ref().map(|credentials| credentials.user.as_str())
     }
+}
+
+#[derive(Deserialize)]
+struct LoginForm {
+    user: Option<String>,
+    password: Option<String>,
+}
+
+#[derive(Serialize)]
+struct NewSession {
+    token: String,
 }
 
 /// The listener through which the page reaches the brokers.
@@ -213,10 +224,11 @@ impl<'a> Entry<'a> {
             return Err(Response::text(400, "This cluster needs no login."));
         }
         self.check_reach(request)?;
-        let (form, sessions) = (Form::of(request)?, &self.page.sessions);
+        let form: LoginForm = parse_form(request)?;
+        let sessions = &self.page.sessions;
         let credentials = Arc::new(Credentials {
-            user: form.name("user")?.to_owned(),
-            password: form.name("password")?.to_owned(),
+            user: required("user", &form.user)?.to_owned(),
+            password: required("password", &form.password)?.to_owned(),
         });
         let busy = |_| Response::text(429, "Too many logins at once. Try again.");
         // Logins wait in a queue, so that a few connections with wrong passwords cannot lock other users out.
@@ -239,7 +251,7 @@ impl<'a> Entry<'a> {
         self.check_acls(&viewer)?;
         let token = sessions.begin(credentials, self.page.node.clock().uptime());
         let token = token.map_err(|error| Response::text(500, error.to_string()))?;
-        Ok(Json::of([("token", Json::text(token))]))
+        to_json(&NewSession { token })
     }
 
     /// Creates a client with the viewer's credentials. It connects with its first request.

@@ -2,7 +2,7 @@
 
 use crate::cluster::{Cluster, Offsets, leaders_of};
 use crate::http::Response;
-use crate::{Answer, Form, invalid, optional, short};
+use crate::{Answer, invalid, required, short, to_json};
 use ottla_client::client::To;
 use ottla_client::client::failure::Failure;
 use ottla_client::client::offsets::{commit, committed};
@@ -16,9 +16,9 @@ use ottla_messages::writer::Records;
 use ottla_records::build::BatchSpec;
 use ottla_records::compress::Compression;
 use ottla_records::{BatchBuilder, Codec};
-use ottla_text::json::Json;
 use ottla_types::ErrorCode;
 use ottla_types::{NodeId, Timestamp};
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
 /// How long a broker may wait for the controller or for followers. It is less than the client waits for the broker.
@@ -28,21 +28,28 @@ const WITH_NAMES: i16 = 12;
 /// In CreateTopics, this stands for the broker's default.
 const DEFAULT: i16 = -1;
 
-/// Creates a topic. Fields: `topic`, and optionally `partitions`, `replicas` and `configs`.
-pub async fn create_topic(cluster: &mut Cluster, form: &Form) -> Answer {
-    let configs = form.pairs("configs")?;
+#[derive(Deserialize)]
+pub struct NewTopic {
+    topic: Option<String>,
+    partitions: Option<i32>,
+    replicas: Option<i16>,
+    configs: Option<Vec<(String, String)>>,
+}
+
+pub async fn create_topic(cluster: &mut Cluster, form: &NewTopic) -> Answer {
+    let configs = form.configs.as_deref().unwrap_or_default();
     configs
         .iter()
         .try_for_each(|(name, value)| short(name).and(short(value)).map(drop))?;
-    let configs = configs.into_iter().map(|(name, value)| CreatableTopicConfig {
+    let configs = configs.iter().map(|(name, value)| CreatableTopicConfig {
         name: name.into(),
         value: Some(value.into()),
     });
     let request = CreateTopicsRequest {
         topics: vec![CreatableTopic {
-            name: form.name("topic")?.into(),
-            num_partitions: form.number("partitions")?.unwrap_or(DEFAULT.into()),
-            replication_factor: form.number("replicas")?.unwrap_or(DEFAULT),
+            name: required("topic", &form.topic)?.into(),
+            num_partitions: form.partitions.unwrap_or(DEFAULT.into()),
+            replication_factor: form.replicas.unwrap_or(DEFAULT),
             assignments: Vec::new(),
             configs: configs.collect(),
         }],
@@ -53,24 +60,39 @@ pub async fn create_topic(cluster: &mut Cluster, form: &Form) -> Answer {
     for topic in answer.topics {
         Failure::check(topic.error_code, topic.error_message.as_deref())?;
     }
-    Ok(Json::Null)
+    to_json(&())
 }
 
-/// Produces one message with `acks=all`. Fields: `topic`, and optionally `partition`, `key`, `value` and `headers`.
-pub async fn produce(cluster: &mut Cluster, form: &Form, now: Timestamp) -> Answer {
-    let name = form.name("topic")?;
+#[derive(Deserialize)]
+pub struct NewMessage {
+    topic: Option<String>,
+    partition: Option<usize>,
+    key: Option<String>,
+    value: Option<String>,
+    headers: Option<Vec<(String, String)>>,
+}
+
+#[derive(Serialize)]
+struct ProducedMessage {
+    partition: i32,
+    offset: i64,
+}
+
+/// Produces one message with `acks=all`.
+pub async fn produce(cluster: &mut Cluster, form: &NewMessage, now: Timestamp) -> Answer {
+    let name = required("topic", &form.topic)?;
     let (key, value) = (
-        form.text("key")?.map(str::as_bytes),
-        form.text("value")?.map(str::as_bytes),
+        form.key.as_deref().map(str::as_bytes),
+        form.value.as_deref().map(str::as_bytes),
     );
-    let headers = form.pairs("headers")?.into_iter();
+    let headers = form.headers.iter().flatten();
     let headers: Vec<_> = headers
         .map(|(name, value)| (name.as_bytes(), Some(value.as_bytes())))
         .collect();
     let partitions = cluster.topic(name).await?.partitions;
     // A key goes to the same partition as with Kafka's Java producer. Without a key, the time picks one.
     let by_key = || partitioner::of_key(key.unwrap_or(&now.to_be_bytes()), partitions.len());
-    let partition = partitions.get(form.number("partition")?.unwrap_or_else(by_key));
+    let partition = partitions.get(form.partition.unwrap_or_else(by_key));
     let partition = partition.ok_or_else(|| invalid("The topic has no such partition."))?;
     let mut batch = BatchBuilder::new(BatchSpec::default());
     batch.push(now, key, value, &headers);
@@ -88,10 +110,10 @@ pub async fn produce(cluster: &mut Cluster, form: &Form, now: Timestamp) -> Answ
         ..ProduceRequest::default()
     };
     let offset = send(cluster, partition.leader_id, &request).await?;
-    Ok(Json::of([
-        ("partition", Json::number(partition.partition_index)),
-        ("offset", Json::number(offset)),
-    ]))
+    to_json(&ProducedMessage {
+        partition: partition.partition_index,
+        offset,
+    })
 }
 
 /// Sends a Produce request for one partition, and returns the offset of its message. There is no second attempt,
@@ -105,12 +127,36 @@ async fn send(cluster: &mut Cluster, leader: NodeId, request: &ProduceRequest) -
     Ok(result.base_offset)
 }
 
-/// Moves the offsets of a group without members, and returns the old and the new ones. Fields: `group`, `to` (see
-/// `targets`), and optionally `topic` and `partition`. With `preview`, nothing is committed.
-pub async fn reset_offsets(cluster: &mut Cluster, form: &Form, may_read: impl Fn(&str) -> bool) -> Answer {
-    let group = form.name("group")?;
+#[derive(Deserialize)]
+pub struct OffsetReset {
+    group: Option<String>,
+    topic: Option<String>,
+    partition: Option<i32>,
+    /// `earliest`, `latest`, `time` or `offset`. The last two need `at`.
+    to: Option<String>,
+    at: Option<i64>,
+    /// If true, nothing is committed.
+    preview: Option<bool>,
+}
+
+#[derive(Serialize)]
+struct MovedOffsets<'a> {
+    offsets: Vec<MovedOffset<'a>>,
+}
+
+#[derive(Serialize)]
+struct MovedOffset<'a> {
+    topic: &'a str,
+    partition: i32,
+    before: Option<i64>,
+    after: i64,
+}
+
+/// Moves the offsets of a group without members, and returns the old and the new ones.
+pub async fn reset_offsets(cluster: &mut Cluster, form: &OffsetReset, may_read: impl Fn(&str) -> bool) -> Answer {
+    let group = required("group", &form.group)?;
     let before = committed(&mut cluster.client, group).await?;
-    let topics: BTreeSet<&str> = match form.text("topic")? {
+    let topics: BTreeSet<&str> = match form.topic.as_deref() {
         Some(topic) => BTreeSet::from([short(topic)?]),
         None => before.keys().map(|partition| partition.topic.as_str()).collect(),
     };
@@ -124,10 +170,10 @@ pub async fn reset_offsets(cluster: &mut Cluster, form: &Form, may_read: impl Fn
     }
     let mut targets = targets(cluster, &topics, form).await?;
     // As in Kafka's tool, "all topics" means the partitions that have offsets.
-    if form.text("topic")?.is_none() {
+    if form.topic.is_none() {
         targets.retain(|partition, _| before.contains_key(partition));
     }
-    if !form.flag("preview")? {
+    if form.preview != Some(true) {
         commit(&mut cluster.client, group, &targets)
             .await
             .map_err(|failure| match failure.code {
@@ -135,21 +181,20 @@ pub async fn reset_offsets(cluster: &mut Cluster, form: &Form, may_read: impl Fn
                 code => Failure::new(code, format!("{} {failure}", code.text())).into(),
             })?;
     }
-    let offsets = targets.iter().map(|(partition, offset)| {
-        Json::of([
-            ("topic", Json::text(partition.topic.as_str())),
-            ("partition", Json::number(partition.index)),
-            ("before", optional(before.get(partition).map(|before| before.offset))),
-            ("after", Json::number(offset)),
-        ])
+    let offsets = targets.iter().map(|(partition, &after)| MovedOffset {
+        topic: &partition.topic,
+        partition: partition.index,
+        before: before.get(partition).map(|before| before.offset),
+        after,
     });
-    Ok(Json::of([("offsets", Json::List(offsets.collect()))]))
+    to_json(&MovedOffsets {
+        offsets: offsets.collect(),
+    })
 }
 
-/// The new offsets. `to` is `earliest`, `latest`, `time` or `offset`; the last two need the field `at`. As in Kafka's
-/// tool, a time or an offset outside of the log moves to its nearer end.
-async fn targets(cluster: &mut Cluster, topics: &BTreeSet<&str>, form: &Form) -> Result<Offsets, Response> {
-    let only: Option<i32> = form.number("partition")?;
+/// The new offsets. As in Kafka's tool, a time or an offset outside of the log moves to its nearer end.
+async fn targets(cluster: &mut Cluster, topics: &BTreeSet<&str>, form: &OffsetReset) -> Result<Offsets, Response> {
+    let only: Option<i32> = form.partition;
     let is_wanted = |index: i32| only.is_none_or(|only| only == index);
     let known = cluster.client.topics("metadata", Some(topics)).await?.topics;
     known
@@ -157,8 +202,8 @@ async fn targets(cluster: &mut Cluster, topics: &BTreeSet<&str>, form: &Form) ->
         .try_for_each(|topic| Failure::check(topic.error_code, None))?;
     let mut leaders = leaders_of(&known);
     leaders.retain(|partition, _| is_wanted(partition.index));
-    let to = form.required("to")?;
-    let at = form.number::<i64>("at")?.filter(|at| *at >= 0);
+    let to = form.to.as_deref().unwrap_or_default();
+    let at = form.at.filter(|at| *at >= 0);
     let found = match (to, at) {
         ("earliest", _) => leaders.keys().map(|partition| (partition.clone(), 0)).collect(),
         ("latest", _) => Offsets::new(),

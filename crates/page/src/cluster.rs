@@ -3,6 +3,7 @@
 //! People open the page when something is wrong. So a broker that does not answer is asked only once, and the page
 //! shows the data of the others, with a warning.
 
+use crate::{Answer, to_json};
 use ottla_client::client::Client;
 use ottla_client::client::failure::Failure;
 use ottla_client::client::partitions::{TopicPartition, list_offsets};
@@ -12,8 +13,8 @@ use ottla_messages::describe_log_dirs_response::DescribeLogDirsResponse;
 use ottla_messages::list_offsets_request::ListOffsetsRequest;
 use ottla_messages::list_offsets_response::ListOffsetsResponse;
 use ottla_messages::metadata_response::MetadataResponseTopic;
-use ottla_text::json::Json;
 use ottla_types::{NodeId, Offset};
+use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -69,13 +70,16 @@ impl Cluster {
         self.lacks_offsets || !self.silent.is_empty()
     }
 
-    /// Adds the field `silent` to an object, with the ids of the brokers whose data is missing.
-    pub fn with_silent_brokers(&self, mut data: Json) -> Json {
-        if let Json::Object(fields) = &mut data {
-            let ids = self.silent.iter().map(Json::number);
-            fields.push(("silent".to_owned(), Json::List(ids.collect())));
+    /// Writes an object with the additional field `silent`, which lists the brokers whose data is missing.
+    pub fn answer(&self, data: impl Serialize) -> Answer {
+        #[derive(Serialize)]
+        struct WithSilentBrokers<'a, T> {
+            #[serde(flatten)]
+            data: T,
+            silent: &'a BTreeSet<NodeId>,
         }
-        data
+        let silent = &self.silent;
+        to_json(&WithSilentBrokers { data, silent })
     }
 
     /// All topics that the viewer may describe.

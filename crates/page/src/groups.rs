@@ -3,11 +3,11 @@
 //! Each coordinator is asked for all its groups at once, so the number of requests does not grow with that of the
 //! groups.
 
+use crate::Answer;
 use crate::cluster::{Cluster, Offsets, leaders_of};
 use crate::http::Response;
 use crate::share_groups;
 use crate::share_groups::{Progress, SharePartitions};
-use crate::{Answer, optional};
 use compact_str::CompactString;
 use ottla_client::client::failure::Failure;
 use ottla_client::client::partitions::{LATEST, TopicPartition};
@@ -26,8 +26,8 @@ use ottla_messages::share_group_describe_response::ShareGroupDescribeResponse;
 use ottla_messages::streams_group_describe_request::StreamsGroupDescribeRequest;
 use ottla_messages::streams_group_describe_response::StreamsGroupDescribeResponse;
 use ottla_messages::wire::Reader;
-use ottla_text::json::Json;
 use ottla_types::NodeId;
+use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Last version of OffsetFetch that uses topic names instead of ids.
@@ -55,6 +55,51 @@ struct Member {
     assigned: Vec<TopicPartition>,
 }
 
+#[derive(Serialize)]
+struct GroupList<'a> {
+    groups: Vec<GroupSummary<'a>>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct GroupSummary<'a> {
+    id: &'a str,
+    state: &'a str,
+    #[serde(rename = "type")]
+    kind: &'a str,
+    coordinator: NodeId,
+    members: usize,
+    topics: BTreeSet<&'a str>,
+    lag: Option<i64>,
+    is_lag_partial: bool,
+}
+
+#[derive(Serialize)]
+struct GroupDetails<'a> {
+    summary: GroupSummary<'a>,
+    members: Vec<MemberDetails<'a>>,
+    offsets: Vec<PartitionOffsets<'a>>,
+}
+
+#[derive(Serialize)]
+struct MemberDetails<'a> {
+    id: &'a str,
+    instance: Option<&'a str>,
+    client: &'a str,
+    host: &'a str,
+    assigned: Vec<(&'a str, i32)>,
+}
+
+#[derive(Serialize)]
+struct PartitionOffsets<'a> {
+    topic: &'a str,
+    partition: i32,
+    committed: Option<i64>,
+    redeliveries: Option<i64>,
+    end: Option<i64>,
+    lag: Option<i64>,
+}
+
 /// All groups. With a topic, only the groups that read it, and their lag in that topic.
 pub async fn list(cluster: &mut Cluster, topic: Option<&str>) -> Answer {
     let (groups, ends) = survey(cluster, None).await?;
@@ -63,7 +108,9 @@ pub async fn list(cluster: &mut Cluster, topic: Option<&str>) -> Answer {
         partitions.retain(|partition| topic.is_none_or(|topic| topic == partition.topic));
         (topic.is_none() || !partitions.is_empty()).then(|| group.summary(&partitions, &ends))
     });
-    Ok(Json::of([("groups", Json::List(summaries.collect()))]))
+    cluster.answer(GroupList {
+        groups: summaries.collect(),
+    })
 }
 
 /// One group with its members and its offsets. `with_states`: whether the viewer may read the states of share partitions.
@@ -78,20 +125,20 @@ pub async fn describe(cluster: &mut Cluster, id: &str, with_states: bool) -> Ans
     let offsets = partitions.iter().map(|partition| {
         let of_share = |field: fn(&Progress) -> Option<i64>| group.shared.get(partition).and_then(field);
         let committed = group.committed.get(partition).copied();
-        Json::of([
-            ("topic", Json::text(partition.topic.as_str())),
-            ("partition", Json::number(partition.index)),
-            ("committed", optional(committed.or(of_share(|known| known.start)))),
-            ("redeliveries", optional(of_share(|known| known.redeliveries))),
-            ("end", optional(ends.get(partition).copied())),
-            ("lag", optional(group.lag(partition, &ends))),
-        ])
+        PartitionOffsets {
+            topic: &partition.topic,
+            partition: partition.index,
+            committed: committed.or(of_share(|known| known.start)),
+            redeliveries: of_share(|known| known.redeliveries),
+            end: ends.get(partition).copied(),
+            lag: group.lag(partition, &ends),
+        }
     });
-    Ok(Json::of([
-        ("summary", group.summary(&partitions, &ends)),
-        ("members", Json::List(group.members.iter().map(Member::json).collect())),
-        ("offsets", Json::List(offsets.collect())),
-    ]))
+    cluster.answer(GroupDetails {
+        summary: group.summary(&partitions, &ends),
+        members: group.members.iter().map(Member::details).collect(),
+        offsets: offsets.collect(),
+    })
 }
 
 impl Group {
@@ -116,38 +163,33 @@ impl Group {
         )
     }
 
-    fn summary(&self, partitions: &BTreeSet<&TopicPartition>, ends: &Offsets) -> Json {
+    fn summary<'a>(&'a self, partitions: &BTreeSet<&'a TopicPartition>, ends: &Offsets) -> GroupSummary<'a> {
         let lags = partitions.iter().filter_map(|partition| self.lag(partition, ends));
-        let is_partial = partitions.iter().any(|partition| !ends.contains_key(partition));
+        let is_lag_partial = partitions.iter().any(|partition| !ends.contains_key(partition));
         let topics: BTreeSet<&str> = partitions.iter().map(|partition| partition.topic.as_str()).collect();
-        Json::of([
-            ("id", Json::text(self.listed.group_id.as_str())),
-            ("state", Json::text(self.listed.group_state.as_str())),
-            ("type", Json::text(self.listed.group_type.as_str())),
-            ("coordinator", Json::number(self.coordinator)),
-            ("members", Json::number(self.members.len())),
-            ("topics", Json::List(topics.into_iter().map(Json::text).collect())),
-            ("lag", optional(lags.reduce(i64::saturating_add))),
-            ("isLagPartial", Json::Bool(is_partial)),
-        ])
+        GroupSummary {
+            id: &self.listed.group_id,
+            state: &self.listed.group_state,
+            kind: &self.listed.group_type,
+            coordinator: self.coordinator,
+            members: self.members.len(),
+            topics,
+            lag: lags.reduce(i64::saturating_add),
+            is_lag_partial,
+        }
     }
 }
 
 impl Member {
-    fn json(&self) -> Json {
-        let pair = |partition: &TopicPartition| {
-            Json::List(vec![
-                Json::text(partition.topic.as_str()),
-                Json::number(partition.index),
-            ])
-        };
-        Json::of([
-            ("id", Json::text(self.id.as_str())),
-            ("instance", self.instance.as_deref().map_or(Json::Null, Json::text)),
-            ("client", Json::text(self.client.as_str())),
-            ("host", Json::text(self.host.trim_start_matches('/'))),
-            ("assigned", Json::List(self.assigned.iter().map(pair).collect())),
-        ])
+    fn details(&self) -> MemberDetails<'_> {
+        let assigned = self.assigned.iter();
+        MemberDetails {
+            id: &self.id,
+            instance: self.instance.as_deref(),
+            client: &self.client,
+            host: self.host.trim_start_matches('/'),
+            assigned: assigned.map(|partition| (&*partition.topic, partition.index)).collect(),
+        }
     }
 }
 

@@ -34,8 +34,10 @@ use ottla_config::voters::Address;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_system as system;
 use ottla_system::Lane;
-use ottla_text::json::Json;
 use ottla_types::ErrorCode;
+use ottla_types::NodeId;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,8 +46,8 @@ use tokio::time::timeout;
 /// Time limit for a change. The HTTP server closes a connection a second later.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(9);
 
-/// Data for the page, or the response that says why there is none.
-type Answer = Result<Json, Response>;
+/// The JSON text for the page, or the response that says why there is none.
+type Answer = Result<String, Response>;
 
 /// The settings and the state of the page.
 pub struct Page {
@@ -105,7 +107,7 @@ pub async fn answer(page: Arc<Page>, request: Request) -> Response {
         match data(&page, &request).await {
             Ok(data) => Response {
                 kind: "application/json",
-                ..Response::text(200, data.to_string())
+                ..Response::text(200, data)
             },
             Err(refusal) => refusal,
         }
@@ -127,7 +129,7 @@ async fn data(page: &Page, request: &Request) -> Answer {
         (Method::Post, LOGIN) => entry.log_in(request).await,
         (Method::Post, "/api/logout") => {
             page.sessions.end(request);
-            Ok(Json::Null)
+            to_json(&())
         }
         (Method::Post, _) => {
             let written = timeout(WRITE_TIMEOUT, write(page, &entry, request)).await;
@@ -147,6 +149,16 @@ fn with_unknown_outcome(mut failure: Response) -> Response {
     failure
 }
 
+/// What the page needs before it shows anything.
+#[derive(Serialize)]
+struct SessionInfo<'a> {
+    cluster: &'a str,
+    node: NodeId,
+    user: Option<&'a str>,
+    writes: bool,
+    schemas: bool,
+}
+
 async fn read(page: &Page, entry: &Entry<'_>, request: &Request) -> Answer {
     let viewer = entry.viewer(request)?;
     let mut cluster = entry.connect(&viewer, cluster::READING);
@@ -155,13 +167,13 @@ async fn read(page: &Page, entry: &Entry<'_>, request: &Request) -> Answer {
     let schemas = entry.schemas(&viewer);
     let no_registry = || Response::text(404, "This page has no access to a schema registry.");
     let found = match request.path.as_str() {
-        "/api/session" => Ok(Json::of([
-            ("cluster", Json::text(page.node.cluster_id())),
-            ("node", Json::number(page.node.id())),
-            ("user", viewer.user().map_or(Json::Null, Json::text)),
-            ("writes", Json::Bool(page.may_write(request))),
-            ("schemas", Json::Bool(schemas.is_some())),
-        ])),
+        "/api/session" => cluster.answer(SessionInfo {
+            cluster: page.node.cluster_id(),
+            node: page.node.id(),
+            user: viewer.user(),
+            writes: page.may_write(request),
+            schemas: schemas.is_some(),
+        }),
         "/api/cluster" => topics::list(&mut cluster).await,
         "/api/topic" => {
             let with_configs = entry.allows(&viewer, Operation::DescribeConfigs, Resource::Topic(name("topic")));
@@ -183,7 +195,7 @@ async fn read(page: &Page, entry: &Entry<'_>, request: &Request) -> Answer {
     if found.as_ref().is_err_and(|refusal| refusal.status == 401) {
         page.sessions.end(request);
     }
-    found.map(|found| cluster.with_silent_brokers(found))
+    found
 }
 
 async fn write(page: &Page, entry: &Entry<'_>, request: &Request) -> Answer {
@@ -192,76 +204,38 @@ async fn write(page: &Page, entry: &Entry<'_>, request: &Request) -> Answer {
         let reason = "This page only reads. With ottla.http.writes=true it may make changes.";
         return Err(Response::text(403, reason));
     }
-    let form = Form::of(request)?;
     let mut cluster = entry.connect(&viewer, cluster::WRITING);
     match request.path.as_str() {
-        "/api/create-topic" => changes::create_topic(&mut cluster, &form).await,
-        "/api/produce" => changes::produce(&mut cluster, &form, page.node.clock().now()).await,
+        "/api/create-topic" => changes::create_topic(&mut cluster, &parse_form(request)?).await,
+        "/api/produce" => changes::produce(&mut cluster, &parse_form(request)?, page.node.clock().now()).await,
         "/api/reset-offsets" => {
             let may_read = |topic: &str| entry.allows(&viewer, Operation::Read, Resource::Topic(topic));
-            changes::reset_offsets(&mut cluster, &form, may_read).await
+            changes::reset_offsets(&mut cluster, &parse_form(request)?, may_read).await
         }
         _ => Err(not_found()),
     }
 }
 
-/// The JSON object in the body of a POST request.
-struct Form(Json);
+fn to_json(data: &impl Serialize) -> Answer {
+    serde_json::to_string(data).map_err(|error| Response::text(500, error.to_string()))
+}
 
-impl Form {
-    fn of(request: &Request) -> Result<Form, Response> {
-        let json = std::str::from_utf8(&request.body).ok().and_then(Json::parse);
-        json.map(Form).ok_or_else(|| invalid("The request is not JSON."))
-    }
-
-    /// A field that is present and not null.
-    fn field(&self, name: &str) -> Option<&Json> {
-        self.0.find(name).ok().flatten().filter(|value| **value != Json::Null)
-    }
-
-    fn text(&self, name: &str) -> Result<Option<&str>, Response> {
-        let text = self.field(name).map(Json::as_text).transpose();
-        text.map_err(|_| invalid(format!("The {name} must be a text.")))
-    }
-
-    fn required(&self, name: &str) -> Result<&str, Response> {
-        let text = self.text(name)?.filter(|text| !text.is_empty());
-        text.ok_or_else(|| invalid(format!("The {name} is missing.")))
-    }
-
-    /// A name, which Kafka's protocol must be able to carry.
-    fn name(&self, name: &str) -> Result<&str, Response> {
-        self.required(name).and_then(short)
-    }
-
-    /// `false` if the field is missing.
-    fn flag(&self, name: &str) -> Result<bool, Response> {
-        match self.field(name) {
-            None => Ok(false),
-            Some(Json::Bool(value)) => Ok(*value),
-            Some(_) => Err(invalid(format!("The value of {name} must be true or false."))),
-        }
-    }
-
-    fn number<T: TryFrom<i64>>(&self, name: &str) -> Result<Option<T>, Response> {
-        let Some(value) = self.field(name) else { return Ok(None) };
-        let number = value.as_long().ok().and_then(|number| T::try_from(number).ok());
-        let refusal = || invalid(format!("The value of {name} is not a valid number."));
-        number.map(Some).ok_or_else(refusal)
-    }
-
-    /// A list of `[name, value]`. It is empty if the field is missing.
-    fn pairs(&self, name: &str) -> Result<Vec<(&str, &str)>, Response> {
-        fn pair(pair: &Json) -> Option<(&str, &str)> {
-            match pair.list().ok()? {
-                [Json::Text(name), Json::Text(value)] => Some((name, value)),
-                _ => None,
+/// Reads the JSON object in the body of a POST request. Errors do not quote the value, which may be a password.
+fn parse_form<T: DeserializeOwned>(request: &Request) -> Result<T, Response> {
+    serde_path_to_error::deserialize(&mut serde_json::Deserializer::from_slice(&request.body)).map_err(|error| {
+        match error.path().iter().next() {
+            Some(field) if error.inner().is_data() => {
+                invalid(format!("The value of {field} has the wrong type, or is out of range."))
             }
+            _ => invalid("The request is not a valid JSON object."),
         }
-        let list = self.field(name).map_or(Some(&[][..]), |list| list.list().ok());
-        let pairs = list.and_then(|list| list.iter().map(pair).collect());
-        pairs.ok_or_else(|| invalid(format!("The {name} must be pairs of a name and a value.")))
-    }
+    })
+}
+
+/// The text of a field that must be filled in.
+fn required<'a>(name: &str, text: &'a Option<String>) -> Result<&'a str, Response> {
+    let text = text.as_deref().filter(|text| !text.is_empty());
+    short(text.ok_or_else(|| invalid(format!("The {name} is missing.")))?)
 }
 
 /// Refuses a text that is too long for a string of Kafka's protocol. A broker would close the connection.
@@ -274,11 +248,6 @@ fn short(text: &str) -> Result<&str, Response> {
 
 fn invalid(reason: impl Into<String>) -> Response {
     Response::text(400, reason)
-}
-
-/// A number, or null if it is not known.
-fn optional(number: Option<i64>) -> Json {
-    number.map_or(Json::Null, Json::number)
 }
 
 impl From<Failure> for Response {

@@ -19,9 +19,9 @@ use ottla_messages::fetch_response::FetchResponse;
 use ottla_messages::metadata_response::MetadataResponseTopic;
 use ottla_messages::writer::Records;
 use ottla_records::{Record, batches};
-use ottla_text::json::Json;
 use ottla_types::ErrorCode;
 use ottla_types::{NodeId, Offset, PartitionId, Timestamp};
+use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
@@ -84,20 +84,61 @@ impl Query<'_> {
     }
 }
 
-/// A message as JSON, with what is needed to merge it with others.
-struct Shown {
-    timestamp: Timestamp,
-    partition: PartitionId,
-    offset: Offset,
-    json: Json,
-    /// Size of the parts of this message that are shown.
-    bytes: usize,
-    /// The key and the value, with these names, if a schema may turn them into JSON.
-    encoded: Vec<(&'static str, EncodedPart)>,
+#[derive(Serialize)]
+struct MessagePage {
+    messages: Vec<Message>,
+    /// The start and the end of the offsets that need not be read again.
+    covered: BTreeMap<PartitionId, [Offset; 2]>,
+    /// Whether the ranges go on after this page.
+    more: bool,
+    /// The partitions with messages that could not be read.
+    incomplete: BTreeSet<PartitionId>,
+    /// The topic id.
+    id: String,
 }
 
-impl Shown {
-    fn comes_before(&self, other: &Shown, newest_first: bool) -> bool {
+/// One record. Long keys and values are cut off.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Message {
+    partition: PartitionId,
+    offset: Offset,
+    #[serde(rename = "time")]
+    timestamp: Timestamp,
+    key: Option<String>,
+    value: Option<String>,
+    /// The full length of the value.
+    size: usize,
+    /// Whether the value is cut off.
+    cut: bool,
+    headers: Vec<[Option<String>; 2]>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_schema: Option<SchemaUse>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value_schema: Option<SchemaUse>,
+    /// Size of the parts of this message that are shown.
+    #[serde(skip)]
+    bytes: usize,
+    /// The key and the value, if a schema may turn them into JSON.
+    #[serde(skip)]
+    encoded: Vec<(Part, EncodedPart)>,
+}
+
+enum Part {
+    Key,
+    Value,
+}
+
+/// The schema that has turned a key or value into JSON, or why none has.
+#[derive(Serialize)]
+#[serde(untagged)]
+enum SchemaUse {
+    Decoded { subject: String, version: i32 },
+    Failed { problem: String },
+}
+
+impl Message {
+    fn comes_before(&self, other: &Message, newest_first: bool) -> bool {
         if newest_first {
             self.timestamp > other.timestamp
         } else {
@@ -105,21 +146,27 @@ impl Shown {
         }
     }
 
-    fn of(partition: PartitionId, record: &Record<'_>, has_schemas: bool) -> Shown {
+    fn of(partition: PartitionId, record: &Record<'_>, has_schemas: bool) -> Message {
         let mut encoded = Vec::new();
         if has_schemas {
-            encoded.extend(EncodedPart::key_of(record).map(|part| ("key", part)));
-            encoded.extend(EncodedPart::value_of(record).map(|part| ("value", part)));
+            encoded.extend(EncodedPart::key_of(record).map(|part| (Part::Key, part)));
+            encoded.extend(EncodedPart::value_of(record).map(|part| (Part::Value, part)));
         }
         let kept = encoded.iter().map(|(_, part)| part.payload.len());
         let length = |bytes: Option<&[u8]>, longest: usize| bytes.map_or(0, |bytes| bytes.len().min(longest));
         let headers = record.headers().take(MAX_HEADERS);
         let headers = headers.map(|(name, value)| length(Some(name), MAX_IN_HEADER) + length(value, MAX_IN_HEADER));
-        Shown {
+        Message {
             timestamp: record.timestamp,
             partition,
             offset: record.offset,
-            json: shown(partition, record),
+            key: record.key.map(|key| text(key, MAX_LENGTH)),
+            value: record.value.map(|value| text(value, MAX_LENGTH)),
+            size: record.value.map_or(0, <[u8]>::len),
+            cut: record.value.is_some_and(is_cut),
+            headers: headers_of(record),
+            key_schema: None,
+            value_schema: None,
             bytes: length(record.key, MAX_LENGTH)
                 + length(record.value, MAX_LENGTH)
                 + headers.chain(kept).sum::<usize>(),
@@ -129,7 +176,7 @@ impl Shown {
 }
 
 /// The length of a full page, if these messages fill one.
-fn full_page(messages: &[Shown], count: usize) -> Option<usize> {
+fn full_page(messages: &[Message], count: usize) -> Option<usize> {
     let mut bytes = 0;
     (1..).zip(messages).find_map(|(length, message)| {
         bytes += message.bytes;
@@ -137,8 +184,7 @@ fn full_page(messages: &[Shown], count: usize) -> Option<usize> {
     })
 }
 
-/// One page of messages. `covered` has the offsets of each partition that need not be read again, and `more` says
-/// whether the ranges go on after this page. `incomplete` lists the partitions with messages that could not be read.
+/// One page of messages.
 pub async fn read(cluster: &mut Cluster, request: &Request, schemas: Option<Schemas>) -> Answer {
     let query = Query::of(request);
     let topic = cluster.topic(query.topic).await?;
@@ -177,24 +223,20 @@ pub async fn read(cluster: &mut Cluster, request: &Request, schemas: Option<Sche
     let more = ranges
         .iter()
         .any(|(partition, _, range)| covered.get(&partition.index) != Some(range));
-    let covered = covered.into_iter().map(|(partition, read)| {
-        let bounds = vec![Json::number(read.start), Json::number(read.end)];
-        (partition.to_string(), Json::List(bounds))
-    });
-    Ok(Json::of([
-        (
-            "messages",
-            Json::List(page.into_iter().map(|message| message.json).collect()),
-        ),
-        ("covered", Json::Object(covered.collect())),
-        ("more", Json::Bool(more)),
-        ("incomplete", Json::List(incomplete.iter().map(Json::number).collect())),
-        ("id", Json::text(topic.topic_id.to_string())),
-    ]))
+    let covered = covered
+        .into_iter()
+        .map(|(partition, read)| (partition, [read.start, read.end]));
+    cluster.answer(MessagePage {
+        messages: page,
+        covered: covered.collect(),
+        more,
+        incomplete,
+        id: topic.topic_id.to_string(),
+    })
 }
 
-/// Replaces keys and values by JSON. `keySchema` and `valueSchema` name the schema, or say why there is no JSON.
-async fn decode(page: &mut [Shown], schemas: &Schemas) {
+/// Replaces keys and values by JSON.
+async fn decode(page: &mut [Message], schemas: &Schemas) {
     let (mut places, mut parts) = (Vec::new(), Vec::new());
     for (index, message) in page.iter_mut().enumerate() {
         for (name, part) in message.encoded.drain(..) {
@@ -203,21 +245,24 @@ async fn decode(page: &mut [Shown], schemas: &Schemas) {
         }
     }
     for ((index, name), result) in places.into_iter().zip(schemas.decode(parts, MAX_LENGTH).await) {
-        let message = &mut page[index].json;
-        let schema = match result {
-            Ok(decoded) => {
-                message.set(name, Json::Text(decoded.json));
-                if name == "value" {
-                    message.set("cut", Json::Bool(decoded.is_cut));
-                }
-                Json::of([
-                    ("subject", Json::Text(decoded.subject)),
-                    ("version", Json::number(decoded.version)),
-                ])
+        let message = &mut page[index];
+        let (text, schema) = match name {
+            Part::Key => (&mut message.key, &mut message.key_schema),
+            Part::Value => {
+                message.cut = result.as_ref().map_or(message.cut, |decoded| decoded.is_cut);
+                (&mut message.value, &mut message.value_schema)
             }
-            Err(problem) => Json::of([("problem", Json::Text(problem))]),
         };
-        message.set(&format!("{name}Schema"), schema);
+        *schema = Some(match result {
+            Ok(decoded) => {
+                *text = Some(decoded.json);
+                SchemaUse::Decoded {
+                    subject: decoded.subject,
+                    version: decoded.version,
+                }
+            }
+            Err(problem) => SchemaUse::Failed { problem },
+        });
     }
 }
 
@@ -255,7 +300,7 @@ async fn ranges(
 
 /// Merges two lists by timestamp. Each list keeps its own order even where its timestamps do not, so a page never has
 /// a gap within a partition.
-fn merge(one: Vec<Shown>, other: Vec<Shown>, newest_first: bool) -> Vec<Shown> {
+fn merge(one: Vec<Message>, other: Vec<Message>, newest_first: bool) -> Vec<Message> {
     let (mut merged, mut other) = (Vec::new(), other.into_iter().peekable());
     for message in one {
         while let Some(earlier) = other.next_if(|candidate| candidate.comes_before(&message, newest_first)) {
@@ -282,10 +327,10 @@ impl Source<'_> {
     /// with many partitions does not use up the viewer's fetch quota.
     async fn read_for(
         &mut self,
-        page: &[Shown],
+        page: &[Message],
         range: &Range<Offset>,
         query: &Query<'_>,
-    ) -> Result<(Vec<Shown>, Range<Offset>), Failure> {
+    ) -> Result<(Vec<Message>, Range<Offset>), Failure> {
         let rival = page.last().filter(|_| full_page(page, query.count).is_some());
         let mut count = if rival.is_some() { 1 } else { query.count };
         loop {
@@ -307,7 +352,7 @@ impl Source<'_> {
 
     /// Up to `count` messages from the end of the range, newest first. A log can only be read forwards, so this reads
     /// windows of offsets, each before the last one. Compaction and transaction markers leave fewer messages than offsets.
-    async fn last(&mut self, range: Range<Offset>, count: usize) -> Result<(Vec<Shown>, Range<Offset>), Failure> {
+    async fn last(&mut self, range: Range<Offset>, count: usize) -> Result<(Vec<Message>, Range<Offset>), Failure> {
         let (mut newest, mut end, mut length) = (Vec::new(), range.end, count as Offset);
         for _ in 0..WINDOWS {
             if end <= range.start || length == 0 || full_page(&newest, count).is_some() {
@@ -329,7 +374,7 @@ impl Source<'_> {
     }
 
     /// Up to `count` messages from the start of the range. There are fewer if `ROUNDS` requests do not suffice.
-    async fn first(&mut self, range: Range<Offset>, count: usize) -> Result<(Vec<Shown>, Range<Offset>), Failure> {
+    async fn first(&mut self, range: Range<Offset>, count: usize) -> Result<(Vec<Message>, Range<Offset>), Failure> {
         let (mut next, mut messages) = (range.start, Vec::new());
         for _ in 0..ROUNDS {
             if next >= range.end || full_page(&messages, count).is_some() {
@@ -340,7 +385,7 @@ impl Source<'_> {
                 // Skip unreadable records, so that the page shows the others.
                 let walked = batch.for_each_record(MAX_BATCH_BYTES, |record| {
                     if !batch.header.is_control() && (next..range.end).contains(&record.offset) {
-                        messages.push(Shown::of(self.partition.index, &record, self.has_schemas));
+                        messages.push(Message::of(self.partition.index, &record, self.has_schemas));
                     }
                     record.offset < range.end && full_page(&messages, count).is_none()
                 });
@@ -406,26 +451,14 @@ fn fetch(topic: &str, partition: i32, from: Offset) -> FetchRequest {
     }
 }
 
-/// One record as JSON. Long keys and values are cut off, and `size` has the full length of the value.
-fn shown(partition: i32, record: &Record<'_>) -> Json {
-    let header = |(name, value)| {
-        let part = |bytes| text(bytes, MAX_IN_HEADER);
-        Json::List(vec![part(Some(name)), part(value)])
-    };
-    let mut headers: Vec<Json> = record.headers().take(MAX_HEADERS + 1).map(header).collect();
+/// The names and values of the first headers.
+fn headers_of(record: &Record<'_>) -> Vec<[Option<String>; 2]> {
+    let header = |(name, value)| [Some(name), value].map(|part| part.map(|bytes| text(bytes, MAX_IN_HEADER)));
+    let mut headers: Vec<_> = record.headers().take(MAX_HEADERS + 1).map(header).collect();
     if let Some(rest) = headers.get_mut(MAX_HEADERS) {
-        *rest = Json::List(vec![Json::text("\u{2026}"), Json::text("and more")]);
+        *rest = [Some("\u{2026}".into()), Some("and more".into())];
     }
-    Json::of([
-        ("partition", Json::number(partition)),
-        ("offset", Json::number(record.offset)),
-        ("time", Json::number(record.timestamp)),
-        ("key", text(record.key, MAX_LENGTH)),
-        ("value", text(record.value, MAX_LENGTH)),
-        ("size", Json::number(record.value.map_or(0, <[u8]>::len))),
-        ("cut", Json::Bool(record.value.is_some_and(is_cut))),
-        ("headers", Json::List(headers)),
-    ])
+    headers
 }
 
 /// Whether `text` shows only the beginning of this value.
@@ -434,18 +467,17 @@ fn is_cut(value: &[u8]) -> bool {
 }
 
 /// Shows a key or value as text, or in hexadecimal if it is not UTF-8.
-fn text(bytes: Option<&[u8]>, longest: usize) -> Json {
-    let Some(bytes) = bytes else { return Json::Null };
+fn text(bytes: &[u8], longest: usize) -> String {
     let shown = bytes.get(..longest).unwrap_or(bytes);
     match std::str::from_utf8(shown) {
-        Ok(text) => Json::text(text),
+        Ok(text) => text.to_owned(),
         // The length limit has cut a character in half.
         Err(error) if error.error_len().is_none() && shown.len() < bytes.len() => {
-            Json::text(String::from_utf8_lossy(shown).trim_end_matches('\u{fffd}'))
+            String::from_utf8_lossy(shown).trim_end_matches('\u{fffd}').to_owned()
         }
         Err(_) => {
             let digits = shown.iter().take(longest / 8).map(|byte| format!("{byte:02x}"));
-            Json::text(format!("0x{}", digits.collect::<String>()))
+            format!("0x{}", digits.collect::<String>())
         }
     }
 }

@@ -5,8 +5,9 @@ use crate::cluster::Cluster;
 use crate::http::{Request, Response};
 use ottla_client::hosting::{Caller, DecodedPart, EncodedPart, Registry};
 use ottla_http::server as http_server;
-use ottla_text::json::Json;
 use ottla_text::percent;
+use serde::Serialize;
+use serde_json::Value;
 use std::sync::Arc;
 
 /// The registry, as one viewer sees it.
@@ -15,10 +16,23 @@ pub struct Schemas {
     pub caller: Arc<dyn Caller>,
 }
 
+/// The values here and in `SubjectDetails` are responses of the registry, which are passed on unchanged.
+#[derive(Serialize)]
+struct SubjectList {
+    subjects: Value,
+}
+
+#[derive(Serialize)]
+struct SubjectDetails {
+    versions: Value,
+    shown: Value,
+}
+
 impl Schemas {
     pub(crate) async fn subjects(&self, cluster: &mut Cluster, request: &Request) -> Answer {
         check_password(cluster).await?;
-        Ok(Json::of([("subjects", self.get("/ottla/subjects", request).await?)]))
+        let subjects = self.get("/ottla/subjects", request).await?;
+        cluster.answer(SubjectList { subjects })
     }
 
     /// The numbers of all versions of a subject, and one of them in full.
@@ -27,24 +41,25 @@ impl Schemas {
         let subject = percent::encode(request.value("subject").unwrap_or_default());
         let version = percent::encode(request.value("version").unwrap_or("latest"));
         let versions = format!("/subjects/{subject}/versions");
-        Ok(Json::of([
-            ("versions", self.get(&versions, request).await?),
-            ("shown", self.get(&format!("{versions}/{version}"), request).await?),
-        ]))
+        let details = SubjectDetails {
+            versions: self.get(&versions, request).await?,
+            shown: self.get(&format!("{versions}/{version}"), request).await?,
+        };
+        cluster.answer(details)
     }
 
     pub(crate) async fn decode(&self, parts: Vec<EncodedPart>, max_bytes: usize) -> Vec<Result<DecodedPart, String>> {
         self.registry.decode(parts, max_bytes, self.caller.clone()).await
     }
 
-    async fn get(&self, path: &str, of_viewer: &Request) -> Answer {
+    async fn get(&self, path: &str, of_viewer: &Request) -> Result<Value, Response> {
         let request = http_server::Request::new("GET", path, of_viewer.peer);
         let response = self.registry.answer(request, self.caller.clone()).await;
-        let body = Json::parse(&String::from_utf8_lossy(&response.body)).unwrap_or(Json::Null);
+        let body: Value = serde_json::from_slice(&response.body).unwrap_or_default();
         if response.status == 200 {
             return Ok(body);
         }
-        let message = body.field("message").and_then(Json::as_text);
+        let message = body["message"].as_str();
         Err(Response::text(
             response.status,
             message.unwrap_or("The schema registry failed."),

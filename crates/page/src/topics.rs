@@ -1,16 +1,17 @@
 //! The list of topics, and the partitions and the configuration of one topic.
 
+use crate::Answer;
 use crate::Page;
 use crate::cluster::{Cluster, Offsets, leaders_of, name_of};
-use crate::{Answer, optional};
+use compact_str::CompactString;
 use ottla_client::client::To;
 use ottla_client::client::failure::Failure;
 use ottla_client::client::partitions::{EARLIEST, LATEST, TopicPartition};
 use ottla_messages::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
 use ottla_messages::describe_configs_response::DescribeConfigsResponse;
-use ottla_messages::metadata_response::MetadataResponseTopic;
-use ottla_text::json::Json;
+use ottla_messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 use ottla_types::NodeId;
+use serde::Serialize;
 use std::collections::{BTreeMap, HashSet};
 use std::slice;
 
@@ -19,6 +20,82 @@ const TOPIC_RESOURCE: i8 = 2;
 /// Kafka's codes for the source of a value: set for this topic, or Kafka's default. The others are broker settings.
 const SET_ON_TOPIC: i8 = 1;
 const DEFAULT: i8 = 5;
+
+#[derive(Serialize)]
+struct TopicList<'a> {
+    topics: Vec<TopicSummary<'a>>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct TopicSummary<'a> {
+    name: &'a str,
+    internal: bool,
+    partitions: usize,
+    replicas: usize,
+    under_replicated: usize,
+    offline: usize,
+    messages: Option<i64>,
+    end: Option<i64>,
+    size: Option<i64>,
+    remote_size: Option<i64>,
+    copy_lag: Option<i64>,
+}
+
+#[derive(Serialize)]
+struct TopicDetails<'a> {
+    summary: TopicSummary<'a>,
+    partitions: Vec<PartitionDetails<'a>>,
+    configs: Option<Vec<ConfigEntry>>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct PartitionDetails<'a> {
+    #[serde(flatten)]
+    placement: Placement<'a>,
+    start: Option<i64>,
+    end: Option<i64>,
+    size: Option<i64>,
+    local_start: Option<i64>,
+    remote_size: Option<i64>,
+    copy_lag: Option<i64>,
+}
+
+/// The brokers that have a partition.
+#[derive(Serialize)]
+pub struct Placement<'a> {
+    index: i32,
+    leader: NodeId,
+    replicas: &'a [NodeId],
+    isr: &'a [NodeId],
+}
+
+impl Placement<'_> {
+    pub fn of(partition: &MetadataResponsePartition) -> Placement<'_> {
+        Placement {
+            index: partition.partition_index,
+            leader: partition.leader_id,
+            replicas: &partition.replica_nodes,
+            isr: &partition.isr_nodes,
+        }
+    }
+}
+
+#[derive(Serialize)]
+struct ConfigEntry {
+    name: CompactString,
+    value: Option<CompactString>,
+    source: &'static str,
+}
+
+#[derive(Serialize)]
+struct Traffic {
+    node: NodeId,
+    time: i64,
+    /// Bytes in, bytes out and messages.
+    topics: BTreeMap<String, [u64; 3]>,
+}
 
 /// Offsets and sizes of logs, from their leaders. Partitions whose leader does not answer are missing.
 #[derive(Default)]
@@ -61,7 +138,7 @@ impl Logs {
 
     /// The totals of a topic. The number of messages is the sum of the offset ranges, so it also counts transaction
     /// markers and records that compaction has removed. A total is null unless all partitions are known.
-    fn summary(&self, topic: &MetadataResponseTopic) -> Json {
+    fn summary<'a>(&self, topic: &'a MetadataResponseTopic) -> TopicSummary<'a> {
         let partitions = || topic.partitions.iter();
         let sum = |values: &BTreeMap<TopicPartition, i64>| {
             partitions().try_fold(0_i64, |sum, partition| {
@@ -73,19 +150,19 @@ impl Logs {
         let behind = partitions().filter(|partition| partition.isr_nodes.len() < partition.replica_nodes.len());
         let offline = partitions().filter(|partition| partition.leader_id < 0);
         let replicas = partitions().next().map_or(0, |first| first.replica_nodes.len());
-        Json::of([
-            ("name", Json::text(name_of(topic))),
-            ("internal", Json::Bool(topic.is_internal)),
-            ("partitions", Json::number(topic.partitions.len())),
-            ("replicas", Json::number(replicas)),
-            ("underReplicated", Json::number(behind.count())),
-            ("offline", Json::number(offline.count())),
-            ("messages", optional(start.zip(end).map(|(start, end)| end - start))),
-            ("end", optional(end)),
-            ("size", optional(sum(&self.sizes))),
-            ("remoteSize", optional(sum(&self.remote_sizes))),
-            ("copyLag", optional(sum(&self.copy_lags))),
-        ])
+        TopicSummary {
+            name: name_of(topic),
+            internal: topic.is_internal,
+            partitions: topic.partitions.len(),
+            replicas,
+            under_replicated: behind.count(),
+            offline: offline.count(),
+            messages: start.zip(end).map(|(start, end)| end - start),
+            end,
+            size: sum(&self.sizes),
+            remote_size: sum(&self.remote_sizes),
+            copy_lag: sum(&self.copy_lags),
+        }
     }
 }
 
@@ -94,46 +171,41 @@ pub async fn list(cluster: &mut Cluster) -> Answer {
     let topics = cluster.topics().await?;
     let logs = Logs::of(cluster, &topics).await;
     let topics = topics.iter().map(|topic| logs.summary(topic));
-    Ok(Json::of([("topics", Json::List(topics.collect()))]))
+    cluster.answer(TopicList {
+        topics: topics.collect(),
+    })
 }
 
 /// One topic with its partitions and its configuration.
 pub async fn describe(cluster: &mut Cluster, name: &str, with_configs: bool) -> Answer {
     let topic = cluster.topic(name).await?;
     let logs = Logs::of(cluster, slice::from_ref(&topic)).await;
-    let ids = |ids: &[NodeId]| Json::List(ids.iter().map(Json::number).collect());
+    let configs = if with_configs {
+        configs(cluster, name).await?
+    } else {
+        None
+    };
     let partitions = topic.partitions.iter().map(|partition| {
         let key = TopicPartition::new(name, partition.partition_index);
-        Json::of([
-            ("index", Json::number(partition.partition_index)),
-            ("leader", Json::number(partition.leader_id)),
-            ("replicas", ids(&partition.replica_nodes)),
-            ("isr", ids(&partition.isr_nodes)),
-            ("start", optional(logs.starts.get(&key).copied())),
-            ("end", optional(logs.ends.get(&key).copied())),
-            ("size", optional(logs.sizes.get(&key).copied())),
-            ("localStart", optional(logs.local_starts.get(&key).copied())),
-            ("remoteSize", optional(logs.remote_sizes.get(&key).copied())),
-            ("copyLag", optional(logs.copy_lags.get(&key).copied())),
-        ])
+        PartitionDetails {
+            placement: Placement::of(partition),
+            start: logs.starts.get(&key).copied(),
+            end: logs.ends.get(&key).copied(),
+            size: logs.sizes.get(&key).copied(),
+            local_start: logs.local_starts.get(&key).copied(),
+            remote_size: logs.remote_sizes.get(&key).copied(),
+            copy_lag: logs.copy_lags.get(&key).copied(),
+        }
     });
-    let partitions = Json::List(partitions.collect());
-    Ok(Json::of([
-        ("summary", logs.summary(&topic)),
-        ("partitions", partitions),
-        (
-            "configs",
-            if with_configs {
-                configs(cluster, name).await?
-            } else {
-                Json::Null
-            },
-        ),
-    ]))
+    cluster.answer(TopicDetails {
+        summary: logs.summary(&topic),
+        partitions: partitions.collect(),
+        configs,
+    })
 }
 
-/// The configuration of a topic, or null if the viewer may not see it.
-async fn configs(cluster: &mut Cluster, name: &str) -> Result<Json, Failure> {
+/// The configuration of a topic, or `None` if the viewer may not see it.
+async fn configs(cluster: &mut Cluster, name: &str) -> Result<Option<Vec<ConfigEntry>>, Failure> {
     let request = DescribeConfigsRequest {
         resources: vec![DescribeConfigsResource {
             resource_type: TOPIC_RESOURCE,
@@ -144,7 +216,7 @@ async fn configs(cluster: &mut Cluster, name: &str) -> Result<Json, Failure> {
     };
     let answer: DescribeConfigsResponse = cluster.client.ask("describeConfigs", To::Anyone, &request).await?;
     let Some(result) = answer.results.iter().find(|result| result.error_code == 0) else {
-        return Ok(Json::Null);
+        return Ok(None);
     };
     let configs = result.configs.iter().map(|config| {
         let source = match config.config_source {
@@ -152,13 +224,13 @@ async fn configs(cluster: &mut Cluster, name: &str) -> Result<Json, Failure> {
             DEFAULT => "default",
             _ => "broker",
         };
-        Json::of([
-            ("name", Json::text(config.name.as_str())),
-            ("value", config.value.as_deref().map_or(Json::Null, Json::text)),
-            ("source", Json::text(source)),
-        ])
+        ConfigEntry {
+            name: config.name.clone(),
+            value: config.value.clone(),
+            source,
+        }
     });
-    Ok(Json::List(configs.collect()))
+    Ok(Some(configs.collect()))
 }
 
 /// Bytes in, bytes out and messages of each topic since this broker started, with the current time. Only includes
@@ -170,12 +242,11 @@ pub async fn traffic(page: &Page, cluster: &mut Cluster) -> Answer {
     let topics = topics.filter(|(topic, _)| visible.contains(&**topic));
     let topics = topics.map(|(topic, traffic)| {
         let counts = [traffic.bytes_in, traffic.bytes_out, traffic.messages_in];
-        let counts = counts.iter().map(Json::number);
-        (topic, Json::List(counts.collect()))
+        (topic.to_string(), counts)
     });
-    Ok(Json::of([
-        ("node", Json::number(page.node.id())),
-        ("time", Json::number(page.node.clock().uptime().0)),
-        ("topics", Json::Object(topics.collect())),
-    ]))
+    cluster.answer(Traffic {
+        node: page.node.id(),
+        time: page.node.clock().uptime().0,
+        topics: topics.collect(),
+    })
 }

@@ -1,7 +1,8 @@
 //! The calls under `/v1/actions`. Each returns once it is in effect on all brokers that serve.
 
-use crate::controls::input::{Input, Refusal};
-use crate::controls::{Answer, cluster, groups};
+use crate::controls::answer::{Answer, Refusal, to_json};
+use crate::controls::input::{Id, Input, Name, Number, WaitMs};
+use crate::controls::{cluster, groups};
 use crate::error::Error;
 use crate::nodes::NodeAction;
 use crate::nodes::{Nodes, TIMEOUT, retry};
@@ -16,10 +17,11 @@ use ottla_messages::find_coordinator_request::FindCoordinatorRequest;
 use ottla_messages::init_producer_id_request::InitProducerIdRequest;
 use ottla_messages::{Message, Request};
 use ottla_node::coordinator::partition_of;
-use ottla_text::json::Json;
 use ottla_types::topics::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 use ottla_types::{ErrorCode, NodeId, PartitionId};
+use serde::{Deserialize, Serialize};
 use std::sync::Arc;
+use std::time::Duration;
 
 const NAMES: &str =
     "move-leader, move-coordinator, evict-member, fence-producer, compact, kill, restart, pause, resume, isolate, heal";
@@ -31,19 +33,19 @@ pub enum Key<'a> {
     TransactionalId(&'a str),
 }
 
-pub async fn act(nodes: &Nodes, name: &str, input: &Input) -> Answer {
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct NodeRequest {
+    node: Id,
+}
+
+pub async fn act(nodes: &Nodes, name: &str, input: Input<'_>) -> Answer {
     let action = match name {
-        "move-leader" => return move_leader(nodes, input.only(&["topic", "partition", "to"])?).await,
-        "move-coordinator" => return move_coordinator(nodes, input.only(&["group", "transactional_id", "to"])?).await,
-        "evict-member" => return groups::evict_members(nodes, input.only(&["group", "member_id", "client_id"])?).await,
-        "fence-producer" => {
-            return fence(
-                nodes,
-                input.only(&["transactional_id"])?.required_text("transactional_id")?,
-            )
-            .await;
-        }
-        "compact" => return compact(nodes, input.only(&["topic", "partition"])?).await,
+        "move-leader" => return move_leader(nodes, input.parse()?).await,
+        "move-coordinator" => return move_coordinator(nodes, input.parse()?).await,
+        "evict-member" => return groups::evict_members(nodes, input.parse()?).await,
+        "fence-producer" => return fence(nodes, input.parse()?).await,
+        "compact" => return compact(nodes, input.parse()?).await,
         "kill" => NodeAction::Kill,
         "restart" => NodeAction::Restart,
         "pause" => NodeAction::Pause,
@@ -57,20 +59,27 @@ pub async fn act(nodes: &Nodes, name: &str, input: &Input) -> Answer {
             ));
         }
     };
-    let node = input
-        .only(&["node"])?
-        .number("node", 0..=NodeId::MAX)?
-        .ok_or_else(|| input.missing("node"))?;
+    let node = input.parse::<NodeRequest>()?.node.into();
     nodes.act(node, action).await?;
     nodes.finish(node, action).await?;
-    Ok(cluster(nodes))
+    cluster(nodes)
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct TopicQuery {
+    isr: Option<Number>,
+    wait_ms: Option<WaitMs>,
 }
 
 /// Waits until a topic exists, and each partition has a leader and a certain number of in-sync replicas.
-pub async fn wait_for_topic(nodes: &Nodes, name: &str, input: &Input) -> Answer {
-    let count = input
-        .only(&["isr", "wait_ms"])?
-        .number("isr", 1..=nodes.broker_ids().len())?;
+pub async fn wait_for_topic(nodes: &Nodes, name: &str, query: TopicQuery) -> Answer {
+    let count = query.isr.map(|count| count.get() as usize);
+    let brokers = nodes.broker_ids().len();
+    if count.is_some_and(|count| !(1..=brokers).contains(&count)) {
+        return Err(Refusal::invalid("isr", format!("must be a number from 1 to {brokers}")));
+    }
+    let time_limit = query.wait_ms.map_or(Duration::ZERO, WaitMs::millis);
     let is_met = |image: &Image| {
         let is_met = |partition: &Arc<Partition>| {
             count.is_none_or(|count| partition.has_leader() && partition.isr.len() == count)
@@ -87,30 +96,40 @@ pub async fn wait_for_topic(nodes: &Nodes, name: &str, input: &Input) -> Answer 
             .all(|(_, image)| is_met(image))
             .then_some(()))
     };
-    match (retry(input.wait()?, attempt).await?, topic(nodes, name).await) {
+    match (retry(time_limit, attempt).await?, topic(nodes, name).await) {
         (None, Ok(topic)) if count.is_some() => {
             Err(Refusal::new(408, format!("The topic {name} is not as expected")).with("topic", topic))
         }
-        (_, topic) => Ok(topic?),
+        (_, topic) => to_json(&topic?),
     }
 }
 
-/// The leaders and replicas of a topic's partitions.
-async fn topic(nodes: &Nodes, name: &str) -> Result<Json, Error> {
-    let numbers = |ids: &[NodeId]| ids.iter().map(Json::number).collect();
+#[derive(Serialize)]
+struct TopicBody {
+    topic: String,
+    partitions: Vec<PartitionBody>,
+}
+
+#[derive(Serialize)]
+struct PartitionBody {
+    partition: PartitionId,
+    leader: Option<NodeId>,
+    replicas: Vec<NodeId>,
+    isr: Vec<NodeId>,
+}
+
+async fn topic(nodes: &Nodes, name: &str) -> Result<TopicBody, Error> {
     let topic = find_topic(nodes, name).await?;
-    let partitions = topic.partitions().iter().map(|partition| {
-        Json::of([
-            ("partition", Json::number(partition.index)),
-            (
-                "leader",
-                partition.has_leader().then(|| Json::number(partition.leader)).into(),
-            ),
-            ("replicas", numbers(&partition.replicas)),
-            ("isr", numbers(&partition.isr)),
-        ])
+    let partitions = topic.partitions().iter().map(|partition| PartitionBody {
+        partition: partition.index,
+        leader: partition.has_leader().then_some(partition.leader),
+        replicas: partition.replicas.clone(),
+        isr: partition.isr.clone(),
     });
-    Ok(Json::of([("topic", name.into()), ("partitions", partitions.collect())]))
+    Ok(TopicBody {
+        topic: name.to_owned(),
+        partitions: partitions.collect(),
+    })
 }
 
 async fn find_topic(nodes: &Nodes, name: &str) -> Result<Arc<Topic>, Error> {
@@ -118,35 +137,54 @@ async fn find_topic(nodes: &Nodes, name: &str) -> Result<Arc<Topic>, Error> {
     found.ok_or_else(|| Error::NotFound(format!("There is no topic {name}")))
 }
 
-/// The partition that the input names, or all.
-async fn find_partitions<'a>(nodes: &Nodes, input: &'a Input) -> Result<(&'a str, Vec<Arc<Partition>>), Refusal> {
-    let (name, index) = (
-        input.required_text("topic")?,
-        input.number("partition", 0..=PartitionId::MAX)?,
-    );
+/// The partition with this index, or all.
+async fn find_partitions(nodes: &Nodes, name: &str, index: Option<Id>) -> Result<Vec<Arc<Partition>>, Error> {
     let topic = find_topic(nodes, name).await?;
-    let Some(index) = index else {
-        return Ok((name, topic.partitions().iter().cloned().collect()));
+    let Some(index) = index.map(i32::from) else {
+        return Ok(topic.partitions().iter().cloned().collect());
     };
     let partition = topic
         .partition(index)
         .ok_or_else(|| Error::NotFound(format!("{name} has no partition {index}")))?;
-    Ok((name, vec![partition.clone()]))
+    Ok(vec![partition.clone()])
 }
 
-async fn move_leader(nodes: &Nodes, input: &Input) -> Answer {
-    let (name, partitions) = find_partitions(nodes, input).await?;
-    move_leaders(nodes, name, &partitions, input.number("to", 0..=NodeId::MAX)?).await?;
-    Ok(topic(nodes, name).await?)
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct MoveLeader {
+    topic: Name,
+    partition: Option<Id>,
+    to: Option<Id>,
 }
 
-async fn move_coordinator(nodes: &Nodes, input: &Input) -> Answer {
-    let (key, name, topic) = match (input.text("group")?, input.text("transactional_id")?) {
+async fn move_leader(nodes: &Nodes, request: MoveLeader) -> Answer {
+    let name = &*request.topic;
+    let partitions = find_partitions(nodes, name, request.partition).await?;
+    move_leaders(nodes, name, &partitions, request.to.map(i32::from)).await?;
+    to_json(&topic(nodes, name).await?)
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct MoveCoordinator {
+    group: Option<Name>,
+    transactional_id: Option<Name>,
+    to: Option<Id>,
+}
+
+#[derive(Serialize)]
+struct MovedCoordinator {
+    from: NodeId,
+    to: NodeId,
+}
+
+async fn move_coordinator(nodes: &Nodes, request: MoveCoordinator) -> Answer {
+    let (key, name, topic) = match (request.group.as_deref(), request.transactional_id.as_deref()) {
         (Some(group), None) => (Key::Group(group), group, CONSUMER_OFFSETS),
         (None, Some(id)) => (Key::TransactionalId(id), id, TRANSACTION_STATE),
-        _ => return Err(input.invalid("group", "or transactional_id is needed, but not both")),
+        _ => return Err(Refusal::invalid("group", "or transactional_id is needed, but not both")),
     };
-    let to = input.number("to", 0..=NodeId::MAX)?;
+    let to = request.to.map(i32::from);
     // This creates the internal topic if necessary.
     let from = until_loaded(nodes, key).await?;
     let found = find_topic(nodes, topic).await?;
@@ -158,10 +196,8 @@ async fn move_coordinator(nodes: &Nodes, input: &Input) -> Answer {
         to,
     )
     .await?;
-    Ok(Json::of([
-        ("from", Json::number(from)),
-        ("to", Json::number(until_loaded(nodes, key).await?)),
-    ]))
+    let to = until_loaded(nodes, key).await?;
+    to_json(&MovedCoordinator { from, to })
 }
 
 /// Makes a broker the preferred replica and lets it be elected, as an administrator would. So it stays the leader. A broker
@@ -258,8 +294,21 @@ fn new_replicas(partition: &Partition, brokers: &[NodeId], to: Option<NodeId>) -
     Ok([leader].into_iter().chain(others).collect())
 }
 
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct FenceProducer {
+    transactional_id: Name,
+}
+
+#[derive(Serialize)]
+struct FencedProducer {
+    producer_id: i64,
+    producer_epoch: i16,
+}
+
 /// Does what a new producer with this id does: aborts the open transaction, and raises the epoch.
-async fn fence(nodes: &Nodes, id: &str) -> Answer {
+async fn fence(nodes: &Nodes, request: FenceProducer) -> Answer {
+    let id = &*request.transactional_id;
     let key = Key::TransactionalId(id);
     let (_, described) = ask_coordinator(
         nodes,
@@ -286,14 +335,22 @@ async fn fence(nodes: &Nodes, id: &str) -> Answer {
             format!("The coordinator refuses: {}", ErrorCode::from_code(code).text()),
         ));
     }
-    Ok(Json::of([
-        ("producer_id", Json::number(fenced.producer_id)),
-        ("producer_epoch", Json::number(fenced.producer_epoch)),
-    ]))
+    to_json(&FencedProducer {
+        producer_id: fenced.producer_id,
+        producer_epoch: fenced.producer_epoch,
+    })
 }
 
-async fn compact(nodes: &Nodes, input: &Input) -> Answer {
-    let (name, partitions) = find_partitions(nodes, input).await?;
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Compact {
+    topic: Name,
+    partition: Option<Id>,
+}
+
+async fn compact(nodes: &Nodes, request: Compact) -> Answer {
+    let name = &*request.topic;
+    let partitions = find_partitions(nodes, name, request.partition).await?;
     for broker in nodes.broker_ids() {
         let (name, indexes) = (
             name.to_owned(),
@@ -304,7 +361,7 @@ async fn compact(nodes: &Nodes, input: &Input) -> Answer {
             .unwrap_or(Ok(()))
             .map_err(|reason| Error::Conflict(format!("Cannot compact: {reason}")))?;
     }
-    Ok(topic(nodes, name).await?)
+    to_json(&topic(nodes, name).await?)
 }
 
 /// Returns the coordinator once it answers.

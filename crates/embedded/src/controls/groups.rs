@@ -1,8 +1,8 @@
 //! Describes groups of all types, waits for their state or lag, and evicts their members.
 
-use crate::controls::Answer;
 use crate::controls::actions::{Key, coordinator};
-use crate::controls::input::{Input, Refusal};
+use crate::controls::answer::{Answer, Refusal, to_json};
+use crate::controls::input::{Name, Number, WaitMs};
 use crate::nodes::{Nodes, retry};
 use compact_str::CompactString;
 use ottla_decisions::metadata::Topic;
@@ -23,9 +23,10 @@ use ottla_messages::wire::Reader;
 use ottla_messages::writer::Records;
 use ottla_node::broker::NodeAccess;
 use ottla_records::batch::batches;
-use ottla_text::json::Json;
 use ottla_types::{NodeId, Offset, PartitionId};
+use serde::{Deserialize, Serialize, Serializer};
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 const STATES: [&str; 7] = [
     "Stable",
@@ -58,21 +59,52 @@ struct Group {
     lags: Vec<(String, Option<i64>)>,
 }
 
+#[derive(Serialize)]
 struct Member {
+    #[serde(rename = "member_id")]
     id: CompactString,
     client_id: CompactString,
     partitions: Vec<String>,
 }
 
-pub async fn wait(nodes: &Nodes, id: &str, input: &Input) -> Answer {
-    let input = input.only(&["state", "members", "lag", "topic", "wait_ms"])?;
-    let (members, max_lag) = (
-        input.number("members", 0..=i32::MAX as usize)?,
-        input.number("lag", 0..=i64::MAX)?,
-    );
-    let (state, topic) = (input.text("state")?, input.text("topic")?);
+#[derive(Serialize)]
+struct GroupBody<'a> {
+    group: &'a str,
+    #[serde(rename = "type")]
+    kind: &'a str,
+    state: &'a str,
+    members: &'a [Member],
+    topics: &'a BTreeSet<CompactString>,
+    lag: Option<i64>,
+    #[serde(serialize_with = "as_object")]
+    lag_by_partition: &'a [(String, Option<i64>)],
+}
+
+/// Keeps the order of the partitions. A map would put `t-10` before `t-2`.
+fn as_object<S: Serializer>(lags: &[(String, Option<i64>)], writer: S) -> Result<S::Ok, S::Error> {
+    writer.collect_map(lags.iter().cloned())
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct GroupQuery {
+    state: Option<Name>,
+    members: Option<Number<0, { i32::MAX as u64 }>>,
+    lag: Option<Number<0, { i64::MAX as u64 }>>,
+    topic: Option<Name>,
+    wait_ms: Option<WaitMs>,
+}
+
+pub async fn wait(nodes: &Nodes, id: &str, query: GroupQuery) -> Answer {
+    let members = query.members.map(|count| count.get() as usize);
+    let max_lag = query.lag.map(|lag| i64::try_from(lag.get()).unwrap_or(i64::MAX));
+    let state = query.state.as_deref();
+    let topic = query.topic.as_deref();
     if state.is_some_and(|state| !STATES.iter().any(|known| known.eq_ignore_ascii_case(state))) {
-        return Err(input.invalid("state", format!("must be one of: {}", STATES.join(", "))));
+        return Err(Refusal::invalid(
+            "state",
+            format!("must be one of: {}", STATES.join(", ")),
+        ));
     }
     let is_met = |group: &Group| {
         // The members and the topics are known only when the rebalance is over.
@@ -87,14 +119,14 @@ pub async fn wait(nodes: &Nodes, id: &str, input: &Input) -> Answer {
     };
     // The lag costs requests for each partition, so it is left out while it does not matter.
     let attempt = || async { Ok(look(nodes, id, topic, max_lag.is_some()).await.filter(is_met)) };
-    let (met, with_lag) = (retry(input.wait()?, attempt).await?, || look(nodes, id, topic, true));
-    match met {
-        Some(group) if max_lag.is_some() => Ok(group.to_json(id)),
-        Some(group) => Ok(Group {
-            lags: with_lag().await.unwrap_or_default().lags,
-            ..group
+    let with_lag = || look(nodes, id, topic, true);
+    match retry(query.wait_ms.map_or(Duration::ZERO, WaitMs::millis), attempt).await? {
+        Some(mut group) => {
+            if max_lag.is_none() {
+                group.lags = with_lag().await.unwrap_or_default().lags;
+            }
+            to_json(&group.body(id))
         }
-        .to_json(id)),
         None => Err(match with_lag().await {
             Some(group) => {
                 let hint = if group.topics.is_empty() {
@@ -102,10 +134,13 @@ pub async fn wait(nodes: &Nodes, id: &str, input: &Input) -> Answer {
                 } else {
                     ""
                 };
-                Refusal::new(408, format!("The group {id} is not as expected{hint}")).with("group", group.to_json(id))
+                Refusal::new(408, format!("The group {id} is not as expected{hint}")).with("group", group.body(id))
             }
 
-            None => Refusal::new(if input.has("wait_ms") { 408 } else { 404 }, no_group(nodes, id).await),
+            None => Refusal::new(
+                if query.wait_ms.is_some() { 408 } else { 404 },
+                no_group(nodes, id).await,
+            ),
         }),
     }
 }
@@ -117,13 +152,24 @@ async fn no_group(nodes: &Nodes, id: &str) -> String {
     }
 }
 
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct EvictMembers {
+    group: Name,
+    member_id: Option<Name>,
+    client_id: Option<Name>,
+}
+
+#[derive(Serialize)]
+struct EvictedMembers<'a> {
+    evicted: Vec<&'a str>,
+}
+
 /// Evicts the members with this member id or client id, or all.
-pub async fn evict_members(nodes: &Nodes, input: &Input) -> Answer {
-    let (id, member_id, client_id) = (
-        input.required_text("group")?,
-        input.text("member_id")?,
-        input.text("client_id")?,
-    );
+pub async fn evict_members(nodes: &Nodes, request: EvictMembers) -> Answer {
+    let id = &*request.group;
+    let member_id = request.member_id.as_deref();
+    let client_id = request.client_id.as_deref();
     let Some((coordinator, group)) = find(nodes, id).await else {
         return Err(Refusal::new(404, no_group(nodes, id).await));
     };
@@ -138,13 +184,13 @@ pub async fn evict_members(nodes: &Nodes, input: &Input) -> Answer {
             .await
             == Some(true)
         {
-            evicted.push(Json::text(member.id.as_str()));
+            evicted.push(member.id.as_str());
         }
     }
     if evicted.is_empty() {
-        return Err(Refusal::new(404, format!("The group {id} has no such member")).with("group", group.to_json(id)));
+        return Err(Refusal::new(404, format!("The group {id} has no such member")).with("group", group.body(id)));
     }
-    Ok(Json::of([("evicted", Json::List(evicted))]))
+    to_json(&EvictedMembers { evicted })
 }
 
 async fn find(nodes: &Nodes, id: &str) -> Option<(NodeId, Group)> {
@@ -432,29 +478,15 @@ impl Group {
         self.lags.iter().map(|(_, lag)| *lag).sum()
     }
 
-    fn to_json(&self, id: &str) -> Json {
-        let members = self.members.iter().map(|member| {
-            Json::of([
-                ("member_id", member.id.as_str().into()),
-                ("client_id", member.client_id.as_str().into()),
-                ("partitions", member.partitions.iter().map(Json::text).collect()),
-            ])
-        });
-        let lags = self
-            .lags
-            .iter()
-            .map(|(partition, lag)| (partition.clone(), lag.map(Json::number).into()));
-        Json::of([
-            ("group", id.into()),
-            ("type", self.kind.into()),
-            ("state", self.state.as_str().into()),
-            ("members", members.collect()),
-            (
-                "topics",
-                self.topics.iter().map(|topic| topic.as_str().into()).collect(),
-            ),
-            ("lag", self.lag().map(Json::number).into()),
-            ("lag_by_partition", Json::Object(lags.collect())),
-        ])
+    fn body<'a>(&'a self, id: &'a str) -> GroupBody<'a> {
+        GroupBody {
+            group: id,
+            kind: self.kind,
+            state: &self.state,
+            members: &self.members,
+            topics: &self.topics,
+            lag: self.lag(),
+            lag_by_partition: &self.lags,
+        }
     }
 }

@@ -1,190 +1,193 @@
-//! The parameters of a call, and the errors that name them.
+//! Reads the parameters of a call into its type, with errors that name the field.
 
-use crate::error::Error;
-use ottla_text::json::Json;
-use ottla_text::percent;
+use crate::controls::answer::Refusal;
+use serde::de::{DeserializeOwned, Error};
+use serde::{Deserialize, Deserializer};
+use serde_json::{Map, Value};
 use std::fmt::Display;
-use std::ops::RangeInclusive;
-use std::str::FromStr;
+use std::ops::Deref;
 use std::time::Duration;
 
-const MAX_WAIT_MS: u64 = 300_000;
+/// Larger numbers are not exact in JavaScript.
+pub const MAX_NUMBER: u64 = (1 << 53) - 1;
 
-/// Why a call fails.
-pub struct Refusal {
-    status: u16,
-    /// The JSON object of the response. It begins with `error`.
-    fields: Vec<(String, Json)>,
+/// The parameters of a call. GET and DELETE have a query, and the other methods a JSON object.
+#[derive(Clone, Copy)]
+pub enum Input<'a> {
+    Query(&'a str),
+    Body(&'a [u8]),
 }
 
-/// The fields of a JSON object, or the parameters of a query. A field that is `null` counts as missing.
-pub struct Input {
-    /// Where the object is in the body, such as `match.`.
-    prefix: String,
-    fields: Vec<(String, Json)>,
-    /// In a query, numbers are texts.
-    is_query: bool,
-}
-
-impl Refusal {
-    pub fn new(status: u16, message: impl Into<String>) -> Refusal {
-        Refusal {
-            status,
-            fields: vec![("error".into(), Json::text(message))],
+impl<'a> Input<'a> {
+    pub fn of(method: &str, query: &'a str, body: &'a [u8]) -> Result<Input<'a>, Refusal> {
+        let has_body = !body.trim_ascii().is_empty();
+        let body = if has_body { body } else { b"{}" };
+        let object = serde_json::from_slice::<Map<String, Value>>(body);
+        if matches!(method, "GET" | "DELETE") {
+            // Some clients send `{}` with each call that has no parameters.
+            if has_body && !(query.is_empty() && object.is_ok_and(|fields| fields.is_empty())) {
+                return Err(Refusal::new(400, format!("{method} takes a query, and no body")));
+            }
+            Ok(Input::Query(query))
+        } else if !query.is_empty() {
+            Err(Refusal::new(400, format!("{method} takes JSON, and no query")))
+        } else if object.is_err() {
+            Err(Refusal::new(400, "The body is not a JSON object"))
+        } else {
+            Ok(Input::Body(body))
         }
     }
 
-    pub fn with(mut self, name: &str, value: Json) -> Refusal {
-        self.fields.push((name.into(), value));
-        self
-    }
-
-    pub fn into_response(self) -> (u16, String) {
-        (self.status, Json::Object(self.fields).to_string())
-    }
-}
-
-impl From<Error> for Refusal {
-    fn from(error: Error) -> Refusal {
-        let status = match error {
-            Error::Option(_) => 400,
-            Error::NotFound(_) => 404,
-            Error::Conflict(_) | Error::Fixture { .. } => 409,
-            Error::Timeout(_) => 504,
-            _ => 500,
-        };
-        Refusal::new(status, error.to_string())
-    }
-}
-
-impl Input {
-    /// GET and DELETE have a query, and the other methods a body.
-    pub fn of(method: &str, query: &str, body: &[u8]) -> Result<Input, Refusal> {
-        let (is_query, has_body) = (matches!(method, "GET" | "DELETE"), !body.trim_ascii().is_empty());
-        let json = has_body.then(|| Json::parse_whole(&String::from_utf8_lossy(body)));
-        let fields = match json {
-            _ if !is_query && !query.is_empty() => {
-                return Err(Refusal::new(400, format!("{method} takes JSON, and no query")));
+    pub fn parse<T: DeserializeOwned>(self) -> Result<T, Refusal> {
+        match self {
+            Input::Query(query) => {
+                let parser = serde_urlencoded::Deserializer::new(form_urlencoded::parse(query.as_bytes()));
+                serde_path_to_error::deserialize(parser).map_err(explain)
             }
-            None => query.split_terminator('&').map(parameter).collect(),
-            Some(Some(Json::Object(fields))) if !is_query || (fields.is_empty() && query.is_empty()) => fields,
-            Some(_) if is_query => return Err(Refusal::new(400, format!("{method} takes a query, and no body"))),
-            Some(_) => return Err(Refusal::new(400, "The body is no JSON object")),
-        };
-        Ok(Input {
-            prefix: String::new(),
-            fields,
-            is_query,
-        })
-    }
-
-    /// Refuses all other fields, and those that occur twice.
-    pub fn only(&self, known: &[&str]) -> Result<&Input, Refusal> {
-        for (place, (name, _)) in self.fields.iter().enumerate() {
-            if !known.contains(&name.as_str()) {
-                let others = if known.is_empty() {
-                    "none".to_owned()
-                } else {
-                    known.join(", ")
-                };
-                return Err(self.invalid(name, format!("is unknown. The fields here are: {others}")));
-            }
-            if self.fields[..place].iter().any(|(earlier, _)| earlier == name) {
-                return Err(self.invalid(name, "occurs twice"));
+            Input::Body(body) => {
+                serde_path_to_error::deserialize(&mut serde_json::Deserializer::from_slice(body)).map_err(explain)
             }
         }
-        Ok(self)
     }
 
-    pub fn fields(&self) -> Vec<(String, Json)> {
-        self.fields.clone()
+    /// For calls without parameters.
+    pub fn expect_empty(self) -> Result<(), Refusal> {
+        #[derive(Deserialize)]
+        #[serde(deny_unknown_fields)]
+        struct Empty {}
+        self.parse().map(|Empty {}| ())
     }
 
-    pub fn get(&self, name: &str) -> Option<&Json> {
-        let found = self.fields.iter().find(|(known, _)| known == name);
-        found.map(|(_, value)| value).filter(|value| **value != Json::Null)
-    }
-
-    pub fn has(&self, name: &str) -> bool {
-        self.get(name).is_some()
-    }
-
-    /// A missing object is an empty one.
-    pub fn object(&self, name: &str) -> Result<Input, Refusal> {
-        let fields = match self.get(name) {
-            None => Vec::new(),
-            Some(Json::Object(fields)) => fields.clone(),
-            Some(_) => return Err(self.invalid(name, "must be an object")),
-        };
-        Ok(Input {
-            prefix: format!("{}{name}.", self.prefix),
-            fields,
-            is_query: false,
-        })
-    }
-
-    pub fn text(&self, name: &str) -> Result<Option<&str>, Refusal> {
-        match self.get(name) {
-            None => Ok(None),
-            Some(Json::Text(text)) if !text.is_empty() => Ok(Some(text)),
-            Some(_) => Err(self.invalid(name, "must be a text that is not empty")),
-        }
-    }
-
-    pub fn required_text(&self, name: &str) -> Result<&str, Refusal> {
-        self.text(name)?.ok_or_else(|| self.missing(name))
-    }
-
-    pub fn number<T: FromStr + PartialOrd + Display>(
-        &self,
-        name: &str,
-        range: RangeInclusive<T>,
-    ) -> Result<Option<T>, Refusal> {
-        let text = match self.get(name) {
-            None => return Ok(None),
-            // Some languages write whole numbers with a fraction.
-            Some(Json::Number(text)) => text.strip_suffix(".0").unwrap_or(text),
-            Some(Json::Text(text)) if self.is_query => text,
-            Some(_) => "",
-        };
-        let number = text.parse().ok().filter(|number| range.contains(number));
-        number.map(Some).ok_or_else(|| {
-            self.invalid(
-                name,
-                format!("must be a number from {} to {}", range.start(), range.end()),
-            )
-        })
-    }
-
-    pub fn flag(&self, name: &str) -> Result<bool, Refusal> {
-        match self.get(name) {
-            None => Ok(false),
-            Some(Json::Bool(flag)) => Ok(*flag),
-            Some(_) => Err(self.invalid(name, "must be true or false")),
-        }
-    }
-
-    /// `wait_ms`, which is zero by default.
-    pub fn wait(&self) -> Result<Duration, Refusal> {
-        Ok(Duration::from_millis(
-            self.number("wait_ms", 0..=MAX_WAIT_MS)?.unwrap_or(0),
-        ))
-    }
-
-    pub fn missing(&self, name: &str) -> Refusal {
-        self.invalid(name, "is missing")
-    }
-
-    pub fn invalid(&self, name: &str, problem: impl Display) -> Refusal {
-        let field = format!("{}{name}", self.prefix);
-        Refusal::new(400, format!("{field} {problem}")).with("field", Json::Text(field))
+    pub fn asks_to_wait(self) -> bool {
+        let Input::Query(query) = self else { return false };
+        form_urlencoded::parse(query.as_bytes()).any(|(name, _)| name == "wait_ms")
     }
 }
 
-fn parameter(pair: &str) -> (String, Json) {
-    let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-    (
-        percent::decode_leniently(name),
-        Json::Text(percent::decode_leniently(&value.replace('+', " "))),
-    )
+/// Turns an error of serde into a sentence about a field. Serde has the kind of an error only in its text.
+fn explain(error: serde_path_to_error::Error<impl Display>) -> Refusal {
+    let path = error.path().to_string();
+    let text = error.inner().to_string();
+    let text = text.rsplit_once(" at line ").map_or(&*text, |(text, _)| text);
+    let expected = text.rsplit_once(", expected ").map(|(_, expected)| expected);
+    // If a field is missing or repeated, the path ends at its object. That of the whole input is ".".
+    let path_of = |name: &str| {
+        format!("{path}.{}", name.trim_matches('`'))
+            .trim_start_matches('.')
+            .to_owned()
+    };
+    if text.starts_with("unknown field ") {
+        let known = expected.map_or(vec!["none"], |names| names.split('`').skip(1).step_by(2).collect());
+        Refusal::invalid(&path, format!("is unknown. The fields here are: {}", known.join(", ")))
+    } else if let Some(name) = text.strip_prefix("missing field ") {
+        Refusal::invalid(&path_of(name), "is missing")
+    } else if let Some(name) = text.strip_prefix("duplicate field ") {
+        Refusal::invalid(&path_of(name), "occurs twice")
+    } else {
+        Refusal::invalid(&path, format!("must be {}", expected.unwrap_or(text)))
+    }
+}
+
+/// A text that is not empty.
+pub struct Name(pub String);
+
+impl<'de> Deserialize<'de> for Name {
+    fn deserialize<D: Deserializer<'de>>(parser: D) -> Result<Name, D::Error> {
+        match String::deserialize(parser) {
+            Ok(text) if !text.is_empty() => Ok(Name(text)),
+            _ => Err(Error::custom("a text that is not empty")),
+        }
+    }
+}
+
+impl Deref for Name {
+    type Target = str;
+
+    fn deref(&self) -> &str {
+        &self.0
+    }
+}
+
+/// A whole number from `MIN` to `MAX`.
+#[derive(Clone, Copy)]
+pub struct Number<const MIN: u64 = 0, const MAX: u64 = MAX_NUMBER>(u64);
+
+/// A node id or a partition index.
+pub type Id = Number<0, { i32::MAX as u64 }>;
+pub type WaitMs = Number<0, 300_000>;
+
+impl<const MIN: u64, const MAX: u64> Number<MIN, MAX> {
+    pub fn get(self) -> u64 {
+        self.0
+    }
+
+    pub fn millis(self) -> Duration {
+        Duration::from_millis(self.0)
+    }
+}
+
+impl From<Id> for i32 {
+    fn from(id: Id) -> i32 {
+        id.0 as i32
+    }
+}
+
+impl<'de, const MIN: u64, const MAX: u64> Deserialize<'de> for Number<MIN, MAX> {
+    fn deserialize<D: Deserializer<'de>>(parser: D) -> Result<Self, D::Error> {
+        // Some languages write whole numbers with a fraction, as in `5.0`.
+        match f64::deserialize(parser) {
+            Ok(number) if number.fract() == 0.0 && (MIN as f64..=MAX as f64).contains(&number) => {
+                Ok(Number(number as u64))
+            }
+            _ => Err(Error::custom(format!("a number from {MIN} to {MAX}"))),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use Input::{Body, Query};
+
+    #[derive(Deserialize)]
+    #[serde(deny_unknown_fields, expecting = "an object")]
+    struct Call {
+        name: Name,
+        count: Option<Number<1, 9>>,
+        inner: Option<Box<Call>>,
+    }
+
+    #[test]
+    fn a_query_and_a_body_give_the_same_values() {
+        for input in [
+            Query("name=a+b%2B&count=5"),
+            Body(br#"{"name": "a b+", "count": 5.0, "inner": null}"#),
+        ] {
+            let call: Call = input.parse().unwrap();
+            assert_eq!((&*call.name, call.count.map(Number::get)), ("a b+", Some(5)));
+            assert!(call.inner.is_none());
+        }
+    }
+
+    #[test]
+    fn an_error_names_the_field_and_what_it_needs() {
+        let unknown = "is unknown. The fields here are: name, count, inner";
+        let number = "must be a number from 1 to 9";
+        for (input, field, problem) in [
+            (Query("x=1"), "x", unknown),
+            (Query(""), "name", "is missing"),
+            (Query("name=a&name=b"), "name", "occurs twice"),
+            (Query("name="), "name", "must be a text that is not empty"),
+            (Query("count=NaN"), "count", number),
+            (Body(br#"{"count": 10}"#), "count", number),
+            (Body(br#"{"count": 1.5}"#), "count", number),
+            (Body(br#"{"count": "1"}"#), "count", number),
+            (Body(br#"{"inner": 1}"#), "inner", "must be an object"),
+            (Body(br#"{"inner": {}}"#), "inner.name", "is missing"),
+            (Body(br#"{"inner": {"x": 1}}"#), "inner.x", unknown),
+        ] {
+            let expected = format!(r#"{{"error":"{field} {problem}","field":"{field}"}}"#);
+            assert_eq!(input.parse::<Call>().err().unwrap().into_response(), (400, expected));
+        }
+    }
 }

@@ -1,16 +1,19 @@
 //! The control API: HTTP and JSON, as `openapi.json` describes it.
 //!
-//! `route` has all paths. `input.rs` reads their parameters and refuses unknown ones, because a test with a mistyped
+//! `route` has all paths. The types of their parameters refuse unknown fields, because a test with a mistyped
 //! fault would pass and prove nothing. The work is done in `faults.rs`, `actions.rs`, `groups.rs`, and by `Nodes`.
 
 mod actions;
+mod answer;
 mod faults;
 mod groups;
 mod input;
+mod rule;
 
-pub use faults::random_seed;
+pub use rule::random_seed;
 
-use crate::controls::input::{Input, Refusal};
+use crate::controls::answer::{Answer, Refusal, to_json};
+use crate::controls::input::{Input, Name, Number};
 use crate::error::Error;
 use crate::nodes;
 use crate::nodes::{MAX_ADVANCE_MS, NodeState, Nodes};
@@ -19,10 +22,11 @@ use ottla_http::server::{Handler, Options, Request, Response, ResponseFuture, Se
 use ottla_system as system;
 use ottla_system::TcpListener;
 use ottla_system::locks::Mutex;
-use ottla_text::json::Json;
 use ottla_text::percent;
+use ottla_types::NodeId;
+use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
@@ -47,8 +51,6 @@ struct Api {
     /// The calls that wait, oldest first. Dropping an entry ends its call.
     waits: Arc<Mutex<VecDeque<oneshot::Sender<()>>>>,
 }
-
-type Answer = Result<Json, Refusal>;
 
 impl Controls {
     pub fn bind(addresses: &[SocketAddr]) -> Result<Option<TcpListener>, Error> {
@@ -156,7 +158,7 @@ impl Api {
         let method = if method == "HEAD" { "GET" } else { method };
         let answering = async {
             let input = Input::of(method, query, body)?;
-            let displaced = input.has("wait_ms").then(|| self.add_wait());
+            let displaced = input.asks_to_wait().then(|| self.add_wait());
             tokio::select! {
                 answer = self.route(method, &parts, input) => answer,
                 Some(_) = async { Some(displaced?.await) } => Err(Refusal::new(429, format!("{MAX_WAITS} newer calls are waiting"))),
@@ -165,8 +167,8 @@ impl Api {
         match (method, &parts[..]) {
             ("GET", ["v1"] | ["v1", "openapi.json"]) => (200, OPENAPI.trim_end().to_owned()),
             _ => match answering.await {
-                Ok(json) if (method, &parts[..]) == ("POST", &["v1", "faults"]) => (201, json.to_string()),
-                Ok(json) => (200, json.to_string()),
+                Ok(json) if (method, &parts[..]) == ("POST", &["v1", "faults"]) => (201, json),
+                Ok(json) => (200, json),
                 Err(refusal) => refusal.into_response(),
             },
         }
@@ -183,7 +185,7 @@ impl Api {
         displaced
     }
 
-    async fn route(&self, method: &str, parts: &[&str], input: Input) -> Answer {
+    async fn route(&self, method: &str, parts: &[&str], input: Input<'_>) -> Answer {
         let nodes = &*self.nodes;
         let unknown = || {
             Refusal::new(
@@ -197,29 +199,29 @@ impl Api {
         let ["v1", parts @ ..] = parts else {
             return Err(unknown());
         };
-        let no_input = || input.only(&[]).map(drop);
+        let no_input = || input.expect_empty();
         match (method, parts) {
-            ("POST", ["faults"]) => faults::add(nodes, &input),
+            ("POST", ["faults"]) => faults::add(nodes, input),
             ("GET", ["faults"]) => no_input().and_then(|()| faults::list(nodes)),
             ("DELETE", ["faults"]) => no_input().and_then(|()| faults::remove(nodes, None)),
-            ("GET", ["faults", id]) => faults::wait(nodes, id, &input).await,
+            ("GET", ["faults", id]) => faults::wait(nodes, id, input.parse()?).await,
             ("DELETE", ["faults", id]) => no_input().and_then(|()| faults::remove(nodes, Some(id))),
-            ("GET", ["requests"]) => faults::journal(nodes, &input),
+            ("GET", ["requests"]) => faults::journal(nodes, input.parse()?),
             ("GET", ["chaos"]) => no_input().and_then(|()| faults::chaos(nodes)),
-            ("GET", ["groups", group]) => groups::wait(nodes, group, &input).await,
-            ("GET", ["topics", topic]) => actions::wait_for_topic(nodes, topic, &input).await,
-            ("GET", ["cluster"]) => no_input().map(|()| cluster(nodes)),
-            ("POST", ["actions", name]) => actions::act(nodes, name, &input).await,
-            ("GET", ["clock"]) => no_input().map(|()| clock(nodes)),
-            ("POST", ["clock"]) => advance_clock(nodes, &input).await,
-            ("POST", ["reset"]) => change(nodes, &input, nodes.reset(), cluster).await,
-            ("GET", ["snapshots"]) => no_input().map(|()| snapshots(nodes)),
-            ("PUT", ["snapshots", name]) => change(nodes, &input, nodes.take_snapshot(name), snapshots).await,
+            ("GET", ["groups", group]) => groups::wait(nodes, group, input.parse()?).await,
+            ("GET", ["topics", topic]) => actions::wait_for_topic(nodes, topic, input.parse()?).await,
+            ("GET", ["cluster"]) => no_input().and_then(|()| cluster(nodes)),
+            ("POST", ["actions", name]) => actions::act(nodes, name, input).await,
+            ("GET", ["clock"]) => no_input().and_then(|()| clock(nodes)),
+            ("POST", ["clock"]) => advance_clock(nodes, input.parse()?).await,
+            ("POST", ["reset"]) => change(nodes, input, nodes.reset(), cluster).await,
+            ("GET", ["snapshots"]) => no_input().and_then(|()| snapshots(nodes)),
+            ("PUT", ["snapshots", name]) => change(nodes, input, nodes.take_snapshot(name), snapshots).await,
             ("DELETE", ["snapshots", name]) => {
-                change(nodes, &input, async { nodes.delete_snapshot(name) }, snapshots).await
+                change(nodes, input, async { nodes.delete_snapshot(name) }, snapshots).await
             }
-            ("POST", ["snapshots", name, "restore"]) => change(nodes, &input, nodes.restore(name), cluster).await,
-            ("POST", ["snapshots", name, "save"]) => save_snapshot(nodes, name, &input).await,
+            ("POST", ["snapshots", name, "restore"]) => change(nodes, input, nodes.restore(name), cluster).await,
+            ("POST", ["snapshots", name, "save"]) => save_snapshot(nodes, name, input.parse()?).await,
             _ => Err(unknown()),
         }
     }
@@ -228,58 +230,98 @@ impl Api {
 /// Makes a change that takes no input, and shows the result.
 async fn change(
     nodes: &Nodes,
-    input: &Input,
+    input: Input<'_>,
     work: impl Future<Output = Result<(), Error>>,
-    show: fn(&Nodes) -> Json,
+    show: fn(&Nodes) -> Answer,
 ) -> Answer {
-    input.only(&[])?;
+    input.expect_empty()?;
     work.await?;
-    Ok(show(nodes))
+    show(nodes)
 }
 
-fn cluster(nodes: &Nodes) -> Json {
-    let statuses = nodes.statuses().into_iter().map(|node| {
-        let state = match node.state {
+#[derive(Serialize)]
+struct ClusterBody {
+    bootstrap_servers: String,
+    nodes: Vec<NodeBody>,
+}
+
+#[derive(Serialize)]
+struct NodeBody {
+    id: NodeId,
+    address: Option<String>,
+    state: &'static str,
+    isolated: bool,
+}
+
+fn cluster(nodes: &Nodes) -> Answer {
+    let statuses = nodes.statuses().into_iter().map(|node| NodeBody {
+        id: node.id,
+        address: node.address,
+        state: match node.state {
             NodeState::Running => "running",
             NodeState::Paused => "paused",
             NodeState::Dead => "dead",
-        };
-        Json::of([
-            ("id", Json::number(node.id)),
-            ("address", node.address.as_deref().into()),
-            ("state", state.into()),
-            ("isolated", Json::Bool(node.is_isolated)),
-        ])
+        },
+        isolated: node.is_isolated,
     });
-    Json::of([
-        ("bootstrap_servers", Json::text(nodes.bootstrap_servers())),
-        ("nodes", statuses.collect()),
-    ])
+    to_json(&ClusterBody {
+        bootstrap_servers: nodes.bootstrap_servers(),
+        nodes: statuses.collect(),
+    })
 }
 
-async fn advance_clock(nodes: &Nodes, input: &Input) -> Answer {
-    let input = input.only(&["advance_ms", "expire_sessions"])?;
-    let by_ms = input
-        .number("advance_ms", 0..=MAX_ADVANCE_MS)?
-        .ok_or_else(|| input.missing("advance_ms"))?;
-    nodes.advance_clock(by_ms, input.flag("expire_sessions")?).await?;
-    Ok(clock(nodes))
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct AdvanceClock {
+    advance_ms: Number<0, { MAX_ADVANCE_MS as u64 }>,
+    expire_sessions: Option<bool>,
 }
 
-fn clock(nodes: &Nodes) -> Json {
-    Json::of([("advanced_ms", Json::number(nodes.advanced_ms()))])
+#[derive(Serialize)]
+struct ClockBody {
+    advanced_ms: i64,
 }
 
-async fn save_snapshot(nodes: &Nodes, name: &str, input: &Input) -> Answer {
-    let directory = input.only(&["directory"])?.required_text("directory")?;
-    let directory = std::path::absolute(directory).map_err(Error::io("directory"))?;
+async fn advance_clock(nodes: &Nodes, request: AdvanceClock) -> Answer {
+    let by_ms = request.advance_ms.get() as i64;
+    nodes
+        .advance_clock(by_ms, request.expire_sessions.unwrap_or(false))
+        .await?;
+    clock(nodes)
+}
+
+fn clock(nodes: &Nodes) -> Answer {
+    to_json(&ClockBody {
+        advanced_ms: nodes.advanced_ms(),
+    })
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct SaveSnapshot {
+    directory: Name,
+}
+
+#[derive(Serialize)]
+struct SavedSnapshot {
+    directory: String,
+}
+
+async fn save_snapshot(nodes: &Nodes, name: &str, request: SaveSnapshot) -> Answer {
+    let directory = std::path::absolute(&*request.directory).map_err(Error::io("directory"))?;
     nodes.save_snapshot(name, directory.clone()).await?;
-    Ok(Json::of([("directory", Json::text(directory.display().to_string()))]))
+    to_json(&SavedSnapshot {
+        directory: directory.display().to_string(),
+    })
 }
 
-fn snapshots(nodes: &Nodes) -> Json {
-    Json::of([(
-        "snapshots",
-        nodes.snapshot_names().into_iter().map(Json::Text).collect(),
-    )])
+#[derive(Serialize)]
+struct SnapshotList {
+    snapshots: Vec<String>,
+}
+
+fn snapshots(nodes: &Nodes) -> Answer {
+    to_json(&SnapshotList {
+        snapshots: nodes.snapshot_names(),
+    })
 }

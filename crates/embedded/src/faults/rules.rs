@@ -3,9 +3,9 @@
 use crate::faults::{Api, Field, Target};
 use compact_str::CompactString;
 use ottla_config::registry;
-use ottla_text::json::Json;
 use ottla_types::seeded::SplitMix;
 use ottla_types::{ErrorCode, NodeId, PartitionId};
+use serde_json::{Map, Value};
 use std::fmt;
 use std::time::Duration;
 
@@ -19,8 +19,8 @@ pub struct Rule {
     pub times: Option<u64>,
     pub probability: f64,
     pub seed: u64,
-    /// The fields that the test has sent, to show them again.
-    pub given: Vec<(String, Json)>,
+    /// The fields that the test has sent, except `seed`, to show them again.
+    pub given: Map<String, Value>,
 }
 
 /// The conditions of a rule. Names may contain `*`, which stands for any text.

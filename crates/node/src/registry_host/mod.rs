@@ -16,8 +16,8 @@ use ottla_http::server as http_server;
 use ottla_http::server::{Handler, Limits, Options, Request, Response, ResponseFuture, Server};
 use ottla_security::tls;
 use ottla_system::TcpListener;
-use ottla_text::json::Json;
 use ottla_tls::Security;
+use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -130,7 +130,7 @@ impl Handler for RestApi {
     }
 
     fn refusal(&self, status: u16, reason: &str) -> Response {
-        let body = Json::of([("error_code", Json::number(status)), ("message", reason.trim().into())]);
+        let body = json!({"error_code": status, "message": reason.trim()});
         Response {
             kind: "application/vnd.schemaregistry.v1+json",
             ..Response::text(status, body.to_string())
