@@ -89,6 +89,7 @@ def test_all_crates_can_be_packaged():
     cargo("package --workspace --allow-dirty", CARGO_TARGET_DIR=TARGET / "packaging")
 
 
+@pytest.mark.background
 @pytest.mark.needs("cargo-deny")
 def test_cargo_deny_accepts_the_dependencies():
     # Advisories need a database from the internet. The nightly workflow checks them.

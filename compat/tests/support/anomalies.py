@@ -120,10 +120,7 @@ def order(history):
             if before and before[0] != life:
                 over.add((producer, before[0]))
                 if (producer, life) in over:
-                    yield (
-                        "zombie-write",
-                        f"{value} at {partition}@{offset}, after {producer}/{before[0]} had taken over",
-                    )
+                    yield ("zombie-write", f"{value} at {partition}@{offset}, after {producer}/{before[0]}")
             elif before and before > latest[producer]:
                 yield "order", f"{value} at {partition}@{offset}, after {before}"
 
