@@ -1,6 +1,6 @@
 """Takes docs/images/page.png, the README's picture of the web page. Needs chromium, kcat and pngquant.
 
-usage: PYTHONPATH=compat compat/python scripts/screenshot.py
+usage: compat/python scripts/screenshot.py
 """
 
 import json
