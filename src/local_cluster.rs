@@ -26,7 +26,7 @@ pub struct ClusterOptions {
 }
 
 /// Runs a cluster until it is told to stop.
-pub fn run(options: ClusterOptions) -> Result<(), String> {
+pub fn run(options: ClusterOptions) -> Result<(), Box<dyn std::error::Error>> {
     let program = std::env::current_exe().map_err(|error| format!("this program is gone: {error}"))?;
     limits::raise_open_files();
     let builder = options
@@ -39,7 +39,7 @@ pub fn run(options: ClusterOptions) -> Result<(), String> {
 }
 
 /// Starts the nodes and carries out commands, until `quit` or until the input of a terminal ends.
-async fn serve(cluster: Arc<Supervisor>, until_input_ends: bool) -> Result<(), String> {
+async fn serve(cluster: Arc<Supervisor>, until_input_ends: bool) -> Result<(), Box<dyn std::error::Error>> {
     cluster.start().await.map_err(|error| match error {
         Error::Node { id, error } => format!("{} does not start: {error}", name(&cluster, id)),
         error => error.to_string(),

@@ -10,6 +10,7 @@ use ottla_node::broker::startup_lines::StartupLines;
 use ottla_node::logging::Logging;
 use ottla_system as system;
 use ottla_system::{Scratch, announce, standard_error};
+use std::error::Error;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -37,7 +38,7 @@ pub struct TestOptions {
 }
 
 /// Runs one node.
-pub fn node(options: StartOptions) -> Result<(), String> {
+pub fn node(options: StartOptions) -> Result<(), Box<dyn Error>> {
     // With `--memory`, `scratch` is the folder that holds the data: keep it until the broker has stopped.
     let StartOptions {
         config,
@@ -64,7 +65,7 @@ pub fn node(options: StartOptions) -> Result<(), String> {
             notify("READY=1\nSTATUS=Serving");
             supervisor.ended().await
         };
-        serving.await.map_err(|error| error.to_string())
+        Ok(serving.await?)
     })
 }
 
@@ -72,8 +73,8 @@ pub fn node(options: StartOptions) -> Result<(), String> {
 pub(crate) fn supervise(
     mut builder: Builder,
     tests: &TestOptions,
-    serve: impl AsyncFnOnce(Arc<Supervisor>) -> Result<(), String>,
-) -> Result<(), String> {
+    serve: impl AsyncFnOnce(Arc<Supervisor>) -> Result<(), Box<dyn Error>>,
+) -> Result<(), Box<dyn Error>> {
     standard_error::tell_panics();
     builder = tests
         .topics
@@ -88,7 +89,7 @@ pub(crate) fn supervise(
         // Signals are handled from the beginning, because a program that waits for the line "listens" may stop this one
         // right after it.
         let stop = system::asked_to_stop()?;
-        let supervisor = Arc::new(builder.prepare().await.map_err(|error| error.to_string())?);
+        let supervisor = Arc::new(builder.prepare().await?);
         // These lines come first, so that a script has read them when it finds that the nodes are ready.
         supervisor
             .controls_url()
@@ -105,7 +106,7 @@ pub(crate) fn supervise(
         // A node that has failed is not asked to stop, because it may wait for a disk. Its neighbours are.
         let stopped = if served.is_ok() || supervisor.nodes().len() > 1 {
             notify("STOPPING=1\nSTATUS=Stopping: hands over its partitions, and flushes its logs");
-            supervisor.stop().await.map_err(|error| error.to_string())
+            supervisor.stop().await.map_err(Box::from)
         } else {
             Ok(())
         };

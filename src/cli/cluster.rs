@@ -6,6 +6,7 @@ use crate::cli::{start, testing};
 use crate::local_cluster::ClusterOptions;
 use clap::{Arg, ArgMatches, Command};
 use ottla_embedded::{Cluster, MAX_BROKERS, MAX_CONTROLLERS};
+use std::error::Error;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::PathBuf;
 
@@ -84,7 +85,7 @@ fn loopback_address(text: &str) -> Result<SocketAddr, String> {
 }
 
 /// Collects the parsed options. Fails only if an `--override` has no `=`.
-pub fn options(matches: &ArgMatches) -> Result<ClusterOptions, String> {
+pub fn options(matches: &ArgMatches) -> Result<ClusterOptions, Box<dyn Error>> {
     let number = |name| matches.get_one(name).copied().unwrap_or_default();
     let mut builder = Cluster::builder()
         .brokers(number("brokers"))

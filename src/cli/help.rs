@@ -1,8 +1,7 @@
 //! The layout of `ottla --help`, `ottla help COMMAND`, and the answer to a command that does not exist.
 
 use crate::cli::{cluster, completions};
-use ottla_tools::storage;
-use ottla_tools::{TOOLS, Tool, doctor, partitions, restore, similar};
+use ottla_tools::{TOOLS, Tool, doctor, partitions, restore, similar, storage};
 use std::ffi::OsString;
 use std::path::Path;
 use std::process::ExitCode;

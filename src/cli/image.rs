@@ -4,6 +4,7 @@ use crate::cli::{Action, explain, start, testing};
 use crate::run::StartOptions;
 use ottla_images::{Action as ImageAction, Broker};
 use ottla_node::broker::startup_lines::StartupLines;
+use std::error::Error;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
@@ -21,7 +22,7 @@ pub fn answer(arguments: &[OsString]) -> Option<Action> {
 }
 
 /// `kafka-server-start`. The packages have this command, too.
-fn server_start(arguments: Vec<String>) -> Result<Action, String> {
+fn server_start(arguments: Vec<String>) -> Result<Action, Box<dyn Error>> {
     let arguments = arguments.into_iter().chain(testing::words_of_environment());
     let matches = match start::command().no_binary_name(true).try_get_matches_from(arguments) {
         Ok(matches) => matches,
@@ -35,7 +36,7 @@ fn server_start(arguments: Vec<String>) -> Result<Action, String> {
     Ok(Action::Start(options))
 }
 
-fn options(broker: Broker) -> Result<Box<StartOptions>, String> {
+fn options(broker: Broker) -> Result<Box<StartOptions>, Box<dyn Error>> {
     Ok(Box::new(StartOptions {
         config: broker.config,
         scratch: None,

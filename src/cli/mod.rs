@@ -83,7 +83,7 @@ pub fn parse(arguments: impl Iterator<Item = OsString>) -> Action {
             return Action::Done(ExitCode::SUCCESS);
         }
         Some((cluster::NAME, matches)) => cluster::options(matches).map(|options| Action::Cluster(Box::new(options))),
-        Some((name, _)) => Err(format!("the command must come first, as in: ottla {name} --help")),
+        Some((name, _)) => Err(format!("the command must come first, as in: ottla {name} --help").into()),
         None => start::wanted(&matches).map(|wanted| Action::Start(Box::new(wanted))),
     };
     action.unwrap_or_else(|line| {

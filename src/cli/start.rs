@@ -5,17 +5,16 @@ use crate::run::StartOptions;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use ottla_config::broker::HTTP_LISTENER;
 use ottla_config::providers::expand;
-use ottla_config::registry;
-use ottla_config::{BrokerConfig, Properties};
+use ottla_config::{BrokerConfig, Properties, registry};
 use ottla_images::ImageLogging;
 use ottla_node::format::World;
 use ottla_node::format::start::{all_dirs, would_create_cluster};
 use ottla_security::jaas_file;
 use ottla_system as system;
 use ottla_system::Scratch;
-use ottla_tools::config_providers;
 use ottla_tools::server_properties::{checked, read};
-use ottla_tools::shell_word;
+use ottla_tools::{config_providers, shell_word};
+use std::error::Error;
 use std::path::{Path, PathBuf};
 
 /// The text at the top of `ottla --help`.
@@ -103,19 +102,19 @@ pub fn overrides() -> Arg {
 }
 
 /// Returns the keys and values of all `--override` options, in the order of the command line.
-pub fn overridden(matches: &ArgMatches) -> Result<Vec<(String, String)>, String> {
+pub fn overridden(matches: &ArgMatches) -> Result<Vec<(String, String)>, Box<dyn Error>> {
     let pairs = matches.get_many::<String>("override").into_iter().flatten();
     let split = |pair: &String| match pair.split_once('=') {
         Some((name, value)) => Ok((name.trim().to_owned(), value.to_owned())),
-        None => Err(format!(
-            "--override {pair}: a key and a value are needed, as in --override num.partitions=3"
-        )),
+        None => {
+            Err(format!("--override {pair}: a key and a value are needed, as in --override num.partitions=3").into())
+        }
     };
     pairs.map(split).collect()
 }
 
 /// Returns the checked options for starting a broker. The error is one line for the user.
-pub fn wanted(matches: &ArgMatches) -> Result<StartOptions, String> {
+pub fn wanted(matches: &ArgMatches) -> Result<StartOptions, Box<dyn Error>> {
     let (mut given, scratch) = unchecked_properties(matches)?;
     jaas_file::add_to(&mut given)?;
     let config = checked(&given)?;
@@ -130,7 +129,7 @@ pub fn wanted(matches: &ArgMatches) -> Result<StartOptions, String> {
 
 /// Refuses to create a new cluster from a configuration file, because an empty log dir may be a disk that is not
 /// mounted. The images are exempt: those that they replace format at each start, too.
-pub fn require_formatted(matches: &ArgMatches, config: &BrokerConfig) -> Result<(), String> {
+pub fn require_formatted(matches: &ArgMatches, config: &BrokerConfig) -> Result<(), Box<dyn Error>> {
     let Some(file) = file(matches) else { return Ok(()) };
     if matches.get_flag("format")
         || testing::is_in_memory(matches)
@@ -147,7 +146,8 @@ pub fn require_formatted(matches: &ArgMatches, config: &BrokerConfig) -> Result<
         "No readable meta.properties files found. {} is not formatted. If its disk is not mounted, mount it. To create \
          a new, empty cluster, {remedy}",
         all_dirs(config).join(", ")
-    ))
+    )
+    .into())
 }
 
 /// The command that formats a single node. `None` if the file alone describes another node, as with overrides.
@@ -171,13 +171,13 @@ fn file(matches: &ArgMatches) -> Option<&PathBuf> {
 
 /// Returns the configuration from the file and the command line, not yet checked, and the temporary folder if the data
 /// is kept in memory. With `--until-input-ends`, this also begins to watch standard input.
-pub fn unchecked_properties(matches: &ArgMatches) -> Result<(Properties, Option<Scratch>), String> {
+pub fn unchecked_properties(matches: &ArgMatches) -> Result<(Properties, Option<Scratch>), Box<dyn Error>> {
     let file = file(matches);
     if let Some(seed) = file
         .and_then(|file| file.to_str()?.parse::<u64>().ok())
         .filter(|_| matches.contains_id("chaos"))
     {
-        return Err(format!("a seed needs an equals sign, as in --chaos={seed}"));
+        return Err(format!("a seed needs an equals sign, as in --chaos={seed}").into());
     }
     let mut given = match file {
         Some(file) => read(file)?,
@@ -212,12 +212,12 @@ pub fn unchecked_properties(matches: &ArgMatches) -> Result<(Properties, Option<
 }
 
 /// `--port`. It is refused if listeners are configured, because it could not tell which of them to change.
-fn listen_on(port: u16, given: &mut Properties) -> Result<(), String> {
+fn listen_on(port: u16, given: &mut Properties) -> Result<(), Box<dyn Error>> {
     let configured = ["listeners", "advertised.listeners"]
         .into_iter()
         .find(|key| given.contains_key(*key));
     if let Some(key) = configured {
-        return Err(format!("--port cannot be used if {key} is set; change the port there"));
+        return Err(format!("--port cannot be used if {key} is set; change the port there").into());
     }
     given.insert("listeners".to_owned(), format!("PLAINTEXT://localhost:{port}"));
     Ok(())
@@ -225,7 +225,7 @@ fn listen_on(port: u16, given: &mut Properties) -> Result<(), String> {
 
 /// Puts the data into a temporary folder that is kept in memory. It replaces all log dirs of the configuration,
 /// including the one for the metadata log.
-fn in_memory(given: &mut Properties) -> Result<Scratch, String> {
+fn in_memory(given: &mut Properties) -> Result<Scratch, Box<dyn Error>> {
     let scratch = Scratch::make().map_err(|error| format!("--memory: {error}"))?;
     let place = scratch.path().display();
     if !scratch.is_in_memory {
@@ -253,7 +253,9 @@ mod tests {
 
     fn run(arguments: &[&str]) -> Result<BrokerConfig, String> {
         let matches = command().try_get_matches_from(["ottla"].iter().chain(arguments));
-        wanted(&matches.map_err(|error| error.to_string())?).map(|wanted| wanted.config)
+        wanted(&matches.map_err(|error| error.to_string())?)
+            .map(|wanted| wanted.config)
+            .map_err(|error| error.to_string())
     }
 
     #[test]

@@ -33,7 +33,7 @@ pub trait Host: Send + Sync {
         request: &'a dyn AnyRequest,
     ) -> BoxFuture<'a, io::Result<AnyAnswer>>;
     /// Succeeds also if the topic exists.
-    fn create_topic(&self, topic: CreatableTopic) -> BoxFuture<'_, Result<(), String>>;
+    fn create_topic(&self, topic: CreatableTopic) -> BoxFuture<'_, io::Result<()>>;
 }
 
 /// What ACLs allow the sender of a request.
@@ -50,13 +50,13 @@ pub trait Registry: Send + Sync {
     fn run(&self) -> BoxFuture<'_, ()>;
     /// Answers a request of the REST API.
     fn answer(&self, request: Request, caller: Arc<dyn Caller>) -> BoxFuture<'_, Response>;
-    /// One result for each part, with at most `max_bytes` of JSON. An error says why it cannot be shown.
+    /// One result for each part, with at most `max_bytes` of JSON.
     fn decode(
         &self,
         parts: Vec<EncodedPart>,
         max_bytes: usize,
         caller: Arc<dyn Caller>,
-    ) -> BoxFuture<'_, Vec<Result<DecodedPart, String>>>;
+    ) -> BoxFuture<'_, Vec<Result<DecodedPart, DecodeError>>>;
 }
 
 /// How a record names its schema.
@@ -81,6 +81,11 @@ pub struct DecodedPart {
     pub subject: String,
     pub version: i32,
 }
+
+/// Why a key or value cannot be shown as JSON.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct DecodeError(pub String);
 
 impl EncodedPart {
     pub fn key_of(record: &Record<'_>) -> Option<EncodedPart> {

@@ -35,13 +35,13 @@ impl ProviderKind {
 /// A configured provider.
 pub trait Provider {
     /// Returns `None` to leave the variable as it is.
-    fn value(&self, path: &str, key: &str) -> Result<Option<String>, String>;
+    fn value(&self, path: &str, key: &str) -> Result<Option<String>, ConfigError>;
 }
 
 /// Replaces all variables that a provider knows. `open` creates a provider from its parameters.
 pub fn expand(
     given: &Properties,
-    open: impl Fn(ProviderKind, &Properties) -> Result<Box<dyn Provider>, String>,
+    open: impl Fn(ProviderKind, &Properties) -> Result<Box<dyn Provider>, ConfigError>,
 ) -> Result<Properties, ConfigError> {
     let mut providers = BTreeMap::new();
     let names = given.get("config.providers").map_or("", String::as_str);
@@ -52,13 +52,13 @@ pub fn expand(
             let known = "Could not load config provider class: there are File-, Directory- and EnvVarConfigProvider of";
             ConfigError::value(&key, class, &format!("{known} {}", PACKAGE.trim_end_matches('.')))
         })?;
-        let opened = open(kind, &parameters(given, name)).map_err(ConfigError::Invalid)?;
+        let opened = open(kind, &parameters(given, name))?;
         providers.insert(name, opened);
     }
     let mut expanded = given.clone();
     if !providers.is_empty() {
         for text in expanded.values_mut() {
-            *text = replace(text, &providers).map_err(ConfigError::Invalid)?;
+            *text = replace(text, &providers)?;
         }
     }
     Ok(expanded)
@@ -74,7 +74,7 @@ fn parameters(given: &Properties, provider: &str) -> Properties {
 }
 
 /// Replaces the variables in one value. The inserted text is not searched for further variables.
-fn replace(text: &str, providers: &BTreeMap<&str, Box<dyn Provider>>) -> Result<String, String> {
+fn replace(text: &str, providers: &BTreeMap<&str, Box<dyn Provider>>) -> Result<String, ConfigError> {
     let (mut replaced, mut rest) = (String::new(), text);
     while let Some(AroundVariable {
         before,
@@ -139,16 +139,16 @@ mod tests {
     struct Echo;
 
     impl Provider for Echo {
-        fn value(&self, path: &str, key: &str) -> Result<Option<String>, String> {
+        fn value(&self, path: &str, key: &str) -> Result<Option<String>, ConfigError> {
             match key {
                 "none" => Ok(None),
-                "wrong" => Err("it is wrong".to_owned()),
+                "wrong" => Err(ConfigError::Invalid("it is wrong".to_owned())),
                 _ => Ok(Some(format!("<{path}|{key}>"))),
             }
         }
     }
 
-    fn expanded(text: &str) -> Result<String, String> {
+    fn expanded(text: &str) -> Result<String, ConfigError> {
         let given = properties(&[
             ("config.providers", "a,b"),
             ("config.providers.a.class", &format!("{PACKAGE}FileConfigProvider")),
@@ -162,7 +162,7 @@ mod tests {
             );
             Ok(Box::new(Echo) as Box<dyn Provider>)
         };
-        let expanded = expand(&given, open).map_err(|error| error.message())?;
+        let expanded = expand(&given, open)?;
         Ok(expanded["key"].clone())
     }
 
@@ -181,7 +181,10 @@ mod tests {
         ] {
             assert_eq!(expanded(text), Ok(expected.to_owned()), "{text}");
         }
-        assert_eq!(expanded("${a:wrong}"), Err("it is wrong".to_owned()));
+        assert_eq!(
+            expanded("${a:wrong}"),
+            Err(ConfigError::Invalid("it is wrong".to_owned()))
+        );
     }
 
     #[test]

@@ -3,6 +3,15 @@
 use crate::error::ConfigError;
 use ottla_types::NodeId;
 
+/// The part of an address that cannot be parsed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum AddressError {
+    #[error("Failed to parse host name")]
+    Host,
+    #[error("Failed to parse host port")]
+    Port,
+}
+
 /// Host and port of a controller or broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Address {
@@ -31,9 +40,9 @@ fn parse_voter(entry: &str) -> Result<(NodeId, Address), ConfigError> {
     };
     let parsed = id.parse::<NodeId>();
     let id = parsed.map_err(|_| ConfigError::Invalid(format!("Failed to parse voter ID as an integer from {id}")))?;
-    let address = parse_address(address).map_err(|part| {
+    let address = parse_address(address).map_err(|error| {
         ConfigError::Invalid(format!(
-            "Failed to parse host {part} from entry {entry} for the configuration controller.quorum.voters. Each \
+            "{error} from entry {entry} for the configuration controller.quorum.voters. Each \
              entry should be in the form `{{id}}@{{host}}:{{port}}`."
         ))
     })?;
@@ -42,17 +51,16 @@ fn parse_voter(entry: &str) -> Result<(NodeId, Address), ConfigError> {
 
 /// Parses an entry of `controller.quorum.bootstrap.servers`.
 pub(crate) fn parse_server(entry: &str) -> Result<Address, ConfigError> {
-    parse_address(entry).map_err(|part| {
+    parse_address(entry).map_err(|error| {
         ConfigError::Invalid(format!(
-            "Failed to parse host {part} from {entry} for the configuration controller.quorum.bootstrap.servers. Each \
+            "{error} from {entry} for the configuration controller.quorum.bootstrap.servers. Each \
              entry should be in the form \"{{host}}:{{port}}\""
         ))
     })
 }
 
-/// Parses `host:port`, optionally with a protocol in front and brackets around the host. The error is the name of the
-/// invalid part.
-pub fn parse_address(text: &str) -> Result<Address, &'static str> {
+/// Parses `host:port`, optionally with a protocol in front and brackets around the host.
+pub fn parse_address(text: &str) -> Result<Address, AddressError> {
     let address = match text.split_once("://") {
         Some((protocol, rest))
             if protocol
@@ -63,13 +71,13 @@ pub fn parse_address(text: &str) -> Result<Address, &'static str> {
         }
         _ => text,
     };
-    let (host, port) = address.rsplit_once(':').ok_or("name")?;
+    let (host, port) = address.rsplit_once(':').ok_or(AddressError::Host)?;
     let host = host.strip_prefix('[').unwrap_or(host);
     let host = host.strip_suffix(']').unwrap_or(host);
     if port.is_empty() || !port.bytes().all(|byte| byte.is_ascii_digit()) || !is_host(host) {
-        return Err("name");
+        return Err(AddressError::Host);
     }
-    let port = port.parse().map_err(|_| "port")?;
+    let port = port.parse().map_err(|_| AddressError::Port)?;
     Ok(Address {
         host: host.to_owned(),
         port,

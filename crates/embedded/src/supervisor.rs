@@ -3,8 +3,7 @@
 use crate::builder::Builder;
 use crate::controls::Controls;
 use crate::error::Error;
-use crate::nodes::Nodes;
-use crate::nodes::{NodeAction, NodeStatus};
+use crate::nodes::{NodeAction, NodeStatus, Nodes};
 use ottla_types::NodeId;
 use std::net::SocketAddr;
 use std::sync::Arc;

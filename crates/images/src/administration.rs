@@ -12,8 +12,8 @@ use ottla_client::client::settings::ClientSettings;
 use ottla_config::Properties;
 use ottla_http::server::Response;
 use ottla_text::json::Json;
-use ottla_types::ErrorCode;
-use ottla_types::NodeId;
+use ottla_types::{ErrorCode, NodeId};
+use std::error::Error;
 
 /// Timeout for health checks.
 const TIMEOUT_MS: &str = "1000";
@@ -58,7 +58,7 @@ impl Cluster {
     }
 
     /// Creates a client for the brokers. `timeout` is its time limit in milliseconds.
-    fn client(&self, login: Option<Login>, timeout: &str) -> Result<Client, String> {
+    fn client(&self, login: Option<Login>, timeout: &str) -> Result<Client, Box<dyn Error>> {
         let mut given = Properties::from([("default.api.timeout.ms".to_owned(), timeout.to_owned())]);
         if let Some((mechanism, login)) = &login {
             let login = [
@@ -124,7 +124,7 @@ async fn change(
     for login in cluster.logins(question) {
         let mut client = match cluster.client(login, LONG_TIMEOUT_MS) {
             Ok(client) => client,
-            Err(reason) => return refused(503, reason),
+            Err(reason) => return refused(503, reason.to_string()),
         };
         let response = if cluster.is_guarded && !is_superuser {
             // The password is checked first, so that strangers do not learn the names of the superusers.

@@ -1,10 +1,9 @@
 //! `kafka-run-class`: runs a tool by the name of its Java class, as scripts do that were written before the tool had a
 //! script of its own.
 
-use crate::Action;
-use crate::server;
-use ottla_tools::Tool;
-use ottla_tools::storage;
+use crate::{Action, server};
+use ottla_tools::{Tool, storage};
+use std::error::Error;
 
 /// Names of the Java classes without their packages, and the tools.
 const CLASSES: [(&str, &str); 28] = [
@@ -40,7 +39,7 @@ const CLASSES: [(&str, &str); 28] = [
 
 /// Runs the tool or the broker that the class stands for. The package is ignored, because Kafka has moved classes
 /// between packages over the years.
-pub fn run(words: &[String]) -> Result<Action, String> {
+pub fn run(words: &[String]) -> Result<Action, Box<dyn Error>> {
     let mut rest = words.iter();
     let class = loop {
         match rest.next().map(String::as_str) {
@@ -49,9 +48,7 @@ pub fn run(words: &[String]) -> Result<Action, String> {
             Some("-daemon" | "-loggc") => {}
             Some(class) => break class,
             None => {
-                return Err(
-                    "USAGE: kafka-run-class.sh [-daemon] [-name servicename] [-loggc] classname [opts]".to_owned(),
-                );
+                return Err("USAGE: kafka-run-class.sh [-daemon] [-name servicename] [-loggc] classname [opts]".into());
             }
         }
     };
@@ -63,7 +60,7 @@ pub fn run(words: &[String]) -> Result<Action, String> {
         ("Kafka", _) => server::start(&rest),
         ("StorageTool", _) => Ok(Action::Done(storage::run(&rest))),
         (_, Some(tool)) => Ok(Action::Done(tool.run(rest))),
-        (_, None) => Err(format!("{class} is not in this program")),
+        (_, None) => Err(format!("{class} is not in this program").into()),
     }
 }
 

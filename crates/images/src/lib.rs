@@ -23,8 +23,8 @@ pub use settings::logging::ImageLogging;
 
 use crate::settings::{Environment, bitnami, confluent};
 use ottla_config::{BrokerConfig, Properties};
-use ottla_tools::Tool;
-use ottla_tools::storage;
+use ottla_tools::{Tool, storage};
+use std::error::Error;
 use std::ffi::OsString;
 use std::path::Path;
 use std::process::ExitCode;
@@ -75,7 +75,7 @@ pub fn answer(arguments: &[OsString]) -> Option<Action> {
         "rpk" => rpk::run(rest),
         // An unknown tool must not start a broker.
         name if name.starts_with("kafka-") && Tool::find(name).is_none() => {
-            Err(format!("{name} is not in this program yet"))
+            Err(format!("{name} is not in this program yet").into())
         }
         _ => match rest.split_first() {
             Some((first, rest)) if first == "image" => assist(rest),
@@ -97,7 +97,7 @@ pub fn is_inside() -> bool {
 /// - `confluent FILE` and `bitnami FILE` write the broker's configuration from the variables of that image.
 /// - `bitnami-users` prints the SCRAM users with which the script formats the log dir.
 /// - `ports …` is the helper process that `port::open_beside` starts.
-fn assist(words: &[String]) -> Result<Action, String> {
+fn assist(words: &[String]) -> Result<Action, Box<dyn Error>> {
     require_utf8()?;
     match words {
         [family, file] if family == "confluent" => {
@@ -127,12 +127,12 @@ fn assist(words: &[String]) -> Result<Action, String> {
             Ok(Action::Done(ExitCode::SUCCESS))
         }
         [ports, numbers @ ..] if ports == "ports" => port::serve_until_input_ends(numbers),
-        _ => Err("usage: ottla image confluent|bitnami FILE, or bitnami-users".to_owned()),
+        _ => Err("usage: ottla image confluent|bitnami FILE, or bitnami-users".into()),
     }
 }
 
 /// Writes the broker's configuration file.
-fn configure(file: &str, properties: &Properties) -> Result<Action, String> {
+fn configure(file: &str, properties: &Properties) -> Result<Action, Box<dyn Error>> {
     write(Path::new(file), &settings::lines(properties))?;
     Ok(Action::Done(ExitCode::SUCCESS))
 }

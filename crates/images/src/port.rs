@@ -4,17 +4,16 @@
 //! A helper process (`ottla image ports`) holds the ports while the broker runs. Each connection gets at most one
 //! response and is then closed.
 
-use crate::Action;
 use crate::administration::Cluster;
 use crate::settings::redpanda;
-use crate::{http, utility};
+use crate::{Action, http, utility};
 use ottla_config::Properties;
 use ottla_security::tls::client_security;
 use ottla_system as system;
-use ottla_system::JoinHandle;
-use ottla_system::{SocketOptions, TcpListener, TcpStream};
+use ottla_system::{JoinHandle, SocketOptions, TcpListener, TcpStream};
 use ottla_tls::Security;
 use std::collections::VecDeque;
+use std::error::Error;
 use std::io::{BufRead, BufReader};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::process::CommandExt;
@@ -80,8 +79,8 @@ pub fn open_beside(ports: &[String], cluster: Option<&Cluster>) -> Result<(), St
 }
 
 /// Runs `ottla image ports [IP:]PORT… [servers=HOST:PORT [guarded superuser=NAME…]]` until its input ends.
-pub fn serve_until_input_ends(ports: &[String]) -> Result<Action, String> {
-    system::stop_when_input_ends().map_err(|error| error.to_string())?;
+pub fn serve_until_input_ends(ports: &[String]) -> Result<Action, Box<dyn Error>> {
+    system::stop_when_input_ends()?;
     let sockets = || {
         let open_one = |word: &String| match word.parse() {
             Ok(address) => open_at(address).ok(),
@@ -121,23 +120,23 @@ pub fn read(path: &str) -> Result<String, String> {
 }
 
 /// Returns the TLS settings of the admin API, with the certificates loaded, or `Security::None` for plain text.
-pub fn security(cluster: Option<&Cluster>) -> Result<Security, String> {
+pub fn security(cluster: Option<&Cluster>) -> Result<Security, Box<dyn Error>> {
     let Some(certificates) = cluster.and_then(|cluster| cluster.certificates.as_ref()) else {
         return Ok(Security::None);
     };
     let mut keys = certificates.clone();
     redpanda::read_files(&mut keys, read)?;
     keys.insert("security.protocol".to_owned(), "SSL".to_owned());
-    client_security(&keys)
+    Ok(client_security(&keys)?)
 }
 
 /// Answers connections until the process gets a signal to stop. `sockets` opens the ports; it is called inside the
 /// runtime, after the signal handlers are installed. Only the port of the admin API can use TLS.
 pub fn serve(
-    sockets: impl FnOnce() -> Result<Vec<TcpListener>, String>,
+    sockets: impl FnOnce() -> Result<Vec<TcpListener>, Box<dyn Error>>,
     answer: Responder,
     cluster: Option<&Cluster>,
-) -> Result<Action, String> {
+) -> Result<Action, Box<dyn Error>> {
     utility::run_here(async {
         let stop = system::asked_to_stop()?;
         let security = security(cluster)?;

@@ -1,17 +1,15 @@
 //! `kafka-server-start` and `kafka-server-stop`: start and stop brokers like Kafka's scripts.
 
-use crate::Action;
-use crate::Broker;
 use crate::settings::logging::ImageLogging;
 use crate::settings::{security_keys, zookeeper_config};
-use crate::{environment, port};
+use crate::{Action, Broker, environment, port};
 use ottla_config::Properties;
 use ottla_node::broker::startup_lines::StartupLines;
 use ottla_security::jaas_file;
 use ottla_system::complain;
-use ottla_tools::Tool;
-use ottla_tools::server_properties;
+use ottla_tools::{Tool, server_properties};
 use rustix::process::{Pid, Signal, kill_process};
+use std::error::Error;
 use std::fs;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
@@ -22,11 +20,11 @@ const IN_BACKGROUND: &str = "-daemon";
 
 /// `kafka-server-start`: returns the broker to start in this process. With `-daemon`, starts it in another process and
 /// returns at once.
-pub fn start(words: &[String]) -> Result<Action, String> {
+pub fn start(words: &[String]) -> Result<Action, Box<dyn Error>> {
     let is_option = |word: &&String| !["-loggc", IN_BACKGROUND].contains(&word.as_str());
     let rest: Vec<&String> = words.iter().filter(is_option).collect();
     if rest.is_empty() {
-        return Err("USAGE: kafka-server-start [-daemon] server.properties [--override property=value]*".to_owned());
+        return Err("USAGE: kafka-server-start [-daemon] server.properties [--override property=value]*".into());
     }
     // All of Kafka's tools print the same version, so any of them can do it.
     if let (true, Some(tool)) = (words.iter().any(|word| word == "--version"), Tool::find("topics")) {
@@ -40,7 +38,7 @@ pub fn start(words: &[String]) -> Result<Action, String> {
 
 /// Returns the broker for a command like `/work/kafka -Dkafka.num.partitions=3`. Each JVM property that starts with
 /// `kafka.` is a broker config.
-pub fn start_native(words: &[String]) -> Result<Action, String> {
+pub fn start_native(words: &[String]) -> Result<Action, Box<dyn Error>> {
     let properties = words
         .iter()
         .filter_map(|word| word.strip_prefix("-Dkafka.")?.split_once('='));
@@ -53,7 +51,7 @@ pub fn start_native(words: &[String]) -> Result<Action, String> {
 /// Prepares the start of a node that stands in for another image; all ways to start a broker in an image end here.
 /// Opens the JMX port, converts a configuration for ZooKeeper to KRaft, adds the JAAS file and checks the result.
 /// `startup_lines` selects the log lines of the original image, which scripts wait for.
-pub fn prepare_broker(mut given: Properties, startup_lines: StartupLines) -> Result<Broker, String> {
+pub fn prepare_broker(mut given: Properties, startup_lines: StartupLines) -> Result<Broker, Box<dyn Error>> {
     let environment = environment();
     if let Some(port) = environment.get("KAFKA_JMX_PORT").filter(|port| !port.is_empty()) {
         port::open_beside(std::slice::from_ref(port), None)?;
@@ -78,7 +76,7 @@ pub fn prepare_broker(mut given: Properties, startup_lines: StartupLines) -> Res
 
 /// Starts this program again as `kafka-server-start`. The new process has its own process group, so that Ctrl-C in the
 /// caller's terminal does not reach it. Its output is discarded.
-fn in_background(words: &[&String]) -> Result<Action, String> {
+fn in_background(words: &[&String]) -> Result<Action, Box<dyn Error>> {
     let program = std::env::current_exe().map_err(|error| format!("this program is gone: {error}"))?;
     let mut command = Command::new(program);
     command
@@ -95,7 +93,7 @@ fn in_background(words: &[&String]) -> Result<Action, String> {
 }
 
 /// Asks the nodes on this machine to stop, as Kafka's script does: all of them, or those that `--node-id=` or else `--process-role=` names.
-pub fn stop(words: &[String]) -> Result<Action, String> {
+pub fn stop(words: &[String]) -> Result<Action, Box<dyn Error>> {
     let option = |prefix: &str| words.iter().find_map(|word| word.strip_prefix(prefix));
     let by_id = option("--node-id=").map(|id| ("node.id", id));
     let wanted = by_id.or(option("--process-role=").map(|role| ("process.roles", role)));
@@ -115,7 +113,7 @@ pub fn stop(words: &[String]) -> Result<Action, String> {
     if asked {
         Ok(Action::Done(ExitCode::SUCCESS))
     } else {
-        Err("No kafka server to stop".to_owned())
+        Err("No kafka server to stop".into())
     }
 }
 

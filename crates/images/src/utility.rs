@@ -5,10 +5,9 @@
 //! - `listeners` prints the listeners that belong to advertised ones.
 //! - `template` and `render-template` produce the broker's configuration.
 
-use crate::Action;
 use crate::settings as containers;
 use crate::settings::confluent;
-use crate::{environment, secret};
+use crate::{Action, environment, secret};
 use ottla_client::client::Client;
 use ottla_client::client::settings::ClientSettings;
 use ottla_config::Properties;
@@ -16,6 +15,7 @@ use ottla_system as system;
 use ottla_system::Instant;
 use ottla_tools::exit::ToolExit;
 use ottla_tools::properties;
+use std::error::Error;
 use std::fs;
 use std::path::Path;
 use std::process::ExitCode;
@@ -25,7 +25,7 @@ use std::time::Duration;
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// Runs the check that the first word names. The three programs are treated as one, so each accepts the checks of all.
-pub fn run(words: &[String]) -> Result<Action, String> {
+pub fn run(words: &[String]) -> Result<Action, Box<dyn Error>> {
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     match words[..] {
         ["kafka-ready", ref rest @ ..] => ready(rest)?,
@@ -46,29 +46,30 @@ pub fn run(words: &[String]) -> Result<Action, String> {
             return Err(format!(
                 "usage: kafka-ready, ensure, path, listeners, wait or template; {} is not known here",
                 words.join(" ")
-            ));
+            )
+            .into());
         }
     }
     Ok(Action::Done(ExitCode::SUCCESS))
 }
 
 /// Checks that this process may read, write or execute a path. For any other `wanted`, the path only has to exist.
-fn check(path: &str, wanted: &str) -> Result<(), String> {
+fn check(path: &str, wanted: &str) -> Result<(), Box<dyn Error>> {
     let access = match wanted {
         "writable" => rustix::fs::Access::WRITE_OK,
         "readable" => rustix::fs::Access::READ_OK,
         "executable" => rustix::fs::Access::EXEC_OK,
         _ => rustix::fs::Access::EXISTS,
     };
-    rustix::fs::access(Path::new(path), access).map_err(|error| format!("{path} is not {wanted}: {error}"))
+    rustix::fs::access(Path::new(path), access).map_err(|error| format!("{path} is not {wanted}: {error}").into())
 }
 
 /// Renders one of the image's own templates. Templates for loggers result in an empty text. The result is computed from
 /// the environment, and no template is read. So a template file that really exists belongs to the user, and is refused.
-fn rendered(template: &str) -> Result<String, String> {
+fn rendered(template: &str) -> Result<String, Box<dyn Error>> {
     let name = Path::new(template).file_name().unwrap_or_default().to_string_lossy();
     if Path::new(template).exists() {
-        Err(format!("{template}: templates of others are not rendered here"))
+        Err(format!("{template}: templates of others are not rendered here").into())
     } else if name.contains("log4j") {
         Ok(String::new())
     } else if name == "kafka.properties.template" {
@@ -76,15 +77,15 @@ fn rendered(template: &str) -> Result<String, String> {
             &confluent::configure(&environment(), &secret)?.properties,
         ))
     } else {
-        Err(format!("{template}: there is no such template"))
+        Err(format!("{template}: there is no such template").into())
     }
 }
 
 /// Waits until the port accepts connections.
-fn wait_for(host: &str, port: &str, seconds: &str) -> Result<(), String> {
+fn wait_for(host: &str, port: &str, seconds: &str) -> Result<(), Box<dyn Error>> {
     let (port_number, seconds) = match (port.parse(), seconds.parse()) {
         (Ok(port), Ok(seconds)) => (port, Duration::from_secs(seconds)),
-        _ => return Err("usage: wait HOST PORT SECONDS".to_owned()),
+        _ => return Err("usage: wait HOST PORT SECONDS".into()),
     };
     let connect = async {
         while system::connect(host, port_number).await.is_err() {
@@ -92,11 +93,11 @@ fn wait_for(host: &str, port: &str, seconds: &str) -> Result<(), String> {
         }
     };
     let found = run_here(async { tokio::time::timeout(seconds, connect).await })?;
-    found.map_err(|_| format!("{host}:{port} is not reachable after {} seconds", seconds.as_secs()))
+    found.map_err(|_| format!("{host}:{port} is not reachable after {} seconds", seconds.as_secs()).into())
 }
 
 /// Runs a future to its end, in a new runtime on the current thread.
-pub fn run_here<T>(work: impl Future<Output = T>) -> Result<T, String> {
+pub fn run_here<T>(work: impl Future<Output = T>) -> Result<T, Box<dyn Error>> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| format!("no thread to work with: {error}"))?;
     let done = runtime.block_on(work);
@@ -108,7 +109,7 @@ pub fn run_here<T>(work: impl Future<Output = T>) -> Result<T, String> {
 /// `kafka-ready -b HOST:PORT BROKERS SECONDS`, with the arguments in any order. `-c FILE` names a file with client
 /// properties. Waits until the cluster has at least that many brokers, and fails after that many seconds. Of the two
 /// numbers, the brokers always come first.
-pub fn ready(words: &[&str]) -> Result<(), String> {
+pub fn ready(words: &[&str]) -> Result<(), Box<dyn Error>> {
     let usage = "usage: kafka-ready -b HOST:PORT BROKERS SECONDS";
     let (mut servers, mut numbers, mut given) = (None, Vec::new(), Properties::new());
     let mut rest = words.iter();
@@ -125,7 +126,7 @@ pub fn ready(words: &[&str]) -> Result<(), String> {
         }
     }
     let (Some(servers), [brokers, seconds]) = (servers, &numbers[..]) else {
-        return Err(usage.to_owned());
+        return Err(usage.into());
     };
     let (wanted, timeout) = (*brokers as usize, Duration::from_secs(u64::from(*seconds)));
     given.insert("default.api.timeout.ms".to_owned(), timeout.as_millis().to_string());
@@ -134,9 +135,7 @@ pub fn ready(words: &[&str]) -> Result<(), String> {
     if found >= wanted {
         Ok(())
     } else {
-        Err(format!(
-            "Expected {wanted} brokers but found only {found} after {seconds} seconds."
-        ))
+        Err(format!("Expected {wanted} brokers but found only {found} after {seconds} seconds.").into())
     }
 }
 

@@ -3,12 +3,12 @@
 //!
 //! The scripts in `packages/image/tree/etc/kafka/docker/` call them in this order: `check`, `setup`, `start`.
 
-use crate::Action;
 use crate::settings::apache;
-use crate::{environment, read_if_there, require_utf8, secret, server, write};
+use crate::{Action, environment, read_if_there, require_utf8, secret, server, write};
 use ottla_config::properties;
 use ottla_node::broker::startup_lines::StartupLines;
 use ottla_tools::{server_properties, storage};
+use std::error::Error;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -16,7 +16,7 @@ const FILE: &str = "server.properties";
 
 /// Runs the command in the first word. `check` only validates the environment variables and prints the image's messages
 /// about them.
-pub fn run(words: &[String]) -> Result<Action, String> {
+pub fn run(words: &[String]) -> Result<Action, Box<dyn Error>> {
     // JVM properties like `-Dkey=value` may stand anywhere and are ignored. `-D FOLDER` is an option.
     let words: Vec<&str> = words
         .iter()
@@ -47,13 +47,13 @@ pub fn run(words: &[String]) -> Result<Action, String> {
             StartupLines::Kafka,
         )
         .map(Action::from),
-        _ => Err("usage: kafka-docker-wrapper [-h] {start,setup} ...".to_owned()),
+        _ => Err("usage: kafka-docker-wrapper [-h] {start,setup} ...".into()),
     }
 }
 
 /// Writes the node's configuration and formats its log dirs. `default`, `mounted` and `out` are the folders with the
 /// image's own file, with the user's file, and for the result.
-fn setup(default: &Path, mounted: &Path, out: &Path) -> Result<Action, String> {
+fn setup(default: &Path, mounted: &Path, out: &Path) -> Result<Action, Box<dyn Error>> {
     require_utf8()?;
     let mut environment = environment();
     apache::complete(&mut environment, &secret)?;

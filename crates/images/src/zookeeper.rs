@@ -1,13 +1,12 @@
 //! `zookeeper-server-start`: answers the health checks that scripts send to ZooKeeper. It stores nothing, so
 //! `kafka-configs --zookeeper` changes the broker instead.
 
-use crate::Action;
-use crate::port;
 use crate::settings::zookeeper_config;
+use crate::{Action, port};
 use ottla_config::listener::SecurityProtocol;
 use ottla_system::complain;
-use ottla_tools::Tool;
-use ottla_tools::server_properties;
+use ottla_tools::{Tool, server_properties};
+use std::error::Error;
 use std::path::Path;
 
 /// Default of `clientPort`.
@@ -17,7 +16,7 @@ const OPTION: &str = "--zookeeper";
 const CONFIGURED: [&str; 2] = ["/etc/kafka/kafka.properties", "/opt/kafka/config/server.properties"];
 
 /// Opens ZooKeeper's client port and answers there until the process is stopped.
-pub fn start(words: &[String]) -> Result<Action, String> {
+pub fn start(words: &[String]) -> Result<Action, Box<dyn Error>> {
     let file = words.iter().find(|word| !word.starts_with('-'));
     let file = file.ok_or("USAGE: zookeeper-server-start [-daemon] zookeeper.properties")?;
     let given = server_properties::read(Path::new(file))?;

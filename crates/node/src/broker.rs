@@ -72,10 +72,7 @@ use ottla_decisions::metadata::Image;
 use ottla_messages::broker_registration_request::BrokerRegistrationRequest;
 use ottla_security::tls;
 use ottla_system as system;
-use ottla_system::JoinHandle;
-use ottla_system::SystemClock;
-use ottla_system::critical_task;
-use ottla_system::{Instant, Tasks};
+use ottla_system::{Instant, JoinHandle, SystemClock, Tasks, critical_task};
 use ottla_tls::Security;
 use ottla_types::Uuid;
 use ottla_types::clock::{SharedClock, milliseconds};
@@ -175,7 +172,7 @@ impl RunningNode {
         let announce = |what: &Announcement| {
             progress.send_modify(|progress| progress.listening = Some(what.listening(clock.now())))
         };
-        let authorizer = Authorizer::wanted(config.given()).map_err(NodeError::Security)?;
+        let authorizer = Authorizer::wanted(config.given()).map_err(|error| NodeError::Security(error.into()))?;
         let lacks_keys = lacks_keys(&config)?;
         check_logins(&config).await?;
         let sockets = sockets::bind(&config, &options.ports)?;
@@ -408,7 +405,7 @@ fn lacks_keys(config: &BrokerConfig) -> Result<bool, NodeError> {
         return Ok(false);
     };
     let leads_to_log =
-        config.roles.controller || !matches!(tls::access_to_controllers(config,).security(), Security::Unread);
+        config.roles.controller || !matches!(tls::access_to_controllers(config).security(), Security::Unread);
     if !leads_to_log || !folders::know_a_cluster(config) {
         return Err(failure);
     }
@@ -419,7 +416,10 @@ fn lacks_keys(config: &BrokerConfig) -> Result<bool, NodeError> {
 /// Reads all key stores and trust stores once, and returns the first error.
 fn read_stores(config: &BrokerConfig) -> Result<(), NodeError> {
     let refused = tls::read_stores(config, false)?;
-    refused.into_iter().next().map(NodeError::Security).map_or(Ok(()), Err)
+    refused
+        .into_iter()
+        .next()
+        .map_or(Ok(()), |reason| Err(NodeError::Security(reason.into())))
 }
 
 /// The heartbeat interval and the deadline for registering. The time until the deadline runs from this call.

@@ -1,9 +1,8 @@
 //! The brokers with their disks, the controllers, and the leader of each partition.
 
-use crate::Answer;
-use crate::Page;
 use crate::cluster::{Cluster, name_of};
 use crate::topics::Placement;
+use crate::{Answer, Page};
 use ottla_messages::describe_log_dirs_response::{DescribeLogDirsResult, UnhealthyReplica};
 use ottla_messages::metadata_response::MetadataResponseTopic;
 use ottla_types::NodeId;

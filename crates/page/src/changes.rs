@@ -16,8 +16,7 @@ use ottla_messages::writer::Records;
 use ottla_records::build::BatchSpec;
 use ottla_records::compress::Compression;
 use ottla_records::{BatchBuilder, Codec};
-use ottla_types::ErrorCode;
-use ottla_types::{NodeId, Timestamp};
+use ottla_types::{ErrorCode, NodeId, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 

@@ -3,11 +3,10 @@
 //! Each coordinator is asked for all its groups at once, so the number of requests does not grow with that of the
 //! groups.
 
-use crate::Answer;
 use crate::cluster::{Cluster, Offsets, leaders_of};
 use crate::http::Response;
-use crate::share_groups;
 use crate::share_groups::{Progress, SharePartitions};
+use crate::{Answer, share_groups};
 use compact_str::CompactString;
 use ottla_client::client::failure::Failure;
 use ottla_client::client::partitions::{LATEST, TopicPartition};

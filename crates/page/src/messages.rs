@@ -13,14 +13,13 @@ use crate::schemas::Schemas;
 use bytes::Bytes;
 use ottla_client::client::failure::Failure;
 use ottla_client::client::partitions::{EARLIEST, LATEST, TopicPartition};
-use ottla_client::hosting::EncodedPart;
+use ottla_client::hosting::{DecodeError, EncodedPart};
 use ottla_messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use ottla_messages::fetch_response::FetchResponse;
 use ottla_messages::metadata_response::MetadataResponseTopic;
 use ottla_messages::writer::Records;
 use ottla_records::{Record, batches};
-use ottla_types::ErrorCode;
-use ottla_types::{NodeId, Offset, PartitionId, Timestamp};
+use ottla_types::{ErrorCode, NodeId, Offset, PartitionId, Timestamp};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -261,7 +260,7 @@ async fn decode(page: &mut [Message], schemas: &Schemas) {
                     version: decoded.version,
                 }
             }
-            Err(problem) => SchemaUse::Failed { problem },
+            Err(DecodeError(problem)) => SchemaUse::Failed { problem },
         });
     }
 }

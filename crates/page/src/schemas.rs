@@ -3,7 +3,7 @@
 use crate::Answer;
 use crate::cluster::Cluster;
 use crate::http::{Request, Response};
-use ottla_client::hosting::{Caller, DecodedPart, EncodedPart, Registry};
+use ottla_client::hosting::{Caller, DecodeError, DecodedPart, EncodedPart, Registry};
 use ottla_http::server as http_server;
 use ottla_text::percent;
 use serde::Serialize;
@@ -48,7 +48,11 @@ impl Schemas {
         cluster.answer(details)
     }
 
-    pub(crate) async fn decode(&self, parts: Vec<EncodedPart>, max_bytes: usize) -> Vec<Result<DecodedPart, String>> {
+    pub(crate) async fn decode(
+        &self,
+        parts: Vec<EncodedPart>,
+        max_bytes: usize,
+    ) -> Vec<Result<DecodedPart, DecodeError>> {
         self.registry.decode(parts, max_bytes, self.caller.clone()).await
     }
 

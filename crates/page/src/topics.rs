@@ -1,8 +1,7 @@
 //! The list of topics, and the partitions and the configuration of one topic.
 
-use crate::Answer;
-use crate::Page;
 use crate::cluster::{Cluster, Offsets, leaders_of, name_of};
+use crate::{Answer, Page};
 use compact_str::CompactString;
 use ottla_client::client::To;
 use ottla_client::client::failure::Failure;

@@ -7,7 +7,7 @@ use crate::model::references::parse_stored;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ottla_client::hosting::{EncodedPart, SchemaId};
-use ottla_config::Properties;
+use ottla_config::{ConfigError, Properties};
 use ottla_http::client as http_client;
 use ottla_schemas::{Budget, Schema};
 use ottla_security::tls::client_security;
@@ -42,7 +42,7 @@ struct Server {
 
 impl Decoder {
     /// `urls` are separated by commas. The properties have the same names as in Confluent's clients.
-    pub fn new(urls: &str, properties: &Properties) -> Result<Decoder, String> {
+    pub fn new(urls: &str, properties: &Properties) -> Result<Decoder, ConfigError> {
         let mut settings = properties.clone();
         for (key, value) in properties {
             settings.extend(
@@ -123,11 +123,15 @@ impl Decoder {
 }
 
 impl Server {
-    fn new(url: &str, settings: &Properties) -> Result<Server, String> {
+    fn new(url: &str, settings: &Properties) -> Result<Server, ConfigError> {
         let (security, rest) = match url.split_once("://").unwrap_or(("http", url)) {
             ("http", rest) => (Security::None, rest),
             ("https", rest) => (client_security(settings)?, rest),
-            _ => return Err("The URL of a schema registry must start with http:// or https://".into()),
+            _ => {
+                return Err(ConfigError::Invalid(
+                    "The URL of a schema registry must start with http:// or https://".into(),
+                ));
+            }
         };
         let (login, address) = match rest.rsplit_once('@') {
             Some((login, address)) => (percent::decode_strictly(login), address),

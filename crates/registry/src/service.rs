@@ -8,7 +8,7 @@ use crate::store::snapshot::Snapshot;
 use crate::store::writer::{Append, WriteError};
 use crate::topic::{TOPIC, Topic, TopicError};
 use crate::workers::{Work, Workers};
-use ottla_client::hosting::{BoxFuture, Caller, DecodedPart, EncodedPart, Host, Registry};
+use ottla_client::hosting::{BoxFuture, Caller, DecodeError, DecodedPart, EncodedPart, Host, Registry};
 use ottla_http::server::{Request, Response};
 use ottla_system::Instant;
 use std::sync::Arc;
@@ -76,7 +76,7 @@ impl Registry for Service {
         parts: Vec<EncodedPart>,
         max_bytes: usize,
         caller: Arc<dyn Caller>,
-    ) -> BoxFuture<'_, Vec<Result<DecodedPart, String>>> {
+    ) -> BoxFuture<'_, Vec<Result<DecodedPart, DecodeError>>> {
         let (count, decoding) = (
             parts.len(),
             Decoding {
@@ -94,7 +94,7 @@ impl Registry for Service {
                 .workers
                 .run(Arc::new(move |budget| decoding.run(&snapshot.state, budget)))
                 .await;
-            decoded.unwrap_or_else(|error| (0..count).map(|_| Err(error.message.clone())).collect())
+            decoded.unwrap_or_else(|error| (0..count).map(|_| Err(DecodeError(error.message.clone()))).collect())
         })
     }
 }

@@ -1,5 +1,6 @@
 //! Parses a login in JAAS syntax: `org.…PlainLoginModule required username="a" password="b" user_a="b";`.
 
+use crate::SecurityError;
 use crate::jaas_file::known_mechanisms;
 use crate::jaas_words::{Word, Words};
 use std::collections::BTreeMap;
@@ -20,7 +21,7 @@ impl std::fmt::Debug for Login {
 
 /// Parses the value of `sasl.jaas.config`, which contains one login. Error messages contain no values, because they may
 /// be secret.
-pub fn parse(text: &str) -> Result<Login, String> {
+pub fn parse(text: &str) -> Result<Login, SecurityError> {
     let mut words = Words::of(text);
     let mut logins = Vec::new();
     while let Some(word) = words.read()? {
@@ -28,40 +29,41 @@ pub fn parse(text: &str) -> Result<Login, String> {
     }
     match <[Login; 1]>::try_from(logins) {
         Ok([login]) => known_mechanisms(&login.module).map(|_| login),
-        Err(logins) if logins.is_empty() => Err("Login module not specified in JAAS config".to_owned()),
+        Err(logins) if logins.is_empty() => Err("Login module not specified in JAAS config".into()),
         Err(logins) => Err(format!(
             "JAAS config property contains {} login modules, should be 1 module",
             logins.len()
-        )),
+        )
+        .into()),
     }
 }
 
 /// Parses one login after its module name: the control flag, then `key=value` options up to the semicolon. The flag is
 /// checked but not used.
-fn login(module: Word, words: &mut Words<'_>) -> Result<Login, String> {
+fn login(module: Word, words: &mut Words<'_>) -> Result<Login, SecurityError> {
     let module = match module {
         Word::Text(module) => module,
-        Word::Sign(sign) => return Err(format!("Unexpected `{sign}` in JAAS config")),
+        Word::Sign(sign) => return Err(format!("Unexpected `{sign}` in JAAS config").into()),
     };
     match words.read()? {
         Some(Word::Text(flag)) => {
             let flags = ["REQUIRED", "REQUISITE", "SUFFICIENT", "OPTIONAL"];
             if !flags.contains(&flag.to_uppercase().as_str()) {
-                return Err("Invalid login module control flag in JAAS config".to_owned());
+                return Err("Invalid login module control flag in JAAS config".into());
             }
         }
-        _ => return Err("Login module control flag not specified in JAAS config".to_owned()),
+        _ => return Err("Login module control flag not specified in JAAS config".into()),
     }
     let mut options = BTreeMap::new();
     loop {
         let key = match words.read()? {
             Some(Word::Sign(';')) => return Ok(Login { module, options }),
             Some(Word::Text(key)) => key,
-            _ => return Err("JAAS config entry not terminated by semi-colon".to_owned()),
+            _ => return Err("JAAS config entry not terminated by semi-colon".into()),
         };
         let value = match (words.read()?, words.read()?) {
             (Some(Word::Sign('=')), Some(Word::Text(value))) => value,
-            _ => return Err(format!("Value not specified for key '{key}' in JAAS config")),
+            _ => return Err(format!("Value not specified for key '{key}' in JAAS config").into()),
         };
         options.insert(key, value);
     }
@@ -124,7 +126,7 @@ mod tests {
                 "JAAS config property contains 2 login modules, should be 1 module",
             ),
         ] {
-            assert_eq!(parse(text), Err(reason.to_owned()), "{text}");
+            assert_eq!(parse(text), Err(reason.into()), "{text}");
         }
     }
 }

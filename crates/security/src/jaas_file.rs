@@ -5,7 +5,7 @@
 //! of the program only has to know `sasl.jaas.config`.
 
 use crate::jaas_words::{Word, Words};
-use crate::java_options;
+use crate::{SecurityError, java_options};
 use ottla_config::Properties;
 use ottla_config::listener::{ProtocolMap, SecurityProtocol, mechanism_key, parse_protocol_map};
 use std::{fs, mem};
@@ -29,7 +29,7 @@ const MODULES: [(&str, &[&str]); 4] = [
 
 /// Adds the logins from the file to a node's configuration. Keys that are already set take precedence. The file is read
 /// only if a listener uses SASL.
-pub fn add_to(given: &mut Properties) -> Result<(), String> {
+pub fn add_to(given: &mut Properties) -> Result<(), SecurityError> {
     let named = |key: &str| given.get(key).map_or("", String::as_str).split(',');
     let opened = named("listeners").filter_map(|listener| Some(listener.split_once("://")?.0));
     let listeners = opened.chain(named("controller.listener.names"));
@@ -64,7 +64,7 @@ pub fn add_to(given: &mut Properties) -> Result<(), String> {
 
 /// Refuses a section for an unknown listener while a SASL listener has none of its own. The name may be misspelled, and
 /// that listener would then let in the users of the general section.
-fn check_section_names(text: &str, listeners: &[String], protocols: &ProtocolMap) -> Result<(), String> {
+fn check_section_names(text: &str, listeners: &[String], protocols: &ProtocolMap) -> Result<(), SecurityError> {
     let names: Vec<String> = sections(text)?.into_iter().map(|(name, _)| name).collect();
     let section_of = |listener: &String| format!("{}.{SECTION}", listener.to_lowercase());
     let known: Vec<String> = listeners.iter().chain(protocols.keys()).map(section_of).collect();
@@ -72,14 +72,14 @@ fn check_section_names(text: &str, listeners: &[String], protocols: &ProtocolMap
         && listeners.iter().any(|listener| !names.contains(&section_of(listener)));
     let is_unknown = |name: &&String| name.ends_with(&format!(".{SECTION}")) && !known.contains(name);
     match names.iter().find(is_unknown) {
-        Some(name) if falls_back => Err(format!("the section {name} does not name a listener in lower case")),
+        Some(name) if falls_back => Err(format!("the section {name} does not name a listener in lower case").into()),
         _ => Ok(()),
     }
 }
 
 /// The login of a client that does not set `sasl.jaas.config`: the module for this mechanism in the section
 /// `KafkaClient`, or else the first one there.
-pub fn of_client(mechanism: &str) -> Result<String, String> {
+pub fn of_client(mechanism: &str) -> Result<String, SecurityError> {
     let mechanism = mechanism.to_lowercase();
     let found = found(|text| {
         let sections = sections(text)?;
@@ -96,16 +96,19 @@ pub fn of_client(mechanism: &str) -> Result<String, String> {
         format!(
             "Could not find a '{OF_CLIENTS}' entry in the JAAS configuration. System property '{PROPERTY}' is {file}"
         )
+        .into()
     })
 }
 
 /// Calls `read` with the text of the JAAS file. Returns `None` if no file is named. Errors include the path.
-fn found<T>(read: impl FnOnce(&str) -> Result<T, String>) -> Result<Option<T>, String> {
+fn found<T>(read: impl FnOnce(&str) -> Result<T, SecurityError>) -> Result<Option<T>, SecurityError> {
     let options = java_options::given();
     let Some(file) = file(&options) else { return Ok(None) };
-    let text = fs::read_to_string(file).map_err(|error| error.to_string());
+    let text = fs::read_to_string(file).map_err(|error| SecurityError::Invalid(error.to_string()));
     let found = text.and_then(|text| read(&text));
-    found.map(Some).map_err(|why| format!("{PROPERTY}={file}: {why}"))
+    found
+        .map(Some)
+        .map_err(|why| format!("{PROPERTY}={file}: {why}").into())
 }
 
 /// Returns the path of the JAAS file from `KAFKA_OPTS`.
@@ -115,7 +118,7 @@ fn file(options: &str) -> Option<&str> {
 }
 
 /// Returns `listener.name.<listener>.<mechanism>.sasl.jaas.config` for each listener.
-fn keys(text: &str, listeners: &[String]) -> Result<Properties, String> {
+fn keys(text: &str, listeners: &[String]) -> Result<Properties, SecurityError> {
     let sections = sections(text)?;
     let mut keys = Properties::new();
     for listener in listeners.iter().map(|name| name.to_lowercase()) {
@@ -135,15 +138,13 @@ fn keys(text: &str, listeners: &[String]) -> Result<Properties, String> {
 }
 
 /// Returns the mechanisms that a login module supports. Other modules are Java classes, which cannot be loaded here.
-pub fn known_mechanisms(module: &str) -> Result<&'static [&'static str], String> {
+pub fn known_mechanisms(module: &str) -> Result<&'static [&'static str], SecurityError> {
     let class = module.split(' ').next().unwrap_or_default();
     if !java_options::allow(&java_options::given(), ALLOWED, class) {
-        return Err(format!(
-            "{class} is not allowed. Update System property '{ALLOWED}' to allow {class}"
-        ));
+        return Err(format!("{class} is not allowed. Update System property '{ALLOWED}' to allow {class}").into());
     }
     match mechanisms(module) {
-        [] => Err(format!("No LoginModule found for {class}")),
+        [] => Err(format!("No LoginModule found for {class}").into()),
         known => Ok(known),
     }
 }
@@ -157,7 +158,7 @@ fn mechanisms(module: &str) -> &'static [&'static str] {
 
 /// Replaces system properties in the options. For example, `password="${kafka.password}"` uses the value of
 /// `-Dkafka.password=…`.
-fn with_properties(module: &str, options: &str) -> Result<String, String> {
+fn with_properties(module: &str, options: &str) -> Result<String, SecurityError> {
     let mut pieces = module.split("${");
     let mut read = pieces.next().unwrap_or_default().to_owned();
     for piece in pieces {
@@ -175,21 +176,21 @@ fn with_properties(module: &str, options: &str) -> Result<String, String> {
 }
 
 /// Returns the name and the login modules of each section.
-fn sections(text: &str) -> Result<Vec<(String, Vec<String>)>, String> {
+fn sections(text: &str) -> Result<Vec<(String, Vec<String>)>, SecurityError> {
     let mut sections = Vec::new();
     let mut words = Words::of(text);
     while let Some(word) = words.read()? {
         let name = match word {
             Word::Text(name) => name,
             Word::Sign(';') => continue,
-            Word::Sign(sign) => return Err(format!("a section cannot begin with `{sign}`")),
+            Word::Sign(sign) => return Err(format!("a section cannot begin with `{sign}`").into()),
         };
         if sections.iter().any(|(known, _)| *known == name) {
-            return Err(format!("Can not specify multiple entries for {name}"));
+            return Err(format!("Can not specify multiple entries for {name}").into());
         }
         match words.read()? {
             Some(Word::Sign('{')) => sections.push((name, modules(&mut words)?)),
-            _ => return Err(format!("`{{` is missing after {name}")),
+            _ => return Err(format!("`{{` is missing after {name}").into()),
         }
     }
     Ok(sections)
@@ -197,14 +198,14 @@ fn sections(text: &str) -> Result<Vec<(String, Vec<String>)>, String> {
 
 /// Reads the login modules up to the end of the section. Each is returned as written, with single spaces between its
 /// words.
-fn modules(words: &mut Words<'_>) -> Result<Vec<String>, String> {
+fn modules(words: &mut Words<'_>) -> Result<Vec<String>, SecurityError> {
     let (mut modules, mut module) = (Vec::new(), String::new());
     loop {
         let word = words.read_as_written()?;
         let (word, written) = word.ok_or("the last section has no end")?;
         match word {
             Word::Sign('}') if module.is_empty() => return Ok(modules),
-            Word::Sign(sign @ ('{' | '}')) => return Err(format!("`{sign}` is not expected within a module")),
+            Word::Sign(sign @ ('{' | '}')) => return Err(format!("`{sign}` is not expected within a module").into()),
             Word::Sign(';') => modules.push(mem::take(&mut module)),
             Word::Sign('=') => module.push('='),
             _ => {
@@ -277,7 +278,7 @@ Client { com.example.Other required; };";
             assert_eq!(read(text).as_deref(), Ok(expanded));
         }
         // Taken literally, this would be a password that is easy to guess.
-        assert_eq!(read(r#"a="${y}""#), Err("unable to expand property y".to_owned()));
+        assert_eq!(read(r#"a="${y}""#), Err("unable to expand property y".into()));
     }
 
     #[test]
@@ -318,7 +319,7 @@ Client { com.example.Other required; };";
         }
         assert!(keys("KafkaServer { a required;", &[]).is_err());
         let unknown = keys("KafkaServer { a.B required; };", &["A".to_owned()]);
-        assert_eq!(unknown.err().as_deref(), Some("No LoginModule found for a.B"));
+        assert_eq!(unknown.unwrap_err().to_string(), "No LoginModule found for a.B");
     }
 
     #[test]

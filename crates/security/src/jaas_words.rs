@@ -1,5 +1,6 @@
 //! Splits JAAS login configurations into words, for `sasl.jaas.config` and for JAAS files.
 
+use crate::SecurityError;
 use std::str::Chars;
 
 /// A word of the text: a name or string, or a single character with a meaning.
@@ -17,12 +18,12 @@ impl<'a> Words<'a> {
     }
 
     /// Reads the next word, and skips white space and comments before it. Returns `None` at the end of the text.
-    pub fn read(&mut self) -> Result<Option<Word>, String> {
+    pub fn read(&mut self) -> Result<Option<Word>, SecurityError> {
         Ok(self.read_as_written()?.map(|(word, _)| word))
     }
 
     /// Reads a word. Also returns it as written, with quotes and escapes.
-    pub(crate) fn read_as_written(&mut self) -> Result<Option<(Word, &'a str)>, String> {
+    pub(crate) fn read_as_written(&mut self) -> Result<Option<(Word, &'a str)>, SecurityError> {
         loop {
             let rest = self.0.as_str();
             let Some(letter) = self.0.next() else { return Ok(None) };
@@ -89,13 +90,13 @@ impl<'a> Words<'a> {
     }
 
     /// Reads a string after its opening quote, and resolves escapes. It must end on the same line.
-    fn quoted(&mut self, quote: char) -> Result<String, String> {
+    fn quoted(&mut self, quote: char) -> Result<String, SecurityError> {
         let unended = || "JAAS config has a quote without an end".to_owned();
         let mut text = String::new();
         loop {
             match self.0.next().ok_or_else(unended)? {
                 letter if letter == quote => return Ok(text),
-                '\n' => return Err(unended()),
+                '\n' => return Err(unended().into()),
                 '\\' => text.push(match self.0.next().ok_or_else(unended)? {
                     'a' => '\u{7}',
                     'b' => '\u{8}',

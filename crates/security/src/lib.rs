@@ -9,6 +9,7 @@
 #![cfg_attr(test, allow(clippy::too_many_lines))]
 #![warn(clippy::unwrap_used)]
 
+mod error;
 pub mod jaas;
 pub mod jaas_file;
 pub mod jaas_words;
@@ -18,3 +19,5 @@ pub mod kerberos;
 mod node_keys;
 pub mod oauth;
 pub mod tls;
+
+pub use error::SecurityError;

@@ -30,6 +30,6 @@ impl NodeKeys {
 impl KeyCache for NodeKeys {
     fn check_stores(&self, next: &BrokerConfig) -> Result<(), ConfigError> {
         let listeners = tls::listener_settings(next)?;
-        may_take_long(|| self.stores.check(listeners)).map_err(ConfigError::Invalid)
+        may_take_long(|| self.stores.check(listeners)).map_err(|error| ConfigError::Invalid(error.to_string()))
     }
 }

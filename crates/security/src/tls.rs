@@ -1,12 +1,12 @@
 //! Settings `ssl.*` of listeners and clients. The keys of a listener (`listener.name.NAME.ssl.*`) take precedence over
 //! the general ones.
 
+use crate::SecurityError;
 use crate::node_keys::NodeKeys;
 use ottla_config::listener::{SecurityProtocol, listener_key};
-use ottla_config::registry;
 use ottla_config::registry::RegistryLogin;
 use ottla_config::value::Value;
-use ottla_config::{BrokerConfig, ConfigError, Properties, keys};
+use ottla_config::{BrokerConfig, ConfigError, Properties, keys, registry};
 use ottla_system as system;
 use ottla_tls::{ClientAuth, ListenerAccess, ListenerTls, Rules, Secured, Security, Store, TlsSettings};
 use std::sync::Arc;
@@ -105,7 +105,7 @@ fn registry_settings(config: &BrokerConfig) -> Result<Option<ListenerTls>, Confi
 
 /// Whether and how a client uses TLS, by `security.protocol` and `ssl.*`. Reads the stores. The error is a line for the
 /// user.
-pub fn client_security(given: &Properties) -> Result<Security, String> {
+pub fn client_security(given: &Properties) -> Result<Security, SecurityError> {
     let named = given.get("security.protocol").map_or("PLAINTEXT", |name| name.trim());
     let unknown =
         || format!("Invalid value {named} for configuration security.protocol: it is none of Kafka's protocols");
@@ -113,7 +113,7 @@ pub fn client_security(given: &Properties) -> Result<Security, String> {
     if !protocol.uses_tls() {
         return Ok(Security::None);
     }
-    let settings = client_settings(given).map_err(|error| error.to_string())?;
+    let settings = client_settings(given)?;
     Ok(Security::Tls(Arc::new(Secured::new(settings)?)))
 }
 

@@ -13,7 +13,7 @@ const PLENTY: u64 = 1_000;
 const CLEARED: Duration = Duration::from_millis(100);
 
 /// Starts this number of threads for a moment. If that fails, the error says how many could be started.
-pub fn check_threads(wanted: usize) -> Result<(), String> {
+pub fn check_threads(wanted: usize) -> io::Result<()> {
     let limits = [getrlimit(Resource::Nproc).current, limit_of_group()];
     if limits.into_iter().flatten().all(|max| max >= PLENTY) {
         return Ok(());
@@ -42,9 +42,9 @@ pub fn check_threads(wanted: usize) -> Result<(), String> {
         (threads.len(), failed)
     });
     if let Some(error) = failed {
-        return Err(format!(
+        return Err(io::Error::other(format!(
             "no threads to work with: {wanted} are needed, and this process may have {had} (ulimit -u, pids.max, TasksMax): {error}"
-        ));
+        )));
     }
     let began = Instant::now();
     while running() > before && began.elapsed() < CLEARED {

@@ -1,8 +1,7 @@
 //! The real operating system. `simulated/machine.rs` has the same functions for a simulation.
 
-use crate::Lane;
 use crate::node_threads::Shared;
-use crate::{Container, Next, SocketOptions, finish, workers};
+use crate::{Container, Lane, Next, SocketOptions, finish, workers};
 use std::fs::File;
 use std::io;
 use std::io::IoSlice;

@@ -2,12 +2,13 @@
 
 use crate::{Next, Worker};
 use rustix::process::Signal;
+use std::io;
 use std::io::Read;
 use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
 
 /// Resolves at SIGTERM or Ctrl-C. Signals are handled from this call on.
-pub fn asked_to_stop() -> Result<impl Future<Output = ()>, String> {
+pub fn asked_to_stop() -> io::Result<impl Future<Output = ()>> {
     let signal = first_signal(false)?;
     Ok(async {
         signal.await;
@@ -15,12 +16,12 @@ pub fn asked_to_stop() -> Result<impl Future<Output = ()>, String> {
 }
 
 /// Like `asked_to_stop`, for tools. It also resolves when the terminal is closed, except under `nohup`, and returns the number of the signal.
-pub fn stop_signal() -> Result<impl Future<Output = u8>, String> {
+pub fn stop_signal() -> io::Result<impl Future<Output = u8>> {
     first_signal(!ignores_hangup())
 }
 
-fn first_signal(hears_hangup: bool) -> Result<impl Future<Output = u8>, String> {
-    let listen = |kind| signal(kind).map_err(|error| format!("signals cannot be heard: {error}"));
+fn first_signal(hears_hangup: bool) -> io::Result<impl Future<Output = u8>> {
+    let listen = |kind| signal(kind).map_err(|error| io::Error::other(format!("signals cannot be heard: {error}")));
     let (mut terminate, mut interrupt) = (listen(SignalKind::terminate())?, listen(SignalKind::interrupt())?);
     let mut hangup = hears_hangup.then(|| listen(SignalKind::hangup())).transpose()?;
     Ok(async move {
@@ -42,8 +43,8 @@ fn ignores_hangup() -> bool {
 
 /// Treats the end of standard input like SIGTERM. Standard input ends when the parent process dies, whatever the
 /// reason.
-pub fn stop_when_input_ends() -> std::io::Result<()> {
-    let listen = || match std::io::stdin().read(&mut [0; 64]) {
+pub fn stop_when_input_ends() -> io::Result<()> {
+    let listen = || match io::stdin().read(&mut [0; 64]) {
         // The input itself is ignored.
         Ok(1..) => Next::After(Duration::ZERO),
         _ => {

@@ -5,11 +5,16 @@
 
 use regex::{Captures, Regex};
 
+/// Why a pattern or its replacement is invalid.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct RegexError(String);
+
 /// Compiles a pattern that must match the whole name.
-pub fn whole(pattern: &str) -> Result<Regex, String> {
+pub fn whole(pattern: &str) -> Result<Regex, RegexError> {
     // Checked alone first, because a stray bracket would escape the anchors.
-    read(pattern)?;
-    read(&format!("^(?:{pattern})$"))
+    read(pattern).map_err(RegexError)?;
+    read(&format!("^(?:{pattern})$")).map_err(RegexError)
 }
 
 fn read(pattern: &str) -> Result<Regex, String> {
@@ -71,9 +76,9 @@ enum Piece {
 
 impl Replacement {
     /// Fails if the pattern is invalid, or if the replacement refers to a group that the pattern lacks.
-    pub fn new(pattern: &str, replacement: &str) -> Result<Replacement, String> {
-        let pattern = read(pattern)?;
-        let pieces = pieces(replacement, &pattern)?;
+    pub fn new(pattern: &str, replacement: &str) -> Result<Replacement, RegexError> {
+        let pattern = read(pattern).map_err(RegexError)?;
+        let pieces = pieces(replacement, &pattern).map_err(RegexError)?;
         Ok(Replacement { pattern, pieces })
     }
 

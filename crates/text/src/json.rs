@@ -8,6 +8,15 @@ use serde_core::{Serialize, Serializer};
 use serde_json::ser::{CharEscape, CompactFormatter, Formatter};
 use std::{fmt, io};
 
+/// JSON that does not have the expected form. The messages are those of Kafka's tools.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum JsonError {
+    #[error("No such field exists: `{0}`")]
+    MissingField(String),
+    #[error("Expected {expected}, received {received}")]
+    WrongType { expected: String, received: String },
+}
+
 /// Maximum depth of nested values. The parser is recursive, so deeper input could overflow the stack.
 const MAX_DEPTH: usize = 100;
 
@@ -70,54 +79,60 @@ impl Json {
     }
 
     /// This and the following functions expect a certain type of value. Their errors are the same as in Kafka's tools.
-    pub fn object(&self) -> Result<&[(String, Json)], String> {
+    pub fn object(&self) -> Result<&[(String, Json)], JsonError> {
         match self {
             Json::Object(fields) => Ok(fields),
-            _ => Err(format!("Expected JSON object, received {self}")),
+            _ => Err(self.is_not("JSON object")),
         }
     }
 
-    pub fn list(&self) -> Result<&[Json], String> {
+    pub fn list(&self) -> Result<&[Json], JsonError> {
         match self {
             Json::List(values) => Ok(values),
-            _ => Err(format!("Expected JSON array, received {self}")),
+            _ => Err(self.is_not("JSON array")),
         }
     }
 
     /// Finds a field. If several have this name, the last one counts.
-    pub fn find(&self, name: &str) -> Result<Option<&Json>, String> {
+    pub fn find(&self, name: &str) -> Result<Option<&Json>, JsonError> {
         let fields = self.object()?.iter().rev();
         let found = fields.into_iter().find(|(known, _)| known == name);
         Ok(found.map(|(_, value)| value))
     }
 
     /// Like `find`, but a missing field is an error.
-    pub fn field(&self, name: &str) -> Result<&Json, String> {
-        self.find(name)?
-            .ok_or_else(|| format!("No such field exists: `{name}`"))
+    pub fn field(&self, name: &str) -> Result<&Json, JsonError> {
+        self.find(name)?.ok_or_else(|| JsonError::MissingField(name.to_owned()))
     }
 
-    pub fn as_text(&self) -> Result<&str, String> {
+    pub fn as_text(&self) -> Result<&str, JsonError> {
         match self {
             Json::Text(text) => Ok(text),
-            _ => Err(format!("Expected `String` value, received {self}")),
+            _ => Err(self.is_not("`String` value")),
         }
     }
 
-    pub fn as_int(&self) -> Result<i32, String> {
+    pub fn as_int(&self) -> Result<i32, JsonError> {
         self.parsed("Integer")
     }
 
-    pub fn as_long(&self) -> Result<i64, String> {
+    pub fn as_long(&self) -> Result<i64, JsonError> {
         self.parsed("Long")
     }
 
-    fn parsed<T: std::str::FromStr>(&self, kind: &str) -> Result<T, String> {
+    fn parsed<T: std::str::FromStr>(&self, kind: &str) -> Result<T, JsonError> {
         let number = match self {
             Json::Number(number) => number.parse().ok(),
             _ => None,
         };
-        number.ok_or_else(|| format!("Expected `{kind}` value, received {self}"))
+        number.ok_or_else(|| self.is_not(&format!("`{kind}` value")))
+    }
+
+    fn is_not(&self, expected: &str) -> JsonError {
+        JsonError::WrongType {
+            expected: expected.to_owned(),
+            received: self.to_string(),
+        }
     }
 }
 
@@ -291,8 +306,8 @@ mod tests {
     #[test]
     fn errors_name_missing_json_fields_and_wrong_types() {
         let json = Json::parse(r#"{"a":"1"}"#).unwrap();
-        assert_eq!(json.field("b").unwrap_err(), "No such field exists: `b`");
-        let wrong = json.field("a").unwrap().as_int().unwrap_err();
+        assert_eq!(json.field("b").unwrap_err().to_string(), "No such field exists: `b`");
+        let wrong = json.field("a").unwrap().as_int().unwrap_err().to_string();
         assert_eq!(wrong, "Expected `Integer` value, received \"1\"");
     }
 

@@ -190,7 +190,7 @@ impl Manifest {
         ]))
     }
 
-    pub fn parse(bytes: &[u8]) -> Result<Manifest, &'static str> {
+    pub(crate) fn parse(bytes: &[u8]) -> Result<Manifest, &'static str> {
         let json = str::from_utf8(bytes)
             .ok()
             .and_then(Json::parse_whole)
@@ -214,7 +214,7 @@ impl Manifest {
     }
 
     /// Where an index is in `.indexes`.
-    pub fn index(&self, kind: IndexKind) -> Result<Option<Range<u64>>, &'static str> {
+    pub(crate) fn index(&self, kind: IndexKind) -> Result<Option<Range<u64>>, &'static str> {
         const INVALID: &str = "has no valid position for an index";
         let place = self
             .0

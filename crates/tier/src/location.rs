@@ -2,6 +2,7 @@
 
 use crate::store::folder::FolderStore;
 use crate::store::{Store, is_valid_key};
+use ottla_config::ConfigError;
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -33,13 +34,15 @@ pub struct Bucket {
 
 impl Location {
     /// The error does not repeat the URL, which may have a password.
-    pub fn parse(url: &str) -> Result<Location, String> {
+    pub fn parse(url: &str) -> Result<Location, ConfigError> {
         match url.split_once("://") {
             Some(("file", path)) if path.starts_with('/') => Ok(Location::Folder(path.into())),
             Some(("s3", rest)) => {
                 let rest = rest.trim_end_matches('/');
                 if !is_valid_key(rest) || rest.contains(['@', '?', '#']) {
-                    return Err("expected s3://BUCKET/PREFIX, without credentials or options".into());
+                    return Err(ConfigError::Invalid(
+                        "expected s3://BUCKET/PREFIX, without credentials or options".into(),
+                    ));
                 }
                 let (name, prefix) = match rest.split_once('/') {
                     Some((name, prefix)) => (name.into(), format!("{prefix}/")),
@@ -51,18 +54,22 @@ impl Location {
                     ..Bucket::default()
                 })))
             }
-            _ => Err("expected file:///ABSOLUTE/PATH or s3://BUCKET/PREFIX".into()),
+            _ => Err(ConfigError::Invalid(
+                "expected file:///ABSOLUTE/PATH or s3://BUCKET/PREFIX".into(),
+            )),
         }
     }
 
     /// Makes no call to the store.
-    pub fn open(&self) -> Result<Arc<dyn Store>, String> {
+    pub fn open(&self) -> Result<Arc<dyn Store>, ConfigError> {
         match self {
             Location::Folder(root) => Ok(Arc::new(FolderStore::new(root))),
             #[cfg(feature = "s3")]
-            Location::S3(bucket) => Ok(Arc::new(crate::store::s3::S3Store::open(bucket)?)),
+            Location::S3(bucket) => Ok(Arc::new(
+                crate::store::s3::S3Store::open(bucket).map_err(ConfigError::Invalid)?,
+            )),
             #[cfg(not(feature = "s3"))]
-            Location::S3(_) => Err(NO_S3.into()),
+            Location::S3(_) => Err(ConfigError::Invalid(NO_S3.into())),
         }
     }
 }

@@ -6,6 +6,7 @@ use crate::layout::{DEFAULT_CHUNK_BYTES, Layout};
 pub use crate::location::Location;
 use crate::location::{Bucket, NO_S3};
 use crate::store::is_valid_key;
+use ottla_config::ConfigError;
 use ottla_config::broker::{BrokerConfig, REMOTE_STORAGE_MEMORY, REMOTE_STORAGE_TIMEOUT, REMOTE_STORAGE_URL};
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -91,7 +92,7 @@ pub struct MetadataTopicSettings {
 
 impl Settings {
     /// Returns `None` if tiered storage is off.
-    pub fn read(config: &BrokerConfig) -> Result<Option<Settings>, String> {
+    pub fn read(config: &BrokerConfig) -> Result<Option<Settings>, ConfigError> {
         if !config.remote_storage_enable() {
             return Ok(None);
         }
@@ -111,10 +112,12 @@ impl Settings {
         let mut ignored = [broker.take_all(BROKER_TUNING), plugin.take_all(PLUGIN_TUNING)].concat();
         ignored.extend(metadata.unread.keys());
         if let Some(key) = plugin.unread.keys().next() {
-            return Err(format!("Ottla does not support {key} for the store {location}."));
+            return Err(ConfigError::Invalid(format!(
+                "Ottla does not support {key} for the store {location}."
+            )));
         }
         if matches!(location, Location::S3(_)) && !cfg!(feature = "s3") {
-            return Err(NO_S3.into());
+            return Err(ConfigError::Invalid(NO_S3.into()));
         }
         let warning = format!(
             "These settings of tiered storage have no effect in Ottla: {}",
@@ -135,7 +138,7 @@ impl Settings {
     }
 }
 
-fn store(broker: &mut Keys, plugin: &mut Keys) -> Result<(Location, Layout), String> {
+fn store(broker: &mut Keys, plugin: &mut Keys) -> Result<(Location, Layout), ConfigError> {
     let class = broker.take(STORAGE_CLASS);
     let layout = match class {
         Some(LOCAL) => Layout::LocalTieredStorage,
@@ -146,32 +149,31 @@ fn store(broker: &mut Keys, plugin: &mut Keys) -> Result<(Location, Layout), Str
                 .map_or(DEFAULT_CHUNK_BYTES, |size| size as u64),
         },
         Some(other) => {
-            return Err(format!(
+            return Err(ConfigError::Invalid(format!(
                 "Ottla cannot load {STORAGE_CLASS}={other}. It replaces {AIVEN} and {LOCAL}. For a new store, set only \
                  {REMOTE_STORAGE_URL}."
-            ));
+            )));
         }
     };
     if !is_valid_key(&format!("{}topic", layout.prefix())) {
-        return Err(format!(
+        return Err(ConfigError::Invalid(format!(
             "{}key.prefix must be a relative path without `//`, `.` and `..`.",
             plugin.prefix
-        ));
+        )));
     }
     for (name, value) in FIXED_OPTIONS {
         plugin.allow_only(name, value)?;
     }
     let mut location = match (broker.take(REMOTE_STORAGE_URL), class) {
-        (Some(url), _) => {
-            Location::parse(url).map_err(|problem| format!("Invalid {REMOTE_STORAGE_URL}: {problem}."))?
-        }
+        (Some(url), _) => Location::parse(url)
+            .map_err(|problem| ConfigError::Invalid(format!("Invalid {REMOTE_STORAGE_URL}: {problem}.")))?,
         (None, Some(LOCAL)) => plugin.folder("dir")?,
         (None, Some(_)) => aiven_backend(plugin)?,
         (None, None) => {
-            return Err(format!(
+            return Err(ConfigError::Invalid(format!(
                 "Tiered storage is enabled, but has no store. Set {REMOTE_STORAGE_URL} to file:///ABSOLUTE/PATH or \
                  s3://BUCKET/PREFIX."
-            ));
+            )));
         }
     };
     if let Location::S3(bucket) = &mut location {
@@ -180,20 +182,20 @@ fn store(broker: &mut Keys, plugin: &mut Keys) -> Result<(Location, Layout), Str
     Ok((location, layout))
 }
 
-fn aiven_backend(plugin: &mut Keys) -> Result<Location, String> {
+fn aiven_backend(plugin: &mut Keys) -> Result<Location, ConfigError> {
     match plugin.require("storage.backend.class")? {
         AIVEN_FOLDER => plugin.folder("storage.root"),
         AIVEN_S3 => Ok(Location::S3(Box::new(Bucket {
             name: plugin.require("storage.s3.bucket.name")?.into(),
             ..Bucket::default()
         }))),
-        other => Err(format!(
+        other => Err(ConfigError::Invalid(format!(
             "Ottla does not support the storage backend {other}, only S3 and the file system."
-        )),
+        ))),
     }
 }
 
-fn read_s3_options(plugin: &mut Keys, bucket: &mut Bucket) -> Result<(), String> {
+fn read_s3_options(plugin: &mut Keys, bucket: &mut Bucket) -> Result<(), ConfigError> {
     let prefix = plugin.prefix;
     let mut text = |name| plugin.take(name).map(String::from);
     bucket.region = text("storage.s3.region");
@@ -204,19 +206,21 @@ fn read_s3_options(plugin: &mut Keys, bucket: &mut Bucket) -> Result<(), String>
     bucket.secret_access_key = text("storage.aws.secret.access.key");
     bucket.session_token = text("storage.aws.session.token");
     if bucket.access_key_id.is_some() != bucket.secret_access_key.is_some() {
-        return Err(format!(
+        return Err(ConfigError::Invalid(format!(
             "Set both {prefix}storage.aws.access.key.id and {prefix}storage.aws.secret.access.key, or neither."
-        ));
+        )));
     }
     let known =
         CREDENTIALS_PROVIDERS.map(|name| format!("software.amazon.awssdk.auth.credentials.{name}CredentialsProvider"));
     match text("storage.aws.credentials.provider.class") {
-        Some(class) if !known.contains(&class) => Err(format!("Ottla cannot load the credentials provider {class}.")),
+        Some(class) if !known.contains(&class) => Err(ConfigError::Invalid(format!(
+            "Ottla cannot load the credentials provider {class}."
+        ))),
         _ => Ok(()),
     }
 }
 
-fn metadata_topic(config: &BrokerConfig, keys: &mut Keys) -> Result<MetadataTopicSettings, String> {
+fn metadata_topic(config: &BrokerConfig, keys: &mut Keys) -> Result<MetadataTopicSettings, ConfigError> {
     // Kafka's default is 3, with which a single node could not create the topic.
     let default_replicas = config.values().int("offsets.topic.replication.factor").min(3) as i16;
     let replication_factor = keys
@@ -265,35 +269,39 @@ impl<'a> Keys<'a> {
         keys
     }
 
-    fn require(&mut self, name: &str) -> Result<&'a str, String> {
-        self.take(name)
-            .ok_or_else(|| format!("Tiered storage needs {}{name} or {REMOTE_STORAGE_URL}.", self.prefix))
+    fn require(&mut self, name: &str) -> Result<&'a str, ConfigError> {
+        self.take(name).ok_or_else(|| {
+            ConfigError::Invalid(format!(
+                "Tiered storage needs {}{name} or {REMOTE_STORAGE_URL}.",
+                self.prefix
+            ))
+        })
     }
 
-    fn folder(&mut self, name: &str) -> Result<Location, String> {
+    fn folder(&mut self, name: &str) -> Result<Location, ConfigError> {
         let path = std::path::absolute(self.require(name)?);
         path.map(Location::Folder)
-            .map_err(|error| format!("Invalid {}{name}: {error}.", self.prefix))
+            .map_err(|error| ConfigError::Invalid(format!("Invalid {}{name}: {error}.", self.prefix)))
     }
 
-    fn allow_only(&mut self, name: &str, supported: &str) -> Result<(), String> {
+    fn allow_only(&mut self, name: &str, supported: &str) -> Result<(), ConfigError> {
         match self.take(name).filter(|value| !value.eq_ignore_ascii_case(supported)) {
-            Some(value) => Err(format!(
+            Some(value) => Err(ConfigError::Invalid(format!(
                 "Ottla does not support {}{name}={value}, only {supported}.",
                 self.prefix
-            )),
+            ))),
             None => Ok(()),
         }
     }
 
-    fn number<T: FromStr + PartialOrd + Display>(&mut self, name: &str, min: T) -> Result<Option<T>, String> {
+    fn number<T: FromStr + PartialOrd + Display>(&mut self, name: &str, min: T) -> Result<Option<T>, ConfigError> {
         let Some(text) = self.take(name) else { return Ok(None) };
         match text.parse() {
             Ok(number) if number >= min => Ok(Some(number)),
-            _ => Err(format!(
+            _ => Err(ConfigError::Invalid(format!(
                 "Invalid {}{name}={text}: expected a number of at least {min}.",
                 self.prefix
-            )),
+            ))),
         }
     }
 }

@@ -4,6 +4,7 @@
 //! There are two families of schemes. PBES2 (RFC 8018) derives the key with PBKDF2, and names its cipher and hash in
 //! parameters. The older schemes of PKCS#12 have one object id for each cipher, and their own derivation with SHA-1.
 
+use crate::TlsError;
 use crate::der::{Der, OBJECT_ID, OCTET_STRING, SEQUENCE};
 use aes::{Aes128, Aes192, Aes256};
 use cbc::Decryptor;
@@ -37,7 +38,7 @@ enum Cipher {
 }
 
 /// Decrypts an EncryptedPrivateKeyInfo. Returns the private key as PKCS#8.
-pub fn private_key(bytes: &[u8], password: &str) -> Result<Vec<u8>, String> {
+pub fn private_key(bytes: &[u8], password: &str) -> Result<Vec<u8>, TlsError> {
     let fields = || {
         let mut fields = Der(bytes).enter(SEQUENCE)?;
         Some((fields.enter(SEQUENCE)?, fields.field(OCTET_STRING)?))
@@ -47,7 +48,7 @@ pub fn private_key(bytes: &[u8], password: &str) -> Result<Vec<u8>, String> {
 }
 
 /// Decrypts `content`. `algorithm` includes its parameters.
-pub fn decrypt(algorithm: Der<'_>, content: &[u8], password: &str) -> Result<Vec<u8>, String> {
+pub fn decrypt(algorithm: Der<'_>, content: &[u8], password: &str) -> Result<Vec<u8>, TlsError> {
     let Decryption { cipher, key, start } = prepare(algorithm, password)?;
     let plain = match cipher {
         Cipher::Aes128 => unlock::<Aes128>(&key, &start, content),
@@ -56,7 +57,7 @@ pub fn decrypt(algorithm: Der<'_>, content: &[u8], password: &str) -> Result<Vec
         Cipher::TripleDes => unlock::<TdesEde3>(&key, &start, content),
         Cipher::Rc2 => unlock::<Rc2>(&key, &start, content),
     };
-    plain.ok_or_else(|| "the password does not fit".to_owned())
+    plain.ok_or_else(|| "the password does not fit".into())
 }
 
 /// Decrypts in CBC mode. Returns `None` if the padding is invalid, which is how a wrong password usually shows.
@@ -76,7 +77,7 @@ struct Decryption {
 }
 
 /// Returns the cipher, its key and its initialization vector.
-fn prepare(mut algorithm: Der<'_>, password: &str) -> Result<Decryption, String> {
+fn prepare(mut algorithm: Der<'_>, password: &str) -> Result<Decryption, TlsError> {
     // The object id of PBES2, and the prefix of the ids of PKCS#12's own schemes.
     const WITH_PARAMETERS: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 5, 13];
     const OF_PKCS12: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 12, 1];
@@ -92,7 +93,7 @@ fn prepare(mut algorithm: Der<'_>, password: &str) -> Result<Decryption, String>
         Some([3]) => (Cipher::TripleDes, 24),
         Some([5]) => (Cipher::Rc2, 16),
         Some([6]) => (Cipher::Rc2, 5),
-        _ => return Err(unsupported()),
+        _ => return Err(unsupported().into()),
     };
     let salt = parameters.field(OCTET_STRING).ok_or_else(unreadable)?;
     let rounds = parameters.number().ok_or_else(unreadable)?;
@@ -103,7 +104,7 @@ fn prepare(mut algorithm: Der<'_>, password: &str) -> Result<Decryption, String>
 }
 
 /// Reads the parameters of PBES2 (PKCS#5): a key derivation function and a cipher.
-fn by_parameters(mut parameters: Der<'_>, password: &str) -> Result<Decryption, String> {
+fn by_parameters(mut parameters: Der<'_>, password: &str) -> Result<Decryption, TlsError> {
     const DERIVED: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 5, 12];
     const TRIPLE_DES: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 3, 7];
     const AES: &[u8] = &[0x60, 0x86, 0x48, 1, 0x65, 3, 4, 1];
@@ -125,7 +126,7 @@ fn by_parameters(mut parameters: Der<'_>, password: &str) -> Result<Decryption, 
         (_, Some([2])) => (Cipher::Aes128, 16),
         (_, Some([22])) => (Cipher::Aes192, 24),
         (_, Some([42])) => (Cipher::Aes256, 32),
-        _ => return Err(unsupported()),
+        _ => return Err(unsupported().into()),
     };
     let salt = derivation
         .field(OCTET_STRING)
@@ -140,7 +141,7 @@ fn by_parameters(mut parameters: Der<'_>, password: &str) -> Result<Decryption, 
         Some(9) => pbkdf2::PBKDF2_HMAC_SHA256,
         Some(10) => pbkdf2::PBKDF2_HMAC_SHA384,
         Some(11) => pbkdf2::PBKDF2_HMAC_SHA512,
-        _ => return Err(unsupported()),
+        _ => return Err(unsupported().into()),
     };
     let (mut key, rounds) = (vec![0; length], NonZeroU32::new(rounds).ok_or_else(unsupported)?);
     pbkdf2::derive(hash, rounds, salt, password.as_bytes(), &mut key);

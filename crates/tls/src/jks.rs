@@ -3,6 +3,7 @@
 //! A file has a magic number, a version, the number of entries, the entries, and a SHA-1 checksum that includes the
 //! password. An entry is either a private key with its certificate chain (type 1) or a trusted certificate (type 2).
 
+use crate::TlsError;
 use crate::der::{Der, OCTET_STRING, SEQUENCE};
 use crate::store::{Entries, KeyEntry};
 use ring::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY};
@@ -15,16 +16,16 @@ const SUM: usize = 20;
 
 /// Reads all entries, and decrypts the private keys with `key_password`. Without `password`, the checksum is not
 /// verified.
-pub fn read(file: &[u8], password: Option<&str>, key_password: &str) -> Result<Entries, String> {
+pub fn read(file: &[u8], password: Option<&str>, key_password: &str) -> Result<Entries, TlsError> {
     let (content, sum) = file.split_last_chunk::<SUM>().ok_or(UNREADABLE)?;
     // The format prescribes this phrase as part of the checksum.
     if password.is_some_and(|password| hash(password, &[b"Mighty Aphrodite", content]) != *sum) {
-        return Err("the password does not fit".to_owned());
+        return Err("the password does not fit".into());
     }
     let mut fields = Fields(content);
     let head = (fields.number(), fields.number(), fields.number());
     let (_, Some(version @ 1..=2), Some(count)) = head else {
-        return Err(UNREADABLE.to_owned());
+        return Err(UNREADABLE.into());
     };
     let (mut entries, with_kind) = (Entries::default(), version == 2);
     for _ in 0..count {
@@ -43,7 +44,7 @@ pub fn read(file: &[u8], password: Option<&str>, key_password: &str) -> Result<E
                 });
             }
             2 => entries.trusted.push(fields.certificate(with_kind).ok_or(UNREADABLE)?),
-            _ => return Err(UNREADABLE.to_owned()),
+            _ => return Err(UNREADABLE.into()),
         }
     }
     Ok(entries)
@@ -87,7 +88,7 @@ impl<'a> Fields<'a> {
 
 /// Decrypts a key. It is XORed with a chain of hashes: each is the hash of the password and the previous one, starting
 /// with a salt.
-fn unlock(entry: &[u8], password: &str) -> Result<Vec<u8>, String> {
+fn unlock(entry: &[u8], password: &str) -> Result<Vec<u8>, TlsError> {
     let covered = || {
         let mut fields = Der(entry).enter(SEQUENCE)?;
         fields.field(SEQUENCE)?;
@@ -104,7 +105,7 @@ fn unlock(entry: &[u8], password: &str) -> Result<Vec<u8>, String> {
     if hash(password, &[&plain]) == *sum {
         Ok(plain)
     } else {
-        Err("the password of the key does not fit".to_owned())
+        Err("the password of the key does not fit".into())
     }
 }
 

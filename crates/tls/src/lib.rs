@@ -35,3 +35,20 @@ pub use store::{private_key, trusted, trusted_by_system};
 pub use stores::{ListenerAccess, ListenerTls, Stores};
 pub use stream::Stream;
 pub use suites::provider;
+
+/// Why a key store or a setting `ssl.*` cannot be used.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct TlsError(String);
+
+impl From<String> for TlsError {
+    fn from(reason: String) -> TlsError {
+        TlsError(reason)
+    }
+}
+
+impl From<&str> for TlsError {
+    fn from(reason: &str) -> TlsError {
+        TlsError(reason.to_owned())
+    }
+}

@@ -3,6 +3,7 @@
 //! A rule is either `DEFAULT`, which keeps the name, or `RULE:pattern/replacement/`, optionally followed by `L` or
 //! `U` for lower or upper case. The first rule whose pattern matches the whole name is used.
 
+use crate::TlsError;
 use ottla_text::java_regex;
 use ottla_text::java_regex::Replacement;
 use regex::Regex;
@@ -41,7 +42,7 @@ impl PartialEq for Rules {
 
 impl Rules {
     /// Parses a comma-separated list of rules. Commas within a pattern or replacement do not separate rules.
-    pub fn parse(text: &str) -> Result<Rules, String> {
+    pub fn parse(text: &str) -> Result<Rules, TlsError> {
         let (mut rules, mut rest) = (Vec::new(), text.trim());
         while !rest.is_empty() {
             let rule = match fields(rest) {
@@ -67,7 +68,7 @@ impl Rules {
             let (left, after) = rest.split_once(',').unwrap_or((rest, ""));
             // Ignore an empty rule.
             if !left.trim().is_empty() {
-                return Err(format!("Invalid rule: unmatched substring: `{}`", left.trim()));
+                return Err(format!("Invalid rule: unmatched substring: `{}`", left.trim()).into());
             }
             rules.extend(rule);
             rest = after.trim_start();
@@ -114,7 +115,7 @@ fn up_to_slash(text: &str) -> Option<(&str, &str)> {
 }
 
 impl Rule {
-    fn replace(pattern: &str, replacement: &str, case: Case) -> Result<Rule, String> {
+    fn replace(pattern: &str, replacement: &str, case: Case) -> Result<Rule, TlsError> {
         let invalid = |reason| format!("Invalid rule: {reason}");
         Ok(Rule::Replace {
             replacement: Replacement::new(pattern, replacement).map_err(invalid)?,
@@ -205,7 +206,7 @@ mod tests {
             ("RULE://a/,DEFAULT", "a/"),
             ("RULE:a/$1/ L", "L"),
         ] {
-            let refused = Rules::parse(rules).err().unwrap_or_default();
+            let refused = Rules::parse(rules).err().expect(rules).to_string();
             assert!(refused.starts_with("Invalid rule: "), "{rules}: {refused}");
             assert!(
                 refused.ends_with(&format!("`{rest}`")) || rules.contains('$'),

@@ -1,9 +1,10 @@
 //! Reads PEM, the text format of certificates and keys. In a properties file, all lines may have been joined into one.
 
+use crate::TlsError;
 use ottla_text::from_base64;
 
 /// Returns the name and content of each section between `BEGIN` and `END`. Other text is ignored.
-pub fn sections(text: &str) -> Result<Vec<(&str, Vec<u8>)>, String> {
+pub fn sections(text: &str) -> Result<Vec<(&str, Vec<u8>)>, TlsError> {
     let (mut found, mut rest) = (Vec::new(), text);
     while let Some((_, after)) = rest.split_once("-----BEGIN ") {
         let unended = || "a section of PEM has no end".to_owned();

@@ -5,9 +5,9 @@
 
 use crate::certificate::Certificate;
 use crate::der::{Der, OBJECT_ID, OCTET_STRING, SEQUENCE, SET};
-use crate::encrypted;
 use crate::encrypted::Use;
 use crate::store::{Entries, KeyEntry};
+use crate::{TlsError, encrypted};
 use ring::{digest, hmac};
 
 /// Tag of explicitly tagged content. The number of the field is added to it.
@@ -36,7 +36,7 @@ struct Bag {
 }
 
 /// Reads all keys and certificates. `password` protects the file and its parts, and `key_password` the private keys.
-pub fn read(file: &[u8], password: &str, key_password: &str) -> Result<Entries, String> {
+pub fn read(file: &[u8], password: &str, key_password: &str) -> Result<Entries, TlsError> {
     let parts = || {
         let mut file = Der(file).enter(SEQUENCE)?;
         file.number()?;
@@ -68,7 +68,7 @@ fn data(mut info: Der<'_>) -> Option<&[u8]> {
 }
 
 /// The bags of one part, decrypted if necessary.
-fn contents(info: Der<'_>, password: &str) -> Result<Vec<u8>, String> {
+fn contents(info: Der<'_>, password: &str) -> Result<Vec<u8>, TlsError> {
     if let Some(plain) = data(info) {
         return Ok(plain.to_vec());
     }
@@ -90,7 +90,7 @@ fn contents(info: Der<'_>, password: &str) -> Result<Vec<u8>, String> {
 }
 
 /// Checks the password and the integrity of the file.
-fn check(safe: &[u8], mut integrity: Der<'_>, password: &str) -> Result<(), String> {
+fn check(safe: &[u8], mut integrity: Der<'_>, password: &str) -> Result<(), TlsError> {
     let fields = || {
         let mut sum = integrity.enter(SEQUENCE)?;
         let algorithm = sum.enter(SEQUENCE)?.field(OBJECT_ID)?;
@@ -104,7 +104,7 @@ fn check(safe: &[u8], mut integrity: Der<'_>, password: &str) -> Result<(), Stri
         [0x60, 0x86, 0x48, 1, 0x65, 3, 4, 2, 1] => (&digest::SHA256, hmac::HMAC_SHA256),
         [0x60, 0x86, 0x48, 1, 0x65, 3, 4, 2, 2] => (&digest::SHA384, hmac::HMAC_SHA384),
         [0x60, 0x86, 0x48, 1, 0x65, 3, 4, 2, 3] => (&digest::SHA512, hmac::HMAC_SHA512),
-        _ => return Err("its check sum is made by a method that is not supported".to_owned()),
+        _ => return Err("its check sum is made by a method that is not supported".into()),
     };
     let key = encrypted::derive(
         hash,
@@ -113,11 +113,11 @@ fn check(safe: &[u8], mut integrity: Der<'_>, password: &str) -> Result<(), Stri
         encrypted::KeyDerivation { salt, rounds },
         hash.output_len(),
     );
-    hmac::verify(&hmac::Key::new(by, &key), safe, sum).map_err(|_| "the password does not fit".to_owned())
+    hmac::verify(&hmac::Key::new(by, &key), safe, sum).map_err(|_| "the password does not fit".into())
 }
 
 impl Bags {
-    fn add(&mut self, mut bag: Der<'_>, key_password: &str) -> Result<(), String> {
+    fn add(&mut self, mut bag: Der<'_>, key_password: &str) -> Result<(), TlsError> {
         let fields = || {
             let kind = bag.field(OBJECT_ID)?.strip_prefix(BAG)?;
             Some((kind, bag.field(WITHIN)?, bag.enter(SET)))

@@ -7,7 +7,7 @@ use crate::settings::{ClientAuth, TlsSettings};
 use crate::stream::{Session, Stream, Wire};
 use crate::suites::Ticketer;
 use crate::trust::Trust;
-use crate::{failure, store, stream, suites};
+use crate::{TlsError, failure, store, stream, suites};
 use ottla_system::{TcpStream, kernel_tls};
 use rustls::client::{ResolvesClientCert, Resumption};
 use rustls::crypto::CryptoProvider;
@@ -42,7 +42,7 @@ pub struct Secured {
 
 impl Secured {
     /// Reads the stores. An error contains the configuration key, but never a password or a private key.
-    pub fn new(settings: TlsSettings) -> Result<Secured, String> {
+    pub fn new(settings: TlsSettings) -> Result<Secured, TlsError> {
         let changed = [settings.keystore.changed(), settings.truststore.changed()];
         let (provider, versions) = suites::allowed(&settings.protocols, &settings.suites)?;
         let provider = Arc::new(provider);
@@ -53,9 +53,9 @@ impl Secured {
             let key = provider
                 .key_provider
                 .load_private_key(key)
-                .map_err(|error| error.to_string());
+                .map_err(|error| TlsError(error.to_string()));
             let certified = key.and_then(|key| certify(key, chain));
-            certified.map_err(|reason| format!("{}: {reason}", settings.names_key()))
+            certified.map_err(|reason| TlsError(format!("{}: {reason}", settings.names_key())))
         });
         let identity = identity.transpose()?;
         let (identity, shown) = identity.unzip();
@@ -77,7 +77,7 @@ impl Secured {
                 Some(certified) => builder.with_client_cert_resolver(certified.clone()),
                 None => builder.with_no_client_auth(),
             };
-            Ok::<_, String>(Arc::new(client))
+            Ok::<_, TlsError>(Arc::new(client))
         };
         let server_by = |certified: &Arc<SingleCertAndKey>, provider: &Arc<CryptoProvider>| {
             let builder = ServerConfig::builder_with_provider(provider.clone()).with_protocol_versions(&versions);
@@ -90,10 +90,10 @@ impl Secured {
             server.ticketer = Ticketer::new().map_err(unusable)?;
             // kTLS needs the session's keys.
             server.enable_secret_extraction = true;
-            Ok::<_, String>(Arc::new(server))
+            Ok::<_, TlsError>(Arc::new(server))
         };
         let quick = Arc::new(suites::quick(&provider));
-        let server = |certified| Ok::<_, String>([server_by(certified, &quick)?, server_by(certified, &provider)?]);
+        let server = |certified| Ok::<_, TlsError>([server_by(certified, &quick)?, server_by(certified, &provider)?]);
         Ok(Secured {
             changed,
             trusts_by_store,
@@ -144,8 +144,8 @@ impl Secured {
     }
 
     /// Whether these stores may replace the old ones at run time. The reasons for a refusal are the same as in Kafka.
-    pub(crate) fn may_follow(&self, old: &Secured) -> Result<(), String> {
-        let refuse = |reason: &str| Err(reason.to_owned());
+    pub(crate) fn may_follow(&self, old: &Secured) -> Result<(), TlsError> {
+        let refuse = |reason: &str| Err(TlsError(reason.to_owned()));
         let (before, now) = match (&old.shown, &self.shown) {
             (None, Some(_)) => {
                 return refuse("Cannot add SSL keystore to an existing listener for which no keystore was configured.");
@@ -162,9 +162,9 @@ impl Secured {
             let names = (before.subject(), now.subject());
             if !self.settings.allows_other_names && !names.0.eq_ignore_ascii_case(&names.1) {
                 let (existing, new) = names;
-                return Err(format!(
-                    "Keystore DistinguishedName does not match: existing={existing}, new={new}"
-                ));
+                return Err(
+                    format!("Keystore DistinguishedName does not match: existing={existing}, new={new}").into(),
+                );
             }
             let kept = before.alternatives.iter().all(|name| now.alternatives.contains(name));
             if !self.settings.allows_other_alternatives && !kept {
@@ -182,7 +182,7 @@ impl Secured {
 
     /// Checks with a handshake in memory whether a node with these stores would accept a client with the `other`
     /// stores.
-    pub fn lets_in(&self, other: &Secured) -> Result<(), String> {
+    pub fn lets_in(&self, other: &Secured) -> Result<(), TlsError> {
         let Some([server, _]) = &self.server else { return Ok(()) };
         let name = ServerName::try_from("localhost").map_err(|error| error.to_string())?;
         let talk = || {
@@ -200,7 +200,7 @@ impl Secured {
             }
             Ok(())
         };
-        talk().map_err(|error: rustls::Error| failure::text(&error))
+        talk().map_err(|error: rustls::Error| TlsError(failure::text(&error)))
     }
 
     /// Accepts a connection. Also returns the client's certificate. The caller sets a time limit.
@@ -260,14 +260,14 @@ impl ResolvesClientCert for Nobody {
 fn certify(
     key: Arc<dyn SigningKey>,
     chain: Vec<CertificateDer<'static>>,
-) -> Result<(Arc<SingleCertAndKey>, CertificateDer<'static>), String> {
+) -> Result<(Arc<SingleCertAndKey>, CertificateDer<'static>), TlsError> {
     let shown = chain.first().cloned().ok_or("there is no certificate")?;
     let read = Certificate::read(&shown).ok_or("the certificate cannot be read")?;
     if key
         .public_key()
         .is_some_and(|public| public.as_ref() != read.public_key)
     {
-        return Err("the private key does not belong to the certificate".to_owned());
+        return Err("the private key does not belong to the certificate".into());
     }
     let certified = SingleCertAndKey::from(CertifiedKey::new(chain, key));
     Ok((Arc::new(certified), shown))

@@ -1,7 +1,7 @@
 //! Reads private keys and trusted certificates from the files or texts in `ssl.keystore.*` and `ssl.truststore.*`.
 
 use crate::settings::{Store, TlsSettings};
-use crate::{encrypted, jks, pem, pkcs12};
+use crate::{TlsError, encrypted, jks, pem, pkcs12};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use std::fs;
 
@@ -26,10 +26,10 @@ pub type Identity = (PrivateKeyDer<'static>, Vec<CertificateDer<'static>>);
 
 /// Private key and certificate of a node; `None` if nothing is set, because a client may not need them. An error names
 /// the configuration key.
-pub fn identity(settings: &TlsSettings) -> Result<Option<Identity>, String> {
+pub fn identity(settings: &TlsSettings) -> Result<Option<Identity>, TlsError> {
     check_identity(settings)?;
     let store = &settings.keystore;
-    let of_store = |reason: String| match &store.location {
+    let of_store = |reason| match &store.location {
         Some(location) => format!("ssl.keystore.location: {location}: {reason}"),
         None => format!("ssl.keystore.key: {reason}"),
     };
@@ -42,7 +42,7 @@ pub fn identity(settings: &TlsSettings) -> Result<Option<Identity>, String> {
         }
         (_, _, Some(location)) => {
             let stored = stored_identity(store, location, settings.key_password.as_deref());
-            return stored.map(Some).map_err(of_store);
+            return Ok(Some(stored.map_err(of_store)?));
         }
     };
     let key = private_key(&key, settings.key_password.as_deref()).map_err(of_store)?;
@@ -54,7 +54,7 @@ pub fn identity(settings: &TlsSettings) -> Result<Option<Identity>, String> {
 }
 
 /// Refuses keystore settings that contradict each other, with Kafka's messages.
-fn check_identity(settings: &TlsSettings) -> Result<(), String> {
+fn check_identity(settings: &TlsSettings) -> Result<(), TlsError> {
     let store = &settings.keystore;
     let (location, password) = (store.location.is_some(), store.password.is_some());
     let is_pem = store.kind == "PEM";
@@ -89,11 +89,11 @@ fn check_identity(settings: &TlsSettings) -> Result<(), String> {
         ),
         _ => return Ok(()),
     };
-    Err(format!("{key}: {reason}"))
+    Err(format!("{key}: {reason}").into())
 }
 
 /// The first key in a JKS or PKCS12 file that has a certificate. Further keys are ignored.
-fn stored_identity(store: &Store, location: &str, key_password: Option<&str>) -> Result<Identity, String> {
+fn stored_identity(store: &Store, location: &str, key_password: Option<&str>) -> Result<Identity, TlsError> {
     let password = store.password.as_deref();
     let key_password = key_password.or(password).unwrap_or("");
     let entries = read(&store.kind, location, password, key_password)?;
@@ -105,15 +105,15 @@ fn stored_identity(store: &Store, location: &str, key_password: Option<&str>) ->
 
 /// The certificates of the trust store; `None` if none is configured. The certificates of private keys in it are
 /// trusted, too.
-pub fn trusted(settings: &TlsSettings) -> Result<Option<Vec<CertificateDer<'static>>>, String> {
+pub fn trusted(settings: &TlsSettings) -> Result<Option<Vec<CertificateDer<'static>>>, TlsError> {
     let Store {
         kind,
         location,
         password,
     } = &settings.truststore;
     let is_pem = kind == "PEM";
-    let refuse = |key: &str, reason: &str| Err(format!("{key}: {reason}"));
-    let of_file = |reason: String| {
+    let refuse = |key: &str, reason: &str| Err(format!("{key}: {reason}").into());
+    let of_file = |reason| {
         format!(
             "ssl.truststore.location: {}: {reason}",
             location.as_deref().unwrap_or("")
@@ -156,7 +156,7 @@ pub fn trusted(settings: &TlsSettings) -> Result<Option<Vec<CertificateDer<'stat
         }
     };
     if found.is_empty() {
-        Err(of_file("it has no trusted certificates".to_owned()))
+        Err(of_file("it has no trusted certificates".into()).into())
     } else {
         Ok(Some(found.into_iter().map(CertificateDer::from).collect()))
     }
@@ -180,16 +180,14 @@ pub fn trusted_by_system() -> Vec<CertificateDer<'static>> {
         .collect()
 }
 
-fn text(location: &str) -> Result<String, String> {
-    fs::read_to_string(location).map_err(|error| error.to_string())
+fn text(location: &str) -> Result<String, TlsError> {
+    fs::read_to_string(location).map_err(|error| TlsError(error.to_string()))
 }
 
 /// Reads a JKS or PKCS12 file. Like Java, it accepts both formats under either name.
-fn read(kind: &str, location: &str, password: Option<&str>, key_password: &str) -> Result<Entries, String> {
+fn read(kind: &str, location: &str, password: Option<&str>, key_password: &str) -> Result<Entries, TlsError> {
     if !["JKS", "PKCS12"].contains(&kind) {
-        return Err(format!(
-            "its type {kind} is not supported, only PEM, PKCS12 and JKS are"
-        ));
+        return Err(format!("its type {kind} is not supported, only PEM, PKCS12 and JKS are").into());
     }
     let file = fs::read(location).map_err(|error| error.to_string())?;
     if file.starts_with(&jks::MAGIC) {
@@ -199,25 +197,25 @@ fn read(kind: &str, location: &str, password: Option<&str>, key_password: &str) 
     }
 }
 
-fn certificates(text: &str) -> Result<Vec<Vec<u8>>, String> {
+fn certificates(text: &str) -> Result<Vec<Vec<u8>>, TlsError> {
     let sections = pem::sections(text)?.into_iter();
     let found = sections
         .filter(|(name, _)| name.ends_with("CERTIFICATE"))
         .map(|(_, bytes)| bytes);
     let found: Vec<Vec<u8>> = found.collect();
     if found.is_empty() {
-        Err("At least one certificate expected, but none found".to_owned())
+        Err("At least one certificate expected, but none found".into())
     } else {
         Ok(found)
     }
 }
 
 /// Reads the only private key in a PEM text.
-pub fn private_key(text: &str, password: Option<&str>) -> Result<PrivateKeyDer<'static>, String> {
+pub fn private_key(text: &str, password: Option<&str>) -> Result<PrivateKeyDer<'static>, TlsError> {
     let mut keys = pem::sections(text)?;
     keys.retain(|(name, _)| name.ends_with("PRIVATE KEY"));
     if keys.len() > 1 {
-        return Err(format!("Expected one private key, but found {}", keys.len()));
+        return Err(format!("Expected one private key, but found {}", keys.len()).into());
     }
     let (name, bytes) = keys.pop().ok_or("Private key not provided")?;
     Ok(match name {
@@ -382,7 +380,9 @@ mod tests {
                 "ssl.keystore.location",
             ),
         ] {
-            let refused = Secured::new(settings(keystore, nothing(), key_password)).unwrap_err();
+            let refused = Secured::new(settings(keystore, nothing(), key_password))
+                .unwrap_err()
+                .to_string();
             assert!(refused.starts_with(&format!("{named}: ")), "{refused}");
             assert!(!refused.contains("-secret"), "{refused}");
         }

@@ -1,5 +1,6 @@
 //! The current key stores and trust stores of a node's listeners. All versions of the node's configuration share them.
 
+use crate::TlsError;
 use crate::secured::{Secured, Security};
 use crate::settings::TlsSettings;
 use arc_swap::ArcSwap;
@@ -50,7 +51,7 @@ impl Stores {
     }
 
     /// Checks whether all these settings could be applied now.
-    pub fn check(&self, wanted: Vec<ListenerTls>) -> Result<(), String> {
+    pub fn check(&self, wanted: Vec<ListenerTls>) -> Result<(), TlsError> {
         wanted
             .into_iter()
             .try_for_each(|wanted| self.next(wanted, true).map(drop))
@@ -82,14 +83,14 @@ impl Stores {
     ///
     /// On the inter-broker listener, old and new stores must accept each other, because brokers do not all change at
     /// the same time.
-    fn next(&self, wanted: ListenerTls, serves: bool) -> Result<Arc<Secured>, String> {
+    fn next(&self, wanted: ListenerTls, serves: bool) -> Result<Arc<Secured>, TlsError> {
         let held = self.of(&wanted.listener);
         if let Some(held) = held.as_ref().filter(|held| held.is_current(&wanted.settings)) {
             return Ok(held.clone());
         }
         let next = Secured::new(wanted.settings)?;
         if wanted.opened && !next.serves() {
-            return Err("ssl.keystore.location: a listener that speaks TLS needs a key".to_owned());
+            return Err("ssl.keystore.location: a listener that speaks TLS needs a key".into());
         }
         // Before clients are served there is nothing to stay compatible with, so the new stores are compared with
         // themselves.

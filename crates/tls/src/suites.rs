@@ -1,5 +1,6 @@
 //! TLS versions and cipher suites, with the names that Java uses.
 
+use crate::TlsError;
 use rustls::crypto::CryptoProvider;
 #[cfg(feature = "aws-lc")]
 use rustls::crypto::aws_lc_rs as library;
@@ -65,11 +66,11 @@ pub fn quick(provider: &CryptoProvider) -> CryptoProvider {
 pub fn allowed(
     protocols: &[String],
     suites: &[String],
-) -> Result<(CryptoProvider, Vec<&'static SupportedProtocolVersion>), String> {
+) -> Result<(CryptoProvider, Vec<&'static SupportedProtocolVersion>), TlsError> {
     let mut provider = provider();
     if !suites.is_empty() {
         if let Some(unknown) = suites.iter().find(|name| !is_known(name, &provider)) {
-            return Err(format!("ssl.cipher.suites: Unsupported CipherSuite: {unknown}"));
+            return Err(format!("ssl.cipher.suites: Unsupported CipherSuite: {unknown}").into());
         }
         let all = std::mem::take(&mut provider.cipher_suites);
         // Keep the configured order, which is the order of preference.
@@ -87,7 +88,7 @@ pub fn allowed(
             "TLSv1.2" => versions.push(&TLS12),
             "TLSv1.3" => versions.push(&TLS13),
             old if OLD_VERSIONS.contains(&old) => {}
-            unknown => return Err(format!("ssl.enabled.protocols: Unsupported protocol: {unknown}")),
+            unknown => return Err(format!("ssl.enabled.protocols: Unsupported protocol: {unknown}").into()),
         }
     }
     if protocols.is_empty() {
@@ -99,7 +100,7 @@ pub fn allowed(
         suites.any(|suite| suite.version().version == version.version)
     });
     if versions.is_empty() {
-        Err("ssl.enabled.protocols: neither TLSv1.2 nor TLSv1.3 is allowed, with a cipher suite for it".to_owned())
+        Err("ssl.enabled.protocols: neither TLSv1.2 nor TLSv1.3 is allowed, with a cipher suite for it".into())
     } else {
         Ok((provider, versions))
     }
@@ -154,7 +155,7 @@ mod tests {
             };
             let allowed = allowed(&list(protocols), &list(suites));
             let allowed = allowed.map(|(provider, versions)| (provider.cipher_suites.len(), versions.len()));
-            let allowed = allowed.map_err(|refused| refused.split(':').next().unwrap_or("").to_owned());
+            let allowed = allowed.map_err(|refused| refused.0.split(':').next().unwrap_or("").to_owned());
             assert_eq!(allowed, expected.map_err(str::to_owned), "{protocols} {suites}");
         }
     }

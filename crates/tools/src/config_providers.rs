@@ -4,14 +4,14 @@
 //! replaces such references, but does no I/O; the providers here read the values for it.
 
 use ottla_config::providers::{Provider, ProviderKind};
-use ottla_config::{Properties, properties};
+use ottla_config::{ConfigError, Properties, properties};
 use ottla_system::complain;
 use ottla_text::java_regex;
 use regex::Regex;
 use std::path::{Component, Path, PathBuf};
 
 /// Creates a provider. `parameters` are its own settings, such as `allowed.paths`.
-pub fn open(kind: ProviderKind, parameters: &Properties) -> Result<Box<dyn Provider>, String> {
+pub fn open(kind: ProviderKind, parameters: &Properties) -> Result<Box<dyn Provider>, ConfigError> {
     Ok(match kind {
         ProviderKind::File => Box::new(Files(Allowed::by(parameters)?)),
         ProviderKind::Directory => Box::new(Directories(Allowed::by(parameters)?)),
@@ -24,16 +24,16 @@ struct Allowed(Option<Vec<PathBuf>>);
 
 impl Allowed {
     /// Reads `allowed.paths`. Each path must be absolute and must exist.
-    fn by(parameters: &Properties) -> Result<Allowed, String> {
+    fn by(parameters: &Properties) -> Result<Allowed, ConfigError> {
         let Some(paths) = parameters.get("allowed.paths").filter(|paths| !paths.is_empty()) else {
             return Ok(Allowed(None));
         };
         let mut allowed = Vec::new();
         for path in paths.split(',').map(|path| normal(Path::new(path))) {
             if !path.is_absolute() {
-                return Err(format!("Path {} is not absolute", path.display()));
+                return Err(ConfigError::Invalid(format!("Path {} is not absolute", path.display())));
             } else if !path.exists() {
-                return Err(format!("Path {} does not exist", path.display()));
+                return Err(ConfigError::Invalid(format!("Path {} does not exist", path.display())));
             } else {
                 allowed.push(path)
             }
@@ -78,13 +78,13 @@ fn normal(path: &Path) -> PathBuf {
 struct Files(Allowed);
 
 impl Provider for Files {
-    fn value(&self, path: &str, key: &str) -> Result<Option<String>, String> {
+    fn value(&self, path: &str, key: &str) -> Result<Option<String>, ConfigError> {
         let Some(file) = self.0.path(path) else {
             return Ok(None);
         };
         let text = std::fs::read_to_string(file).ok();
         let read = text.and_then(|text| properties::parse(&text).ok());
-        let read = read.ok_or_else(|| format!("Could not read properties from file {path}"))?;
+        let read = read.ok_or_else(|| ConfigError::Invalid(format!("Could not read properties from file {path}")))?;
         Ok(read.get(key).cloned())
     }
 }
@@ -93,14 +93,14 @@ impl Provider for Files {
 struct Directories(Allowed);
 
 impl Provider for Directories {
-    fn value(&self, path: &str, key: &str) -> Result<Option<String>, String> {
+    fn value(&self, path: &str, key: &str) -> Result<Option<String>, ConfigError> {
         // The key must be a plain file name. With `/` or `..` it could reach files outside the directory.
         let is_name = Path::new(key).file_name().is_some_and(|name| name == key);
         let file = self.0.path(path).map(|directory| directory.join(key));
         match file.filter(|file| is_name && file.is_file()) {
-            Some(file) => std::fs::read_to_string(&file)
-                .map(Some)
-                .map_err(|_| format!("Could not read file {} for property {key}", file.display())),
+            Some(file) => std::fs::read_to_string(&file).map(Some).map_err(|_| {
+                ConfigError::Invalid(format!("Could not read file {} for property {key}", file.display()))
+            }),
             None => Ok(None),
         }
     }
@@ -113,10 +113,11 @@ struct Environment {
 }
 
 impl Environment {
-    fn by(parameters: &Properties) -> Result<Environment, String> {
+    fn by(parameters: &Properties) -> Result<Environment, ConfigError> {
         let pattern = parameters.get("allowlist.pattern");
         let allowed = pattern.map(|pattern| {
-            java_regex::whole(pattern).map_err(|_| format!("allowlist.pattern is no regular expression: {pattern}"))
+            java_regex::whole(pattern)
+                .map_err(|_| ConfigError::Invalid(format!("allowlist.pattern is no regular expression: {pattern}")))
         });
         Ok(Environment {
             allowed: allowed.transpose()?,
@@ -125,11 +126,11 @@ impl Environment {
 }
 
 impl Provider for Environment {
-    fn value(&self, path: &str, key: &str) -> Result<Option<String>, String> {
+    fn value(&self, path: &str, key: &str) -> Result<Option<String>, ConfigError> {
         if !path.is_empty() {
-            return Err(format!(
+            return Err(ConfigError::Invalid(format!(
                 "Path is not supported for EnvVarConfigProvider, invalid value '{path}'"
-            ));
+            )));
         }
         let is_allowed = self.allowed.as_ref().is_none_or(|allowed| allowed.is_match(key));
         // No variable can have such a name, and some platforms refuse to look it up.

@@ -43,7 +43,7 @@ pub async fn run(words: Vec<String>) -> Result<(), ToolExit> {
         ToolExit::with(1)
     };
     let servers = options.text("bootstrap-server")?.unwrap_or_default();
-    let settings = ConsumerSettings::for_share_group(servers, &given).map_err(unknown)?;
+    let settings = ConsumerSettings::for_share_group(servers, &given).map_err(|error| unknown(error.to_string()))?;
     let consumer = ShareConsumer::new(settings, topic).map_err(|failure| unknown(failure.to_string()))?;
     let mut source = Acknowledging { consumer, outcome };
     let signal = printing.run(&mut source).await;

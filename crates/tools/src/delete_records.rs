@@ -14,9 +14,9 @@ use ottla_messages::delete_records_request::{DeleteRecordsPartition, DeleteRecor
 use ottla_messages::delete_records_response::DeleteRecordsResponse;
 use ottla_system::Instant;
 use ottla_text::json::Json;
-use ottla_types::ErrorCode;
-use ottla_types::NodeId;
+use ottla_types::{ErrorCode, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
+use std::error::Error;
 use tokio::time::sleep;
 
 const PURPOSE: &str = "This tool helps to delete records of the given partitions down to the specified offset.";
@@ -51,11 +51,11 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
 
 /// Parses a file like `{"partitions": [{"topic": "t", "partition": 0, "offset": 5}], "version": 1}`. A partition may
 /// occur only once.
-fn read(text: &str) -> Result<Offsets, String> {
+fn read(text: &str) -> Result<Offsets, Box<dyn Error>> {
     let json = Json::parse(text).ok_or("The input string is not a valid JSON")?;
     let version = json.find("version")?.map_or(Ok(1), Json::as_int)?;
     if version != 1 {
-        return Err(format!("Not supported version field value {version}"));
+        return Err(format!("Not supported version field value {version}").into());
     }
     let mut offsets = Offsets::new();
     let mut twice: Vec<TopicPartition> = Vec::new();
@@ -75,7 +75,8 @@ fn read(text: &str) -> Result<Offsets, String> {
         Err(format!(
             "Offset json file contains duplicate topic partitions: {}",
             twice.join(",")
-        ))
+        )
+        .into())
     }
 }
 

@@ -19,11 +19,11 @@ pub struct ToolExit {
 
 impl ToolExit {
     /// Prints an error to standard error. The exit code is 1.
-    pub fn failed(error: impl Into<String>) -> ToolExit {
+    pub fn failed(error: impl ToString) -> ToolExit {
         ToolExit {
             code: 1,
             output: None,
-            error: Some(error.into()),
+            error: Some(error.to_string()),
         }
     }
 

@@ -12,9 +12,10 @@ use ottla_client::client::failure::Failure;
 use ottla_client::client::partitions::{TopicPartition, by_topic};
 use ottla_messages::elect_leaders_request::{ElectLeadersRequest, TopicPartitions};
 use ottla_messages::elect_leaders_response::ElectLeadersResponse;
-use ottla_text::json::Json;
+use ottla_text::json::{Json, JsonError};
 use ottla_types::ErrorCode;
 use std::collections::BTreeSet;
+use std::error::Error;
 use std::time::Duration;
 
 const PURPOSE: &str = "This tool attempts to elect a new leader for a set of topic partitions. The type of elections supported are preferred \
@@ -121,9 +122,9 @@ fn check(options: &Options) -> Result<(), ToolExit> {
 }
 
 /// Parses a file like `{"partitions": [{"topic": "t", "partition": 0}]}`. A partition may occur only once.
-fn read(text: &str) -> Result<BTreeSet<TopicPartition>, String> {
+fn read(text: &str) -> Result<BTreeSet<TopicPartition>, Box<dyn Error>> {
     // Kafka's tool includes the exception of its JSON parser.
-    let mapping = |wrong: String| format!("com.fasterxml.jackson.databind.JsonMappingException: {wrong}");
+    let mapping = |wrong: JsonError| format!("com.fasterxml.jackson.databind.JsonMappingException: {wrong}");
     let json = Json::parse(text).ok_or("Replica election data is empty")?;
     let list = json.find("partitions").map_err(mapping)?;
     let list = list.ok_or("Replica election data is missing \"partitions\" field")?;
@@ -141,11 +142,12 @@ fn read(text: &str) -> Result<BTreeSet<TopicPartition>, String> {
         Err(format!(
             "Replica election data contains duplicate partitions: [{}]",
             listed(&twice)
-        ))
+        )
+        .into())
     }
 }
 
-fn partition(entry: &Json) -> Result<TopicPartition, String> {
+fn partition(entry: &Json) -> Result<TopicPartition, JsonError> {
     let topic = entry.field("topic")?.as_text()?;
     Ok(TopicPartition::new(topic, entry.field("partition")?.as_int()?))
 }

@@ -25,7 +25,7 @@
 mod acls;
 mod broker_api_versions;
 mod cluster;
-pub mod commands;
+mod commands;
 pub mod config_providers;
 mod configs;
 mod console_consumer;
@@ -41,7 +41,7 @@ pub mod doctor;
 mod dump_log;
 mod e2e_latency;
 pub mod exit;
-pub mod feature_levels;
+mod feature_levels;
 mod features;
 mod get_offsets;
 mod group_offsets;
@@ -83,8 +83,8 @@ use crate::progress::complain;
 pub use crate::progress::say;
 use ottla_client::client::settings::ClientSettings;
 use ottla_client::client::{Client, diagnostics};
-use ottla_config::Properties;
 use ottla_config::voters::Address;
+use ottla_config::{ConfigError, Properties};
 use ottla_system as system;
 use std::fmt::Display;
 use std::io;
@@ -256,16 +256,16 @@ fn connect(bootstrap: &Bootstrap<'_>, config: Option<&str>) -> Result<Client, To
     };
     let (Bootstrap::Brokers(servers) | Bootstrap::Controllers(servers)) = bootstrap;
     // Kafka's tools start with this line whatever is wrong. The reason follows after a stack trace.
-    let refused = |reason: String| ToolExit::failed(format!("Failed to create new KafkaAdminClient\n{reason}"));
+    let refused = |reason| ToolExit::failed(format!("Failed to create new KafkaAdminClient\n{reason}"));
     let mut settings = ClientSettings::new(servers, &given, "adminclient-1").map_err(refused)?;
     let is_known = |server: &Address| {
         let port = u16::try_from(server.port).unwrap_or(0);
         (server.host.as_str(), port).to_socket_addrs().is_ok()
     };
     if !settings.bootstrap.iter().any(is_known) {
-        return Err(refused(
+        return Err(refused(ConfigError::Invalid(
             "No resolvable bootstrap urls given in bootstrap.servers".to_owned(),
-        ));
+        )));
     }
     settings.controllers = matches!(bootstrap, Bootstrap::Controllers(_));
     Ok(Client::new(settings))

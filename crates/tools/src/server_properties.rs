@@ -7,8 +7,8 @@ use ottla_system as system;
 use std::path::Path;
 
 /// Resolves the references to config providers, checks the whole configuration and prints its warnings.
-pub fn checked(given: &Properties) -> Result<BrokerConfig, String> {
-    valid(given).map_err(|error| format!("invalid configuration: {error}"))
+pub fn checked(given: &Properties) -> Result<BrokerConfig, ConfigError> {
+    valid(given).map_err(|error| ConfigError::Invalid(format!("invalid configuration: {error}")))
 }
 
 /// Like `checked`, but returns the error as Kafka words it.
@@ -30,8 +30,9 @@ pub fn valid(given: &Properties) -> Result<BrokerConfig, ConfigError> {
 }
 
 /// Reads a properties file. The error is one line for the user.
-pub fn read(file: &Path) -> Result<Properties, String> {
+pub fn read(file: &Path) -> Result<Properties, ConfigError> {
     let name = file.display();
-    let bytes = std::fs::read(file).map_err(|error| format!("cannot read {name}: {error}"))?;
-    properties::parse(&String::from_utf8_lossy(&bytes)).map_err(|error| format!("{name}, {error}"))
+    let bytes = std::fs::read(file).map_err(|error| ConfigError::Invalid(format!("cannot read {name}: {error}")))?;
+    properties::parse(&String::from_utf8_lossy(&bytes))
+        .map_err(|error| ConfigError::Invalid(format!("{name}, {error}")))
 }

@@ -5,8 +5,7 @@
 
 use crate::commands::Arguments;
 use crate::exit::ToolExit;
-use crate::server_properties;
-use crate::{feature_levels, say};
+use crate::{feature_levels, say, server_properties};
 use ottla_config::BrokerConfig;
 use ottla_disk::storage::meta_properties;
 use ottla_disk::storage::meta_properties::MetaProperties;
@@ -72,7 +71,9 @@ fn configuration(arguments: &Arguments) -> Result<BrokerConfig, String> {
     if !Path::new(file).exists() {
         return Err(file.to_owned());
     }
-    server_properties::valid(&server_properties::read(Path::new(file))?).map_err(|error| error.to_string())
+    server_properties::read(Path::new(file))
+        .and_then(|given| server_properties::valid(&given))
+        .map_err(|error| error.to_string())
 }
 
 /// Formats the log dirs. The options about the first voters belong to a dynamic quorum (KIP-853): they are refused if

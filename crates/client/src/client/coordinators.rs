@@ -8,8 +8,7 @@ use ottla_messages::find_coordinator_response::FindCoordinatorResponse;
 use ottla_messages::list_groups_request::ListGroupsRequest;
 use ottla_messages::list_groups_response::{ListGroupsResponse, ListedGroup};
 use ottla_system::Instant;
-use ottla_types::ErrorCode;
-use ottla_types::NodeId;
+use ottla_types::{ErrorCode, NodeId};
 use std::collections::BTreeMap;
 use tokio::time::sleep;
 

@@ -7,8 +7,7 @@ use ottla_messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequ
 use ottla_messages::list_offsets_response::ListOffsetsResponse;
 use ottla_messages::metadata_response::MetadataResponse;
 use ottla_system::Instant;
-use ottla_types::ErrorCode;
-use ottla_types::NodeId;
+use ottla_types::{ErrorCode, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use tokio::time::sleep;

@@ -1,8 +1,8 @@
 //! Settings of a client: bootstrap servers, and the properties of Kafka's clients.
 
 pub use crate::peers::login::Login;
-use ottla_config::Properties;
 use ottla_config::voters::{Address, parse_address};
+use ottla_config::{ConfigError, Properties};
 use ottla_security::tls::client_security;
 use ottla_tls::Security;
 use std::time::Duration;
@@ -31,14 +31,14 @@ pub struct ClientSettings {
 impl ClientSettings {
     /// `default_id` is the default client id. An error is one line for the user. This call may block, because the login
     /// may need a token from an identity provider.
-    pub fn new(bootstrap: &str, given: &Properties, default_id: &str) -> Result<ClientSettings, String> {
+    pub fn new(bootstrap: &str, given: &Properties, default_id: &str) -> Result<ClientSettings, ConfigError> {
         let milliseconds = |key: &str, default: u64| match given.get(key) {
             None => Ok(Duration::from_millis(default)),
-            Some(text) => text
-                .trim()
-                .parse()
-                .map(Duration::from_millis)
-                .map_err(|_| format!("Invalid value {text} for configuration {key}: Not a number of type INT")),
+            Some(text) => text.trim().parse().map(Duration::from_millis).map_err(|_| {
+                ConfigError::Invalid(format!(
+                    "Invalid value {text} for configuration {key}: Not a number of type INT"
+                ))
+            }),
         };
         let login = Login::of_client(given)?;
         login.as_ref().map_or(Ok(()), Login::check)?;
@@ -56,13 +56,17 @@ impl ClientSettings {
     }
 }
 
-fn servers(list: &str) -> Result<Vec<Address>, String> {
+fn servers(list: &str) -> Result<Vec<Address>, ConfigError> {
     let entries = list.split(',').map(str::trim).filter(|entry| !entry.is_empty());
-    let servers: Result<Vec<Address>, String> = entries
-        .map(|entry| parse_address(entry).map_err(|_| format!("Invalid url in bootstrap.servers: {entry}")))
+    let servers: Result<Vec<Address>, ConfigError> = entries
+        .map(|entry| {
+            parse_address(entry).map_err(|_| ConfigError::Invalid(format!("Invalid url in bootstrap.servers: {entry}")))
+        })
         .collect();
     match servers? {
-        servers if servers.is_empty() => Err("No resolvable bootstrap urls given in bootstrap.servers".to_owned()),
+        servers if servers.is_empty() => Err(ConfigError::Invalid(
+            "No resolvable bootstrap urls given in bootstrap.servers".into(),
+        )),
         servers => Ok(servers),
     }
 }

@@ -6,23 +6,25 @@
 use crate::peers::connection::Connection;
 use ottla_config::Properties;
 use ottla_config::listener::SecurityProtocol;
+#[cfg(feature = "gssapi")]
+use ottla_decisions::auth::sasl::ServerTokenError;
 use ottla_decisions::auth::sasl::{Client, Mechanism, bearer, missing};
 use ottla_decisions::auth::scram::Mechanism as Hash;
 use ottla_messages::sasl_authenticate_request::SaslAuthenticateRequest;
 use ottla_messages::sasl_authenticate_response::SaslAuthenticateResponse;
 use ottla_messages::sasl_handshake_request::SaslHandshakeRequest;
 use ottla_messages::sasl_handshake_response::SaslHandshakeResponse;
-use ottla_security::jaas;
-use ottla_security::jaas_file;
 #[cfg(feature = "gssapi")]
 use ottla_security::kerberos::Credentials;
 #[cfg(feature = "gssapi")]
 use ottla_security::kerberos::exchange::Initiator;
 use ottla_security::oauth::client_settings::tokens_of_client;
 use ottla_security::oauth::token_cache::TokenCache;
+use ottla_security::{SecurityError, jaas, jaas_file};
 use ottla_system as system;
 use ottla_types::ErrorCode;
 use std::collections::BTreeMap;
+use std::error::Error;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -68,7 +70,7 @@ impl std::fmt::Debug for Login {
 }
 
 /// Creates the source of a client's OAuth tokens from the options of its login.
-type Tokens<'a> = &'a dyn Fn(&BTreeMap<String, String>) -> Result<Arc<TokenCache>, String>;
+type Tokens<'a> = &'a dyn Fn(&BTreeMap<String, String>) -> Result<Arc<TokenCache>, SecurityError>;
 
 /// Values of the configuration that the options in `sasl.jaas.config` may refer to.
 pub(super) struct ConfigValues<'a> {
@@ -88,7 +90,7 @@ impl Login {
         key: &str,
         jaas: Option<&String>,
         keys: &ConfigValues<'_>,
-    ) -> Result<Login, String> {
+    ) -> Result<Login, SecurityError> {
         let known = Mechanism::from_name(mechanism).ok_or_else(|| match missing(mechanism) {
             Some(reason) => reason.to_owned(),
             None => format!(
@@ -99,7 +101,7 @@ impl Login {
         let login = jaas::parse(jaas).map_err(|reason| format!("{key}: {reason}"))?;
         let option = |name: &str| {
             let value = login.options.get(name).cloned();
-            value.ok_or_else(|| format!("{key}: there is no {name}"))
+            value.ok_or_else(|| SecurityError::Invalid(format!("{key}: there is no {name}")))
         };
         Ok(match known {
             Mechanism::Plain => Login::Plain {
@@ -135,7 +137,7 @@ impl Login {
     }
 
     /// Returns why the login cannot work, if that is known in advance. Blocks.
-    pub fn check(&self) -> Result<(), String> {
+    pub fn check(&self) -> Result<(), SecurityError> {
         match self {
             Login::Plain { .. } | Login::Scram { .. } => Ok(()),
             Login::Bearer { token_cache, .. } => token_cache.check(),
@@ -187,13 +189,20 @@ impl Login {
                     system::spawn_blocking(begin).await.map_err(io::Error::other)
                 };
                 let (mut initiator, first) = timeout(time_limit, begun).await??.map_err(denied)?;
-                Client::Gssapi(Box::new(move |token| initiator.step(token)), first)
+                Client::Gssapi(
+                    Box::new(move |token| {
+                        initiator
+                            .step(token)
+                            .map_err(|error| ServerTokenError(error.to_string()))
+                    }),
+                    first,
+                )
             }
         })
     }
 
     /// Creates the login of a client from its properties. Returns `None` if the security protocol does not use SASL.
-    pub fn of_client(given: &Properties) -> Result<Option<Login>, String> {
+    pub fn of_client(given: &Properties) -> Result<Option<Login>, SecurityError> {
         let protocol = given
             .get("security.protocol")
             .and_then(|name| SecurityProtocol::from_name(name.trim()));
@@ -254,17 +263,17 @@ impl Login {
 
 /// The service name of the servers' Kerberos principals, for example `kafka`.
 #[cfg(feature = "gssapi")]
-fn service(option: Option<String>, key: Option<&str>) -> Result<String, String> {
+fn service(option: Option<String>, key: Option<&str>) -> Result<String, SecurityError> {
     match (option, key) {
         (Some(option), Some(key)) if option != key => Err(format!(
             "Conflicting serviceName values found in JAAS and Kafka configs value in JAAS file {option}, value in Kafka config {key}"
-        )),
+        ).into()),
         (Some(name), _) => Ok(name),
         (None, Some(name)) => Ok(name.to_owned()),
-        (None, None) => Err("No serviceName defined in either JAAS or Kafka config".to_owned()),
+        (None, None) => Err("No serviceName defined in either JAAS or Kafka config".into()),
     }
 }
 
-fn denied(reason: String) -> io::Error {
+fn denied(reason: impl Into<Box<dyn Error + Send + Sync>>) -> io::Error {
     io::Error::new(io::ErrorKind::PermissionDenied, reason)
 }

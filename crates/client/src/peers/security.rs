@@ -9,7 +9,7 @@ use ottla_config::BrokerConfig;
 use ottla_config::listener::mechanism_key;
 use ottla_config::voters::Address;
 use ottla_security::oauth::client_settings::own_tokens;
-use ottla_security::tls;
+use ottla_security::{SecurityError, tls};
 use ottla_tls::ListenerAccess;
 use std::io;
 use std::time::Duration;
@@ -20,7 +20,7 @@ pub struct ConnectionSecurity {
     /// Supplies the listener's current TLS stores.
     way: ListenerAccess,
     /// The login, or why the configured login is invalid.
-    login: Result<Option<Login>, String>,
+    login: Result<Option<Login>, SecurityError>,
 }
 
 impl ConnectionSecurity {
@@ -44,7 +44,7 @@ impl ConnectionSecurity {
     }
 
     /// Returns why the login cannot work, if that is known in advance. Blocks.
-    pub fn check(&self) -> Result<(), String> {
+    pub fn check(&self) -> Result<(), SecurityError> {
         match &self.login {
             Ok(login) => login.as_ref().map_or(Ok(()), Login::check),
             Err(reason) => Err(reason.clone()),
@@ -56,7 +56,7 @@ impl ConnectionSecurity {
     pub async fn open(&self, address: &Address, client_id: &str, timeout: Duration) -> io::Result<Connection> {
         let mut connection =
             Connection::open_with(address, &self.way.security(), client_id, timeout, Unsent::Discarded).await?;
-        let denied = |reason: &String| io::Error::new(io::ErrorKind::PermissionDenied, reason.as_str());
+        let denied = |reason: &SecurityError| io::Error::new(io::ErrorKind::PermissionDenied, reason.clone());
         if let Some(login) = self.login.as_ref().map_err(denied)? {
             login.prove(&mut connection, &address.host, timeout).await?;
         }
@@ -65,7 +65,7 @@ impl ConnectionSecurity {
 }
 
 /// The SASL login for a listener. `None` if the listener does not use SASL.
-fn login(config: &BrokerConfig, listener: &str, mechanism: Option<&str>) -> Result<Option<Login>, String> {
+fn login(config: &BrokerConfig, listener: &str, mechanism: Option<&str>) -> Result<Option<Login>, SecurityError> {
     let protocol = config.protocols.get(listener);
     if !protocol.is_some_and(|protocol| protocol.uses_sasl()) {
         return Ok(None);
@@ -73,7 +73,7 @@ fn login(config: &BrokerConfig, listener: &str, mechanism: Option<&str>) -> Resu
     let mechanism = mechanism.unwrap_or_default();
     let key = mechanism_key(listener, mechanism, "sasl.jaas.config");
     let service = config.listener_value(listener, "sasl.kerberos.service.name");
-    let service = service.map_err(|error| error.to_string())?;
+    let service = service?;
     let keys = ConfigValues {
         tokens: &|options| own_tokens(config, listener, options),
         service: service.as_text(),

@@ -8,7 +8,7 @@ use crate::auth::resource::{Operation, PatternType, Permission, Resource, Resour
 use crate::auth::subnet::Subnet;
 use crate::metadata::acls::WILDCARD;
 use crate::metadata::{Acl, Acls};
-use ottla_config::Properties;
+use ottla_config::{ConfigError, Properties};
 use std::collections::BTreeSet;
 use std::fmt;
 use std::net::IpAddr;
@@ -68,7 +68,7 @@ impl Rule<'_> {
 
 impl Authorizer {
     /// Reads the authorizer's settings from a node's configuration. Returns `None` if it has no authorizer.
-    pub fn wanted(given: &Properties) -> Result<Option<Authorizer>, String> {
+    pub fn wanted(given: &Properties) -> Result<Option<Authorizer>, ConfigError> {
         if given
             .get("authorizer.class.name")
             .is_none_or(|class| class.trim().is_empty())
@@ -81,9 +81,9 @@ impl Authorizer {
             if user.contains(':') {
                 Ok(user.to_owned())
             } else {
-                Err(format!(
+                Err(ConfigError::Invalid(format!(
                     "super.users: expected a string in format principalType:principalName but got {user}"
-                ))
+                )))
             }
         });
         let open = given.get("allow.everyone.if.no.acl.found");

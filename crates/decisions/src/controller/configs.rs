@@ -264,7 +264,7 @@ impl Controller {
                 return Err(Refusal::new(ErrorCode::InvalidRequest, message));
             }
             let named = check_topic_name(&resource.name);
-            named.map_err(|message| Refusal::new(ErrorCode::InvalidTopicException, message))?;
+            named.map_err(|error| Refusal::new(ErrorCode::InvalidTopicException, error.to_string()))?;
         }
         let rules = Rules {
             broker: self.config(),

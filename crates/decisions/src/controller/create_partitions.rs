@@ -128,7 +128,8 @@ impl Controller {
             .front()
             .map_or(0, |partition| partition.replicas.len());
         let factor = i16::try_from(factor).unwrap_or(i16::MAX);
-        let placed = place(additional, factor, self.usable_brokers(), moment.random).map_err(refuse)?;
+        let placed = place(additional, factor, self.usable_brokers(), moment.random)
+            .map_err(|error| refuse(error.to_string()))?;
         let mut partitions = Vec::with_capacity(additional);
         for (index, replicas) in (next_index(topic)..).zip(placed) {
             let isr = self.active_of(&replicas);

@@ -36,7 +36,7 @@ mod tokens;
 mod topics;
 
 pub use heartbeats::Note;
-pub use names::check_topic_name;
+pub use names::{InvalidTopicName, check_topic_name};
 pub use placement::{UsableBroker, place};
 pub use random::Random;
 pub use refusal::Refusal;

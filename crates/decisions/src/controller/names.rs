@@ -4,8 +4,13 @@ use compact_str::CompactString;
 use ottla_messages::wire::MAX_TOPIC_LENGTH;
 use std::collections::{BTreeMap, BTreeSet};
 
+/// Why a topic cannot have this name.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("Topic name is invalid: {0}")]
+pub struct InvalidTopicName(String);
+
 /// Checks a topic name. The error has Kafka's wording.
-pub fn check_topic_name(name: &str) -> Result<(), String> {
+pub fn check_topic_name(name: &str) -> Result<(), InvalidTopicName> {
     let legal = |character: char| character.is_ascii_alphanumeric() || matches!(character, '.' | '_' | '-');
     let reason = match name {
         "" => "the empty string is not allowed".to_owned(),
@@ -19,7 +24,7 @@ pub fn check_topic_name(name: &str) -> Result<(), String> {
         }
         _ => return Ok(()),
     };
-    Err(format!("Topic name is invalid: {reason}"))
+    Err(InvalidTopicName(reason))
 }
 
 /// Topics with `.` or `_` in their names. Metric names replace `.` by `_`, so such topics can collide. The key is the
@@ -69,7 +74,7 @@ mod tests {
                 "Topic name is invalid: 'a b' contains one or more characters other than ASCII alphanumerics, '.', '_' and '-'",
             ),
         ] {
-            assert_eq!(check_topic_name(name), Err(reason.to_owned()));
+            assert_eq!(check_topic_name(name).unwrap_err().to_string(), reason);
         }
         assert!(check_topic_name(&"x".repeat(250)).is_err());
         assert_eq!(check_topic_name(&"x".repeat(249)), Ok(()));

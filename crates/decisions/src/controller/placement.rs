@@ -10,6 +10,20 @@ use compact_str::CompactString;
 use ottla_types::{ErrorCode, NodeId, Uuid};
 use std::collections::BTreeMap;
 
+/// Why replicas cannot be placed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PlacementError {
+    #[error("Invalid replication factor {0}: the replication factor must be positive.")]
+    InvalidFactor(i16),
+    #[error("All brokers are currently fenced, or have all their log directories cordoned.")]
+    NoUsableBroker,
+    #[error(
+        "The target replication factor of {wanted} cannot be reached because only {total} broker(s) are registered or \
+         some brokers have all their log directories cordoned."
+    )]
+    TooFewBrokers { wanted: usize, total: usize },
+}
+
 /// A broker that may get new replicas.
 #[derive(Clone, Debug)]
 pub struct UsableBroker {
@@ -99,23 +113,18 @@ pub fn place(
     replication_factor: i16,
     brokers: Vec<UsableBroker>,
     random: &mut Random,
-) -> Result<Vec<Vec<NodeId>>, String> {
+) -> Result<Vec<Vec<NodeId>>, PlacementError> {
     let wanted = usize::try_from(replication_factor).unwrap_or(0);
     if wanted == 0 {
-        return Err(format!(
-            "Invalid replication factor {replication_factor}: the replication factor must be positive."
-        ));
+        return Err(PlacementError::InvalidFactor(replication_factor));
     }
     let total = brokers.len();
     let mut racks = Racks::new(brokers, random);
     if racks.unfenced == 0 {
-        return Err("All brokers are currently fenced, or have all their log directories cordoned.".to_owned());
+        return Err(PlacementError::NoUsableBroker);
     }
     if wanted > total {
-        return Err(format!(
-            "The target replication factor of {replication_factor} cannot be reached because only {total} broker(s) \
-             are registered or some brokers have all their log directories cordoned."
-        ));
+        return Err(PlacementError::TooFewBrokers { wanted, total });
     }
     Ok((0..partitions).map(|_| racks.place(wanted, random)).collect())
 }
@@ -303,8 +312,10 @@ mod tests {
             (0, vec![broker(0, "a", false)], negative),
         ] {
             assert_eq!(
-                place(1, factor, brokers, &mut Random::new([5; 32])),
-                Err(expected.to_owned())
+                place(1, factor, brokers, &mut Random::new([5; 32]))
+                    .unwrap_err()
+                    .to_string(),
+                expected
             );
         }
     }

@@ -157,7 +157,7 @@ impl Controller {
             let message = format!("Topic '{name}' collides with existing topic: {other}");
             return Err(Refusal::new(ErrorCode::InvalidTopicException, message));
         }
-        check_topic_name(name).map_err(|message| Refusal::new(ErrorCode::InvalidTopicException, message))
+        check_topic_name(name).map_err(|error| Refusal::new(ErrorCode::InvalidTopicException, error.to_string()))
     }
 
     /// Validates the configs of a new topic and returns their records.
@@ -270,7 +270,8 @@ impl Controller {
         };
         // The count cannot be excessive: `create_all` has checked the total of the request.
         let count = usize::try_from(self.partition_count(topic)).unwrap_or(0);
-        let placed = place(count, factor, self.usable_brokers(), moment.random).map_err(|why| refuse(&why))?;
+        let placed =
+            place(count, factor, self.usable_brokers(), moment.random).map_err(|error| refuse(&error.to_string()))?;
         let mut partitions = Vec::with_capacity(placed.len());
         for (index, replicas) in (0..).zip(placed) {
             let isr = self.active_of(&replicas);

@@ -5,7 +5,7 @@ use crate::metadata::{ConfigResource, Image, ResourceKind, feature};
 use crate::share::partition::Delivery;
 use crate::share::{SharePartition, ShareSettings};
 use compact_str::CompactString;
-use ottla_config::BrokerConfig;
+use ottla_config::{BrokerConfig, ConfigError};
 use ottla_types::Offset;
 
 /// The topic config that allows brokers to write dead letters to a topic.
@@ -38,24 +38,28 @@ impl DeadLetterTopic {
 
     /// Fails with the reason if the broker must not write to the group's topic. The broker writes with its own rights, so
     /// the topic has to allow that. A topic that does not exist is returned only if it may be created.
-    pub fn of(group: &str, image: &Image, config: &BrokerConfig) -> Result<DeadLetterTopic, String> {
-        let name = Self::name(group, image).ok_or("the group has no dead-letter topic any more")?;
+    pub fn of(group: &str, image: &Image, config: &BrokerConfig) -> Result<DeadLetterTopic, ConfigError> {
+        let name = Self::name(group, image).ok_or(ConfigError::Invalid(
+            "the group has no dead-letter topic any more".into(),
+        ))?;
         let of_topic = |key: &str| image.topic_value(name, key);
         let prefix = config.values().text("errors.deadletterqueue.topic.name.prefix");
         if name.starts_with("__") || !name.starts_with(prefix.unwrap_or_default()) {
-            return Err(format!(
+            return Err(ConfigError::Invalid(format!(
                 "{name} does not begin with errors.deadletterqueue.topic.name.prefix"
-            ));
+            )));
         }
         if image.topic(name).is_some() && !is_true(of_topic(DEAD_LETTER_SWITCH)) {
-            return Err(format!("the topic {name} lacks {DEAD_LETTER_SWITCH}=true"));
+            return Err(ConfigError::Invalid(format!(
+                "the topic {name} lacks {DEAD_LETTER_SWITCH}=true"
+            )));
         }
         if image.topic(name).is_none()
             && !config
                 .values()
                 .boolean("errors.deadletterqueue.auto.create.topics.enable")
         {
-            return Err(format!("the topic {name} does not exist"));
+            return Err(ConfigError::Invalid(format!("the topic {name} does not exist")));
         }
         let largest = of_topic("max.message.bytes").and_then(|text| text.parse().ok());
         Ok(DeadLetterTopic {

@@ -4,8 +4,7 @@ use crate::controls::answer::{Answer, Refusal, to_json};
 use crate::controls::input::{Id, Input, Name, Number, WaitMs};
 use crate::controls::{cluster, groups};
 use crate::error::Error;
-use crate::nodes::NodeAction;
-use crate::nodes::{Nodes, TIMEOUT, retry};
+use crate::nodes::{NodeAction, Nodes, TIMEOUT, retry};
 use ottla_decisions::metadata::{Image, Partition, Topic};
 use ottla_messages::alter_partition_reassignments_request::{
     AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,

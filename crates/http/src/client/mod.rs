@@ -3,15 +3,34 @@
 
 mod connector;
 
-use ottla_tls::{Security, TlsSettings};
+use ottla_tls::{Security, TlsError, TlsSettings};
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use ureq::Agent;
+use ureq::http::StatusCode;
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
 use ureq::unversioned::resolver::DefaultResolver;
 use ureq::unversioned::transport::{Connector, TcpConnector};
+
+/// Why a request has failed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum HttpError {
+    #[error(transparent)]
+    TrustStore(#[from] TlsError),
+    /// There was no complete response.
+    #[error("{0}")]
+    Transport(String),
+    #[error("HTTP status {0}")]
+    Status(StatusCode),
+}
+
+impl From<ureq::Error> for HttpError {
+    fn from(error: ureq::Error) -> HttpError {
+        HttpError::Transport(error.to_string())
+    }
+}
 
 /// Maximum size of a response. The largest ones have a schema in a JSON string.
 const MAX_BYTES: u64 = 4 << 20;
@@ -41,7 +60,7 @@ pub struct HttpResponse {
 }
 
 /// Sends a GET request. The settings contain the trusted certificates.
-pub fn get(url: &str, settings: &TlsSettings) -> Result<HttpResponse, String> {
+pub fn get(url: &str, settings: &TlsSettings) -> Result<HttpResponse, HttpError> {
     let agent = agent(url, Some(settings), Timeouts::default(), 10)?;
     read(agent.get(url).call())
 }
@@ -53,7 +72,7 @@ pub fn post(
     timeout: Timeouts,
     authorization: Option<&str>,
     form: &str,
-) -> Result<HttpResponse, String> {
+) -> Result<HttpResponse, HttpError> {
     let mut request = agent(url, Some(settings), timeout, 0)?
         .post(url)
         .header("Accept", "application/json")
@@ -66,12 +85,12 @@ pub fn post(
 }
 
 /// Sends a body, and fails unless the response reports success. It trusts the certificates of the system.
-pub fn post_bytes(url: &str, content_type: &str, body: &[u8]) -> Result<(), String> {
+pub fn post_bytes(url: &str, content_type: &str, body: &[u8]) -> Result<(), HttpError> {
     let request = agent(url, None, Timeouts::default(), 0)?.post(url);
     let answer = request.header("Content-Type", content_type).send(body);
-    match answer.map_err(|error| error.to_string())?.status() {
+    match answer?.status() {
         status if status.is_success() => Ok(()),
-        status => Err(format!("HTTP status {status}")),
+        status => Err(HttpError::Status(status)),
     }
 }
 
@@ -113,7 +132,7 @@ pub fn send(
 
 /// An HTTP client that trusts the configured certificates, or else those of the system. It uses no proxy, and follows
 /// no redirect from HTTPS to HTTP.
-fn agent(url: &str, settings: Option<&TlsSettings>, timeout: Timeouts, redirects: u32) -> Result<Agent, String> {
+fn agent(url: &str, settings: Option<&TlsSettings>, timeout: Timeouts, redirects: u32) -> Result<Agent, HttpError> {
     let trusted = settings.map(ottla_tls::trusted).transpose()?.flatten();
     let trusted = trusted.unwrap_or_else(ottla_tls::trusted_by_system);
     let trusted = trusted
@@ -147,11 +166,11 @@ pub fn file_of(url: &str) -> Option<PathBuf> {
     Some(format!("/{}", path.trim_start_matches('/')).into())
 }
 
-fn read(answer: Result<ureq::http::Response<ureq::Body>, ureq::Error>) -> Result<HttpResponse, String> {
-    let mut answer = answer.map_err(|error| error.to_string())?;
+fn read(answer: Result<ureq::http::Response<ureq::Body>, ureq::Error>) -> Result<HttpResponse, HttpError> {
+    let mut answer = answer?;
     let text = answer.body_mut().with_config().limit(MAX_BYTES).read_to_string();
     Ok(HttpResponse {
         status: answer.status().as_u16(),
-        text: text.map_err(|error| error.to_string())?,
+        text: text?,
     })
 }

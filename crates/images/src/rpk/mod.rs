@@ -17,15 +17,15 @@ mod start;
 mod topics;
 mod users;
 
-use crate::Action;
 use crate::rpk::flags::Flags;
 use crate::settings::redpanda::{ConnectionSettings, Keys};
 use crate::settings::{Environment, redpanda};
-use crate::{environment, port};
+use crate::{Action, environment, port};
 use ottla_client::client::Client;
 use ottla_client::client::failure::Failure;
 use ottla_client::client::settings::ClientSettings;
 use ottla_tools::exit::ToolExit;
+use std::error::Error;
 use std::fs;
 
 /// Configuration file of the node.
@@ -60,7 +60,7 @@ const KNOWN: &str = "rpk: only redpanda start, cluster health or info, security 
 
 /// Runs a command; `words` are the arguments after `rpk`. Only `redpanda start` returns a broker to start. All other
 /// commands have ended when this returns.
-pub fn run(words: &[String]) -> Result<Action, String> {
+pub fn run(words: &[String]) -> Result<Action, Box<dyn Error>> {
     if let [redpanda, start, options @ ..] = words
         && redpanda == "redpanda"
         && start == "start"
@@ -79,7 +79,7 @@ pub fn run(words: &[String]) -> Result<Action, String> {
         ["topic", "list" | "ls"] => topics::LIST,
         ["topic", "produce"] => produce::FLAGS,
         ["topic", "consume"] => consume::FLAGS,
-        _ => return Err(KNOWN.to_owned()),
+        _ => return Err(KNOWN.into()),
     };
     let mut flags = Flags::read(&rest, known)?;
     if command[1] == "user" {

@@ -3,12 +3,11 @@
 //! The translation into Kafka's configuration is in `settings/redpanda.rs`. This file reads the files for it, and
 //! starts the admin API beside the broker.
 
-use crate::Action;
 use crate::administration::Cluster;
 use crate::rpk::FILE;
 use crate::settings::redpanda;
 use crate::settings::redpanda::{AdminApi, Settings};
-use crate::{port, read_if_there, server};
+use crate::{Action, port, read_if_there, server};
 use ottla_config::Properties;
 use ottla_node::broker::startup_lines::StartupLines;
 use ottla_node::format;
@@ -16,6 +15,7 @@ use ottla_node::format::{World, scram};
 use ottla_system as system;
 use ottla_system::Instant;
 use ottla_tools::server_properties;
+use std::error::Error;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
@@ -31,7 +31,7 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Opens the ports of Redpanda's other services, creates the first user if one is wanted, and returns the broker to
 /// start.
-pub fn start(options: &[String]) -> Result<Action, String> {
+pub fn start(options: &[String]) -> Result<Action, Box<dyn Error>> {
     let settings = settings(options)?;
     let mut given = redpanda::configure(options, &settings, &password()?)?;
     let admin = AdminApi::read(&settings)?;
@@ -60,7 +60,7 @@ pub fn start(options: &[String]) -> Result<Action, String> {
 
 /// Reads all settings. Options win over the node's file, and that wins over the cluster's file, which may be
 /// beside it or in the default directory.
-fn settings(options: &[String]) -> Result<Settings, String> {
+fn settings(options: &[String]) -> Result<Settings, Box<dyn Error>> {
     let (node, path) = match redpanda::config_path(options) {
         Some(path) if path != FILE => (port::read(&path)?, path),
         _ => (file(redpanda::names_listeners(options))?, FILE.to_owned()),
@@ -82,19 +82,19 @@ fn settings(options: &[String]) -> Result<Settings, String> {
 }
 
 /// Creates the first user, but only if this node starts a new cluster.
-fn make_first_user(given: &Properties, user: &str) -> Result<(), String> {
+fn make_first_user(given: &Properties, user: &str) -> Result<(), Box<dyn Error>> {
     let [name, password, mechanism] = redpanda::first_user(user)
         .ok_or_else(|| format!("{FIRST_USER} is not NAME:PASSWORD or NAME:PASSWORD:MECHANISM"))?;
     let config = server_properties::checked(given)?;
-    let made = World::with(|world| {
+    World::with(|world| {
         let user = scram::of_password(mechanism, name, password, world)?;
         format::start::prepare_with(&config, vec![user], world)
-    });
-    made.map(|_| ()).map_err(|error| error.to_string())
+    })?;
+    Ok(())
 }
 
 /// Creates a random password. Only this process and the one for the admin API know it, for as long as they run.
-fn password() -> Result<String, String> {
+fn password() -> Result<String, Box<dyn Error>> {
     let mut bytes = [0; 32];
     system::fill_random(&mut bytes).map_err(|error| format!("no password for this node: {error}"))?;
     Ok(bytes.iter().map(|byte| format!("{byte:02x}")).collect())
@@ -102,14 +102,14 @@ fn password() -> Result<String, String> {
 
 /// Reads the node's configuration file. If a test module has yet to copy it, waits for it first. `is_complete` means
 /// that the options name the listeners, so there is no need to wait.
-fn file(is_complete: bool) -> Result<String, String> {
+fn file(is_complete: bool) -> Result<String, Box<dyn Error>> {
     let until = Instant::now() + TIMEOUT;
     let is_expected = !is_complete && Path::new(FILE).with_file_name(BOOTSTRAP_FILE).exists();
     loop {
         // A file that is just being copied may not have its permissions yet.
         let text = read_if_there(Path::new(FILE)).map(Option::unwrap_or_default);
         if !is_expected || text.as_ref().is_ok_and(|text| !text.is_empty()) || Instant::now() >= until {
-            return text;
+            return Ok(text?);
         }
         system::pause(Duration::from_millis(10));
     }

@@ -64,8 +64,10 @@ async fn list(administration: &Administration) -> Result<(), ToolExit> {
     let failed = |reason: String| ToolExit::failed(format!("unable to list users: {reason}"));
     let told = told.map_err(failed)?;
     let mut rows = vec![vec!["USERNAME".to_owned()]];
-    for name in told.list().map_err(failed)? {
-        rows.push(vec![name.as_text().map_err(failed)?.to_owned()]);
+    for name in told.list().map_err(|error| failed(error.to_string()))? {
+        rows.push(vec![
+            name.as_text().map_err(|error| failed(error.to_string()))?.to_owned(),
+        ]);
     }
     say(table(&rows));
     Ok(())

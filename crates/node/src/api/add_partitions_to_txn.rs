@@ -20,8 +20,7 @@ use ottla_messages::add_partitions_to_txn_response::{
     AddPartitionsToTxnResponse, AddPartitionsToTxnResult, AddPartitionsToTxnTopicResult,
 };
 use ottla_system::Tasks;
-use ottla_types::ErrorCode;
-use ottla_types::topics;
+use ottla_types::{ErrorCode, topics};
 use std::sync::Arc;
 
 /// First version that brokers send instead of producers.

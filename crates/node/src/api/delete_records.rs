@@ -23,8 +23,7 @@ use ottla_messages::delete_records_response::{
 };
 use ottla_system::{Instant, spawn_blocking};
 use ottla_types::clock::milliseconds;
-use ottla_types::topics;
-use ottla_types::{ErrorCode, Offset, PartitionId};
+use ottla_types::{ErrorCode, Offset, PartitionId, topics};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::time::timeout_at;

@@ -185,7 +185,7 @@ fn invalid(text: &str) -> Failure {
 
 /// All configs of a topic, including those that it inherits from this broker's configuration.
 fn topic(metadata: &Metadata, image: &Image, name: &str) -> Result<Vec<Entry>, Failure> {
-    check_topic_name(name).map_err(|reason| (ErrorCode::InvalidTopicException, Some(reason.into())))?;
+    check_topic_name(name).map_err(|reason| (ErrorCode::InvalidTopicException, Some(reason.to_string().into())))?;
     if image.topic(name).is_none() {
         return Err((ErrorCode::UnknownTopicOrPartition, Some(CompactString::default())));
     }

@@ -92,7 +92,7 @@ fn find(
     index: i32,
 ) -> Result<Vec<ProducerState>, Failure> {
     if let Err(reason) = check_topic_name(topic) {
-        return Err((ErrorCode::InvalidTopicException, Some(reason.into())));
+        return Err((ErrorCode::InvalidTopicException, Some(reason.to_string().into())));
     }
     if !cx.allows(Operation::Read, Resource::Topic(topic)) {
         return Err((

@@ -17,8 +17,7 @@ use ottla_messages::describe_topic_partitions_response::{
     Cursor, DescribeTopicPartitionsResponse, DescribeTopicPartitionsResponsePartition,
     DescribeTopicPartitionsResponseTopic,
 };
-use ottla_types::ErrorCode;
-use ottla_types::topics;
+use ottla_types::{ErrorCode, topics};
 use std::collections::BTreeSet;
 
 type Response = DescribeTopicPartitionsResponse;

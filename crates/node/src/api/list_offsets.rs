@@ -12,8 +12,7 @@ use ottla_messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequ
 use ottla_messages::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsResponse, ListOffsetsTopicResponse,
 };
-use ottla_system::critical_task;
-use ottla_system::{Instant, Tasks, spawn_blocking};
+use ottla_system::{Instant, Tasks, critical_task, spawn_blocking};
 use ottla_types::ErrorCode;
 use ottla_types::clock::milliseconds;
 use std::collections::{HashMap, HashSet};

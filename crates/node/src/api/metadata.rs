@@ -15,8 +15,7 @@ use ottla_messages::metadata_request::MetadataRequest;
 use ottla_messages::metadata_response::{
     MetadataResponse, MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
-use ottla_types::topics;
-use ottla_types::{ErrorCode, Uuid};
+use ottla_types::{ErrorCode, Uuid, topics};
 use std::collections::BTreeSet;
 
 pub async fn handle(

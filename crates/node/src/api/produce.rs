@@ -42,8 +42,7 @@ use ottla_records::validate::{Accepted, Rejection};
 use ottla_system::blocking::Attempt;
 use ottla_system::{Instant, spawn_blocking};
 use ottla_types::clock::milliseconds;
-use ottla_types::topics;
-use ottla_types::{ErrorCode, NO_TIMESTAMP, Timestamp, Uuid};
+use ottla_types::{ErrorCode, NO_TIMESTAMP, Timestamp, Uuid, topics};
 use std::sync::Arc;
 use tokio::time::timeout_at;
 

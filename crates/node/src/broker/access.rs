@@ -14,11 +14,19 @@ use ottla_messages::streams_group_heartbeat_request::StreamsGroupHeartbeatReques
 use ottla_messages::{Message, Request};
 use ottla_system as system;
 use ottla_types::clock::ClockAdvances;
-use ottla_types::topics;
-use ottla_types::{NodeId, Offset, PartitionId, Uuid};
+use ottla_types::{NodeId, Offset, PartitionId, Uuid, topics};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
+
+/// Why a topic was not compacted on request.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum CompactionError {
+    #[error("the cleanup.policy of {0} does not include compact")]
+    NotCompacted(String),
+    #[error("{0}")]
+    Failed(String),
+}
 
 /// How often, and with which pause, a log is tried that the background cleaner is working on.
 const CLEANER_ATTEMPTS: usize = 1_000;
@@ -155,19 +163,22 @@ impl NodeAccess {
     }
 
     /// Compacts this broker's replicas of these partitions, including their active segments.
-    pub async fn compact(self, topic: String, partitions: Vec<PartitionId>) -> Result<(), String> {
+    pub async fn compact(self, topic: String, partitions: Vec<PartitionId>) -> Result<(), CompactionError> {
         let work = move || {
             let (dirs, now) = (&self.0.partitions.replica_manager.dirs, self.0.process.clock.now());
             for log in partitions.iter().filter_map(|index| dirs.get(&topic, *index)) {
                 if !log.settings().batches.compacted {
-                    return Err(format!("the cleanup.policy of {topic} does not include compact"));
+                    return Err(CompactionError::NotCompacted(topic));
                 }
-                log.roll_if_old(true, now).map_err(|rejection| rejection.message)?;
-                self.compact_log(&log, true)?;
+                log.roll_if_old(true, now)
+                    .map_err(|rejection| CompactionError::Failed(rejection.message))?;
+                self.compact_log(&log, true).map_err(CompactionError::Failed)?;
             }
             Ok(())
         };
-        system::spawn_blocking(work).await.map_err(|error| error.to_string())?
+        system::spawn_blocking(work)
+            .await
+            .map_err(|error| CompactionError::Failed(error.to_string()))?
     }
 
     /// Runs one round on this thread, if the log is dirty enough or with `always`.

@@ -4,6 +4,7 @@ use crate::format::FormatError;
 use ottla_config::ConfigError;
 use ottla_config::listener::Endpoint;
 use ottla_disk::log::DirError;
+use ottla_security::SecurityError;
 use std::io;
 
 /// Why a node does not start, or cannot go on. It prints as one line for the person who started the node.
@@ -14,7 +15,7 @@ pub enum NodeError {
     Config(#[from] ConfigError),
     /// A key store, a SASL login or the authorizer cannot be used.
     #[error("{0}")]
-    Security(String),
+    Security(SecurityError),
     /// A socket cannot be opened, for example because its port is in use.
     #[error("{key}: {endpoint}: {error}")]
     Bind {
@@ -34,7 +35,7 @@ pub enum NodeError {
     Storage(String),
     /// The settings of tiered storage cannot be used.
     #[error("{0}")]
-    RemoteStorage(String),
+    RemoteStorage(ConfigError),
     /// The metadata log cannot be opened, or has failed.
     #[error("{0}")]
     MetadataLog(String),

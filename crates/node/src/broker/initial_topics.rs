@@ -32,7 +32,7 @@ impl InitialTopics {
         // One request for all could have more partitions than the controller accepts at once.
         for topic in &self.topics {
             let created = services.controller.ensure_topic(topic.clone()).await;
-            created.map_err(|reason| failure(&topic.name, &reason))?;
+            created.map_err(|error| failure(&topic.name, &error.to_string()))?;
         }
         for wanted in &self.topics {
             let count = published

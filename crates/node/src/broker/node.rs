@@ -98,7 +98,7 @@ impl Node {
     /// Begins the start, and returns at once.
     pub fn spawn(options: NodeOptions) -> Result<Node, NodeError> {
         let workers = options.workers;
-        system::check_threads(workers + OTHER_THREADS).map_err(NodeError::System)?;
+        system::check_threads(workers + OTHER_THREADS).map_err(|error| NodeError::System(error.to_string()))?;
         let ((report, progress), stop) = (watch::channel(Progress::default()), Arc::new(Notify::new()));
         let stopping = stop.clone();
         let main = async move {

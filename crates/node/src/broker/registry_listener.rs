@@ -88,7 +88,7 @@ fn check_login(config: &BrokerConfig, endpoints: &[Endpoint]) -> Result<(), Node
                 "{LISTENERS}: clients of the listener {} need a certificate, so the schema registry needs an address \
                  with https://. Or name another listener in {CLIENT_LISTENER}",
                 kafka.listener
-            )));
+            ).into()));
         }
         RegistryLogin::AsOn(kafka) if has_plain_text && kafka.protocol.uses_tls() => warn!(
             "the listener {} uses TLS, but the schema registry does not; put https:// before its address",

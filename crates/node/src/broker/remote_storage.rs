@@ -2,15 +2,15 @@
 
 use crate::broker::NodeOptions;
 use crate::replication::tier::Tier;
-use ottla_config::BrokerConfig;
 use ottla_config::broker::REMOTE_STORAGE_URL;
+use ottla_config::{BrokerConfig, ConfigError};
 use ottla_decisions::metadata::{Image, Topic};
 use ottla_tier::settings::Settings;
 use ottla_types::clock::SharedClock;
 use tracing::warn;
 
 /// `None` if tiered storage is off, or the node is no broker.
-pub(super) fn open(options: &NodeOptions, clock: &SharedClock) -> Result<Option<Tier>, String> {
+pub(super) fn open(options: &NodeOptions, clock: &SharedClock) -> Result<Option<Tier>, ConfigError> {
     if !options.config.roles.broker {
         return Ok(None);
     }
@@ -23,7 +23,7 @@ pub(super) fn open(options: &NodeOptions, clock: &SharedClock) -> Result<Option<
 }
 
 /// Fails if tiered storage is off, but this broker has a replica that needs it.
-pub(super) fn check_unneeded(config: &BrokerConfig, image: &Image) -> Result<(), String> {
+pub(super) fn check_unneeded(config: &BrokerConfig, image: &Image) -> Result<(), ConfigError> {
     let needs_it = |topic: &Topic| {
         let enabled = image
             .topic_config(&topic.name)
@@ -35,10 +35,10 @@ pub(super) fn check_unneeded(config: &BrokerConfig, image: &Image) -> Result<(),
                 .any(|known| known.replicas.contains(&config.node_id))
     };
     match image.topics().find(|topic| needs_it(topic)) {
-        Some(topic) if !config.remote_storage_enable() => Err(format!(
+        Some(topic) if !config.remote_storage_enable() => Err(ConfigError::Invalid(format!(
             "the topic {} has remote.storage.enable=true, but tiered storage is off here. Set {REMOTE_STORAGE_URL}",
             topic.name
-        )),
+        ))),
         _ => Ok(()),
     }
 }

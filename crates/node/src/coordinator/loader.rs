@@ -36,7 +36,7 @@ enum Event<'a, R> {
 
 /// Creates a coordinator and applies all records of the partition. If a record causes a panic, loading starts again
 /// without that record.
-pub fn load<M: Machine<Record: Written>>(partition: &Partition, make: impl Fn() -> M) -> Result<M, String> {
+pub(crate) fn load<M: Machine<Record: Written>>(partition: &Partition, make: impl Fn() -> M) -> Result<M, String> {
     let mut left_out = BTreeSet::new();
     loop {
         let (mut machine, mut last) = (make(), None::<Offset>);

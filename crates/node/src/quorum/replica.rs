@@ -19,9 +19,8 @@ use ottla_decisions::raft::replica::{Action, Event, Now, Replica, Request, Respo
 use ottla_decisions::raft::requests::Requester;
 use ottla_messages::voters_record;
 use ottla_system as system;
-use ottla_system::JoinHandle;
-use ottla_system::critical_task;
 use ottla_system::locks::Mutex;
+use ottla_system::{JoinHandle, critical_task};
 use ottla_types::clock::{SharedClock, Uptime};
 use ottla_types::{LeaderEpoch, NodeId, Offset, Uuid};
 use std::collections::{BTreeMap, BTreeSet};

@@ -84,7 +84,7 @@ impl Host for Brokers {
         }
     }
 
-    fn create_topic(&self, topic: CreatableTopic) -> BoxFuture<'_, Result<(), String>> {
+    fn create_topic(&self, topic: CreatableTopic) -> BoxFuture<'_, io::Result<()>> {
         Box::pin(self.services.controller.ensure_topic(topic))
     }
 }

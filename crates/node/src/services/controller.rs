@@ -26,6 +26,7 @@ use ottla_types::ErrorCode;
 use ottla_types::clock::milliseconds;
 use ottla_types::protocol::any_request::{AnyAnswer, AnyRequest};
 use std::any::Any;
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -71,17 +72,19 @@ impl ControllerAccess {
     }
 
     /// Creates a topic in the name of this broker, unless it exists.
-    pub async fn ensure_topic(&self, topic: CreatableTopic) -> Result<(), String> {
+    pub async fn ensure_topic(&self, topic: CreatableTopic) -> io::Result<()> {
         let request = CreateTopicsRequest {
             topics: vec![topic],
             ..CreateTopicsRequest::default()
         };
         let response = self.channel.create_topics(request).await.ok();
         let result = response.and_then(|mut response| response.topics.pop());
-        let result = result.ok_or("the controller does not answer")?;
+        let result = result.ok_or_else(|| io::Error::other("the controller does not answer"))?;
         match ErrorCode::from_code(result.error_code) {
             ErrorCode::None | ErrorCode::TopicAlreadyExists => Ok(()),
-            error => Err(result.error_message.as_deref().unwrap_or(error.text()).into()),
+            error => Err(io::Error::other(
+                result.error_message.as_deref().unwrap_or(error.text()),
+            )),
         }
     }
 

@@ -2,6 +2,7 @@
 
 use ottla_config::BrokerConfig;
 use ottla_decisions::auth::sasl::{Denied, Proven, Step, gssapi};
+use ottla_security::SecurityError;
 use ottla_security::jaas::Login;
 use ottla_security::kerberos::Credentials;
 use ottla_security::kerberos::exchange::{Acceptor, ExchangeStep, TicketRefusal, default_realm};
@@ -42,16 +43,14 @@ fn denied(refusal: TicketRefusal) -> Denied {
 }
 
 /// The Kerberos credentials that the login module names for this broker.
-pub fn credentials(login: Option<&Login>) -> Result<Credentials, String> {
+pub fn credentials(login: Option<&Login>) -> Result<Credentials, SecurityError> {
     let login = login.ok_or("GSSAPI: there is no sasl.jaas.config that names a keytab")?;
     Ok(Credentials::new(&login.options))
 }
 
 /// The rules that turn a Kerberos principal into a user name.
-pub fn rules(config: &BrokerConfig, listener: &str, default_realm: String) -> Result<Rules, String> {
+pub fn rules(config: &BrokerConfig, listener: &str, default_realm: String) -> Result<Rules, SecurityError> {
     let key = "sasl.kerberos.principal.to.local.rules";
-    let rules = config
-        .listener_value(listener, key)
-        .map_err(|error| error.to_string())?;
-    Rules::parse(rules.as_list(), default_realm).map_err(|reason| format!("{key}: {reason}"))
+    let rules = config.listener_value(listener, key)?;
+    Rules::parse(rules.as_list(), default_realm).map_err(|reason| format!("{key}: {reason}").into())
 }

@@ -18,10 +18,10 @@ use ottla_decisions::auth::sasl::{Mechanism, Proven, Token, Users, missing, same
 use ottla_decisions::auth::scram;
 use ottla_decisions::auth::tokens::{Secret, is_expired, parts};
 use ottla_decisions::metadata::{Image, ScramCredential};
-use ottla_security::jaas;
 use ottla_security::jaas::Login;
 use ottla_security::oauth::listener_settings;
 use ottla_security::oauth::listener_settings::Tokens;
+use ottla_security::{SecurityError, jaas};
 use ottla_system as system;
 use ottla_system::locks::Mutex;
 use ottla_types::clock::SharedClock;
@@ -122,11 +122,13 @@ impl UserDirectory {
 }
 
 /// Parses `sasl.jaas.config` for a mechanism on a listener.
-pub fn login(config: &BrokerConfig, listener: &str, mechanism: Mechanism) -> Result<Option<Login>, String> {
+pub fn login(config: &BrokerConfig, listener: &str, mechanism: Mechanism) -> Result<Option<Login>, SecurityError> {
     let Some((key, text)) = written(config, listener, mechanism) else {
         return Ok(None);
     };
-    jaas::parse(text).map(Some).map_err(|reason| format!("{key}: {reason}"))
+    jaas::parse(text)
+        .map(Some)
+        .map_err(|reason| format!("{key}: {reason}").into())
 }
 
 /// The configuration key and the text of `sasl.jaas.config` for a mechanism on a listener.
@@ -137,24 +139,24 @@ fn written<'c>(config: &'c BrokerConfig, listener: &str, mechanism: Mechanism) -
 }
 
 /// The listener's rules for OAUTHBEARER tokens, from its configuration and the options of its login module.
-fn tokens(config: &BrokerConfig, listener: &str, login: Option<&Login>) -> Result<Tokens, String> {
+fn tokens(config: &BrokerConfig, listener: &str, login: Option<&Login>) -> Result<Tokens, SecurityError> {
     let none = BTreeMap::new();
     listener_settings::tokens(config, listener, login.map_or(&none, |login| &login.options))
 }
 
 /// Checks the SASL configuration of a listener. The error says why clients could not log in.
-pub fn check(config: &BrokerConfig, listener: &str) -> Result<(), String> {
+pub fn check(config: &BrokerConfig, listener: &str) -> Result<(), SecurityError> {
     let enabled = config.listener_value(listener, "sasl.enabled.mechanisms");
-    let enabled = enabled.map_err(|error| error.to_string())?;
+    let enabled = enabled?;
     if let Some(reason) = enabled.as_list().iter().find_map(|name| missing(name)) {
-        return Err(format!("the listener {listener} offers GSSAPI, but {reason}"));
+        return Err(format!("the listener {listener} offers GSSAPI, but {reason}").into());
     }
     let offered = mechanisms(config, listener);
     if offered.is_empty() {
         return Err(format!(
             "sasl.enabled.mechanisms: the listener {listener} offers none that is supported here: PLAIN, SCRAM-SHA-256, \
              SCRAM-SHA-512 and OAUTHBEARER are"
-        ));
+        ).into());
     }
     for mechanism in offered {
         let login = login(config, listener, mechanism)?;
@@ -171,7 +173,8 @@ pub fn check(config: &BrokerConfig, listener: &str) -> Result<(), String> {
             return Err(format!(
                 "Could not find a 'KafkaServer' or '{listener}.KafkaServer' entry in the JAAS configuration, nor \
                  listener.name.{listener}.plain.sasl.jaas.config"
-            ));
+            )
+            .into());
         }
     }
     Ok(())
@@ -189,7 +192,7 @@ impl Users for UserDirectory {
     fn has_token(&self, token: &str) -> Option<Proven> {
         let tokens = self.tokens.as_ref()?;
         let judged = tokens.issuer.judge(token, &tokens.expected, self.now);
-        let refused = |reason: &String| info!("a token is not taken: {reason}");
+        let refused = |reason: &SecurityError| info!("a token is not taken: {reason}");
         let bearer = judged.inspect_err(refused).ok()?;
         Some(Proven {
             user: bearer.user,

@@ -78,7 +78,8 @@ async fn send(
     let all_fail = |why: String| (all, why);
     loop {
         let image = host.published.image();
-        let mut target = DeadLetterTopic::of(&key.group, &image, &(host.config)()).map_err(all_fail)?;
+        let mut target =
+            DeadLetterTopic::of(&key.group, &image, &(host.config)()).map_err(|error| all_fail(error.to_string()))?;
         target.copies_records &= may_copy;
         let source = image.topic_by_id(key.topic_id);
         let source = source.ok_or_else(|| all_fail("the topic was deleted".into()))?;

@@ -58,7 +58,7 @@ impl Outbox {
             }
             let sent =
                 system::spawn_blocking(move || http_client::post_bytes(&url, "application/x-protobuf", &body)).await;
-            let sent = sent.unwrap_or_else(|error| Err(error.to_string()));
+            let sent = sent.unwrap_or_else(|error| Err(http_client::HttpError::Transport(error.to_string())));
             match (&sent, is_failing) {
                 (Err(why), false) => {
                     warn!("the metrics of clients are dropped until their collector takes them: {why}")

@@ -5,7 +5,7 @@ use crate::model::state::{State, Version};
 use crate::rest::call::Call;
 use crate::rest::query::Query;
 use crate::rest::reads;
-use ottla_client::hosting::{Caller, DecodedPart, EncodedPart};
+use ottla_client::hosting::{Caller, DecodeError, DecodedPart, EncodedPart};
 use ottla_schemas::{Budget, Schema};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ pub struct Decoding {
 }
 
 impl Decoding {
-    pub fn run(&self, state: &State, budget: &Budget) -> Vec<Result<DecodedPart, String>> {
+    pub fn run(&self, state: &State, budget: &Budget) -> Vec<Result<DecodedPart, DecodeError>> {
         let call = Call {
             state,
             budget,
@@ -26,7 +26,7 @@ impl Decoding {
             query: &Query::default(),
             body: &[],
         };
-        let mut results = Vec::from_iter(self.parts.iter().map(|_| Err(String::new())));
+        let mut results = Vec::from_iter(self.parts.iter().map(|_| Err(DecodeError(String::new()))));
         // Each schema is parsed once, and only one is in memory at a time.
         for id in BTreeSet::from_iter(self.parts.iter().map(|part| part.schema)) {
             let found = reads::find(&call, id).and_then(|version| Ok((version, call.parse(version)?)));
@@ -38,7 +38,7 @@ impl Decoding {
             {
                 let found = found.as_ref().map_err(Clone::clone);
                 let decoded = found.and_then(|(version, schema)| self.decode(part, version, schema, budget));
-                *result = decoded.map_err(|error| error.message);
+                *result = decoded.map_err(|error| DecodeError(error.message));
             }
         }
         results

@@ -1,5 +1,6 @@
 //! Kerberos credentials of a login, from the options of Java's `Krb5LoginModule`.
 
+use crate::SecurityError;
 use libgssapi::credential::Cred;
 use libgssapi::error::{Error, MajorFlags};
 use libgssapi_sys::{
@@ -40,13 +41,13 @@ impl Credentials {
     }
 
     /// Credentials to authenticate clients. The keytab is read each time, because it may have changed.
-    pub fn to_accept(&self) -> Result<Cred, String> {
+    pub fn to_accept(&self) -> Result<Cred, SecurityError> {
         let store = self.keytab.iter().map(|keytab| (c"keytab", keytab.clone()));
         self.acquire(GSS_C_ACCEPT, store.collect())
     }
 
     /// Credentials to log in to other nodes. The library gets new tickets when half of their lifetime is over.
-    pub fn to_initiate(&self) -> Result<Cred, String> {
+    pub fn to_initiate(&self) -> Result<Cred, SecurityError> {
         let mut store = Vec::new();
         match &self.cache {
             Some(cache) => store.extend(cache.iter().map(|cache| (c"ccache", cache.clone()))),
@@ -61,12 +62,12 @@ impl Credentials {
         self.acquire(GSS_C_INITIATE, store)
     }
 
-    fn acquire(&self, usage: u32, store: Vec<(&CStr, String)>) -> Result<Cred, String> {
+    fn acquire(&self, usage: u32, store: Vec<(&CStr, String)>) -> Result<Cred, SecurityError> {
         let acquired = acquire(self.principal.as_deref(), usage, &store);
         acquired.map_err(|error| {
             let principal = self.principal.as_deref().unwrap_or("any principal");
             let place = store.last().map_or("", |(_, place)| place);
-            format!("no Kerberos credentials for {principal} ({place}): {error}")
+            format!("no Kerberos credentials for {principal} ({place}): {error}").into()
         })
     }
 }

@@ -1,6 +1,7 @@
 //! The SASL mechanism GSSAPI (RFC 4752). After the Kerberos authentication, both sides negotiate a security layer. As
 //! in Kafka, none is supported, but the connection can use TLS.
 
+use crate::SecurityError;
 use crate::kerberos::Credentials;
 use libgssapi::context::{ClientCtx, CtxFlags, SecurityContext, ServerCtx};
 use libgssapi::error::Error;
@@ -25,9 +26,9 @@ pub enum TicketRefusal {
     ForGood(String),
 }
 
-impl From<String> for TicketRefusal {
-    fn from(reason: String) -> TicketRefusal {
-        TicketRefusal::ForGood(reason)
+impl From<SecurityError> for TicketRefusal {
+    fn from(error: SecurityError) -> TicketRefusal {
+        TicketRefusal::ForGood(error.to_string())
     }
 }
 
@@ -74,7 +75,7 @@ pub enum ExchangeStep {
 }
 
 impl Acceptor {
-    pub fn new(credentials: &Credentials) -> Result<Acceptor, String> {
+    pub fn new(credentials: &Credentials) -> Result<Acceptor, SecurityError> {
         Ok(Acceptor {
             context: ServerCtx::new(Some(credentials.to_accept()?)),
             stage: Stage::Context,
@@ -129,7 +130,7 @@ pub struct Initiator {
 
 impl Initiator {
     /// Starts a login to this service on this host. Also returns the first message.
-    pub fn begin(credentials: &Credentials, service: &str, host: &str) -> Result<(Initiator, Vec<u8>), String> {
+    pub fn begin(credentials: &Credentials, service: &str, host: &str) -> Result<(Initiator, Vec<u8>), SecurityError> {
         let target = Name::new(format!("{service}@{host}").as_bytes(), Some(GSS_NT_HOSTBASED_SERVICE)).map_err(told)?;
         let flags = CtxFlags::GSS_C_MUTUAL_FLAG | CtxFlags::GSS_C_INTEG_FLAG;
         let credentials = Some(credentials.to_initiate()?);
@@ -142,7 +143,7 @@ impl Initiator {
     }
 
     /// Returns the next message, or `None` when the exchange is complete.
-    pub fn step(&mut self, token: &[u8]) -> Result<Option<Vec<u8>>, String> {
+    pub fn step(&mut self, token: &[u8]) -> Result<Option<Vec<u8>>, SecurityError> {
         match self.stage {
             Stage::Context => {
                 let answer = self.context.step(Some(token), None).map_err(told)?;
@@ -155,9 +156,7 @@ impl Initiator {
                 let offer = self.context.unwrap(token).map_err(told)?;
                 let layers = offer.first().copied().unwrap_or(0);
                 if offer.len() != OFFER.len() || layers & NO_LAYER == 0 {
-                    return Err(
-                        "the server wants a security layer, which Kafka's protocol has no place for".to_owned(),
-                    );
+                    return Err("the server wants a security layer, which Kafka's protocol has no place for".into());
                 }
                 self.stage = Stage::Over;
                 let choice = self.context.wrap(false, &CHOICE).map_err(told)?;

@@ -4,6 +4,7 @@
 //! text. If the whole text matches the pattern in parentheses, the rule does the replacement after `s` and converts
 //! the result to lower case. `DEFAULT` returns the first component of principals in the default realm.
 
+use crate::SecurityError;
 use ottla_text::java_regex;
 use ottla_text::java_regex::Replacement;
 use regex::Regex;
@@ -38,7 +39,7 @@ enum Rule {
 }
 
 impl Rules {
-    pub fn parse(rules: &[String], default_realm: String) -> Result<Rules, String> {
+    pub fn parse(rules: &[String], default_realm: String) -> Result<Rules, SecurityError> {
         let rules: Result<_, _> = rules.iter().map(|rule| Rule::parse(rule)).collect();
         Ok(Rules {
             rules: rules?,
@@ -48,53 +49,56 @@ impl Rules {
 
     /// The user name from the first rule that applies. Fails if none does; such a client is refused. A name without a
     /// realm is kept as it is.
-    pub fn name(&self, principal: &str) -> Result<String, String> {
+    pub fn name(&self, principal: &str) -> Result<String, SecurityError> {
         let Some((name, realm)) = principal.split_once('@') else {
             return Ok(principal.to_owned());
         };
         // The realm is part 0, as in the rules.
         let parts: Vec<&str> = [realm].into_iter().chain(name.split('/')).collect();
         if parts.len() > 3 || realm.contains(['/', '@']) {
-            return Err(format!("Malformed Kerberos name: {principal}"));
+            return Err(format!("Malformed Kerberos name: {principal}").into());
         }
         for rule in &self.rules {
             if let Some(name) = rule.apply(&parts, &self.default_realm)? {
                 return Ok(name);
             }
         }
-        Err(format!("No rules apply to {principal}"))
+        Err(format!("No rules apply to {principal}").into())
     }
 }
 
 impl Rule {
-    fn parse(text: &str) -> Result<Rule, String> {
+    fn parse(text: &str) -> Result<Rule, SecurityError> {
         let read = NOTATION.as_ref().and_then(|notation| notation.captures(text));
         let read = read.ok_or_else(|| format!("Invalid rule: {text}"))?;
         let group = |number| read.get(number).map(|group| group.as_str());
         let rest = text.get(group(0).map_or(0, str::len)..).unwrap_or_default();
         if !rest.is_empty() {
-            return Err(format!("Invalid rule: `{text}`, unmatched substring: `{rest}`"));
+            return Err(format!("Invalid rule: `{text}`, unmatched substring: `{rest}`").into());
         }
         if group(1).is_some() {
             return Ok(Rule::Default);
         }
-        let invalid = |reason: String| format!("Invalid rule: `{text}`: {reason}");
+        let invalid = |reason| format!("Invalid rule: `{text}`: {reason}");
         let components = group(2).unwrap_or_default().parse();
         let replaces = group(5).map(|pattern| Replacement::new(pattern, group(6).unwrap_or_default()));
         Ok(Rule::Made {
             components: components.map_err(|_| invalid("it says for how many components it is".to_owned()))?,
             format: group(3).unwrap_or_default().to_owned(),
-            fits: group(4).map(java_regex::whole).transpose().map_err(invalid)?,
+            fits: group(4)
+                .map(java_regex::whole)
+                .transpose()
+                .map_err(|error| invalid(error.to_string()))?,
             replaces: replaces
                 .transpose()
-                .map_err(invalid)?
+                .map_err(|error| invalid(error.to_string()))?
                 .map(|made| (made, group(7).is_some())),
             case: group(8).map(|case| case == "U"),
         })
     }
 
     /// `parts` are the realm and the components. Returns `None` if the rule does not apply.
-    fn apply(&self, parts: &[&str], default_realm: &str) -> Result<Option<String>, String> {
+    fn apply(&self, parts: &[&str], default_realm: &str) -> Result<Option<String>, SecurityError> {
         let name = match self {
             Rule::Default if parts.first() == Some(&default_realm) => parts.get(1).map(|name| (*name).to_owned()),
             Rule::Made {
@@ -115,7 +119,7 @@ impl Rule {
             Rule::Default | Rule::Made { .. } => None,
         };
         if let Some(name) = name.as_ref().filter(|name| name.contains(['/', '@'])) {
-            return Err(format!("Non-simple name {name} after a rule"));
+            return Err(format!("Non-simple name {name} after a rule").into());
         }
         Ok(name.map(|name| match self {
             Rule::Made { case: Some(true), .. } => name.to_uppercase(),
@@ -126,7 +130,7 @@ impl Rule {
 }
 
 /// Replaces each `$` and its number by the part with that number. Returns an error if a number is missing.
-fn formatted(format: &str, parts: &[&str]) -> Result<String, String> {
+fn formatted(format: &str, parts: &[&str]) -> Result<String, SecurityError> {
     let mut pieces = format.split('$');
     let mut text = pieces.next().unwrap_or_default().to_owned();
     for piece in pieces {
@@ -145,7 +149,7 @@ fn formatted(format: &str, parts: &[&str]) -> Result<String, String> {
 mod tests {
     use super::*;
 
-    fn name(rules: &[&str], principal: &str) -> Result<String, String> {
+    fn name(rules: &[&str], principal: &str) -> Result<String, SecurityError> {
         let rules: Vec<String> = rules.iter().map(|rule| (*rule).to_owned()).collect();
         Rules::parse(&rules, "REALM.COM".to_owned())?.name(principal)
     }
@@ -204,7 +208,7 @@ mod tests {
             "RULE:[1:$1]s/a/$1/",
             "RULE:[1:$1]s/a/\\/",
         ] {
-            let refused = name(&[rule], "alice@R").unwrap_err();
+            let refused = name(&[rule], "alice@R").unwrap_err().to_string();
             assert!(refused.starts_with("Invalid rule: "), "{rule}: {refused}");
         }
     }

@@ -1,6 +1,7 @@
 //! Assertions (RFC 7523): short-lived tokens that a client signs itself to authenticate to its identity provider
 //! (KIP-1139, KIP-1258).
 
+use crate::SecurityError;
 use crate::oauth::jwt::Own;
 use crate::oauth::text_in;
 use base64::Engine;
@@ -43,23 +44,23 @@ pub struct Signing {
 
 impl Assertion {
     /// Creates an assertion. The files are read each time, because they may have changed.
-    pub fn make(&self, now: Timestamp) -> Result<String, String> {
+    pub fn make(&self, now: Timestamp) -> Result<String, SecurityError> {
         match self {
             Assertion::File(path) => Own::read(&read(path)?)
                 .map(|assertion| assertion.text)
-                .map_err(|reason| format!("{}: {reason}", path.display())),
+                .map_err(|reason| format!("{}: {reason}", path.display()).into()),
             Assertion::Signed(signing) => signing.make(now),
         }
     }
 }
 
-fn read(path: &Path) -> Result<String, String> {
-    text_in(path).map_err(|reason| format!("{}: {reason}", path.display()))
+fn read(path: &Path) -> Result<String, SecurityError> {
+    text_in(path).map_err(|reason| format!("{}: {reason}", path.display()).into())
 }
 
 impl Signing {
     /// Builds the JWT. The template overrides the configured claims; algorithm, type and times override the template.
-    fn make(&self, now: Timestamp) -> Result<String, String> {
+    fn make(&self, now: Timestamp) -> Result<String, SecurityError> {
         let (mut header, mut claims) = (Vec::new(), self.claims.clone());
         if let Some(path) = &self.template {
             let malformed = || format!("{}: it is no template of an assertion", path.display());
@@ -93,7 +94,7 @@ impl Signing {
         Ok(format!("{signed}.{}", BASE64_URL_SAFE_NO_PAD.encode(signature)))
     }
 
-    fn sign(&self, signed: &[u8]) -> Result<Vec<u8>, String> {
+    fn sign(&self, signed: &[u8]) -> Result<Vec<u8>, SecurityError> {
         let text = text_in(&self.key)?;
         let key = ottla_tls::private_key(&text, self.passphrase.as_deref())?;
         let (key, random) = (key.secret_der(), SystemRandom::new());

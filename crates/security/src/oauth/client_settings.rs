@@ -4,7 +4,7 @@ use crate::node_keys::NodeKeys;
 use crate::oauth::assertion::{Assertion, Signing};
 use crate::oauth::retriever::{Endpoint, Grant, Retriever};
 use crate::oauth::token_cache::{Refresh, TokenCache};
-use crate::{java_options, tls};
+use crate::{SecurityError, java_options, tls};
 use ottla_config::value::Value;
 use ottla_config::{BrokerConfig, ConfigError, Properties, keys};
 use ottla_http::client::{Timeouts, file_of, has_scheme};
@@ -24,7 +24,7 @@ pub fn own_tokens(
     config: &BrokerConfig,
     listener: &str,
     options: &BTreeMap<String, String>,
-) -> Result<Arc<TokenCache>, String> {
+) -> Result<Arc<TokenCache>, SecurityError> {
     let value = |name: &str| config.mechanism_value(listener, "OAUTHBEARER", name);
     let given = Given { value: &value, options };
     Ok(NodeKeys::of(config)
@@ -33,7 +33,10 @@ pub fn own_tokens(
 }
 
 /// The source of a client's tokens, from its properties. `options` contains the options of the JAAS login.
-pub fn tokens_of_client(given: &Properties, options: &BTreeMap<String, String>) -> Result<Arc<TokenCache>, String> {
+pub fn tokens_of_client(
+    given: &Properties,
+    options: &BTreeMap<String, String>,
+) -> Result<Arc<TokenCache>, SecurityError> {
     let value = |name: &str| match (given.get(name), keys::broker(name)) {
         (Some(text), Some(key)) => key.parse(text),
         (None, Some(key)) => key.default_value(),
@@ -54,40 +57,40 @@ struct Given<'a> {
 }
 
 impl Given<'_> {
-    fn value(&self, name: &str) -> Result<Value, String> {
-        (self.value)(name).map_err(|error| error.to_string())
+    fn value(&self, name: &str) -> Result<Value, SecurityError> {
+        Ok((self.value)(name)?)
     }
 
     /// The trimmed value. `None` if it is not set or blank.
-    fn text(&self, name: &str) -> Result<Option<String>, String> {
+    fn text(&self, name: &str) -> Result<Option<String>, SecurityError> {
         let value = self.value(name)?;
         let text = value.as_text().map(str::trim).filter(|text| !text.is_empty());
         Ok(text.map(str::to_owned))
     }
 
-    fn needed(&self, name: &str) -> Result<String, String> {
-        self.text(name)?.ok_or_else(|| missing(name))
+    fn needed(&self, name: &str) -> Result<String, SecurityError> {
+        self.text(name)?.ok_or_else(|| missing(name).into())
     }
 
-    fn number(&self, name: &str) -> Result<Option<i64>, String> {
+    fn number(&self, name: &str) -> Result<Option<i64>, SecurityError> {
         Ok(self.value(name)?.as_number().map(|number| number as i64))
     }
 
     /// Reads a key in milliseconds. Negative values become zero.
-    fn time(&self, name: &str) -> Result<Option<Duration>, String> {
+    fn time(&self, name: &str) -> Result<Option<Duration>, SecurityError> {
         let time = self.number(name)?;
         Ok(time.map(|time| Duration::from_millis(u64::try_from(time).unwrap_or(0))))
     }
 
     /// Reads a configuration key. If it is not set, reads the login option that older Kafka versions used instead.
-    fn key_or_option(&self, key: &str, option: &str) -> Result<Option<String>, String> {
+    fn key_or_option(&self, key: &str, option: &str) -> Result<Option<String>, SecurityError> {
         let option = self.options.get(option).map(|text| text.trim().to_owned());
         Ok(self.text(key)?.or(option.filter(|text| !text.is_empty())))
     }
 
-    fn refresh(&self) -> Result<Refresh, String> {
-        let part = |name| Ok::<_, String>(self.value(name)?.as_number().unwrap_or(0.0));
-        let seconds = |name| Ok::<_, String>(self.number(name)?.unwrap_or(0).saturating_mul(1000));
+    fn refresh(&self) -> Result<Refresh, SecurityError> {
+        let part = |name| Ok::<_, SecurityError>(self.value(name)?.as_number().unwrap_or(0.0));
+        let seconds = |name| Ok::<_, SecurityError>(self.number(name)?.unwrap_or(0).saturating_mul(1000));
         Ok(Refresh {
             factor: part("sasl.login.refresh.window.factor")?,
             jitter: part("sasl.login.refresh.window.jitter")?,
@@ -97,7 +100,7 @@ impl Given<'_> {
     }
 
     /// Chooses the source of tokens by `sasl.login.callback.handler.class`. Without that key, tokens are unsigned.
-    fn retriever(&self) -> Result<Retriever, String> {
+    fn retriever(&self) -> Result<Retriever, SecurityError> {
         let key = "sasl.login.callback.handler.class";
         let named = self.text(key)?;
         let name = named
@@ -108,18 +111,19 @@ impl Given<'_> {
             Some("OAuthBearerLoginCallbackHandler" | "secured.OAuthBearerLoginCallbackHandler") => self.of_provider(),
             Some(_) => Err(format!(
                 "{key}: Java classes are not run here; {PACKAGE}OAuthBearerLoginCallbackHandler is known"
-            )),
+            )
+            .into()),
         }
     }
 
     /// Tokens of an identity provider: from a `file:` URL, or from its endpoint with the grant that the retriever class
     /// stands for.
-    fn of_provider(&self) -> Result<Retriever, String> {
+    fn of_provider(&self) -> Result<Retriever, SecurityError> {
         let url = self.needed(URL)?;
         allowed("urls", URL, &url)?;
         let file = file_of(&url);
         if file.is_none() && !has_scheme(&url, "http") && !has_scheme(&url, "https") {
-            return Err(format!("{URL}: only http, https and file are supported"));
+            return Err(format!("{URL}: only http, https and file are supported").into());
         }
         let key = "sasl.oauthbearer.jwt.retriever.class";
         let class = self.text(key)?.unwrap_or_default();
@@ -128,17 +132,15 @@ impl Given<'_> {
             (Some("DefaultJwtRetriever" | "ClientCredentialsJwtRetriever"), None) => self.credentials()?,
             (Some("JwtBearerJwtRetriever"), None) => Grant::Bearer(self.assertion()?),
             (Some("FileJwtRetriever" | "ClientCredentialsJwtRetriever" | "JwtBearerJwtRetriever"), _) => {
-                return Err(format!("{URL}: {class} wants another kind of URL"));
+                return Err(format!("{URL}: {class} wants another kind of URL").into());
             }
             _ => {
-                return Err(format!(
-                    "{key}: Java classes are not run here, and {class} is none of Kafka's"
-                ));
+                return Err(format!("{key}: Java classes are not run here, and {class} is none of Kafka's").into());
             }
         };
         let default = Timeouts::default();
         Ok(Retriever::Endpoint(Box::new(Endpoint {
-            settings: tls::client_settings(self.options).map_err(|error| error.to_string())?,
+            settings: tls::client_settings(self.options)?,
             timeout: Timeouts {
                 connect: self.time("sasl.login.connect.timeout.ms")?.unwrap_or(default.connect),
                 read: self.time("sasl.login.read.timeout.ms")?.unwrap_or(default.read),
@@ -155,7 +157,7 @@ impl Given<'_> {
     }
 
     /// The client's credentials. If both an assertion and a secret are configured, the assertion is used.
-    fn credentials(&self) -> Result<Grant, String> {
+    fn credentials(&self) -> Result<Grant, SecurityError> {
         let (id_key, secret_key) = (
             "sasl.oauthbearer.client.credentials.client.id",
             "sasl.oauthbearer.client.credentials.client.secret",
@@ -178,11 +180,11 @@ impl Given<'_> {
     }
 
     /// A ready-made assertion from a file if one is configured, and otherwise the settings to sign one.
-    fn assertion(&self) -> Result<Assertion, String> {
+    fn assertion(&self) -> Result<Assertion, SecurityError> {
         let file = |key: &str| {
             let path = self.text(key)?;
             path.iter().try_for_each(|path| allowed("files", key, path))?;
-            Ok::<_, String>(path.map(PathBuf::from))
+            Ok::<_, SecurityError>(path.map(PathBuf::from))
         };
         if let Some(path) = file("sasl.oauthbearer.assertion.file")? {
             return Ok(Assertion::File(path));
@@ -210,7 +212,7 @@ impl Given<'_> {
     }
 
     /// Creates an unsigned token from the login options `unsecuredLogin…`. It is only meant for tests.
-    fn unsecured(&self) -> Result<Retriever, String> {
+    fn unsecured(&self) -> Result<Retriever, SecurityError> {
         let option = |name: &str| {
             self.options
                 .get(&format!("unsecuredLogin{name}"))
@@ -225,7 +227,7 @@ impl Given<'_> {
                 continue;
             };
             if ["iat", "exp"].contains(&claim) {
-                return Err(format!("Cannot explicitly set the '{claim}' claim"));
+                return Err(format!("Cannot explicitly set the '{claim}' claim").into());
             }
             let value = match kind {
                 "String" => Json::text(text.as_str()),
@@ -248,7 +250,8 @@ impl Given<'_> {
             return Err(format!(
                 "a login by OAUTHBEARER needs a provider of tokens (sasl.login.callback.handler.class={PACKAGE}\
                  OAuthBearerLoginCallbackHandler), or the option unsecuredLoginStringClaim_{principal}"
-            ));
+            )
+            .into());
         }
         let seconds = option("LifetimeSeconds").map_or(Ok(3600), str::parse);
         let seconds = seconds.map_err(|_| "unsecuredLoginLifetimeSeconds is no number".to_owned())?;
@@ -271,10 +274,10 @@ fn list(text: &str) -> Vec<Json> {
 
 /// Respects Kafka's system properties `org.apache.kafka.sasl.oauthbearer.allowed.urls` and `….files`, which limit what
 /// may be read. Without them, everything in the configuration is allowed.
-pub(super) fn allowed(what: &str, key: &str, wanted: &str) -> Result<(), String> {
+pub(super) fn allowed(what: &str, key: &str, wanted: &str) -> Result<(), SecurityError> {
     let property = format!("org.apache.kafka.sasl.oauthbearer.allowed.{what}");
     if !java_options::allow(&java_options::given(), &property, wanted) {
-        Err(format!("{key}: the system property '{property}' does not allow it"))
+        Err(format!("{key}: the system property '{property}' does not allow it").into())
     } else {
         Ok(())
     }

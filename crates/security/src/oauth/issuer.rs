@@ -1,5 +1,6 @@
 //! Public keys of identity providers, which sign OAuth tokens. The keys are read from a file or over HTTP, and cached.
 
+use crate::SecurityError;
 use crate::oauth::jwt::{Bearer, Expected, Keys};
 use crate::oauth::{jwt, text_in};
 use ottla_http::client as http_client;
@@ -58,7 +59,7 @@ struct CachedKeys {
 
 impl Issuer {
     /// Fails without keys, because then no token could be verified.
-    fn find(place: KeySource) -> Result<Issuer, String> {
+    fn find(place: KeySource) -> Result<Issuer, SecurityError> {
         let changed = place.changed();
         let keys = place.read()?;
         Ok(Issuer {
@@ -73,7 +74,12 @@ impl Issuer {
     }
 
     /// Verifies a token and returns its user.
-    pub fn judge(self: &Arc<Issuer>, token: &str, expected: &Expected, now: Timestamp) -> Result<Bearer, String> {
+    pub fn judge(
+        self: &Arc<Issuer>,
+        token: &str,
+        expected: &Expected,
+        now: Timestamp,
+    ) -> Result<Bearer, SecurityError> {
         let keys = self.keys(jwt::key_id(token).as_deref());
         jwt::judge(token, &keys, expected, now)
     }
@@ -150,7 +156,7 @@ impl KeySource {
         }
     }
 
-    fn read(&self) -> Result<Keys, String> {
+    fn read(&self) -> Result<Keys, SecurityError> {
         let text = match self {
             KeySource::File(path) => text_in(path),
             KeySource::Web { url, settings, .. } => get(url, settings),
@@ -158,17 +164,17 @@ impl KeySource {
         let keys = text.and_then(|text| Keys::parse(&text));
         let keys = keys.map_err(|reason| format!("{self}: {reason}"))?;
         if keys.is_empty() {
-            Err(format!("{self}: it has no key for signatures"))
+            Err(format!("{self}: it has no key for signatures").into())
         } else {
             Ok(keys)
         }
     }
 }
 
-fn get(url: &str, settings: &TlsSettings) -> Result<String, String> {
+fn get(url: &str, settings: &TlsSettings) -> Result<String, SecurityError> {
     match http_client::get(url, settings)? {
         http_client::HttpResponse { status: 200, text } => Ok(text),
-        http_client::HttpResponse { status, .. } => Err(format!("http status: {status}")),
+        http_client::HttpResponse { status, .. } => Err(format!("http status: {status}").into()),
     }
 }
 
@@ -178,7 +184,7 @@ pub struct Issuers(Mutex<Vec<Arc<Issuer>>>);
 
 impl Issuers {
     /// Returns the identity provider for these keys. Reads the keys if it is new.
-    pub fn at(&self, place: &KeySource) -> Result<Arc<Issuer>, String> {
+    pub fn at(&self, place: &KeySource) -> Result<Arc<Issuer>, SecurityError> {
         let known = |issuers: &[Arc<Issuer>]| issuers.iter().find(|issuer| issuer.place == *place).cloned();
         if let Some(issuer) = known(&self.0.lock()) {
             return Ok(issuer);

@@ -4,6 +4,7 @@
 //! A token has three parts in URL-safe base64, separated by dots: a header that names the algorithm and the key, the
 //! claims, and a signature over the first two. `judge` checks the signature before it trusts any claim.
 
+use crate::SecurityError;
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use ottla_text::json::Json;
@@ -32,7 +33,7 @@ enum Public {
 
 impl Keys {
     /// Parses a key set. Unsupported types of keys are ignored, because the others may be sufficient.
-    pub fn parse(text: &str) -> Result<Keys, String> {
+    pub fn parse(text: &str) -> Result<Keys, SecurityError> {
         let set = Json::parse(text).ok_or("it is no JSON")?;
         let keys = set.field("keys")?.list()?.iter().filter_map(Key::read).collect();
         Ok(Keys(keys))
@@ -145,11 +146,11 @@ impl std::fmt::Debug for Own {
 
 impl Own {
     /// Checks only the form of a token, and reads its times to know when to replace it.
-    pub fn read(text: &str) -> Result<Own, String> {
+    pub fn read(text: &str) -> Result<Own, SecurityError> {
         let malformed = "Malformed JWT provided; expected three sections (header, payload, and signature)";
         let parts: Vec<&str> = text.trim().split('.').collect();
         let [header, claims, signature] = parts[..] else {
-            return Err(malformed.to_owned());
+            return Err(malformed.into());
         };
         decode(signature).filter(|bytes| !bytes.is_empty()).ok_or(malformed)?;
         object(header).ok_or("the header of the token is malformed")?;
@@ -170,7 +171,7 @@ pub fn key_id(token: &str) -> Option<String> {
 }
 
 /// Verifies a token. Returns its user, or why it is not valid.
-pub fn judge(token: &str, keys: &Keys, expected: &Expected, now: Timestamp) -> Result<Bearer, String> {
+pub fn judge(token: &str, keys: &Keys, expected: &Expected, now: Timestamp) -> Result<Bearer, SecurityError> {
     let (signed, signature) = token.rsplit_once('.').ok_or("it has no signature")?;
     let (header, claims) = signed.split_once('.').ok_or("it does not have three parts")?;
     let header = object(header).ok_or("its header is malformed")?;
@@ -178,7 +179,7 @@ pub fn judge(token: &str, keys: &Keys, expected: &Expected, now: Timestamp) -> R
     let signature = decode(signature).ok_or("its signature is malformed")?;
     // A recipient that does not support critical extensions must refuse the token.
     if header.find("crit")?.is_some() {
-        return Err("its header has critical extensions".to_owned());
+        return Err("its header has critical extensions".into());
     }
     let algorithm = text_of(&header, "alg").ok_or("its header names no algorithm")?;
     let id = match given(&header, "kid")? {
@@ -188,7 +189,7 @@ pub fn judge(token: &str, keys: &Keys, expected: &Expected, now: Timestamp) -> R
     // A token that names no key is tried with all of them.
     let mut named = keys.0.iter().filter(|key| id.is_none() || key.id.as_deref() == id);
     if !named.any(|key| key.has_signed(algorithm, signed.as_bytes(), &signature)) {
-        return Err("none of the provider's keys has signed it".to_owned());
+        return Err("none of the provider's keys has signed it".into());
     }
     let until = check_times(&claims, expected.skew, now.div_euclid(1000))?;
     check_origin(&claims, expected)?;
@@ -198,7 +199,7 @@ pub fn judge(token: &str, keys: &Keys, expected: &Expected, now: Timestamp) -> R
     let name = text_of(&claims, &expected.subject_claim).unwrap_or_default();
     let user = name.trim_matches(|letter| letter <= ' ');
     if user.is_empty() {
-        return Err(format!("its claim {} is no name", expected.subject_claim));
+        return Err(format!("its claim {} is no name", expected.subject_claim).into());
     }
     Ok(Bearer {
         user: user.to_owned(),
@@ -207,35 +208,35 @@ pub fn judge(token: &str, keys: &Keys, expected: &Expected, now: Timestamp) -> R
 }
 
 /// Checks the times in the token, and returns when it expires. All times are in seconds.
-fn check_times(claims: &Json, skew: i64, now: i64) -> Result<i64, String> {
+fn check_times(claims: &Json, skew: i64, now: i64) -> Result<i64, SecurityError> {
     let time = |name| time_of(claims, name);
     let expires = time("exp")?.ok_or("it does not say when it expires")?;
     let issued = time("iat")?.ok_or("it does not say when it was issued")?;
     let begins = time("nbf")?;
     if now.saturating_sub(skew) >= expires {
-        return Err("it has expired".to_owned());
+        return Err("it has expired".into());
     }
     if begins.is_some_and(|begins| now.saturating_add(skew) < begins) {
-        return Err("it does not hold yet".to_owned());
+        return Err("it does not hold yet".into());
     }
     if expires < issued || begins.is_some_and(|begins| expires < begins) {
-        return Err("it expires before it holds".to_owned());
+        return Err("it expires before it holds".into());
     }
     Ok(expires)
 }
 
 /// Reads a claim in seconds since 1970. Fractions are cut off.
-fn time_of(claims: &Json, name: &str) -> Result<Option<i64>, String> {
+fn time_of(claims: &Json, name: &str) -> Result<Option<i64>, SecurityError> {
     let wrong = || format!("its claim {name} is no time");
     match given(claims, name)? {
         None => Ok(None),
         Some(Json::Number(number)) => Ok(Some(number.parse::<f64>().map_err(|_| wrong())? as i64)),
-        Some(_) => Err(wrong()),
+        Some(_) => Err(wrong().into()),
     }
 }
 
 /// Checks the audience and the issuer. A token that names audiences is refused unless one of them is expected.
-fn check_origin(claims: &Json, expected: &Expected) -> Result<(), String> {
+fn check_origin(claims: &Json, expected: &Expected) -> Result<(), SecurityError> {
     let audiences = match given(claims, "aud")? {
         None => Vec::new(),
         Some(named) => texts(named).ok_or("its claim aud is malformed")?,
@@ -243,23 +244,23 @@ fn check_origin(claims: &Json, expected: &Expected) -> Result<(), String> {
     let is_known = |named: &&str| expected.audiences.iter().any(|own| own == named);
     let nobody_minds = audiences.is_empty() && expected.audiences.is_empty();
     if !nobody_minds && !audiences.iter().any(is_known) {
-        return Err("it is for others (its claim aud)".to_owned());
+        return Err("it is for others (its claim aud)".into());
     }
     if expected.issuer.is_some() && text_of(claims, "iss") != expected.issuer.as_deref() {
-        return Err("it is of another issuer (its claim iss)".to_owned());
+        return Err("it is of another issuer (its claim iss)".into());
     }
     Ok(())
 }
 
 /// Checks the format of the scopes. They are not used for authorization, but Kafka refuses a token with invalid scopes.
-fn check_scopes(claims: &Json, claim: &str) -> Result<(), String> {
+fn check_scopes(claims: &Json, claim: &str) -> Result<(), SecurityError> {
     let scopes = match claims.find(claim)? {
         Some(named @ (Json::Text(_) | Json::List(_))) => texts(named).ok_or("its scopes are malformed")?,
         _ => Vec::new(),
     };
     let unique: BTreeSet<&str> = scopes.iter().map(|scope| scope.trim()).collect();
     if unique.len() < scopes.len() || unique.contains("") {
-        return Err(format!("its claim {claim} has an empty or a doubled scope"));
+        return Err(format!("its claim {claim} has an empty or a doubled scope").into());
     }
     Ok(())
 }
@@ -278,7 +279,7 @@ fn text_of<'a>(object: &'a Json, name: &str) -> Option<&'a str> {
 }
 
 /// Finds a field. A value of `null` counts as missing.
-fn given<'a>(object: &'a Json, name: &str) -> Result<Option<&'a Json>, String> {
+fn given<'a>(object: &'a Json, name: &str) -> Result<Option<&'a Json>, SecurityError> {
     Ok(object.find(name)?.filter(|value| **value != Json::Null))
 }
 
@@ -352,7 +353,7 @@ mod tests {
         let proven = judge(NOW).unwrap();
         assert_eq!((proven.user.as_str(), proven.until), ("ann", 1_000_100_000));
         assert!(judge(1_000_129_999).is_ok(), "clocks may differ by 30 seconds");
-        assert_eq!(judge(1_000_130_000).unwrap_err(), "it has expired");
+        assert_eq!(judge(1_000_130_000).unwrap_err().to_string(), "it has expired");
     }
 
     #[test]
@@ -387,7 +388,7 @@ mod tests {
             provider.sign(r#"{"alg":"ES256","kid":"b"}"#, CLAIMS),
             provider.sign(r#"{"alg":"HS256","kid":"a"}"#, CLAIMS),
         ] {
-            let reason = judge(&token, &provider.published("")).unwrap_err();
+            let reason = judge(&token, &provider.published("")).unwrap_err().to_string();
             assert_eq!(reason, "none of the provider's keys has signed it", "{token}");
         }
         assert!(judge(&good, &provider.published(r#","use":"sig","alg":"ES256""#)).is_ok());

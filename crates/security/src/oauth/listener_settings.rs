@@ -7,7 +7,7 @@ use crate::node_keys::NodeKeys;
 use crate::oauth::client_settings::allowed;
 use crate::oauth::issuer::{Issuer, KeySource};
 use crate::oauth::jwt::Expected;
-use crate::tls;
+use crate::{SecurityError, tls};
 use ottla_config::BrokerConfig;
 use ottla_http::client::file_of;
 use std::collections::BTreeMap;
@@ -41,19 +41,24 @@ impl Tokens {
 
 /// `login` contains the options of `sasl.jaas.config`. They can include the trusted certificates of the identity
 /// provider.
-pub fn tokens(config: &BrokerConfig, listener: &str, login: &BTreeMap<String, String>) -> Result<Tokens, String> {
+pub fn tokens(
+    config: &BrokerConfig,
+    listener: &str,
+    login: &BTreeMap<String, String>,
+) -> Result<Tokens, SecurityError> {
     let value = |name: &str| {
         config
             .mechanism_value(listener, "OAUTHBEARER", name)
             .map_err(|error| error.to_string())
     };
-    let text = |name: &str| Ok::<_, String>(value(name)?.as_text().map(|text| text.trim().to_owned()));
-    let number = |name: &str| Ok::<_, String>(value(name)?.as_number().unwrap_or(0.0) as i64);
+    let text = |name: &str| Ok::<_, SecurityError>(value(name)?.as_text().map(|text| text.trim().to_owned()));
+    let number = |name: &str| Ok::<_, SecurityError>(value(name)?.as_number().unwrap_or(0.0) as i64);
     if text("sasl.server.callback.handler.class")?.as_deref() != Some(HANDLER) {
         return Err(format!(
             "the listener {listener} offers OAUTHBEARER, but its key \
              oauthbearer.sasl.server.callback.handler.class is not {HANDLER}: anybody could be whom he likes"
-        ));
+        )
+        .into());
     }
     let url = text("sasl.oauthbearer.jwks.endpoint.url")?.filter(|url| !url.is_empty());
     let url = url.ok_or_else(|| {
@@ -65,7 +70,7 @@ pub fn tokens(config: &BrokerConfig, listener: &str, login: &BTreeMap<String, St
     let refresh = number("sasl.oauthbearer.jwks.endpoint.refresh.ms")?;
     let refresh = Duration::from_millis(refresh.max(1) as u64);
     allowed("urls", "sasl.oauthbearer.jwks.endpoint.url", &url)?;
-    let refuse = |reason: String| format!("sasl.oauthbearer.jwks.endpoint.url: {reason}");
+    let refuse = |reason| format!("sasl.oauthbearer.jwks.endpoint.url: {reason}");
     let place = place(url, refresh, login).map_err(refuse)?;
     Ok(Tokens {
         issuer: NodeKeys::of(config).issuers.at(&place).map_err(refuse)?,
@@ -80,16 +85,16 @@ pub fn tokens(config: &BrokerConfig, listener: &str, login: &BTreeMap<String, St
 }
 
 /// Where the provider's keys are read from, by the scheme of the URL. `login` can contain `ssl.*` options for HTTPS.
-fn place(url: String, refresh: Duration, login: &BTreeMap<String, String>) -> Result<KeySource, String> {
+fn place(url: String, refresh: Duration, login: &BTreeMap<String, String>) -> Result<KeySource, SecurityError> {
     if let Some(path) = file_of(&url) {
         return Ok(KeySource::File(path));
     }
     let (scheme, _) = url.split_once(':').ok_or("it is no URL")?;
     match scheme.to_lowercase().as_str() {
         "http" | "https" => {
-            let settings = tls::client_settings(login).map_err(|error| error.to_string())?.into();
+            let settings = tls::client_settings(login)?.into();
             Ok(KeySource::Web { url, settings, refresh })
         }
-        _ => Err(format!("{scheme} is neither http, https nor file")),
+        _ => Err(format!("{scheme} is neither http, https nor file").into()),
     }
 }

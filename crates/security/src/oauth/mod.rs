@@ -12,6 +12,7 @@ pub mod listener_settings;
 pub mod retriever;
 pub mod token_cache;
 
+use crate::SecurityError;
 use std::fs::File;
 use std::io::Read;
 use std::path::Path;
@@ -20,12 +21,12 @@ use std::path::Path;
 const MAX_BYTES: u64 = 1 << 20;
 
 /// Reads a text file of at most `MAX_BYTES` bytes. The caller adds the path to the error.
-fn text_in(path: &Path) -> Result<String, String> {
+fn text_in(path: &Path) -> Result<String, SecurityError> {
     let mut text = String::new();
     let read = File::open(path).and_then(|file| file.take(MAX_BYTES + 1).read_to_string(&mut text));
     match read {
-        Ok(length) if length as u64 > MAX_BYTES => Err("it is too large".to_owned()),
+        Ok(length) if length as u64 > MAX_BYTES => Err("it is too large".into()),
         Ok(_) => Ok(text),
-        Err(error) => Err(error.to_string()),
+        Err(error) => Err(error.to_string().into()),
     }
 }

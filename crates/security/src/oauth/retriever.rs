@@ -1,6 +1,7 @@
 //! How a client gets its OAuth tokens: it creates them itself, reads them from a file, or requests them from its
 //! identity provider (RFC 6749).
 
+use crate::SecurityError;
 use crate::oauth::assertion::Assertion;
 use crate::oauth::jwt::Own;
 use crate::oauth::text_in;
@@ -68,16 +69,16 @@ const FINAL: [u16; 17] = [
 
 impl Retriever {
     /// Gets a token. This call blocks. Its errors contain no secrets.
-    pub fn retrieve(&self) -> Result<Own, String> {
+    pub fn retrieve(&self) -> Result<Own, SecurityError> {
         match self {
             Retriever::Unsecured { claims, seconds } => Ok(unsecured(claims, *seconds)),
             Retriever::File(path) => {
                 let token = text_in(path).and_then(|text| Own::read(&text));
-                token.map_err(|reason| format!("{}: {reason}", path.display()))
+                token.map_err(|reason| format!("{}: {reason}", path.display()).into())
             }
             Retriever::Endpoint(endpoint) => {
                 let token = endpoint.ask_until_answered().and_then(|text| token_in(&text));
-                token.map_err(|reason| format!("{}: {reason}", without_secrets(&endpoint.url)))
+                token.map_err(|reason| format!("{}: {reason}", without_secrets(&endpoint.url)).into())
             }
         }
     }
@@ -117,19 +118,19 @@ enum Failure {
 
 impl Endpoint {
     /// Repeats the request with exponential backoff until it succeeds, fails for good, or `max_backoff` has passed.
-    fn ask_until_answered(&self) -> Result<String, String> {
+    fn ask_until_answered(&self) -> Result<String, SecurityError> {
         let until = Instant::now() + self.max_backoff;
         let mut backoff = self.backoff;
         loop {
             let reason = match self.ask() {
                 Ok(text) => return Ok(text),
-                Err(Failure::Final(reason)) => return Err(reason),
+                Err(Failure::Final(reason)) => return Err(reason.into()),
                 Err(Failure::Passing(reason)) => reason,
             };
             let left = until.saturating_duration_since(Instant::now());
             let pause = backoff.min(left);
             if pause.is_zero() {
-                return Err(reason);
+                return Err(reason.into());
             }
             warn!(
                 "no token yet from {}, which is asked again: {reason}",
@@ -141,9 +142,12 @@ impl Endpoint {
     }
 
     fn ask(&self) -> Result<String, Failure> {
-        let (authorization, form) = self.grant.form(self.scope.as_deref()).map_err(Failure::Final)?;
+        let (authorization, form) = self
+            .grant
+            .form(self.scope.as_deref())
+            .map_err(|error| Failure::Final(error.to_string()))?;
         let answer = http_client::post(&self.url, &self.settings, self.timeout, authorization.as_deref(), &form);
-        match answer.map_err(Failure::Passing)? {
+        match answer.map_err(|error| Failure::Passing(error.to_string()))? {
             HttpResponse {
                 status: 200 | 201,
                 text,
@@ -162,7 +166,7 @@ impl Endpoint {
 
 impl Grant {
     /// Returns the `Authorization` header and the content of the form.
-    fn form(&self, scope: Option<&str>) -> Result<(Option<String>, String), String> {
+    fn form(&self, scope: Option<&str>) -> Result<(Option<String>, String), SecurityError> {
         let now = system::date();
         let mut fields = Vec::new();
         let mut authorization = None;
@@ -231,7 +235,7 @@ fn error_in(text: &str) -> String {
 }
 
 /// Takes the token from the provider's response: `access_token`, or else `id_token`.
-fn token_in(text: &str) -> Result<Own, String> {
+fn token_in(text: &str) -> Result<Own, SecurityError> {
     let answer = Json::parse(text).ok_or("its answer is no JSON")?;
     let named = |name| {
         answer

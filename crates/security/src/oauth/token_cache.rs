@@ -3,6 +3,7 @@
 //!
 //! There is no timer. A login that finds the token due starts the request, and still uses the old token.
 
+use crate::SecurityError;
 use crate::oauth::jwt::Own;
 use crate::oauth::retriever::Retriever;
 use ottla_system as system;
@@ -64,14 +65,14 @@ struct CachedToken {
     due: Timestamp,
     is_asking: bool,
     /// Time and reason of the last failed request. Logins without a token get this reason until the pause is over.
-    failed: Option<(Instant, String)>,
+    failed: Option<(Instant, SecurityError)>,
 }
 
 /// What a login finds in the cache.
 enum Lookup {
     Token(Own),
     /// There is no valid token, and the last request has just failed for this reason.
-    Nothing(String),
+    Nothing(SecurityError),
     /// There is no valid token yet, but a request is running.
     Later,
 }
@@ -87,7 +88,7 @@ impl TokenCache {
     }
 
     /// Checks whether there is a token, and requests one if there is none. This call may block.
-    pub fn check(&self) -> Result<(), String> {
+    pub fn check(&self) -> Result<(), SecurityError> {
         let has_token = self.held.lock().token.is_some();
         if has_token {
             Ok(())
@@ -97,17 +98,17 @@ impl TokenCache {
     }
 
     /// Fetches and stores a new token. This call blocks.
-    fn renew(&self) -> Result<(), String> {
+    fn renew(&self) -> Result<(), SecurityError> {
         let token = self.retriever.retrieve()?;
         if token.expires <= system::date() {
-            return Err("the token that it gives has expired, or clocks differ".to_owned());
+            return Err("the token that it gives has expired, or clocks differ".into());
         }
         self.put(token);
         Ok(())
     }
 
     /// Returns a valid token. Waits only if there is none, and then at most for `time_limit`.
-    pub async fn token(self: &Arc<TokenCache>, time_limit: Duration) -> Result<String, String> {
+    pub async fn token(self: &Arc<TokenCache>, time_limit: Duration) -> Result<String, SecurityError> {
         let waiting = async {
             let mut news = self.news.subscribe();
             loop {
@@ -119,7 +120,7 @@ impl TokenCache {
             }
         };
         let waited = timeout(time_limit, waiting).await;
-        waited.unwrap_or_else(|_| Err("the identity provider has not given a token yet".to_owned()))
+        waited.unwrap_or_else(|_| Err("the identity provider has not given a token yet".into()))
     }
 
     /// Returns what is available now, and starts a request in the background if the token is due or missing.
@@ -155,7 +156,7 @@ impl TokenCache {
             Next::Ends
         };
         if let Err(error) = Worker::start("token", ask) {
-            self.held.lock().failed = Some((Instant::now(), error.to_string()));
+            self.held.lock().failed = Some((Instant::now(), error.to_string().into()));
         }
     }
 

@@ -1,9 +1,8 @@
 //! The functions of `real.rs` for a simulated host.
 
-use crate::Lane;
 use crate::simulated::hosts::{HostId, Life};
 use crate::simulated::{disk, hosts, random};
-use crate::{Container, Next, SocketOptions};
+use crate::{Container, Lane, Next, SocketOptions};
 use std::io;
 use std::io::IoSlice;
 use std::net::SocketAddr;

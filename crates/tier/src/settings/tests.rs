@@ -6,7 +6,7 @@ const URL: &str = "ottla.remote.storage.url=file:///tier";
 fn read(properties: &str) -> Result<Option<Settings>, String> {
     let pairs = properties.split_whitespace().filter_map(|pair| pair.split_once('='));
     let given = pairs.map(|(key, value)| (key.into(), value.into())).collect();
-    Settings::read(&BrokerConfig::from_properties(&given).unwrap())
+    Settings::read(&BrokerConfig::from_properties(&given).unwrap()).map_err(|error| error.to_string())
 }
 
 fn aiven(backend: &str) -> String {

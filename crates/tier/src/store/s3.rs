@@ -38,7 +38,7 @@ pub struct S3Store {
 }
 
 impl S3Store {
-    pub fn open(bucket: &Bucket) -> Result<S3Store, String> {
+    pub(crate) fn open(bucket: &Bucket) -> Result<S3Store, String> {
         let variables =
             std::env::vars_os().filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
         builder::build(bucket, &variables.filter(|(_, value)| !value.is_empty()).collect())

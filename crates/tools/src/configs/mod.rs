@@ -44,7 +44,7 @@ impl From<Failure> for ConfigsError {
 }
 
 /// A mistake in the command line.
-fn mistaken(text: impl Into<String>) -> ConfigsError {
+fn mistaken(text: impl ToString) -> ConfigsError {
     ConfigsError::Ended(ToolExit::failed(text))
 }
 

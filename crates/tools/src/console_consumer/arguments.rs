@@ -8,7 +8,7 @@ use crate::options::{Options, OwnOption};
 use crate::{java_order, properties, say};
 use ottla_client::client::consumer::Start;
 use ottla_client::client::consumer::settings::ConsumerSettings;
-use ottla_config::Properties;
+use ottla_config::{ConfigError, Properties};
 use ottla_system as system;
 use ottla_text::java_regex;
 use regex::Regex;
@@ -56,7 +56,7 @@ impl ConsumerOptions {
         })
     }
 
-    pub fn settings(&self) -> Result<ConsumerSettings, String> {
+    pub fn settings(&self) -> Result<ConsumerSettings, ConfigError> {
         ConsumerSettings::new(&self.servers, &self.properties)
     }
 }

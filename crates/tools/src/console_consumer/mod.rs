@@ -44,7 +44,7 @@ pub async fn run(words: Vec<String>) -> Result<(), ToolExit> {
         log_error(LOGGER, format_args!("Unknown error when running consumer: {reason}"));
         ToolExit::with(1)
     };
-    let settings = wanted.settings().map_err(unknown)?;
+    let settings = wanted.settings().map_err(|error| unknown(error.to_string()))?;
     let is_classic = settings.classic;
     let mut consumer = Consumer::new(settings);
     if wanted.partition.is_none() && is_classic {

@@ -22,7 +22,7 @@ pub struct Schemas {
 impl Schemas {
     pub fn new(urls: &str, given: &Properties) -> Result<Schemas, String> {
         Ok(Schemas {
-            decoder: Decoder::new(urls, given)?,
+            decoder: Decoder::new(urls, given).map_err(|error| error.to_string())?,
             warning: Once::new(),
         })
     }

@@ -114,7 +114,8 @@ fn settings(options: &ArgMatches) -> Result<ClientSettings, String> {
     let given = text(options, "command-config").map(properties::in_file).transpose();
     let given = given.map_err(|error| format!("cannot read --command-config: {}", error.into_text()))?;
     let servers = text(options, "bootstrap-server").unwrap_or_default();
-    let mut settings = ClientSettings::new(servers, &given.unwrap_or_default(), "ottla-doctor")?;
+    let mut settings =
+        ClientSettings::new(servers, &given.unwrap_or_default(), "ottla-doctor").map_err(|error| error.to_string())?;
     settings.timeout = Duration::from_millis(number(options, "timeout-ms").into());
     Ok(settings)
 }

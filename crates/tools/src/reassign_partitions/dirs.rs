@@ -16,8 +16,7 @@ use ottla_messages::alter_replica_log_dirs_response::AlterReplicaLogDirsResponse
 use ottla_messages::describe_log_dirs_request::{DescribableLogDirTopic, DescribeLogDirsRequest};
 use ottla_messages::describe_log_dirs_response::DescribeLogDirsResponse;
 use ottla_system::Instant;
-use ottla_types::ErrorCode;
-use ottla_types::NodeId;
+use ottla_types::{ErrorCode, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::sleep;

@@ -52,8 +52,8 @@ pub async fn run(client: &mut Client, options: &Options, text: &str) -> Result<(
 }
 
 /// Parses a file like `{"topics": [{"topic": "t"}], "version": 1}`.
-fn topics(text: &str) -> Result<Vec<String>, String> {
-    let json = Json::parse(text).ok_or("The input string is not a valid JSON")?;
+fn topics(text: &str) -> Result<Vec<String>, ReassignmentError> {
+    let json = Json::parse(text).ok_or_else(|| "The input string is not a valid JSON".to_owned())?;
     plan::check_version(&json)?;
     let entries = json.find("topics")?.map_or(Ok(&[][..]), Json::list)?;
     entries
@@ -91,7 +91,7 @@ async fn usable(
 
 /// Proposes new replicas, placed as the controller places those of new topics. The result is random and ignores where
 /// the replicas are now. Each topic keeps the replication factor of its first partition.
-fn propose(current: &Assignment, brokers: &[UsableBroker]) -> Result<Assignment, String> {
+fn propose(current: &Assignment, brokers: &[UsableBroker]) -> Result<Assignment, ReassignmentError> {
     let mut seed = [0; 32];
     system::fill_random(&mut seed).map_err(|error| error.to_string())?;
     let mut random = Random::new(seed);
@@ -103,7 +103,8 @@ fn propose(current: &Assignment, brokers: &[UsableBroker]) -> Result<Assignment,
     for (topic, partitions) in topics {
         let factor = partitions.first().map_or(0, |replicas| replicas.len());
         let factor = i16::try_from(factor).unwrap_or(i16::MAX);
-        let placed = place(partitions.len(), factor, brokers.to_vec(), &mut random)?;
+        let placed =
+            place(partitions.len(), factor, brokers.to_vec(), &mut random).map_err(|error| error.to_string())?;
         proposed.extend(
             placed
                 .into_iter()

@@ -23,6 +23,7 @@ use crate::{Bootstrap, connect, java_exceptions, say, text_of};
 use ottla_client::client::Client;
 use ottla_client::client::failure::Failure;
 use ottla_client::client::partitions::TopicPartition;
+use ottla_text::json::JsonError;
 use ottla_types::NodeId;
 use std::fmt::Display;
 
@@ -49,6 +50,12 @@ impl From<Failure> for ReassignmentError {
 impl From<ToolExit> for ReassignmentError {
     fn from(ended: ToolExit) -> ReassignmentError {
         ReassignmentError::Error(ended.into_text())
+    }
+}
+
+impl From<JsonError> for ReassignmentError {
+    fn from(error: JsonError) -> ReassignmentError {
+        error.to_string().into()
     }
 }
 

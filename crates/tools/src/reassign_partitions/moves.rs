@@ -13,8 +13,7 @@ use ottla_messages::list_partition_reassignments_request::ListPartitionReassignm
 use ottla_messages::list_partition_reassignments_response::{
     ListPartitionReassignmentsResponse, OngoingPartitionReassignment,
 };
-use ottla_types::ErrorCode;
-use ottla_types::NodeId;
+use ottla_types::{ErrorCode, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Reassignments that are under way.

@@ -6,7 +6,7 @@
 //! {"version": 1, "partitions": [{"topic": "t", "partition": 0, "replicas": [1, 2], "log_dirs": ["any", "/data"]}]}
 //! ```
 
-use crate::reassign_partitions::{Replica, joined};
+use crate::reassign_partitions::{ReassignmentError, Replica, joined};
 use ottla_client::client::partitions::TopicPartition;
 use ottla_text::json::Json;
 use ottla_types::NodeId;
@@ -29,18 +29,18 @@ pub struct ReassignmentPlan {
 }
 
 /// Checks the version of the file format. Only version 1 exists.
-pub fn check_version(json: &Json) -> Result<(), String> {
+pub(super) fn check_version(json: &Json) -> Result<(), ReassignmentError> {
     match json.find("version")?.map_or(Ok(1), Json::as_int)? {
         1 => Ok(()),
-        other => Err(format!("Not supported version field value {other}")),
+        other => Err(format!("Not supported version field value {other}").into()),
     }
 }
 
 impl ReassignmentPlan {
     /// Parses a plan, and checks only its form. `--verify` and `--cancel` use it as it is, while `--execute` also calls
     /// `assignment`.
-    pub fn read(text: &str) -> Result<ReassignmentPlan, String> {
-        let json = Json::parse(text).ok_or("The input string is not a valid JSON")?;
+    pub(super) fn read(text: &str) -> Result<ReassignmentPlan, ReassignmentError> {
+        let json = Json::parse(text).ok_or_else(|| "The input string is not a valid JSON".to_owned())?;
         check_version(&json)?;
         let mut plan = ReassignmentPlan {
             partitions: Vec::new(),
@@ -62,7 +62,7 @@ impl ReassignmentPlan {
                     return Err(format!(
                         "Size of replicas list {replicas:?} is different from size of log dirs list [{}] for partition {partition}",
                         dirs.join(", ")
-                    ));
+                    ).into());
                 }
                 let named = replicas.iter().zip(dirs).filter(|(_, dir)| *dir != ANY);
                 plan.dirs.extend(named.map(|(broker, dir)| {

@@ -7,8 +7,7 @@ use crate::say;
 use ottla_client::client::Client;
 use ottla_client::client::failure::Failure;
 use ottla_client::client::partitions::TopicPartition;
-use ottla_types::ErrorCode;
-use ottla_types::NodeId;
+use ottla_types::{ErrorCode, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Prints the state of each move in the plan, first between brokers and then between log dirs. Moves that are

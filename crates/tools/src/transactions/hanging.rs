@@ -16,8 +16,7 @@ use ottla_client::client::partitions::TopicPartition;
 use ottla_messages::describe_producers_response::ProducerState;
 use ottla_messages::list_transactions_request::ListTransactionsRequest;
 use ottla_system as system;
-use ottla_types::ErrorCode;
-use ottla_types::NodeId;
+use ottla_types::{ErrorCode, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// One minute in milliseconds.

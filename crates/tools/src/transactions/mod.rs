@@ -20,8 +20,7 @@ use ottla_messages::list_transactions_request::ListTransactionsRequest;
 use ottla_messages::list_transactions_response::ListTransactionsResponse;
 use ottla_messages::{Message, describe_transactions_response as described, list_transactions_response as listed};
 use ottla_system as system;
-use ottla_types::ErrorCode;
-use ottla_types::NodeId;
+use ottla_types::{ErrorCode, NodeId};
 use std::path::Path;
 
 /// Options with numeric values, and their Java types.

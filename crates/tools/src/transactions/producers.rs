@@ -9,8 +9,7 @@ use ottla_client::client::partitions::TopicPartition;
 use ottla_client::client::{Client, To};
 use ottla_messages::describe_producers_request::{DescribeProducersRequest, TopicRequest};
 use ottla_messages::describe_producers_response::{DescribeProducersResponse, ProducerState};
-use ottla_types::ErrorCode;
-use ottla_types::NodeId;
+use ottla_types::{ErrorCode, NodeId};
 use std::collections::BTreeSet;
 
 /// Returns the partition that the command line names.

@@ -9,8 +9,7 @@ use compact_str::CompactString;
 use ottla_messages::fetch_response::AbortedTransaction;
 use ottla_records::control::EndMarker;
 use ottla_records::{Batch, Record, RecordCursor, batches};
-use ottla_types::ErrorCode;
-use ottla_types::{LeaderEpoch, NodeId, Offset, ProducerId};
+use ottla_types::{ErrorCode, LeaderEpoch, NodeId, Offset, ProducerId};
 use std::borrow::Cow;
 
 /// Maximum decompressed size of a batch. It is the largest that a broker accepts.

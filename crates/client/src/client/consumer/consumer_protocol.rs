@@ -17,9 +17,8 @@ use ottla_messages::consumer_group_heartbeat_response::{Assignment, ConsumerGrou
 use ottla_system as system;
 use ottla_system::locks::Mutex;
 use ottla_system::{Instant, Tasks};
-use ottla_types::ErrorCode;
-use ottla_types::Uuid;
 use ottla_types::clock::milliseconds;
+use ottla_types::{ErrorCode, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;

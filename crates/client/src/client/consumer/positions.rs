@@ -3,9 +3,8 @@
 //! A new partition has only a `Start`. The committed offset comes from the coordinator. If there is none, or the start
 //! is the beginning or the end of the log, the partition's leader supplies the offset.
 
-use crate::client::consumer::Position;
 use crate::client::consumer::settings::Reset;
-use crate::client::consumer::{Consumer, Start};
+use crate::client::consumer::{Consumer, Position, Start};
 use crate::client::coordinators::is_retriable;
 use crate::client::failure::Failure;
 use crate::client::partitions::{EARLIEST, LATEST};
@@ -19,8 +18,7 @@ use ottla_messages::offset_commit_request::{
 use ottla_messages::offset_commit_response::OffsetCommitResponse;
 use ottla_messages::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use ottla_messages::offset_fetch_response::{OffsetFetchResponse, OffsetFetchResponsePartitions};
-use ottla_types::ErrorCode;
-use ottla_types::NodeId;
+use ottla_types::{ErrorCode, NodeId};
 
 /// Last version of OffsetCommit and OffsetFetch that contains topic names. Later versions contain topic ids.
 const NEWEST: i16 = 9;

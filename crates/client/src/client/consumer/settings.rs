@@ -2,7 +2,7 @@
 
 use crate::client::properties::ClientProperties;
 use crate::client::settings::ClientSettings;
-use ottla_config::Properties;
+use ottla_config::{ConfigError, Properties};
 use std::time::Duration;
 
 /// Where to start if there is no committed offset, or if the position is out of range (`auto.offset.reset`).
@@ -54,22 +54,22 @@ pub struct ConsumerSettings {
 
 impl ConsumerSettings {
     /// Keys that are not set get the defaults of Kafka's consumer. An error is one line for the user.
-    pub fn new(bootstrap: &str, given: &Properties) -> Result<ConsumerSettings, String> {
+    pub fn new(bootstrap: &str, given: &Properties) -> Result<ConsumerSettings, ConfigError> {
         let wanted = ClientProperties(given);
         let reset = match wanted.text("auto.offset.reset") {
             None | Some("latest") => Reset::Latest,
             Some("earliest") => Reset::Earliest,
             Some("none") => Reset::Refuse,
             Some(text) => {
-                return Err(format!(
+                return Err(ConfigError::Invalid(format!(
                     "Invalid value {text} for configuration auto.offset.reset: Invalid value `{text}` for configuration auto.offset.reset. The value must be either 'earliest', 'latest', 'none' or of the format 'by_duration:<PnDTnHnMn.nS.>'."
-                ));
+                )));
             }
         };
         let classic = is_classic(&wanted)?;
         let bytes = |key: &str, default: i32| {
             let number = wanted.number(key, default.into(), 0)?;
-            Ok::<i32, String>(i32::try_from(number).unwrap_or(i32::MAX))
+            Ok::<i32, ConfigError>(i32::try_from(number).unwrap_or(i32::MAX))
         };
         let interval = wanted.milliseconds("auto.commit.interval.ms", 5_000)?;
         let group = wanted.text("group.id").filter(|group| !group.is_empty());
@@ -105,7 +105,7 @@ impl ConsumerSettings {
     }
 
     /// Like `new`, but refuses the keys that do not apply to share groups. The broker's group configs replace most of them.
-    pub fn for_share_group(bootstrap: &str, given: &Properties) -> Result<ConsumerSettings, String> {
+    pub fn for_share_group(bootstrap: &str, given: &Properties) -> Result<ConsumerSettings, ConfigError> {
         let others = [
             "auto.offset.reset",
             "enable.auto.commit",
@@ -120,7 +120,10 @@ impl ConsumerSettings {
         ];
         let set = Vec::from_iter(others.into_iter().filter(|key| given.contains_key(*key)));
         if !set.is_empty() {
-            return Err(format!("{} cannot be set when using a share group.", set.join(", ")));
+            return Err(ConfigError::Invalid(format!(
+                "{} cannot be set when using a share group.",
+                set.join(", ")
+            )));
         }
         let mode = ClientProperties(given).choice("share.acquire.mode", &["batch_optimized", "record_limit"])?;
         let mut common = given.clone();
@@ -133,13 +136,13 @@ impl ConsumerSettings {
 }
 
 /// Determines the group protocol. Refuses settings that only apply to the other protocol.
-fn is_classic(wanted: &ClientProperties<'_>) -> Result<bool, String> {
+fn is_classic(wanted: &ClientProperties<'_>) -> Result<bool, ConfigError> {
     let named = wanted.text("group.protocol").unwrap_or("classic");
     let classic = named.eq_ignore_ascii_case("classic");
     if !classic && !named.eq_ignore_ascii_case("consumer") {
-        return Err(format!(
+        return Err(ConfigError::Invalid(format!(
             "Invalid value {named} for configuration group.protocol: String must be one of (case insensitive): CLASSIC, CONSUMER"
-        ));
+        )));
     }
     let others: &[&str] = if classic {
         &[
@@ -162,8 +165,8 @@ fn is_classic(wanted: &ClientProperties<'_>) -> Result<bool, String> {
         return Ok(classic);
     }
     let protocol = if classic { "CLASSIC" } else { "CONSUMER" };
-    Err(format!(
+    Err(ConfigError::Invalid(format!(
         "{} cannot be set when group.protocol={protocol}",
         set.join(", ")
-    ))
+    )))
 }

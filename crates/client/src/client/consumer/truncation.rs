@@ -10,8 +10,7 @@ use ottla_messages::offset_for_leader_epoch_request::{
     OffsetForLeaderEpochRequest, OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
 use ottla_messages::offset_for_leader_epoch_response::{EpochEndOffset, OffsetForLeaderEpochResponse};
-use ottla_types::ErrorCode;
-use ottla_types::NodeId;
+use ottla_types::{ErrorCode, NodeId};
 use std::collections::BTreeMap;
 use tokio::time::timeout;
 

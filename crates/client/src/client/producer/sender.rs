@@ -12,11 +12,10 @@ use ottla_messages::produce_request::{PartitionProduceData, ProduceRequest, Topi
 use ottla_messages::produce_response::{PartitionProduceResponse, ProduceResponse};
 use ottla_messages::writer::Records;
 use ottla_system::Instant;
-use ottla_types::ErrorCode;
 use ottla_types::clock::milliseconds;
 use ottla_types::protocol::header::Prefix;
 use ottla_types::rules::{Rule, holds};
-use ottla_types::{NodeId, Offset};
+use ottla_types::{ErrorCode, NodeId, Offset};
 use std::collections::VecDeque;
 use std::future::pending;
 use std::io;

@@ -3,7 +3,7 @@
 use crate::client::properties::ClientProperties;
 use crate::client::settings::ClientSettings;
 use compact_str::CompactString;
-use ottla_config::Properties;
+use ottla_config::{ConfigError, Properties};
 use ottla_records::Codec;
 use ottla_records::compress::Compression;
 use std::time::Duration;
@@ -41,18 +41,18 @@ pub struct ProducerSettings {
 
 impl ProducerSettings {
     /// Like `new`, for a tool that commits no transactions. Its records would be acknowledged and later aborted.
-    pub fn without_transactions(bootstrap: &str, given: &Properties) -> Result<ProducerSettings, String> {
+    pub fn without_transactions(bootstrap: &str, given: &Properties) -> Result<ProducerSettings, ConfigError> {
         let settings = ProducerSettings::new(bootstrap, given)?;
         match settings.transactional_id {
-            Some(_) => {
-                Err("This tool does not use transactions. Remove transactional.id from its configuration.".into())
-            }
+            Some(_) => Err(ConfigError::Invalid(
+                "This tool does not use transactions. Remove transactional.id from its configuration.".into(),
+            )),
             None => Ok(settings),
         }
     }
 
     /// Keys that are not set get the defaults of Kafka's producer. An error is one line for the user.
-    pub fn new(bootstrap: &str, given: &Properties) -> Result<ProducerSettings, String> {
+    pub fn new(bootstrap: &str, given: &Properties) -> Result<ProducerSettings, ConfigError> {
         let wanted = ClientProperties(given);
         let acks = match wanted.choice("acks", &["all", "-1", "0", "1"])? {
             "0" => 0,
@@ -67,7 +67,9 @@ impl ProducerSettings {
         let whole = linger.saturating_add(client.request_timeout);
         let delivery = wanted.milliseconds("delivery.timeout.ms", 120_000)?;
         if delivery < whole && given.contains_key("delivery.timeout.ms") {
-            return Err("delivery.timeout.ms should be equal to or larger than linger.ms + request.timeout.ms".into());
+            return Err(ConfigError::Invalid(
+                "delivery.timeout.ms should be equal to or larger than linger.ms + request.timeout.ms".into(),
+            ));
         }
         Ok(ProducerSettings {
             acks,
@@ -94,7 +96,7 @@ impl ProducerSettings {
 /// A producer is idempotent by default, unless other settings prevent it.
 /// If idempotence was explicitly asked for, such a conflict is an error. At most 5 requests may be in flight, because a
 /// broker remembers only the last 5 batches of each producer and partition.
-fn idempotent(wanted: &ClientProperties<'_>, acks: i16, retries: i64, in_flight: usize) -> Result<bool, String> {
+fn idempotent(wanted: &ClientProperties<'_>, acks: i16, retries: i64, in_flight: usize) -> Result<bool, ConfigError> {
     let asked = wanted.0.contains_key("enable.idempotence");
     let hindered = if !wanted.flag("enable.idempotence", true)? {
         return Ok(false);
@@ -107,10 +109,14 @@ fn idempotent(wanted: &ClientProperties<'_>, acks: i16, retries: i64, in_flight:
     } else {
         return Ok(true);
     };
-    if asked { Err(hindered.to_owned()) } else { Ok(false) }
+    if asked {
+        Err(ConfigError::Invalid(hindered.to_owned()))
+    } else {
+        Ok(false)
+    }
 }
 
-fn compression(wanted: &ClientProperties<'_>) -> Result<Compression, String> {
+fn compression(wanted: &ClientProperties<'_>) -> Result<Compression, ConfigError> {
     let codec = match wanted.choice("compression.type", &["none", "gzip", "snappy", "lz4", "zstd"])? {
         "gzip" => Codec::Gzip,
         "snappy" => Codec::Snappy,

@@ -14,8 +14,7 @@ use ottla_messages::add_partitions_to_txn_request::{AddPartitionsToTxnRequest, A
 use ottla_messages::add_partitions_to_txn_response::AddPartitionsToTxnResponse;
 use ottla_messages::end_txn_request::EndTxnRequest;
 use ottla_messages::end_txn_response::EndTxnResponse;
-use ottla_types::ErrorCode;
-use ottla_types::NodeId;
+use ottla_types::{ErrorCode, NodeId};
 
 /// Last versions of AddPartitionsToTxn and EndTxn before KIP-890. With later versions, the end of a transaction changes
 /// the producer epoch.

@@ -4,6 +4,7 @@
 //! confirms it with a single separator, and only then does the login fail.
 
 use crate::auth::sasl::{Denied, Step, Users};
+use ottla_config::ConfigError;
 use std::collections::BTreeMap;
 
 /// The byte 0x01, which ends each part of the client's message (`kvsep` in RFC 7628).
@@ -50,7 +51,7 @@ pub fn message(token: &str, extensions: &[(String, String)]) -> Vec<u8> {
 }
 
 /// Extensions from the options of a JAAS login. The client sends them together with its token.
-pub fn extensions(options: &BTreeMap<String, String>) -> Result<Vec<(String, String)>, String> {
+pub fn extensions(options: &BTreeMap<String, String>) -> Result<Vec<(String, String)>, ConfigError> {
     let mut found = Vec::new();
     for (option, value) in options {
         let prefixes = ["extension_", "unsecuredLoginExtension_"];
@@ -58,7 +59,7 @@ pub fn extensions(options: &BTreeMap<String, String>) -> Result<Vec<(String, Str
             continue;
         };
         if key == "auth" || !is_pair(&(key, value)) {
-            return Err(format!("{option} is no extension of a login"));
+            return Err(ConfigError::Invalid(format!("{option} is no extension of a login")));
         }
         found.push((key.to_owned(), value.clone()));
     }

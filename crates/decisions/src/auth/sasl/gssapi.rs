@@ -1,13 +1,13 @@
 //! GSSAPI: the client authenticates with a Kerberos ticket. The system's library reads files and asks the KDC for that,
 //! so the caller supplies both sides of the exchange.
 
-use crate::auth::sasl::{Denied, Step, Users};
+use crate::auth::sasl::{Denied, ServerTokenError, Step, Users};
 
 /// Answers each message of a client.
 pub type Acceptor = Box<dyn FnMut(&[u8]) -> Result<Step, Denied> + Send + Sync>;
 
 /// Answers each message of a server. Returns `None` when the exchange is complete.
-pub type Initiator = Box<dyn FnMut(&[u8]) -> Result<Option<Vec<u8>>, String> + Send + Sync>;
+pub type Initiator = Box<dyn FnMut(&[u8]) -> Result<Option<Vec<u8>>, ServerTokenError> + Send + Sync>;
 
 /// The server's side of a GSSAPI login. It holds the Kerberos context from the client's first message on, because the
 /// exchange takes several.

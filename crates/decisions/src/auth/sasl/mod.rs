@@ -13,6 +13,11 @@ use crate::auth::scram::Mechanism as Hash;
 use crate::metadata::ScramCredential;
 use ottla_types::Timestamp;
 
+/// Why a client does not accept a server's message.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct ServerTokenError(pub String);
+
 /// The supported SASL mechanisms. `Bearer` is OAUTHBEARER.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mechanism {
@@ -184,13 +189,13 @@ impl Client {
 
     /// Returns the next message, or `None` when the login is complete and the server has also authenticated itself, if
     /// the mechanism requires that.
-    pub fn step(&mut self, token: &[u8]) -> Result<Option<Vec<u8>>, String> {
+    pub fn step(&mut self, token: &[u8]) -> Result<Option<Vec<u8>>, ServerTokenError> {
         match self {
             Client::Plain { .. } => Ok(None),
             Client::Bearer(_) => Ok(bearer::answer(token)),
             #[cfg(feature = "gssapi")]
             Client::Gssapi(initiator, _) => initiator(token),
-            Client::Scram(client) => client.step(token),
+            Client::Scram(client) => client.step(token).map_err(ServerTokenError),
         }
     }
 }

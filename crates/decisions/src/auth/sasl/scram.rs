@@ -219,7 +219,7 @@ impl Client {
         format!("{HEAD}{}", self.bare).into_bytes()
     }
 
-    pub fn step(&mut self, token: &[u8]) -> Result<Option<Vec<u8>>, String> {
+    pub(super) fn step(&mut self, token: &[u8]) -> Result<Option<Vec<u8>>, String> {
         let token = std::str::from_utf8(token).map_err(|_| "the server's token is no text")?;
         match self.expected.take() {
             None => self.answer(token).map(Some),

@@ -6,6 +6,11 @@
 use ottla_messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
 use regex::bytes::{Regex, RegexBuilder};
 
+/// Why a pattern is refused.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct InvalidPattern(String);
+
 const BAD_ESCAPE: &str = "invalid escape sequence";
 const BAD_PERL: &str = "invalid or unsupported Perl syntax";
 const BAD_COUNT: &str = "invalid repeat count";
@@ -27,8 +32,8 @@ pub struct Pattern(Regex);
 
 impl Pattern {
     /// Compiles the pattern. The error has RE2's wording.
-    pub fn compile(pattern: &str) -> Result<Pattern, String> {
-        let pattern = translate(pattern)?;
+    pub fn compile(pattern: &str) -> Result<Pattern, InvalidPattern> {
+        let pattern = translate(pattern).map_err(|reason| InvalidPattern(reason.to_owned()))?;
         // Compile the pattern alone first. Otherwise the group around it would make an invalid pattern such as `a)(b`
         // valid.
         build(&pattern)
@@ -40,7 +45,7 @@ impl Pattern {
                     Ok(Pattern(regex))
                 }
             })
-            .map_err(|error| describe(&error.to_string()))
+            .map_err(|error| InvalidPattern(describe(&error.to_string())))
     }
 
     pub fn matches(&self, name: &str) -> bool {
@@ -53,7 +58,7 @@ pub fn fault(request: &ConsumerGroupHeartbeatRequest) -> Option<String> {
     let pattern = request.subscribed_topic_regex.as_ref()?;
     // An empty pattern means no pattern.
     let checked = (!pattern.is_empty()).then(|| Pattern::compile(pattern))?;
-    checked.err()
+    checked.err().map(|error| error.0)
 }
 
 /// Topic names are ASCII, and so are `\w` and `\d` in RE2. Unicode is needed only for classes such as `\pL`.
@@ -323,7 +328,7 @@ mod tests {
             ("x{2,1}", "invalid repeat count"),
             ("((a{1000}){1000}){1000}", "invalid repeat count"),
         ] {
-            let refused = Pattern::compile(pattern).err();
+            let refused = Pattern::compile(pattern).err().map(|error| error.0);
             assert_eq!(refused.as_deref(), Some(expected), "{pattern}");
         }
     }

@@ -1,11 +1,10 @@
 //! Fetch and FetchSnapshot on the leader: records, the point where a follower's log diverges, and snapshots.
 
-use crate::raft::replica::LogEnd;
-use crate::raft::replica::Replica;
 use crate::raft::replica::interface::{Action, Ticket};
 use crate::raft::replica::messages::{Response, Source, Unfilled};
 use crate::raft::replica::roles::Role;
 use crate::raft::replica::rules::{Rule, holds};
+use crate::raft::replica::{LogEnd, Replica};
 use crate::raft::requests::TOPIC;
 use crate::raft::snapshot::SnapshotId;
 use compact_str::CompactString;

@@ -3,7 +3,6 @@
 //! The leader takes the offset in a voter's fetch as the promise that everything below it is on disk. So a controller
 //! fetches again only after its flush, even as an observer: the leader may already have made it a voter.
 
-use crate::raft::replica::Replica;
 use crate::raft::replica::calls::{Call, Lane};
 use crate::raft::replica::fetched::{Fetched, next_part, only_partition, truncation_point};
 use crate::raft::replica::interface::{Failure, Write};
@@ -13,7 +12,7 @@ use crate::raft::replica::outline::{LogOutline, StoredSnapshot};
 use crate::raft::replica::roles::Role;
 use crate::raft::replica::rules::{Rule, holds};
 use crate::raft::replica::voters::{address_on, endpoint};
-use crate::raft::replica::{Fatal, LogEnd};
+use crate::raft::replica::{Fatal, LogEnd, Replica};
 use crate::raft::requests::Position;
 use crate::raft::snapshot::{SnapshotId, read_snapshot};
 use bytes::Bytes;

@@ -2,7 +2,6 @@
 
 use crate::raft::observers::ReplicaKey;
 use crate::raft::quorum_state::QuorumState;
-use crate::raft::replica::KnownLeader;
 use crate::raft::replica::election::Ballot;
 use crate::raft::replica::follower::Following;
 use crate::raft::replica::interface::{Action, Leadership, RoleName, Write};
@@ -12,7 +11,7 @@ use crate::raft::replica::outbox::Durability;
 use crate::raft::replica::quorum_epoch::Resigning;
 use crate::raft::replica::rules::{Rule, holds};
 use crate::raft::replica::voters::{address_on, on_listener};
-use crate::raft::replica::{Replica, Shutdown};
+use crate::raft::replica::{KnownLeader, Replica, Shutdown};
 use ottla_config::voters::Address;
 use ottla_messages::voters_record::Endpoint;
 use ottla_types::clock::Uptime;

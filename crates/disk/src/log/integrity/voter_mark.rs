@@ -76,17 +76,17 @@ impl VoterMark {
     }
 
     /// Fails if the log was deleted. Call this before the log is opened, which creates a segment.
-    pub fn check(&self) -> Result<(), String> {
+    pub fn check(&self) -> io::Result<()> {
         let mut files = std::fs::read_dir(&self.folder).into_iter().flatten().flatten();
         let has_segment = files.any(|file| file.path().extension().is_some_and(|kind| kind == "log"));
         if !self.is_there || self.was_replacing || has_segment {
             return Ok(());
         }
-        Err(format!(
+        Err(io::Error::other(format!(
             "it was deleted, and this controller must not vote without it. Copy that folder from the active controller, \
              and keep the rest of the log dir. If all controllers begin anew, delete {}",
             self.path().display()
-        ))
+        )))
     }
 
     /// Writes the mark if it is not there yet. Call this once the log is open.
@@ -186,7 +186,7 @@ mod tests {
         let crashed = mark.while_replacing(|| Err(io::Error::other("crash")));
         assert!(crashed.is_err());
         let mut next = read();
-        assert_eq!((next.check(), next.committed()), (Ok(()), Some((3, 70))));
+        assert_eq!((next.check().ok(), next.committed()), (Some(()), Some((3, 70))));
         next.set().unwrap();
         assert!(read().check().is_err(), "the exception lasts for one start");
     }

@@ -1,9 +1,8 @@
 //! Retention, DeleteRecords, and the deletion of files.
 
-use crate::log::AppendOptions;
 use crate::log::read::ReadError;
-use crate::log::start;
 use crate::log::tests::world::{Known, NOW, World, batch, transactional};
+use crate::log::{AppendOptions, start};
 use crate::storage::checksummed;
 
 #[test]

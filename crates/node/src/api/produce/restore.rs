@@ -17,9 +17,8 @@ use ottla_messages::produce_response::{PartitionProduceResponse, ProduceResponse
 use ottla_messages::writer::Records;
 use ottla_records::validate::Rejection;
 use ottla_system::blocking::may_take_long;
-use ottla_types::ErrorCode;
 use ottla_types::clock::milliseconds;
-use ottla_types::topics;
+use ottla_types::{ErrorCode, topics};
 use tokio::time::timeout;
 
 pub async fn handle(
