@@ -14,10 +14,11 @@ from harness.paths import TARGET
 pytestmark = [pytest.mark.background, pytest.mark.needs("valgrind")]
 
 EXPECTED = ROOT / "bench/hot-path/expected"
-# Only the measured crates are optimized, so that the dependencies of debug builds are reused. The check of the order of
-# locks is left out, as in a release. It would take half of the instructions, and vary with unrelated changes.
+# Only the measured crates are optimized, so that the dependencies of debug builds are reused. The checks of lock order
+# and invariants are left out, as in a release. They would take most instructions, and vary with unrelated changes.
 OPTIMIZED = ["hot-path", "ottla-disk", "ottla-messages", "ottla-records", "ottla-system", "ottla-types"]
-PROFILE = [*(f"{crate}.opt-level=3" for crate in OPTIMIZED), "tracing-mutex.debug-assertions=false"]
+PROFILE = [f"{crate}.opt-level=3" for crate in OPTIMIZED]
+PROFILE += ["tracing-mutex.debug-assertions=false", "ottla-disk.debug-assertions=false"]
 STEPS = ["append", "append-lz4", "replicate", "fetch", "request"]
 
 
