@@ -75,7 +75,7 @@ pub(crate) fn supervise(
     tests: &TestOptions,
     serve: impl AsyncFnOnce(Arc<Supervisor>) -> Result<(), Box<dyn Error>>,
 ) -> Result<(), Box<dyn Error>> {
-    standard_error::tell_panics();
+    standard_error::log_panics();
     builder = tests
         .topics
         .iter()
@@ -121,7 +121,7 @@ pub(crate) fn supervise(
 /// Reports the node's state to systemd. A failure is only logged, because the node works without it.
 fn notify(state: &str) {
     if let Err(error) = system::notify_service_manager(state) {
-        standard_error::tell(&format!(
+        standard_error::write_line(&format!(
             "ottla: warning: cannot report to the service manager at NOTIFY_SOCKET: {error}"
         ));
     }

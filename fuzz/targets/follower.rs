@@ -4,7 +4,7 @@ use bytes::Bytes;
 use ottla_config::voters::Address;
 use ottla_decisions::raft::entries::data_batch;
 use ottla_decisions::raft::replica::{
-    Action, CallId, Event, Failure, LogEnd, LogOutline, Now, Replica, Request, Response, Settings, Write,
+    Action, CallError, CallId, Event, LogEnd, LogOutline, Now, Replica, Request, Response, Settings, Write,
 };
 use ottla_decisions::raft::requests::Requester;
 use ottla_decisions::raft::snapshot::SnapshotId as Start;
@@ -94,9 +94,9 @@ impl Hands {
         }
     }
 
-    fn answer(&self, step: &[u8], request: &Request) -> Result<Response, Failure> {
+    fn answer(&self, step: &[u8], request: &Request) -> Result<Response, CallError> {
         match request {
-            _ if step[0] & 4 != 0 => Err(Failure::NoResponse),
+            _ if step[0] & 4 != 0 => Err(CallError::NoResponse),
             Request::FetchSnapshot(request) => {
                 let asked = &request.topics[0].partitions[0];
                 let id = (asked.snapshot_id.end_offset, asked.snapshot_id.epoch);

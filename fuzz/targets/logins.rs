@@ -65,7 +65,7 @@ impl Users for Known {
             subject_claim: "sub".to_owned(),
             scope_claim: "scope".to_owned(),
         };
-        let bearer = jwt::judge(token, &self.keys, &expected, 1_000).ok()?;
+        let bearer = jwt::verify_token(token, &self.keys, &expected, 1_000).ok()?;
         Some(Proven {
             user: bearer.user,
             until: Some(bearer.until),

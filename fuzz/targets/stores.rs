@@ -3,7 +3,7 @@
 use ottla_tls::certificate::Certificate;
 use ottla_tls::{jks, pkcs12};
 
-/// That of the stores in `tests/stores/`.
+/// That of the stores in `tests/key_stores/`.
 const PASSWORD: &str = "store-secret";
 
 pub fn stores(data: &[u8]) {

@@ -217,7 +217,7 @@ fn readable(log: &Quorum) -> Vec<(Offset, LeaderEpoch)> {
 }
 
 async fn committed(log: &Quorum, end: Offset) {
-    let mut high_watermark = log.handle().news();
+    let mut high_watermark = log.handle().commit_watch();
     let reached = high_watermark.wait_for(|known| *known >= end);
     tokio::time::timeout(TIMEOUT, reached).await.unwrap().unwrap();
 }

@@ -48,7 +48,7 @@ impl World {
         self.authority.sign("broker", &HOSTS).save(&self.folder, "broker.pem")
     }
 
-    fn lets_in(&self, broker: &Broker, shown: Option<&Identity>) -> bool {
+    fn check_accepts(&self, broker: &Broker, shown: Option<&Identity>) -> bool {
         let mut client = connect(broker.port, &self.authority, shown).unwrap();
         client.metadata().is_ok()
     }
@@ -202,7 +202,7 @@ fn a_tls_key_update_of_a_client_works_or_closes_its_connection() {
         client.stream.conn.refresh_traffic_keys().unwrap();
         served &= client.metadata().is_ok();
     }
-    assert!(world.lets_in(&broker, None));
+    assert!(world.check_accepts(&broker, None));
     let (_, said) = broker.stop();
     // The kernel supports new keys for an existing session since Linux 6.14.
     assert_eq!(
@@ -232,7 +232,7 @@ fn a_required_client_certificate_gives_the_principal() {
         ("expired", Some(late), false),
         ("none", None, false),
     ] {
-        assert_eq!(world.lets_in(&broker, shown.as_ref()), expected, "{case}");
+        assert_eq!(world.check_accepts(&broker, shown.as_ref()), expected, "{case}");
     }
     let (_, said) = broker.stop();
     for reason in [
@@ -268,7 +268,7 @@ fn a_trusted_client_certificate_cannot_sign_others() {
         ("signed by somebody like him", carol.sign("alice", &[]), false),
         ("the same, as an authority", carol.sign_authority("alice"), false),
     ] {
-        assert_eq!(world.lets_in(&broker, Some(&shown)), expected, "{case}");
+        assert_eq!(world.check_accepts(&broker, Some(&shown)), expected, "{case}");
     }
 }
 
@@ -296,9 +296,9 @@ fn a_requested_client_certificate_may_be_missing_but_not_wrong() {
     let world = World::new();
     let broker = world.broker(&world.own()).set("ssl.client.auth", "requested").start();
     let stranger = Authority::new("other").sign("alice", &[]);
-    assert!(world.lets_in(&broker, None));
-    assert!(world.lets_in(&broker, Some(&world.authority.sign("alice", &[]))));
-    assert!(!world.lets_in(&broker, Some(&stranger)));
+    assert!(world.check_accepts(&broker, None));
+    assert!(world.check_accepts(&broker, Some(&world.authority.sign("alice", &[]))));
+    assert!(!world.check_accepts(&broker, Some(&stranger)));
 }
 
 #[test]
@@ -393,7 +393,7 @@ fn silent_and_plain_text_connections_delay_no_tls_client() {
     assert!(plain.metadata().is_err());
     let mut half = Client::connect(broker.address()).unwrap();
     half.stream.write_all(&[0x16, 3, 1, 0x40, 0, 1, 0, 0x3f]).unwrap();
-    assert!(world.lets_in(&broker, None));
+    assert!(world.check_accepts(&broker, None));
     drop((silent, half));
     let (_, said) = broker.stop();
     assert_eq!(said.matches("does not speak TLS").count(), 1, "{said}");
@@ -425,7 +425,7 @@ fn a_client_with_a_disabled_tls_version_is_refused_and_the_reason_is_logged() {
     let old = [&rustls::version::TLS12];
     let mut client = connect_in(&old, broker.port, &world.authority, None).unwrap();
     assert!(client.metadata().is_err());
-    assert!(world.lets_in(&broker, None));
+    assert!(world.check_accepts(&broker, None));
     let (_, said) = broker.stop();
     assert_eq!(said.matches("ssl.enabled.protocols").count(), 1, "{said}");
 }
@@ -434,7 +434,7 @@ fn a_client_with_a_disabled_tls_version_is_refused_and_the_reason_is_logged() {
 fn a_tls_client_on_a_plaintext_listener_is_logged() {
     let world = World::new();
     let broker = Start::on(world.folder.path()).start();
-    assert!(!world.lets_in(&broker, None));
+    assert!(!world.check_accepts(&broker, None));
     let (_, said) = broker.stop();
     assert_eq!(said.matches("the client speaks TLS").count(), 1, "{said}");
 }
@@ -512,7 +512,7 @@ fn a_dynamically_set_keystore_is_enough_for_a_restart() {
     assert!(broker.stop().0);
     std::fs::remove_file(&own).unwrap();
     let broker = world.broker(&own).start();
-    assert!(world.lets_in(&broker, None));
+    assert!(world.check_accepts(&broker, None));
 }
 
 #[test]

@@ -164,9 +164,11 @@ async fn produce(replicas: &Replicas, may_be_alone: bool, value: u8, acknowledge
 /// Simulates one Fetch of a follower: reads from the leader of its epoch, then appends or truncates.
 fn fetch(own: &Partition, leader: &Partition, broker: i32) {
     let epoch = own.role().leader_epoch;
-    let Ok(standing) = own.standing(epoch) else { return };
-    let mut reading = follower_reads(broker, standing.end, epoch);
-    reading.wanted.last_fetched_epoch = standing.last_epoch;
+    let Ok(progress) = own.follower_progress(epoch) else {
+        return;
+    };
+    let mut reading = follower_reads(broker, progress.end, epoch);
+    reading.wanted.last_fetched_epoch = progress.last_epoch;
     let Ok(answer) = leader.read(&reading) else { return };
     // If the role of the replica has changed meanwhile, it ignores the response.
     if answer.diverging_epoch.end_offset >= 0 {

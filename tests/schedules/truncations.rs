@@ -75,7 +75,7 @@ pub fn delete_late(scene: &Scene) {
 
 /// After a start, retention has to read the timestamps of the segments from their files.
 fn reopen(scene: &Scene, settings: LogSettings) -> Arc<Log> {
-    let how = LogOpenOptions {
+    let options = LogOpenOptions {
         stop: Stop::Clean(None),
         recovery_point: 0,
         log_start: 0,
@@ -86,7 +86,11 @@ fn reopen(scene: &Scene, settings: LogSettings) -> Arc<Log> {
         ..LogOpenOptions::default()
     };
     let place = LogLocation::alone(scene.folder.join("1-t-0"), "t", 0, TOPIC_ID);
-    Arc::new(Log::open(place, Arc::new(settings), &how).expect("a log that works").0)
+    Arc::new(
+        Log::open(place, Arc::new(settings), &options)
+            .expect("a log that works")
+            .0,
+    )
 }
 
 /// Appends records of one leader epoch until the log ends at `END`.

@@ -5,10 +5,10 @@ use crate::cluster::{CLIENTS, Cluster, brokers, is_alone, nodes};
 use crate::controllers;
 use crate::controllers::{Membership, Voters};
 use crate::damage::{Damage, take_copy};
+use crate::dir_moves::DirMover;
 use crate::flips::keep_flipping;
 use crate::history::History;
 use crate::log_dirs;
-use crate::movers::Mover;
 use crate::quorum_checks::QuorumChecks;
 use crate::run::Focus;
 use crate::wiretap::{Delay, set_delay};
@@ -316,7 +316,7 @@ impl Faults {
     /// Often begins many moves, so that the next fault hits them halfway.
     async fn stir(&self, node: HostId) {
         if !random::once_in(3) {
-            Mover::new(self.history.clone()).move_some(node, 2).await;
+            DirMover::new(self.history.clone()).move_some(node, 2).await;
             let max_ms = if random::once_in(2) { 20 } else { 500 };
             sleep(up_to(max_ms)).await;
         }

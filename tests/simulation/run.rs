@@ -10,13 +10,11 @@ use crate::committers::Committer;
 use crate::configs::{keep_switching_compaction, keep_switching_fetchers, keep_switching_min_isr};
 use crate::controllers;
 use crate::controllers::{Membership, Voters};
+use crate::dir_moves::DirMover;
 use crate::faults::Faults;
 use crate::history::History;
 use crate::log_dirs;
 use crate::members::Group;
-use crate::movers::Mover;
-use crate::queues;
-use crate::queues::Queue;
 use crate::quorum_checks::QuorumChecks;
 use crate::readers::{keep_reading, read_all};
 use crate::repairs;
@@ -24,6 +22,8 @@ use crate::replicas;
 use crate::scenarios::{
     BUSY_FULL_STOP, CLUSTER, DIFFERENT_LOSSES, FULL_STOP, LOST_MARKERS, Layout, OUTAGE, RESIZING, Scenario,
 };
+use crate::share_groups;
+use crate::share_groups::ShareGroup;
 use crate::tier;
 use crate::tier::store::{self, Effect, Fault};
 use crate::tools::Tools;
@@ -259,10 +259,10 @@ async fn live(cluster: Arc<Cluster>, history: Arc<History>, scenario: Option<&Sc
     let quorum = Arc::new(QuorumChecks::new(history.clone()));
     wiretap::listen(quorum.clone());
     nodes().iter().for_each(|node| cluster.start(*node));
-    let has_queue = scenario.is_none() && Focus::of_this_run().has_optional_clients() && random::once_in(2);
-    if has_queue {
+    let has_share_group = scenario.is_none() && Focus::of_this_run().has_optional_clients() && random::once_in(2);
+    if has_share_group {
         // Before the topics, so that no broker serves a ShareFetch with the default isolation level.
-        queues::configure().await;
+        share_groups::configure().await;
     }
     for topic in topics::ALL {
         topic.create().await;
@@ -280,7 +280,7 @@ async fn live(cluster: Arc<Cluster>, history: Arc<History>, scenario: Option<&Sc
     let mut clients = Clients::start(&history, &stopping);
     clients.change_configs(seed, &history, &stopping);
     let (leave, leaving) = watch::channel(false);
-    let queue = has_queue.then(|| clients.start_queue(&history, &stopping, leaving));
+    let share_group = has_share_group.then(|| clients.start_share_group(&history, &stopping, leaving));
     let group = clients.start_group(&history, &stopping);
     let tools = clients.start_tools(&history, &stopping);
     let supervisor = tokio::spawn(own.own(supervise(cluster.clone(), history.clone())));
@@ -311,14 +311,14 @@ async fn live(cluster: Arc<Cluster>, history: Arc<History>, scenario: Option<&Sc
     if !judge(&history, &transactions).await {
         return;
     }
-    if let Some(queue) = &queue {
-        judge_queue(queue, &history).await;
+    if let Some(share_group) = &share_group {
+        check_share_group(share_group, &history).await;
     }
     leave.send_replace(true);
     await_moves(&history).await;
     judge_tier(&history).await;
     check_quorum(&cluster, &history).await;
-    let ends = ends_of_coordinators(&history, has_queue).await;
+    let ends = ends_of_coordinators(&history, has_share_group).await;
     [supervisor, disks].iter().for_each(|task| task.abort());
     stop_and_compare(&cluster, &history, &ends).await;
 }
@@ -360,7 +360,7 @@ async fn judge_tier(history: &Arc<History>) {
 
 async fn await_moves(history: &Arc<History>) {
     for node in brokers().iter().filter(|_| log_dirs::are_several()) {
-        let mut mover = Mover::new(history.clone());
+        let mut mover = DirMover::new(history.clone());
         if timeout(TIMEOUT, mover.await_moves(*node)).await.is_err() {
             history.waited_for(format_args!("the log dirs of {node} do not come to rest"));
         }
@@ -379,9 +379,9 @@ async fn judge_groups(group: &Group, tools: Option<&Tools>, history: &History) {
 }
 
 /// Lets the share group consume the rest of its partitions, and checks that it has forgotten no record.
-async fn judge_queue(queue: &Queue, history: &History) {
-    for partition in queues::TOPICS.map(|topic| topic.partition(0)) {
-        if timeout(2 * TIMEOUT, queue.drain(partition)).await.is_err() {
+async fn check_share_group(share_group: &ShareGroup, history: &History) {
+    for partition in share_groups::TOPICS.map(|topic| topic.partition(0)) {
+        if timeout(2 * TIMEOUT, share_group.drain(partition)).await.is_err() {
             history.waited_for(format_args!("the share group does not reach the end of {partition}"));
         }
     }
@@ -472,7 +472,7 @@ impl Clients {
             Recreator::new(history.clone()).run(stopping.clone()),
         );
         if log_dirs::are_several() {
-            clients.add("mover".into(), Mover::new(history.clone()).run(stopping.clone()));
+            clients.add("mover".into(), DirMover::new(history.clone()).run(stopping.clone()));
         }
         clients
     }
@@ -514,22 +514,22 @@ impl Clients {
     }
 
     /// Starts two share consumers for each partition of the group. Its member stays until `leaving` changes.
-    fn start_queue(
+    fn start_share_group(
         &mut self,
         history: &Arc<History>,
         stopping: &watch::Receiver<bool>,
         leaving: watch::Receiver<bool>,
-    ) -> Arc<Queue> {
+    ) -> Arc<ShareGroup> {
         let own = hosts::current().expect("the host of the clients");
-        let queue = Queue::new(history.clone());
-        tokio::spawn(own.own(queue.clone().stay_member(leaving)));
-        for partition in queues::TOPICS.map(|topic| topic.partition(0)) {
+        let share_group = ShareGroup::new(history.clone());
+        tokio::spawn(own.own(share_group.clone().stay_member(leaving)));
+        for partition in share_groups::TOPICS.map(|topic| topic.partition(0)) {
             for number in 0..2 {
-                let consumer = queue.clone().consume(partition, stopping.clone());
+                let consumer = share_group.clone().consume(partition, stopping.clone());
                 self.add(format!("share consumer {number} of {partition}"), consumer);
             }
         }
-        queue
+        share_group
     }
 
     fn add(&mut self, name: String, client: impl Future<Output = ()> + Send + 'static) {
@@ -625,9 +625,9 @@ async fn write_back(cluster: Arc<Cluster>) {
 
 /// The offset that all replicas reach before the first broker stops, for each partition of the internal topics. Timers
 /// of coordinators go on writing while the brokers stop in turn, so later records may be missing on some replicas.
-async fn ends_of_coordinators(history: &History, has_queue: bool) -> BTreeMap<String, i64> {
+async fn ends_of_coordinators(history: &History, has_share_group: bool) -> BTreeMap<String, i64> {
     let mut ends = BTreeMap::new();
-    let is_replicated = |topic: &&str| !is_alone() && (has_queue || *topic != topics::SHARE_STATES);
+    let is_replicated = |topic: &&str| !is_alone() && (has_share_group || *topic != topics::SHARE_STATES);
     for topic in topics::INTERNAL.into_iter().filter(is_replicated) {
         for folder in [0, 1].map(|index| format!("{topic}-{index}")) {
             let end = timeout(TIMEOUT, replicas::common_end(&folder, history)).await;

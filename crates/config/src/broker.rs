@@ -97,7 +97,7 @@ pub struct BrokerConfig {
     pub(super) advertised: Option<Vec<Endpoint>>,
     /// Whether `advertised.listeners` can be changed at run time, as with ZooKeeper. Old container modules for tests
     /// rely on it. Only for a single node.
-    pub tells_anew: bool,
+    pub has_dynamic_advertised_listeners: bool,
     /// `listener.security.protocol.map`, including the entries that are implied for controller listeners.
     pub protocols: ProtocolMap,
     /// Name of the listener through which brokers connect to each other, in upper case.
@@ -137,7 +137,7 @@ impl BrokerConfig {
         let config = BrokerConfig::checked(given, self.implicit)?;
         Ok(BrokerConfig {
             key_cache: self.key_cache.clone(),
-            tells_anew: self.tells_anew,
+            has_dynamic_advertised_listeners: self.has_dynamic_advertised_listeners,
             ..config
         })
     }
@@ -185,7 +185,7 @@ impl BrokerConfig {
             warnings: Vec::new(),
             key_cache: Arc::default(),
             implicit,
-            tells_anew: false,
+            has_dynamic_advertised_listeners: false,
             advertised,
             protocols,
             inter_broker_listener,
@@ -296,13 +296,14 @@ impl BrokerConfig {
 
     /// Addresses for clients and other brokers. Without a host, the name of this machine is used.
     pub fn advertised_broker_listeners(&self) -> Vec<Endpoint> {
-        let told = self.advertised.as_ref().unwrap_or(&self.listeners).iter();
-        let told = told.filter(|endpoint| !self.is_controller_listener(endpoint));
-        told.map(|endpoint| Endpoint {
-            host: endpoint.host.clone().filter(|_| !self.answers_anywhere(endpoint)),
-            ..endpoint.clone()
-        })
-        .collect()
+        let advertised = self.advertised.as_ref().unwrap_or(&self.listeners).iter();
+        let advertised = advertised.filter(|endpoint| !self.is_controller_listener(endpoint));
+        advertised
+            .map(|endpoint| Endpoint {
+                host: endpoint.host.clone().filter(|_| !self.answers_anywhere(endpoint)),
+                ..endpoint.clone()
+            })
+            .collect()
     }
 
     /// Whether a listener is open on all interfaces without an advertised address. Each client is then told the address
@@ -313,41 +314,45 @@ impl BrokerConfig {
 
     /// The broker's current address for clients of this listener, if it was changed at run time and can differ from the
     /// one in the metadata log.
-    pub fn told_anew(&self, listener: &str) -> Option<(&str, u16)> {
-        let mut told = self.advertised.iter().flatten().filter(|_| self.tells_anew);
-        let told = told.find(|endpoint| endpoint.listener == listener && endpoint.port != 0)?;
-        Some((told.host.as_deref()?, u16::try_from(told.port).ok()?))
+    pub fn dynamic_advertised_address(&self, listener: &str) -> Option<(&str, u16)> {
+        let mut advertised = self
+            .advertised
+            .iter()
+            .flatten()
+            .filter(|_| self.has_dynamic_advertised_listeners);
+        let advertised = advertised.find(|endpoint| endpoint.listener == listener && endpoint.port != 0)?;
+        Some((advertised.host.as_deref()?, u16::try_from(advertised.port).ok()?))
     }
 
     /// Addresses of this controller for other nodes. Without a host, the name of this machine is used.
     pub fn advertised_controller_listeners(&self) -> Vec<Endpoint> {
         let names = self.controller_listener_names().iter().enumerate();
-        let mut told: Vec<Endpoint> = names
+        let mut advertised: Vec<Endpoint> = names
             .filter_map(|(index, name)| self.advertised_controller(index, name))
             .collect();
         // A single node opens no controller listener, but its entry as a voter still needs an address.
-        if told.is_empty() && self.implicit {
-            told.extend(
+        if advertised.is_empty() && self.implicit {
+            advertised.extend(
                 self.controller_listener_names()
                     .first()
                     .map(|name| implicit::controller_endpoint(name)),
             );
         }
-        told
+        advertised
     }
 
     /// The address for the controller listener at `index` in `controller.listener.names`: the advertised one if it is
     /// set, and otherwise the one it listens on.
     fn advertised_controller(&self, index: usize, name: &str) -> Option<Endpoint> {
         let named = |endpoint: &&Endpoint| endpoint.listener.eq_ignore_ascii_case(name);
-        let told = self
+        let advertised = self
             .advertised
             .iter()
             .flatten()
             .filter(|endpoint| self.is_controller_listener(endpoint))
             .find(named);
-        if told.is_some() {
-            return told.cloned();
+        if advertised.is_some() {
+            return advertised.cloned();
         }
         let mut endpoint = self.controller_listeners().find(named)?.clone();
         let everywhere = endpoint.host.as_deref().is_none_or(|host| host == "0.0.0.0");

@@ -207,32 +207,32 @@ fn controller(config: &BrokerConfig) -> Checked {
 
 /// Checks that the advertised listeners are open, include the inter-broker listener, and have routable addresses.
 fn listeners(config: &BrokerConfig) -> Checked {
-    let told = config.advertised_broker_listeners();
+    let advertised = config.advertised_broker_listeners();
     if config.roles.broker {
-        let told: BTreeSet<&str> = told.iter().map(|endpoint| endpoint.listener.as_str()).collect();
+        let advertised: BTreeSet<&str> = advertised.iter().map(|endpoint| endpoint.listener.as_str()).collect();
         let opened: BTreeSet<&str> = config
             .listeners
             .iter()
             .map(|endpoint| endpoint.listener.as_str())
             .collect();
         let join = |names: &BTreeSet<&str>| names.iter().copied().collect::<Vec<_>>().join(",");
-        require(!told.is_empty(), || {
+        require(!advertised.is_empty(), || {
             "There must be at least one broker advertised listener. Perhaps all listeners appear in \
              controller.listener.names?"
                 .to_owned()
         })?;
-        require(told.contains(config.inter_broker_listener.as_str()), || {
+        require(advertised.contains(config.inter_broker_listener.as_str()), || {
             format!(
                 "inter.broker.listener.name must be a listener name defined in advertised.listeners. The valid options \
                  based on currently configured listeners are {}",
-                join(&told)
+                join(&advertised)
             )
         })?;
-        require(told.is_subset(&opened), || {
+        require(advertised.is_subset(&opened), || {
             format!(
                 "advertised.listeners listener names must be equal to or a subset of the ones defined in listeners. \
                  Found {}. The valid options based on the current configuration are {}",
-                join(&told),
+                join(&advertised),
                 join(&opened)
             )
         })?;
@@ -242,7 +242,7 @@ fn listeners(config: &BrokerConfig) -> Checked {
     // connected to.
     let unroutable = |endpoint: &listener::Endpoint| endpoint.host.as_deref() == Some("0.0.0.0");
     require(
-        !told
+        !advertised
             .iter()
             .chain(&config.advertised_controller_listeners())
             .any(unroutable),

@@ -11,7 +11,7 @@ use crate::{BrokerConfig, Properties, keys, reconfigure};
 use std::mem::take;
 use std::sync::Arc;
 
-/// Normally a static key. It can be changed at run time only with `BrokerConfig::tells_anew`.
+/// Normally a static key. It can be changed at run time only with `BrokerConfig::has_dynamic_advertised_listeners`.
 const ADVERTISED: &str = "advertised.listeners";
 
 /// A configuration with all its sources.
@@ -145,7 +145,7 @@ impl LiveConfig {
     /// Whether the key can only be set in the properties file. Unknown keys are not static, so they may be set at run
     /// time.
     fn is_static(&self, name: &str) -> bool {
-        let is_told_anew = name == ADVERTISED && self.start.tells_anew;
+        let is_told_anew = name == ADVERTISED && self.start.has_dynamic_advertised_listeners;
         !is_told_anew && keys::broker(name).is_some() && keys::dynamic_broker(name).is_none()
     }
 
@@ -438,16 +438,18 @@ mod tests {
         ]))
         .expect("valid");
         let elsewhere = properties(&[("advertised.listeners", "A://h:2")]);
-        let told = |broker: &BrokerConfig| {
+        let advertised = |broker: &BrokerConfig| {
             let update = LiveConfig::new(broker.clone()).with(&Properties::new(), &elsewhere);
             let current = update.config.current().clone();
-            current.told_anew("A").map(|(host, port)| format!("{host}:{port}"))
+            current
+                .dynamic_advertised_address("A")
+                .map(|(host, port)| format!("{host}:{port}"))
         };
         assert!(LiveConfig::new(broker.clone()).validate(&elsewhere, true).is_err());
-        assert_eq!(told(&broker), None);
-        broker.tells_anew = true;
+        assert_eq!(advertised(&broker), None);
+        broker.has_dynamic_advertised_listeners = true;
         assert_eq!(LiveConfig::new(broker.clone()).validate(&elsewhere, true), Ok(()));
         assert!(LiveConfig::new(broker.clone()).validate(&elsewhere, false).is_err());
-        assert_eq!(told(&broker), Some("h:2".to_owned()));
+        assert_eq!(advertised(&broker), Some("h:2".to_owned()));
     }
 }

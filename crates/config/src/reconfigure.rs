@@ -162,12 +162,12 @@ fn local_retention(to: &BrokerConfig) -> Result<(), ConfigError> {
 /// Listeners may be added and removed, but an advertised one must stay, and an open one keeps its protocol and its
 /// `fixed` values.
 fn listeners(from: &BrokerConfig, to: &BrokerConfig) -> Result<(), String> {
-    let told = from.advertised_broker_listeners();
+    let advertised = from.advertised_broker_listeners();
     let opened = |name: &String| to.listeners.iter().any(|endpoint| endpoint.listener == *name);
-    if !told.iter().all(|endpoint| opened(&endpoint.listener)) {
+    if !advertised.iter().all(|endpoint| opened(&endpoint.listener)) {
         return Err(format!(
             "Advertised listeners '{}' must be a subset of listeners '{}'",
-            set(&told),
+            set(&advertised),
             set(&to.listeners)
         ));
     }

@@ -43,7 +43,7 @@ pub trait Machine: Sized + Send + 'static {
 
     /// Whether a command is useless if nothing can be written. Such a command is then refused at once. Any other
     /// command that still writes a record forces the machine to be loaded from the log again.
-    fn means_to_write(&self, _: &Self::Command) -> bool {
+    fn needs_write(&self, _: &Self::Command) -> bool {
         false
     }
 

@@ -96,7 +96,7 @@ pub fn is_inside() -> bool {
 /// `ottla image …`: tasks that the scripts of the image leave to this program.
 /// - `confluent FILE` and `bitnami FILE` write the broker's configuration from the variables of that image.
 /// - `bitnami-users` prints the SCRAM users with which the script formats the log dir.
-/// - `ports …` is the helper process that `port::open_beside` starts.
+/// - `ports …` is the helper process that `port::open_in_child_process` starts.
 fn assist(words: &[String]) -> Result<Action, Box<dyn Error>> {
     require_utf8()?;
     match words {

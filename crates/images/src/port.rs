@@ -52,7 +52,7 @@ const LOGIN: &str = "OTTLA_ADMINISTRATION_LOGIN";
 
 /// Opens the ports in a separate process, which ends with this one. With a cluster, that process also runs the admin
 /// API.
-pub fn open_beside(ports: &[String], cluster: Option<&Cluster>) -> Result<(), String> {
+pub fn open_in_child_process(ports: &[String], cluster: Option<&Cluster>) -> Result<(), String> {
     let failed = |error: io::Error| format!("the ports {} are not open: {error}", ports.join(", "));
     let mut command = Command::new(std::env::current_exe().map_err(failed)?);
     // The name of the program decides what it does, so the child must not keep a name like `rpk`.

@@ -54,7 +54,7 @@ pub fn start_native(words: &[String]) -> Result<Action, Box<dyn Error>> {
 pub fn prepare_broker(mut given: Properties, startup_lines: StartupLines) -> Result<Broker, Box<dyn Error>> {
     let environment = environment();
     if let Some(port) = environment.get("KAFKA_JMX_PORT").filter(|port| !port.is_empty()) {
-        port::open_beside(std::slice::from_ref(port), None)?;
+        port::open_in_child_process(std::slice::from_ref(port), None)?;
     }
     let said = environment
         .get("KAFKA_ZOOKEEPER_CONNECT")
@@ -69,7 +69,7 @@ pub fn prepare_broker(mut given: Properties, startup_lines: StartupLines) -> Res
     jaas_file::add_to(&mut given)?;
     let mut config = server_properties::checked(&given)?;
     // With ZooKeeper, the advertised listeners could be changed at run time. Old test modules rely on that.
-    config.tells_anew = config.implicit && startup_lines == StartupLines::KafkaWithZookeeper;
+    config.has_dynamic_advertised_listeners = config.implicit && startup_lines == StartupLines::KafkaWithZookeeper;
     let logging = ImageLogging::new(startup_lines, &environment);
     Ok(Broker { config, logging })
 }

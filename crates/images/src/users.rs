@@ -2,7 +2,7 @@
 
 use crate::http::HttpRequest;
 use ottla_client::client::Client;
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_text::json::Json;
 use ottla_text::percent;
 use ottla_tools::scram_users;
@@ -61,7 +61,7 @@ fn set(body: &[u8], name: Option<String>) -> Result<UserRequest, String> {
 }
 
 /// Carries out a request on the brokers, and returns the body of the response.
-pub async fn fulfil(user_request: &UserRequest, client: &mut Client) -> Result<Json, Failure> {
+pub async fn fulfil(user_request: &UserRequest, client: &mut Client) -> Result<Json, ClientError> {
     match user_request {
         UserRequest::List => {
             let users = scram_users::describe(client, &[]).await?;
@@ -80,7 +80,7 @@ pub async fn fulfil(user_request: &UserRequest, client: &mut Client) -> Result<J
 }
 
 /// Returns the HTTP status for an error of the brokers.
-pub fn status(failure: &Failure) -> u16 {
+pub fn status(failure: &ClientError) -> u16 {
     match failure.code {
         ErrorCode::ClusterAuthorizationFailed => 403,
         ErrorCode::ResourceNotFound => 404,

@@ -207,7 +207,7 @@ impl RunningNode {
             };
             options.topics.create(&services).await?;
             listening.serve_clients(sockets).await;
-            http_listener.iter().for_each(|listener| listener.is_open(true));
+            http_listener.iter().for_each(|listener| listener.set_open(true));
             if config.roles.broker {
                 announce(&announcement);
             }
@@ -241,7 +241,7 @@ impl RunningNode {
     /// Leaves the cluster, closes the listeners, flushes all logs and writes the clean shutdown file.
     async fn stop(mut self) {
         let config = self.services.metadata.config();
-        self.http_listener.iter().for_each(|listener| listener.is_open(false));
+        self.http_listener.iter().for_each(|listener| listener.set_open(false));
         let replicas = u32::try_from(self.services.partitions.replicas.count()).unwrap_or(u32::MAX);
         let timeout = SHUTDOWN_TIMEOUT + SHUTDOWN_TIMEOUT_PER_REPLICA * replicas;
         let handover = config.controlled_shutdown_enable().then_some(timeout);
@@ -340,7 +340,7 @@ impl Broker {
             if let Some(timeout) = handover {
                 lifecycle.shut_down(timeout).await
             } else {
-                lifecycle.fall_silent().await
+                lifecycle.stop_heartbeats().await
             }
         }
         // Before any wait for a disk, because this broker may not learn that others lead now, and would go on acknowledging records.
@@ -373,7 +373,7 @@ async fn join(lifecycle: &Lifecycle, log_dirs: &[Uuid], services: &Services, fet
     }
     lifecycle.directories_cordoned(services.partitions.replica_manager.dirs.cordoned_ids());
     fetchers.begin(lifecycle.shared_epoch());
-    dir_assignments::tell_before_leading(
+    dir_assignments::report_before_leading(
         &services.partitions.replica_manager,
         &lifecycle.shared_epoch(),
         &*services.controller.channel,
@@ -388,7 +388,7 @@ fn refusal(refused: NotRegistered, config: &BrokerConfig, services: &Services) -
     let advice = match (refused, config.quorum_addresses().first()) {
         (NotRegistered::Unsupported, Some(controller)) => {
             let controller = format!("{}:{}", controller.host, controller.port);
-            services.metadata.features.how_to_join(finalized, &controller)
+            services.metadata.features.advice_for_joining(finalized, &controller)
         }
         _ => None,
     };
@@ -406,7 +406,7 @@ fn lacks_keys(config: &BrokerConfig) -> Result<bool, NodeError> {
     };
     let leads_to_log =
         config.roles.controller || !matches!(tls::access_to_controllers(config).security(), Security::Unread);
-    if !leads_to_log || !folders::know_a_cluster(config) {
+    if !leads_to_log || !folders::has_joined_cluster(config) {
         return Err(failure);
     }
     warn!("{failure}");

@@ -241,7 +241,7 @@ impl<'a> Entry<'a> {
             // The broker's text names the mechanism, which would reveal whether the user exists.
             Err(failure) if failure.code == ErrorCode::SaslAuthenticationFailed => {
                 // The listener logs the failure, too, but with the address of this node.
-                if sessions.is_news(request.peer, self.page.node.clock().uptime()) {
+                if sessions.should_log(request.peer, self.page.node.clock().uptime()) {
                     warn!(peer = %request.peer, "Failed authentication on the web page");
                 }
                 return Err(Response::text(401, "The user or the password is wrong."));
@@ -261,7 +261,9 @@ impl<'a> Entry<'a> {
             bootstrap: vec![self.own.address.clone()],
             controllers: false,
             home: Some(self.own.address.clone()),
-            security: tls::access(&self.config, self.listener).security().nameless(),
+            security: tls::access(&self.config, self.listener)
+                .security()
+                .without_certificate(),
             login: viewer.credentials.as_deref().map(|credentials| self.login(credentials)),
             client_id: "ottla-page".to_owned(),
             timeout,
@@ -278,7 +280,7 @@ impl<'a> Entry<'a> {
         let authorizer = node.authorizer();
         authorizer.is_none_or(|authorizer| {
             authorizer
-                .judge(node.image().acls(), &viewer.requester, operation, resource)
+                .authorize(node.image().acls(), &viewer.requester, operation, resource)
                 .allows()
         })
     }

@@ -4,7 +4,7 @@ use crate::cluster::{Cluster, Offsets, leaders_of};
 use crate::http::Response;
 use crate::{Answer, invalid, required, short, to_json};
 use ottla_client::client::To;
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_client::client::offsets::{commit, committed};
 use ottla_client::client::partitions::{EARLIEST, LATEST};
 use ottla_client::client::producer::partitioner;
@@ -57,7 +57,7 @@ pub async fn create_topic(cluster: &mut Cluster, form: &NewTopic) -> Answer {
     };
     let answer: CreateTopicsResponse = cluster.client.ask("createTopics", To::Anyone, &request).await?;
     for topic in answer.topics {
-        Failure::check(topic.error_code, topic.error_message.as_deref())?;
+        ClientError::check(topic.error_code, topic.error_message.as_deref())?;
     }
     to_json(&())
 }
@@ -122,7 +122,7 @@ async fn send(cluster: &mut Cluster, leader: NodeId, request: &ProduceRequest) -
     let topics = answer.into_iter().flat_map(|answer| answer.responses);
     let result = topics.flat_map(|topic| topic.partition_responses).next();
     let result = result.ok_or_else(|| Response::text(503, "No leader of the partition has answered."))?;
-    Failure::check(result.error_code, result.error_message.as_deref())?;
+    ClientError::check(result.error_code, result.error_message.as_deref())?;
     Ok(result.base_offset)
 }
 
@@ -177,7 +177,7 @@ pub async fn reset_offsets(cluster: &mut Cluster, form: &OffsetReset, may_read: 
             .await
             .map_err(|failure| match failure.code {
                 ErrorCode::UnknownMemberId => invalid("The group has members. Stop its consumers first."),
-                code => Failure::new(code, format!("{} {failure}", code.text())).into(),
+                code => ClientError::new(code, format!("{} {failure}", code.text())).into(),
             })?;
     }
     let offsets = targets.iter().map(|(partition, &after)| MovedOffset {
@@ -198,7 +198,7 @@ async fn targets(cluster: &mut Cluster, topics: &BTreeSet<&str>, form: &OffsetRe
     let known = cluster.client.topics("metadata", Some(topics)).await?.topics;
     known
         .iter()
-        .try_for_each(|topic| Failure::check(topic.error_code, None))?;
+        .try_for_each(|topic| ClientError::check(topic.error_code, None))?;
     let mut leaders = leaders_of(&known);
     leaders.retain(|partition, _| is_wanted(partition.index));
     let to = form.to.as_deref().unwrap_or_default();

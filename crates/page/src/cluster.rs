@@ -5,7 +5,7 @@
 
 use crate::{Answer, to_json};
 use ottla_client::client::Client;
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::{TopicPartition, list_offsets};
 use ottla_messages::Message;
 use ottla_messages::describe_log_dirs_request::DescribeLogDirsRequest;
@@ -83,15 +83,15 @@ impl Cluster {
     }
 
     /// All topics that the viewer may describe.
-    pub async fn topics(&mut self) -> Result<Vec<MetadataResponseTopic>, Failure> {
+    pub async fn topics(&mut self) -> Result<Vec<MetadataResponseTopic>, ClientError> {
         Ok(self.client.topics("metadata", None).await?.topics)
     }
 
     /// One topic, with its partitions in order.
-    pub async fn topic(&mut self, name: &str) -> Result<MetadataResponseTopic, Failure> {
+    pub async fn topic(&mut self, name: &str) -> Result<MetadataResponseTopic, ClientError> {
         let known = self.client.topics("metadata", Some(&BTreeSet::from([name]))).await?;
         let mut topic = known.topics.into_iter().next().unwrap_or_default();
-        Failure::check(topic.error_code, None)?;
+        ClientError::check(topic.error_code, None)?;
         topic.partitions.sort_by_key(|partition| partition.partition_index);
         Ok(topic)
     }

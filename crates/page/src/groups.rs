@@ -8,7 +8,7 @@ use crate::http::Response;
 use crate::share_groups::{Progress, SharePartitions};
 use crate::{Answer, share_groups};
 use compact_str::CompactString;
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::{LATEST, TopicPartition};
 use ottla_messages::Message;
 use ottla_messages::consumer_group_describe_request::ConsumerGroupDescribeRequest;
@@ -193,7 +193,7 @@ impl Member {
 }
 
 /// All groups that the viewer may describe, or only one, and the end offsets of the partitions that they read.
-async fn survey(cluster: &mut Cluster, only: Option<&str>) -> Result<(Groups, Offsets), Failure> {
+async fn survey(cluster: &mut Cluster, only: Option<&str>) -> Result<(Groups, Offsets), ClientError> {
     let known = cluster.topics().await?;
     let topics: BTreeSet<&str> = known.iter().filter_map(|topic| topic.name.as_deref()).collect();
     let mut leaders = leaders_of(&known);

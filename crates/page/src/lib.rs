@@ -29,7 +29,7 @@ pub use schemas::Schemas;
 use crate::access::Entry;
 use crate::http::{LOGIN, Method, Request, Response};
 use crate::sessions::Sessions;
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_config::voters::Address;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_system as system;
@@ -249,8 +249,8 @@ fn invalid(reason: impl Into<String>) -> Response {
     Response::text(400, reason)
 }
 
-impl From<Failure> for Response {
-    fn from(failure: Failure) -> Response {
+impl From<ClientError> for Response {
+    fn from(failure: ClientError) -> Response {
         let status = match failure.code {
             ErrorCode::SaslAuthenticationFailed => 401,
             ErrorCode::TopicAuthorizationFailed

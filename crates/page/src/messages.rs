@@ -11,7 +11,7 @@ use crate::cluster::{Cluster, leaders_of};
 use crate::http::Request;
 use crate::schemas::Schemas;
 use bytes::Bytes;
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::{EARLIEST, LATEST, TopicPartition};
 use ottla_client::hosting::{DecodeError, EncodedPart};
 use ottla_messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
@@ -270,7 +270,7 @@ async fn ranges(
     cluster: &mut Cluster,
     topic: &MetadataResponseTopic,
     query: &Query<'_>,
-) -> Result<Vec<(TopicPartition, NodeId, Range<Offset>)>, Failure> {
+) -> Result<Vec<(TopicPartition, NodeId, Range<Offset>)>, ClientError> {
     let mut leaders = leaders_of(std::slice::from_ref(topic));
     leaders.retain(|partition, _| query.partition.is_none_or(|index| index == partition.index));
     let (log_starts, log_ends) = (
@@ -329,7 +329,7 @@ impl Source<'_> {
         page: &[Message],
         range: &Range<Offset>,
         query: &Query<'_>,
-    ) -> Result<(Vec<Message>, Range<Offset>), Failure> {
+    ) -> Result<(Vec<Message>, Range<Offset>), ClientError> {
         let rival = page.last().filter(|_| full_page(page, query.count).is_some());
         let mut count = if rival.is_some() { 1 } else { query.count };
         loop {
@@ -351,7 +351,7 @@ impl Source<'_> {
 
     /// Up to `count` messages from the end of the range, newest first. A log can only be read forwards, so this reads
     /// windows of offsets, each before the last one. Compaction and transaction markers leave fewer messages than offsets.
-    async fn last(&mut self, range: Range<Offset>, count: usize) -> Result<(Vec<Message>, Range<Offset>), Failure> {
+    async fn last(&mut self, range: Range<Offset>, count: usize) -> Result<(Vec<Message>, Range<Offset>), ClientError> {
         let (mut newest, mut end, mut length) = (Vec::new(), range.end, count as Offset);
         for _ in 0..WINDOWS {
             if end <= range.start || length == 0 || full_page(&newest, count).is_some() {
@@ -373,7 +373,11 @@ impl Source<'_> {
     }
 
     /// Up to `count` messages from the start of the range. There are fewer if `ROUNDS` requests do not suffice.
-    async fn first(&mut self, range: Range<Offset>, count: usize) -> Result<(Vec<Message>, Range<Offset>), Failure> {
+    async fn first(
+        &mut self,
+        range: Range<Offset>,
+        count: usize,
+    ) -> Result<(Vec<Message>, Range<Offset>), ClientError> {
         let (mut next, mut messages) = (range.start, Vec::new());
         for _ in 0..ROUNDS {
             if next >= range.end || full_page(&messages, count).is_some() {
@@ -405,7 +409,7 @@ impl Source<'_> {
     }
 
     /// The batches from this offset on. Empty if the leader does not answer, or has just changed.
-    async fn fetch(&mut self, from: Offset) -> Result<Bytes, Failure> {
+    async fn fetch(&mut self, from: Offset) -> Result<Bytes, ClientError> {
         let request = fetch(&self.partition.topic, self.partition.index, from);
         let answer: Option<FetchResponse> = self.cluster.ask(self.leader, WITH_NAMES, &request).await;
         let is_throttled = answer.as_ref().is_some_and(|answer| answer.throttle_time_ms > 0);
@@ -415,13 +419,13 @@ impl Source<'_> {
         let Some(found) = found else {
             let message = "The fetch quota of this user is used up. Choose one partition, or try again later.";
             return if is_throttled {
-                Err(Failure::new(ErrorCode::ThrottlingQuotaExceeded, message))
+                Err(ClientError::new(ErrorCode::ThrottlingQuotaExceeded, message))
             } else {
                 Ok(Bytes::new())
             };
         };
         if found.error_code != ErrorCode::NotLeaderOrFollower.code() {
-            Failure::check(found.error_code, None)?;
+            ClientError::check(found.error_code, None)?;
         }
         match found.records {
             Some(Records::Bytes(records)) => Ok(records),

@@ -73,12 +73,12 @@ impl Sessions {
     }
 
     /// Whether a failed login from this address should be logged.
-    pub fn is_news(&self, address: IpAddr, now: Uptime) -> bool {
+    pub fn should_log(&self, address: IpAddr, now: Uptime) -> bool {
         let mut logged = self.logged.lock();
         logged.retain(|_, at| now - *at < QUIET_MS);
-        let is_news = !logged.contains_key(&address);
+        let should_log = !logged.contains_key(&address);
         logged.entry(address).or_insert(now);
-        is_news
+        should_log
     }
 
     /// Ends the session of this request, if it has one.

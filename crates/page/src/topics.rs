@@ -4,7 +4,7 @@ use crate::cluster::{Cluster, Offsets, leaders_of, name_of};
 use crate::{Answer, Page};
 use compact_str::CompactString;
 use ottla_client::client::To;
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::{EARLIEST, LATEST, TopicPartition};
 use ottla_messages::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
 use ottla_messages::describe_configs_response::DescribeConfigsResponse;
@@ -204,7 +204,7 @@ pub async fn describe(cluster: &mut Cluster, name: &str, with_configs: bool) -> 
 }
 
 /// The configuration of a topic, or `None` if the viewer may not see it.
-async fn configs(cluster: &mut Cluster, name: &str) -> Result<Option<Vec<ConfigEntry>>, Failure> {
+async fn configs(cluster: &mut Cluster, name: &str) -> Result<Option<Vec<ConfigEntry>>, ClientError> {
     let request = DescribeConfigsRequest {
         resources: vec![DescribeConfigsResource {
             resource_type: TOPIC_RESOURCE,

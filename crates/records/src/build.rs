@@ -123,9 +123,9 @@ impl BatchBuilder {
 
     /// Finishes the batch. Compression in memory cannot fail, except for a bug. In that case the batch stays
     /// uncompressed.
-    pub fn finish(self, how: Compression) -> Bytes {
-        let (codec, body) = match compress::compress(how, &self.body) {
-            Ok(packed) if how.codec != Codec::None => (how.codec, packed),
+    pub fn finish(self, compression: Compression) -> Bytes {
+        let (codec, body) = match compress::compress(compression, &self.body) {
+            Ok(packed) if compression.codec != Codec::None => (compression.codec, packed),
             _ => (Codec::None, self.body),
         };
         let mut header = BatchHeader {

@@ -141,8 +141,8 @@ pub fn room_before_compression(limit: usize) -> usize {
 }
 
 /// Compresses data that is completely in memory. `Packer` does it piece by piece.
-pub fn compress(how: Compression, bytes: &[u8]) -> io::Result<Vec<u8>> {
-    let mut packer = Packer::new(how)?;
+pub fn compress(compression: Compression, bytes: &[u8]) -> io::Result<Vec<u8>> {
+    let mut packer = Packer::new(compression)?;
     packer.write_all(bytes)?;
     packer.finish()
 }
@@ -157,11 +157,11 @@ pub enum Packer {
 }
 
 impl Packer {
-    pub fn new(how: Compression) -> io::Result<Packer> {
-        Ok(match how.codec {
+    pub fn new(compression: Compression) -> io::Result<Packer> {
+        Ok(match compression.codec {
             Codec::None => Packer::Plain(Vec::new()),
             Codec::Gzip => {
-                let level = how
+                let level = compression
                     .level
                     .and_then(|level| u32::try_from(level).ok())
                     .filter(|level| *level <= 9);
@@ -171,14 +171,14 @@ impl Packer {
             Codec::Snappy => Packer::Snappy(Box::new(Xerial::new())),
             Codec::Lz4 => Packer::Lz4(
                 lz4::EncoderBuilder::new()
-                    .level(lz4_level(how.level))
+                    .level(lz4_level(compression.level))
                     .block_size(lz4::BlockSize::Max64KB)
                     .block_mode(lz4::BlockMode::Independent)
                     .block_checksum(lz4::liblz4::BlockChecksum::NoBlockChecksum)
                     .checksum(lz4::ContentChecksum::NoChecksum)
                     .build(Vec::new())?,
             ),
-            Codec::Zstd => Packer::Zstd(Box::new(Zstd::new(how.level.unwrap_or(3)))),
+            Codec::Zstd => Packer::Zstd(Box::new(Zstd::new(compression.level.unwrap_or(3)))),
         })
     }
 
@@ -471,13 +471,13 @@ mod tests {
 
     #[test]
     fn the_zstd_window_fits_the_size_of_the_data() {
-        let how = Compression {
+        let compression = Compression {
             codec: Codec::Zstd,
             level: Some(22),
         };
         for (size, largest_window) in [(170, 1 << 10), (100_000, 1 << 17), (3 << 20, 1 << 23)] {
             let plain: Vec<u8> = (0..size).map(|index: u32| (index / 7) as u8).collect();
-            let packed = compress(how, &plain).unwrap();
+            let packed = compress(compression, &plain).unwrap();
             assert_eq!(decompress(Codec::Zstd, &packed, plain.len()).unwrap(), plain, "{size}");
             assert!(window(&packed) <= largest_window, "{size}: {}", window(&packed));
         }
@@ -548,11 +548,11 @@ mod tests {
             .flat_map(|index| (index * index % 9973).to_string().into_bytes())
             .collect();
         let size = |level: i32| {
-            let how = Compression {
+            let compression = Compression {
                 codec: Codec::Lz4,
                 level: Some(level),
             };
-            let packed = compress(how, &plain).unwrap();
+            let packed = compress(compression, &plain).unwrap();
             assert_eq!(decompress(Codec::Lz4, &packed, plain.len()).unwrap(), plain, "{level}");
             packed.len()
         };

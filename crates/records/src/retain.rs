@@ -52,7 +52,7 @@ impl Filter {
         // First pass: decide about each record. The new header depends on all decisions, so copying is a second pass.
         let mut kept = Marks::default();
         let mut summary = Summary::default();
-        records.look_through(|record| {
+        records.scan_records(|record| {
             let keeps = keep(record);
             kept.push(keeps);
             if keeps {
@@ -341,7 +341,7 @@ mod tests {
         };
         let part = Batch { header, body: &body };
         let mut left = Vec::new();
-        part.look_through(|record| {
+        part.scan_records(|record| {
             left.push((record.offset, record.key, record.has_value));
             true
         })

@@ -27,7 +27,7 @@ const WINDOW: usize = 64 * 1024;
 
 impl Batch<'_> {
     /// Calls `visit` for each record, of any size, until it returns `false`.
-    pub fn look_through(&self, mut visit: impl FnMut(&Seen) -> bool) -> Result<(), RecordFault> {
+    pub fn scan_records(&self, mut visit: impl FnMut(&Seen) -> bool) -> Result<(), RecordFault> {
         let header = &self.header;
         self.stream(|source| {
             for _ in 0..header.count {

@@ -191,7 +191,7 @@ pub fn validate_within(
     partition: &str,
     now: Timestamp,
 ) -> Option<Result<Accepted, Rejection>> {
-    match judge(max, records, rules, origin, partition, now) {
+    match check_rules(max, records, rules, origin, partition, now) {
         Ok(accepted) => Some(Ok(accepted)),
         Err(Halt::Refused(rejection)) => Some(Err(rejection)),
         Err(Halt::TooMuch) => None,
@@ -211,7 +211,7 @@ impl From<Rejection> for Halt {
     }
 }
 
-fn judge(
+fn check_rules(
     max: u64,
     records: &Bytes,
     rules: &BatchRules,
@@ -445,7 +445,7 @@ impl Check<'_> {
             }
             walk.max_timestamp = walk.max_timestamp.max(timestamp);
             walk.offsets_in_order &= record.offset_delta == index;
-            if let Some((code, message)) = self.judge(&record, timestamp, kind) {
+            if let Some((code, message)) = self.check_rules(&record, timestamp, kind) {
                 errors.push(code, index, message);
             }
         }
@@ -454,7 +454,7 @@ impl Check<'_> {
 
     /// The error of one record, if any: a missing key in a compacted topic, or an invalid timestamp.
     #[inline(always)]
-    fn judge(&self, record: &Skimmed, timestamp: Timestamp, kind: &str) -> Option<(ErrorCode, String)> {
+    fn check_rules(&self, record: &Skimmed, timestamp: Timestamp, kind: &str) -> Option<(ErrorCode, String)> {
         let offset = self
             .batch
             .header

@@ -35,13 +35,13 @@ pub type TrafficKeys = (u64, ConnectionTrafficSecrets);
 
 /// TLS features of the kernel, with all ciphers that may be negotiated.
 #[derive(Clone, Copy, Debug)]
-struct Able {
+struct KernelSupport {
     /// Whether the kernel accepts new keys for a session, as Linux does from 6.14 on.
     renews: bool,
 }
 
 /// The first access may take long, because a kernel module may have to be loaded.
-static ABLE: LazyLock<Option<Able>> = LazyLock::new(|| {
+static ABLE: LazyLock<Option<KernelSupport>> = LazyLock::new(|| {
     let tried = may_take_long(platform::try_all);
     debug!("TLS by the kernel: {tried:?}");
     tried.ok()
@@ -81,8 +81,8 @@ mod linux {
     }
 
     /// Tries each cipher on a connection of this process with itself, with dummy keys.
-    pub fn try_all() -> io::Result<Able> {
-        let (listener, mut able) = (TcpListener::bind("127.0.0.1:0")?, Able { renews: true });
+    pub fn try_all() -> io::Result<KernelSupport> {
+        let (listener, mut able) = (TcpListener::bind("127.0.0.1:0")?, KernelSupport { renews: true });
         for version in VERSIONS {
             for cipher in CIPHERS {
                 let socket = TcpStream::connect(listener.local_addr()?)?;
@@ -105,7 +105,12 @@ mod linux {
     }
 
     /// Sets the first keys. From Linux 6.14 on, it can also replace them.
-    pub fn use_keys(socket: &impl AsFd, way: Direction, version: ProtocolVersion, keys: TrafficKeys) -> io::Result<()> {
+    pub fn use_keys(
+        socket: &impl AsFd,
+        direction: Direction,
+        version: ProtocolVersion,
+        keys: TrafficKeys,
+    ) -> io::Result<()> {
         let (number, secrets) = keys;
         let (cipher, key, iv) = match &secrets {
             ConnectionTrafficSecrets::Aes128Gcm { key, iv } => (Cipher::Aes128, key, iv),
@@ -114,7 +119,7 @@ mod linux {
             _ => return Err(io::ErrorKind::Unsupported.into()),
         };
         let info = describe(version, cipher, number, key.as_ref(), iv.as_ref()).ok_or(io::ErrorKind::Unsupported)?;
-        match way {
+        match direction {
             Direction::Out => setsockopt(socket, TcpTlsTx, &info)?,
             Direction::In => setsockopt(socket, TcpTlsRx, &info)?,
         }
@@ -203,7 +208,7 @@ mod portable {
         Err(io::ErrorKind::Unsupported.into())
     }
 
-    pub fn try_all() -> io::Result<Able> {
+    pub fn try_all() -> io::Result<KernelSupport> {
         unsupported()
     }
 

@@ -96,8 +96,8 @@ fn free_bytes(place: impl AsRef<Path>) -> u64 {
 /// Locks an unused or newly created directory. It fails if another process, which removes old directories, has locked
 /// it first. Other types of files with such a name, such as pipes and links, are not opened.
 fn take(path: &Path) -> io::Result<File> {
-    let how = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-    let folder = File::from(open(path, how, Mode::empty())?);
+    let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+    let folder = File::from(open(path, flags, Mode::empty())?);
     flock(&folder, FlockOperation::NonBlockingLockExclusive)?;
     // The directory may have been removed between opening and locking it.
     if fs::symlink_metadata(path)?.ino() == folder.metadata()?.ino() {

@@ -31,7 +31,7 @@ const PANIC: Duration = Duration::from_secs(1);
 
 /// Writes a message as a single line. Control characters are escaped, because names in messages come from clients,
 /// who could otherwise forge log lines.
-pub fn tell(message: &str) {
+pub fn write_line(message: &str) {
     let mut line = Vec::with_capacity(message.len() + 1);
     for byte in message.bytes() {
         if byte.is_ascii_control() {
@@ -52,15 +52,15 @@ pub fn finish(max: Duration) {
 
 /// Writes panic messages to the log from now on. The panicking thread waits until its message is written, because the
 /// process may end right after it.
-pub fn tell_panics() {
+pub fn log_panics() {
     std::panic::set_hook(Box::new(|panic: &PanicHookInfo<'_>| {
         let thread = thread::current();
         let name = thread.name().unwrap_or("without a name");
         // Replace line breaks, so that the message is one line.
-        tell(&format!("ottla: thread {name} {panic}").replace('\n', " "));
+        write_line(&format!("ottla: thread {name} {panic}").replace('\n', " "));
         let trace = Backtrace::capture();
         if trace.status() == BacktraceStatus::Captured {
-            trace.to_string().lines().for_each(tell);
+            trace.to_string().lines().for_each(write_line);
         }
         finish(PANIC);
     }));
@@ -85,8 +85,8 @@ mod tests {
     #[test]
     fn messages_before_a_panic_are_written_even_if_the_process_dies() {
         if std::env::var_os(DIES).is_some() {
-            tell_panics();
-            (0..1000).for_each(|number| tell(&format!("told {number}")));
+            log_panics();
+            (0..1000).for_each(|number| write_line(&format!("told {number}")));
             let _dropped = PanicsAgain;
             panic!("the first\nottla: error: forged");
         }

@@ -27,7 +27,7 @@ impl Turns {
     }
 
     /// Returns once the runtime has looked for sockets and timers that are ready.
-    pub async fn give_way(&self) {
+    pub async fn yield_turn(&self) {
         if let Some(event) = &self.event {
             // Makes the runtime forget the previous event. The counter is never read, because each write is reported
             // anyway.
@@ -72,7 +72,7 @@ mod tests {
             let (turns, reader) = (turns.clone(), reader.clone());
             tokio::spawn(async move {
                 for _ in 0..10 {
-                    turns.give_way().await;
+                    turns.yield_turn().await;
                 }
                 reader.is_finished()
             })

@@ -26,7 +26,7 @@ pub struct Health {
     /// The metadata topic fails while brokers are down, which must not hide a later outage of the store.
     cluster_logged_at: Option<Uptime>,
     damage_logged_at: Option<Uptime>,
-    owes_good_news: bool,
+    must_log_recovery: bool,
 }
 
 impl Health {
@@ -39,7 +39,7 @@ impl Health {
     ) {
         let Some(error) = error else {
             let is_over = self.failure.take_if(|(failed, ..)| *failed == operation);
-            if is_over.is_some() && std::mem::take(&mut self.owes_good_news) {
+            if is_over.is_some() && std::mem::take(&mut self.must_log_recovery) {
                 warn!("Remote storage at {store} works again.");
             }
             return;
@@ -53,7 +53,7 @@ impl Health {
         match error {
             _ if !is_due(logged_at, now) => {}
             StoreError::Unavailable(_) | StoreError::Cluster(_) => {
-                self.owes_good_news = true;
+                self.must_log_recovery = true;
                 error!(
                     "Remote storage at {store} fails: {error}. Records stay on the local disk until they are copied."
                 );

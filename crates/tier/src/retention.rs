@@ -5,7 +5,7 @@ use crate::records::State;
 use crate::remote_log::{LogState, RemoteLog, Span, copied};
 use crate::segment::RemoteSegment;
 use ottla_types::clock::ClockAdvances;
-use ottla_types::rules::{Rule, holds};
+use ottla_types::rules::{Rule, is_switched_on};
 use ottla_types::{Offset, Timestamp};
 
 pub const NEVER: Timestamp = Timestamp::MAX;
@@ -60,7 +60,9 @@ impl Retention {
             // An unfinished copy may be recorded as finished at any moment, and replicas then rely on it.
             let is_replaced = *state == State::CopyStarted && remote.covers(segment.start.max(log_start)..segment.end);
             match log.common_end(segment) {
-                _ if (is_replaced && holds(Rule::RemoveUnfinishedCopies)) || segment.end <= log_start => AT_ONCE,
+                _ if (is_replaced && is_switched_on(Rule::RemoveUnfinishedCopies)) || segment.end <= log_start => {
+                    AT_ONCE
+                }
                 // After an unclean election, this may be the only copy of records that were acknowledged.
                 None => self.expires(segment),
                 Some(_) => NEVER,

@@ -37,7 +37,7 @@ pub struct Certificate<'a> {
     /// Whether the key may be used to authenticate in a TLS handshake.
     pub signs: bool,
     /// Whether its key may sign other certificates.
-    pub vouches: bool,
+    pub is_authority: bool,
     /// Whether the certificate is restricted to certain purposes.
     pub is_limited: bool,
 }
@@ -87,7 +87,7 @@ impl<'a> Certificate<'a> {
             alternatives,
             signs: may(KeyUsage::digital_signature),
             // Certificates of version 1 and 2 have no extensions, so they cannot restrict this.
-            vouches: fields.version.0 < X509Version::V3.0 || is_authority && may(KeyUsage::key_cert_sign),
+            is_authority: fields.version.0 < X509Version::V3.0 || is_authority && may(KeyUsage::key_cert_sign),
             is_limited: purposes.is_some_and(|parsed| !parsed.is_ok_and(|(_, purposes)| purposes.any)),
         })
     }
@@ -183,7 +183,7 @@ mod tests {
         wanted.extended_key_usages = vec![rcgen::ExtendedKeyUsagePurpose::ClientAuth];
         let made = wanted.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap();
         let read = Certificate::read(made.der()).unwrap();
-        assert!(read.vouches && !read.signs && read.is_limited);
+        assert!(read.is_authority && !read.signs && read.is_limited);
         assert!(read.is_for("a.example") && read.is_for("127.0.0.1") && !read.is_for("127.0.0.2"));
         for position in 0..made.der().len() {
             let mut damaged = made.der().to_vec();

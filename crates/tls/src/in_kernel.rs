@@ -58,13 +58,13 @@ impl InKernel {
         // Enable kTLS first. Later, the client may already have closed its side, and the kernel would refuse.
         kernel_tls::take_over(&socket)?;
         let mut records = Records::of(&socket);
-        let greeted = stream::greeted(&socket, &mut records).await?;
-        let connection = UnbufferedServerConnection::new(choose(&greeted));
-        drop(greeted);
+        let client_hello = stream::read_client_hello(&socket, &mut records).await?;
+        let connection = UnbufferedServerConnection::new(choose(&client_hello));
+        drop(client_hello);
         let mut connection = connection.map_err(io::Error::other)?;
         let mut leaving = Vec::new();
         loop {
-            let agreed = go_on(&mut connection, &mut records.arrived, &mut leaving);
+            let agreed = continue_handshake(&mut connection, &mut records.arrived, &mut leaving);
             // Send even after a failure, so that the client gets the alert.
             let sent = send_all(&socket, &mut leaving).await;
             let agreed = agreed?;
@@ -72,7 +72,7 @@ impl InKernel {
             if agreed {
                 break;
             }
-            records.more().await?;
+            records.read_more().await?;
         }
         let shown = connection.peer_certificates().and_then(|shown| shown.first());
         let shown = shown.map(|shown| shown.clone().into_owned());
@@ -105,7 +105,7 @@ impl InKernel {
             // A short read can mean that the next record contains no data. Only an error tells that nothing is left.
             match self.socket.try_read_buf(&mut (&mut *into).limit(wanted)) {
                 Err(error) if kernel_tls::is_no_data(&error) => {
-                    if !self.hear()? {
+                    if !self.read_control_record()? {
                         return Ok(0);
                     }
                 }
@@ -115,12 +115,12 @@ impl InKernel {
     }
 
     /// Reads a record without data; `false` once the other side has closed.
-    fn hear(&self) -> io::Result<bool> {
+    fn read_control_record(&self) -> io::Result<bool> {
         let mut content = [0; 16];
         let (kind, length) = kernel_tls::receive_record(&self.socket, &mut content)?;
-        match Said::read(kind, &content[..length]) {
-            Said::Closes => Ok(false),
-            Said::NewKeys { asks } => {
+        match ControlRecord::read(kind, &content[..length]) {
+            ControlRecord::Closes => Ok(false),
+            ControlRecord::NewKeys { asks } => {
                 self.follow()?;
                 // Mark the sending keys as used up, so that `read` replaces them next.
                 if asks {
@@ -128,10 +128,10 @@ impl InKernel {
                 }
                 Ok(true)
             }
-            Said::Fails(alert) => Err(failure::refusal(format!(
+            ControlRecord::Fails(alert) => Err(failure::refusal(format!(
                 "the other side ends the session (alert {alert})"
             ))),
-            Said::Unexpected => {
+            ControlRecord::Unexpected => {
                 let _ = kernel_tls::send_record(&self.socket, RecordType::Alert, &UNEXPECTED_MESSAGE);
                 Err(failure::refusal("the other side does not keep to TLS".to_owned()))
             }
@@ -143,7 +143,7 @@ impl InKernel {
         let mut keys = self.keys.lock();
         keys.changes += 1;
         if !kernel_tls::renews() || keys.changes > MAX_CHANGES {
-            return Err(self.worn_out());
+            return Err(self.key_limit_error());
         }
         let (version, next) = (keys.connection.protocol_version(), keys.connection.update_rx_secret());
         kernel_tls::use_keys(&self.socket, Direction::In, version, next.map_err(io::Error::other)?)
@@ -155,7 +155,7 @@ impl InKernel {
         let mut keys = self.keys.lock();
         let version = keys.connection.protocol_version();
         if !kernel_tls::renews() || version != ProtocolVersion::TLSv1_3 {
-            return Err(self.worn_out());
+            return Err(self.key_limit_error());
         }
         match kernel_tls::send_record(&self.socket, RecordType::Handshake, &KEY_UPDATE) {
             Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(()),
@@ -168,7 +168,7 @@ impl InKernel {
     }
 
     /// Logs why the connection must be closed instead of changing its keys, and returns the error.
-    fn worn_out(&self) -> io::Error {
+    fn key_limit_error(&self) -> io::Error {
         let peer = self.socket.peer_addr().map(|peer| peer.to_string()).unwrap_or_default();
         let reason =
             "the keys of its session are used up, and this kernel takes no others; the client may connect again";
@@ -186,7 +186,7 @@ impl Drop for InKernel {
 
 /// Meaning of a record that contains no application data.
 #[derive(Debug, PartialEq, Eq)]
-enum Said {
+enum ControlRecord {
     Closes,
     /// The other side has new keys. It may also ask this side to change its keys.
     NewKeys {
@@ -197,22 +197,22 @@ enum Said {
     Unexpected,
 }
 
-impl Said {
-    fn read(kind: RecordType, content: &[u8]) -> Said {
+impl ControlRecord {
+    fn read(kind: RecordType, content: &[u8]) -> ControlRecord {
         const CLOSE_NOTIFY: u8 = 0;
         const USER_CANCELED: u8 = 90;
         match (kind, content) {
-            (RecordType::Alert, [_, CLOSE_NOTIFY | USER_CANCELED]) => Said::Closes,
-            (RecordType::Alert, [_, alert]) => Said::Fails(*alert),
-            (RecordType::Handshake, [24, 0, 0, 1, asks @ (0 | 1)]) => Said::NewKeys { asks: *asks == 1 },
-            _ => Said::Unexpected,
+            (RecordType::Alert, [_, CLOSE_NOTIFY | USER_CANCELED]) => ControlRecord::Closes,
+            (RecordType::Alert, [_, alert]) => ControlRecord::Fails(*alert),
+            (RecordType::Handshake, [24, 0, 0, 1, asks @ (0 | 1)]) => ControlRecord::NewKeys { asks: *asks == 1 },
+            _ => ControlRecord::Unexpected,
         }
     }
 }
 
 /// Continues the handshake with the received data. Returns whether it is complete. After a failure, the other side
 /// still gets an alert with the reason.
-fn go_on(
+fn continue_handshake(
     connection: &mut UnbufferedServerConnection,
     arrived: &mut Vec<u8>,
     leaving: &mut Vec<u8>,
@@ -278,7 +278,7 @@ impl Records<'_> {
         }
     }
 
-    async fn more(&mut self) -> io::Result<()> {
+    async fn read_more(&mut self) -> io::Result<()> {
         loop {
             let read = self.read(&mut [0; 4096]);
             match read {
@@ -369,24 +369,32 @@ mod tests {
     #[test]
     fn tls_control_records_other_than_alerts_and_key_updates_are_refused() {
         for (kind, content, expected) in [
-            (RecordType::Alert, &[1, 0][..], Said::Closes),
-            (RecordType::Alert, &[2, 0], Said::Closes),
-            (RecordType::Alert, &[1, 90], Said::Closes),
-            (RecordType::Alert, &[2, 20], Said::Fails(20)),
-            (RecordType::Alert, &[1], Said::Unexpected),
-            (RecordType::Alert, &[], Said::Unexpected),
-            (RecordType::Handshake, &[24, 0, 0, 1, 0], Said::NewKeys { asks: false }),
-            (RecordType::Handshake, &[24, 0, 0, 1, 1], Said::NewKeys { asks: true }),
-            (RecordType::Handshake, &[24, 0, 0, 1, 2], Said::Unexpected),
+            (RecordType::Alert, &[1, 0][..], ControlRecord::Closes),
+            (RecordType::Alert, &[2, 0], ControlRecord::Closes),
+            (RecordType::Alert, &[1, 90], ControlRecord::Closes),
+            (RecordType::Alert, &[2, 20], ControlRecord::Fails(20)),
+            (RecordType::Alert, &[1], ControlRecord::Unexpected),
+            (RecordType::Alert, &[], ControlRecord::Unexpected),
+            (
+                RecordType::Handshake,
+                &[24, 0, 0, 1, 0],
+                ControlRecord::NewKeys { asks: false },
+            ),
+            (
+                RecordType::Handshake,
+                &[24, 0, 0, 1, 1],
+                ControlRecord::NewKeys { asks: true },
+            ),
+            (RecordType::Handshake, &[24, 0, 0, 1, 2], ControlRecord::Unexpected),
             (
                 RecordType::Handshake,
                 &[24, 0, 0, 1, 0, 24, 0, 0, 1, 0],
-                Said::Unexpected,
+                ControlRecord::Unexpected,
             ),
-            (RecordType::Handshake, &[1, 0, 0, 1, 0], Said::Unexpected),
-            (RecordType::Other, &[1], Said::Unexpected),
+            (RecordType::Handshake, &[1, 0, 0, 1, 0], ControlRecord::Unexpected),
+            (RecordType::Other, &[1], ControlRecord::Unexpected),
         ] {
-            assert_eq!(Said::read(kind, content), expected, "{kind:?} {content:?}");
+            assert_eq!(ControlRecord::read(kind, content), expected, "{kind:?} {content:?}");
         }
     }
 }

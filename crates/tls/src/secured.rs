@@ -35,7 +35,7 @@ pub struct Secured {
     client: Arc<ClientConfig>,
     /// Like `client`, but without a check of the host name.
     any_name: Arc<ClientConfig>,
-    /// The trusted certificates together with the node's own chain, for `nameless`. A listener that only clients use
+    /// The trusted certificates together with the node's own chain, for `without_certificate`. A listener that only clients use
     /// often has no trust store, and the node could not connect to itself otherwise.
     with_own_chain: Trust,
 }
@@ -107,12 +107,12 @@ impl Secured {
     }
 
     /// A variant without a client certificate, and without resumption of sessions that had one.
-    fn nameless(&self) -> Secured {
-        let nameless = |checks_names| {
+    fn without_certificate(&self) -> Secured {
+        let without_certificate = |checks_names| {
             let (mut client, mut trust) = (ClientConfig::clone(&self.client), self.with_own_chain.clone());
             trust.checks_names = checks_names;
             client.dangerous().set_certificate_verifier(Arc::new(trust));
-            client.client_auth_cert_resolver = Arc::new(Nobody);
+            client.client_auth_cert_resolver = Arc::new(NoClientCertificate);
             client.resumption = Resumption::disabled();
             Arc::new(client)
         };
@@ -122,8 +122,8 @@ impl Secured {
             shown: None,
             trusts_by_store: self.trusts_by_store,
             server: None,
-            client: nameless(self.settings.checks_names),
-            any_name: nameless(false),
+            client: without_certificate(self.settings.checks_names),
+            any_name: without_certificate(false),
             with_own_chain: self.with_own_chain.clone(),
         }
     }
@@ -182,18 +182,18 @@ impl Secured {
 
     /// Checks with a handshake in memory whether a node with these stores would accept a client with the `other`
     /// stores.
-    pub fn lets_in(&self, other: &Secured) -> Result<(), TlsError> {
+    pub fn check_accepts(&self, other: &Secured) -> Result<(), TlsError> {
         let Some([server, _]) = &self.server else { return Ok(()) };
         let name = ServerName::try_from("localhost").map_err(|error| error.to_string())?;
         let talk = || {
             let client = ClientConnection::new(other.any_name.clone(), name)?;
             let mut sides = [Connection::from(client), ServerConnection::new(server.clone())?.into()];
             while sides.iter().any(|side| side.is_handshaking() || side.wants_write()) {
-                let mut said = Vec::new();
+                let mut bytes = Vec::new();
                 // The connection is in memory, so reading and writing never has to wait.
-                while sides[0].wants_write() && sides[0].write_tls(&mut said).is_ok() {}
-                let mut said = &said[..];
-                while !said.is_empty() && sides[1].read_tls(&mut said).is_ok() {
+                while sides[0].wants_write() && sides[0].write_tls(&mut bytes).is_ok() {}
+                let mut bytes = &bytes[..];
+                while !bytes.is_empty() && sides[1].read_tls(&mut bytes).is_ok() {
                     sides[1].process_new_packets()?;
                 }
                 sides.swap(0, 1);
@@ -208,8 +208,8 @@ impl Secured {
         let server = self.server.as_ref();
         let [quick, any] = server.ok_or_else(|| io::Error::other("the listener has no key"))?;
         // Use the configuration without P-384 if the client supports one of the other groups.
-        let choose = |greeted: &Accepted| {
-            let known = greeted.client_hello().named_groups().unwrap_or_default();
+        let choose = |client_hello: &Accepted| {
+            let known = client_hello.client_hello().named_groups().unwrap_or_default();
             let mut groups = quick.crypto_provider().kx_groups.iter();
             if groups.any(|group| known.contains(&group.name())) {
                 quick.clone()
@@ -221,9 +221,9 @@ impl Secured {
             let (session, shown) = InKernel::begin(socket, choose).await?;
             return Ok((Stream::InKernel(Box::new(session)), shown));
         }
-        let greeted = stream::greeted(&socket, &mut Wire(&socket)).await?;
-        let config = choose(&greeted);
-        let connection = greeted.into_connection(config);
+        let client_hello = stream::read_client_hello(&socket, &mut Wire(&socket)).await?;
+        let config = choose(&client_hello);
+        let connection = client_hello.into_connection(config);
         let connection = connection.map_err(|(error, alert)| stream::refused(&socket, &error, alert))?;
         let session = Session::begin(socket, connection.into()).await?;
         let shown = session.shown();
@@ -244,9 +244,9 @@ impl Secured {
 
 /// Selects no client certificate.
 #[derive(Debug)]
-struct Nobody;
+struct NoClientCertificate;
 
-impl ResolvesClientCert for Nobody {
+impl ResolvesClientCert for NoClientCertificate {
     fn resolve(&self, _: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
         None
     }
@@ -288,7 +288,7 @@ pub enum Security {
     None,
     Tls(Arc<Secured>),
     /// TLS without a check of the host name, for an address of this machine.
-    AtHome(Arc<Secured>),
+    TlsWithoutNameCheck(Arc<Secured>),
     /// TLS is required, but its stores could not be read. Connecting then fails, because it must not fall back to
     /// plaintext.
     Unread,
@@ -297,18 +297,22 @@ pub enum Security {
 impl Security {
     /// The same without the check of the host name. A certificate rarely names the address through which a node reaches
     /// itself.
-    pub fn at_home(&self) -> Security {
+    pub fn without_name_check(&self) -> Security {
         match self {
-            Security::Tls(secured) | Security::AtHome(secured) => Security::AtHome(secured.clone()),
+            Security::Tls(secured) | Security::TlsWithoutNameCheck(secured) => {
+                Security::TlsWithoutNameCheck(secured.clone())
+            }
             Security::None | Security::Unread => self.clone(),
         }
     }
 
     /// The same without this node's certificate, so that the other side does not take the client for this node.
-    pub fn nameless(&self) -> Security {
+    pub fn without_certificate(&self) -> Security {
         match self {
-            Security::Tls(secured) => Security::Tls(Arc::new(secured.nameless())),
-            Security::AtHome(secured) => Security::AtHome(Arc::new(secured.nameless())),
+            Security::Tls(secured) => Security::Tls(Arc::new(secured.without_certificate())),
+            Security::TlsWithoutNameCheck(secured) => {
+                Security::TlsWithoutNameCheck(Arc::new(secured.without_certificate()))
+            }
             Security::None | Security::Unread => self.clone(),
         }
     }
@@ -327,7 +331,7 @@ impl Security {
         let config = match self {
             Security::None => return Ok(None),
             Security::Tls(secured) => &secured.client,
-            Security::AtHome(secured) => &secured.any_name,
+            Security::TlsWithoutNameCheck(secured) => &secured.any_name,
             Security::Unread => return Err(io::Error::other("the keys for TLS have not been read")),
         };
         let name = ServerName::try_from(host.to_owned());

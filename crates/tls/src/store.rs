@@ -242,9 +242,9 @@ mod tests {
 
     const PASSWORD: &str = "store-secret";
 
-    /// Path of a file that was created by `tests/stores/make`.
+    /// Path of a file that was created by `tests/key_stores/make`.
     fn path(name: &str) -> String {
-        format!("{}/../../tests/stores/{name}", env!("CARGO_MANIFEST_DIR"))
+        format!("{}/../../tests/key_stores/{name}", env!("CARGO_MANIFEST_DIR"))
     }
 
     fn contents(name: &str) -> Vec<Vec<u8>> {
@@ -402,6 +402,6 @@ mod tests {
             Some(path(name))
         }
         let node = with("keytool-trust.p12").unwrap();
-        assert_eq!(node.lets_in(&node), Ok(()));
+        assert_eq!(node.check_accepts(&node), Ok(()));
     }
 }

@@ -97,7 +97,7 @@ impl Stores {
         let old = held.as_deref().filter(|_| serves).unwrap_or(&next);
         next.may_follow(old)?;
         if wanted.opened && wanted.among_peers {
-            let both = next.lets_in(old).and_then(|()| old.lets_in(&next));
+            let both = next.check_accepts(old).and_then(|()| old.check_accepts(&next));
             both.map_err(|reason| {
                 format!("ssl.truststore.location: nodes with these stores would not trust each other: {reason}")
             })?;

@@ -159,13 +159,13 @@ impl Write for Wire<'_> {
 }
 
 /// Reads the first message of a TLS client.
-pub(super) async fn greeted(socket: &TcpStream, wire: &mut impl Read) -> io::Result<Accepted> {
+pub(super) async fn read_client_hello(socket: &TcpStream, wire: &mut impl Read) -> io::Result<Accepted> {
     let mut acceptor = Acceptor::default();
     loop {
         match acceptor.read_tls(wire) {
             Ok(0) => return Err(io::Error::new(ErrorKind::UnexpectedEof, "the other side has closed")),
             Ok(_) => match acceptor.accept() {
-                Ok(Some(greeted)) => return Ok(greeted),
+                Ok(Some(client_hello)) => return Ok(client_hello),
                 Ok(None) => {}
                 Err((error, alert)) => return Err(refused(socket, &error, alert)),
             },

@@ -43,7 +43,7 @@ impl Trust {
             .iter()
             .filter_map(|trusted| Some((trusted, Certificate::read(trusted)?)));
         let read: Vec<_> = read.collect();
-        let vouching = || read.iter().filter(|(_, read)| read.vouches);
+        let vouching = || read.iter().filter(|(_, read)| read.is_authority);
         let anchors = vouching().filter_map(|(trusted, _)| webpki::anchor_from_trusted_cert(trusted).ok());
         let authorities = vouching().map(|(_, read)| (read.subject.to_vec(), read.public_key.to_vec()));
         let hints = read
@@ -78,8 +78,10 @@ impl Trust {
         let checked = EndEntityCert::try_from(shown).and_then(|certificate| {
             let all = self.algorithms.all;
             let path = certificate.verify_for_usage(all, &self.anchors, others, now, usage, None, None)?;
-            let vouches = |der: CertificateDer<'_>| Certificate::read(&der).is_some_and(|read| read.vouches);
-            Ok(path.intermediate_certificates().all(|between| vouches(between.der())))
+            let is_authority = |der: CertificateDer<'_>| Certificate::read(&der).is_some_and(|read| read.is_authority);
+            Ok(path
+                .intermediate_certificates()
+                .all(|between| is_authority(between.der())))
         });
         // webpki refuses some certificates that Java accepts. Those get a second chance, see the top of this file.
         match checked {

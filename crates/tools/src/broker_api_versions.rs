@@ -23,9 +23,9 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
     let cluster = client.topics("metadata", None).await?;
     for broker in &cluster.brokers {
         let rack = broker.rack.as_deref().unwrap_or("null");
-        let told = told(&mut client, broker.node_id).await;
+        let api_list = api_list(&mut client, broker.node_id).await;
         say(format_args!(
-            "{}:{} (id: {} rack: {rack} isFenced: false) -> {told}",
+            "{}:{} (id: {} rack: {rack} isFenced: false) -> {api_list}",
             broker.host, broker.port, broker.node_id
         ));
     }
@@ -34,7 +34,7 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
 
 /// Returns the list of APIs for one broker. If the broker cannot be asked, returns the error, so that the other brokers
 /// are still listed.
-async fn told(client: &mut Client, broker: i32) -> String {
+async fn api_list(client: &mut Client, broker: i32) -> String {
     match client.served(broker).await {
         Err(failure) => format!("ERROR: {failure}"),
         Ok(served) => {

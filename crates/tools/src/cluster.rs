@@ -3,7 +3,7 @@
 use crate::commands::{Arguments, NotRun};
 use crate::exit::ToolExit;
 use crate::{Bootstrap, connect, java_exceptions, say};
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_client::client::{Client, To};
 use ottla_messages::unregister_broker_request::UnregisterBrokerRequest;
 use ottla_messages::unregister_broker_response::UnregisterBrokerResponse;
@@ -50,17 +50,17 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
     done.map_err(|failure| ToolExit::failed(java_exceptions::exception(&failure)))
 }
 
-async fn id(client: &mut Client) -> Result<(), Failure> {
+async fn id(client: &mut Client) -> Result<(), ClientError> {
     say(format_args!("Cluster ID: {}", client.cluster(false).await?.cluster_id));
     Ok(())
 }
 
 /// Removes the registration of a broker. If the cluster does not support the request, says so and still succeeds.
-async fn unregister(client: &mut Client, broker_id: i32) -> Result<(), Failure> {
+async fn unregister(client: &mut Client, broker_id: i32) -> Result<(), ClientError> {
     let request = UnregisterBrokerRequest { broker_id };
     let answer = client.ask("unregisterBroker", To::Anyone, &request).await;
     let answer = answer.and_then(|answer: UnregisterBrokerResponse| {
-        Failure::check(answer.error_code, answer.error_message.as_deref())
+        ClientError::check(answer.error_code, answer.error_message.as_deref())
     });
     match answer {
         Ok(()) => say(format_args!("Broker {broker_id} is no longer registered.")),
@@ -73,7 +73,7 @@ async fn unregister(client: &mut Client, broker_id: i32) -> Result<(), Failure> 
 }
 
 /// Prints a table of the brokers, or with `controllers` of the controllers. `fenced` includes fenced brokers.
-async fn endpoints(client: &mut Client, controllers: bool, fenced: bool) -> Result<(), Failure> {
+async fn endpoints(client: &mut Client, controllers: bool, fenced: bool) -> Result<(), ClientError> {
     let cluster = client.cluster(fenced).await?;
     let nodes = cluster.brokers.iter();
     let hosts = nodes.clone().map(|node| node.host.len()).max().unwrap_or(100);

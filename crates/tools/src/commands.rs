@@ -73,7 +73,7 @@ impl Arguments {
     /// `numbers` lists the options with numeric values, each with its Java type, which decides the allowed range and
     /// appears in the error message.
     pub fn parse(help: &'static str, arguments: &[String], numbers: &[(&str, &str)]) -> Result<Arguments, NotRun> {
-        let mut helps = helps(help);
+        let mut helps = help_sections(help);
         let main = Parser::new(helps.next().unwrap_or_default(), None);
         let tool = tool_of(help);
         let mut reading = ParseState::new(tool, numbers, arguments);
@@ -83,26 +83,26 @@ impl Arguments {
         };
         let known = &main.commands;
         // A command may be shortened to any prefix that no other command has.
-        let meant: Vec<usize> = match known.iter().position(|command| command == word) {
+        let candidates: Vec<usize> = match known.iter().position(|command| command == word) {
             Some(exact) => vec![exact],
             None => (0..known.len())
                 .filter(|index| known[*index].starts_with(word.as_str()))
                 .collect(),
         };
-        let command = match meant[..] {
+        let command = match candidates[..] {
             [only] => known[only],
             [] => return Err(main.unknown_command(tool, word)),
             _ => {
-                let mut meant: Vec<&str> = meant.iter().map(|index| known[*index]).collect();
-                meant.sort_unstable();
+                let mut candidates: Vec<&str> = candidates.iter().map(|index| known[*index]).collect();
+                candidates.sort_unstable();
                 return Err(mistake(format!(
                     "ambiguous command: {word} could match {}",
-                    meant.join(", ")
+                    candidates.join(", ")
                 )));
             }
         };
         // The help file has the commands' texts in the order in which the tool's own help lists the commands.
-        let own = helps.nth(meant[0]).unwrap_or_default();
+        let own = helps.nth(candidates[0]).unwrap_or_default();
         let parser = Parser::new(own, Some(command));
         reading.finish(&parser, command)
     }
@@ -157,7 +157,7 @@ fn tool_of(help: &'static str) -> &'static str {
 }
 
 /// Splits a help file into the help of the tool and that of each command.
-fn helps(help: &'static str) -> impl Iterator<Item = &'static str> {
+fn help_sections(help: &'static str) -> impl Iterator<Item = &'static str> {
     let starts = std::iter::once(0).chain(help.match_indices(NEXT).map(|(at, _)| at + 2));
     starts.map(move |start| {
         let help = help.get(start..).unwrap_or_default();
@@ -336,7 +336,7 @@ impl Parser {
             help,
             alternatives: alternatives
                 .into_iter()
-                .map(|(names, required)| (firsts(&options, &names), required))
+                .map(|(names, required)| (first_names(&options, &names), required))
                 .collect(),
             options,
             commands: commands.filter_map(|line| line.split(' ').next()).collect(),
@@ -389,13 +389,14 @@ impl Parser {
             .options
             .iter()
             .flat_map(|option| option.names.iter().map(move |name| (*name, option)));
-        let mut meant: Vec<(&str, &OptionDeclaration)> = all.filter(|(known, _)| known.starts_with(name)).collect();
-        meant.sort_by_key(|(name, _)| *name);
-        match meant[..] {
+        let mut candidates: Vec<(&str, &OptionDeclaration)> =
+            all.filter(|(known, _)| known.starts_with(name)).collect();
+        candidates.sort_by_key(|(name, _)| *name);
+        match candidates[..] {
             [] => Ok(None),
             [(_, only)] => Ok(Some(only)),
             _ => {
-                let names: Vec<&str> = meant.iter().map(|(name, _)| *name).collect();
+                let names: Vec<&str> = candidates.iter().map(|(name, _)| *name).collect();
                 Err(format!("ambiguous option: {name} could match {}", names.join(", ")))
             }
         }
@@ -456,7 +457,7 @@ fn alternatives(usage: &str) -> Vec<(Vec<String>, bool)> {
 }
 
 /// Returns the first name of each option in a group. The usage text contains only the longest name.
-fn firsts(options: &[OptionDeclaration], names: &[String]) -> Vec<&'static str> {
+fn first_names(options: &[OptionDeclaration], names: &[String]) -> Vec<&'static str> {
     let named = options.iter().filter(|option| {
         option
             .names
@@ -480,15 +481,15 @@ fn is_required(usage: &str, name: &str) -> bool {
 impl UsageError {
     /// Formats the error as Kafka's tools do: the usage text, the mistake, then similar names.
     pub fn text(&self) -> String {
-        let said = justified::paragraph(&format!("{}: error: {}\n", self.tool, self.message));
-        let said = said.trim_end();
+        let message = justified::paragraph(&format!("{}: error: {}\n", self.tool, self.message));
+        let message = message.trim_end();
         let similar: String = self.similar.iter().map(|name| format!("\n\t{name}")).collect();
         let similar = if similar.is_empty() {
             similar
         } else {
             format!("\n\nDid you mean:{similar}")
         };
-        format!("{}\n{said}{similar}", self.usage)
+        format!("{}\n{message}{similar}", self.usage)
     }
 }
 

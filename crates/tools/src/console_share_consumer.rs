@@ -10,7 +10,7 @@ use crate::{complain, log_error, properties};
 use ottla_client::client::consumer::chunk::FetchedRecord;
 use ottla_client::client::consumer::settings::ConsumerSettings;
 use ottla_client::client::consumer::share::{Outcome, ShareConsumer};
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_config::Properties;
 use ottla_system::Instant;
 
@@ -59,7 +59,10 @@ pub async fn run(words: Vec<String>) -> Result<(), ToolExit> {
 fn consumer_properties(options: &Options) -> Result<Properties, ToolExit> {
     let (words, file) = renamed_options(options, "consumer-config")?;
     let file = options.text(file)?.map(properties::in_file).transpose()?;
-    let (mut given, words) = (file.unwrap_or_default(), properties::of_words(&options.texts(words)));
+    let (mut given, words) = (
+        file.unwrap_or_default(),
+        properties::from_arguments(&options.texts(words)),
+    );
     let group = group(options, [&given, &words], "consumer-config")?;
     given.extend(words);
     given.entry("client.id".to_owned()).or_insert_with(|| NAME.to_owned());
@@ -74,7 +77,7 @@ struct Acknowledging {
 }
 
 impl Source for Acknowledging {
-    async fn poll(&mut self, until: Instant, printing: &mut Printer<'_>) -> Result<usize, Failure> {
+    async fn poll(&mut self, until: Instant, printing: &mut Printer<'_>) -> Result<usize, ClientError> {
         let mut visit = |arrived: &FetchedRecord<'_>| {
             let outcome = match (printing.print(arrived), printing.on_error) {
                 (true, _) => self.outcome,

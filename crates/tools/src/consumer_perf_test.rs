@@ -10,7 +10,7 @@ use crate::{date, properties, say};
 use ottla_client::client::consumer::chunk::FetchedRecord;
 use ottla_client::client::consumer::settings::ConsumerSettings;
 use ottla_client::client::consumer::{AssignmentChange, Consumer};
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_system as system;
 use ottla_system::Instant;
 use ottla_text::java_regex;
@@ -185,7 +185,7 @@ impl<'o> Test<'o> {
     }
 
     /// Polls once, and adds the records and the time of rebalances to the totals. Returns the number of records.
-    async fn poll(&mut self, consumer: &mut Consumer) -> Result<usize, Failure> {
+    async fn poll(&mut self, consumer: &mut Consumer) -> Result<usize, ClientError> {
         let read = &mut self.read;
         let mut count = |arrived: &FetchedRecord<'_>| {
             let size = |field: Option<&[u8]>| field.map_or(0, |bytes| bytes.len() as u64);

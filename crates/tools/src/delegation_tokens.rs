@@ -5,11 +5,11 @@
 
 use crate::exit::ToolExit;
 use crate::options::Options;
-use crate::{admin, date, java_exceptions, say, say_on};
+use crate::{admin, date, java_exceptions, print_without_newline, say};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_client::client::{Client, To};
 use ottla_decisions::auth::tokens::parts;
 use ottla_messages::Message;
@@ -131,7 +131,7 @@ async fn ask<Q: Message, A: Message>(client: &mut Client, call: &str, request: &
     client.ask(call, To::Anyone, request).await.map_err(refused)
 }
 
-fn refused(failure: Failure) -> ToolExit {
+fn refused(failure: ClientError) -> ToolExit {
     ToolExit::failed(java_exceptions::exception(&failure))
 }
 
@@ -161,7 +161,7 @@ async fn create(client: &mut Client, options: &Options) -> Result<(), ToolExit> 
         max_lifetime_ms,
     };
     let made: CreateDelegationTokenResponse = ask(client, "createDelegationToken", &request).await?;
-    Failure::check(made.error_code, None).map_err(refused)?;
+    ClientError::check(made.error_code, None).map_err(refused)?;
     say(format_args!(
         "Created delegation token with tokenId : {}",
         made.token_id
@@ -197,9 +197,9 @@ async fn renew(client: &mut Client, options: &Options) -> Result<(), ToolExit> {
     ));
     let request = RenewDelegationTokenRequest { hmac, renew_period_ms };
     let answer: RenewDelegationTokenResponse = ask(client, "renewDelegationToken", &request).await?;
-    Failure::check(answer.error_code, None).map_err(refused)?;
+    ClientError::check(answer.error_code, None).map_err(refused)?;
     let until = minute(answer.expiry_timestamp_ms);
-    say_on(&format!("Completed renew operation. New expiry date : {until}"));
+    print_without_newline(&format!("Completed renew operation. New expiry date : {until}"));
     Ok(())
 }
 
@@ -215,9 +215,9 @@ async fn expire(client: &mut Client, options: &Options) -> Result<(), ToolExit> 
         expiry_time_period_ms,
     };
     let answer: ExpireDelegationTokenResponse = ask(client, "expireDelegationToken", &request).await?;
-    Failure::check(answer.error_code, None).map_err(refused)?;
+    ClientError::check(answer.error_code, None).map_err(refused)?;
     let until = minute(answer.expiry_timestamp_ms);
-    say_on(&format!("Completed expire operation. New expiry date : {until}"));
+    print_without_newline(&format!("Completed expire operation. New expiry date : {until}"));
     Ok(())
 }
 
@@ -244,8 +244,8 @@ async fn describe(client: &mut Client, options: &Options) -> Result<(), ToolExit
         owners: Some(owners.collect()),
     };
     let answer: DescribeDelegationTokenResponse = ask(client, "describeDelegationToken", &request).await?;
-    Failure::check(answer.error_code, None).map_err(refused)?;
-    say_on(&format!("Total number of tokens : {}", answer.tokens.len()));
+    ClientError::check(answer.error_code, None).map_err(refused)?;
+    print_without_newline(&format!("Total number of tokens : {}", answer.tokens.len()));
     let rows = answer.tokens.into_iter().map(|token| {
         let renewers = token.renewers.iter();
         let renewers = renewers.map(|renewer| format!("{}:{}", renewer.principal_type, renewer.principal_name));

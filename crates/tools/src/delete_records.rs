@@ -6,7 +6,7 @@
 use crate::exit::ToolExit;
 use crate::options::Options;
 use crate::{admin, java_exceptions, java_order, say, text_of};
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::{Leaders, TopicPartition, by_topic};
 use ottla_client::client::{BACKOFF, Client};
 use ottla_messages::Message;
@@ -24,7 +24,7 @@ const PURPOSE: &str = "This tool helps to delete records of the given partitions
 /// The offset before which to delete, for each partition.
 type Offsets = BTreeMap<TopicPartition, i64>;
 /// For each partition the new start of its log, or the reason why no records were deleted.
-type Outcomes = Vec<(TopicPartition, Result<i64, Failure>)>;
+type Outcomes = Vec<(TopicPartition, Result<i64, ClientError>)>;
 
 pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
     let options = Options::parse(include_str!("help/delete-records.txt"), &arguments)?;
@@ -97,7 +97,7 @@ async fn delete(client: &mut Client, wanted: &Offsets) -> Outcomes {
 }
 
 /// Whether the error may pass once the partition has a new leader, so that a retry makes sense.
-fn is_moving((_, outcome): &(TopicPartition, Result<i64, Failure>)) -> bool {
+fn is_moving((_, outcome): &(TopicPartition, Result<i64, ClientError>)) -> bool {
     let moving = [
         ErrorCode::LeaderNotAvailable,
         ErrorCode::NetworkException,
@@ -136,13 +136,16 @@ async fn delete_once(client: &mut Client, wanted: &Offsets) -> Outcomes {
 }
 
 /// The leader of a partition, from the lookup of its topic. If the lookup has failed, that is the partition's error.
-pub(super) fn leader_of(partition: &TopicPartition, leaders: &Result<Leaders, Failure>) -> Result<NodeId, Failure> {
-    let code = match leaders.as_ref().map_err(Failure::clone)?.get(partition) {
+pub(super) fn leader_of(
+    partition: &TopicPartition,
+    leaders: &Result<Leaders, ClientError>,
+) -> Result<NodeId, ClientError> {
+    let code = match leaders.as_ref().map_err(ClientError::clone)?.get(partition) {
         Some(Some(leader)) => return Ok(*leader),
         Some(None) => ErrorCode::LeaderNotAvailable,
         None => ErrorCode::UnknownTopicOrPartition,
     };
-    Err(Failure::new(code, code.text()))
+    Err(ClientError::new(code, code.text()))
 }
 
 fn request(partitions: Vec<(&TopicPartition, i64)>) -> DeleteRecordsRequest {
@@ -169,7 +172,7 @@ fn answered(answer: DeleteRecordsResponse) -> Outcomes {
     let partitions = topics.flat_map(|topic| {
         let name = topic.name;
         topic.partitions.into_iter().map(move |partition| {
-            let start = Failure::check(partition.error_code, None).map(|()| partition.low_watermark);
+            let start = ClientError::check(partition.error_code, None).map(|()| partition.low_watermark);
             (TopicPartition::new(name.as_str(), partition.partition_index), start)
         })
     });
@@ -189,7 +192,7 @@ mod tests {
             (known(Some(1)), Ok(1)),
             (known(None), Err(ErrorCode::LeaderNotAvailable)),
             (Ok(Leaders::new()), Err(ErrorCode::UnknownTopicOrPartition)),
-            (Err(Failure::new(denied, "denied")), Err(denied)),
+            (Err(ClientError::new(denied, "denied")), Err(denied)),
         ] {
             assert_eq!(
                 leader_of(&partition, &leaders).map_err(|failure| failure.code),

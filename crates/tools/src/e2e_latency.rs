@@ -10,7 +10,7 @@ use crate::{properties, say};
 use ottla_client::client::consumer::chunk::FetchedRecord;
 use ottla_client::client::consumer::settings::ConsumerSettings;
 use ottla_client::client::consumer::{Consumer, Start};
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_client::client::producer::settings::ProducerSettings;
 use ottla_client::client::producer::{Outgoing, Producer};
 use ottla_client::client::settings::ClientSettings;
@@ -180,9 +180,12 @@ fn check(options: &Options) -> Result<(u32, Sizes), ToolExit> {
 }
 
 /// Returns the number of partitions of a topic. Creates the topic if it does not exist.
-async fn partitions(mut client: Client, topic: &str) -> Result<i32, Failure> {
-    let told = client.metadata("metadata", None, false).await?;
-    let found = told.topics.iter().find(|known| known.name.as_deref() == Some(topic));
+async fn partitions(mut client: Client, topic: &str) -> Result<i32, ClientError> {
+    let response = client.metadata("metadata", None, false).await?;
+    let found = response
+        .topics
+        .iter()
+        .find(|known| known.name.as_deref() == Some(topic));
     if let Some(found) = found {
         return Ok(found.partitions.len() as i32);
     }
@@ -200,7 +203,7 @@ async fn partitions(mut client: Client, topic: &str) -> Result<i32, Failure> {
     };
     let answer: CreateTopicsResponse = client.ask("createTopics", To::Anyone, &request).await?;
     for topic in &answer.topics {
-        let created = Failure::check(topic.error_code, topic.error_message.as_deref());
+        let created = ClientError::check(topic.error_code, topic.error_message.as_deref());
         created.inspect_err(|_| say(format_args!("Creation of topic {} failed", topic.name)))?;
     }
     Ok(1)
@@ -214,7 +217,7 @@ async fn send_and_receive(
     topic: &str,
     sizes: &Sizes,
     letter: u8,
-    failed: &Mutex<Option<Failure>>,
+    failed: &Mutex<Option<ClientError>>,
 ) -> Result<(), ToolExit> {
     let field = |size: usize| vec![letter; size];
     let (key, value, header_key) = (field(sizes.key), field(sizes.value), field(sizes.header_key));

@@ -1,13 +1,13 @@
 //! How a tool ends early: its last message and its exit code.
 
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use std::process::ExitCode;
 
 /// The release of Apache Kafka whose tools these correspond to.
 const VERSION: &str = "4.3.1";
 
 /// Last message and exit code of a tool. Tools return it as their error, also for the help and the version, so that `?`
-/// ends them from anywhere. Nothing is printed until `tell` is called.
+/// ends them from anywhere. Nothing is printed until `report` is called.
 #[derive(Debug, PartialEq, Eq)]
 pub struct ToolExit {
     code: u8,
@@ -65,7 +65,7 @@ impl ToolExit {
     }
 
     /// Prints the message and returns the exit code.
-    pub fn tell(self) -> ExitCode {
+    pub fn report(self) -> ExitCode {
         if let Some(output) = self.output {
             crate::say(output);
         }
@@ -81,8 +81,8 @@ pub fn by_signal(number: u8) -> u8 {
     128 + number
 }
 
-impl From<Failure> for ToolExit {
-    fn from(failure: Failure) -> ToolExit {
+impl From<ClientError> for ToolExit {
+    fn from(failure: ClientError) -> ToolExit {
         ToolExit::failed(failure.to_string())
     }
 }

@@ -6,7 +6,7 @@
 use crate::commands::{Arguments, NotRun};
 use crate::exit::ToolExit;
 use crate::{Bootstrap, connect, feature_levels, java_exceptions, say};
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_client::client::{Client, To};
 use ottla_decisions::metadata::feature::METADATA_VERSION;
 use ottla_messages::api_versions_request::ApiVersionsRequest;
@@ -72,18 +72,18 @@ async fn describe(client: &mut Client, node: Option<i32>) -> Result<(), String> 
         client_software_version: env!("CARGO_PKG_VERSION").into(),
         ..ApiVersionsRequest::default()
     };
-    let told = client.ask("describeFeatures", to, &request).await;
-    let told: ApiVersionsResponse = told.map_err(|failure| java_exceptions::exception(&failure))?;
-    let finalized: BTreeMap<&str, i16> = told
+    let response = client.ask("describeFeatures", to, &request).await;
+    let response: ApiVersionsResponse = response.map_err(|failure| java_exceptions::exception(&failure))?;
+    let finalized: BTreeMap<&str, i16> = response
         .finalized_features
         .iter()
         .map(|feature| (feature.name.as_str(), feature.max_version_level))
         .collect();
-    let epoch = match told.finalized_features_epoch {
+    let epoch = match response.finalized_features_epoch {
         ..0 => "-".to_owned(),
         epoch => epoch.to_string(),
     };
-    let mut supported: Vec<_> = told.supported_features.iter().collect();
+    let mut supported: Vec<_> = response.supported_features.iter().collect();
     supported.sort_by_key(|feature| feature.name.as_str());
     for feature in supported {
         let name = feature.name.as_str();
@@ -183,14 +183,14 @@ async fn update(client: &mut Client, arguments: &Arguments, levels: &Levels, kin
         validate_only: dry,
         ..UpdateFeaturesRequest::default()
     };
-    let answer: Result<UpdateFeaturesResponse, Failure> = client.ask("updateFeatures", To::Anyone, &request).await;
+    let answer: Result<UpdateFeaturesResponse, ClientError> = client.ask("updateFeatures", To::Anyone, &request).await;
     // The cluster changes all features or none. Only older brokers return a result for each feature.
     let outcome = |name: &str| {
-        let answer = answer.as_ref().map_err(Failure::clone)?;
-        Failure::check(answer.error_code, answer.error_message.as_deref())?;
+        let answer = answer.as_ref().map_err(ClientError::clone)?;
+        ClientError::check(answer.error_code, answer.error_message.as_deref())?;
         let own = answer.results.iter().find(|result| result.feature == name);
         own.map_or(Ok(()), |own| {
-            Failure::check(own.error_code, own.error_message.as_deref())
+            ClientError::check(own.error_code, own.error_message.as_deref())
         })
     };
     let mut failures = 0;

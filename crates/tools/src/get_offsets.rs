@@ -8,7 +8,7 @@ use crate::options::Options;
 use crate::output::Output;
 use crate::topics::{all_topics, pattern};
 use crate::{admin, complain, java_exceptions, output, say};
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
 use ottla_text::json::Json;
 use ottla_types::topics::is_internal;
@@ -59,8 +59,8 @@ async fn show(arguments: &[String]) -> Result<(), GetOffsetsError> {
     let time = time(options.text("time").map_err(said)?.unwrap_or("latest"))?;
     let rules = rules(&options)?;
     let mut client = admin(&options).map_err(said)?;
-    let thrown = |failure| GetOffsetsError::Said(java_exceptions::exception(&failure));
-    let topics = all_topics(&mut client).await.map_err(thrown)?.topics;
+    let exception_of = |failure| GetOffsetsError::Said(java_exceptions::exception(&failure));
+    let topics = all_topics(&mut client).await.map_err(exception_of)?.topics;
     let shown = |topic: &str| !(options.has("exclude-internal-topics") && is_internal(topic));
     let named = topics
         .iter()
@@ -75,7 +75,7 @@ async fn show(arguments: &[String]) -> Result<(), GetOffsetsError> {
         let reason = "Could not match any topic-partitions with the specified filters";
         return Err(GetOffsetsError::Said(reason.to_owned()));
     }
-    let offsets = client.offsets(&wanted).await.map_err(thrown)?;
+    let offsets = client.offsets(&wanted).await.map_err(exception_of)?;
     let is_complete = offsets.values().all(Result::is_ok);
     print(offsets, format);
     if format == Output::Json && !is_complete {
@@ -85,7 +85,7 @@ async fn show(arguments: &[String]) -> Result<(), GetOffsetsError> {
 }
 
 /// Prints the offsets, and a line on standard error for each partition that failed.
-fn print(offsets: BTreeMap<TopicPartition, Result<i64, Failure>>, format: Output) {
+fn print(offsets: BTreeMap<TopicPartition, Result<i64, ClientError>>, format: Output) {
     let mut found: Vec<(TopicPartition, i64)> = Vec::with_capacity(offsets.len());
     for (partition, offset) in offsets {
         match offset {

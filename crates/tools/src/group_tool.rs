@@ -6,7 +6,7 @@ use crate::options::Options;
 use crate::table::widest;
 use crate::{admin, complain, java_exceptions, java_order, missing_config, say};
 use ottla_client::client::Client;
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_messages::list_groups_response::ListedGroup;
 use std::time::Duration;
 
@@ -78,14 +78,14 @@ impl GroupTool {
     }
 
     /// Fetches groups in the order in which Kafka's client returns them.
-    async fn groups_in(&self, client: &mut Client, states: &[&str]) -> Result<Vec<ListedGroup>, Failure> {
+    async fn groups_in(&self, client: &mut Client, states: &[&str]) -> Result<Vec<ListedGroup>, ClientError> {
         let mut groups: Vec<ListedGroup> = client.groups(states, &[self.group_type]).await?.into_values().collect();
         java_order::sort(&mut groups, java_order::DEFAULT_CAPACITY, |group| &group.group_id);
         Ok(groups)
     }
 
     /// Returns the groups that `--group` or `--all-groups` selects.
-    pub async fn meant(&self, client: &mut Client, options: &Options) -> Result<Vec<String>, ToolExit> {
+    pub async fn selected_groups(&self, client: &mut Client, options: &Options) -> Result<Vec<String>, ToolExit> {
         if !options.has("all-groups") {
             return Ok(options.texts("group").into_iter().map(str::to_owned).collect());
         }
@@ -93,9 +93,13 @@ impl GroupTool {
         Ok(groups.into_iter().map(|group| group.group_id.into()).collect())
     }
 
-    /// Like `meant`, but each group once, and in the order of a Java hash map.
-    pub async fn each_meant(&self, client: &mut Client, options: &Options) -> Result<Vec<String>, ToolExit> {
-        let mut groups = self.meant(client, options).await?;
+    /// Like `selected_groups`, but each group once, and in the order of a Java hash map.
+    pub async fn distinct_selected_groups(
+        &self,
+        client: &mut Client,
+        options: &Options,
+    ) -> Result<Vec<String>, ToolExit> {
+        let mut groups = self.selected_groups(client, options).await?;
         groups.sort_unstable();
         groups.dedup();
         java_order::sort(&mut groups, java_order::DEFAULT_CAPACITY, |id| id);

@@ -1,8 +1,8 @@
 //! Class names and messages of Java's exceptions, which some of Kafka's tools print.
 //!
-//! A `Failure` is printed as the exception that Kafka's client would have thrown for its error code.
+//! A `ClientError` is printed as the exception that Kafka's client would have thrown for its error code.
 
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_types::ErrorCode;
 
 /// Errors whose exception class has another name than the error.
@@ -51,11 +51,11 @@ pub fn class(code: ErrorCode) -> String {
 }
 
 /// Formats a failure like Java's `Throwable.toString`: the class, a colon and the message.
-pub fn exception(failure: &Failure) -> String {
+pub fn exception(failure: &ClientError) -> String {
     format!("{}: {failure}", class(failure.code))
 }
 
 /// Formats a failure as Java does if it comes out of a future: as the cause of an `ExecutionException`.
-pub fn wrapped(failure: &Failure) -> String {
+pub fn wrapped(failure: &ClientError) -> String {
     format!("java.util.concurrent.ExecutionException: {}", exception(failure))
 }

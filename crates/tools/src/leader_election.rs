@@ -8,7 +8,7 @@ use crate::options::Options;
 use crate::properties::in_file;
 use crate::{Bootstrap, connect, java_exceptions, java_order, say, text_of};
 use ottla_client::client::To;
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::{TopicPartition, by_topic};
 use ottla_messages::elect_leaders_request::{ElectLeadersRequest, TopicPartitions};
 use ottla_messages::elect_leaders_response::ElectLeadersResponse;
@@ -28,7 +28,7 @@ const TYPES: [&str; 2] = ["PREFERRED", "UNCLEAN"];
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Result for each partition.
-type Outcomes = Vec<(TopicPartition, Result<(), Failure>)>;
+type Outcomes = Vec<(TopicPartition, Result<(), ClientError>)>;
 
 pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
     let options = Options::parse(include_str!("help/leader-election.txt"), &arguments)?;
@@ -76,14 +76,14 @@ Value [{kind}] is not one of [[{}]]",
     let answer = client
         .ask("electLeaders", To::Anyone, &request(number as i8, partitions))
         .await;
-    let answer: Result<ElectLeadersResponse, Failure> = answer;
-    let answer = answer.and_then(|answer| Failure::check(answer.error_code, None).map(|()| answer));
-    tell(TYPES[number], outcomes(answer.map_err(refused)?))
+    let answer: Result<ElectLeadersResponse, ClientError> = answer;
+    let answer = answer.and_then(|answer| ClientError::check(answer.error_code, None).map(|()| answer));
+    print_results(TYPES[number], outcomes(answer.map_err(refused)?))
 }
 
 /// Converts an error of the whole request. For a timeout or a missing right, a short text goes to standard output as
 /// well.
-fn refused(failure: Failure) -> ToolExit {
+fn refused(failure: ClientError) -> ToolExit {
     let text = match failure.code {
         ErrorCode::RequestTimedOut => "Timeout waiting for election results",
         ErrorCode::ClusterAuthorizationFailed => "Not authorized to perform leader election",
@@ -174,7 +174,7 @@ fn outcomes(answer: ElectLeadersResponse) -> Outcomes {
     let partitions = topics.flat_map(|topic| {
         let name = topic.topic;
         topic.partition_result.into_iter().map(move |partition| {
-            let outcome = Failure::check(partition.error_code, partition.error_message.as_deref());
+            let outcome = ClientError::check(partition.error_code, partition.error_message.as_deref());
             (TopicPartition::new(name.as_str(), partition.partition_id), outcome)
         })
     });
@@ -192,7 +192,7 @@ fn listed(partitions: &[TopicPartition]) -> String {
 }
 
 /// Prints the results. A partition that needed no election is not a failure.
-fn tell(kind: &str, outcomes: Outcomes) -> Result<(), ToolExit> {
+fn print_results(kind: &str, outcomes: Outcomes) -> Result<(), ToolExit> {
     let (mut elected, mut unneeded, mut failed) = (Vec::new(), Vec::new(), Vec::new());
     for (partition, outcome) in outcomes {
         match outcome {

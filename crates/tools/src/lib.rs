@@ -188,7 +188,7 @@ impl Tool {
 /// within a runtime, because it creates its own.
 pub fn run_to_end(work: impl Future<Output = Result<(), ToolExit>>) -> ExitCode {
     if let Err(line) = system::check_threads(THREADS) {
-        return ToolExit::failed(line).tell();
+        return ToolExit::failed(line).report();
     }
     // Connections run on a separate thread, because the tool may block on its input or output.
     let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -206,12 +206,12 @@ pub fn run_to_end(work: impl Future<Output = Result<(), ToolExit>>) -> ExitCode 
     };
     match ended {
         Ok(()) => ExitCode::SUCCESS,
-        Err(ended) => ended.tell(),
+        Err(ended) => ended.report(),
     }
 }
 
 /// Prints to standard output without ending the line.
-fn say_on(text: &str) {
+fn print_without_newline(text: &str) {
     let _ = write!(io::stdout(), "{text}");
 }
 

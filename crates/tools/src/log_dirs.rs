@@ -7,7 +7,7 @@ use crate::exit::ToolExit;
 use crate::options::Options;
 use crate::{admin, java_exceptions, java_order, say};
 use ottla_client::client::To;
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
 use ottla_messages::describe_log_dirs_request::DescribeLogDirsRequest;
 use ottla_messages::describe_log_dirs_response::{
@@ -32,8 +32,8 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
             .filter(|entry| !entry.is_empty()))
     };
     let topics: BTreeSet<&str> = entries("topic-list")?.collect();
-    let thrown = |failure: Failure| ToolExit::failed(java_exceptions::exception(&failure));
-    let known = client.brokers("listNodes").await.map_err(thrown)?;
+    let exception_of = |failure: ClientError| ToolExit::failed(java_exceptions::exception(&failure));
+    let known = client.brokers("listNodes").await.map_err(exception_of)?;
     let known: BTreeSet<NodeId> = known.into_iter().map(|(id, _)| id).collect();
     let asked: Result<BTreeSet<NodeId>, ToolExit> = entries("broker-list")?
         .map(|id| {
@@ -58,10 +58,10 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
             topics: None,
             ..DescribeLogDirsRequest::default()
         };
-        let answer: Result<DescribeLogDirsResponse, Failure> =
+        let answer: Result<DescribeLogDirsResponse, ClientError> =
             client.ask("describeLogDirs", To::Node(*broker), &all).await;
-        let answer = answer.map_err(thrown)?;
-        Failure::check(answer.error_code, None).map_err(thrown)?;
+        let answer = answer.map_err(exception_of)?;
+        ClientError::check(answer.error_code, None).map_err(exception_of)?;
         described.push(Json::Object(vec![
             ("broker".to_owned(), Json::number(broker)),
             ("logDirs".to_owned(), dirs(answer.results, &topics)),
@@ -86,7 +86,7 @@ fn listed(brokers: &BTreeSet<NodeId>) -> String {
 fn dirs(mut dirs: Vec<DescribeLogDirsResult>, topics: &BTreeSet<&str>) -> Json {
     java_order::sort(&mut dirs, java_order::DEFAULT_CAPACITY, |dir| &dir.log_dir);
     let dirs = dirs.into_iter().map(|dir| {
-        let error = Failure::check(dir.error_code, None).err();
+        let error = ClientError::check(dir.error_code, None).err();
         let error = error.map_or(Json::Null, |failure| Json::text(java_exceptions::class(failure.code)));
         let wanted = dir
             .topics

@@ -7,7 +7,7 @@ use crate::commands::Arguments;
 use crate::exit::ToolExit;
 use crate::properties::in_file;
 use crate::{Bootstrap, connect, java_exceptions, say, table};
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_client::client::{Client, To};
 use ottla_config::Properties;
 use ottla_disk::storage::meta_properties;
@@ -52,7 +52,7 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
     done.map_err(ToolExit::failed)
 }
 
-fn thrown(failure: Failure) -> String {
+fn exception_of(failure: ClientError) -> String {
     java_exceptions::exception(&failure)
 }
 
@@ -63,8 +63,8 @@ async fn describe(client: &mut Client, arguments: &Arguments) -> Result<(), Stri
         (false, false) => Err("One of --status or --replication must be specified with describe sub-command"),
         (true, false) if readable => Err("The option --human-readable is only supported along with --replication"),
         (status, _) => {
-            let cluster_id = client.cluster(false).await.map_err(thrown)?.cluster_id;
-            let (quorum, partition) = quorum(client).await.map_err(thrown)?;
+            let cluster_id = client.cluster(false).await.map_err(exception_of)?.cluster_id;
+            let (quorum, partition) = quorum(client).await.map_err(exception_of)?;
             if status {
                 show_status(&cluster_id, &quorum, &partition)
             } else {
@@ -78,7 +78,7 @@ async fn describe(client: &mut Client, arguments: &Arguments) -> Result<(), Stri
 
 /// Sends DescribeQuorum. Returns the response, which has the endpoints of the nodes, and the state of the metadata
 /// log's only partition.
-async fn quorum(client: &mut Client) -> Result<(DescribeQuorumResponse, PartitionData), Failure> {
+async fn quorum(client: &mut Client) -> Result<(DescribeQuorumResponse, PartitionData), ClientError> {
     let request = DescribeQuorumRequest {
         topics: vec![asked::TopicData {
             topic_name: TOPIC.into(),
@@ -86,13 +86,13 @@ async fn quorum(client: &mut Client) -> Result<(DescribeQuorumResponse, Partitio
         }],
     };
     let mut answer: DescribeQuorumResponse = client.ask("describeMetadataQuorum", To::Anyone, &request).await?;
-    Failure::check(answer.error_code, answer.error_message.as_deref())?;
+    ClientError::check(answer.error_code, answer.error_message.as_deref())?;
     let partition = answer
         .topics
         .pop()
         .and_then(|mut topic| topic.partitions.pop())
         .unwrap_or_default();
-    Failure::check(partition.error_code, partition.error_message.as_deref())?;
+    ClientError::check(partition.error_code, partition.error_message.as_deref())?;
     Ok((answer, partition))
 }
 
@@ -232,9 +232,9 @@ async fn add(client: &mut Client, config: &Properties, dry: bool) -> Result<(), 
         ack_when_committed: true,
     };
     if !dry {
-        let answer: Result<AddRaftVoterResponse, Failure> = client.ask("addRaftVoter", To::Anyone, &request).await;
-        let answer = answer.map_err(thrown)?;
-        Failure::check(answer.error_code, answer.error_message.as_deref()).map_err(thrown)?;
+        let answer: Result<AddRaftVoterResponse, ClientError> = client.ask("addRaftVoter", To::Anyone, &request).await;
+        let answer = answer.map_err(exception_of)?;
+        ClientError::check(answer.error_code, answer.error_message.as_deref()).map_err(exception_of)?;
     }
     let endpoints = controller
         .listeners
@@ -359,10 +359,10 @@ async fn remove(client: &mut Client, arguments: &Arguments, dry: bool) -> Result
         voter_directory_id: directory,
     };
     if !dry {
-        let answer: Result<RemoveRaftVoterResponse, Failure> =
+        let answer: Result<RemoveRaftVoterResponse, ClientError> =
             client.ask("removeRaftVoter", To::Anyone, &request).await;
-        let answer = answer.map_err(thrown)?;
-        Failure::check(answer.error_code, answer.error_message.as_deref()).map_err(thrown)?;
+        let answer = answer.map_err(exception_of)?;
+        ClientError::check(answer.error_code, answer.error_message.as_deref()).map_err(exception_of)?;
     }
     let done = if dry { "DRY RUN of removing " } else { "Removed " };
     say(format_args!(

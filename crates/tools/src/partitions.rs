@@ -6,7 +6,7 @@ use crate::delete_records::leader_of;
 use crate::exit::ToolExit;
 use crate::{Bootstrap, connect, run_to_end, say, shell_word};
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
 use ottla_client::client::{BACKOFF, Client};
 use ottla_messages::delete_records_request::{
@@ -215,7 +215,11 @@ fn is_pending(accepted: &LossAtStake, left: &LossAtStake) -> bool {
 }
 
 /// Returns what was at stake before this request. Retries while the leader moves, until the client's time limit.
-async fn ask(client: &mut Client, partition: &TopicPartition, accepted: &AcceptedLoss) -> Result<LossAtStake, Failure> {
+async fn ask(
+    client: &mut Client,
+    partition: &TopicPartition,
+    accepted: &AcceptedLoss,
+) -> Result<LossAtStake, ClientError> {
     let until = Instant::now() + client.timeout();
     let moving = [ErrorCode::NetworkException, ErrorCode::NotLeaderOrFollower];
     loop {
@@ -230,7 +234,7 @@ async fn ask_once(
     client: &mut Client,
     partition: &TopicPartition,
     accepted: &AcceptedLoss,
-) -> Result<LossAtStake, Failure> {
+) -> Result<LossAtStake, ClientError> {
     let leaders = client.leaders(&BTreeSet::from([partition.topic.as_str()])).await;
     let leader = leader_of(partition, &leaders)?;
     let request = DeleteRecordsRequest {
@@ -250,10 +254,10 @@ async fn ask_once(
     // These are Kafka's answers for compacted and internal topics.
     let only_from_kafka = [ErrorCode::PolicyViolation, ErrorCode::InvalidTopicException];
     if !only_from_kafka.contains(&ErrorCode::from_code(result.error_code)) {
-        Failure::check(result.error_code, None)?;
+        ClientError::check(result.error_code, None)?;
     }
     let not_ottla = || {
-        Failure::general(&format!(
+        ClientError::general(&format!(
             "The leader of {partition}, broker {leader}, does not run Ottla."
         ))
     };

@@ -17,7 +17,7 @@ pub fn in_file(file: &str) -> Result<Properties, ToolExit> {
 }
 
 /// Parses arguments like `key=value`. A key alone has an empty value.
-pub fn of_words(words: &[&str]) -> Properties {
+pub fn from_arguments(words: &[&str]) -> Properties {
     let pairs = words.iter().map(|word| word.split_once('=').unwrap_or((word, "")));
     pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
 }
@@ -28,7 +28,7 @@ pub fn given(options: &Options, file: &str, words: &str) -> Result<Properties, T
         Some(file) => in_file(file)?,
         None => Properties::new(),
     };
-    all.extend(of_words(&options.texts(words)));
+    all.extend(from_arguments(&options.texts(words)));
     Ok(all)
 }
 

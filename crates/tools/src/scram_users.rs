@@ -2,7 +2,7 @@
 //!
 //! Used by `kafka-configs` and by the admin API that stands in for Redpanda's. The requests are those of KIP-554.
 
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_client::client::{Client, To};
 use ottla_decisions::auth::scram::Mechanism;
 use ottla_messages::alter_user_scram_credentials_request::{
@@ -23,7 +23,7 @@ pub const DEFAULT_ITERATIONS: i32 = 4096;
 pub async fn describe(
     client: &mut Client,
     names: &[String],
-) -> Result<Vec<DescribeUserScramCredentialsResult>, Failure> {
+) -> Result<Vec<DescribeUserScramCredentialsResult>, ClientError> {
     let users = names.iter().map(|name| UserName {
         name: name.as_str().into(),
     });
@@ -32,16 +32,16 @@ pub async fn describe(
     };
     let answer: DescribeUserScramCredentialsResponse =
         client.ask("describeUserScramCredentials", To::Anyone, &request).await?;
-    Failure::check(answer.error_code, answer.error_message.as_deref())?;
+    ClientError::check(answer.error_code, answer.error_message.as_deref())?;
     Ok(answer.results)
 }
 
 /// Sends the changes, and returns the first error of any user.
-pub async fn alter(client: &mut Client, request: &AlterUserScramCredentialsRequest) -> Result<(), Failure> {
+pub async fn alter(client: &mut Client, request: &AlterUserScramCredentialsRequest) -> Result<(), ClientError> {
     let answer: AlterUserScramCredentialsResponse =
         client.ask("alterUserScramCredentials", To::Anyone, request).await?;
     for result in answer.results {
-        Failure::check(result.error_code, result.error_message.as_deref())?;
+        ClientError::check(result.error_code, result.error_message.as_deref())?;
     }
     Ok(())
 }
@@ -66,16 +66,16 @@ pub fn upsertion(
 }
 
 /// Makes this the user's only password: credentials for other mechanisms are deleted.
-pub async fn set(client: &mut Client, user: &str, mechanism: &str, password: &str) -> Result<(), Failure> {
+pub async fn set(client: &mut Client, user: &str, mechanism: &str, password: &str) -> Result<(), ClientError> {
     let unknown = || {
-        Failure::new(
+        ClientError::new(
             ErrorCode::UnsupportedSaslMechanism,
             format!("Unknown algorithm: {mechanism}"),
         )
     };
     let mechanism = Mechanism::from_name(mechanism).ok_or_else(unknown)?;
     let upsertion = upsertion(user, mechanism, password, DEFAULT_ITERATIONS);
-    let upsertion = upsertion.map_err(|error| Failure::general(&error.to_string()))?;
+    let upsertion = upsertion.map_err(|error| ClientError::general(&error.to_string()))?;
     let request = AlterUserScramCredentialsRequest {
         upsertions: vec![upsertion],
         deletions: Vec::new(),
@@ -91,7 +91,7 @@ pub async fn set(client: &mut Client, user: &str, mechanism: &str, password: &st
 }
 
 /// Deletes all credentials of a user. Fails if the user does not exist.
-pub async fn remove(client: &mut Client, user: &str) -> Result<(), Failure> {
+pub async fn remove(client: &mut Client, user: &str) -> Result<(), ClientError> {
     for mechanism in mechanisms(client, user).await? {
         delete(client, user, mechanism).await?;
     }
@@ -100,16 +100,16 @@ pub async fn remove(client: &mut Client, user: &str) -> Result<(), Failure> {
 
 /// Returns the codes of the mechanisms for which a user has credentials. Fails with RESOURCE_NOT_FOUND if there are
 /// none.
-async fn mechanisms(client: &mut Client, user: &str) -> Result<Vec<i8>, Failure> {
+async fn mechanisms(client: &mut Client, user: &str) -> Result<Vec<i8>, ClientError> {
     let mut mechanisms = Vec::new();
     for known in describe(client, &[user.to_owned()]).await? {
-        Failure::check(known.error_code, known.error_message.as_deref())?;
+        ClientError::check(known.error_code, known.error_message.as_deref())?;
         mechanisms.extend(known.credential_infos.iter().map(|info| info.mechanism));
     }
     Ok(mechanisms)
 }
 
-async fn delete(client: &mut Client, user: &str, mechanism: i8) -> Result<(), Failure> {
+async fn delete(client: &mut Client, user: &str, mechanism: i8) -> Result<(), ClientError> {
     let deletion = ScramCredentialDeletion {
         name: user.into(),
         mechanism,

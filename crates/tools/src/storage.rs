@@ -24,7 +24,7 @@ pub fn run(arguments: &[String]) -> ExitCode {
         let arguments = Arguments::parse(include_str!("help/storage.txt"), &words, &[])?;
         World::with(|world| execute(&arguments, world)).map_err(ToolExit::failed)
     });
-    done.unwrap_or_else(ToolExit::tell)
+    done.unwrap_or_else(ToolExit::report)
 }
 
 /// Replaces each argument `@file` by the lines of that file.

@@ -1,6 +1,6 @@
 //! Reads the configs of topics.
 
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_client::client::{Client, To};
 use ottla_messages::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
 use ottla_messages::describe_configs_response::{DescribeConfigsResponse, DescribeConfigsResult};
@@ -30,7 +30,7 @@ pub fn source(number: i8) -> &'static str {
 }
 
 /// Fetches the configs of topics. The results have the order of `topics`.
-pub async fn configs(client: &mut Client, topics: &[&str]) -> Result<Vec<DescribeConfigsResult>, Failure> {
+pub async fn configs(client: &mut Client, topics: &[&str]) -> Result<Vec<DescribeConfigsResult>, ClientError> {
     let mut configs = Vec::with_capacity(topics.len());
     for some in topics.chunks(TOPICS_PER_REQUEST) {
         configs.extend(configs_at_once(client, some).await?);
@@ -38,7 +38,7 @@ pub async fn configs(client: &mut Client, topics: &[&str]) -> Result<Vec<Describ
     Ok(configs)
 }
 
-async fn configs_at_once(client: &mut Client, topics: &[&str]) -> Result<Vec<DescribeConfigsResult>, Failure> {
+async fn configs_at_once(client: &mut Client, topics: &[&str]) -> Result<Vec<DescribeConfigsResult>, ClientError> {
     let resources = topics.iter().map(|topic| DescribeConfigsResource {
         resource_type: TOPIC,
         resource_name: (*topic).into(),
@@ -52,9 +52,9 @@ async fn configs_at_once(client: &mut Client, topics: &[&str]) -> Result<Vec<Des
     let mut configs = Vec::with_capacity(topics.len());
     for topic in topics {
         let found = answer.results.iter().position(|result| result.resource_name == *topic);
-        let found = found.ok_or_else(|| Failure::general(&format!("no answer about the configs of {topic}")))?;
+        let found = found.ok_or_else(|| ClientError::general(&format!("no answer about the configs of {topic}")))?;
         let result = answer.results.swap_remove(found);
-        Failure::check(result.error_code, result.error_message.as_deref())?;
+        ClientError::check(result.error_code, result.error_message.as_deref())?;
         configs.push(result);
     }
     Ok(configs)

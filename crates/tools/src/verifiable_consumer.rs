@@ -11,7 +11,7 @@ use compact_str::CompactString;
 use ottla_client::client::consumer::chunk::FetchedRecord;
 use ottla_client::client::consumer::settings::ConsumerSettings;
 use ottla_client::client::consumer::{AssignmentChange, Consumer, Position};
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_system as system;
 use ottla_system::Instant;
 use ottla_text::json::Json;
@@ -33,7 +33,7 @@ const TIME_TO_PREPARE: Duration = Duration::from_secs(10);
 
 /// The records of a single poll. They all come from one partition.
 #[derive(Default)]
-struct Came {
+struct PolledRecords {
     topic: CompactString,
     partition: i32,
     /// Number of records in the poll.
@@ -72,7 +72,7 @@ pub async fn run(words: Vec<String>) -> Result<(), ToolExit> {
     }
     let revoked = consumer.close().await;
     if !revoked.is_empty() {
-        tell_of(AssignmentChange::Revoked(revoked));
+        print_assignment(AssignmentChange::Revoked(revoked));
     }
     say(event("shutdown_complete", []));
     if consumed.is_ok() {
@@ -122,7 +122,7 @@ fn settings(arguments: &Arguments) -> Result<ConsumerSettings, ToolExit> {
 
 /// Polls until `--max-messages` is reached, or forever if it is negative. Unless `--enable-autocommit` is given,
 /// commits after each poll that returned records.
-async fn consume(consumer: &mut Consumer, arguments: &Arguments) -> Result<(), Failure> {
+async fn consume(consumer: &mut Consumer, arguments: &Arguments) -> Result<(), ClientError> {
     let topic = arguments.text("--topic").unwrap_or_default();
     let max: i64 = arguments.number("--max-messages").unwrap_or(-1);
     let max = u64::try_from(max).unwrap_or(u64::MAX);
@@ -131,29 +131,34 @@ async fn consume(consumer: &mut Consumer, arguments: &Arguments) -> Result<(), F
     consumer.time_to_prepare = TIME_TO_PREPARE;
     let mut consumed = 0;
     while consumed < max {
-        let mut came = Came::default();
-        let mut take = |arrived: &FetchedRecord<'_>| came.take(arrived, max - consumed, is_verbose);
+        let mut received = PolledRecords::default();
+        let mut take = |arrived: &FetchedRecord<'_>| received.take(arrived, max - consumed, is_verbose);
         let polled = consumer.poll(Instant::now() + POLL, &mut take).await;
         // Report rebalances before the records, and even if the poll has failed.
         for (_, change) in consumer.changes.drain(..) {
-            tell_of(change);
+            print_assignment(change);
         }
         if polled? == 0 {
             continue;
         }
-        consumed += came.count;
-        came.shown.iter().for_each(say);
-        came.tell();
+        consumed += received.count;
+        received.shown.iter().for_each(say);
+        received.print_event();
         // Continue after the last counted record, so that other consumers can read those beyond the limit.
-        consumer.seek(&came.topic, came.partition, came.last + 1, came.last_epoch);
+        consumer.seek(
+            &received.topic,
+            received.partition,
+            received.last + 1,
+            received.last_epoch,
+        );
         if commits {
-            tell_of_commit(consumer.commit().await, &came);
+            print_commit(consumer.commit().await, &received);
         }
     }
     Ok(())
 }
 
-impl Came {
+impl PolledRecords {
     /// Counts a record. Returns whether this poll may deliver more. `wanted` is the number of records that were still
     /// missing before this poll.
     fn take(&mut self, arrived: &FetchedRecord<'_>, wanted: u64, is_verbose: bool) -> bool {
@@ -176,7 +181,7 @@ impl Came {
 
     /// Prints the event `records_consumed`. Its outer count includes records beyond `--max-messages`; that of the
     /// partition does not.
-    fn tell(&self) {
+    fn print_event(&self) {
         let partition = Json::of([
             ("topic", Json::text(self.topic.as_str())),
             ("partition", Json::number(self.partition)),
@@ -209,7 +214,7 @@ fn of_record(arrived: &FetchedRecord<'_>) -> Json {
     )
 }
 
-fn tell_of(change: AssignmentChange) {
+fn print_assignment(change: AssignmentChange) {
     let (name, partitions) = match change {
         AssignmentChange::Revoked(partitions) => ("partitions_revoked", partitions),
         AssignmentChange::Assigned(partitions) => ("partitions_assigned", partitions),
@@ -224,11 +229,11 @@ fn tell_of(change: AssignmentChange) {
 }
 
 /// Prints the event `offsets_committed`, also for a failed commit. The offset is that of the next record to read.
-fn tell_of_commit(committed: Result<Vec<Position>, Failure>, came: &Came) {
+fn print_commit(committed: Result<Vec<Position>, ClientError>, received: &PolledRecords) {
     let offset = Json::of([
-        ("topic", Json::text(came.topic.as_str())),
-        ("partition", Json::number(came.partition)),
-        ("offset", Json::number(came.last + 1)),
+        ("topic", Json::text(received.topic.as_str())),
+        ("partition", Json::number(received.partition)),
+        ("offset", Json::number(received.last + 1)),
     ]);
     let offsets = ("offsets", Json::List(vec![offset]));
     say(match committed {

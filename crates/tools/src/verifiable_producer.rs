@@ -79,7 +79,7 @@ pub async fn run(words: Vec<String>) -> Result<(), ToolExit> {
     };
     let counted = Arc::new(Counted::default());
     let told = Arc::clone(&counted);
-    let on_delivery = Box::new(move |delivery: &Delivery<'_>| tell(form, &told, delivery));
+    let on_delivery = Box::new(move |delivery: &Delivery<'_>| print_events(form, &told, delivery));
     let producer = Producer::start(settings(&arguments)?, on_delivery);
     let per_second = arguments.number("--throughput").unwrap_or(-1);
     let began = system::date();
@@ -135,14 +135,14 @@ async fn send_all(producer: &Producer, arguments: &Arguments, form: RecordFormat
                 marks: &[number],
                 outcome: Err(failure),
             };
-            tell(form, counted, &lost);
+            print_events(form, counted, &lost);
         }
         throttle.hold(number + 1).await;
     }
 }
 
 /// Prints an event for each record of a batch that was acknowledged or has failed.
-fn tell(form: RecordFormat, counted: &Counted, delivery: &Delivery<'_>) {
+fn print_events(form: RecordFormat, counted: &Counted, delivery: &Delivery<'_>) {
     for (number, place) in delivery.marks.iter().zip(0..) {
         let key = form.key(*number).map_or(Json::Null, Json::Text);
         let value = Json::Text(form.value(*number));
@@ -163,8 +163,8 @@ fn tell(form: RecordFormat, counted: &Counted, delivery: &Delivery<'_>) {
                 ));
             }
             Err(failure) => {
-                let thrown = exception(failure);
-                let class = thrown.split(": ").next().unwrap_or_default();
+                let exception_of = exception(failure);
+                let class = exception_of.split(": ").next().unwrap_or_default();
                 say(event(
                     "producer_send_error",
                     [

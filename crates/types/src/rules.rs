@@ -154,13 +154,13 @@ pub enum Rule {
 /// Whether a rule applies. Outside of tests this is a constant, so the compiler removes the code for the other case.
 #[cfg(not(any(simulation, schedules)))]
 #[inline(always)]
-pub const fn holds(_: Rule) -> bool {
+pub const fn is_switched_on(_: Rule) -> bool {
     true
 }
 
 /// Whether a rule applies: all do, except the one whose name is in `OTTLA_WITHOUT`.
 #[cfg(any(simulation, schedules))]
-pub fn holds(rule: Rule) -> bool {
+pub fn is_switched_on(rule: Rule) -> bool {
     static BROKEN: std::sync::OnceLock<Option<String>> = std::sync::OnceLock::new();
     let broken = BROKEN.get_or_init(|| std::env::var("OTTLA_WITHOUT").ok());
     broken.as_deref() != Some(&format!("{rule:?}"))

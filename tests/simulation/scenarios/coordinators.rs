@@ -8,11 +8,11 @@ use crate::configs::{TOPIC, set_config};
 use crate::damage::{Damage, lose_unflushed_changes, mark_doubtful, take_copy};
 use crate::fault_model::Row;
 use crate::members::scenes::come_and_go_without_followers;
-use crate::queues::{self, Queue};
 use crate::readers::read_all;
 use crate::repairs;
 use crate::replicas;
 use crate::scenarios::{ALONE, CLUSTER, Scenario, Stage, TIMEOUT, scenario};
+use crate::share_groups::{self, ShareGroup};
 use crate::topics;
 use crate::topics::{LONG, NUMBERS, PARTS};
 use crate::transactions::Transactional;
@@ -593,14 +593,14 @@ async fn marker_lost_in_a_shared_epoch(stage: &Stage) {
 
 /// A process with many share consumers ends while their fetches wait. These must not use up the deliveries of the next record.
 async fn share_consumers_leave(stage: &Stage) {
-    let (partition, queue) = (NUMBERS.partition(0), Queue::new(stage.history.clone()));
-    queues::configure().await;
+    let (partition, share_group) = (NUMBERS.partition(0), ShareGroup::new(stage.history.clone()));
+    share_groups::configure().await;
     let (stop, stopping) = watch::channel(false);
-    tokio::spawn(queue.clone().stay_member(stopping));
-    queue.drain(partition).await;
-    queue.abandon_fetches(partition).await;
+    tokio::spawn(share_group.clone().stay_member(stopping));
+    share_group.drain(partition).await;
+    share_group.abandon_fetches(partition).await;
     sleep(Duration::from_millis(20)).await;
     stage.write(partition, 1).await;
-    queue.drain(partition).await;
+    share_group.drain(partition).await;
     stop.send_replace(true);
 }

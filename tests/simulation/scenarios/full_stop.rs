@@ -7,9 +7,9 @@
 use crate::cluster::brokers;
 use crate::configs::{TOPIC, set_config};
 use crate::damage::{Damage, take_copy};
+use crate::dir_moves::DirMover;
 use crate::fault_model::Row;
 use crate::log_dirs;
-use crate::movers::Mover;
 use crate::readers::read_all;
 use crate::scenarios::{CLUSTER, Layout, SMALL_RESPONSES, Scenario, Stage, TIMEOUT, scenario};
 use crate::topics::{INTERNAL, LATEST, LONG, NUMBERS, PARTS, Partition};
@@ -67,7 +67,7 @@ async fn full_stop(stage: &Stage) {
     let (stop, stopping) = watch::channel(false);
     let moves = async {
         if log_dirs::are_several() {
-            Mover::new(stage.history.clone()).run(stopping).await;
+            DirMover::new(stage.history.clone()).run(stopping).await;
         }
     };
     let repair = async {

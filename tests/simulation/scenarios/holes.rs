@@ -8,11 +8,11 @@ use crate::damage::{
     Damage, clear_last_epoch, flip_bit, flip_in_last_batch, flip_second_offset, halve, nth_segment, segments, take_copy,
 };
 use crate::fault_model::Row;
-use crate::queues::{self, Queue};
 use crate::readers::{earliest, read_all, read_past_damage};
 use crate::replicas::{compare, end_of};
 use crate::scenarios::full_stop::shuffled_brokers;
 use crate::scenarios::{CLUSTER, Scenario, Stage, TIMEOUT, scenario};
+use crate::share_groups::{self, ShareGroup};
 use crate::topics::{LONG, NUMBERS, PARTS, Partition};
 use crate::transactions::Transactional;
 use ottla_system::simulated::hosts::HostId;
@@ -515,15 +515,15 @@ async fn repaired_log_stays_trusted(stage: &Stage) {
 
 /// A share group never returns to records that it has passed, so it must not pass those that only the leader has damaged.
 async fn share_group_meets_damage(stage: &Stage, how: fn(&Path) -> io::Result<()>) {
-    let (partition, queue) = (NUMBERS.partition(0), Queue::new(stage.history.clone()));
-    queues::configure().await;
+    let (partition, share_group) = (NUMBERS.partition(0), ShareGroup::new(stage.history.clone()));
+    share_groups::configure().await;
     let (stop, stopping) = watch::channel(false);
-    tokio::spawn(queue.clone().stay_member(stopping));
+    tokio::spawn(share_group.clone().stay_member(stopping));
     sleep(Duration::from_secs(5)).await;
     stage.let_lead(3).await;
     stage.write(partition, 8).await;
     damage(stage, (3, partition), 0, how);
-    if timeout(2 * TIMEOUT, queue.drain(partition)).await.is_err() {
+    if timeout(2 * TIMEOUT, share_group.drain(partition)).await.is_err() {
         stage.history.wrong("the share group never gets past the damage");
     }
     stop.send_replace(true);

@@ -2,9 +2,9 @@
 
 use crate::admins::Admin;
 use crate::configs::{TOPIC, set_config};
+use crate::dir_moves::DirMover;
 use crate::fault_model::Row;
 use crate::log_dirs;
-use crate::movers::Mover;
 use crate::scenarios::{CLUSTER, Scenario, Stage, TIMEOUT, TWO_LOG_DIRS, scenario};
 use crate::topics::NUMBERS;
 use ottla_system::simulated::{disk, random};
@@ -27,12 +27,12 @@ async fn idle_disk_dies(stage: &Stage) {
     let dir = log_dirs::all(broker).pop().expect("a log dir");
     stage.let_lead(1 + random::below(3) as u8).await;
     stage.write(partition, 10).await;
-    let mut mover = Mover::new(stage.history.clone());
+    let mut mover = DirMover::new(stage.history.clone());
     mover.move_to(broker, &dir, 1).await;
     mover.await_moves(broker).await;
     // After that time all checkpoints are up to date, so the broker has no reason to write to this disk.
     sleep(Duration::from_secs(20)).await;
-    disk::let_die(&dir).expect("a log dir that works");
+    disk::fail_disk(&dir).expect("a log dir that works");
     sleep(Duration::from_secs(10)).await;
 
     let mut admin = Admin::new(stage.history.clone());
@@ -58,7 +58,7 @@ async fn follower_cannot_flush(stage: &Stage) {
     stage.write_sized(partition, 1, 200, TIMEOUT).await;
     let follower = stage.cluster.life(2).expect("a broker that runs");
     follower.slowness_ms.store(3_000, Ordering::Relaxed);
-    disk::let_die(&stage.cluster.folder(2).join(partition.to_string())).expect("a log that works");
+    disk::fail_disk(&stage.cluster.folder(2).join(partition.to_string())).expect("a log that works");
     if stage.write_sized(partition, 1, 200, Duration::from_secs(1)).await {
         stage
             .history

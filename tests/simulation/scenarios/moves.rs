@@ -1,9 +1,9 @@
 //! Scenarios about only replicas that move between log dirs.
 
 use crate::configs::{TOPIC, set_config};
+use crate::dir_moves::DirMover;
 use crate::fault_model::Row;
 use crate::log_dirs;
-use crate::movers::Mover;
 use crate::scenarios::{ALONE, Layout, Scenario, Stage, TIMEOUT, scenario};
 use crate::topics::NUMBERS;
 use ottla_system::simulated::disk;
@@ -27,7 +27,7 @@ async fn old_folder_returns(stage: &Stage) {
         for dir in &dirs {
             sleep(Duration::from_secs(5)).await;
             disk::flush_all(&stage.cluster.folder(1)).expect("a folder in memory can be read");
-            Mover::new(stage.history.clone()).move_to(1, dir, 1).await;
+            DirMover::new(stage.history.clone()).move_to(1, dir, 1).await;
             for partition in NUMBERS.all_partitions() {
                 // The next checkpoint would flush the old log dir, so there is no time to ask the broker.
                 let moving = async {

@@ -10,9 +10,9 @@ use crate::damage::{
     Damage, FIRST_SEGMENT, PAGE, append_torn_batch, lose_changed_page, lose_page_within_tail, lose_start_of_log,
     lose_unflushed_changes, mark_doubtful, segments, take_copy,
 };
+use crate::dir_moves::DirMover;
 use crate::fault_model::Row;
 use crate::log_dirs;
-use crate::movers::Mover;
 use crate::readers::read_past_damage;
 use crate::replicas;
 use crate::scenarios::{ALONE, CLUSTER, Scenario, Stage, TIMEOUT, TWO_LOG_DIRS, scenario};
@@ -607,7 +607,7 @@ async fn missing_log_dir(stage: &Stage, moves: bool) {
     stage.cluster.stop(2).await;
     net::cut(3, CONTROLLER);
     if moves {
-        Mover::new(stage.history.clone()).move_to(3, &dir, 1).await;
+        DirMover::new(stage.history.clone()).move_to(3, &dir, 1).await;
     }
     // Meanwhile the broker is fenced, and writes its checkpoints.
     sleep(Duration::from_secs(6)).await;

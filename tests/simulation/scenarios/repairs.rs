@@ -3,9 +3,9 @@
 use crate::admins::Admin;
 use crate::configs::{BROKER, TOPIC, set_config};
 use crate::damage::{Damage, flip_bit, flip_bits_at, nth_segment, segments};
+use crate::dir_moves::DirMover;
 use crate::fault_model::Row;
 use crate::log_dirs;
-use crate::movers::Mover;
 use crate::readers::{read_all, read_past_damage};
 use crate::replicas::{common_end, compare};
 use crate::scenarios::holes::{damage, remove};
@@ -147,7 +147,7 @@ async fn move_meets_damage(stage: &Stage) {
         .and_then(|file| flip_bit(&file))
         .expect("a segment");
     let target = log_dirs::all(3).into_iter().find(|dir| !old.starts_with(dir));
-    let (target, mut mover) = (target.expect("two log dirs"), Mover::new(stage.history.clone()));
+    let (target, mut mover) = (target.expect("two log dirs"), DirMover::new(stage.history.clone()));
     mover.move_to(3, &target, 1).await;
     let _ = timeout(TIMEOUT, mover.await_moves(3)).await;
     if !target.join(name).is_dir() {

@@ -1,6 +1,6 @@
 //! Finds the coordinators of groups and transactional ids, and lists all groups.
 
-use crate::client::failure::Failure;
+use crate::client::failure::ClientError;
 use crate::client::{BACKOFF, Client, To};
 use ottla_messages::Message;
 use ottla_messages::find_coordinator_request::FindCoordinatorRequest;
@@ -29,7 +29,7 @@ impl Client {
         of: CoordinatorKey<'_>,
         request: &Q,
         error: fn(&A) -> i16,
-    ) -> Result<A, Failure> {
+    ) -> Result<A, ClientError> {
         let until = Instant::now() + self.settings.timeout;
         loop {
             let coordinator = self.coordinator(call, of).await?;
@@ -39,14 +39,14 @@ impl Client {
                 _ => {}
             }
             if Instant::now() + BACKOFF >= until {
-                return Err(Failure::timeout(call));
+                return Err(ClientError::timeout(call));
             }
             sleep(BACKOFF).await;
         }
     }
 
     /// Finds the coordinator, and retries while it is moving. `call` names the call that needs it, for error messages.
-    pub async fn coordinator(&mut self, call: &str, of: CoordinatorKey<'_>) -> Result<NodeId, Failure> {
+    pub async fn coordinator(&mut self, call: &str, of: CoordinatorKey<'_>) -> Result<NodeId, ClientError> {
         let call = &format!("{call}(api=FIND_COORDINATOR)");
         let until = Instant::now() + self.settings.timeout;
         loop {
@@ -55,14 +55,14 @@ impl Client {
                 found => return found,
             }
             if Instant::now() + BACKOFF >= until {
-                return Err(Failure::timeout(call));
+                return Err(ClientError::timeout(call));
             }
             sleep(BACKOFF).await;
         }
     }
 
     /// Like `coordinator`, but makes only one attempt.
-    pub async fn find_coordinator(&mut self, call: &str, of: CoordinatorKey<'_>) -> Result<NodeId, Failure> {
+    pub async fn find_coordinator(&mut self, call: &str, of: CoordinatorKey<'_>) -> Result<NodeId, ClientError> {
         let (key, key_type) = match of {
             CoordinatorKey::Group(id) => (id, 0),
             CoordinatorKey::Transactions(id) => (id, 1),
@@ -79,12 +79,16 @@ impl Client {
             Some(one) => (one.error_code, &one.error_message, one.node_id),
             None => (found.error_code, &found.error_message, found.node_id),
         };
-        Failure::check(code, message.as_deref())?;
+        ClientError::check(code, message.as_deref())?;
         Ok(node)
     }
 
     /// Returns the groups with these states and types, by id. Empty filters match all groups.
-    pub async fn groups(&mut self, states: &[&str], types: &[&str]) -> Result<BTreeMap<String, ListedGroup>, Failure> {
+    pub async fn groups(
+        &mut self,
+        states: &[&str],
+        types: &[&str],
+    ) -> Result<BTreeMap<String, ListedGroup>, ClientError> {
         let texts = |names: &[&str]| names.iter().map(|name| (*name).into()).collect();
         let request = ListGroupsRequest {
             states_filter: texts(states),
@@ -93,9 +97,9 @@ impl Client {
         let mut groups = BTreeMap::new();
         let brokers = self.brokers("findAllBrokers").await;
         // Each broker only lists the groups that it coordinates.
-        for (broker, _) in brokers.map_err(|_| Failure::general("Failed to find brokers to send ListGroups"))? {
+        for (broker, _) in brokers.map_err(|_| ClientError::general("Failed to find brokers to send ListGroups"))? {
             let listed: ListGroupsResponse = self.ask("listGroups", To::Node(broker), &request).await?;
-            Failure::check(listed.error_code, None)?;
+            ClientError::check(listed.error_code, None)?;
             let listed = listed.groups.into_iter();
             groups.extend(listed.map(|group| (group.group_id.to_string(), group)));
         }

@@ -7,57 +7,57 @@ use ottla_types::error_code::constant;
 /// An error code with its message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
-pub struct Failure {
+pub struct ClientError {
     /// `ErrorCode::None` for a failure that the protocol has no code for.
     pub code: ErrorCode,
     message: String,
 }
 
-impl Failure {
-    pub fn new(code: ErrorCode, message: impl Into<String>) -> Failure {
-        Failure {
+impl ClientError {
+    pub fn new(code: ErrorCode, message: impl Into<String>) -> ClientError {
+        ClientError {
             code,
             message: message.into(),
         }
     }
 
     /// No broker answered in time.
-    pub fn timeout(call: &str) -> Failure {
-        Failure {
+    pub fn timeout(call: &str) -> ClientError {
+        ClientError {
             code: ErrorCode::RequestTimedOut,
             message: format!("Timed out waiting for a node assignment. Call: {call}"),
         }
     }
 
     /// The connection was lost.
-    pub fn lost() -> Failure {
-        Failure::new(ErrorCode::NetworkException, ErrorCode::NetworkException.text())
+    pub fn lost() -> ClientError {
+        ClientError::new(ErrorCode::NetworkException, ErrorCode::NetworkException.text())
     }
 
     /// An error for which the protocol has no error code.
-    pub fn general(message: &str) -> Failure {
-        Failure {
+    pub fn general(message: &str) -> ClientError {
+        ClientError {
             code: ErrorCode::None,
             message: message.to_owned(),
         }
     }
 
     /// The other side does not support the request, or has no version in common with this client.
-    pub fn unsupported<Q: Message>() -> Failure {
+    pub fn unsupported<Q: Message>() -> ClientError {
         let name = std::any::type_name::<Q>().rsplit("::").next().unwrap_or_default();
         let name = name.strip_suffix("Request").unwrap_or(name);
-        Failure {
+        ClientError {
             code: ErrorCode::UnsupportedVersion,
             message: format!("The node does not support {}", constant(name)),
         }
     }
 
     /// Turns an error code into a failure, with Kafka's usual message if the answer has none.
-    pub fn check(code: i16, message: Option<&str>) -> Result<(), Failure> {
+    pub fn check(code: i16, message: Option<&str>) -> Result<(), ClientError> {
         let code = ErrorCode::from_code(code);
         match code {
             ErrorCode::None => Ok(()),
-            _ => Err(Failure {
+            _ => Err(ClientError {
                 code,
                 message: message.unwrap_or(code.text()).to_owned(),
             }),

@@ -26,7 +26,7 @@ impl Link {
     /// Connects, logs in if that is configured, and asks for the supported versions.
     pub async fn open(address: &Address, settings: &ClientSettings) -> io::Result<Link> {
         let security = if settings.home.as_ref() == Some(address) {
-            &settings.security.at_home()
+            &settings.security.without_name_check()
         } else {
             &settings.security
         };

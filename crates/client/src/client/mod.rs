@@ -15,7 +15,7 @@ mod properties;
 pub mod settings;
 
 use crate::client::diagnostics::Step;
-use crate::client::failure::Failure;
+use crate::client::failure::ClientError;
 use crate::client::link::Link;
 use crate::client::settings::ClientSettings;
 use compact_str::CompactString;
@@ -121,7 +121,7 @@ impl Client {
 
     /// Sends a request, and retries until there is a response or the time is over. `call` is the name of the call in
     /// Kafka's client, for error messages.
-    pub async fn ask<Q: Message, A: Message>(&mut self, call: &str, to: To, request: &Q) -> Result<A, Failure> {
+    pub async fn ask<Q: Message, A: Message>(&mut self, call: &str, to: To, request: &Q) -> Result<A, ClientError> {
         self.ask_up_to(Q::LAST_VERSION, call, to, request).await
     }
 
@@ -132,7 +132,7 @@ impl Client {
         call: &str,
         to: To,
         request: &Q,
-    ) -> Result<A, Failure> {
+    ) -> Result<A, ClientError> {
         read::<Q, A>(self.exchange(last, call, to, request).await?)
     }
 
@@ -144,7 +144,7 @@ impl Client {
         call: &str,
         to: To,
         request: &dyn AnyRequest,
-    ) -> Result<Option<AnyAnswer>, Failure> {
+    ) -> Result<Option<AnyAnswer>, ClientError> {
         let until = Instant::now() + self.settings.timeout;
         let mut complained = false;
         loop {
@@ -152,12 +152,12 @@ impl Client {
                 match self.ask_at(&address, last, request).await {
                     Ok(answer) => return Ok(answer),
                     Err(error) if ottla_tls::is_refusal(&error) => {
-                        return Err(Failure::general(&format!("SSL handshake failed: {error}")));
+                        return Err(ClientError::general(&format!("SSL handshake failed: {error}")));
                     }
                     // Do not retry. Another login with the same credentials would also fail, and would look like
                     // password guessing.
                     Err(error) if self.settings.login.is_some() && error.kind() == io::ErrorKind::PermissionDenied => {
-                        return Err(Failure::new(ErrorCode::SaslAuthenticationFailed, error.to_string()));
+                        return Err(ClientError::new(ErrorCode::SaslAuthenticationFailed, error.to_string()));
                     }
                     Err(error) if !complained => {
                         complained = true;
@@ -168,7 +168,7 @@ impl Client {
                 }
             }
             if Instant::now() + BACKOFF >= until {
-                return Err(Failure::timeout(call));
+                return Err(ClientError::timeout(call));
             }
             sleep(BACKOFF).await;
         }
@@ -182,7 +182,7 @@ impl Client {
         call: &str,
         leader: NodeId,
         request: &Q,
-    ) -> Result<A, Failure> {
+    ) -> Result<A, ClientError> {
         for address in self.addresses(To::Node(leader), call).await? {
             if let Ok(answer) = self.ask_at(&address, last, request).await {
                 return read::<Q, A>(answer);
@@ -191,7 +191,7 @@ impl Client {
         }
         // Forget the address, because the broker may return with another one.
         self.brokers.retain(|(broker, _)| *broker != leader);
-        Err(Failure::lost())
+        Err(ClientError::lost())
     }
 
     /// Returns the metadata of these topics, or of all topics.
@@ -201,7 +201,7 @@ impl Client {
         call: &str,
         topics: Option<Vec<CompactString>>,
         create: bool,
-    ) -> Result<MetadataResponse, Failure> {
+    ) -> Result<MetadataResponse, ClientError> {
         let named = |name| MetadataRequestTopic {
             name: Some(name),
             ..MetadataRequestTopic::default()
@@ -211,13 +211,13 @@ impl Client {
             allow_auto_topic_creation: create,
             ..MetadataRequest::default()
         };
-        let told: MetadataResponse = self.ask(call, To::Anyone, &request).await?;
-        self.heard(&told);
-        Ok(told)
+        let response: MetadataResponse = self.ask(call, To::Anyone, &request).await?;
+        self.store_addresses(&response);
+        Ok(response)
     }
 
     /// Returns the brokers of the cluster.
-    pub async fn brokers(&mut self, call: &str) -> Result<Vec<(NodeId, Address)>, Failure> {
+    pub async fn brokers(&mut self, call: &str) -> Result<Vec<(NodeId, Address)>, ClientError> {
         if self.settings.controllers {
             self.cluster(false).await?;
             return Ok(self.brokers.clone());
@@ -228,7 +228,7 @@ impl Client {
     }
 
     /// Describes the cluster. Brokers return brokers, controllers return controllers.
-    pub async fn cluster(&mut self, include_fenced_brokers: bool) -> Result<DescribeClusterResponse, Failure> {
+    pub async fn cluster(&mut self, include_fenced_brokers: bool) -> Result<DescribeClusterResponse, ClientError> {
         let request = DescribeClusterRequest {
             // 1 asks for brokers, 2 for controllers (KIP-919).
             endpoint_type: if self.settings.controllers { 2 } else { 1 },
@@ -239,9 +239,9 @@ impl Client {
         let cluster: DescribeClusterResponse = answer.await?;
         if cluster.error_code == ErrorCode::MismatchedEndpointType.code() && !self.settings.controllers {
             // Kafka's client would have sent a Metadata request, which controllers do not support.
-            return Err(Failure::unsupported::<MetadataRequest>());
+            return Err(ClientError::unsupported::<MetadataRequest>());
         }
-        Failure::check(cluster.error_code, cluster.error_message.as_deref())?;
+        ClientError::check(cluster.error_code, cluster.error_message.as_deref())?;
         let nodes = cluster.brokers.iter().map(|node| {
             let address = Address {
                 host: node.host.as_str().into(),
@@ -255,7 +255,7 @@ impl Client {
     }
 
     /// Stores the brokers' addresses from a metadata response.
-    fn heard(&mut self, known: &MetadataResponse) {
+    fn store_addresses(&mut self, known: &MetadataResponse) {
         let address = |host: &str, port| Address {
             host: host.into(),
             port,
@@ -272,19 +272,19 @@ impl Client {
     }
 
     /// Returns the requests that a broker supports, with their versions.
-    pub async fn served(&mut self, broker: NodeId) -> Result<Vec<ApiVersion>, Failure> {
+    pub async fn served(&mut self, broker: NodeId) -> Result<Vec<ApiVersion>, ClientError> {
         let request = ApiVersionsRequest {
             client_software_name: env!("CARGO_PKG_NAME").into(),
             client_software_version: env!("CARGO_PKG_VERSION").into(),
             ..ApiVersionsRequest::default()
         };
         let served: ApiVersionsResponse = self.ask("apiVersions", To::Node(broker), &request).await?;
-        Failure::check(served.error_code, None)?;
+        ClientError::check(served.error_code, None)?;
         Ok(served.api_keys)
     }
 
     /// The addresses to try, in order. Empty if the node is not in the cluster's metadata.
-    async fn addresses(&mut self, to: To, call: &str) -> Result<Vec<Address>, Failure> {
+    async fn addresses(&mut self, to: To, call: &str) -> Result<Vec<Address>, ClientError> {
         let id = match to {
             To::Node(id) => id,
             To::Anyone if self.settings.controllers => {
@@ -318,10 +318,10 @@ impl Client {
     /// all configured nodes may be gone.
     fn all_addresses(&self) -> Vec<Address> {
         let given = &self.settings.bootstrap;
-        let told = self.brokers.iter().map(|(_, address)| address);
+        let response = self.brokers.iter().map(|(_, address)| address);
         let mut all: Vec<Address> = given
             .iter()
-            .chain(told.filter(|address| !given.contains(address)))
+            .chain(response.filter(|address| !given.contains(address)))
             .cloned()
             .collect();
         // A configured broker that the metadata no longer names may be cut off from the controllers, so it comes last.
@@ -360,11 +360,11 @@ impl Client {
     }
 
     /// Opens a separate connection to a broker. There is only one attempt; the caller may retry.
-    pub async fn link(&mut self, broker: NodeId, call: &str) -> Result<Link, Failure> {
+    pub async fn link(&mut self, broker: NodeId, call: &str) -> Result<Link, ClientError> {
         let addresses = self.addresses(To::Node(broker), call).await?;
-        let address = addresses.first().ok_or_else(|| Failure::timeout(call))?;
+        let address = addresses.first().ok_or_else(|| ClientError::timeout(call))?;
         let link = Link::open(address, &self.settings).await;
-        link.map_err(|_| Failure::timeout(call))
+        link.map_err(|_| ClientError::timeout(call))
     }
 }
 
@@ -373,7 +373,7 @@ pub async fn ask_once<Q: Request>(
     address: &Address,
     settings: &ClientSettings,
     request: &Q,
-) -> Result<Q::Answer, Failure> {
+) -> Result<Q::Answer, ClientError> {
     read::<Q, _>(exchange_once(address, settings, request).await?)
 }
 
@@ -381,7 +381,7 @@ async fn exchange_once(
     address: &Address,
     settings: &ClientSettings,
     request: &dyn AnyRequest,
-) -> Result<Option<AnyAnswer>, Failure> {
+) -> Result<Option<AnyAnswer>, ClientError> {
     let mut step = Step::Connect;
     let asking = async {
         let mut link = Link::open(address, settings).await?;
@@ -389,14 +389,17 @@ async fn exchange_once(
         link.ask_up_to(request.versions().1, request).await.transpose()
     };
     match timeout(settings.timeout, asking).await {
-        Ok(answer) => answer.map_err(|error| Failure::general(&diagnostics::reason(step, &error, settings))),
-        Err(_) => Err(Failure::general(&format!("no answer within {:?}", settings.timeout))),
+        Ok(answer) => answer.map_err(|error| ClientError::general(&diagnostics::reason(step, &error, settings))),
+        Err(_) => Err(ClientError::general(&format!(
+            "no answer within {:?}",
+            settings.timeout
+        ))),
     }
 }
 
 /// Decodes the response to a request of type `Q`. `None` becomes the failure for an unsupported request.
-fn read<Q: Message, A: Message>(answer: Option<AnyAnswer>) -> Result<A, Failure> {
-    let answer = answer.ok_or_else(Failure::unsupported::<Q>)?;
-    let unreadable = |error| Failure::general(&format!("The answer of a broker cannot be read: {error}"));
+fn read<Q: Message, A: Message>(answer: Option<AnyAnswer>) -> Result<A, ClientError> {
+    let answer = answer.ok_or_else(ClientError::unsupported::<Q>)?;
+    let unreadable = |error| ClientError::general(&format!("The answer of a broker cannot be read: {error}"));
     answer.read().map_err(unreadable)
 }

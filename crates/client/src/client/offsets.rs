@@ -2,7 +2,7 @@
 
 use crate::client::Client;
 use crate::client::coordinators::CoordinatorKey;
-use crate::client::failure::Failure;
+use crate::client::failure::ClientError;
 use crate::client::partitions::{TopicPartition, by_topic};
 use ottla_messages::offset_commit_request::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -28,7 +28,7 @@ pub struct Committed {
 ///
 /// From version 8 on, OffsetFetch has a list of groups instead of a single one. Both forms are filled in and read, so
 /// that any version works.
-pub async fn committed(client: &mut Client, group: &str) -> Result<BTreeMap<TopicPartition, Committed>, Failure> {
+pub async fn committed(client: &mut Client, group: &str) -> Result<BTreeMap<TopicPartition, Committed>, ClientError> {
     let request = OffsetFetchRequest {
         group_id: group.into(),
         topics: None,
@@ -47,7 +47,7 @@ pub async fn committed(client: &mut Client, group: &str) -> Result<BTreeMap<Topi
     };
     let of = CoordinatorKey::Group(group);
     let answer = client.ask_coordinator(NAMED, "offsetFetch", of, &request, code).await?;
-    Failure::check(code(&answer), None)?;
+    ClientError::check(code(&answer), None)?;
     let mut committed = BTreeMap::new();
     let mut add = |topic: &str, index, offset, epoch: i32| {
         if offset >= 0 {
@@ -82,7 +82,11 @@ pub async fn committed(client: &mut Client, group: &str) -> Result<BTreeMap<Topi
 
 /// Commits offsets for a group without members.
 /// The coordinator refuses this while the group has members. The error names all refused partitions.
-pub async fn commit(client: &mut Client, group: &str, offsets: &BTreeMap<TopicPartition, i64>) -> Result<(), Failure> {
+pub async fn commit(
+    client: &mut Client,
+    group: &str,
+    offsets: &BTreeMap<TopicPartition, i64>,
+) -> Result<(), ClientError> {
     let topics = by_topic(offsets).into_iter().map(|(name, partitions)| {
         let partitions = partitions
             .into_iter()
@@ -125,11 +129,11 @@ pub async fn commit(client: &mut Client, group: &str, offsets: &BTreeMap<TopicPa
 }
 
 /// Fails with the error of the first partition whose offset was refused, and names them all.
-pub fn check_altered(refused: &[(TopicPartition, i16)]) -> Result<(), Failure> {
+pub fn check_altered(refused: &[(TopicPartition, i16)]) -> Result<(), ClientError> {
     let names: Vec<String> = refused.iter().map(|(partition, _)| partition.to_string()).collect();
     let message = format!(
         "Failed altering group offsets for the following partitions: [{}]",
         names.join(", ")
     );
-    Failure::check(refused.first().map_or(0, |(_, code)| *code), Some(&message))
+    ClientError::check(refused.first().map_or(0, |(_, code)| *code), Some(&message))
 }

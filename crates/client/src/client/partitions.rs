@@ -1,6 +1,6 @@
 //! Topics and partitions: their leaders, and the first and last offsets of their logs.
 
-use crate::client::failure::Failure;
+use crate::client::failure::ClientError;
 use crate::client::{BACKOFF, Client};
 use ottla_messages::Message;
 use ottla_messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
@@ -55,19 +55,23 @@ pub fn by_topic<'a, T>(
 
 impl Client {
     /// Returns the metadata of these topics, or of all topics. Each topic has its own error code.
-    pub async fn topics(&mut self, call: &str, names: Option<&BTreeSet<&str>>) -> Result<MetadataResponse, Failure> {
+    pub async fn topics(
+        &mut self,
+        call: &str,
+        names: Option<&BTreeSet<&str>>,
+    ) -> Result<MetadataResponse, ClientError> {
         let names = names.map(|names| names.iter().map(|name| (*name).into()).collect());
         self.metadata(call, names, false).await
     }
 
     /// Returns all partitions of these topics with their leaders. Fails if one of the topics does not exist.
-    pub async fn leaders(&mut self, topics: &BTreeSet<&str>) -> Result<Leaders, Failure> {
+    pub async fn leaders(&mut self, topics: &BTreeSet<&str>) -> Result<Leaders, ClientError> {
         let mut leaders = Leaders::new();
         if topics.is_empty() {
             return Ok(leaders);
         }
         for topic in self.topics("describeTopics", Some(topics)).await?.topics {
-            Failure::check(topic.error_code, None)?;
+            ClientError::check(topic.error_code, None)?;
             let name = topic.name.unwrap_or_default();
             for partition in topic.partitions {
                 let leader = Some(partition.leader_id).filter(|leader| *leader >= 0);
@@ -82,7 +86,7 @@ impl Client {
     pub async fn offsets(
         &mut self,
         wanted: &BTreeMap<TopicPartition, i64>,
-    ) -> Result<BTreeMap<TopicPartition, Result<i64, Failure>>, Failure> {
+    ) -> Result<BTreeMap<TopicPartition, Result<i64, ClientError>>, ClientError> {
         let until = Instant::now() + self.settings.timeout;
         let mut found = BTreeMap::new();
         let mut attempts = 0;
@@ -93,7 +97,7 @@ impl Client {
                 return Ok(found);
             }
             if Instant::now() >= until {
-                return Err(Failure::timeout("listOffsets"));
+                return Err(ClientError::timeout("listOffsets"));
             }
             if attempts > 0 {
                 sleep(BACKOFF).await;
@@ -108,8 +112,8 @@ impl Client {
     async fn offsets_once(
         &mut self,
         wanted: &BTreeMap<&TopicPartition, i64>,
-        found: &mut BTreeMap<TopicPartition, Result<i64, Failure>>,
-    ) -> Result<(), Failure> {
+        found: &mut BTreeMap<TopicPartition, Result<i64, ClientError>>,
+    ) -> Result<(), ClientError> {
         let topics = wanted.keys().map(|partition| partition.topic.as_str()).collect();
         let mut leaders = Leaders::new();
         for topic in self.topics("listOffsets(api=METADATA)", Some(&topics)).await?.topics {
@@ -127,7 +131,7 @@ impl Client {
                     let text = format!(
                         "Failed to fetch metadata for partition {partition} because metadata for topic `{topic}` could not be found"
                     );
-                    let unknown = Failure::check(ErrorCode::UnknownTopicOrPartition.code(), Some(&text));
+                    let unknown = ClientError::check(ErrorCode::UnknownTopicOrPartition.code(), Some(&text));
                     found.insert((*partition).clone(), unknown.map(|()| -1));
                 }
                 Some(None) => {}
@@ -149,7 +153,7 @@ impl Client {
                         ErrorCode::OffsetNotAvailable,
                     ];
                     if !passing.contains(&ErrorCode::from_code(partition.error_code)) {
-                        let offset = Failure::check(partition.error_code, None).map(|()| partition.offset);
+                        let offset = ClientError::check(partition.error_code, None).map(|()| partition.offset);
                         found.insert(
                             TopicPartition::new(topic.name.as_str(), partition.partition_index),
                             offset,

@@ -15,7 +15,7 @@ use ottla_tls::{Security, Stream};
 use ottla_types::protocol::any_request::{AnyAnswer, AnyRequest};
 use ottla_types::protocol::header;
 use ottla_types::protocol::header::Prefix;
-use ottla_types::rules::{Rule, holds};
+use ottla_types::rules::{Rule, is_switched_on};
 use std::io;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -112,7 +112,7 @@ impl Connection {
         let port = u16::try_from(address.port).map_err(|_| invalid("no such port"))?;
         let opening = async {
             let socket = system::connect(&address.host, port).await?;
-            if unsent == Unsent::Discarded && holds(Rule::DiscardUnsent) {
+            if unsent == Unsent::Discarded && is_switched_on(Rule::DiscardUnsent) {
                 socket.set_zero_linger()?;
             }
             security.begin(socket, &address.host).await

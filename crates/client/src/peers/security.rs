@@ -18,7 +18,7 @@ use std::time::Duration;
 #[derive(Clone, Debug)]
 pub struct ConnectionSecurity {
     /// Supplies the listener's current TLS stores.
-    way: ListenerAccess,
+    access: ListenerAccess,
     /// The login, or why the configured login is invalid.
     login: Result<Option<Login>, SecurityError>,
 }
@@ -28,7 +28,7 @@ impl ConnectionSecurity {
     pub fn to_brokers(config: &BrokerConfig) -> ConnectionSecurity {
         let mechanism = config.values().text("sasl.mechanism.inter.broker.protocol");
         ConnectionSecurity {
-            way: tls::access_to_brokers(config),
+            access: tls::access_to_brokers(config),
             login: login(config, &config.inter_broker_listener, mechanism),
         }
     }
@@ -38,7 +38,7 @@ impl ConnectionSecurity {
         let listener = config.controller_listener_names().first();
         let mechanism = config.values().text("sasl.mechanism.controller.protocol");
         ConnectionSecurity {
-            way: tls::access_to_controllers(config),
+            access: tls::access_to_controllers(config),
             login: listener.map_or(Ok(None), |listener| login(config, listener, mechanism)),
         }
     }
@@ -55,7 +55,7 @@ impl ConnectionSecurity {
     /// `PermissionDenied`.
     pub async fn open(&self, address: &Address, client_id: &str, timeout: Duration) -> io::Result<Connection> {
         let mut connection =
-            Connection::open_with(address, &self.way.security(), client_id, timeout, Unsent::Discarded).await?;
+            Connection::open_with(address, &self.access.security(), client_id, timeout, Unsent::Discarded).await?;
         let denied = |reason: &SecurityError| io::Error::new(io::ErrorKind::PermissionDenied, reason.clone());
         if let Some(login) = self.login.as_ref().map_err(denied)? {
             login.prove(&mut connection, &address.host, timeout).await?;

@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::net::IpAddr;
 
-/// An arbitrary resource name, the same as in Kafka. `judge_any` tries it first, to catch rights that hold for any
+/// An arbitrary resource name, the same as in Kafka. `authorize_any` tries it first, to catch rights that hold for any
 /// name: those of super users, wildcards and resources without ACLs.
 const NAMELESS: &str = "hardcode";
 
@@ -95,7 +95,7 @@ impl Authorizer {
 
     /// Decides whether the operation is allowed. An ACL that denies it takes precedence over all that allow it. The
     /// result names the deciding rule, for the audit log; `Rule::allows` gives the answer.
-    pub fn judge<'a>(
+    pub fn authorize<'a>(
         &self,
         acls: &'a Acls,
         requester: &Requester,
@@ -108,10 +108,10 @@ impl Authorizer {
         let about = acls.about(resource.kind().code(), resource.name(), &requester.principal);
         let mut rule = Rule::Default(self.open_without_acl && !about.exists);
         for acl in about.lists {
-            let is_meant = is_at(acl, requester.host) && covers(acl, operation);
+            let is_selected = is_at(acl, requester.host) && covers(acl, operation);
             match acl.permission_type == Permission::Deny.code() {
-                true if is_meant => return Rule::Acl(acl),
-                false if is_meant => rule = Rule::Acl(acl),
+                true if is_selected => return Rule::Acl(acl),
+                false if is_selected => rule = Rule::Acl(acl),
                 _ => {}
             }
         }
@@ -129,21 +129,21 @@ impl Authorizer {
 
     /// Whether the principal may do this on at least one resource of the type. A denied prefix overrides all allowed
     /// names and prefixes that begin with it.
-    pub fn judge_any(&self, acls: &Acls, requester: &Requester, operation: Operation, kind: ResourceType) -> bool {
+    pub fn authorize_any(&self, acls: &Acls, requester: &Requester, operation: Operation, kind: ResourceType) -> bool {
         let nameless = match kind {
             ResourceType::Topic => Resource::Topic(NAMELESS),
             ResourceType::Group => Resource::Group(NAMELESS),
             _ => Resource::TransactionalId(NAMELESS),
         };
-        if self.judge(acls, requester, operation, nameless).allows() {
+        if self.authorize(acls, requester, operation, nameless).allows() {
             return true;
         }
-        let meant = acls.naming(&requester.principal).filter(|acl| {
+        let matched = acls.naming(&requester.principal).filter(|acl| {
             let exactly = [operation.code(), Operation::All.code()].contains(&acl.operation);
             acl.resource_type == kind.code() && exactly && is_at(acl, requester.host)
         });
         let (denied, allowed): (Vec<&Acl>, Vec<&Acl>) =
-            meant.partition(|acl| acl.permission_type == Permission::Deny.code());
+            matched.partition(|acl| acl.permission_type == Permission::Deny.code());
         let is_literal = |acl: &Acl| acl.pattern_type == PatternType::Literal.code();
         let is_wildcard = |acl: &Acl| is_literal(acl) && acl.resource_name == WILDCARD;
         if denied.iter().any(|acl| is_wildcard(acl)) {

@@ -159,7 +159,7 @@ impl ResourceType {
     }
 
     /// Name of the type in Kafka's audit log.
-    pub fn spoken(self) -> &'static str {
+    pub fn audit_name(self) -> &'static str {
         match self {
             ResourceType::Any => "Any",
             ResourceType::Topic => "Topic",

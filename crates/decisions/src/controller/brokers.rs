@@ -303,7 +303,7 @@ impl Controller {
 
     /// Whether the heartbeat only renews the session of an unfenced broker. Such a heartbeat needs no look at the
     /// partitions, so its cost does not depend on the size of the cluster.
-    pub fn is_mere_heartbeat(&self, request: &BrokerHeartbeatRequest) -> bool {
+    pub fn only_renews_session(&self, request: &BrokerHeartbeatRequest) -> bool {
         let known = self.heartbeats.broker(request.broker_id);
         let Ok(broker) = self.checked_broker(request.broker_id, request.broker_epoch) else {
             return false;
@@ -365,11 +365,11 @@ impl Controller {
             BrokerControlState::Unfenced => {
                 // Unfence the broker first, because it may then become the leader of partitions that have none.
                 let mut records = vec![BrokerRegistrationChangeRecord { fenced: -1, ..change }.into()];
-                let comings = BrokerTransition {
+                let transition = BrokerTransition {
                     joins: Some(broker_id),
                     ..BrokerTransition::default()
                 };
-                records.extend(self.change_matching(comings, |partition| !partition.has_leader()));
+                records.extend(self.change_matching(transition, |partition| !partition.has_leader()));
                 records
             }
             BrokerControlState::ControlledShutdown => {
@@ -383,11 +383,11 @@ impl Controller {
                         .into(),
                     );
                 }
-                let comings = BrokerTransition {
+                let transition = BrokerTransition {
                     leaves: Some(broker_id),
                     ..BrokerTransition::default()
                 };
-                records.extend(self.change_matching(comings, |partition| partition.isr.contains(&broker_id)));
+                records.extend(self.change_matching(transition, |partition| partition.isr.contains(&broker_id)));
                 records
             }
         }
@@ -395,11 +395,11 @@ impl Controller {
 
     /// The records that take the broker out of all ISRs, elect other leaders, and then fence it.
     fn broker_fenced(&self, broker: &Broker) -> Vec<MetadataRecord> {
-        let comings = BrokerTransition {
+        let transition = BrokerTransition {
             leaves: Some(broker.id),
             ..BrokerTransition::default()
         };
-        let mut records = self.change_matching(comings, |partition| partition.isr.contains(&broker.id));
+        let mut records = self.change_matching(transition, |partition| partition.isr.contains(&broker.id));
         let change = BrokerRegistrationChangeRecord {
             broker_id: broker.id,
             broker_epoch: broker.epoch,
@@ -414,17 +414,17 @@ impl Controller {
     /// stop the broker may have lost records, so its replicas also leave the eligible leader replicas.
     fn broker_stopped(&self, broker: NodeId, clean: bool) -> Vec<MetadataRecord> {
         if clean || !self.image().elr_enabled() {
-            let comings = BrokerTransition {
+            let transition = BrokerTransition {
                 leaves: Some(broker),
                 ..BrokerTransition::default()
             };
-            return self.change_matching(comings, |partition| partition.isr.contains(&broker));
+            return self.change_matching(transition, |partition| partition.isr.contains(&broker));
         }
-        let comings = BrokerTransition {
+        let transition = BrokerTransition {
             crashed: Some(broker),
             ..BrokerTransition::default()
         };
-        self.change_matching(comings, |partition| {
+        self.change_matching(transition, |partition| {
             partition.isr.contains(&broker) || partition.eligible_leaders.contains(&broker)
         })
     }
@@ -500,12 +500,12 @@ impl Controller {
             });
         };
         // Unlike in Kafka, it also leaves the eligible leader replicas, so that no partition waits for it.
-        let comings = BrokerTransition {
+        let transition = BrokerTransition {
             leaves: Some(broker_id),
             crashed: Some(broker_id),
             joins: None,
         };
-        let mut records = self.change_matching(comings, |partition| {
+        let mut records = self.change_matching(transition, |partition| {
             partition.isr.contains(&broker_id) || partition.eligible_leaders.contains(&broker_id)
         });
         records.push(

@@ -45,7 +45,7 @@ pub(super) struct PartitionChange<'a> {
     /// Whether eligible leader replicas are enabled.
     elr: bool,
     /// The broker whose state changes together with this partition, if there is one.
-    pub comings: BrokerTransition,
+    pub transition: BrokerTransition,
     /// `Election::Online` unless the caller sets another kind.
     pub election: Election,
     pub isr: Vec<NodeId>,
@@ -69,7 +69,7 @@ impl Controller {
             topic_id: topic.id,
             min_isr: self.min_isr(topic, partition),
             elr: self.image().elr_enabled(),
-            comings: BrokerTransition::default(),
+            transition: BrokerTransition::default(),
             election: Election::Online,
             isr: partition.isr.clone(),
             replicas: partition.replicas.clone(),
@@ -183,7 +183,7 @@ impl PartitionChange<'_> {
         let candidates: BTreeSet<NodeId> = self.eligible.iter().chain(&self.partition.isr).copied().collect();
         let keeps = |replica: &NodeId| {
             let remains = self.partition.replicas.contains(replica) && self.replicas.contains(replica);
-            remains && !self.isr.contains(replica) && self.comings.crashed != Some(*replica)
+            remains && !self.isr.contains(replica) && self.transition.crashed != Some(*replica)
         };
         self.eligible = candidates.into_iter().filter(keeps).collect();
     }
@@ -191,7 +191,7 @@ impl PartitionChange<'_> {
     /// Whether the replica is available after this change: its broker is active and its log dir is online. This says
     /// nothing about the records that it has.
     fn acceptable(&self, broker: NodeId) -> bool {
-        let BrokerTransition { leaves, joins, crashed } = self.comings;
+        let BrokerTransition { leaves, joins, crashed } = self.transition;
         if leaves == Some(broker) || crashed == Some(broker) {
             return false;
         }

@@ -53,7 +53,7 @@ impl Controller {
         let topic = self.image().topic_by_id(wanted.topic_id);
         let unclean = topic.is_some_and(|topic| self.unclean_election_allowed(&topic.name));
         // A replica in a log dir that is not online must give up its leadership and leave the ISR.
-        let comings = BrokerTransition {
+        let transition = BrokerTransition {
             leaves: (!broker.has_online(directory)).then_some(broker.id),
             ..BrokerTransition::default()
         };
@@ -65,7 +65,7 @@ impl Controller {
             }
             // The new directory and the election go into one record. A replica that is online again may become leader
             // at once.
-            let mut change = self.change_leaving(topic, partition, comings, unclean);
+            let mut change = self.change_leaving(topic, partition, transition, unclean);
             change.place(broker.id, directory);
             records.extend(change.build());
             Ok(())
@@ -89,11 +89,11 @@ impl Controller {
         if lost.is_empty() {
             return Vec::new();
         }
-        let comings = BrokerTransition {
+        let transition = BrokerTransition {
             leaves: Some(broker.id),
             ..BrokerTransition::default()
         };
-        let mut records = self.change_matching(comings, |partition| {
+        let mut records = self.change_matching(transition, |partition| {
             partition
                 .directory_of(broker.id)
                 .is_some_and(|directory| lost.contains(&directory))

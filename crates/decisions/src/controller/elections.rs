@@ -16,7 +16,7 @@ impl Controller {
     /// crashed. It looks at every partition of the cluster.
     pub(super) fn change_matching(
         &self,
-        comings: BrokerTransition,
+        transition: BrokerTransition,
         matches: impl Fn(&Partition) -> bool,
     ) -> Vec<MetadataRecord> {
         let mut records = Vec::new();
@@ -24,7 +24,7 @@ impl Controller {
             let unclean = std::cell::OnceCell::new();
             for partition in topic.partitions().iter().filter(|partition| matches(partition)) {
                 let unclean = *unclean.get_or_init(|| self.unclean_election_allowed(&topic.name));
-                records.extend(self.change_leaving(topic, partition, comings, unclean).build());
+                records.extend(self.change_leaving(topic, partition, transition, unclean).build());
             }
         }
         records
@@ -36,17 +36,17 @@ impl Controller {
         &'a self,
         topic: &Topic,
         partition: &'a Partition,
-        comings: BrokerTransition,
+        transition: BrokerTransition,
         unclean: bool,
     ) -> PartitionChange<'a> {
         let mut change = self.change(topic, partition);
-        change.comings = comings;
+        change.transition = transition;
         if unclean {
             change.election = Election::Unclean;
         }
         change
             .isr
-            .retain(|replica| comings.leaves != Some(*replica) && comings.crashed != Some(*replica));
+            .retain(|replica| transition.leaves != Some(*replica) && transition.crashed != Some(*replica));
         change
     }
 

@@ -7,7 +7,7 @@ use ottla_messages::alter_partition_request::AlterPartitionRequest;
 use ottla_messages::alter_partition_response::AlterPartitionResponse;
 use ottla_messages::partition_change_record::PartitionChangeRecord;
 use ottla_messages::{alter_partition_request as request, alter_partition_response as response};
-use ottla_types::rules::{Rule, holds};
+use ottla_types::rules::{Rule, is_switched_on};
 use ottla_types::{ErrorCode, NodeId};
 use std::collections::BTreeSet;
 
@@ -142,7 +142,7 @@ impl Controller {
     /// A leader that does not know the broker epoch sends -1, which matches every epoch.
     fn has_epoch(&self, id: NodeId, epoch: i64) -> bool {
         let broker = self.image().broker(id);
-        broker.is_some_and(|broker| epoch == -1 || broker.epoch == epoch || !holds(Rule::CheckBrokerEpochs))
+        broker.is_some_and(|broker| epoch == -1 || broker.epoch == epoch || !is_switched_on(Rule::CheckBrokerEpochs))
     }
 }
 

@@ -138,7 +138,7 @@ impl Groups {
             && let Some(visible) = self.consumer_mut(id).and_then(|group| group.visible().cloned())
         {
             let matching = RegexResolution::new(context.world.image.clone(), changes.patterns, visible);
-            go_on_matching(context, id.clone(), matching);
+            continue_matching(context, id.clone(), matching);
         }
         if changes.assigns
             && let Some(group) = self.consumer_mut(id)
@@ -186,7 +186,7 @@ impl Groups {
             return;
         };
         if !matching.has_matched_all() {
-            return go_on_matching(context, id, matching);
+            return continue_matching(context, id, matching);
         }
         // The results may not fit into one batch, so each command writes one piece. An empty piece means that all are
         // written.
@@ -204,10 +204,10 @@ impl Groups {
             );
             self.consumer_mut(&id)
                 .into_iter()
-                .for_each(|group| group.resolved_in_vain(context.world));
+                .for_each(|group| group.note_failed_resolution(context.world));
         }
         if !is_last {
-            go_on_matching(context, id, matching);
+            continue_matching(context, id, matching);
         }
     }
 
@@ -362,7 +362,7 @@ impl Groups {
 }
 
 /// Starts a background task for the next step of the matching. Its result comes back as `Command::Matched`.
-fn go_on_matching(context: &mut CommandContext<'_>, id: CompactString, matching: RegexResolution) {
+fn continue_matching(context: &mut CommandContext<'_>, id: CompactString, matching: RegexResolution) {
     let job = move || Command::Matched(id, matching.go_on());
     context.decision.jobs.push(Box::new(job));
 }

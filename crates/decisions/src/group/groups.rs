@@ -202,7 +202,7 @@ impl Groups {
 
     /// Creates an empty classic group if none has this id. Clients that assign partitions themselves commit offsets
     /// without ever joining.
-    fn make_sure_of(&mut self, id: &CompactString) {
+    fn create_if_missing(&mut self, id: &CompactString) {
         if !self.groups.contains_key(id) {
             let group = ClassicGroup::new(id.clone(), None);
             self.groups.insert(id.clone(), Group::Classic(Box::new(group)));
@@ -303,7 +303,7 @@ impl Machine for Groups {
         std::mem::take(&mut context.decision)
     }
 
-    fn means_to_write(&self, command: &Command) -> bool {
+    fn needs_write(&self, command: &Command) -> bool {
         match command {
             Command::Commit(..) | Command::CommitInTransaction(_) => true,
             Command::DeleteOffsets(_) | Command::Delete(_) => true,
@@ -317,7 +317,7 @@ impl Machine for Groups {
             Command::Sync(_, request) => !request.assignments.is_empty(),
             // A member joins or leaves.
             Command::ConsumerHeartbeat(_, request, _) => request.member_epoch <= 0,
-            Command::StreamsHeartbeat(_, request) => request.means_to_write(),
+            Command::StreamsHeartbeat(_, request) => request.needs_write(),
             _ => false,
         }
     }
@@ -358,7 +358,7 @@ impl Machine for Groups {
         match record {
             Record::Offset(key, Some(value)) => {
                 // The first offset of an unknown group creates that group.
-                self.make_sure_of(&key.group);
+                self.create_if_missing(&key.group);
                 self.offsets.put(key, value);
             }
             Record::Offset(key, None) => self.offsets.remove(key),
@@ -399,7 +399,7 @@ impl Machine for Groups {
     fn apply_pending(&mut self, producer: ProducerId, record: &Record) {
         match record {
             Record::Offset(key, Some(value)) => {
-                self.make_sure_of(&key.group);
+                self.create_if_missing(&key.group);
                 self.offsets.put_pending(producer, key, value);
             }
             // Kafka's coordinators write nothing else in transactions.

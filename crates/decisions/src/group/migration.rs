@@ -47,7 +47,7 @@ fn upgraded(
 ) -> Result<Member, Refusal> {
     let malformed = |how| match how {
         Malformed::Foreign => Refusal::cannot_upgrade(id, "the embedded consumer protocol is malformed."),
-        Malformed::Nonsense => surprised(),
+        Malformed::Nonsense => unexpected_error(),
     };
     let generation = classic.generation();
     let mut assigned = PartitionEpochs::new();
@@ -64,7 +64,7 @@ fn upgraded(
     }
     // Subscriptions are known only once the members have agreed on a protocol.
     let metadata = classic.protocol().and_then(|protocol| member.metadata_of(protocol));
-    let metadata = metadata.ok_or_else(surprised)?;
+    let metadata = metadata.ok_or_else(unexpected_error)?;
     let subscription = embedded::subscription(&metadata).map_err(malformed)?;
     // The member starts out stable, with exactly the partitions that the leader had given it.
     let standing = CurrentAssignment {
@@ -97,7 +97,7 @@ fn upgraded(
 }
 
 /// Kafka's response when the conversion fails with an unexpected exception.
-fn surprised() -> Refusal {
+fn unexpected_error() -> Refusal {
     let error = ErrorCode::UnknownServerError;
     Refusal::new(error, error.text())
 }

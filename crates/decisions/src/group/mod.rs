@@ -83,9 +83,9 @@ pub struct Client {
 
 /// The topics that a client is authorized to see. By default it sees all.
 #[derive(Clone, Default)]
-pub struct VisibleTopics(Option<Arc<Sees>>);
+pub struct VisibleTopics(Option<Arc<TopicFilter>>);
 
-type Sees = dyn Fn(&str) -> bool + Send + Sync;
+type TopicFilter = dyn Fn(&str) -> bool + Send + Sync;
 
 impl VisibleTopics {
     /// Only the topics for whose names `sees` returns `true`.

@@ -104,7 +104,7 @@ pub fn quota(image: &Image, what: Use, user: &str, client_id: &str) -> Option<Qu
 /// The limit for new connections from an address.
 pub fn of_address(image: &Image, address: IpAddr) -> Option<Quota> {
     image.quotas().next()?;
-    let names = ways_to_write(address).into_iter().map(Some).chain([None]);
+    let names = address_spellings(address).into_iter().map(Some).chain([None]);
     let mut limits = names.filter_map(|name| {
         let values = image.quota(&QuotaEntity::new([("ip".into(), name)]))?;
         values.get("connection_creation_rate").copied()
@@ -116,7 +116,7 @@ pub fn of_address(image: &Image, address: IpAddr) -> Option<Quota> {
 }
 
 /// The spellings of an address that a quota may have been set with, by users or by Java tools.
-fn ways_to_write(address: IpAddr) -> Vec<CompactString> {
+fn address_spellings(address: IpAddr) -> Vec<CompactString> {
     let mut ways = vec![address.to_compact_string()];
     match address {
         IpAddr::V4(Ipv4Addr::LOCALHOST) => ways.push("localhost".into()),
@@ -241,13 +241,15 @@ impl Meter<Used> {
     }
 
     /// Records that a client was delayed, for metrics.
-    pub fn note_pause(&mut self, quota: &Quota, pause_ms: i32, watched: Windows, now: Uptime) {
-        self.used(quota, now, |used| used.pauses.note(pause_ms.into(), watched, now));
+    pub fn note_pause(&mut self, quota: &Quota, pause_ms: i32, metric_windows: Windows, now: Uptime) {
+        self.used(quota, now, |used| {
+            used.pauses.note(pause_ms.into(), metric_windows, now)
+        });
     }
 
     /// Recent usage per second and average delay in milliseconds, for metrics. The number of clients with made-up names
     /// is limited.
-    pub fn seen(&mut self, watched: Windows, now: Uptime) -> Vec<RecentUse> {
+    pub fn seen(&mut self, metric_windows: Windows, now: Uptime) -> Vec<RecentUse> {
         let used = &mut self.used;
         used.retain(|_, one| now - one.latest < WATCHED_MS);
         let seen = used.iter_mut().take(MANY).map(|(sharers, one)| {
@@ -255,7 +257,7 @@ impl Meter<Used> {
             RecentUse {
                 sharers: sharers.clone(),
                 per_second,
-                pause_ms: one.pauses.average(watched, now),
+                pause_ms: one.pauses.average(metric_windows, now),
             }
         });
         seen.collect()
@@ -298,7 +300,7 @@ mod tests {
             ("127.0.0.1", &["127.0.0.1", "localhost"]),
             ("2001:db8::1", &["2001:db8::1", "2001:db8:0:0:0:0:0:1"]),
         ] {
-            assert_eq!(ways_to_write(address.parse().unwrap()), ways);
+            assert_eq!(address_spellings(address.parse().unwrap()), ways);
         }
     }
 

@@ -71,7 +71,7 @@ impl SharePartition {
         };
         // Compaction has removed the records before the first batch.
         self.pass_over(from..first.offsets.start);
-        self.bring_into_flight(batches, limits, settings);
+        self.extend_in_flight(batches, limits, settings);
         for hidden in batches.iter().filter(|batch| batch.is_hidden) {
             self.archive_available(hidden.offsets.clone());
         }
@@ -112,7 +112,7 @@ impl SharePartition {
     }
 
     /// Moves the end offset past the batches that this consumer may get, as far as the limit of locks allows.
-    fn bring_into_flight(&mut self, batches: &[BatchSpan], limits: &AcquireLimits<'_>, settings: &ShareSettings) {
+    fn extend_in_flight(&mut self, batches: &[BatchSpan], limits: &AcquireLimits<'_>, settings: &ShareSettings) {
         let Some(wanted) = self.wanted(limits.max_records, settings) else {
             return;
         };

@@ -324,7 +324,7 @@ impl Machine for ShareStates {
         Decision { records, ..decision }
     }
 
-    fn means_to_write(&self, command: &Command) -> bool {
+    fn needs_write(&self, command: &Command) -> bool {
         matches!(command, Command::Snapshot(_))
     }
 

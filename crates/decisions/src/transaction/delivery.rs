@@ -5,7 +5,7 @@
 //! to wait. A deleted partition needs no marker.
 //!
 //! The messenger calls `add` with new markers, `take_next` for a request to send, `answered` with its response, and
-//! `take_told` for the results to report to the coordinators.
+//! `take_results` for the results to report to the coordinators.
 
 use crate::metadata::Image;
 use crate::transaction::{Marker, MarkersWritten};
@@ -57,7 +57,7 @@ pub struct MarkerDelivery {
 struct Line {
     waiting: VecDeque<MarkerDelivery>,
     /// Whether a request to this broker is in flight.
-    is_being_told: bool,
+    has_request_in_flight: bool,
 }
 
 /// All markers that are waiting or being sent.
@@ -69,7 +69,7 @@ pub struct Delivery {
     /// The current round of each partition of `__transaction_state`. Markers of other rounds are dropped.
     rounds: HashMap<PartitionId, u64>,
     /// Results that have not been reported to the coordinators yet, by partition of `__transaction_state`.
-    told: BTreeMap<PartitionId, Vec<MarkersWritten>>,
+    results: BTreeMap<PartitionId, Vec<MarkersWritten>>,
 }
 
 impl Delivery {
@@ -131,13 +131,13 @@ impl Delivery {
                 None => self.later.push(marker_delivery),
             }
         }
-        self.know(source, &marker, gone);
+        self.mark_written(source, &marker, gone);
     }
 
-    /// Notes that these partitions need no marker any more, for the next `take_told`.
-    fn know(&mut self, source: Source, marker: &Marker, partitions: Vec<(CompactString, PartitionId)>) {
+    /// Notes that these partitions need no marker any more, for the next `take_results`.
+    fn mark_written(&mut self, source: Source, marker: &Marker, partitions: Vec<(CompactString, PartitionId)>) {
         if !partitions.is_empty() {
-            self.told.entry(source.partition).or_default().push(MarkersWritten {
+            self.results.entry(source.partition).or_default().push(MarkersWritten {
                 transactional_id: marker.transactional_id.clone(),
                 producer: marker.producer,
                 decided: marker.decided,
@@ -163,8 +163,8 @@ impl Delivery {
     /// Returns the next request, for a broker that has none in flight.
     pub fn take_next(&mut self) -> Option<(NodeId, Vec<MarkerDelivery>)> {
         let mut lines = self.lines.iter_mut();
-        let (broker, line) = lines.find(|(_, line)| !line.is_being_told && !line.waiting.is_empty())?;
-        line.is_being_told = true;
+        let (broker, line) = lines.find(|(_, line)| !line.has_request_in_flight && !line.waiting.is_empty())?;
+        line.has_request_in_flight = true;
         // The response lists results by producer id, so a request may contain each producer only once.
         let (mut producers, mut size) = (HashSet::new(), 0);
         let (mut deliveries, mut left) = (Vec::new(), VecDeque::new());
@@ -192,7 +192,7 @@ impl Delivery {
         answer: Option<WriteTxnMarkersResponse>,
     ) {
         if let Some(line) = self.lines.get_mut(&broker) {
-            line.is_being_told = false;
+            line.has_request_in_flight = false;
             // The broker may be dead, so the markers that waited for it look for their leaders again, too.
             if answer.is_none() {
                 self.later.extend(line.waiting.drain(..));
@@ -203,10 +203,10 @@ impl Delivery {
             let of_producer = errors.get(&marker_delivery.marker.producer.id);
             let knows = |(topic, index): &(CompactString, PartitionId)| {
                 let error = of_producer.and_then(|errors| errors.get(topic)?.get(index));
-                error.is_some_and(|error| knows_the_end(*error))
+                error.is_some_and(|error| is_final_result(*error))
             };
             let (known, unknown): (Vec<_>, Vec<_>) = marker_delivery.partitions.into_iter().partition(knows);
-            self.know(marker_delivery.source, &marker_delivery.marker, known);
+            self.mark_written(marker_delivery.source, &marker_delivery.marker, known);
             if !unknown.is_empty() {
                 self.later.push(MarkerDelivery {
                     partitions: unknown,
@@ -217,8 +217,8 @@ impl Delivery {
     }
 
     /// Results for the coordinators, by partition of `__transaction_state`.
-    pub fn take_told(&mut self) -> BTreeMap<PartitionId, Vec<MarkersWritten>> {
-        std::mem::take(&mut self.told)
+    pub fn take_results(&mut self) -> BTreeMap<PartitionId, Vec<MarkersWritten>> {
+        std::mem::take(&mut self.results)
     }
 }
 
@@ -240,7 +240,7 @@ fn errors_of(answer: WriteTxnMarkersResponse) -> Errors {
 }
 
 /// Whether a partition that answered with this code needs no further attempt.
-fn knows_the_end(error: ErrorCode) -> bool {
+fn is_final_result(error: ErrorCode) -> bool {
     match error {
         ErrorCode::None => true,
         // The producer already writes to this partition with a later epoch, which it gets only after this marker was

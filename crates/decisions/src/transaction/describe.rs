@@ -43,7 +43,7 @@ impl Transactions {
     pub(in crate::transaction) fn list(&self, context: &CommandContext<'_>, filter: &Filter, from: &str) -> Listed {
         let mut all = self.known.range::<str, _>((Bound::Included(from), Bound::Unbounded));
         let part = all.by_ref().take(MAX_AT_ONCE);
-        let passing = part.filter(|(_, known)| filter.lets_pass(known, context.now()));
+        let passing = part.filter(|(_, known)| filter.matches(known, context.now()));
         Listed {
             transactions: passing
                 .map(|(id, known)| ListedTransaction {
@@ -58,7 +58,7 @@ impl Transactions {
 }
 
 impl Filter {
-    fn lets_pass(&self, known: &Transaction, now: Timestamp) -> bool {
+    fn matches(&self, known: &Transaction, now: Timestamp) -> bool {
         let has_producer = self.producer_ids.is_empty() || self.producer_ids.contains(&known.producer.id);
         let has_state = self.states.is_empty() || self.states.contains(known.state.name());
         let open_for = now.saturating_sub(known.started);

@@ -7,7 +7,7 @@ use crate::transaction::transaction::Transaction;
 use crate::transaction::transactions::marker;
 use crate::transaction::{End, MarkersWritten, OWN_EPOCHS, Producer, Reply, Timer, Transactions};
 use compact_str::CompactString;
-use ottla_types::rules::{Rule, holds};
+use ottla_types::rules::{Rule, is_switched_on};
 use ottla_types::{ErrorCode, ProducerEpoch, ProducerId};
 use tracing::warn;
 
@@ -26,9 +26,9 @@ impl Transactions {
             return Reply::Refused(ErrorCode::InvalidProducerIdMapping);
         };
         let judged = if end.version >= OWN_EPOCHS {
-            judge(known, end)
+            check_with_own_epoch(known, end)
         } else {
-            judge_shared(known, end)
+            check_with_shared_epoch(known, end)
         };
         match judged {
             Ok(EndTxnAction::Done) if end.version >= OWN_EPOCHS => return Reply::Producer(known.producer),
@@ -48,9 +48,9 @@ impl Transactions {
             return Reply::NeedsProducerId;
         }
         let prepared = known.prepared(end.commit, end.version, end.fresh, context.now());
-        let goes_on_as = prepared.goes_on_as();
+        let next_producer = prepared.next_producer();
         match self.prepare(context, &end.transactional_id, prepared) {
-            Ok(()) => Reply::Producer(goes_on_as),
+            Ok(()) => Reply::Producer(next_producer),
             Err(error) => Reply::Refused(error),
         }
     }
@@ -101,13 +101,17 @@ impl Transactions {
     /// Handles the confirmation that partitions have received their markers. It is ignored if a newer transaction has
     /// begun, or if it belongs to an earlier round: the markers are then being sent again, and the next transaction
     /// must not begin before they have arrived.
-    pub(in crate::transaction) fn told(&mut self, context: &mut CommandContext<'_>, told: &MarkersWritten) {
-        let id = &told.transactional_id;
-        let is_meant = |known: &Transaction| (known.producer, known.updated) == (told.producer, told.decided);
-        let known = self.known.get_mut(id).filter(|_| told.round == self.round);
-        let known = known.filter(|known| known.state.is_prepared() && is_meant(known));
+    pub(in crate::transaction) fn markers_written(
+        &mut self,
+        context: &mut CommandContext<'_>,
+        written: &MarkersWritten,
+    ) {
+        let id = &written.transactional_id;
+        let is_selected = |known: &Transaction| (known.producer, known.updated) == (written.producer, written.decided);
+        let known = self.known.get_mut(id).filter(|_| written.round == self.round);
+        let known = known.filter(|known| known.state.is_prepared() && is_selected(known));
         let Some(known) = known else { return };
-        for (topic, partition) in &told.partitions {
+        for (topic, partition) in &written.partitions {
             let Some(left) = known.partitions.get_mut(topic) else {
                 continue;
             };
@@ -135,7 +139,7 @@ impl Transactions {
     /// Aborts a transaction that has been open for longer than its timeout.
     pub(in crate::transaction) fn timed_out(&mut self, context: &mut CommandContext<'_>, id: &CompactString) {
         let is_open = |known: &Transaction| known.state == TransactionStatus::Ongoing;
-        if holds(Rule::EndAbandoned)
+        if is_switched_on(Rule::EndAbandoned)
             && self.known.get(id).is_some_and(is_open)
             && let Err(error) = self.abort(context, id, None)
         {
@@ -152,7 +156,7 @@ impl Transactions {
 }
 
 /// Checks EndTxn if each transaction has its own epoch, so that a delayed request cannot end a newer transaction.
-fn judge(known: &Transaction, end: &End) -> Result<EndTxnAction, ErrorCode> {
+fn check_with_own_epoch(known: &Transaction, end: &End) -> Result<EndTxnAction, ErrorCode> {
     // Check this before the producer id. The producer may already use its next id, which becomes current here only when
     // the transaction is complete.
     if known.state.is_prepared() {
@@ -187,7 +191,7 @@ fn judge(known: &Transaction, end: &End) -> Result<EndTxnAction, ErrorCode> {
 }
 
 /// Checks EndTxn if all transactions of a producer share an epoch.
-fn judge_shared(known: &Transaction, end: &End) -> Result<EndTxnAction, ErrorCode> {
+fn check_with_shared_epoch(known: &Transaction, end: &End) -> Result<EndTxnAction, ErrorCode> {
     let Producer { id, epoch } = known.producer;
     if end.producer.id != id {
         return Err(ErrorCode::InvalidProducerIdMapping);

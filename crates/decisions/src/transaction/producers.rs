@@ -6,7 +6,7 @@ use crate::transaction::transaction::{Partitions, Transaction};
 use crate::transaction::{Begin, OWN_EPOCHS, Reply, Transactions};
 use ottla_messages::add_partitions_to_txn_request::AddPartitionsToTxnTransaction;
 use ottla_types::ErrorCode;
-use ottla_types::rules::{Rule, holds};
+use ottla_types::rules::{Rule, is_switched_on};
 
 impl Transactions {
     /// Handles InitProducerId: gives the producer the next epoch, or a new producer id if the epochs are used up. An
@@ -86,7 +86,7 @@ impl Transactions {
         if known.producer.id != request.producer_id {
             return Err(ErrorCode::InvalidProducerIdMapping);
         }
-        if known.producer.epoch != request.producer_epoch && holds(Rule::FenceProducers) {
+        if known.producer.epoch != request.producer_epoch && is_switched_on(Rule::FenceProducers) {
             return Err(ErrorCode::ProducerFenced);
         }
         if known.state.is_prepared() {

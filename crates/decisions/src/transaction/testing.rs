@@ -101,7 +101,7 @@ impl Driver {
     }
 
     /// Confirms a marker for all its partitions.
-    pub fn told(&mut self, marker: &Marker) {
+    pub fn confirm_marker(&mut self, marker: &Marker) {
         self.run(Command::MarkersWritten(Arc::new([MarkersWritten {
             transactional_id: marker.transactional_id.clone(),
             producer: marker.producer,
@@ -114,7 +114,7 @@ impl Driver {
     /// Sends and confirms all markers.
     pub fn settle(&mut self) -> Vec<Marker> {
         let markers = self.due(true);
-        markers.iter().for_each(|marker| self.told(marker));
+        markers.iter().for_each(|marker| self.confirm_marker(marker));
         markers
     }
 

@@ -7,7 +7,7 @@
 
 use crate::transaction::state::TransactionStatus;
 use compact_str::CompactString;
-use ottla_types::rules::{Rule, holds};
+use ottla_types::rules::{Rule, is_switched_on};
 use ottla_types::{NO_PRODUCER_ID, NO_TIMESTAMP, PartitionId, ProducerEpoch, ProducerId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -225,7 +225,7 @@ impl Transaction {
         now: Timestamp,
     ) -> Transaction {
         let mut next = self.step(TransactionStatus::prepared(commit), now);
-        if version >= OWN_EPOCHS && holds(Rule::BumpEpochs) {
+        if version >= OWN_EPOCHS && is_switched_on(Rule::BumpEpochs) {
             next.take_next_epoch();
             // A producer never gets the highest epoch.
             let is_given = next.producer.epoch <= LAST_EPOCH || next_producer_id.is_some();
@@ -263,14 +263,14 @@ impl Transaction {
             _ => TransactionStatus::CompleteAbort,
         };
         let mut next = self.step(state, now);
-        next.producer = self.goes_on_as();
+        next.producer = self.next_producer();
         next.next_producer_id = NO_PRODUCER_ID;
         next.partitions = Partitions::new();
         next
     }
 
     /// The producer id and epoch for the next transaction.
-    pub fn goes_on_as(&self) -> Producer {
+    pub fn next_producer(&self) -> Producer {
         match self.next_producer_id {
             NO_PRODUCER_ID => self.producer,
             id => Producer { id, epoch: 0 },

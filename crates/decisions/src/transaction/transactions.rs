@@ -162,8 +162,10 @@ impl Machine for Transactions {
                 self.due(context, ticket, round);
                 None
             }
-            Command::MarkersWritten(told) => {
-                told.iter().for_each(|told| self.told(context, told));
+            Command::MarkersWritten(written) => {
+                written
+                    .iter()
+                    .for_each(|written| self.markers_written(context, written));
                 Some(Reply::Done)
             }
         };
@@ -173,7 +175,7 @@ impl Machine for Transactions {
         std::mem::take(&mut context.decision)
     }
 
-    fn means_to_write(&self, command: &Command) -> bool {
+    fn needs_write(&self, command: &Command) -> bool {
         match command {
             Command::Begin(_) | Command::End(_) | Command::MarkersWritten(_) => true,
             Command::AddPartitions(request, _) => !request.verify_only,

@@ -86,32 +86,34 @@ pub struct Appended {
 
 impl Log {
     /// Appends one batch as the leader.
-    pub fn append(&self, records: &Bytes, how: &AppendOptions, now: Timestamp) -> Result<Appended, Rejection> {
+    pub fn append(&self, records: &Bytes, options: &AppendOptions, now: Timestamp) -> Result<Appended, Rejection> {
         self.usable()?;
         let settings = self.settings();
         let rules = &settings.batches;
         // If a small budget is not enough, the check starts again after the other tasks of this thread have moved away,
         // so that one large batch does not delay other clients.
-        let accepted = validate::validate_within(validate::QUICK, records, rules, how.origin, &self.name, now)
-            .unwrap_or_else(|| may_take_long(|| validate::validate(records, rules, how.origin, &self.name, now)))?;
-        self.lock_and_append(accepted, how, &settings, now)
+        let accepted = validate::validate_within(validate::QUICK, records, rules, options.origin, &self.name, now)
+            .unwrap_or_else(|| may_take_long(|| validate::validate(records, rules, options.origin, &self.name, now)))?;
+        self.lock_and_append(accepted, options, &settings, now)
     }
 
     /// Like `append`, but appends nothing if the validation of the batch takes long.
     pub fn append_if_quick(
         &self,
         records: &Bytes,
-        how: &AppendOptions,
+        options: &AppendOptions,
         now: Timestamp,
     ) -> Result<Attempt<Appended>, Rejection> {
         self.usable()?;
         let settings = self.settings();
         let (max, rules) = (validate::QUICK, &settings.batches);
-        let Some(accepted) = validate::validate_within(max, records, rules, how.origin, &self.name, now).transpose()?
+        let Some(accepted) =
+            validate::validate_within(max, records, rules, options.origin, &self.name, now).transpose()?
         else {
             return Ok(Attempt::TakesLong);
         };
-        self.lock_and_append(accepted, how, &settings, now).map(Attempt::Done)
+        self.lock_and_append(accepted, options, &settings, now)
+            .map(Attempt::Done)
     }
 
     /// Validates a client's batch for `append_validated`. Returns `None` once that turns out to need more work than
@@ -125,23 +127,23 @@ impl Log {
     pub fn append_validated(
         &self,
         accepted: Accepted,
-        how: &AppendOptions,
+        options: &AppendOptions,
         now: Timestamp,
     ) -> Result<Appended, Rejection> {
-        self.lock_and_append(accepted, how, &self.settings(), now)
+        self.lock_and_append(accepted, options, &self.settings(), now)
     }
 
     fn lock_and_append(
         &self,
         accepted: Accepted,
-        how: &AppendOptions,
+        options: &AppendOptions,
         settings: &LogSettings,
         now: Timestamp,
     ) -> Result<Appended, Rejection> {
         let append = || {
             let mut writer = self.writer_for_append();
             self.usable()?;
-            self.append_accepted(&mut writer, accepted, how, settings, now)
+            self.append_accepted(&mut writer, accepted, options, settings, now)
         };
         if self.disk_activity().is_some_and(Activity::is_stalled) {
             may_take_long(append)
@@ -164,7 +166,7 @@ impl Log {
         &self,
         writer: &mut Writer,
         mut accepted: Accepted,
-        how: &AppendOptions,
+        options: &AppendOptions,
         settings: &LogSettings,
         now: Timestamp,
     ) -> Result<Appended, Rejection> {
@@ -174,26 +176,26 @@ impl Log {
         // The checksum does not cover these two fields, so it stays valid.
         let mut header = accepted.header;
         header.base_offset = self.end_offset();
-        header.leader_epoch = how.leader_epoch;
+        header.leader_epoch = options.leader_epoch;
         check_segment_size(&self.name, accepted.size(), settings)?;
         let batch = Batch {
             header,
             body: &accepted.body,
         };
-        let ends_hold = matches!(how.proof, Proof::Unchanged(_) | Proof::SentFromOutside);
+        let ends_hold = matches!(options.proof, Proof::Unchanged(_) | Proof::SentFromOutside);
         if header.is_transactional() && !ends_hold && self.holds_transaction_of(&writer.producers, header.producer_id) {
             // Producers and coordinators both retry this error.
             let message = "It is not known yet whether the producer's last transaction is still open";
             return Err(Rejection::new(ErrorCode::NotEnoughReplicas, message));
         }
-        let judge = ValidationRules {
-            origin: Some(how.origin),
-            transaction_version: how.transaction_version,
-            proof: how.proof,
+        let rules = ValidationRules {
+            origin: Some(options.origin),
+            transaction_version: options.transaction_version,
+            proof: options.proof,
             partition: &self.name,
             now,
         };
-        let check = || self.check_producer(writer, &batch, &judge, settings);
+        let check = || self.check_producer(writer, &batch, &rules, settings);
         let change = match header.has_producer_id().then(check).transpose()? {
             Some(Verdict::Duplicate(written)) => {
                 return Ok(Appended {
@@ -211,11 +213,11 @@ impl Log {
             None => None,
         };
         // Only now, because the retry of a batch that is in the log must be acknowledged on a full disk, too.
-        if how.origin == Origin::Client {
+        if options.origin == Origin::Client {
             self.check_room(SpaceUse::NewRecords)?;
         }
         self.guarded_unless_full(self.write(writer, &batch, change, settings, now))?;
-        if header.is_control() && (how.transaction_version < 2 || header.producer_epoch == i16::MAX) {
+        if header.is_control() && (options.transaction_version < 2 || header.producer_epoch == i16::MAX) {
             writer.producers.verifications.withdraw(header.producer_id);
         }
         Ok(Appended {
@@ -292,16 +294,16 @@ impl Log {
         &self,
         writer: &mut Writer,
         batch: &Batch<'_>,
-        judge: &ValidationRules<'_>,
+        rules: &ValidationRules<'_>,
         settings: &LogSettings,
     ) -> Result<Verdict, Rejection> {
         let producers = &mut writer.producers;
-        producers.check(batch, judge).or_else(|rejection| {
-            let expired_at = judge.now.saturating_sub(settings.producer_id_expiration_ms);
+        producers.check(batch, rules).or_else(|rejection| {
+            let expired_at = rules.now.saturating_sub(settings.producer_id_expiration_ms);
             if rejection.code == ErrorCode::OutOfOrderSequenceNumber
                 && producers.forget_outdated(&batch.header, expired_at)
             {
-                return producers.check(batch, judge);
+                return producers.check(batch, rules);
             }
             Err(rejection)
         })
@@ -321,7 +323,7 @@ impl Log {
         settings: &LogSettings,
         now: Timestamp,
     ) -> Result<(), Rejection> {
-        let judge = ValidationRules {
+        let rules = ValidationRules {
             origin: None,
             transaction_version: 0,
             proof: Proof::Missing,
@@ -331,7 +333,7 @@ impl Log {
         let change = match batch
             .header
             .has_producer_id()
-            .then(|| writer.producers.check(batch, &judge))
+            .then(|| writer.producers.check(batch, &rules))
             .transpose()?
         {
             Some(Verdict::Fresh(change)) => Some(change),

@@ -7,7 +7,7 @@ use crate::log::start;
 use crate::storage::segment::Segment;
 use crate::storage::{folder, limits, producer_snapshot, replace};
 use ottla_records::validate::Rejection;
-use ottla_types::rules::{Rule, holds};
+use ottla_types::rules::{Rule, is_switched_on};
 use ottla_types::{Offset, Timestamp};
 use std::io;
 use std::sync::Arc;
@@ -78,7 +78,7 @@ impl Log {
         let mut flushing = Some(self.flushing.lock());
         let flushed = self.flush_files(up_to, now);
         // The lock is held until the log is marked as failed, so that the next flush sees that.
-        flushing.take_if(|_| !holds(Rule::FailBeforeNextFlush));
+        flushing.take_if(|_| !is_switched_on(Rule::FailBeforeNextFlush));
         self.guarded_unless_full(flushed)
     }
 

@@ -32,11 +32,11 @@ impl Epochs {
         if epoch < 0 || start < 0 {
             return false;
         }
-        let news = self
+        let is_changed = self
             .0
             .last()
             .is_none_or(|last| last.epoch != epoch || start < last.start);
-        if news {
+        if is_changed {
             // This epoch may begin earlier than known so far. Later epochs with no records of their own are removed,
             // too.
             self.0.retain(|entry| {
@@ -48,7 +48,7 @@ impl Epochs {
                 self.0.push(EpochEntry { epoch, start });
             }
         }
-        news
+        is_changed
     }
 
     /// Learns the epoch of a batch that is already in the log. The first epoch begins at the start of the log, even if
@@ -180,7 +180,7 @@ mod tests {
 
     #[test]
     fn a_new_leader_epoch_entry_removes_contradicting_entries() {
-        for (case, epoch, start, news, expected) in [
+        for (case, epoch, start, is_changed, expected) in [
             ("next", 6, 30, true, vec![(1, 0), (3, 10), (5, 20), (6, 30)]),
             ("same", 5, 25, false, vec![(1, 0), (3, 10), (5, 20)]),
             ("same, earlier", 5, 15, true, vec![(1, 0), (3, 10), (5, 15)]),
@@ -195,7 +195,7 @@ mod tests {
             ("none", -1, 30, false, vec![(1, 0), (3, 10), (5, 20)]),
         ] {
             let mut known = epochs(&[(1, 0), (3, 10), (5, 20)]);
-            assert_eq!(known.assign(epoch, start), news, "{case}");
+            assert_eq!(known.assign(epoch, start), is_changed, "{case}");
             assert_eq!(known, epochs(&expected), "{case}");
         }
     }

@@ -11,7 +11,7 @@ use ottla_records::control::EndMarker;
 use ottla_records::header::BatchHeader;
 use ottla_records::validate::{Origin, Rejection};
 use ottla_types::clock::ClockStep;
-use ottla_types::rules::{Rule, holds};
+use ottla_types::rules::{Rule, is_switched_on};
 use ottla_types::{ErrorCode, Offset, ProducerEpoch, ProducerId, Timestamp};
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
@@ -183,16 +183,16 @@ impl Producers {
     }
 
     /// Checks a batch that has a producer id, without changing any state.
-    pub fn check(&self, batch: &Batch<'_>, judge: &ValidationRules<'_>) -> Result<Verdict, Rejection> {
+    pub fn check(&self, batch: &Batch<'_>, rules: &ValidationRules<'_>) -> Result<Verdict, Rejection> {
         let header = &batch.header;
         let known = self.get(header.producer_id);
-        if judge.origin == Some(Origin::Client)
+        if rules.origin == Some(Origin::Client)
             && let Some(duplicate) = known.and_then(|producer| duplicate(producer, header))
         {
             return Ok(Verdict::Duplicate(duplicate));
         }
         if header.is_transactional() && !header.is_control() {
-            self.check_begun(header, judge)?;
+            self.check_begun(header, rules)?;
         }
         let producer = known.cloned().unwrap_or_else(Producer::unknown);
         let change = Change {
@@ -211,11 +211,11 @@ impl Producers {
             };
             let marker = EndMarker::read(batch).or((header.count == 0).then_some(emptied));
             return match marker {
-                Some(marker) => end(change, header, marker, judge),
+                Some(marker) => end(change, header, marker, rules),
                 None => Ok(Verdict::Fresh(change)),
             };
         }
-        data(change, header, judge)
+        data(change, header, rules)
     }
 
     /// Applies the result of `check` after the batch was written. Returns the entry for the transaction index if the
@@ -424,22 +424,22 @@ fn duplicate(producer: &Producer, header: &BatchHeader) -> Option<BatchMetadata>
 }
 
 /// Checks a data batch. The first transactional one after a marker opens a transaction.
-fn data(mut change: Change, header: &BatchHeader, judge: &ValidationRules<'_>) -> Result<Verdict, Rejection> {
+fn data(mut change: Change, header: &BatchHeader, rules: &ValidationRules<'_>) -> Result<Verdict, Rejection> {
     let (epoch, offset) = (header.producer_epoch, header.base_offset);
-    check_epoch(&change, epoch, offset, -1, judge)?;
-    if judge.origin == Some(Origin::Client) {
-        check_sequence(&change, header, judge)?;
+    check_epoch(&change, epoch, offset, -1, rules)?;
+    if rules.origin == Some(Origin::Client) {
+        check_sequence(&change, header, rules)?;
     }
     let producer = &mut change.producer;
     producer.in_epoch(epoch);
     producer.remember(BatchMetadata::of(header));
     producer.last_timestamp = header.max_timestamp;
-    producer.last_append = judge.now;
+    producer.last_append = rules.now;
     match (producer.txn_first_offset, header.is_transactional()) {
-        (Some(_), false) if judge.origin.is_some() => {
+        (Some(_), false) if rules.origin.is_some() => {
             let message = format!(
                 "Expected transactional write from producer {} at offset {offset} in partition {}",
-                header.producer_id, judge.partition
+                header.producer_id, rules.partition
             );
             return Err(Rejection::new(ErrorCode::InvalidTxnState, message));
         }
@@ -458,24 +458,24 @@ fn end(
     mut change: Change,
     header: &BatchHeader,
     marker: EndMarker,
-    judge: &ValidationRules<'_>,
+    rules: &ValidationRules<'_>,
 ) -> Result<Verdict, Rejection> {
     let offset = header.base_offset;
-    check_epoch(&change, header.producer_epoch, offset, judge.transaction_version, judge)?;
+    check_epoch(&change, header.producer_epoch, offset, rules.transaction_version, rules)?;
     let held = change.producer.coordinator_epoch;
-    if judge.origin.is_some() && held > marker.coordinator_epoch {
+    if rules.origin.is_some() && held > marker.coordinator_epoch {
         let message = format!(
             "Invalid coordinator epoch for producerId {} at offset {offset} in partition {}: {} (zombie), {held} (current)",
-            header.producer_id, judge.partition, marker.coordinator_epoch
+            header.producer_id, rules.partition, marker.coordinator_epoch
         );
         return Err(Rejection::new(ErrorCode::TransactionCoordinatorFenced, message));
     }
-    if let Proof::Unchanged(last) = judge.proof
+    if let Proof::Unchanged(last) = rules.proof
         && (change.producer.txn_first_offset.is_none() || change.producer.last_offset() != last)
     {
         let message = format!(
             "The transaction of producer {} has ended or gone on in partition {}",
-            header.producer_id, judge.partition
+            header.producer_id, rules.partition
         );
         return Err(Rejection::new(ErrorCode::InvalidTxnState, message));
     }
@@ -483,7 +483,7 @@ fn end(
     producer.in_epoch(header.producer_epoch);
     producer.coordinator_epoch = marker.coordinator_epoch;
     producer.last_timestamp = marker.timestamp;
-    producer.last_append = judge.now;
+    producer.last_append = rules.now;
     change.ended = producer.txn_first_offset.take().map(|first_offset| CompletedTxn {
         first_offset,
         marker_offset: offset,
@@ -498,15 +498,15 @@ fn check_epoch(
     epoch: ProducerEpoch,
     offset: Offset,
     version: i16,
-    judge: &ValidationRules<'_>,
+    rules: &ValidationRules<'_>,
 ) -> Result<(), Rejection> {
     let current = change.producer.epoch;
-    let fenced = if version >= 2 && holds(Rule::BumpEpochs) {
+    let fenced = if version >= 2 && is_switched_on(Rule::BumpEpochs) {
         epoch <= current
     } else {
         epoch < current
     };
-    if !fenced || judge.origin.is_none() || !holds(Rule::FenceProducers) {
+    if !fenced || rules.origin.is_none() || !is_switched_on(Rule::FenceProducers) {
         return Ok(());
     }
     // The coordinator repeats a marker if it missed the response. The transaction has ended by then.
@@ -517,13 +517,13 @@ fn check_epoch(
     let comparison = if version >= 2 { "<=" } else { "<" };
     let message = format!(
         "Epoch of producer {} at offset {offset} in {} is {epoch}, which is {comparison} the last seen epoch {current} (TV{version})",
-        change.producer_id, judge.partition
+        change.producer_id, rules.partition
     );
     Err(Rejection::new(ErrorCode::InvalidProducerEpoch, message))
 }
 
 /// A batch must continue the producer's last sequence number, or begin at 0 in a new epoch.
-fn check_sequence(change: &Change, header: &BatchHeader, judge: &ValidationRules<'_>) -> Result<(), Rejection> {
+fn check_sequence(change: &Change, header: &BatchHeader, rules: &ValidationRules<'_>) -> Result<(), Rejection> {
     let (id, first, offset) = (change.producer_id, header.base_sequence, header.base_offset);
     let producer = &change.producer;
     let refuse = |message: String| Err(Rejection::new(ErrorCode::OutOfOrderSequenceNumber, message));
@@ -536,7 +536,7 @@ fn check_sequence(change: &Change, header: &BatchHeader, judge: &ValidationRules
             0 => Ok(()),
             _ => refuse(format!(
                 "Invalid sequence number for new epoch of producer {id}at offset {offset} in partition {}: {} (request epoch), {first} (seq. number), {} (current producer epoch)",
-                judge.partition, header.producer_epoch, producer.epoch
+                rules.partition, header.producer_epoch, producer.epoch
             )),
         };
     }
@@ -547,7 +547,7 @@ fn check_sequence(change: &Change, header: &BatchHeader, judge: &ValidationRules
     }
     refuse(format!(
         "Out of order sequence number for producer {id} at offset {offset} in partition {}: {first} (incoming seq. number), {last} (current end sequence number)",
-        judge.partition
+        rules.partition
     ))
 }
 

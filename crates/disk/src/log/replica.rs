@@ -31,7 +31,7 @@ use ottla_system::crash_point;
 use ottla_system::locks::atomic::{AtomicBool, AtomicI64, Ordering};
 use ottla_system::locks::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use ottla_types::clock::ClockStep;
-use ottla_types::rules::{Rule, holds};
+use ottla_types::rules::{Rule, is_switched_on};
 use ottla_types::{ErrorCode, LeaderEpoch, Offset, PartitionId, ProducerEpoch, ProducerId, Timestamp, Uuid};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -338,7 +338,7 @@ impl Log {
             scheduled: ScheduleRow::default(),
         };
         log.summary.set(&log.manifest.lock().integrity);
-        log.tell_extent();
+        log.publish_extent();
         log.check_invariants();
         log
     }
@@ -412,9 +412,9 @@ impl Log {
     }
 
     /// Reports the log's current extent again after records were removed. The caller holds the writer lock.
-    pub(crate) fn tell_extent(&self) {
+    pub(crate) fn publish_extent(&self) {
         if let Some(own) = &self.extent {
-            own.tell(self.current_extent());
+            own.set(self.current_extent());
         }
     }
 
@@ -423,12 +423,12 @@ impl Log {
     pub(crate) fn expect_extent<'a>(&self, kept: impl Iterator<Item = &'a Arc<Segment>>, new: &[CleanedSegment]) {
         if let Some(own) = &self.extent {
             let (kept, current) = (self.extent_of(kept), self.current_extent());
-            let max = if holds(Rule::ExpectSmallerExtent) {
+            let max = if is_switched_on(Rule::ExpectSmallerExtent) {
                 current.bytes
             } else {
                 u64::MAX
             };
-            own.tell(Extent {
+            own.set(Extent {
                 bytes: max.min(kept.bytes + new.iter().map(CleanedSegment::size).sum::<u64>()),
                 aborted: current
                     .aborted

@@ -134,7 +134,7 @@ impl Log {
             files.extend(segment.set_snapshot_aside()?);
             self.remove_later(writer, files, now);
         }
-        self.tell_extent();
+        self.publish_extent();
         Ok(gone.len())
     }
 

@@ -23,7 +23,7 @@ use crate::storage::{folder, producer_snapshot, replace, txn_index};
 use ottla_records::batch::batches;
 use ottla_records::validate::Rejection;
 use ottla_system::locks::atomic::{AtomicI64, Ordering};
-use ottla_types::rules::{Rule, holds};
+use ottla_types::rules::{Rule, is_switched_on};
 use ottla_types::{ErrorCode, LeaderEpoch, Offset, Timestamp};
 use std::io;
 use std::ops::Range;
@@ -142,7 +142,7 @@ impl Log {
     pub(super) fn removable_below(&self) -> Offset {
         if self.needs_replay() || self.doubtful_from().is_some() {
             self.local_start()
-        } else if holds(Rule::KeepUncopied) {
+        } else if is_switched_on(Rule::KeepUncopied) {
             self.copied_end()
         } else {
             self.high_watermark()
@@ -309,7 +309,7 @@ impl Log {
         epochs.truncate_end(end);
         self.write_epochs(&epochs, true)?;
         *self.epochs_mut() = epochs;
-        if holds(Rule::RestoreProducers) {
+        if is_switched_on(Rule::RestoreProducers) {
             writer.producers = Producers::from_snapshot(&boundary.producers, now);
         }
         self.publish_unstable(writer);

@@ -11,7 +11,7 @@ use crate::storage::replace;
 use crate::storage::replace::remove_if_there;
 use crate::storage::segment::{Segment, SegmentError};
 use ottla_records::validate::Rejection;
-use ottla_types::rules::{Rule, holds};
+use ottla_types::rules::{Rule, is_switched_on};
 use ottla_types::{LeaderEpoch, Offset, Timestamp};
 use std::io;
 use std::sync::Arc;
@@ -142,7 +142,7 @@ impl Log {
     }
 
     /// Flushes everything below an offset, and stores the new recovery point in the checkpoint.
-    pub(crate) fn flush_for_good(&self, up_to: Offset, now: Timestamp) -> Result<(), Rejection> {
+    pub(crate) fn flush_and_checkpoint(&self, up_to: Offset, now: Timestamp) -> Result<(), Rejection> {
         self.flush(up_to, now)?;
         self.raise_in_checkpoint(|dir, log| dir.raise_recovery_point(log, self.recovery_point()))
     }
@@ -182,7 +182,7 @@ impl Log {
             return Ok(());
         };
         // Another thread may be collecting recovery points for the checkpoint, and would write the old one afterwards.
-        let _writing = dir.keeping.lock();
+        let _writing = dir.checkpoint_lock.lock();
         self.note_change();
         change(&dir, &(self.place.topic.to_string(), self.place.partition))
     }
@@ -213,10 +213,10 @@ impl Log {
         self.tail().reset(end, last.clone(), position);
         self.set_segments(segments.iter().take(kept).cloned().collect());
         // The later segments go first. Otherwise a crash would leave a gap before them.
-        self.remove_for_good(segments.get(kept..).unwrap_or_default())?;
+        self.remove_durably(segments.get(kept..).unwrap_or_default())?;
         let is_cut = position < last.size();
         last.truncate(position, end)?;
-        if is_cut && holds(Rule::FlushCuts) {
+        if is_cut && is_switched_on(Rule::FlushCuts) {
             // Otherwise the old records and aborted transactions could reappear after a power failure, in place of the
             // new ones.
             last.flush()?;
@@ -233,7 +233,7 @@ impl Log {
         writer.folder_changed = true;
         self.reload_producers(writer, end, now)?;
         self.publish_unstable(writer);
-        self.tell_extent();
+        self.publish_extent();
         Ok(())
     }
 
@@ -268,14 +268,14 @@ impl Log {
 
     /// Removes segments and flushes the removal. Otherwise a power failure could bring them back, next to the segments
     /// that replace them. The last one goes first, so that a crash leaves no gap.
-    fn remove_for_good(&self, segments: &[Arc<Segment>]) -> io::Result<()> {
+    fn remove_durably(&self, segments: &[Arc<Segment>]) -> io::Result<()> {
         for (index, segment) in segments.iter().enumerate().rev() {
             segment.remove()?;
             if index > 0 && self.settings().is_metadata_log {
                 replace::sync_folder(&self.path())?;
             }
         }
-        if segments.is_empty() || !holds(Rule::FlushCuts) {
+        if segments.is_empty() || !is_switched_on(Rule::FlushCuts) {
             return Ok(());
         }
         replace::sync_folder(&self.path())
@@ -303,7 +303,7 @@ impl Log {
         // A replica that was just created has no records that could reappear, so no flush is needed.
         match &*segments {
             [only] if only.size() == 0 && only.base_offset <= offset => only.remove()?,
-            all => self.remove_for_good(all)?,
+            all => self.remove_durably(all)?,
         }
         self.remove_snapshots()?;
         let segment = Segment::create(&self.folder, offset, &self.settings().layout(), &self.place.pool)?;
@@ -326,7 +326,7 @@ impl Log {
         self.recovery_point.store(offset, Ordering::Release);
         self.cleaning.cut_to(offset);
         self.publish_unstable(writer);
-        self.tell_extent();
+        self.publish_extent();
         Ok(())
     }
 }

@@ -10,7 +10,7 @@ use crate::log::replica::Log;
 use ottla_records::header::BatchHeader;
 use ottla_records::validate::{Origin, Rejection};
 use ottla_types::clock::ClockStep;
-use ottla_types::rules::{Rule, holds};
+use ottla_types::rules::{Rule, is_switched_on};
 use ottla_types::{ErrorCode, Offset, ProducerEpoch, ProducerId, Timestamp};
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -156,34 +156,34 @@ impl Producers {
     }
 
     /// Refuses transactional batches if the coordinator does not know that the transaction includes this partition.
-    pub(super) fn check_begun(&self, header: &BatchHeader, judge: &ValidationRules<'_>) -> Result<(), Rejection> {
+    pub(super) fn check_begun(&self, header: &BatchHeader, rules: &ValidationRules<'_>) -> Result<(), Rejection> {
         let (id, epoch) = (header.producer_id, header.producer_epoch);
-        if judge.origin.is_none() {
+        if rules.origin.is_none() {
             return Ok(());
         }
         if !self.has_ongoing_transaction(id, epoch) {
             self.check_not_fenced(id, epoch)?;
-            if !self.verifications.is_proven(id, judge.proof) {
+            if !self.verifications.is_proven(id, rules.proof) {
                 if self.verifications.of(id).is_some_and(|known| known.was_withdrawn) {
                     return Err(verify_again());
                 }
                 let message = "Record was not part of an ongoing transaction";
                 return Err(Rejection::new(ErrorCode::InvalidTxnState, message));
             }
-        } else if judge.origin == Some(Origin::Coordinator) && matches!(judge.proof, Proof::Guard(_)) {
+        } else if rules.origin == Some(Origin::Coordinator) && matches!(rules.proof, Proof::Guard(_)) {
             // Other offsets have overtaken these during their verification, perhaps those of the next transaction. They have no
             // sequence numbers that would tell.
             return Err(verify_again());
         }
-        match judge.origin {
-            Some(Origin::Client) => self.check_first_sequence(header, judge),
+        match rules.origin {
+            Some(Origin::Client) => self.check_first_sequence(header, rules),
             _ => Ok(()),
         }
     }
 
     /// If a producer has sent several batches before the first one is appended, they must be appended in order, even if
     /// the partition has no state of this producer yet.
-    fn check_first_sequence(&self, header: &BatchHeader, judge: &ValidationRules<'_>) -> Result<(), Rejection> {
+    fn check_first_sequence(&self, header: &BatchHeader, rules: &ValidationRules<'_>) -> Result<(), Rejection> {
         let (id, first, offset) = (header.producer_id, header.base_sequence, header.base_offset);
         let Some(verification) = self.verifications.of(id) else {
             return Ok(());
@@ -198,14 +198,14 @@ impl Producers {
         };
         let message = format!(
             "Out of order sequence number for producer {id} at offset {offset} in partition {}: {first} (incoming seq. number), {expected}",
-            judge.partition
+            rules.partition
         );
         Err(Rejection::new(ErrorCode::OutOfOrderSequenceNumber, message))
     }
 
     fn check_not_fenced(&self, id: ProducerId, epoch: ProducerEpoch) -> Result<(), Rejection> {
         let known = self.get(id).map_or(-1, |producer| producer.epoch);
-        if epoch >= known || !holds(Rule::FenceProducers) {
+        if epoch >= known || !is_switched_on(Rule::FenceProducers) {
             return Ok(());
         }
         let message = format!("Epoch of producer {id} is {epoch}, which is smaller than the last seen epoch {known}");

@@ -14,7 +14,7 @@ use ottla_system::crash_point;
 use ottla_system::crash_point::half;
 use ottla_system::locks::atomic::{AtomicBool, AtomicU32, Ordering};
 use ottla_types::Offset;
-use ottla_types::rules::{Rule, holds};
+use ottla_types::rules::{Rule, is_switched_on};
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -29,10 +29,10 @@ pub struct EntryFile<const N: usize> {
     base_offset: Offset,
     suffix: &'static str,
     file: PooledFile,
-    /// Number of entries. The file may be longer, see `blown_up`.
+    /// Number of entries. The file may be longer, see `is_preallocated`.
     count: AtomicU32,
     /// Whether the file has its full, sparse size.
-    blown_up: AtomicBool,
+    is_preallocated: AtomicBool,
     /// Number of entries at the last flush, or `UNKNOWN` or `REPLACED`.
     flushed: AtomicU32,
     aside: Aside,
@@ -86,7 +86,7 @@ impl<const N: usize> EntryFile<N> {
             suffix,
             file: PooledFile::new(pool),
             count: AtomicU32::new(0),
-            blown_up: AtomicBool::new(false),
+            is_preallocated: AtomicBool::new(false),
             flushed: AtomicU32::new(UNKNOWN),
             aside: Aside::default(),
         }
@@ -189,7 +189,7 @@ impl<const N: usize> EntryFile<N> {
     pub fn push(&self, entry: &[u8; N], full_size: Option<u64>) -> io::Result<()> {
         let file = self.file.get_or_create(|| self.path())?;
         if let Some(size) = full_size
-            && !self.blown_up.swap(true, Ordering::Relaxed)
+            && !self.is_preallocated.swap(true, Ordering::Relaxed)
         {
             crash_point::reached();
             file.set_len(size)?;
@@ -216,7 +216,7 @@ impl<const N: usize> EntryFile<N> {
         file.write_all_at(entries.as_flattened(), 0)?;
         crash_point::reached();
         file.set_len(entries.as_flattened().len() as u64)?;
-        self.blown_up.store(false, Ordering::Relaxed);
+        self.is_preallocated.store(false, Ordering::Relaxed);
         self.count.store(entries.len() as u32, Ordering::Release);
         Ok(())
     }
@@ -232,7 +232,7 @@ impl<const N: usize> EntryFile<N> {
 
     /// Trims the file to its entries.
     pub fn trim(&self) -> io::Result<()> {
-        if self.blown_up.load(Ordering::Relaxed) {
+        if self.is_preallocated.load(Ordering::Relaxed) {
             self.cut()
         } else {
             Ok(())
@@ -244,7 +244,7 @@ impl<const N: usize> EntryFile<N> {
         let file = self.file.get_or_create(|| self.path())?;
         crash_point::reached();
         file.set_len(u64::from(self.count()) * N as u64)?;
-        self.blown_up.store(false, Ordering::Relaxed);
+        self.is_preallocated.store(false, Ordering::Relaxed);
         Ok(())
     }
 
@@ -256,7 +256,7 @@ impl<const N: usize> EntryFile<N> {
     /// Flushes the file, unless it never had entries or has not changed since the last flush.
     pub fn flush(&self) -> io::Result<()> {
         let (count, flushed) = (self.count(), self.flushed.load(Ordering::Acquire));
-        if flushed == count || (count == 0 && (flushed == UNKNOWN || !holds(Rule::FlushCutIndexes))) {
+        if flushed == count || (count == 0 && (flushed == UNKNOWN || !is_switched_on(Rule::FlushCutIndexes))) {
             return Ok(());
         }
         crash_point::reached();
@@ -283,7 +283,7 @@ impl<const N: usize> EntryFile<N> {
     pub fn clear(&self) -> io::Result<()> {
         self.count.store(0, Ordering::Release);
         self.flushed.store(UNKNOWN, Ordering::Release);
-        self.blown_up.store(false, Ordering::Relaxed);
+        self.is_preallocated.store(false, Ordering::Relaxed);
         self.remove()
     }
 }

@@ -149,7 +149,7 @@ impl PooledFile {
         self.open_with(path, OpenOptions::new().read(true).write(true).create_new(true))
     }
 
-    fn open_with(&self, path: impl Fn() -> PathBuf, how: &OpenOptions) -> io::Result<Arc<File>> {
+    fn open_with(&self, path: impl Fn() -> PathBuf, options: &OpenOptions) -> io::Result<Arc<File>> {
         let slot = self.slot();
         slot.used.store(true, Ordering::Relaxed);
         let file = loop {
@@ -158,7 +158,7 @@ impl PooledFile {
                 return Ok(file.clone());
             }
             crash_point::reached();
-            match crash_point::before_opening().and_then(|()| may_block(|| how.open(path()))) {
+            match crash_point::before_opening().and_then(|()| may_block(|| options.open(path()))) {
                 Ok(file) => break handle.insert(Arc::new(file)).clone(),
                 Err(error) => {
                     drop(handle);

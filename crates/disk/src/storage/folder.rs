@@ -4,7 +4,7 @@ use crate::storage::replace;
 use ottla_system::crash_point;
 use ottla_system::locks::RwLock;
 use ottla_types::Offset;
-use ottla_types::rules::{Rule, holds};
+use ottla_types::rules::{Rule, is_switched_on};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -62,7 +62,7 @@ impl Folder {
     /// Runs `act` while the folder keeps its name. Code that changes files without the log's writer lock needs this, because
     /// the old path may lead to the folder of a new topic after a deletion.
     pub(crate) fn without_rename<T>(&self, act: impl FnOnce() -> T) -> T {
-        let _in_use = holds(Rule::KeepFolderName).then(|| self.name_in_use.read());
+        let _in_use = is_switched_on(Rule::KeepFolderName).then(|| self.name_in_use.read());
         act()
     }
 

@@ -184,7 +184,7 @@ impl<'a> Scan<'a> {
             .intact_batch(start, &header)?
             .and_then(|bytes| bytes.get(HEADER_SIZE..));
         let body = body.filter(|_| header.codec() == Some(Codec::None));
-        Ok(body.is_some_and(|body| Batch { header, body }.look_through(|_| true).is_ok()))
+        Ok(body.is_some_and(|body| Batch { header, body }.scan_records(|_| true).is_ok()))
     }
 
     /// Searches for the next intact batch after damage. Returns `false` if there is none.

@@ -22,7 +22,7 @@ use ottla_system::blocking::Thread;
 use ottla_system::crash_point;
 use ottla_system::locks::atomic::{AtomicU64, Ordering};
 use ottla_system::locks::{Mutex, MutexGuard, RwLock};
-use ottla_types::rules::{Rule, holds};
+use ottla_types::rules::{Rule, is_switched_on};
 use ottla_types::{NO_TIMESTAMP, Offset, Timestamp};
 use std::fs::File;
 use std::io;
@@ -111,7 +111,7 @@ impl Source for Segment {
     }
 
     fn was_cut_below(&self, end: u64, cuts: u32) -> bool {
-        self.cuts.any_below(end, cuts) && holds(Rule::RefuseCutRanges)
+        self.cuts.any_below(end, cuts) && is_switched_on(Rule::RefuseCutRanges)
     }
 }
 

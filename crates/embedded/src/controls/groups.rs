@@ -118,8 +118,8 @@ pub async fn wait(nodes: &Nodes, id: &str, query: GroupQuery) -> Answer {
             && max_lag.is_none_or(|max| !group.topics.is_empty() && group.lag().is_some_and(|lag| lag <= max))
     };
     // The lag costs requests for each partition, so it is left out while it does not matter.
-    let attempt = || async { Ok(look(nodes, id, topic, max_lag.is_some()).await.filter(is_met)) };
-    let with_lag = || look(nodes, id, topic, true);
+    let attempt = || async { Ok(inspect(nodes, id, topic, max_lag.is_some()).await.filter(is_met)) };
+    let with_lag = || inspect(nodes, id, topic, true);
     match retry(query.wait_ms.map_or(Duration::ZERO, WaitMs::millis), attempt).await? {
         Some(mut group) => {
             if max_lag.is_none() {
@@ -173,11 +173,11 @@ pub async fn evict_members(nodes: &Nodes, request: EvictMembers) -> Answer {
     let Some((coordinator, group)) = find(nodes, id).await else {
         return Err(Refusal::new(404, no_group(nodes, id).await));
     };
-    let is_meant = |member: &&Member| {
+    let is_selected = |member: &&Member| {
         member_id.is_none_or(|id| id == member.id) && client_id.is_none_or(|id| id == member.client_id)
     };
     let mut evicted = Vec::new();
-    for member in group.members.iter().filter(is_meant) {
+    for member in group.members.iter().filter(is_selected) {
         let (group, member_id) = (id.into(), member.id.clone());
         if nodes
             .run(coordinator, |node| async move { node.evict(group, member_id).await })
@@ -199,7 +199,7 @@ async fn find(nodes: &Nodes, id: &str) -> Option<(NodeId, Group)> {
 }
 
 /// `only` replaces the group's own topics.
-async fn look(nodes: &Nodes, id: &str, only: Option<&str>, with_lag: bool) -> Option<Group> {
+async fn inspect(nodes: &Nodes, id: &str, only: Option<&str>, with_lag: bool) -> Option<Group> {
     let ((_, mut group), (_, image)) = (find(nodes, id).await?, nodes.image().await.ok()?);
     if let Some(topic) = only {
         group.topics = [topic.into()].into();

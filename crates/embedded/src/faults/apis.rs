@@ -118,8 +118,8 @@ macro_rules! whole {
         impl Faultable for $request {
             const FIELDS: &'static [Field] = &[$(field!($field)),*];
 
-            fn remove(&mut self, is_meant: Filter<'_>) {
-                is_meant(Target { $($field: self.$from.clone().into(),)* ..Target::default() });
+            fn remove(&mut self, is_selected: Filter<'_>) {
+                is_selected(Target { $($field: self.$from.clone().into(),)* ..Target::default() });
             }
 
             fn fail(&self, response: &mut Self::Answer, _: &Target, error: ErrorCode, _: i16) {
@@ -173,8 +173,8 @@ macro_rules! by_name {
         impl Faultable for $request {
             const FIELDS: &'static [Field] = &[field!($field)];
 
-            fn remove(&mut self, is_meant: Filter<'_>) {
-                self.$list.retain(|item| !is_meant(Target { $field: Some(item$(.$name)?.clone()), ..Target::default() }));
+            fn remove(&mut self, is_selected: Filter<'_>) {
+                self.$list.retain(|item| !is_selected(Target { $field: Some(item$(.$name)?.clone()), ..Target::default() }));
             }
 
             fn fail(&self, response: &mut Self::Answer, target: &Target, error: ErrorCode, _: i16) {
@@ -209,11 +209,11 @@ macro_rules! by_partition {
         impl Faultable for $request {
             const FIELDS: &'static [Field] = &[Field::Topic, Field::Partition, $(field!($field)),*];
 
-            fn remove(&mut self, is_meant: Filter<'_>) {
+            fn remove(&mut self, is_selected: Filter<'_>) {
                 let whole = Target { $($field: self.$from.clone().into(),)* ..Target::default() };
                 self.$topics.retain_mut(|topic| {
                     let of_topic = Target { topic: Some(topic.$name.clone()), $(topic_id: topic.$id,)? ..whole.clone() };
-                    topic.$partitions.retain(|item| !is_meant(of_topic.at((*item)$(.$index)?)));
+                    topic.$partitions.retain(|item| !is_selected(of_topic.at((*item)$(.$index)?)));
                     !topic.$partitions.is_empty()
                 });
             }
@@ -272,8 +272,8 @@ macro_rules! by_resource {
         impl Faultable for $request {
             const FIELDS: &'static [Field] = &[Field::Topic, Field::Group];
 
-            fn remove(&mut self, is_meant: Filter<'_>) {
-                self.resources.retain(|item| !is_meant(resource(item.resource_type, &item.resource_name)));
+            fn remove(&mut self, is_selected: Filter<'_>) {
+                self.resources.retain(|item| !is_selected(resource(item.resource_type, &item.resource_name)));
             }
 
             fn fail(&self, response: &mut Self::Answer, target: &Target, error: ErrorCode, _: i16) {
@@ -308,11 +308,11 @@ fn resource(kind: i8, name: &CompactString) -> Target {
 impl Faultable for DeleteTopicsRequest {
     const FIELDS: &'static [Field] = &[Field::Topic];
 
-    fn remove(&mut self, is_meant: Filter<'_>) {
+    fn remove(&mut self, is_selected: Filter<'_>) {
         self.topic_names
-            .retain(|name| !is_meant(Target::of_topic(name, Uuid::ZERO)));
+            .retain(|name| !is_selected(Target::of_topic(name, Uuid::ZERO)));
         self.topics
-            .retain(|topic| !is_meant(Target::of_topic(&name(&topic.name), topic.topic_id)));
+            .retain(|topic| !is_selected(Target::of_topic(&name(&topic.name), topic.topic_id)));
     }
 
     fn fail(&self, response: &mut Self::Answer, target: &Target, error: ErrorCode, _: i16) {

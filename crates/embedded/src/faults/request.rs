@@ -53,8 +53,8 @@ pub trait Faultable: Request + Clone {
     const FIELDS: &'static [Field] = &[];
     const TAKES_ERRORS: bool = true;
 
-    /// Calls `is_meant` for each target, and removes those that are meant if they can be removed.
-    fn remove(&mut self, is_meant: Filter<'_>);
+    /// Calls `is_selected` for each target, and removes those that are meant if they can be removed.
+    fn remove(&mut self, is_selected: Filter<'_>);
 
     /// Puts an error on one target in the response, in place of what that says about it.
     fn fail(&self, response: &mut Self::Answer, target: &Target, error: ErrorCode, version: i16);

@@ -284,7 +284,7 @@ pub async fn format(members: &[Member]) -> Result<(), Error> {
         let (config, cluster_id) = (member.config().clone(), cluster_id.clone());
         formatting.spawn_blocking(move || {
             let formatted: Result<_, FormatError> = World::with(|world| {
-                let plan = Plan::of_its_own(&config, world)?;
+                let plan = Plan::for_empty_dirs(&config, world)?;
                 format_folders(&Plan { cluster_id, ..plan }, world, &mut |_| ())
             });
             formatted.map_err(|error| Error::of_node(config.node_id)(NodeError::from(error)))

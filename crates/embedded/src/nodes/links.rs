@@ -67,12 +67,12 @@ impl Links {
         let socket = system::bind((Ipv4Addr::LOCALHOST, 0).into(), options)?;
         let port = socket.local_addr()?.port();
         let place = Arc::new(watch::Sender::new(NodeAddress::Nowhere));
-        let way = Route {
+        let route = Route {
             to: node,
             place: place.subscribe(),
             isolated: self.isolated.subscribe(),
         };
-        system::spawn(serve(socket, way));
+        system::spawn(serve(socket, route));
         Ok(Proxy { port, place })
     }
 
@@ -92,11 +92,11 @@ impl Links {
 }
 
 /// Accepts the connections to one proxy, and forwards each in a task of its own.
-async fn serve(socket: TcpListener, way: Route) {
+async fn serve(socket: TcpListener, route: Route) {
     loop {
         match socket.accept().await {
             // Ignore the result of `carry`: either side may close the connection at any time.
-            Ok((near, _)) => drop(system::spawn(carry(near, way.clone()))),
+            Ok((near, _)) => drop(system::spawn(carry(near, route.clone()))),
             Err(_) => sleep(AFTER_A_FAILURE).await,
         }
     }
@@ -133,17 +133,17 @@ impl Route {
 }
 
 /// Forwards one connection in both directions, until either side closes it. `near` is the caller's side.
-async fn carry(mut near: TcpStream, mut way: Route) -> io::Result<()> {
+async fn carry(mut near: TcpStream, mut route: Route) -> io::Result<()> {
     let greeting = read_greeting(&mut near).await?;
     let from = node_of(&greeting);
-    way.open(from).await?;
-    let mut far = way.connect().await?;
+    route.open(from).await?;
+    let mut far = route.connect().await?;
     // The bytes that were read to identify the caller belong to its first request.
     far.write_all(&greeting).await?;
     let ((near_in, near_out), (far_in, far_out)) = (split(near), split(far));
     tokio::select! {
-        ended = pump(near_in, far_out, way.clone(), from) => ended,
-        ended = pump(far_in, near_out, way, from) => ended,
+        ended = pump(near_in, far_out, route.clone(), from) => ended,
+        ended = pump(far_in, near_out, route, from) => ended,
     }
 }
 
@@ -151,14 +151,14 @@ async fn carry(mut near: TcpStream, mut way: Route) -> io::Result<()> {
 async fn pump(
     mut from: impl AsyncRead + Unpin,
     mut to: impl AsyncWrite + Unpin,
-    mut way: Route,
+    mut route: Route,
     caller: Option<NodeId>,
 ) -> io::Result<()> {
     let mut piece = vec![0; PIECE];
     loop {
         let read = from.read(&mut piece).await?;
         // The end of a connection is held back like data, as with an unplugged cable.
-        way.open(caller).await?;
+        route.open(caller).await?;
         match piece.get(..read) {
             Some([]) | None => return Ok(()),
             Some(piece) => to.write_all(piece).await?,

@@ -142,7 +142,7 @@ impl Nodes {
     async fn start_all(&self, topics: &[String]) -> Result<Vec<String>, Error> {
         let mut starting = Tasks::new();
         for (place, member) in self.members.iter().enumerate() {
-            let listening = member.start(self.how_to_start(topics))?;
+            let listening = member.start(self.start_options(topics))?;
             // All nodes are awaited at the same time, because no broker serves before the controllers do.
             starting.spawn(async move { (place, listening.await) });
         }
@@ -164,7 +164,7 @@ impl Nodes {
         Ok(lines)
     }
 
-    fn how_to_start<'a>(&'a self, topics: &'a [String]) -> Start<'a> {
+    fn start_options<'a>(&'a self, topics: &'a [String]) -> Start<'a> {
         Start {
             topics,
             brokers: self.brokers().len(),
@@ -199,7 +199,7 @@ impl Nodes {
                 NodeAction::Heal => links()?.heal(id),
                 NodeAction::Restart => {
                     stop(std::slice::from_ref(member), STOP_TIMEOUT).await;
-                    drop(member.start(self.how_to_start(&[]))?);
+                    drop(member.start(self.start_options(&[]))?);
                 }
             }
             Ok(())

@@ -23,7 +23,7 @@ pub struct Process {
     /// File that receives the node's warnings and errors.
     log: PathBuf,
     /// Length of the log file before this process started. Only what follows can explain a failed start.
-    said_before: usize,
+    log_length_at_start: usize,
     _waiting: Tasks<()>,
 }
 
@@ -40,7 +40,7 @@ impl Process {
         command.args(topics.iter().map(|topic| format!("--topic={topic}")));
         let path = Path::new(config.metadata_log_dir()).with_extension("log");
         let log = File::options().create(true).append(true).open(&path)?;
-        let said_before = usize::try_from(log.metadata()?.len()).unwrap_or(usize::MAX);
+        let log_length_at_start = usize::try_from(log.metadata()?.len()).unwrap_or(usize::MAX);
         command
             .arg(format!("--brokers-for-topics={brokers}"))
             // This pipe closes when the parent process dies, even by `kill -9`. The node then stops, too.
@@ -63,7 +63,7 @@ impl Process {
             pid,
             listening,
             log: path,
-            said_before,
+            log_length_at_start,
             _waiting: waiting,
         })
     }
@@ -78,9 +78,9 @@ impl Process {
             .ok()
             .and_then(|it| it.clone());
         listening.ok_or_else(|| {
-            let said = std::fs::read(&self.log).unwrap_or_default();
-            let said = String::from_utf8_lossy(said.get(self.said_before..).unwrap_or_default());
-            let reason = said.lines().last().unwrap_or("it ended without a word");
+            let output = std::fs::read(&self.log).unwrap_or_default();
+            let output = String::from_utf8_lossy(output.get(self.log_length_at_start..).unwrap_or_default());
+            let reason = output.lines().last().unwrap_or("it ended without a word");
             NodeError::Failed(reason.trim_start_matches("ottla: ").to_owned()).into()
         })
     }

@@ -73,7 +73,7 @@ impl Connection<'_> {
         let options = &self.server.options;
         let (stream, user) = match (options.tls)() {
             Security::None => (Stream::Plain(socket), None),
-            Security::Tls(secured) | Security::AtHome(secured) => {
+            Security::Tls(secured) | Security::TlsWithoutNameCheck(secured) => {
                 let (stream, shown) = secured.accept(socket).await?;
                 (stream, shown.is_some().then(|| secured.principal(shown)).transpose()?)
             }

@@ -173,7 +173,10 @@ async fn server_and_client_follow_kafkas_tls_settings() {
         let error = put(&refusing, "/").unwrap_err();
         assert!(error.starts_with("the certificate of the other side"), "{error}");
     }
-    assert!(put(&trusting.nameless(), "/").is_err(), "no client certificate");
+    assert!(
+        put(&trusting.without_certificate(), "/").is_err(),
+        "no client certificate"
+    );
     assert!(put(&Security::None, "/").is_err());
 }
 

@@ -28,15 +28,15 @@ impl Administration {
     /// Takes addresses, TLS settings and login from the keys of `rpk`. `file` is the text of this node's configuration
     /// file, which has the certificate of the admin API on this machine.
     pub fn new(keys: &Keys, file: &str) -> Result<Administration, ToolExit> {
-        let way = ready(redpanda::to_administration(keys, file))?;
+        let connection = ready(redpanda::to_administration(keys, file))?;
         let login = keys.get("user").filter(|user| !user.is_empty()).map(|user| {
             let password = keys.get("pass").map_or("", String::as_str);
             let login = BASE64_STANDARD.encode(format!("{user}:{password}"));
             format!("Basic {login}")
         });
         Ok(Administration {
-            security: client_security(&way.properties).map_err(ToolExit::failed)?,
-            hosts: way.servers,
+            security: client_security(&connection.properties).map_err(ToolExit::failed)?,
+            hosts: connection.servers,
             login,
         })
     }
@@ -73,14 +73,14 @@ impl Administration {
 
 /// Returns the body if the status is 200. Otherwise returns an error with the `message` in the body.
 fn body_of(response: &HttpResponse) -> Result<Json, String> {
-    let told = Json::parse(&response.text);
+    let parsed = Json::parse(&response.text);
     if response.status == 200 {
         // Some responses have no body if all is well.
-        return Ok(told.unwrap_or(Json::of([])));
+        return Ok(parsed.unwrap_or(Json::of([])));
     }
-    let reason = told
+    let reason = parsed
         .as_ref()
-        .and_then(|told| told.field("message").ok()?.as_text().ok());
+        .and_then(|parsed| parsed.field("message").ok()?.as_text().ok());
     let status = response.status;
     let reason = reason.map(|reason| format!(": {reason}")).unwrap_or_default();
     Err(format!("the administration answers with status {status}{reason}"))
@@ -92,7 +92,7 @@ mod tests {
 
     #[test]
     fn an_error_shows_the_reason_from_the_answer() {
-        for (status, body, told) in [
+        for (status, body, parsed) in [
             (200, "[]", Ok("[]")),
             (200, "", Ok("{}")),
             (401, "", Err("the administration answers with status 401")),
@@ -103,8 +103,8 @@ mod tests {
             ),
         ] {
             let text = body.to_owned();
-            let read = body_of(&HttpResponse { status, text }).map(|told| told.to_string());
-            assert_eq!(read, told.map(str::to_owned).map_err(str::to_owned));
+            let read = body_of(&HttpResponse { status, text }).map(|parsed| parsed.to_string());
+            assert_eq!(read, parsed.map(str::to_owned).map_err(str::to_owned));
         }
     }
 }

@@ -60,13 +60,13 @@ pub async fn health(flags: &Flags, keys: &Keys) -> Result<(), ToolExit> {
 
 /// Asks the admin API once. Returns the text to print, and whether the cluster is healthy.
 async fn look(administration: &Administration) -> Result<(String, bool), String> {
-    let told = administration.ask("GET", PATH, "").await;
-    let told = told.map_err(|reason| format!("unable to request cluster health: {reason}"))?;
-    let list = |name: &str| match told.find(name) {
+    let response = administration.ask("GET", PATH, "").await;
+    let response = response.map_err(|reason| format!("unable to request cluster health: {reason}"))?;
+    let list = |name: &str| match response.find(name) {
         Ok(Some(Json::List(ids))) => ids.iter().map(Json::to_string).collect(),
         _ => Vec::new(),
     };
-    match told.find("is_healthy") {
+    match response.find("is_healthy") {
         Ok(Some(Json::Bool(is_healthy))) => {
             let text = overview(*is_healthy, &list("all_nodes"), &list("nodes_down"));
             Ok((text, *is_healthy))

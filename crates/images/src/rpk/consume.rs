@@ -13,7 +13,7 @@ use ottla_client::client::Client;
 use ottla_client::client::consumer::chunk::FetchedRecord;
 use ottla_client::client::consumer::settings::ConsumerSettings;
 use ottla_client::client::consumer::{Consumer, Start};
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::{EARLIEST, LATEST, TopicPartition};
 use ottla_system as system;
 use ottla_system::Instant;
@@ -86,7 +86,7 @@ pub async fn run(flags: &Flags, keys: &Keys) -> Result<(), ToolExit> {
 
 /// Translates the flags into properties of Kafka's consumer. Reading never creates a topic.
 fn settings(flags: &Flags, keys: &Keys, span: Span) -> Result<ConsumerSettings, ToolExit> {
-    let mut way = to_brokers(keys)?;
+    let mut connection = to_brokers(keys)?;
     let from = if span.from == OffsetBound::End {
         "latest"
     } else {
@@ -97,7 +97,7 @@ fn settings(flags: &Flags, keys: &Keys, span: Span) -> Result<ConsumerSettings, 
     } else {
         "read_uncommitted"
     };
-    let mut set = |key: &str, value: &str| way.properties.insert(key.to_owned(), value.to_owned());
+    let mut set = |key: &str, value: &str| connection.properties.insert(key.to_owned(), value.to_owned());
     set("auto.offset.reset", from);
     set("isolation.level", committed);
     set("allow.auto.create.topics", "false");
@@ -110,15 +110,15 @@ fn settings(flags: &Flags, keys: &Keys, span: Span) -> Result<ConsumerSettings, 
             set(key, value);
         }
     }
-    ConsumerSettings::new(&way.servers, &way.properties).map_err(ToolExit::failed)
+    ConsumerSettings::new(&connection.servers, &connection.properties).map_err(ToolExit::failed)
 }
 
 /// Subscribes to the topics in the arguments. With `--regex`, each of them must match a whole topic name.
-fn join(consumer: &mut Consumer, flags: &Flags) -> Result<(), Failure> {
+fn join(consumer: &mut Consumer, flags: &Flags) -> Result<(), ClientError> {
     let topics: Vec<&str> = flags.arguments.iter().map(String::as_str).collect();
     match Regex::new(&format!("^(?:{})$", topics.join("|"))) {
         Ok(pattern) if flags.has("regex") => consumer.subscribe_to_pattern(pattern),
-        Err(error) if flags.has("regex") => Err(Failure::general(&error.to_string())),
+        Err(error) if flags.has("regex") => Err(ClientError::general(&error.to_string())),
         _ => consumer.subscribe(&topics),
     }
 }
@@ -139,7 +139,7 @@ async fn assign(
         let found = client.offsets(&wanted).await?.into_iter();
         found
             .map(|(partition, offset)| Ok((partition, offset?)))
-            .collect::<Result<Ends, Failure>>()
+            .collect::<Result<Ends, ClientError>>()
     };
     let failed = cannot("list offsets");
     let starts = ask(EARLIEST).await.map_err(&failed)?;
@@ -225,7 +225,7 @@ struct Printer {
 impl Printer {
     /// Polls until the command is over. The output is flushed after each poll, so that a reader of the pipe sees
     /// records at once.
-    async fn run(&mut self, consumer: &mut Consumer) -> Result<(), Failure> {
+    async fn run(&mut self, consumer: &mut Consumer) -> Result<(), ClientError> {
         consumer.time_to_prepare = FOREVER;
         while !self.is_over && !self.has_all(consumer) {
             let timeout = if self.ends.is_some() { LOOK } else { FOREVER };

@@ -4,7 +4,7 @@ use crate::rpk::flags::Flags;
 use crate::rpk::{cannot, client, table, topics};
 use crate::settings::redpanda::Keys;
 use ottla_client::client::Client;
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::{EARLIEST, LATEST, TopicPartition};
 use ottla_messages::describe_configs_response::DescribeConfigsResult;
 use ottla_messages::metadata_response::MetadataResponseTopic;
@@ -90,7 +90,7 @@ fn entries(configs: Vec<DescribeConfigsResult>) -> Vec<Vec<String>> {
 }
 
 /// Returns the rows of the section PARTITIONS, with the titles first. An offset that cannot be fetched is shown as `-`.
-async fn partitions(client: &mut Client, topic: &MetadataResponseTopic) -> Result<Vec<Vec<String>>, Failure> {
+async fn partitions(client: &mut Client, topic: &MetadataResponseTopic) -> Result<Vec<Vec<String>>, ClientError> {
     let name = topic.name.as_deref().unwrap_or_default();
     let of = |index| TopicPartition::new(name, index);
     let mut offsets = async |time: i64| {
@@ -110,7 +110,7 @@ async fn partitions(client: &mut Client, topic: &MetadataResponseTopic) -> Resul
         .partitions
         .iter()
         .map(|partition| {
-            let offset = |found: &BTreeMap<_, Result<i64, Failure>>| {
+            let offset = |found: &BTreeMap<_, Result<i64, ClientError>>| {
                 let found = found.get(&of(partition.partition_index));
                 found
                     .and_then(|found| found.as_ref().ok())

@@ -22,7 +22,7 @@ use crate::settings::redpanda::{ConnectionSettings, Keys};
 use crate::settings::{Environment, redpanda};
 use crate::{Action, environment, port};
 use ottla_client::client::Client;
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_client::client::settings::ClientSettings;
 use ottla_tools::exit::ToolExit;
 use std::error::Error;
@@ -134,14 +134,15 @@ fn keys(flags: &Flags, environment: &Environment) -> Result<Keys, String> {
 }
 
 /// Replaces the paths of certificates by the contents of the files, and adds the settings that all connections share.
-fn ready(way: Result<ConnectionSettings, String>) -> Result<ConnectionSettings, ToolExit> {
-    let mut way = way.map_err(ToolExit::failed)?;
-    redpanda::read_files(&mut way.properties, port::read).map_err(ToolExit::failed)?;
+fn ready(connection: Result<ConnectionSettings, String>) -> Result<ConnectionSettings, ToolExit> {
+    let mut connection = connection.map_err(ToolExit::failed)?;
+    redpanda::read_files(&mut connection.properties, port::read).map_err(ToolExit::failed)?;
     let timeout = ("default.api.timeout.ms", TIMEOUT_MS);
     let id = ("client.id", "rpk");
-    way.properties
+    connection
+        .properties
         .extend([timeout, id].map(|(key, value)| (key.to_owned(), value.to_owned())));
-    Ok(way)
+    Ok(connection)
 }
 
 /// Returns the addresses of the brokers and the client properties for them, with the certificates loaded.
@@ -153,13 +154,13 @@ fn to_brokers(keys: &Keys) -> Result<ConnectionSettings, ToolExit> {
 }
 
 fn client(keys: &Keys) -> Result<Client, ToolExit> {
-    let way = to_brokers(keys)?;
-    let settings = ClientSettings::new(&way.servers, &way.properties, "rpk").map_err(ToolExit::failed)?;
+    let connection = to_brokers(keys)?;
+    let settings = ClientSettings::new(&connection.servers, &connection.properties, "rpk").map_err(ToolExit::failed)?;
     Ok(Client::new(settings))
 }
 
 /// Formats a broker's error like `rpk`.
-fn told(failure: &Failure) -> String {
+fn error_text(failure: &ClientError) -> String {
     if failure.code.is_none() {
         failure.to_string()
     } else {
@@ -168,8 +169,8 @@ fn told(failure: &Failure) -> String {
 }
 
 /// Returns a function that turns a failure into the error `unable to WHAT: REASON`.
-fn cannot<'f>(what: &'f str) -> impl Fn(Failure) -> ToolExit + 'f {
-    move |failure| ToolExit::failed(format!("unable to {what}: {}", told(&failure)))
+fn cannot<'f>(what: &'f str) -> impl Fn(ClientError) -> ToolExit + 'f {
+    move |failure| ToolExit::failed(format!("unable to {what}: {}", error_text(&failure)))
 }
 
 /// Formats a table. Columns are as wide as their longest cell, and two spaces apart.

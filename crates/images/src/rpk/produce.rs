@@ -5,7 +5,7 @@ use crate::rpk::input::{Input, Parsed};
 use crate::rpk::layout::{Piece, PrintableRecord};
 use crate::rpk::{cannot, client, layout, to_brokers};
 use crate::settings::redpanda::Keys;
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_client::client::producer::settings::ProducerSettings;
 use ottla_client::client::producer::{Delivery, Outgoing, Producer};
 use ottla_system as system;
@@ -51,7 +51,7 @@ struct Shared {
     /// The records on their way, by their mark, which is their running number.
     sent: HashMap<u64, Sent>,
     /// The first failed delivery. It ends the reading of the input.
-    failure: Option<Failure>,
+    failure: Option<ClientError>,
 }
 
 /// Sends records until the input ends, cannot be read, or a delivery fails. Waits for all records that are on their way
@@ -70,9 +70,9 @@ pub async fn run(flags: &Flags, keys: &Keys) -> Result<(), ToolExit> {
         leaders.map_err(cannot("produce record"))?;
     }
     let shared = Arc::new(Mutex::new(Shared::default()));
-    let told = Arc::clone(&shared);
-    let tell = move |delivery: &Delivery<'_>| tell(delivery, &output, &told);
-    let producer = Producer::start(settings, Box::new(tell));
+    let for_callback = Arc::clone(&shared);
+    let on_delivery = move |delivery: &Delivery<'_>| print_delivery(delivery, &output, &for_callback);
+    let producer = Producer::start(settings, Box::new(on_delivery));
     let mut count = 0;
     let ended = loop {
         match input.next() {
@@ -99,7 +99,7 @@ pub async fn run(flags: &Flags, keys: &Keys) -> Result<(), ToolExit> {
 /// Translates the flags into properties of Kafka's producer. The size limits are raised to `MAX_BYTES`, so that it is the
 /// broker that decides which records are too large.
 fn settings(flags: &Flags, keys: &Keys) -> Result<ProducerSettings, ToolExit> {
-    let mut way = to_brokers(keys)?;
+    let mut connection = to_brokers(keys)?;
     let largest = MAX_BYTES.to_string();
     let memory = (4 * MAX_BYTES).to_string();
     for (key, value) in [
@@ -109,13 +109,13 @@ fn settings(flags: &Flags, keys: &Keys) -> Result<ProducerSettings, ToolExit> {
         ("buffer.memory", &memory),
         ("max.block.ms", "10000"),
     ] {
-        way.properties.insert(key.to_owned(), value.to_owned());
+        connection.properties.insert(key.to_owned(), value.to_owned());
     }
-    ProducerSettings::without_transactions(&way.servers, &way.properties).map_err(ToolExit::failed)
+    ProducerSettings::without_transactions(&connection.servers, &connection.properties).map_err(ToolExit::failed)
 }
 
 /// Prints the output format for each record of an acknowledged batch, or remembers why the batch failed.
-fn tell(delivery: &Delivery<'_>, output: &[Piece], shared: &Mutex<Shared>) {
+fn print_delivery(delivery: &Delivery<'_>, output: &[Piece], shared: &Mutex<Shared>) {
     let mut shared = shared.lock();
     let mut text = Vec::new();
     for (mark, place) in delivery.marks.iter().zip(0..) {
@@ -173,7 +173,7 @@ impl<'f> Template<'f> {
     }
 
     /// Completes a record from the input with these defaults, and hands it to the producer. `mark` is its running
-    /// number, by which `tell` finds it again.
+    /// number, by which `print_delivery` finds it again.
     async fn send(
         &self,
         parsed: Parsed,

@@ -51,7 +51,7 @@ pub fn start(options: &[String]) -> Result<Action, Box<dyn Error>> {
             .iter()
             .map(|port| SocketAddr::new(admin.address.ip(), *port).to_string()),
     );
-    port::open_beside(&addresses, Some(&cluster))?;
+    port::open_in_child_process(&addresses, Some(&cluster))?;
     if let Ok(user) = std::env::var(FIRST_USER) {
         make_first_user(&given, &user)?;
     }

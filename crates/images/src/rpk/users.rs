@@ -60,11 +60,11 @@ pub async fn run(flags: &Flags, keys: &Keys) -> Result<(), ToolExit> {
 }
 
 async fn list(administration: &Administration) -> Result<(), ToolExit> {
-    let told = administration.ask("GET", PATH, "").await;
+    let response = administration.ask("GET", PATH, "").await;
     let failed = |reason: String| ToolExit::failed(format!("unable to list users: {reason}"));
-    let told = told.map_err(failed)?;
+    let response = response.map_err(failed)?;
     let mut rows = vec![vec!["USERNAME".to_owned()]];
-    for name in told.list().map_err(|error| failed(error.to_string()))? {
+    for name in response.list().map_err(|error| failed(error.to_string()))? {
         rows.push(vec![
             name.as_text().map_err(|error| failed(error.to_string()))?.to_owned(),
         ]);

@@ -35,8 +35,8 @@ pub fn configure(options: &[String], settings: &Settings, password: &str) -> Res
         found.map(|(_, value)| value.as_str())
     };
     let opened = listeners::for_clients(settings, last("--kafka-addr"))?;
-    let told = listeners::read(settings, "advertised_kafka_api", 9092)?;
-    let told = last("--advertise-kafka-addr").map_or(told, listeners::parse);
+    let advertised = listeners::read(settings, "advertised_kafka_api", 9092)?;
+    let advertised = last("--advertise-kafka-addr").map_or(advertised, listeners::parse);
     let data = settings.get("data_directory").text()?.unwrap_or(DATA);
     let security = Security::new(settings, &opened)?;
     // Like the other ports, it is by default as far open as the admin API.
@@ -73,19 +73,19 @@ pub fn configure(options: &[String], settings: &Settings, password: &str) -> Res
     if cfg!(feature = "schema-registry") {
         properties.extend(registry);
     }
-    if !told.is_empty() {
+    if !advertised.is_empty() {
         // Every open listener needs an advertised address, or clients could not be directed to it.
         let rest = opened
             .iter()
-            .filter(|listener| told.iter().all(|known| known.name != listener.name));
+            .filter(|listener| advertised.iter().all(|known| known.name != listener.name));
         let rest = rest.map(|listener| Listener {
             name: listener.name.clone(),
             address: listener.address.replace("0.0.0.0", "127.0.0.1"),
             method: None,
         });
         let rest: Vec<Listener> = rest.collect();
-        let told: Vec<Listener> = told.into_iter().chain(rest).collect();
-        properties.insert("advertised.listeners".to_owned(), list(&told));
+        let advertised: Vec<Listener> = advertised.into_iter().chain(rest).collect();
+        properties.insert("advertised.listeners".to_owned(), list(&advertised));
     }
     let set = options.iter().filter(|(name, _)| name == "--set");
     for (name, value) in set.filter_map(|(_, setting)| setting.split_once('=')) {

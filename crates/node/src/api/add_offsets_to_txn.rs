@@ -3,7 +3,7 @@
 //! The client needs Write on the transactional id and Read on the group.
 
 use crate::api_common::auto_topics::image_with;
-use crate::api_common::transactional_ids::as_known;
+use crate::api_common::transactional_ids::downgrade_fenced;
 use crate::services::{ControllerAccess, Coordination, Metadata};
 use crate::session::context::Context;
 use ottla_decisions::auth::resource::{Operation, Resource};
@@ -25,7 +25,7 @@ pub async fn handle(
 ) -> AddOffsetsToTxnResponse {
     let error = add(cx, metadata, controller, coordinators, request).await;
     AddOffsetsToTxnResponse {
-        error_code: as_known(error, cx.prefix.version >= FIRST_WITH_PRODUCER_FENCED).code(),
+        error_code: downgrade_fenced(error, cx.prefix.version >= FIRST_WITH_PRODUCER_FENCED).code(),
         ..AddOffsetsToTxnResponse::default()
     }
 }

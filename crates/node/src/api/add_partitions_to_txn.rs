@@ -5,7 +5,7 @@
 //!
 //! A producer needs Write on the transactional id and on each topic. A broker needs ClusterAction.
 
-use crate::api_common::transactional_ids::as_known;
+use crate::api_common::transactional_ids::downgrade_fenced;
 use crate::coordinator::transactions::{failed, refused};
 use crate::services::{Coordination, Metadata};
 use crate::session::context::Context;
@@ -82,7 +82,7 @@ pub async fn handle(
     };
     let mut results = result.topic_results;
     if cx.prefix.version < FIRST_WITH_PRODUCER_FENCED {
-        results.iter_mut().for_each(say_it_as_before);
+        results.iter_mut().for_each(downgrade_errors);
     }
     AddPartitionsToTxnResponse {
         results_by_topic_v3_and_below: results,
@@ -111,9 +111,9 @@ async fn add_all(
 }
 
 /// Replaces errors that old producers do not know.
-fn say_it_as_before(result: &mut AddPartitionsToTxnTopicResult) {
+fn downgrade_errors(result: &mut AddPartitionsToTxnTopicResult) {
     for partition in &mut result.results_by_partition {
         let error = ErrorCode::from_code(partition.partition_error_code);
-        partition.partition_error_code = as_known(error, false).code();
+        partition.partition_error_code = downgrade_fenced(error, false).code();
     }
 }

@@ -17,7 +17,7 @@ pub async fn handle(
 ) -> Result<AllocateProducerIdsResponse, Stopped> {
     let quorum = &controller.quorum;
     let broker = request.broker_id;
-    let allocate = quorum.judge(move |controller, _| controller.allocate_producer_ids(&request));
+    let allocate = quorum.submit_for_broker(move |controller, _| controller.allocate_producer_ids(&request));
     let allocated = allocate.await?;
     Ok(allocated.unwrap_or_else(|refusal| {
         quorum_requests::note_refusal("producer ids", broker, &refusal);

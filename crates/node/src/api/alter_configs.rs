@@ -5,7 +5,7 @@
 //! new key store. Changes that pass go on to the controller, which stores them. `api_common/alter_configs.rs` puts the results
 //! of both together.
 
-use crate::api_common::alter_configs::{Verdict, answer_all, judge_all, judge_broker, unknown_type};
+use crate::api_common::alter_configs::{Verdict, answer_all, check_broker_changes, route_resources, unknown_type};
 use crate::quorum::active_controller::Stopped;
 use crate::services::{ControllerAccess, ControllerRequest, Metadata};
 use crate::session::context::Context;
@@ -29,10 +29,10 @@ pub async fn handle(
         return controller.control(cx, request).await;
     }
     let validate_only = request.validate_only;
-    let (verdicts, resources) = judge_all(
+    let (verdicts, resources) = route_resources(
         &request.resources,
         |resource| (resource.resource_type, &resource.resource_name),
-        |resource| judge(cx, metadata, resource),
+        |resource| route(cx, metadata, resource),
     );
     let decided = if resources.is_empty() {
         Vec::new()
@@ -69,7 +69,7 @@ fn encode(
 }
 
 /// Decides whether one resource goes on to the controller, or is refused by this broker.
-fn judge(cx: &Context, metadata: &Metadata, resource: &AlterConfigsResource) -> Verdict {
+fn route(cx: &Context, metadata: &Metadata, resource: &AlterConfigsResource) -> Verdict {
     let changes: Vec<Change> = resource
         .configs
         .iter()
@@ -89,7 +89,7 @@ fn judge(cx: &Context, metadata: &Metadata, resource: &AlterConfigsResource) -> 
                 .filter_map(|change| Some((change.name.clone(), change.value.clone()?)));
             let values: Properties = values.collect();
             let name = &resource.resource_name;
-            judge_broker(cx, &changes, || {
+            check_broker_changes(cx, &changes, || {
                 alter::check_broker_replacement(&metadata.live(), name, &values)
             })
         }

@@ -19,7 +19,7 @@ pub async fn handle(
     let quorum = &controller.quorum;
     let broker = request.broker_id;
     let version = cx.prefix.version;
-    let alter = quorum.judge(move |controller, _| controller.alter_partition(version, &request));
+    let alter = quorum.submit_for_broker(move |controller, _| controller.alter_partition(version, &request));
     let altered = alter.await?;
     Ok(altered.unwrap_or_else(|refusal| {
         quorum_requests::note_refusal("who is in sync", broker, &refusal);

@@ -15,7 +15,7 @@ use ottla_messages::alter_share_group_offsets_response::{
     AlterShareGroupOffsetsResponseTopic as TopicResult,
 };
 use ottla_system::{Instant, spawn};
-use ottla_types::rules::{Rule, holds};
+use ottla_types::rules::{Rule, is_switched_on};
 use ottla_types::topics::SHARE_GROUP_STATE;
 use ottla_types::{ErrorCode, Offset, PartitionId, Uuid};
 use std::collections::BTreeMap;
@@ -113,7 +113,7 @@ async fn reset(coordinators: &Coordination, group: &CompactString, offsets: &mut
         .await?
         .epoch;
     // The states are flushed. If a power failure took the group's epoch, they would refuse its next reset, or take it for this one.
-    if holds(Rule::FlushShareEpoch) {
+    if is_switched_on(Rule::FlushShareEpoch) {
         coordinators.groups.flush_if_alone(&coordinators.image(), group).await?;
     }
     let began = Instant::now();

@@ -17,7 +17,7 @@ pub async fn handle(
 ) -> Result<AssignReplicasToDirsResponse, Stopped> {
     let quorum = &controller.quorum;
     let broker = request.broker_id;
-    let assign = quorum.judge(move |controller, _| controller.assign_replicas_to_dirs(&request));
+    let assign = quorum.submit_for_broker(move |controller, _| controller.assign_replicas_to_dirs(&request));
     let assigned = assign.await?;
     Ok(assigned.unwrap_or_else(|refusal| {
         quorum_requests::note_refusal("where replicas lie", broker, &refusal);

@@ -20,7 +20,8 @@ pub async fn handle(
     let quorum = &controller.quorum;
     let (broker, incarnation) = (request.broker_id, request.incarnation_id);
     let version = cx.prefix.version;
-    let register = quorum.judge(move |controller, moment| controller.register_broker(moment, version, &request, false));
+    let register = quorum
+        .submit_for_broker(move |controller, moment| controller.register_broker(moment, version, &request, false));
     let registered = register.await?;
     Ok(registered.unwrap_or_else(|refusal| {
         // After a crash, a broker asks again and again until the session of its previous process has ended.

@@ -89,7 +89,7 @@ fn refuse(version: i16, here: i8, wanted: i8) -> Option<DescribeClusterResponse>
 fn brokers(cx: &Context, metadata: &Metadata, image: &Image, with_fenced: bool) -> Vec<DescribeClusterBroker> {
     let listed = image.brokers().filter(|broker| with_fenced || !broker.fenced);
     let described = listed.filter_map(|broker| {
-        let endpoint = metadata.told(&cx.peer, broker, broker.endpoint(&cx.peer.listener)?);
+        let endpoint = metadata.advertised_endpoint(&cx.peer, broker, broker.endpoint(&cx.peer.listener)?);
         Some(DescribeClusterBroker {
             broker_id: broker.id,
             host: endpoint.host.clone(),

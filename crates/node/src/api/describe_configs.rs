@@ -140,9 +140,9 @@ fn refused_whole(resource: &DescribeConfigsResource) -> DescribeConfigsResult {
     }
 }
 
-type Failure = (ErrorCode, Option<CompactString>);
+type ResourceError = (ErrorCode, Option<CompactString>);
 
-fn failure(error: ConfigError) -> Failure {
+fn failure(error: ConfigError) -> ResourceError {
     (error.code(), Some(error.message().into()))
 }
 
@@ -152,7 +152,7 @@ fn entries(
     metadata: &Metadata,
     image: &Image,
     resource: &DescribeConfigsResource,
-) -> Result<Vec<Entry>, Failure> {
+) -> Result<Vec<Entry>, ResourceError> {
     let name = resource.resource_name.as_str();
     let mut entries = match ResourceKind::from_code(resource.resource_type) {
         Some(ResourceKind::Topic) => topic(metadata, image, name)?,
@@ -179,12 +179,12 @@ fn entries(
     Ok(entries)
 }
 
-fn invalid(text: &str) -> Failure {
+fn invalid(text: &str) -> ResourceError {
     (ErrorCode::InvalidRequest, Some(text.into()))
 }
 
 /// All configs of a topic, including those that it inherits from this broker's configuration.
-fn topic(metadata: &Metadata, image: &Image, name: &str) -> Result<Vec<Entry>, Failure> {
+fn topic(metadata: &Metadata, image: &Image, name: &str) -> Result<Vec<Entry>, ResourceError> {
     check_topic_name(name).map_err(|reason| (ErrorCode::InvalidTopicException, Some(reason.to_string().into())))?;
     if image.topic(name).is_none() {
         return Err((ErrorCode::UnknownTopicOrPartition, Some(CompactString::default())));
@@ -193,7 +193,7 @@ fn topic(metadata: &Metadata, image: &Image, name: &str) -> Result<Vec<Entry>, F
 }
 
 /// The configs of this broker or, for an empty name, the dynamic defaults of all brokers.
-fn broker(metadata: &Metadata, name: &str) -> Result<Vec<Entry>, Failure> {
+fn broker(metadata: &Metadata, name: &str) -> Result<Vec<Entry>, ResourceError> {
     let live = metadata.live();
     match name.parse::<i32>() {
         _ if name.is_empty() => Ok(describe::all_brokers(&live)),

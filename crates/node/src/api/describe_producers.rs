@@ -81,7 +81,7 @@ fn describe(
 }
 
 /// An error code, with a message only if the error concerns the whole topic.
-type Failure = (ErrorCode, Option<CompactString>);
+type PartitionError = (ErrorCode, Option<CompactString>);
 
 /// The producers of one partition. The client needs Read on the topic.
 fn find(
@@ -90,7 +90,7 @@ fn find(
     image: &Image,
     topic: &str,
     index: i32,
-) -> Result<Vec<ProducerState>, Failure> {
+) -> Result<Vec<ProducerState>, PartitionError> {
     if let Err(reason) = check_topic_name(topic) {
         return Err((ErrorCode::InvalidTopicException, Some(reason.to_string().into())));
     }

@@ -6,7 +6,7 @@
 //! The response is sent once the decision is committed in `__transaction_state`. The markers are written to the
 //! partitions afterwards (`coordinator/markers.rs`).
 
-use crate::api_common::transactional_ids::{as_known, producer_after};
+use crate::api_common::transactional_ids::{downgrade_fenced, producer_after};
 use crate::services::{Coordination, Metadata};
 use crate::session::context::Context;
 use ottla_decisions::auth::resource::{Operation, Resource};
@@ -33,7 +33,7 @@ pub async fn handle(
             ..EndTxnResponse::default()
         },
         Err(error) => EndTxnResponse {
-            error_code: as_known(error, cx.prefix.version >= FIRST_WITH_PRODUCER_FENCED).code(),
+            error_code: downgrade_fenced(error, cx.prefix.version >= FIRST_WITH_PRODUCER_FENCED).code(),
             producer_id: NO_PRODUCER_ID,
             producer_epoch: NO_EPOCH,
             ..EndTxnResponse::default()

@@ -313,7 +313,7 @@ impl<'a> Client<'a> {
 impl ClusterView for Client<'_> {
     fn refresh(&mut self) -> Option<Permissions> {
         self.image = self.metadata.image();
-        if let Some(cx) = self.cx.by_new_lists(&self.metadata.published) {
+        if let Some(cx) = self.cx.with_current_acls(&self.metadata.published) {
             self.is_node = self.follower.is_some() && cx.allows(Operation::ClusterAction, Resource::Cluster);
             self.may_read.clear();
             self.cx = Cow::Owned(cx);

@@ -5,7 +5,7 @@
 //! Each change sets or deletes a value, or appends to or subtracts from a list. Log levels are not stored, so they last
 //! only until the node stops.
 
-use crate::api_common::alter_configs::{Verdict, answer_all, judge_all, judge_broker, unknown_type};
+use crate::api_common::alter_configs::{Verdict, answer_all, check_broker_changes, route_resources, unknown_type};
 use crate::quorum::active_controller::Stopped;
 use crate::services::{ControllerAccess, ControllerRequest, Metadata, Process};
 use crate::session::context::Context;
@@ -32,10 +32,10 @@ pub async fn handle(
         return at_controller(cx, process, metadata, controller, request).await;
     }
     let validate_only = request.validate_only;
-    let (verdicts, resources) = judge_all(
+    let (verdicts, resources) = route_resources(
         &request.resources,
         |resource| (resource.resource_type, &resource.resource_name),
-        |resource| judge(cx, process, metadata, validate_only, resource),
+        |resource| route(cx, process, metadata, validate_only, resource),
     );
     let decided = if resources.is_empty() {
         Vec::new()
@@ -74,7 +74,7 @@ async fn at_controller(
     let (loggers, resources): (Vec<_>, Vec<_>) = request.resources.into_iter().partition(is_loggers);
     let verdicts = loggers
         .iter()
-        .map(|resource| judge(cx, process, metadata, validate_only, resource));
+        .map(|resource| route(cx, process, metadata, validate_only, resource));
     let verdicts: Vec<Verdict> = verdicts.collect();
     let decided = IncrementalAlterConfigsRequest {
         resources,
@@ -101,7 +101,7 @@ fn encode(
 }
 
 /// Decides whether one resource goes on to the controller. Log levels are changed right here, unless `validate_only`.
-fn judge(
+fn route(
     cx: &Context,
     process: &Process,
     metadata: &Metadata,
@@ -141,7 +141,7 @@ fn judge(
         }
         Some(ResourceKind::Broker) => {
             let stored = metadata.stored_configs(ResourceKind::Broker, name);
-            judge_broker(cx, &changes, || {
+            check_broker_changes(cx, &changes, || {
                 alter::check_broker(&metadata.live(), name, &stored, &changes)
             })
         }

@@ -4,7 +4,7 @@
 //! Without a transactional id, any broker can answer, and the producer gets a new id with epoch 0. With one, the
 //! request must go to the transaction coordinator.
 
-use crate::api_common::transactional_ids::{as_known, producer_after};
+use crate::api_common::transactional_ids::{downgrade_fenced, producer_after};
 use crate::services::{Coordination, Metadata};
 use crate::session::context::Context;
 use ottla_decisions::auth::resource::{Operation, Resource, ResourceType};
@@ -69,7 +69,7 @@ async fn assign(
         })
     };
     let begun = producer_after(metadata, coordinators, &id, begin).await;
-    begun.map_err(|error| as_known(error, cx.prefix.version >= FIRST_WITH_PRODUCER_FENCED))
+    begun.map_err(|error| downgrade_fenced(error, cx.prefix.version >= FIRST_WITH_PRODUCER_FENCED))
 }
 
 /// Checks authorization. An idempotent producer without transactions must be allowed to write to at least one topic.

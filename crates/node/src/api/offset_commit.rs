@@ -58,8 +58,8 @@ pub async fn handle(
     if !request.topics.is_empty() {
         let request = Arc::new(request);
         let command = Command::Commit(cx.client(), request.clone());
-        let judged = coordinators.of_group(&request.group_id, command, only!(Commit)).await;
-        let response = answer_to_commit(&metadata.config(), &request, judged.flatten());
+        let outcome = coordinators.of_group(&request.group_id, command, only!(Commit)).await;
+        let response = answer_to_commit(&metadata.config(), &request, outcome.flatten());
         // If nothing was refused before, the coordinator's response is complete. Otherwise both are merged into one row
         // per topic.
         if answered.is_empty() {

@@ -222,7 +222,7 @@ async fn validate_aside(
             partition.validate_within(max, &records, now)
         });
         match validating.await {
-            Ok(Some(judged)) => return judged,
+            Ok(Some(outcome)) => return outcome,
             Ok(None) => {}
             Err(_) => break,
         }
@@ -310,7 +310,7 @@ struct ToFlush {
 }
 
 /// Finds a topic by its id or, before v13, by its name.
-fn meant<'a>(image: &'a Image, topic: &TopicProduceData) -> Option<&'a Arc<Topic>> {
+fn find_topic<'a>(image: &'a Image, topic: &TopicProduceData) -> Option<&'a Arc<Topic>> {
     match topic.topic_id {
         Uuid::ZERO => image.topic(&topic.name),
         id => image.topic_by_id(id),
@@ -353,7 +353,7 @@ struct Appender<'a> {
 impl Appender<'_> {
     /// Appends the batches for one topic. `place` is the index of the topic in the request.
     fn append_topic(&mut self, place: usize, topic: &TopicProduceData) -> TopicProduceResponse {
-        let found = meant(self.image, topic);
+        let found = find_topic(self.image, topic);
         let name = found.map_or(&topic.name, |found| &found.name).clone();
         let parts = topic.partition_data.len();
         let is_allowed = || self.cx.allows_parts(Operation::Write, Resource::Topic(&name), parts);
@@ -549,22 +549,26 @@ impl Refusal {
     /// For a batch that the partition or its log has refused.
     fn new(rejection: Rejection, log_start: i64) -> Refusal {
         let message = rejection.client_message().map(CompactString::from);
-        let told = rejection.records.into_iter().map(|record| BatchIndexAndErrorMessage {
+        let errors = rejection.records.into_iter().map(|record| BatchIndexAndErrorMessage {
             batch_index: record.index,
             batch_index_error_message: Some(record.message.into()),
         });
         Refusal {
             code: rejection.code,
             message,
-            records: told.collect(),
-            log_start: if tells_log_start(rejection.code) { log_start } else { -1 },
+            records: errors.collect(),
+            log_start: if reports_log_start(rejection.code) {
+                log_start
+            } else {
+                -1
+            },
         }
     }
 }
 
 /// Whether the response includes the log start offset. Kafka reports it with errors of the records, not with errors of
 /// the partition.
-fn tells_log_start(code: ErrorCode) -> bool {
+fn reports_log_start(code: ErrorCode) -> bool {
     !matches!(
         code,
         ErrorCode::UnknownTopicOrPartition

@@ -67,10 +67,10 @@ pub async fn handle(
     }
     if !request.topics.is_empty() {
         let request = Arc::new(request);
-        let judged = commit(cx, partitions, coordinators, &metadata.image(), &request)
+        let outcome = commit(cx, partitions, coordinators, &metadata.image(), &request)
             .await
             .map_err(|error| for_version(error, cx.prefix.version));
-        let response = answer_to_transactional_commit(&metadata.config(), &request, judged);
+        let response = answer_to_transactional_commit(&metadata.config(), &request, outcome);
         if answered.is_empty() {
             return response;
         }

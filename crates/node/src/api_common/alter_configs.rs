@@ -1,7 +1,7 @@
 //! Shared by AlterConfigs and IncrementalAlterConfigs: decides which resources this broker handles itself, and which go
 //! to the controller.
 //!
-//! A handler calls `judge_all`, sends the resources that are left to the controller, and merges both results with
+//! A handler calls `route_resources`, sends the resources that are left to the controller, and merges both results with
 //! `answer_all`.
 
 use crate::session::context::Context;
@@ -25,7 +25,11 @@ pub enum Verdict {
 }
 
 /// Checks new values for this broker. The check may read files, so it runs only for clients that may change the broker.
-pub fn judge_broker(cx: &Context, changes: &[Change], check: impl FnOnce() -> Result<(), ConfigError>) -> Verdict {
+pub fn check_broker_changes(
+    cx: &Context,
+    changes: &[Change],
+    check: impl FnOnce() -> Result<(), ConfigError>,
+) -> Verdict {
     if !cx.allows(resource::Operation::AlterConfigs, Resource::Cluster) {
         return Verdict::Denied;
     }
@@ -51,10 +55,10 @@ fn check_logins(changes: &[Change]) -> Result<(), ConfigError> {
 
 /// Decides which resources this broker handles. Returns the verdicts in the order of the resources, and the resources
 /// that are left to the controller.
-pub fn judge_all<T: Clone>(
+pub fn route_resources<T: Clone>(
     resources: &[T],
     named: impl Fn(&T) -> (i8, &CompactString),
-    judge: impl Fn(&T) -> Verdict,
+    route: impl Fn(&T) -> Verdict,
 ) -> (Vec<Verdict>, Vec<T>) {
     let mut counts: HashMap<(i8, &CompactString), usize> = HashMap::new();
     for resource in resources {
@@ -66,7 +70,7 @@ pub fn judge_all<T: Clone>(
             Some(2..) => Verdict::Settled(Err(ConfigError::BadRequest(
                 "Each resource must appear at most once.".into(),
             ))),
-            _ => judge(resource),
+            _ => route(resource),
         };
         if matches!(verdict, Verdict::Forward) {
             forwarded.push(resource.clone());
@@ -95,8 +99,8 @@ pub fn answer_all<T, A>(
             }
             Verdict::Settled(Ok(())) => Some(encode(resource, ErrorCode::None, None)),
             Verdict::Settled(Err(error)) => {
-                let said = Some(error.message()).filter(|text| !text.is_empty());
-                Some(encode(resource, error.code(), said.map(CompactString::from)))
+                let message = Some(error.message()).filter(|text| !text.is_empty());
+                Some(encode(resource, error.code(), message.map(CompactString::from)))
             }
         });
     answers.collect()

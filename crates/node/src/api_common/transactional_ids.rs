@@ -25,7 +25,7 @@ pub async fn producer_after(
 }
 
 /// Replaces ProducerFenced for old clients that do not know this error.
-pub fn as_known(error: ErrorCode, knows_fenced: bool) -> ErrorCode {
+pub fn downgrade_fenced(error: ErrorCode, knows_fenced: bool) -> ErrorCode {
     match error {
         ErrorCode::ProducerFenced if !knows_fenced => ErrorCode::InvalidProducerEpoch,
         error => error,

@@ -12,7 +12,7 @@ use ottla_decisions::metadata::Image;
 use ottla_messages::add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction};
 use ottla_system::Instant;
 use ottla_types::clock::milliseconds;
-use ottla_types::rules::{Rule, holds};
+use ottla_types::rules::{Rule, is_switched_on};
 use ottla_types::{ErrorCode, PartitionId, ProducerEpoch, ProducerId};
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -137,10 +137,10 @@ async fn refused(
     for topic in answer.topic_results {
         for partition in topic.results_by_partition {
             let error = ErrorCode::from_code(partition.partition_error_code);
-            let is_heeded = holds(Rule::VerifyTransactions) || error == ErrorCode::ConcurrentTransactions;
+            let is_heeded = is_switched_on(Rule::VerifyTransactions) || error == ErrorCode::ConcurrentTransactions;
             if !error.is_none() && is_heeded {
                 let place = (topic.name.clone(), partition.partition_index);
-                refused.insert(place, as_told(error, writer.ability));
+                refused.insert(place, error_for_producer(error, writer.ability));
             }
         }
     }
@@ -148,7 +148,7 @@ async fn refused(
 }
 
 /// Replaces errors that the producer does not know or would not recover from.
-fn as_told(error: ErrorCode, ability: ProducerSupport) -> ErrorCode {
+fn error_for_producer(error: ErrorCode, ability: ProducerSupport) -> ErrorCode {
     match error {
         // A producer recovers from InvalidProducerEpoch, but gives up after ProducerFenced.
         ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch,

@@ -84,28 +84,28 @@ pub async fn run(
             _ = stop.wait_for(|stopping| *stopping) => break,
         }
         replica_manager.follow_losses(&published.image());
-        tell_all(&replica_manager, &published, &broker_epoch, &*channel, &mut stop).await;
+        report_all(&replica_manager, &published, &broker_epoch, &*channel, &mut stop).await;
     }
     // Reported even at the end. If the controller does not know a replica's log dir and that dir fails, the replica
     // would be created again in another one.
-    tell_all(&replica_manager, &published, &broker_epoch, &*channel, &mut stop).await;
+    report_all(&replica_manager, &published, &broker_epoch, &*channel, &mut stop).await;
 }
 
 /// Reports the log dirs that the start has found, before the controller lets this broker lead. Apache Kafka's
 /// controller elects leaders when it unfences a broker, by the log dirs that it knows at that moment.
-pub async fn tell_before_leading(
+pub async fn report_before_leading(
     replica_manager: &ReplicaManager,
     broker_epoch: &AtomicI64,
     channel: &dyn ControllerChannel,
 ) {
-    let placed = replica_manager.brokers.placements.untold();
+    let placed = replica_manager.brokers.placements.unreported();
     if placed.is_empty() || !replica_manager.brokers.can_report_log_dirs() {
         return;
     }
     let tell_each = async |placed: &[Placed]| {
         for some in placed.chunks(PLACED_AT_ONCE) {
-            tell(replica_manager, broker_epoch, channel, some).await;
-            replica_manager.brokers.placements.told(some);
+            report_dirs(replica_manager, broker_epoch, channel, some).await;
+            replica_manager.brokers.placements.mark_reported(some);
         }
     };
     // Replicas that lack records come first, without a time limit, because they could be elected otherwise.
@@ -118,7 +118,7 @@ pub async fn tell_before_leading(
 }
 
 /// Reports all log dirs that the controller does not know yet. If the broker is stopping, the time is limited.
-async fn tell_all(
+async fn report_all(
     replica_manager: &ReplicaManager,
     published: &Published,
     broker_epoch: &AtomicI64,
@@ -128,7 +128,7 @@ async fn tell_all(
     if !replica_manager.brokers.can_report_log_dirs() {
         return;
     }
-    let placed = replica_manager.brokers.placements.untold();
+    let placed = replica_manager.brokers.placements.unreported();
     for some in placed.chunks(PLACED_AT_ONCE) {
         let stopped = async {
             // An error means that the sender was dropped, so the broker is ending.
@@ -136,15 +136,15 @@ async fn tell_all(
             sleep(LAST_WORD).await;
         };
         let telling = async {
-            tell(replica_manager, broker_epoch, channel, some).await;
+            report_dirs(replica_manager, broker_epoch, channel, some).await;
             // Kafka's controller holds the election by the log dirs that it knew before the report, so that takes a second one.
             let may_lead = without_leader(&published.image(), some);
             if !may_lead.is_empty() {
-                tell(replica_manager, broker_epoch, channel, &may_lead).await;
+                report_dirs(replica_manager, broker_epoch, channel, &may_lead).await;
             }
         };
         tokio::select! {
-            () = telling => replica_manager.brokers.placements.told(some),
+            () = telling => replica_manager.brokers.placements.mark_reported(some),
             () = stopped => return,
         }
     }
@@ -160,7 +160,7 @@ fn without_leader(image: &Image, placed: &[Placed]) -> Vec<Placed> {
 }
 
 /// Retries until a controller has accepted the report. Otherwise the replicas would have no log dir in the metadata.
-pub async fn tell(
+pub async fn report_dirs(
     replica_manager: &ReplicaManager,
     broker_epoch: &AtomicI64,
     channel: &dyn ControllerChannel,
@@ -193,10 +193,10 @@ fn request(replica_manager: &ReplicaManager, broker_epoch: i64, placed: &[Placed
         topics.entry(replica.topic_id).or_default().push(partition);
     }
     let topics = |topics: BTreeMap<Uuid, Vec<PartitionData>>| {
-        let told = topics
+        let reported = topics
             .into_iter()
             .map(|(topic_id, partitions)| TopicData { topic_id, partitions });
-        told.collect()
+        reported.collect()
     };
     let directories = directories
         .into_iter()

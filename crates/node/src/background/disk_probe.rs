@@ -8,7 +8,7 @@ use ottla_config::BrokerConfig;
 use ottla_disk::log::Dir;
 use ottla_system::spawn_blocking;
 use ottla_types::clock::milliseconds;
-use ottla_types::rules::{Rule, holds};
+use ottla_types::rules::{Rule, is_switched_on};
 use std::sync::Arc;
 use tokio::sync::watch;
 use tokio::time::sleep;
@@ -28,7 +28,7 @@ pub async fn run(
             _ = stop.wait_for(|stopping| *stopping) => return,
         }
         if dir.is_online() {
-            let writes = holds(Rule::ProbeIdleDisks);
+            let writes = is_switched_on(Rule::ProbeIdleDisks);
             let (dirs, dir) = (replica_manager.dirs.clone(), dir.clone());
             let probe = move || {
                 dirs.check_identity(&dir);

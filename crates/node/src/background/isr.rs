@@ -64,8 +64,8 @@ pub async fn run(
 /// While this broker is busy with older metadata, such as deletions on a slow disk, tells its leaders of the followers
 /// that have left their ISR since. Otherwise `acks=all` would wait for these. Runs until it is dropped.
 pub async fn shrink_early(replica_manager: Arc<ReplicaManager>, log: Arc<dyn MetadataLog>, published: Arc<Published>) {
-    let mut news = log.news();
-    while news.changed().await.is_ok() {
+    let mut commits = log.commit_watch();
+    while commits.changed().await.is_ok() {
         let offset = log.image().offset;
         while timeout(MAX_METADATA_DELAY, published.wait_for(offset)).await.is_err() {
             let image = log.image();
@@ -83,7 +83,7 @@ pub async fn shrink_early(replica_manager: Arc<ReplicaManager>, log: Arc<dyn Met
 fn check_followers(replica_manager: &ReplicaManager) {
     for (topic_id, index) in replica_manager.brokers.take_to_check() {
         if let Ok(partition) = replica_manager.replicas.find_existing(topic_id, index) {
-            partition.look_after_followers();
+            partition.check_lagging_followers();
         }
     }
 }

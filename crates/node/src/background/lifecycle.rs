@@ -76,7 +76,7 @@ struct HeartbeatState {
 }
 
 /// State of the task that sends heartbeats.
-struct Beating {
+struct HeartbeatTask {
     registration: BrokerRegistrationRequest,
     broker_epoch: Arc<AtomicI64>,
     interval: Duration,
@@ -117,7 +117,7 @@ impl Lifecycle {
         });
         let (told, state) = watch::channel(BrokerState::Starting);
         let (offline_told, offline_known) = watch::channel(0);
-        let beating = Beating {
+        let beating = HeartbeatTask {
             registration,
             broker_epoch: broker_epoch.clone(),
             interval: timing.heartbeat_interval,
@@ -201,11 +201,11 @@ impl Lifecycle {
         if tokio::time::timeout(timeout, released).await.is_err() {
             warn!("The controller did not let this broker go in time; it stops all the same.");
         }
-        self.fall_silent().await;
+        self.stop_heartbeats().await;
     }
 
     /// Stops the heartbeats without a controlled shutdown. The controller fences the broker when its session ends.
-    pub async fn fall_silent(self) {
+    pub async fn stop_heartbeats(self) {
         self.beating.abort();
         // The error only says that the task was aborted. No heartbeat is sent any more.
         let _ = self.beating.await;
@@ -265,7 +265,7 @@ async fn register(channel: &dyn ControllerChannel, request: &BrokerRegistrationR
     }
 }
 
-impl Beating {
+impl HeartbeatTask {
     /// Sends heartbeats until the controller allows the shutdown or the `Lifecycle` is dropped.
     async fn run(mut self) {
         // Waits until the metadata includes this registration. Before that, the controller would not unfence the broker

@@ -14,7 +14,7 @@ use ottla_system as system;
 use ottla_system::locks::Mutex;
 use ottla_system::{Instant, Tasks, spawn_blocking};
 use ottla_types::clock::{SharedClock, milliseconds};
-use ottla_types::rules::{Rule, holds};
+use ottla_types::rules::{Rule, is_switched_on};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -99,7 +99,7 @@ impl<C: Fn() -> Arc<BrokerConfig> + Send + Sync + 'static> Cleaners<C> {
         sleep(pause).await;
         let (dirs, now) = (self.replica_manager.dirs.clone(), self.clock.now());
         let cleanable = spawn_blocking(move || dirs.cleanable(now)).await.unwrap_or_default();
-        if holds(Rule::PauseCompaction) {
+        if is_switched_on(Rule::PauseCompaction) {
             metadata.catch_up_with(self.clock.uptime()).await;
         }
         cleanable

@@ -17,7 +17,7 @@ use ottla_records::batch::{Batch, batches};
 use ottla_system::blocking::may_take_long;
 use ottla_system::spawn_blocking;
 use ottla_types::clock::{Uptime, milliseconds};
-use ottla_types::rules::{Rule, holds};
+use ottla_types::rules::{Rule, is_switched_on};
 use ottla_types::{ErrorCode, NodeId, Offset, PartitionId, Timestamp, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -45,7 +45,7 @@ struct Retry {
     due: Uptime,
     failures: u32,
     /// Whether the last one was allowed to give records up.
-    had_consent: bool,
+    was_loss_accepted: bool,
 }
 
 /// The other brokers during one round over the damaged logs.
@@ -84,7 +84,7 @@ pub async fn run(
 ) {
     let (brokers, mut retries) = (&replica_manager.brokers, BTreeMap::new());
     let repair = async {
-        while holds(Rule::RepairDamage) {
+        while is_switched_on(Rule::RepairDamage) {
             repair_due(&replica_manager, &published, config(), &mut retries).await;
             let due = retries.values().map(|retry| retry.due).min();
             tokio::select! {
@@ -127,13 +127,13 @@ async fn repair_due(
             since: now,
             due: now,
             failures: 0,
-            had_consent: false,
+            was_loss_accepted: false,
         });
         if let Some(partition) = &partition
             && !partition.is_suspended()
         {
             let has_consent = !partition.repair.accepted_loss.lock().is_empty();
-            if std::mem::replace(&mut retry.had_consent, has_consent) == has_consent && retry.due > now {
+            if std::mem::replace(&mut retry.was_loss_accepted, has_consent) == has_consent && retry.due > now {
                 continue;
             }
             let mut attempt = Attempt::new(partition, published.image(), &mut peers, brokers.date());
@@ -200,7 +200,7 @@ impl<'a> Attempt<'a> {
         let mut others = Vec::from_iter(known.replicas.iter().copied().filter(|id| *id != own));
         others.sort_by_key(|id| (*id != known.leader, !known.isr.contains(id)));
         if self.log.is_damaged() {
-            let is_compacted = self.log.copy_must_reach().is_some() && holds(Rule::CopyFromOneReplica);
+            let is_compacted = self.log.copy_must_reach().is_some() && is_switched_on(Rule::CopyFromOneReplica);
             // If the loss is accepted, pieces of different replicas are still better than a gap.
             if is_compacted && !others.is_empty() && self.accepted_loss.is_empty() {
                 self.copy_from_any(&others).await?;

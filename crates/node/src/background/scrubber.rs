@@ -9,7 +9,7 @@ use crate::replication::replica_manager::ReplicaManager;
 use ottla_config::BrokerConfig;
 use ottla_system::{Instant, spawn_blocking};
 use ottla_types::clock::milliseconds;
-use ottla_types::rules::{Rule, holds};
+use ottla_types::rules::{Rule, is_switched_on};
 use ottla_types::{Offset, PartitionId, Uuid};
 use std::ops::Range;
 use std::sync::Arc;
@@ -38,7 +38,7 @@ pub async fn run(
     config: Arc<BrokerConfig>,
     mut stop: watch::Receiver<bool>,
 ) {
-    if config.verified_bytes_per_second == 0 || !holds(Rule::VerifyAfterStart) {
+    if config.verified_bytes_per_second == 0 || !is_switched_on(Rule::VerifyAfterStart) {
         return;
     }
     let interval = match config.verify_interval_ms {

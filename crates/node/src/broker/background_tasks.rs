@@ -62,7 +62,7 @@ pub fn start(
     }
     background.spawn(memory::run(stop.clone()));
     let mut reporting = Tasks::new();
-    let cordoned = tell_cordoned(services.clone(), lifecycle.clone(), stop.clone());
+    let cordoned = report_cordoned(services.clone(), lifecycle.clone(), stop.clone());
     reporting.spawn(critical_task::watch(
         "what the controller is told of log dirs",
         cordoned,
@@ -224,7 +224,7 @@ pub fn hanging(services: &Services) -> Hanging {
 }
 
 /// Reports the cordoned log dirs to the controller, now and after each change of the configuration.
-async fn tell_cordoned(services: Arc<Services>, lifecycle: Arc<Lifecycle>, mut stop: watch::Receiver<bool>) {
+async fn report_cordoned(services: Arc<Services>, lifecycle: Arc<Lifecycle>, mut stop: watch::Receiver<bool>) {
     let mut live = services.metadata.live.subscribe();
     loop {
         lifecycle.directories_cordoned(services.partitions.replica_manager.dirs.cordoned_ids());

@@ -39,7 +39,10 @@ impl Changed {
     /// metadata.
     pub fn host(&self) {
         let (image, now) = (self.services.metadata.image(), self.services.process.clock.now());
-        self.services.partitions.replica_manager.drop_what_left(&image, now);
+        self.services
+            .partitions
+            .replica_manager
+            .delete_removed_partitions(&image, now);
         self.hosts.store(true, Ordering::Release);
     }
 

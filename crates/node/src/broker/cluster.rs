@@ -18,7 +18,7 @@ use ottla_decisions::raft::replica::LogEnd;
 use ottla_disk::log::VoterMark;
 use ottla_types::clock::SharedClock;
 use ottla_types::protocol::features::Features;
-use ottla_types::rules::{Rule, holds};
+use ottla_types::rules::{Rule, is_switched_on};
 use ottla_types::{NodeId, Timestamp};
 use tracing::warn;
 
@@ -120,7 +120,7 @@ fn set_aside(
 
 /// Tells the replica how far its log was committed before this start.
 fn recall_committed(mark: &VoterMark, opened: &mut Opened, config: &BrokerConfig) -> Result<(), String> {
-    let Some((epoch, offset)) = mark.committed().filter(|_| holds(Rule::RememberCommitted)) else {
+    let Some((epoch, offset)) = mark.committed().filter(|_| is_switched_on(Rule::RememberCommitted)) else {
         return Ok(());
     };
     opened.outline.committed_earlier = LogEnd { offset, epoch };

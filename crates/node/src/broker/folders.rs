@@ -28,7 +28,7 @@ pub struct Folders {
 }
 
 /// Whether this node has been in a cluster before.
-pub fn know_a_cluster(config: &BrokerConfig) -> bool {
+pub fn has_joined_cluster(config: &BrokerConfig) -> bool {
     let metadata = absolute(config.metadata_log_dir());
     metadata.join(format!("{METADATA_TOPIC}-0")).exists()
 }

@@ -196,10 +196,10 @@ impl Listeners {
         self.open.insert(name, open);
     }
 
-    /// Closes the listeners for which `meant` returns true, with all their connections.
-    async fn close(&mut self, meant: impl Fn(&str, &Open) -> bool) {
+    /// Closes the listeners for which `is_selected` returns true, with all their connections.
+    async fn close(&mut self, is_selected: impl Fn(&str, &Open) -> bool) {
         let all = std::mem::take(&mut self.open).into_iter();
-        let (closed, left): (BTreeMap<_, _>, _) = all.partition(|(name, open)| meant(name, open));
+        let (closed, left): (BTreeMap<_, _>, _) = all.partition(|(name, open)| is_selected(name, open));
         self.open = left;
         for open in closed.values() {
             open.stop.send_replace(true);

@@ -14,7 +14,7 @@ use ottla_decisions::metadata::Image;
 use ottla_system as system;
 use ottla_system::{JoinHandle, critical_task};
 use ottla_types::Offset;
-use ottla_types::rules::{Rule, holds};
+use ottla_types::rules::{Rule, is_switched_on};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{oneshot, watch};
@@ -125,7 +125,7 @@ async fn prepare(
     }
     remote_storage::check_unneeded(&services.metadata.config(), &image).map_err(NodeError::RemoteStorage)?;
     open_logs(&services, &image).await?;
-    if !holds(Rule::RegisterFirst) {
+    if !is_switched_on(Rule::RegisterFirst) {
         return Ok(());
     }
     let registered = registration

@@ -32,7 +32,7 @@ pub struct HttpSocket {
 
 /// The running HTTP listener.
 pub struct HttpListener {
-    watched: Arc<MonitoredNode>,
+    node: Arc<MonitoredNode>,
     stop: watch::Sender<bool>,
     serving: JoinHandle<()>,
 }
@@ -143,14 +143,14 @@ impl HttpListener {
             is_open: Arc::clone(&is_open),
         };
         let page = Page::new(own_listeners(sockets), http.writes, Box::new(host));
-        let watched = Arc::new(MonitoredNode::new(services.clone(), connections, page, is_open));
-        let serving = system::spawn(monitoring::serve(http.socket, watched.clone(), stopping));
-        HttpListener { watched, stop, serving }
+        let node = Arc::new(MonitoredNode::new(services.clone(), connections, page, is_open));
+        let serving = system::spawn(monitoring::serve(http.socket, node.clone(), stopping));
+        HttpListener { node, stop, serving }
     }
 
     /// Sets whether clients are served now, for `/health`.
-    pub fn is_open(&self, is_open: bool) {
-        self.watched.is_open.store(is_open, Ordering::Relaxed);
+    pub fn set_open(&self, is_open: bool) {
+        self.node.is_open.store(is_open, Ordering::Relaxed);
     }
 
     /// Stops accepting connections. Requests that are being answered are not waited for.

@@ -43,7 +43,7 @@ pub fn registration(
         listeners.push(registration::Listener {
             name: endpoint.listener.as_str().into(),
             host: advertised_host(&endpoint).into(),
-            port: told_port(&endpoint, sockets),
+            port: advertised_port(&endpoint, sockets),
             security_protocol: endpoint.protocol as i16,
         });
     }
@@ -82,7 +82,7 @@ pub fn failed_since(registered: &[Uuid], services: &Services) -> Vec<Uuid> {
 }
 
 /// The port to advertise. If it is 0, the system has chosen a port, which is taken from the open socket.
-fn told_port(endpoint: &Endpoint, sockets: &[Bound]) -> u16 {
+fn advertised_port(endpoint: &Endpoint, sockets: &[Bound]) -> u16 {
     let given = u16::try_from(endpoint.port).ok().filter(|port| *port != 0);
     let opened = || {
         let bound = sockets
@@ -102,13 +102,13 @@ fn advertised_host(endpoint: &Endpoint) -> String {
 /// The advertised endpoints of this controller.
 pub fn controller_endpoints(config: &BrokerConfig, sockets: &[Bound]) -> Vec<metadata::Endpoint> {
     let listeners = config.advertised_controller_listeners();
-    let told = listeners.iter().map(|endpoint| metadata::Endpoint {
+    let advertised = listeners.iter().map(|endpoint| metadata::Endpoint {
         listener: endpoint.listener.as_str().into(),
         host: advertised_host(endpoint).into(),
-        port: told_port(endpoint, sockets),
+        port: advertised_port(endpoint, sockets),
         security_protocol: endpoint.protocol as i16,
     });
-    told.collect()
+    advertised.collect()
 }
 
 /// Registers this controller with the active one (KIP-919), and waits until the metadata has the registration.

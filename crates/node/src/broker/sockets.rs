@@ -65,11 +65,11 @@ pub fn open(endpoint: &Endpoint, controller: bool, config: &BrokerConfig) -> Res
 /// Socket options from the configuration. Buffer sizes of 102400 bytes are ignored: Kafka's example configuration
 /// contains them, and they are too small for fast clients on distant machines.
 pub fn options(config: &BrokerConfig) -> SocketOptions {
-    let meant = |size: i32| u32::try_from(size).ok().filter(|size| *size != 102_400);
+    let positive = |size: i32| u32::try_from(size).ok().filter(|size| *size != 102_400);
     SocketOptions {
         backlog: (config.socket_listen_backlog_size().max(0) as u32).max(MIN_BACKLOG),
-        send_buffer: meant(config.socket_send_buffer_bytes()),
-        receive_buffer: meant(config.socket_receive_buffer_bytes()),
+        send_buffer: positive(config.socket_send_buffer_bytes()),
+        receive_buffer: positive(config.socket_receive_buffer_bytes()),
     }
 }
 

@@ -145,7 +145,7 @@ impl StallMonitor {
                     directory: directory::LOST,
                 });
                 for some in Vec::from_iter(lost).chunks(dir_assignments::PLACED_AT_ONCE) {
-                    dir_assignments::tell(manager, &self.broker_epoch, channel, some).await;
+                    dir_assignments::report_dirs(manager, &self.broker_epoch, channel, some).await;
                 }
             }
             sleep(STALL_INTERVAL).await;

@@ -73,7 +73,7 @@ impl GroupCoordinators {
             let deleted = changes.topics_deleted.iter();
             let topics: DeletedTopics = deleted.map(|topic| (topic.name.clone(), topic.id)).collect();
             let tell = move || Command::TopicsDeleted(topics.clone());
-            self.topic.coordinators.tell_all(tell);
+            self.topic.coordinators.submit_to_all(tell);
         }
     }
 

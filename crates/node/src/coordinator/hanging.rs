@@ -18,7 +18,7 @@ use ottla_decisions::transaction::{ExpectedOutcome, OpenTransaction, Producer};
 use ottla_disk::log::ActiveProducer;
 use ottla_system::blocking::may_take_long;
 use ottla_types::clock::SharedClock;
-use ottla_types::rules::{Rule, holds};
+use ottla_types::rules::{Rule, is_switched_on};
 use ottla_types::{ErrorCode, Offset, PartitionId, ProducerEpoch, ProducerId, Uuid};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -47,7 +47,7 @@ pub struct Hanging {
 
 /// Result of a check of one open transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Look {
+enum CheckOutcome {
     /// The transaction has ended, the check has ended it, or its outcome cannot be found out.
     Over,
     /// Its coordinator or another broker will end it.
@@ -145,10 +145,11 @@ impl Hanging {
     async fn end_all(&self, mut open: Vec<Open>, held: &[Arc<Partition>], is_overdue: &AtomicBool) {
         let mut pause = FIRST_PAUSE;
         loop {
-            let waiting = self.look_at_all(&mut open).await;
+            let waiting = self.check_all(&mut open).await;
             if waiting.is_empty() || is_overdue.load(Ordering::Relaxed) {
-                let stays =
-                    |held: &Partition| waiting.contains(&(held.topic_id, held.index)) && holds(Rule::HoldUntilChecked);
+                let stays = |held: &Partition| {
+                    waiting.contains(&(held.topic_id, held.index)) && is_switched_on(Rule::HoldUntilChecked)
+                };
                 held.iter()
                     .filter(|held| !stays(held))
                     .for_each(|held| held.hold_transactions(false));
@@ -167,12 +168,12 @@ impl Hanging {
     }
 
     /// Checks each transaction once. Those that need no further check leave `open`.
-    async fn look_at_all(&self, open: &mut Vec<Open>) -> Waiting {
+    async fn check_all(&self, open: &mut Vec<Open>) -> Waiting {
         let mut waiting = Waiting::new();
         for transaction in std::mem::take(open) {
-            let look = self.look_at(&transaction).await;
-            waiting.extend((look == Look::TooEarly).then_some((transaction.topic_id, transaction.index)));
-            open.extend((look != Look::Over).then_some(transaction));
+            let look = self.check_one(&transaction).await;
+            waiting.extend((look == CheckOutcome::TooEarly).then_some((transaction.topic_id, transaction.index)));
+            open.extend((look != CheckOutcome::Over).then_some(transaction));
         }
         waiting
     }
@@ -188,9 +189,9 @@ impl Hanging {
     }
 
     /// Checks one transaction, and ends it if its coordinator knows the outcome.
-    async fn look_at(&self, open: &Open) -> Look {
+    async fn check_one(&self, open: &Open) -> CheckOutcome {
         let Some((partition, producer)) = self.unchanged(open) else {
-            return Look::Over;
+            return CheckOutcome::Over;
         };
         let image = self.published.image();
         let known = image.partition(open.topic_id, open.index);
@@ -201,11 +202,15 @@ impl Hanging {
             let has_followed = !log.is_end_unproven() && !log.needs_replay();
             let may_lead = |known: &metadata::Partition| open.may_lack_marker && !(known.has_leader() && has_followed);
             let leads_soon = known.is_some_and(|known| known.leader == node || may_lead(known));
-            return if leads_soon { Look::TooEarly } else { Look::Pending };
+            return if leads_soon {
+                CheckOutcome::TooEarly
+            } else {
+                CheckOutcome::Pending
+            };
         }
         if partition.log_for_clients().is_err() {
             // Another replica may have the marker, and records of the producer's next transaction after it.
-            return Look::TooEarly;
+            return CheckOutcome::TooEarly;
         }
         let unended = OpenTransaction {
             producer: Producer {
@@ -219,12 +224,14 @@ impl Hanging {
         let has_lost = |coordinator: &Arc<Partition>| coordinator.log().has_lost_records();
         let can_hang = open.may_lack_marker || self.unreplicated_coordinators().iter().any(has_lost);
         match expected_outcome {
-            Err(ErrorCode::CoordinatorLoadInProgress) => Look::TooEarly,
-            _ if !can_hang => Look::Over,
+            Err(ErrorCode::CoordinatorLoadInProgress) => CheckOutcome::TooEarly,
+            _ if !can_hang => CheckOutcome::Over,
             Ok(ExpectedOutcome::Ended { commit, epoch }) => self.end(open, commit, epoch),
             // It has ended while its coordinator was asked.
-            Ok(ExpectedOutcome::Unknown | ExpectedOutcome::Unclear) if self.unchanged(open).is_none() => Look::Over,
-            Ok(ExpectedOutcome::Unknown | ExpectedOutcome::Unclear) if !holds(Rule::ProveOutcomes) => {
+            Ok(ExpectedOutcome::Unknown | ExpectedOutcome::Unclear) if self.unchanged(open).is_none() => {
+                CheckOutcome::Over
+            }
+            Ok(ExpectedOutcome::Unknown | ExpectedOutcome::Unclear) if !is_switched_on(Rule::ProveOutcomes) => {
                 self.end(open, false, producer.epoch)
             }
             Ok(ExpectedOutcome::Unknown | ExpectedOutcome::Unclear) => {
@@ -232,17 +239,17 @@ impl Hanging {
                     "{}-{}: the end of the transaction that producer {} began at offset {} may be lost, and its outcome is not known. If it stays open, see `ottla transactions find-hanging`",
                     partition.topic, partition.index, open.producer_id, open.first_offset
                 );
-                Look::Over
+                CheckOutcome::Over
             }
-            Ok(ExpectedOutcome::Pending) | Err(_) => Look::Pending,
+            Ok(ExpectedOutcome::Pending) | Err(_) => CheckOutcome::Pending,
         }
     }
 
     /// Writes the marker that was lost. In `__consumer_offsets` it goes through the group coordinator, which has to
     /// commit or drop the pending offsets.
-    fn end(&self, open: &Open, commit: bool, producer_epoch: ProducerEpoch) -> Look {
+    fn end(&self, open: &Open, commit: bool, producer_epoch: ProducerEpoch) -> CheckOutcome {
         let Some((partition, producer)) = self.unchanged(open) else {
-            return Look::Over;
+            return CheckOutcome::Over;
         };
         let ending = MarkerRequest {
             producer_id: producer.producer_id,
@@ -261,10 +268,10 @@ impl Hanging {
         };
         match ended {
             Ok(_) => {}
-            Err(ErrorCode::CoordinatorLoadInProgress | ErrorCode::NotEnoughReplicas) => return Look::TooEarly,
+            Err(ErrorCode::CoordinatorLoadInProgress | ErrorCode::NotEnoughReplicas) => return CheckOutcome::TooEarly,
             // The group coordinator begins a moment after the leadership.
-            Err(ErrorCode::NotCoordinator) if partition.role().leads => return Look::TooEarly,
-            Err(_) => return Look::Pending,
+            Err(ErrorCode::NotCoordinator) if partition.role().leads => return CheckOutcome::TooEarly,
+            Err(_) => return CheckOutcome::Pending,
         }
         // After another power failure, the coordinator may have moved on too far to tell the outcome again. If the flush fails, the
         // log goes offline.
@@ -278,7 +285,7 @@ impl Hanging {
             open.first_offset,
             if commit { "committed" } else { "aborted" }
         );
-        Look::Over
+        CheckOutcome::Over
     }
 }
 

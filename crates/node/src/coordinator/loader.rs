@@ -245,7 +245,7 @@ mod tests {
 
     /// Opens the files of an only replica again, which was flushed up to `end`.
     fn reopen(log: &Log, clean: bool, end: Offset) -> Log {
-        let how = LogOpenOptions {
+        let options = LogOpenOptions {
             stop: if clean { Stop::Clean(None) } else { Stop::PowerFailure },
             recovery_point: end,
             log_start: 0,
@@ -256,7 +256,7 @@ mod tests {
             ..LogOpenOptions::default()
         };
         let place = LogLocation::alone(log.path().to_path_buf(), "t", 0, Uuid::ONE);
-        Log::open(place, log.settings(), &how).unwrap().0
+        Log::open(place, log.settings(), &options).unwrap().0
     }
 
     fn spec(base_offset: Offset, producer_id: ProducerId) -> BatchSpec {

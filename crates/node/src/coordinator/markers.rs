@@ -71,15 +71,15 @@ impl Markers {
     /// The event loop. It alone owns the state, and starts a task for everything that has to wait.
     async fn deliver(self) {
         let this = Arc::new(self);
-        let (told, mut due) = mpsc::channel(QUEUE);
+        let (written, mut due) = mpsc::channel(QUEUE);
         let (mut messengers, mut tasks) = (Tasks::new(), Tasks::new());
         let mut delivery = Delivery::default();
         // The connections that no request is using at the moment.
         let mut brokers: HashMap<NodeId, RemoteBroker> = HashMap::new();
         let (mut silent, mut next_try) = (HashSet::new(), Instant::now());
         loop {
-            for (partition, told) in delivery.take_told() {
-                tasks.spawn(this.clone().tell(partition, told.into()));
+            for (partition, written) in delivery.take_results() {
+                tasks.spawn(this.clone().report_written(partition, written.into()));
             }
             while let Some((broker, deliveries)) = delivery.take_next() {
                 let connection = brokers.remove(&broker);
@@ -101,8 +101,8 @@ impl Markers {
                         delivery.answered(broker, deliveries, answer.ok());
                         brokers.extend(connection.map(|connection| (broker, connection)));
                     }
-                    Ok(Done::MarkersWritten(partition, told, Err(ErrorCode::CoordinatorNotAvailable))) => {
-                        tasks.spawn(this.clone().tell_again(partition, told));
+                    Ok(Done::MarkersWritten(partition, written, Err(ErrorCode::CoordinatorNotAvailable))) => {
+                        tasks.spawn(this.clone().report_written_later(partition, written));
                     }
                     // Another broker coordinates this partition now, and sends the markers itself.
                     Ok(Done::MarkersWritten(..)) => {}
@@ -114,7 +114,7 @@ impl Markers {
                     delivery.try_again(&this.published.newest());
                 }
                 Some(count) = this.more_than(partitions) => for partition in partitions..count {
-                    messengers.spawn(this.clone().carry(partition, told.clone()));
+                    messengers.spawn(this.clone().carry(partition, written.clone()));
                 },
             }
         }
@@ -223,18 +223,18 @@ impl Markers {
     }
 
     /// Tells a coordinator which of its markers are written.
-    async fn tell(self: Arc<Self>, partition: PartitionId, told: Arc<[MarkersWritten]>) -> Done {
+    async fn report_written(self: Arc<Self>, partition: PartitionId, written: Arc<[MarkersWritten]>) -> Done {
         let answer = self
             .transactions
-            .ask(partition, Command::MarkersWritten(told.clone()))
+            .ask(partition, Command::MarkersWritten(written.clone()))
             .await;
-        Done::MarkersWritten(partition, told, answer.map(drop))
+        Done::MarkersWritten(partition, written, answer.map(drop))
     }
 
-    /// Like `tell`, after a pause. For a coordinator that could not write, because its partition had too few in-sync
+    /// Like `report_written`, after a pause. For a coordinator that could not write, because its partition had too few in-sync
     /// replicas.
-    async fn tell_again(self: Arc<Self>, partition: PartitionId, told: Arc<[MarkersWritten]>) -> Done {
+    async fn report_written_later(self: Arc<Self>, partition: PartitionId, written: Arc<[MarkersWritten]>) -> Done {
         sleep(AGAIN).await;
-        self.tell(partition, told).await
+        self.report_written(partition, written).await
     }
 }

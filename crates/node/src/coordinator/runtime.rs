@@ -7,7 +7,7 @@
 //! The lock of a coordinator is held briefly: expired timers are handled in short steps, and expensive work runs as a
 //! background task.
 //!
-//! A command takes this way: `run` locks the coordinator, `judge` lets it decide, `write` adds the records to the open
+//! A command takes this way: `run` locks the coordinator, `execute` lets it decide, `write` adds the records to the open
 //! batch and applies them, `close` appends the batch, and `watch_commits` sends the replies.
 
 use crate::coordinator::loader;
@@ -120,14 +120,14 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
         let can_commit = shard.partition.has_enough_in_sync();
         // Refused before the decision: if its records could not be appended, the coordinator would have to be loaded
         // again.
-        if !can_commit && shard.lock().machine()?.means_to_write(&command) {
+        if !can_commit && shard.lock().machine()?.needs_write(&command) {
             return Err(ErrorCode::CoordinatorNotAvailable);
         }
         let (answer, begins) = {
             let mut state = shard.lock();
             let (ticket, answer) = state.admit()?;
             let decide = |machine: &mut M, world: &M::World| machine.decide(world, ticket, command);
-            let begins = self.judge(&shard, &mut state, decide)?;
+            let begins = self.execute(&shard, &mut state, decide)?;
             if !can_commit {
                 // The wait would be in vain. Other brokers send one request at a time, so it would delay other partitions, too.
                 state.refuse_uncommitted(ErrorCode::CoordinatorNotAvailable);
@@ -172,7 +172,7 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
     }
 
     /// Like `run_all`, without waiting for the replies. A coordinator that waits for its followers does not delay the others.
-    pub(crate) fn tell_all(self: &Arc<Self>, mut command: impl FnMut() -> M::Command) {
+    pub(crate) fn submit_to_all(self: &Arc<Self>, mut command: impl FnMut() -> M::Command) {
         for partition in self.partitions() {
             let (this, command) = (self.clone(), command());
             self.runtime.spawn(async move { this.run(partition, command).await });
@@ -222,7 +222,7 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
     }
 
     /// Replaces a coordinator whose state cannot be trusted any more.
-    fn begin_anew(self: &Arc<Self>, shard: &Arc<Shard<M>>, successor: Shard<M>) {
+    fn start_over(self: &Arc<Self>, shard: &Arc<Shard<M>>, successor: Shard<M>) {
         let (this, shard, successor) = (self.clone(), shard.clone(), Arc::new(successor));
         // This needs a task of its own, because the caller holds the coordinator's lock.
         self.runtime.spawn(async move {
@@ -345,7 +345,7 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
         if let Some(end) = shard.partition.uncommitted_end() {
             self.answer_once_committed(shard, &mut state, end, Vec::new());
         }
-        self.judge_unasked(shard, &mut state, M::loaded);
+        self.execute_in_background(shard, &mut state, M::loaded);
         true
     }
 
@@ -359,7 +359,7 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
             // Timers that are set for now run in the next millisecond at the earliest, so that a coordinator cannot
             // loop.
             let expire = |machine: &mut M, world: &M::World| machine.expire(world, timer).not_before(now + 1);
-            self.judge_unasked(shard, &mut state, expire);
+            self.execute_in_background(shard, &mut state, expire);
             if began.elapsed() > PIECE {
                 return false;
             }
@@ -371,7 +371,7 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
     ///
     /// After a panic the coordinator's state may be inconsistent. The command that caused it fails with
     /// UNKNOWN_SERVER_ERROR; other clients are told to retry.
-    pub(super) fn judge(
+    pub(super) fn execute(
         self: &Arc<Self>,
         shard: &Arc<Shard<M>>,
         state: &mut State<M>,
@@ -388,14 +388,14 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
         })
     }
 
-    /// Like `judge`, for timers and background work. No caller closes the batch, so the background task does.
-    fn judge_unasked(
+    /// Like `execute`, for timers and background work. No caller closes the batch, so the background task does.
+    fn execute_in_background(
         self: &Arc<Self>,
         shard: &Arc<Shard<M>>,
         state: &mut State<M>,
         ask: impl FnOnce(&mut M, &M::World) -> Decision<M>,
     ) {
-        if self.judge(shard, state, ask) == Ok(true) {
+        if self.execute(shard, state, ask) == Ok(true) {
             shard.batch_begun.notify_one();
         }
     }
@@ -406,7 +406,7 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
         let (topic, index) = (&shard.partition.topic, shard.partition.index);
         error!("the coordinator of {topic}-{index} has failed and begins anew: {why}");
         state.give_up();
-        self.begin_anew(shard, shard.successor());
+        self.start_over(shard, shard.successor());
     }
 
     /// Runs expensive work on a blocking thread, without the coordinator's lock. The result comes back as a command.
@@ -422,7 +422,7 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
             match done {
                 Ok(command) => {
                     let decide = |machine: &mut M, world: &M::World| machine.decide(world, Ticket::NOBODY, command);
-                    this.judge_unasked(&shard, &mut state, decide);
+                    this.execute_in_background(&shard, &mut state, decide);
                 }
                 Err(error) => {
                     if let Ok(panic) = error.try_into_panic()
@@ -521,7 +521,7 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
             {
                 warn!("the coordinator begins anew: {}", rejection.message);
                 state.give_up();
-                self.begin_anew(shard, shard.early_successor());
+                self.start_over(shard, shard.early_successor());
                 false
             }
             // The coordinator has applied records that are not in the log, so it must be loaded again.
@@ -563,7 +563,7 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
                 // The ISR has shrunk since the append, but the records are committed.
                 Ok(()) | Err(ErrorCode::NotEnoughReplicasAfterAppend) => shard.lock().is_committed(end),
                 // Its disk has stalled, and this broker may still lead afterwards.
-                Err(ErrorCode::KafkaStorageError) => return self.begin_anew(shard, shard.early_successor()),
+                Err(ErrorCode::KafkaStorageError) => return self.start_over(shard, shard.early_successor()),
                 Err(_) => return shard.lock().give_up(),
             }
         }

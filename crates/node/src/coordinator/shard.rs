@@ -367,19 +367,19 @@ impl<M: Machine> State<M> {
             .flat_map(|waiting| std::mem::take(&mut waiting.replies))
             .collect();
         for (ticket, _) in replies {
-            self.tell(ticket, Err(why));
+            self.send_reply(ticket, Err(why));
         }
     }
 
     /// Sends replies now. Everything that they depend on must be committed.
     pub fn answer(&mut self, replies: Vec<(Ticket, M::Reply)>) {
         for (ticket, reply) in replies {
-            self.tell(ticket, Ok(reply));
+            self.send_reply(ticket, Ok(reply));
         }
     }
 
     /// Sends the reply for a ticket. Only the first reply counts, and a ticket whose client is gone is ignored.
-    fn tell(&mut self, ticket: Ticket, answer: Result<M::Reply, ErrorCode>) {
+    fn send_reply(&mut self, ticket: Ticket, answer: Result<M::Reply, ErrorCode>) {
         if let Some(requester) = self.asked.remove(&ticket) {
             // The client may have disconnected.
             let _ = requester.send(answer);

@@ -13,7 +13,7 @@ use ottla_records::compress::Compression;
 use ottla_system as system;
 use ottla_system::locks::Mutex;
 use ottla_types::clock::SharedClock;
-use ottla_types::rules::{Rule, holds};
+use ottla_types::rules::{Rule, is_switched_on};
 use ottla_types::{ErrorCode, LeaderEpoch, NodeId, PartitionId, Uuid};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, Ordering};
@@ -128,7 +128,7 @@ impl<M: Machine<Record: Written>> Topic<M> {
         let newest = self.published.newest();
         let known = newest.topic(self.name).and_then(|topic| topic.partition(index));
         let is_replaced = known.map(|known| known.leader_epoch) > self.coordinators.epoch(index);
-        if is_replaced && holds(Rule::CheckNewestImage) {
+        if is_replaced && is_switched_on(Rule::CheckNewestImage) {
             return Err(ErrorCode::NotCoordinator);
         }
         Ok(())

@@ -40,7 +40,7 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
                 return Err(ErrorCode::NotCoordinator);
             }
             let (mut replies, mut written) = (Vec::new(), Ok(None));
-            self.judge(&shard, &mut state, |machine, world| {
+            self.execute(&shard, &mut state, |machine, world| {
                 let mut decision = machine.decide(world, ticket, command);
                 let records = std::mem::take(&mut decision.records);
                 written = self.append_within(&shard, within, &records);
@@ -82,14 +82,14 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
             ..BatchSpec::default()
         });
         part.put_into(&mut builder);
-        let how = AppendOptions {
+        let options = AppendOptions {
             proof: within.proof,
             ..AppendOptions::coordinator(shard.epoch())
         };
         let appended = shard
             .partition
-            .append_own(&builder.finish(self.maker.compression), &how, now);
-        appended.map_err(|rejection| told(rejection.code))
+            .append_own(&builder.finish(self.maker.compression), &options, now);
+        appended.map_err(|rejection| coordinator_error(rejection.code))
     }
 
     /// Writes a transaction marker and tells the coordinator. The caller waits until the returned position is
@@ -108,7 +108,7 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
         }
         let written = shard.partition.end_transaction(ending, shard.epoch(), self.clock.now());
         let uncommitted = written.map_err(|rejection| rejection.code)?;
-        self.judge(&shard, &mut state, |machine, _| {
+        self.execute(&shard, &mut state, |machine, _| {
             machine.transaction_ended(ending.producer_id, ending.commit);
             Decision::none()
         })?;
@@ -124,7 +124,7 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
 }
 
 /// Translates errors of a partition into those that clients expect from a coordinator.
-fn told(error: ErrorCode) -> ErrorCode {
+fn coordinator_error(error: ErrorCode) -> ErrorCode {
     match error {
         ErrorCode::NotEnoughReplicas => ErrorCode::CoordinatorNotAvailable,
         ErrorCode::NotLeaderOrFollower | ErrorCode::KafkaStorageError => ErrorCode::NotCoordinator,

@@ -19,7 +19,7 @@ use ottla_messages::add_partitions_to_txn_response::{
 };
 use ottla_records::compress::Compression;
 use ottla_types::clock::milliseconds;
-use ottla_types::rules::{Rule, holds};
+use ottla_types::rules::{Rule, is_switched_on};
 use ottla_types::topics::TRANSACTION_STATE;
 use ottla_types::{ErrorCode, LeaderEpoch, NodeId, PartitionId};
 use std::sync::Arc;
@@ -140,17 +140,17 @@ impl TransactionCoordinators {
         } else {
             // Markers are routed by the newest image. If a topic is already deleted there, it would get none, although a new topic
             // of that name may exist and take the records.
-            let newest = holds(Rule::CheckNewestImage).then(|| self.published.newest());
+            let newest = is_switched_on(Rule::CheckNewestImage).then(|| self.published.newest());
             match objections(newest.as_deref().unwrap_or(image), &topics, |_| false) {
                 Some(errors) => Ok(errors),
-                None => self.judge(image, transaction, version).await,
+                None => self.add_or_verify(image, transaction, version).await,
             }
         };
         result(id, topics, errors)
     }
 
     /// Has the coordinator add or verify the partitions. Returns an error code for each, or one error for all.
-    async fn judge(
+    async fn add_or_verify(
         &self,
         image: &Image,
         transaction: AddPartitionsToTxnTransaction,

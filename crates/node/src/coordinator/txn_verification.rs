@@ -35,7 +35,7 @@ struct Question {
 }
 
 /// What the background tasks need to send requests to other brokers.
-struct Way {
+struct BrokerAccess {
     node_id: NodeId,
     published: Arc<Published>,
     config: Box<dyn Fn() -> Arc<BrokerConfig> + Send + Sync>,
@@ -43,7 +43,7 @@ struct Way {
 
 /// Verifies transactions with their coordinators on this and other brokers.
 pub struct TxnVerifier {
-    way: Arc<Way>,
+    access: Arc<BrokerAccess>,
     transactions: Arc<TransactionCoordinators>,
     runtime: RuntimeHandle,
     /// The queue of the task for each broker. The task starts with the first question for that broker.
@@ -58,13 +58,13 @@ impl TxnVerifier {
         config: impl Fn() -> Arc<BrokerConfig> + Send + Sync + 'static,
         transactions: Arc<TransactionCoordinators>,
     ) -> TxnVerifier {
-        let way = Way {
+        let access = BrokerAccess {
             node_id,
             published,
             config: Box::new(config),
         };
         TxnVerifier {
-            way: Arc::new(way),
+            access: Arc::new(access),
             transactions,
             runtime: RuntimeHandle::current(),
             brokers: DashMap::with_shard_amount(DASHMAP_SHARDS),
@@ -76,7 +76,7 @@ impl TxnVerifier {
     pub async fn ask(&self, image: &Image, transaction: AddPartitionsToTxnTransaction) -> VerificationResult {
         let coordinator = self.coordinator(image, &transaction.transactional_id);
         let coordinator = coordinator.ok_or(ErrorCode::CoordinatorNotAvailable)?;
-        if coordinator == self.way.node_id {
+        if coordinator == self.access.node_id {
             return Ok(self.transactions.add_partitions(image, transaction).await);
         }
         // Replaced invalid UTF-8 can make an id too long to be sent, and the request is shared with other producers.
@@ -109,13 +109,13 @@ impl TxnVerifier {
         let questions = self.brokers.entry(broker).or_insert_with(begin).clone();
         // The task starts after the map is unlocked, because `tests/schedules` may switch to another task here.
         if let Some(asked) = new_queue {
-            self.runtime.spawn(self.way.clone().carry(broker, asked));
+            self.runtime.spawn(self.access.clone().carry(broker, asked));
         }
         questions
     }
 }
 
-impl Way {
+impl BrokerAccess {
     /// Sends the requests for one broker. Runs until the last sender is dropped.
     async fn carry(self: Arc<Self>, broker: NodeId, mut questions: mpsc::Receiver<Question>) {
         let client_id = format!("broker-{}-txn-verification", self.node_id);
@@ -148,13 +148,13 @@ impl Way {
             if let Err(error) = &answer {
                 info!("broker {broker} could not verify transactions: {error}");
             }
-            tell(asked, answer);
+            distribute_response(asked, answer);
         }
     }
 }
 
 /// Hands each waiting request its part of the response. Those without a part get an error.
-fn tell(mut asked: HashMap<CompactString, Question>, answer: io::Result<AddPartitionsToTxnResponse>) {
+fn distribute_response(mut asked: HashMap<CompactString, Question>, answer: io::Result<AddPartitionsToTxnResponse>) {
     let error = match &answer {
         Err(_) => ErrorCode::NetworkException,
         Ok(answer) => match ErrorCode::from_code(answer.error_code) {

@@ -29,7 +29,7 @@ const AT_ONCE: Uptime = Uptime(i64::MIN);
 pub struct RequestedPartition {
     pub leader_epoch: LeaderEpoch,
     /// The state of the log when the request was built. Its end is the fetch offset.
-    pub standing: FollowerProgress,
+    pub progress: FollowerProgress,
 }
 
 /// What to do after a response for one partition.
@@ -83,31 +83,31 @@ impl Range {
 }
 
 /// One partition that is followed.
-struct One {
+struct FollowedPartition {
     leader_epoch: LeaderEpoch,
     /// State of the log; `None` until it was looked up.
-    standing: Option<FollowerProgress>,
+    progress: Option<FollowerProgress>,
     /// High watermark in the leader's last response.
     committed: Option<Offset>,
     /// When the log is looked up, if its state is unknown.
     due: Uptime,
     /// Number of failures in a row.
     failures: u32,
-    /// Number of the response that last brought records (`Followed::servings`).
+    /// Number of the response that last brought records (`Followed::responses_with_records`).
     served: u64,
 }
 
-impl One {
+impl FollowedPartition {
     fn asked(&self) -> Option<RequestedPartition> {
         let leader_epoch = self.leader_epoch;
-        self.standing
-            .map(|standing| RequestedPartition { leader_epoch, standing })
+        self.progress
+            .map(|progress| RequestedPartition { leader_epoch, progress })
     }
 
     /// Whether the log has reached the leader's last known high watermark. This is the follower's own estimate, for the
     /// throttle. It does not say that the replica is in the ISR.
     fn is_in_sync(&self) -> bool {
-        let has = self.standing.map(|standing| standing.end);
+        let has = self.progress.map(|progress| progress.end);
         self.committed.is_some() && has >= self.committed
     }
 }
@@ -121,8 +121,8 @@ pub fn pause(failures: u32, max_ms: i64) -> i64 {
 /// All partitions of one fetcher.
 #[derive(Default)]
 pub struct Followed {
-    partitions: HashMap<Key, One>,
-    /// Partitions whose log must still be looked up, with `One::due`.
+    partitions: HashMap<Key, FollowedPartition>,
+    /// Partitions whose log must still be looked up, with `FollowedPartition::due`.
     waiting: BTreeSet<(Uptime, Key)>,
     /// Partitions that may have changed since the last request.
     touched: BTreeSet<Key>,
@@ -131,7 +131,7 @@ pub struct Followed {
     /// Throttled partitions that are not fetched at the moment.
     held_back: BTreeSet<Key>,
     /// Counts the responses that brought records.
-    servings: u64,
+    responses_with_records: u64,
 }
 
 impl Followed {
@@ -140,9 +140,9 @@ impl Followed {
         if self.of(&key, leader_epoch).is_some() {
             return;
         }
-        let one = One {
+        let one = FollowedPartition {
             leader_epoch,
-            standing: None,
+            progress: None,
             committed: None,
             due: AT_ONCE,
             failures: 0,
@@ -174,7 +174,7 @@ impl Followed {
             return;
         };
         self.waiting.remove(&(one.due, *key));
-        (one.standing, one.due) = (None, due);
+        (one.progress, one.due) = (None, due);
         self.waiting.insert((due, *key));
         self.behind.insert(*key);
         self.touched.insert(*key);
@@ -226,17 +226,17 @@ impl Followed {
     }
 
     /// Changes since the last request to this leader; `None` for partitions that are not fetched any more.
-    pub fn news(&mut self) -> Vec<(Key, Option<RequestedPartition>)> {
+    pub fn changes(&mut self) -> Vec<(Key, Option<RequestedPartition>)> {
         let touched = std::mem::take(&mut self.touched).into_iter();
         let known = |key: &Key| self.partitions.get(key).filter(|_| !self.held_back.contains(key));
-        let asked = |key: &Key| known(key).and_then(One::asked);
+        let asked = |key: &Key| known(key).and_then(FollowedPartition::asked);
         touched.map(|key| (key, asked(&key))).collect()
     }
 
     /// Interprets a response by the current state, which may have changed since the request.
     pub fn read(&mut self, key: &Key, asked: &RequestedPartition, answer: PartitionData) -> NextAction {
         let current = self.partitions.get_mut(key).filter(|one| {
-            let same_place = one.standing.is_some_and(|standing| standing.end == asked.standing.end);
+            let same_place = one.progress.is_some_and(|progress| progress.end == asked.progress.end);
             one.leader_epoch == asked.leader_epoch && same_place
         });
         let is_current = current.is_some();
@@ -269,7 +269,7 @@ impl Followed {
                 has_all_tombstones: theirs.is_some_and(|log| log.has_all_tombstones),
                 has_last_batch: theirs.is_some_and(|log| log.has_last_batch),
             }),
-            ErrorCode::OffsetOutOfRange if asked.standing.is_to_be_cut || asked.standing.report.is_some() => {
+            ErrorCode::OffsetOutOfRange if asked.progress.is_to_be_cut || asked.progress.report.is_some() => {
                 NextAction::CopyAgain
             }
             ErrorCode::OffsetOutOfRange => NextAction::OutOfRange,
@@ -281,9 +281,9 @@ impl Followed {
     }
 
     /// Stores the state of a log that was looked up.
-    pub fn found(&mut self, key: &Key, leader_epoch: LeaderEpoch, standing: FollowerProgress) {
+    pub fn found(&mut self, key: &Key, leader_epoch: LeaderEpoch, progress: FollowerProgress) {
         if let Some(one) = self.of(key, leader_epoch) {
-            one.standing = Some(standing);
+            one.progress = Some(progress);
             let due = one.due;
             self.waiting.remove(&(due, *key));
             self.touched.insert(*key);
@@ -291,15 +291,15 @@ impl Followed {
     }
 
     /// Stores the state of a log after a response was processed.
-    pub fn done(&mut self, key: &Key, leader_epoch: LeaderEpoch, standing: FollowerProgress) {
-        let servings = self.servings + 1;
+    pub fn done(&mut self, key: &Key, leader_epoch: LeaderEpoch, progress: FollowerProgress) {
+        let responses_with_records = self.responses_with_records + 1;
         let Some(one) = self.of(key, leader_epoch) else { return };
         one.failures = 0;
-        let before = one.standing.replace(standing);
+        let before = one.progress.replace(progress);
         let (due, is_in_sync) = (one.due, one.is_in_sync());
-        if before.is_some_and(|before| before.end < standing.end) {
-            one.served = servings;
-            self.servings = servings;
+        if before.is_some_and(|before| before.end < progress.end) {
+            one.served = responses_with_records;
+            self.responses_with_records = responses_with_records;
         }
         if is_in_sync {
             self.behind.remove(key);
@@ -323,7 +323,7 @@ impl Followed {
     }
 
     /// The partition, if it is still followed in this leader epoch. Results from an older epoch are thus ignored.
-    fn of(&mut self, key: &Key, leader_epoch: LeaderEpoch) -> Option<&mut One> {
+    fn of(&mut self, key: &Key, leader_epoch: LeaderEpoch) -> Option<&mut FollowedPartition> {
         self.partitions
             .get_mut(key)
             .filter(|one| one.leader_epoch == leader_epoch)
@@ -357,7 +357,7 @@ mod tests {
     fn asked(end: Offset) -> RequestedPartition {
         RequestedPartition {
             leader_epoch: EPOCH,
-            standing: at(end),
+            progress: at(end),
         }
     }
 
@@ -427,7 +427,7 @@ mod tests {
             ..asked(10)
         };
         let mut damaged = asked(10);
-        damaged.standing.is_to_be_cut = true;
+        damaged.progress.is_to_be_cut = true;
         for (case, asked, answer, expected) in [
             (
                 "nothing there, as it was asked for",
@@ -570,16 +570,16 @@ mod tests {
     #[test]
     fn only_changed_partitions_are_listed_for_the_next_fetch_request() {
         let mut followed = followed();
-        assert_eq!(followed.news().len(), 2);
-        assert_eq!(followed.news(), []);
+        assert_eq!(followed.changes().len(), 2);
+        assert_eq!(followed.changes(), []);
         followed.done(&KEY, EPOCH, at(11));
-        assert_eq!(followed.news(), [(KEY, Some(asked(11)))]);
+        assert_eq!(followed.changes(), [(KEY, Some(asked(11)))]);
         followed.failed(&KEY, EPOCH, Uptime(0), MAX_BACKOFF_MS);
-        assert_eq!(followed.news(), [(KEY, None)]);
+        assert_eq!(followed.changes(), [(KEY, None)]);
         followed.found(&KEY, EPOCH, at(11));
-        assert_eq!(followed.news(), [(KEY, Some(asked(11)))]);
+        assert_eq!(followed.changes(), [(KEY, Some(asked(11)))]);
         followed.leave(&KEY);
-        assert_eq!(followed.news(), [(KEY, None)]);
+        assert_eq!(followed.changes(), [(KEY, None)]);
     }
 
     #[test]
@@ -589,12 +589,12 @@ mod tests {
             high_watermark,
             ..PartitionData::default()
         };
-        followed.news();
+        followed.changes();
         assert!(followed.hold_back(|key| *key == KEY));
-        assert_eq!(followed.news(), [(KEY, None)]);
+        assert_eq!(followed.changes(), [(KEY, None)]);
         assert_eq!(keys(&mut followed), [OTHER]);
         followed.hold_back_none();
-        assert_eq!(followed.news(), [(KEY, Some(asked(10)))]);
+        assert_eq!(followed.changes(), [(KEY, Some(asked(10)))]);
         followed.read(&KEY, &asked(10), answer(11));
         assert!(followed.hold_back(|_| true));
         assert_eq!(keys(&mut followed), [], "nobody knows of the other one yet");

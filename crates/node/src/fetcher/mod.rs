@@ -34,7 +34,7 @@ const AFTER_BREAKING_OFF: Duration = Duration::from_secs(1);
 type Config = Box<dyn Fn() -> Arc<BrokerConfig> + Send + Sync>;
 
 /// State that all fetchers share.
-struct Surroundings {
+struct FetcherContext {
     node_id: NodeId,
     replicas: Arc<Replicas>,
     brokers: Arc<Brokers>,
@@ -46,7 +46,7 @@ struct Surroundings {
     broker_epoch: watch::Sender<Option<Arc<AtomicI64>>>,
 }
 
-impl Surroundings {
+impl FetcherContext {
     /// The metadata of the last call of `Fetchers::follow`. It may be newer than the published image.
     fn image(&self) -> Arc<Image> {
         self.image.load_full()
@@ -55,7 +55,7 @@ impl Surroundings {
 
 /// The partitions assigned to one fetcher.
 #[derive(Default)]
-struct Post {
+struct Assignment {
     followed: Mutex<Followed>,
     /// Wakes the fetcher when it has new partitions or the throttle may have changed.
     changed: Notify,
@@ -69,7 +69,7 @@ type FetcherKey = (NodeId, usize);
 /// All running fetchers, and which of them follows a partition.
 #[derive(Default)]
 struct Running {
-    posts: HashMap<FetcherKey, (Arc<Post>, JoinHandle<()>)>,
+    posts: HashMap<FetcherKey, (Arc<Assignment>, JoinHandle<()>)>,
     places: HashMap<Key, FetcherKey>,
     /// Value of `num.replica.fetchers` when the partitions were assigned.
     each: usize,
@@ -79,7 +79,7 @@ struct Running {
 
 /// The fetchers of this broker.
 pub struct Fetchers {
-    around: Arc<Surroundings>,
+    around: Arc<FetcherContext>,
     running: Mutex<Running>,
     /// Each task holds a receiver until it ends.
     alive: watch::Sender<()>,
@@ -92,7 +92,7 @@ impl Fetchers {
         clock: SharedClock,
         config: impl Fn() -> Arc<BrokerConfig> + Send + Sync + 'static,
     ) -> Fetchers {
-        let around = Surroundings {
+        let around = FetcherContext {
             node_id: replica_manager.node_id,
             replicas: replica_manager.replicas.clone(),
             brokers: replica_manager.brokers.clone(),
@@ -183,8 +183,8 @@ impl Fetchers {
     }
 
     /// Starts the task of a fetcher. It waits until this broker is registered, and begins again after a panic.
-    fn spawn(&self, place: FetcherKey) -> (Arc<Post>, JoinHandle<()>) {
-        let (around, post) = (self.around.clone(), Arc::new(Post::default()));
+    fn spawn(&self, place: FetcherKey) -> (Arc<Assignment>, JoinHandle<()>) {
+        let (around, post) = (self.around.clone(), Arc::new(Assignment::default()));
         let (given, alive) = (post.clone(), self.alive.subscribe());
         let task = system::spawn(async move {
             let _alive = alive;

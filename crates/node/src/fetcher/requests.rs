@@ -95,9 +95,9 @@ const OUT_OF_RANGE: Offset = Offset::MAX;
 
 /// The entry for one partition. The fetch offset also tells the leader how far this replica has come.
 fn partition(index: PartitionId, asked: RequestedPartition, max_bytes: i32) -> FetchPartition {
-    let RequestedPartition { leader_epoch, standing } = asked;
-    let is_unconfirmed = standing.is_to_be_cut || standing.is_start_unchecked || standing.report.is_some();
-    if is_unconfirmed || standing.awaits_replay {
+    let RequestedPartition { leader_epoch, progress } = asked;
+    let is_unconfirmed = progress.is_to_be_cut || progress.is_start_unchecked || progress.report.is_some();
+    if is_unconfirmed || progress.awaits_replay {
         // If it requested the end of its log, this replica could join the ISR, be elected, and then bring back records
         // that must be truncated, or lack those before its start. After a report, it must first learn that the
         // leader serves, because it stays electable for a handover until then.
@@ -106,8 +106,8 @@ fn partition(index: PartitionId, asked: RequestedPartition, max_bytes: i32) -> F
             current_leader_epoch: leader_epoch,
             fetch_offset: OUT_OF_RANGE,
             // The leader then tells where this epoch ends. No other replica could repair records that have diverged.
-            last_fetched_epoch: if is_unconfirmed { -1 } else { standing.last_epoch },
-            ottla_follower_log: Some(standing.report.unwrap_or(LogReport::Unconfirmed).encode()),
+            last_fetched_epoch: if is_unconfirmed { -1 } else { progress.last_epoch },
+            ottla_follower_log: Some(progress.report.unwrap_or(LogReport::Unconfirmed).encode()),
             partition_max_bytes: max_bytes,
             ..FetchPartition::default()
         };
@@ -115,11 +115,11 @@ fn partition(index: PartitionId, asked: RequestedPartition, max_bytes: i32) -> F
     FetchPartition {
         partition: index,
         current_leader_epoch: leader_epoch,
-        fetch_offset: standing.end,
-        last_fetched_epoch: standing.last_epoch,
-        log_start_offset: standing.log_start,
+        fetch_offset: progress.end,
+        last_fetched_epoch: progress.last_epoch,
+        log_start_offset: progress.log_start,
         partition_max_bytes: max_bytes,
-        high_watermark: standing.high_watermark,
+        high_watermark: progress.high_watermark,
         ..FetchPartition::default()
     }
 }
@@ -161,7 +161,7 @@ mod tests {
             (true, None, OUT_OF_RANGE, -1, Some(LogReport::Unconfirmed)),
             (true, longer, OUT_OF_RANGE, -1, longer),
         ] {
-            let standing = FollowerProgress {
+            let progress = FollowerProgress {
                 awaits_replay: false,
                 end: 7,
                 is_to_be_cut,
@@ -173,7 +173,7 @@ mod tests {
             };
             let asked = RequestedPartition {
                 leader_epoch: 4,
-                standing,
+                progress,
             };
             let partition = partition(0, asked, 1);
             assert_eq!((partition.fetch_offset, partition.last_fetched_epoch), (offset, epoch));

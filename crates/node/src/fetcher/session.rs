@@ -34,7 +34,7 @@ pub struct FetchContent {
 
 impl Session {
     /// Whether the next request can continue the session.
-    pub fn goes_on(&self) -> bool {
+    pub fn can_continue(&self) -> bool {
         self.epoch != FIRST_EPOCH
     }
 
@@ -45,9 +45,9 @@ impl Session {
     }
 
     /// Continues the session with changed partitions; `None` if nothing is fetched any more.
-    pub fn go_on(&mut self, news: Vec<(Key, Option<RequestedPartition>)>) -> Option<FetchContent> {
+    pub fn continue_with(&mut self, changes: Vec<(Key, Option<RequestedPartition>)>) -> Option<FetchContent> {
         let (mut ask, mut forget) = (Vec::new(), Vec::new());
-        for (key, asked) in news {
+        for (key, asked) in changes {
             let known = match asked {
                 Some(asked) => self.asked.insert(key, asked),
                 None => self.asked.remove(&key),
@@ -88,7 +88,7 @@ impl Session {
     }
 
     /// Makes the next request start a new session.
-    pub fn begin_anew(&mut self) {
+    pub fn start_over(&mut self) {
         self.epoch = FIRST_EPOCH;
     }
 }
@@ -101,7 +101,7 @@ mod tests {
     use ottla_types::Uuid;
 
     fn at(index: i32, end: i64) -> (Key, RequestedPartition) {
-        let standing = FollowerProgress {
+        let progress = FollowerProgress {
             awaits_replay: false,
             end,
             is_to_be_cut: false,
@@ -112,7 +112,7 @@ mod tests {
             report: None,
         };
         let leader_epoch = 0;
-        ((Uuid::ONE, index), RequestedPartition { leader_epoch, standing })
+        ((Uuid::ONE, index), RequestedPartition { leader_epoch, progress })
     }
 
     fn questions(id: i32, epoch: i32, ask: &[(Key, RequestedPartition)], forget: &[Key]) -> Option<FetchContent> {
@@ -130,25 +130,25 @@ mod tests {
         let all = [at(0, 5), at(1, 5)];
         assert_eq!(session.begin(all.to_vec()), questions(0, 0, &all, &[]));
         session.answered(7);
-        let news = |(key, asked): (Key, RequestedPartition)| (key, Some(asked));
+        let changes = |(key, asked): (Key, RequestedPartition)| (key, Some(asked));
         assert_eq!(
-            session.go_on(vec![news(at(0, 6)), news(at(1, 5))]),
+            session.continue_with(vec![changes(at(0, 6)), changes(at(1, 5))]),
             questions(7, 1, &[at(0, 6)], &[])
         );
         session.answered(7);
-        assert_eq!(session.go_on(Vec::new()), questions(7, 2, &[], &[]));
+        assert_eq!(session.continue_with(Vec::new()), questions(7, 2, &[], &[]));
         session.answered(7);
         let (gone, _) = at(1, 5);
-        assert_eq!(session.go_on(vec![(gone, None)]), questions(7, 3, &[], &[gone]));
+        assert_eq!(session.continue_with(vec![(gone, None)]), questions(7, 3, &[], &[gone]));
         assert_eq!((session.asked(&gone), session.asked.len()), (None, 1));
         assert_eq!(session.asked(&at(0, 6).0), Some(&at(0, 6).1));
         session.answered(7);
         assert_eq!(
-            session.go_on(vec![(at(0, 6).0, None)]),
+            session.continue_with(vec![(at(0, 6).0, None)]),
             questions(7, 4, &[], &[at(0, 6).0])
         );
         session.answered(0);
-        assert!(!session.goes_on());
+        assert!(!session.can_continue());
         assert_eq!(session.begin(Vec::new()), None);
     }
 
@@ -159,8 +159,11 @@ mod tests {
         session.begin(vec![(key, asked)]);
         for report in [Some(LogReport::Unconfirmed), None] {
             session.answered(7);
-            asked.standing.report = report;
-            assert_eq!(session.go_on(vec![(key, Some(asked))]).unwrap().ask, [(key, asked)]);
+            asked.progress.report = report;
+            assert_eq!(
+                session.continue_with(vec![(key, Some(asked))]).unwrap().ask,
+                [(key, asked)]
+            );
         }
     }
 
@@ -168,13 +171,13 @@ mod tests {
     fn without_a_fetch_session_every_request_contains_all_partitions() {
         let mut session = Session::default();
         for _ in 0..2 {
-            assert!(!session.goes_on());
+            assert!(!session.can_continue());
             assert_eq!(session.begin(vec![at(0, 5)]), questions(0, 0, &[at(0, 5)], &[]));
             session.answered(0);
         }
         session.answered(7);
-        session.begin_anew();
-        assert!(!session.goes_on());
+        session.start_over();
+        assert!(!session.can_continue());
         assert_eq!(
             session.begin(vec![at(0, 5)]),
             questions(7, 0, &[at(0, 5)], &[]),

@@ -7,7 +7,7 @@
 use crate::fetcher::followed::{Key, NextAction, Range, RequestedPartition, Reset, pause};
 use crate::fetcher::requests::FollowerIdentity;
 use crate::fetcher::session::{FetchContent, Session};
-use crate::fetcher::{FetcherKey, Post, Surroundings, requests};
+use crate::fetcher::{Assignment, FetcherContext, FetcherKey, requests};
 use crate::replication::follower::FollowerProgress;
 use crate::replication::partition::Partition;
 use compact_str::CompactString;
@@ -39,8 +39,8 @@ const PASSING: u32 = 10;
 
 /// A task that follows one leader.
 pub struct Fetcher {
-    around: Arc<Surroundings>,
-    post: Arc<Post>,
+    around: Arc<FetcherContext>,
+    post: Arc<Assignment>,
     leader: RemoteBroker,
     session: Session,
     broker_epoch: Arc<AtomicI64>,
@@ -59,8 +59,8 @@ struct PartitionAnswer {
 
 impl Fetcher {
     pub fn new(
-        around: Arc<Surroundings>,
-        post: Arc<Post>,
+        around: Arc<FetcherContext>,
+        post: Arc<Assignment>,
         (leader, number): FetcherKey,
         broker_epoch: Arc<AtomicI64>,
     ) -> Fetcher {
@@ -87,7 +87,7 @@ impl Fetcher {
                 continue;
             };
             if let Err(error) = self.fetch(questions, now, until).await {
-                self.session.begin_anew();
+                self.session.start_over();
                 self.failed(&error).await;
             }
         }
@@ -108,8 +108,8 @@ impl Fetcher {
                 self.post.followed.lock().found(&key, epoch, FollowerProgress::EMPTY);
                 continue;
             }
-            match self.act(&key, |partition| partition.standing(epoch)) {
-                Ok(standing) => self.post.followed.lock().found(&key, epoch, standing),
+            match self.act(&key, |partition| partition.follower_progress(epoch)) {
+                Ok(progress) => self.post.followed.lock().found(&key, epoch, progress),
                 failed => self.settle(&key, epoch, failed),
             }
             if self.now() - began > MAX_SETUP_MS {
@@ -135,8 +135,8 @@ impl Fetcher {
         } else if followed.hold_back(|(topic_id, index)| throttle.concerns(*topic_id, *index)) {
             until = Some(until.map_or(free_at, |until| until.min(free_at)));
         }
-        let questions = if self.session.goes_on() {
-            self.session.go_on(followed.news())
+        let questions = if self.session.can_continue() {
+            self.session.continue_with(followed.changes())
         } else {
             self.session.begin(followed.all())
         };
@@ -216,18 +216,18 @@ impl Fetcher {
                     });
                 }
                 let meaning = self.post.followed.lock().read(&key, &asked, data);
-                let is_planned = asked.standing.end == 0 && self.is_only_planned(&key);
+                let is_planned = asked.progress.end == 0 && self.is_only_planned(&key);
                 match meaning {
                     NextAction::Refused(error) if is_planned => {
                         self.settle(&key, asked.leader_epoch, Err(Rejection::new(error, error.name())));
                     }
                     // The leader sends records again that were not appended.
                     NextAction::Append(fetched) if is_planned && (fetched.records.is_empty() || !may_create()) => {
-                        self.settle(&key, asked.leader_epoch, Ok(asked.standing));
+                        self.settle(&key, asked.leader_epoch, Ok(asked.progress));
                     }
                     NextAction::Outdated => outdated |= has_offsets,
                     NextAction::OutOfRange => lost.push((key, asked)),
-                    meaning => outdated |= !self.obey(&key, &asked, meaning),
+                    meaning => outdated |= !self.apply_response(&key, &asked, meaning),
                 }
             }
         };
@@ -239,7 +239,7 @@ impl Fetcher {
         if outdated {
             // The leader assumes that this replica knows what it has just sent. With a new session it sends everything
             // again.
-            self.session.begin_anew();
+            self.session.start_over();
         }
         lost
     }
@@ -247,17 +247,17 @@ impl Fetcher {
     /// Changes the log of one partition as the response demands. A response that should have changed the log but did
     /// not counts as a failure, because the same request would otherwise be repeated without a pause. Returns `false` if the
     /// response came too late for its leader epoch.
-    fn obey(&self, key: &Key, asked: &RequestedPartition, meaning: NextAction) -> bool {
+    fn apply_response(&self, key: &Key, asked: &RequestedPartition, meaning: NextAction) -> bool {
         let (epoch, now) = (asked.leader_epoch, self.around.clock.now());
         let throttle = &self.around.brokers.throttles.follower;
         let done = self.act(key, |partition| match meaning {
             NextAction::Append(ref fetched) => {
-                let standing = partition.append_fetched(epoch, fetched, now)?;
+                let progress = partition.append_fetched(epoch, fetched, now)?;
                 if throttle.concerns(key.0, key.1) {
                     throttle.copied(fetched.records.len() as u64, self.now());
                 }
-                if fetched.records.is_empty() || standing.end != asked.standing.end {
-                    Ok(standing)
+                if fetched.records.is_empty() || progress.end != asked.progress.end {
+                    Ok(progress)
                 } else {
                     Err(Rejection::new(
                         ErrorCode::CorruptMessage,
@@ -266,10 +266,10 @@ impl Fetcher {
                 }
             }
             NextAction::Cut(diverging) => {
-                let standing = may_take_long(|| partition.cut_diverging(epoch, diverging, now))?;
-                tell_cut(partition, &asked.standing, &standing);
-                if standing != asked.standing {
-                    Ok(standing)
+                let progress = may_take_long(|| partition.cut_diverging(epoch, diverging, now))?;
+                log_truncation(partition, &asked.progress, &progress);
+                if progress != asked.progress {
+                    Ok(progress)
                 } else {
                     Err(Rejection::new(
                         ErrorCode::UnknownServerError,
@@ -278,20 +278,20 @@ impl Fetcher {
                 }
             }
             NextAction::Compare(question) => match partition.answer_comparison(epoch, question)? {
-                standing if standing != asked.standing => Ok(standing),
+                progress if progress != asked.progress => Ok(progress),
                 _ => Err(Rejection::new(ErrorCode::NotLeaderOrFollower, "it does not serve yet")),
             },
             NextAction::CopyAgain => may_take_long(|| partition.copy_again(epoch, now)),
             NextAction::Tiered => may_take_long(|| partition.start_after_tier(epoch, now)),
             NextAction::Refused(error) => Err(Rejection::new(error, error.name())),
-            NextAction::Outdated | NextAction::OutOfRange => partition.standing(epoch),
+            NextAction::Outdated | NextAction::OutOfRange => partition.follower_progress(epoch),
         });
         let is_late = matches!(meaning, NextAction::Append(_))
             && matches!(&done, Err(rejection) if rejection.code == ErrorCode::FencedLeaderEpoch);
         match done {
             // This is no progress, so the pauses keep growing.
-            Ok(standing) if matches!(meaning, NextAction::Compare(..)) => {
-                self.post.followed.lock().found(key, epoch, standing)
+            Ok(progress) if matches!(meaning, NextAction::Compare(..)) => {
+                self.post.followed.lock().found(key, epoch, progress)
             }
             done => self.settle(key, epoch, done),
         }
@@ -330,7 +330,7 @@ impl Fetcher {
     /// once.
     fn settle(&self, key: &Key, epoch: LeaderEpoch, done: Result<FollowerProgress, Rejection>) {
         let rejection = match done {
-            Ok(standing) => return self.post.followed.lock().done(key, epoch, standing),
+            Ok(progress) => return self.post.followed.lock().done(key, epoch, progress),
             Err(rejection) => rejection,
         };
         let longest = (self.around.config)().replica_fetch_backoff_ms().into();
@@ -387,29 +387,29 @@ impl Fetcher {
             let (epoch, now) = (asked.leader_epoch, self.around.clock.now());
             let done = self.act(&key, |partition| {
                 let range = range?;
-                if asked.standing.is_start_unchecked {
+                if asked.progress.is_start_unchecked {
                     return may_take_long(|| partition.check_start(epoch, range.start, now));
                 }
-                let standing = match range.reset(asked.standing.end) {
+                let progress = match range.reset(asked.progress.end) {
                     Reset::CutTo(offset) => may_take_long(|| partition.cut(epoch, offset, now))?,
                     // A new replica need not copy what is in remote storage (KIP-1023).
                     Reset::StartAt(_)
-                        if asked.standing.end == 0
+                        if asked.progress.end == 0
                             && config.follower_fetch_last_tiered_offset()
                             && partition.tiered_log().is_some() =>
                     {
                         return may_take_long(|| partition.start_after_tier(epoch, now));
                     }
                     Reset::StartAt(offset) => may_take_long(|| partition.start_over(epoch, offset, now))?,
-                    Reset::AskAgain if asked.standing.has_unusable_epochs(epoch) => {
+                    Reset::AskAgain if asked.progress.has_unusable_epochs(epoch) => {
                         return may_take_long(|| partition.doubt_epochs(epoch));
                     }
                     Reset::AskAgain => {
                         return Err(Rejection::new(ErrorCode::OffsetOutOfRange, "the leader has moved on"));
                     }
                 };
-                tell_cut(partition, &asked.standing, &standing);
-                Ok(standing)
+                log_truncation(partition, &asked.progress, &progress);
+                Ok(progress)
             });
             self.settle(&key, epoch, done);
         }
@@ -476,7 +476,7 @@ fn passes(error: ErrorCode) -> bool {
 }
 
 /// Logs a truncation. It is a warning if committed records are lost, as after an unclean leader election.
-fn tell_cut(partition: &Partition, before: &FollowerProgress, after: &FollowerProgress) {
+fn log_truncation(partition: &Partition, before: &FollowerProgress, after: &FollowerProgress) {
     let name = format!("{}-{}", partition.topic, partition.index);
     let (from, to) = (before.end, after.end);
     if after.end < before.high_watermark {

@@ -289,7 +289,7 @@ mod tests {
             now: 0,
             random: &mut random,
         };
-        let mut plan = Plan::of_its_own(config, &mut world).map_err(|error| error.0)?;
+        let mut plan = Plan::for_empty_dirs(config, &mut world).map_err(|error| error.0)?;
         plan.cluster_id = "cluster".to_owned();
         change(&mut plan);
         let mut lines = Vec::new();

@@ -73,7 +73,7 @@ impl Plan {
     }
 
     /// The plan for a node whose log dirs are empty when it starts. A controller becomes the only voter.
-    pub fn of_its_own(config: &BrokerConfig, world: &mut World<'_>) -> Result<Plan, FormatError> {
+    pub fn for_empty_dirs(config: &BrokerConfig, world: &mut World<'_>) -> Result<Plan, FormatError> {
         let feature_options = FeatureOptions {
             unstable: config.unstable_feature_versions(),
             dynamic_quorum: config.voters.is_empty(),

@@ -139,7 +139,7 @@ fn format_all(
         )));
     }
     check_empty(found)?;
-    let mut plan = Plan::of_its_own(config, world)?;
+    let mut plan = Plan::for_empty_dirs(config, world)?;
     plan.add_credentials(users)?;
     folders::format_folders(&plan, world, &mut |_| ())?;
     Ok(format!("Formatted {names} for a new cluster {}", plan.cluster_id))
@@ -181,7 +181,7 @@ fn is_other_machine(config: &BrokerConfig, host: &str) -> bool {
 
 /// Fails if a folder that is not formatted contains other data.
 fn check_empty(found: &FolderContents) -> Result<(), FormatError> {
-    if let Some(folder) = found.empty.iter().find(|folder| holds_something(Path::new(folder))) {
+    if let Some(folder) = found.empty.iter().find(|folder| has_other_data(Path::new(folder))) {
         return Err(FormatError(format!(
             "{folder}: neither empty nor a node's; name another directory in log.dirs"
         )));
@@ -191,7 +191,7 @@ fn check_empty(found: &FolderContents) -> Result<(), FormatError> {
 
 /// Whether a folder contains other data. Hidden files, `lost+found` and the remains of an interrupted formatting do not
 /// count.
-fn holds_something(folder: &Path) -> bool {
+fn has_other_data(folder: &Path) -> bool {
     let Ok(entries) = fs::read_dir(folder) else {
         return false;
     };
@@ -246,7 +246,7 @@ fn add(config: &BrokerConfig, found: &FolderContents, world: &mut World<'_>) -> 
     if let Some(dropped) = known
         .lines()
         .filter(is_dropped)
-        .find(|line| holds_something(Path::new(line)))
+        .find(|line| has_other_data(Path::new(line)))
     {
         return Err(FormatError(format!(
             "{} is empty and would take the place of {dropped}, which was in use. Check log.dirs, or run `ottla storage \

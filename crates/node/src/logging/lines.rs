@@ -27,9 +27,9 @@ impl Write for Lines {
         let text = text.strip_suffix('\n').unwrap_or(&text);
         let text = &*without_crate(text);
         if message.len() > MAX_LENGTH {
-            standard_error::tell(&format!("{text}... ({} bytes)", message.len()))
+            standard_error::write_line(&format!("{text}... ({} bytes)", message.len()))
         } else {
-            standard_error::tell(text)
+            standard_error::write_line(text)
         }
         Ok(message.len())
     }

@@ -48,8 +48,8 @@ impl Hosted {
 }
 
 /// Writes all metrics of the broker role. Partitions whose logs are offline, stalled or not created yet are left out.
-pub fn write(watched: &MonitoredNode, exposition: &mut Exposition) {
-    let services = &watched.services;
+pub fn write(node: &MonitoredNode, exposition: &mut Exposition) {
+    let services = &node.services;
     let image = services.metadata.image();
     let hosted = services.partitions.replicas.all().into_iter().filter_map(|partition| {
         let known = image.partition(partition.topic_id, partition.index);
@@ -91,7 +91,7 @@ pub fn write(watched: &MonitoredNode, exposition: &mut Exposition) {
             services.coordinators.sharing.acknowledged(kind).get(),
         );
     }
-    write_connections(&(watched.connections)(), exposition);
+    write_connections(&(node.connections)(), exposition);
     write_space(&services.partitions.replica_manager, exposition);
     write_integrity(&services.partitions.replica_manager, exposition);
     write_scrub(&services.partitions.replica_manager, exposition);

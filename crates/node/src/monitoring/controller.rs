@@ -8,9 +8,9 @@ use ottla_decisions::raft::replica::RoleName;
 use std::sync::atomic::Ordering;
 
 /// Writes the metrics of the controller and of the quorum. Every node calls this, also one that is only a broker.
-pub fn write(watched: &MonitoredNode, exposition: &mut Exposition) {
-    let image = watched.services.metadata.image();
-    let active = watched.services.controller.quorum.is_active();
+pub fn write(node: &MonitoredNode, exposition: &mut Exposition) {
+    let image = node.services.metadata.image();
+    let active = node.services.controller.quorum.is_active();
     exposition.single(
         "kafka_controller_kafkacontroller_activecontrollercount",
         Gauge,
@@ -24,10 +24,10 @@ pub fn write(watched: &MonitoredNode, exposition: &mut Exposition) {
             "kafka_controller_controllerstats_uncleanleaderelections_total",
             Counter,
             "Leaders that had not been in sync.",
-            watched.services.metadata.unclean_elections.load(Ordering::Relaxed),
+            node.services.metadata.unclean_elections.load(Ordering::Relaxed),
         );
     }
-    write_quorum(watched, &image, exposition);
+    write_quorum(node, &image, exposition);
 }
 
 /// Numbers of brokers, topics and partitions in the whole cluster.
@@ -71,8 +71,8 @@ fn write_cluster(image: &Image, exposition: &mut Exposition) {
 }
 
 /// This node's view of the metadata quorum.
-fn write_quorum(watched: &MonitoredNode, image: &Image, exposition: &mut Exposition) {
-    let quorum = &watched.services.controller.quorum;
+fn write_quorum(node: &MonitoredNode, image: &Image, exposition: &mut Exposition) {
+    let quorum = &node.services.controller.quorum;
     let status = quorum.status();
     let state = match status.role {
         _ if !quorum.is_controller() => "observer",

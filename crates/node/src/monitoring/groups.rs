@@ -22,11 +22,11 @@ pub struct Progress {
 
 /// Collects the committed offsets of all groups on this broker. A group whose coordinator fails is left out. While a
 /// coordinator is loading, all groups are.
-pub async fn collect(watched: &MonitoredNode) -> Vec<Progress> {
-    if !watched.services.metadata.config().roles.broker {
+pub async fn collect(node: &MonitoredNode) -> Vec<Progress> {
+    if !node.services.metadata.config().roles.broker {
         return Vec::new();
     }
-    let coordinators = &watched.services.coordinators;
+    let coordinators = &node.services.coordinators;
     let listed = coordinators.list_groups(Filter::default(), Filter::default()).await;
     let (mut progress, mut seen) = (Vec::new(), HashSet::new());
     for group_id in listed.into_iter().flatten().map(|group| group.group_id) {
@@ -45,12 +45,7 @@ pub async fn collect(watched: &MonitoredNode) -> Vec<Progress> {
         for topic in group.topics {
             for partition in topic.partitions.iter().filter(|found| found.committed_offset >= 0) {
                 progress.push(Progress {
-                    lag: lag(
-                        watched,
-                        &topic.name,
-                        partition.partition_index,
-                        partition.committed_offset,
-                    ),
+                    lag: lag(node, &topic.name, partition.partition_index, partition.committed_offset),
                     group: group.group_id.clone(),
                     topic: topic.name.clone(),
                     partition: partition.partition_index,
@@ -64,9 +59,9 @@ pub async fn collect(watched: &MonitoredNode) -> Vec<Progress> {
 
 /// The high watermark of the local replica minus the committed offset. Other brokers are not asked, so a partition
 /// without a replica here has no lag.
-fn lag(watched: &MonitoredNode, topic: &str, partition: PartitionId, offset: Offset) -> Option<Offset> {
-    let id = watched.services.metadata.image().topic_id(topic)?;
-    let end = watched
+fn lag(node: &MonitoredNode, topic: &str, partition: PartitionId, offset: Offset) -> Option<Offset> {
+    let id = node.services.metadata.image().topic_id(topic)?;
+    let end = node
         .services
         .partitions
         .replicas

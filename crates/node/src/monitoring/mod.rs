@@ -81,8 +81,8 @@ impl MonitoredNode {
 }
 
 /// Serves until `stop` changes.
-pub async fn serve(socket: Arc<TcpListener>, watched: Arc<MonitoredNode>, stop: watch::Receiver<bool>) {
-    http::serve(socket, Running(watched), stop).await;
+pub async fn serve(socket: Arc<TcpListener>, node: Arc<MonitoredNode>, stop: watch::Receiver<bool>) {
+    http::serve(socket, Running(node), stop).await;
 }
 
 /// Answers all requests with 503 until `stop` changes or is dropped. A node may wait long for its controllers.
@@ -115,21 +115,21 @@ impl Site for Running {
     }
 }
 
-async fn answer(watched: Arc<MonitoredNode>, request: Request) -> Response {
+async fn answer(node: Arc<MonitoredNode>, request: Request) -> Response {
     match request.path.as_str() {
-        METRICS => metrics(watched).await,
-        HEALTH => health(&watched),
-        _ => ottla_page::answer(watched.page.clone(), request).await,
+        METRICS => metrics(node).await,
+        HEALTH => health(&node),
+        _ => ottla_page::answer(node.page.clone(), request).await,
     }
 }
 
 /// A broker is healthy while it serves clients and is not fenced.
-fn health(watched: &MonitoredNode) -> Response {
-    let (image, own) = (watched.services.metadata.image(), watched.services.metadata.node_id);
+fn health(node: &MonitoredNode) -> Response {
+    let (image, own) = (node.services.metadata.image(), node.services.metadata.node_id);
     let is_fenced = || image.broker(own).is_none_or(|broker| broker.fenced);
-    if !watched.is_open.load(Ordering::Relaxed) {
+    if !node.is_open.load(Ordering::Relaxed) {
         Response::text(503, "this node is starting or stopping\n")
-    } else if watched.services.metadata.config().roles.broker && is_fenced() {
+    } else if node.services.metadata.config().roles.broker && is_fenced() {
         Response::text(503, "this broker is fenced\n")
     } else {
         Response::text(200, "ok\n")
@@ -137,34 +137,29 @@ fn health(watched: &MonitoredNode) -> Response {
 }
 
 /// The response for `/metrics`, in Prometheus's text format.
-async fn metrics(watched: Arc<MonitoredNode>) -> Response {
-    let groups = groups::collect(&watched).await;
+async fn metrics(node: Arc<MonitoredNode>) -> Response {
+    let groups = groups::collect(&node).await;
     // This takes long with thousands of partitions, so it runs on a blocking thread.
     let written = system::spawn_blocking(move || {
         let mut exposition = Exposition::default();
-        if watched.services.metadata.config().roles.broker {
-            broker::write(&watched, &mut exposition);
+        if node.services.metadata.config().roles.broker {
+            broker::write(&node, &mut exposition);
             quotas::write(
-                &watched.services.security.usage,
-                watched.services.process.clock.uptime(),
+                &node.services.security.usage,
+                node.services.process.clock.uptime(),
                 &mut exposition,
             );
             groups::write(&groups, &mut exposition);
-            tier::write(&watched, &mut exposition);
-            topics::write(&watched, &mut exposition);
+            tier::write(&node, &mut exposition);
+            topics::write(&node, &mut exposition);
         }
-        controller::write(&watched, &mut exposition);
-        let process = &watched.services.process;
+        controller::write(&node, &mut exposition);
+        let process = &node.services.process;
         if let Some(times) = &process.request_times {
-            requests::write(
-                times,
-                &mut watched.window.lock(),
-                process.clock.uptime(),
-                &mut exposition,
-            );
+            requests::write(times, &mut node.window.lock(), process.clock.uptime(), &mut exposition);
         }
         clients::write(&process.client_metrics, process.clock.uptime(), &mut exposition);
-        process::write(watched.idle_share(), &mut exposition);
+        process::write(node.idle_share(), &mut exposition);
         exposition.into_text()
     });
     match written.await {

@@ -62,8 +62,8 @@ const GAUGES: [Metric<SizeOf>; 6] = [
     ),
 ];
 
-pub fn write(watched: &MonitoredNode, exposition: &mut Exposition) {
-    let Some(tier) = watched.services.partitions.replica_manager.brokers.tier() else {
+pub fn write(node: &MonitoredNode, exposition: &mut Exposition) {
+    let Some(tier) = node.services.partitions.replica_manager.brokers.tier() else {
         return;
     };
     let is_failing = u8::from(tier.failure().is_some());
@@ -76,7 +76,7 @@ pub fn write(watched: &MonitoredNode, exposition: &mut Exposition) {
     for (name, quota) in [("copy", &tier.copy_quota), ("fetch", &tier.fetch_quota)] {
         for (kind, value) in std::iter::zip(
             ["avg", "max"],
-            quota.recent_throttle_ms(watched.services.process.clock.uptime()),
+            quota.recent_throttle_ms(node.services.process.clock.uptime()),
         ) {
             let name = format!("kafka_server_remotelogmanager_remote_{name}_throttle_time_{kind}");
             exposition
@@ -84,7 +84,7 @@ pub fn write(watched: &MonitoredNode, exposition: &mut Exposition) {
                 .is(&[], value);
         }
     }
-    let mut partitions = watched.services.partitions.replicas.all();
+    let mut partitions = node.services.partitions.replicas.all();
     partitions.retain(|partition| partition.tiered_log().is_some());
     let topics = BTreeMap::from_iter(
         partitions

@@ -19,14 +19,14 @@ struct Reported<'a> {
     offsets: Option<(Offset, Offset)>,
 }
 
-pub fn write(watched: &MonitoredNode, exposition: &mut Exposition) {
-    let (image, own) = (watched.services.metadata.image(), watched.services.metadata.node_id);
+pub fn write(node: &MonitoredNode, exposition: &mut Exposition) {
+    let (image, own) = (node.services.metadata.image(), node.services.metadata.node_id);
     let serving = image.brokers().filter(|broker| !broker.fenced);
     let reports_cluster = serving.map(|broker| broker.id).min() == Some(own);
     if reports_cluster {
-        write_cluster(watched, &image, exposition);
+        write_cluster(node, &image, exposition);
     }
-    let logs = watched.services.partitions.replicas.all().into_iter().map(|partition| {
+    let logs = node.services.partitions.replicas.all().into_iter().map(|partition| {
         let offsets = (partition.log().log_start(), partition.log().high_watermark());
         ((partition.topic_id, partition.index), offsets)
     });
@@ -49,10 +49,10 @@ pub fn write(watched: &MonitoredNode, exposition: &mut Exposition) {
     write_partitions(&reported, exposition);
 }
 
-fn write_cluster(watched: &MonitoredNode, image: &Image, exposition: &mut Exposition) {
+fn write_cluster(node: &MonitoredNode, image: &Image, exposition: &mut Exposition) {
     let serving = || image.brokers().filter(|broker| !broker.fenced);
     exposition.single("kafka_brokers", Gauge, "Brokers that serve.", serving().count());
-    let listener = &watched.services.metadata.config().inter_broker_listener;
+    let listener = &node.services.metadata.config().inter_broker_listener;
     let mut family = exposition.family("kafka_broker_info", Gauge, "1 for each broker that serves.");
     for broker in serving() {
         if let Some(endpoint) = broker.endpoint(listener) {

@@ -21,12 +21,12 @@ pub struct Share {
 
 /// The bytes of a request with its share of the budget. The share becomes free once all references to the bytes are
 /// dropped.
-struct Paid {
+struct BudgetedBytes {
     bytes: Bytes,
     _share: Share,
 }
 
-impl AsRef<[u8]> for Paid {
+impl AsRef<[u8]> for BudgetedBytes {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
     }
@@ -55,6 +55,6 @@ impl Budget {
 impl Share {
     /// Ties the share to the bytes of its request.
     pub fn hold(self, bytes: Bytes) -> Bytes {
-        Bytes::from_owner(Paid { bytes, _share: self })
+        Bytes::from_owner(BudgetedBytes { bytes, _share: self })
     }
 }

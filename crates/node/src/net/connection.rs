@@ -113,13 +113,13 @@ impl Incoming {
 
     /// Lets other clients run once this one has used up its turn. The runtime does not do that by itself, because
     /// reading bytes that have arrived never waits.
-    async fn give_way(&mut self, turns: &Turns) {
+    async fn yield_turn(&mut self, turns: &Turns) {
         let turn = if self.is_alone { TURN_ALONE } else { TURN };
         match self.busy_since {
             None => self.busy_since = Some(Instant::now()),
             Some(since) if since.elapsed() >= turn => {
                 let paused = Instant::now();
-                turns.give_way().await;
+                turns.yield_turn().await;
                 (self.busy_since, self.is_alone) = (None, paused.elapsed() < TURN);
             }
             Some(_) => {}
@@ -128,7 +128,7 @@ impl Incoming {
 }
 
 /// Why a connection is closed from this side.
-enum Failure {
+enum CloseReason {
     Io(io::Error),
     /// Size of a frame, and the largest size that is allowed.
     BadSize(i32, usize),
@@ -136,9 +136,9 @@ enum Failure {
     Idle,
 }
 
-impl From<io::Error> for Failure {
-    fn from(error: io::Error) -> Failure {
-        Failure::Io(error)
+impl From<io::Error> for CloseReason {
+    fn from(error: io::Error) -> CloseReason {
+        CloseReason::Io(error)
     }
 }
 
@@ -157,30 +157,30 @@ impl Connection {
                     self.peer = entered.peer.clone();
                     session = Some(entered);
                 }
-                Err(failure) => return self.tell(Err(failure)),
+                Err(failure) => return self.log_close(Err(failure)),
             }
         }
         if let Admission::Over(_) = self.place
             && let Err(failure) = Box::pin(self.leave_overflow(&mut incoming, quotas)).await
         {
-            return self.tell(Err(failure));
+            return self.log_close(Err(failure));
         }
         let served = tokio::select! {
             served = self.serve_frames(incoming, session) => served,
             () = self.place.taken_back() => return,
         };
-        self.tell(served);
+        self.log_close(served);
     }
 
     /// Waits for a slot within the connection limits, unless the first request shows that the client is a broker.
-    async fn leave_overflow(&mut self, incoming: &mut Incoming, quotas: &Arc<Quotas>) -> Result<(), Failure> {
+    async fn leave_overflow(&mut self, incoming: &mut Incoming, quotas: &Arc<Quotas>) -> Result<(), CloseReason> {
         let Admission::Over(slot) = &self.place else {
             return Ok(());
         };
-        let no_room = || Failure::Io(io::Error::other("there are too many connections"));
+        let no_room = || CloseReason::Io(io::Error::other("there are too many connections"));
         let waiting = async {
             let frame = self.next_frame(incoming, self.limits.largest_frame).await?;
-            let frame = frame.ok_or(Failure::Io(io::ErrorKind::UnexpectedEof.into()))?;
+            let frame = frame.ok_or(CloseReason::Io(io::ErrorKind::UnexpectedEof.into()))?;
             let is_broker = overflow::claims_to_be_broker(&frame) && self.may_be_broker();
             incoming.put_back(frame);
             slot.keep_for((!is_broker).then_some(Duration::ZERO));
@@ -209,12 +209,12 @@ impl Connection {
     }
 
     /// Logs why the connection was closed.
-    fn tell(&self, served: Result<(), Failure>) {
+    fn log_close(&self, served: Result<(), CloseReason>) {
         match served {
             Ok(()) => {}
             // Clients may disconnect at any time, so this is not worth a warning.
-            Err(Failure::Io(error)) => debug!(peer = %self.peer.address, "the connection ended: {error}"),
-            Err(Failure::BadSize(size, max)) => {
+            Err(CloseReason::Io(error)) => debug!(peer = %self.peer.address, "the connection ended: {error}"),
+            Err(CloseReason::BadSize(size, max)) => {
                 let guess = if is_tls(size) {
                     "; the client speaks TLS, this listener does not"
                 } else {
@@ -224,7 +224,7 @@ impl Connection {
                     warn!(peer = %self.peer.address, "closing: a request of {size} bytes; allowed are 0 to {max}{guess}");
                 });
             }
-            Err(Failure::Idle) => info!(peer = %self.peer.address, "closing: idle for too long"),
+            Err(CloseReason::Idle) => info!(peer = %self.peer.address, "closing: idle for too long"),
         }
     }
 
@@ -235,7 +235,7 @@ impl Connection {
         mut first: Option<Bytes>,
         before: Option<Session>,
         incoming: &mut Incoming,
-    ) -> Result<Option<Session>, Failure> {
+    ) -> Result<Option<Session>, CloseReason> {
         let (success, failure) = if before.is_some() {
             (logins::Outcome::SuccessfulAgain, logins::Outcome::FailedAgain)
         } else {
@@ -259,13 +259,13 @@ impl Connection {
             // The deadline is also checked here, because `timeout_at` never expires for a client that sends without
             // pause.
             if Instant::now() >= deadline {
-                return Err(Failure::Idle);
+                return Err(CloseReason::Idle);
             }
-            let Some(frame) = next.map_err(|_| Failure::Idle)?? else {
+            let Some(frame) = next.map_err(|_| CloseReason::Idle)?? else {
                 return Ok(None);
             };
             let dispatch = |frame| api::answer(&self.services, &self.peer, frame, None);
-            match authentication.hear(frame, dispatch).await {
+            match authentication.handle_frame(frame, dispatch).await {
                 LoginStep::Answer(parts) => self.send_until(deadline, parts).await?,
                 LoginStep::Enters(parts, session) => {
                     let (address, now) = (self.peer.address.ip(), self.services.process.clock.uptime());
@@ -287,7 +287,7 @@ impl Connection {
                 }
                 LoginStep::Refused(parts, reason) => {
                     let (peer, listener) = (self.peer.address, &self.peer.listener);
-                    if self.refused.is_news(peer.ip(), reason.clone()) {
+                    if self.refused.should_log(peer.ip(), reason.clone()) {
                         warn!(%peer, %listener, "Failed authentication ({reason})")
                     } else {
                         info!(%peer, %listener, "Failed authentication ({reason})")
@@ -310,7 +310,7 @@ impl Connection {
 
     /// The main loop: reads a request, handles it, and sends or queues its response. `session` is `None` on a listener
     /// without SASL.
-    async fn serve_frames(&self, mut incoming: Incoming, mut session: Option<Session>) -> Result<(), Failure> {
+    async fn serve_frames(&self, mut incoming: Incoming, mut session: Option<Session>) -> Result<(), CloseReason> {
         // `unsent` has finished responses that wait to share a write with the next one. `later` has responses that wait
         // for followers, and those behind them.
         let (mut unsent, mut later) = (Responses::default(), PendingResponses::default());
@@ -324,7 +324,7 @@ impl Connection {
                 self.send_next(&mut later).await?;
             }
             let next = self
-                .meanwhile(&mut later, self.next_frame(&mut incoming, self.limits.largest_frame))
+                .send_pending_during(&mut later, self.next_frame(&mut incoming, self.limits.largest_frame))
                 .await?;
             // A Produce request may be handled while earlier ones wait for followers. Other requests might read what
             // was written, so they wait until all pending responses are sent. The same holds when the client has closed
@@ -366,7 +366,7 @@ impl Connection {
                 }
             }
             let answering = self.answer(&peer, frame, departure, &mut unsent, &mut timing);
-            match self.meanwhile(&mut later, answering).await?? {
+            match self.send_pending_during(&mut later, answering).await?? {
                 Outcome::Answer(parts) if later.is_empty() => unsent.add(parts, timing),
                 Outcome::Answer(parts) => later.add_ready(parts, timing),
                 Outcome::Later(rest) => later.add(rest, timing),
@@ -400,7 +400,7 @@ impl Connection {
 
     /// Closes an idle connection after `connections.max.idle.ms`, as Kafka does, even if the client asked for a longer
     /// wait: it may be gone, and would keep its connection slot.
-    async fn with_timeout<T>(&self, waiting: impl Future<Output = T>) -> Result<T, Failure> {
+    async fn with_timeout<T>(&self, waiting: impl Future<Output = T>) -> Result<T, CloseReason> {
         let mut waiting = pin!(waiting);
         tokio::select! {
             biased;
@@ -408,7 +408,7 @@ impl Connection {
             // Most futures are ready at once and need no timer.
             () = std::future::ready(()) => {}
         }
-        timeout(self.limits.idle, waiting).await.map_err(|_| Failure::Idle)
+        timeout(self.limits.idle, waiting).await.map_err(|_| CloseReason::Idle)
     }
 
     /// Starts to measure a request, if this node reports request times.
@@ -445,13 +445,13 @@ impl Connection {
     }
 
     /// Waits for the oldest pending response and sends it, together with those that are ready behind it.
-    async fn send_next(&self, later: &mut PendingResponses) -> Result<(), Failure> {
+    async fn send_next(&self, later: &mut PendingResponses) -> Result<(), CloseReason> {
         self.with_timeout(later.next()).await?;
         Ok(self.send(&mut later.leaving).await?)
     }
 
     /// Waits for all pending responses and sends them.
-    async fn send_all(&self, later: &mut PendingResponses) -> Result<(), Failure> {
+    async fn send_all(&self, later: &mut PendingResponses) -> Result<(), CloseReason> {
         while !later.is_empty() {
             self.send_next(later).await?;
         }
@@ -460,13 +460,17 @@ impl Connection {
 
     /// Sends to a client that may not have authenticated. Such a client might never read the response, so there is a
     /// deadline. Bytes that are already in the socket buffer are sent even after the deadline.
-    async fn send_until(&self, deadline: Instant, parts: Vec<Part>) -> Result<(), Failure> {
+    async fn send_until(&self, deadline: Instant, parts: Vec<Part>) -> Result<(), CloseReason> {
         let sent = timeout_at(deadline, self.write(parts)).await;
-        Ok(sent.map_err(|_| Failure::Idle)??)
+        Ok(sent.map_err(|_| CloseReason::Idle)??)
     }
 
     /// Runs `doing`, and sends pending responses as soon as they are ready.
-    async fn meanwhile<T>(&self, later: &mut PendingResponses, doing: impl Future<Output = T>) -> io::Result<T> {
+    async fn send_pending_during<T>(
+        &self,
+        later: &mut PendingResponses,
+        doing: impl Future<Output = T>,
+    ) -> io::Result<T> {
         if later.is_empty() {
             return Ok(doing.await);
         }
@@ -477,7 +481,7 @@ impl Connection {
                 () = later.next() => {}
                 done = &mut doing => return Ok(done),
             }
-            if let Some(done) = self.send_beside(&mut later.leaving, doing.as_mut()).await? {
+            if let Some(done) = self.send_during(&mut later.leaving, doing.as_mut()).await? {
                 return Ok(done);
             }
         }
@@ -485,7 +489,7 @@ impl Connection {
 
     /// Sends responses while `doing` continues, and returns the result of `doing` if it finishes first. `doing` is not
     /// paused while the client reads slowly, because it may hold a permit that other requests wait for.
-    async fn send_beside<T>(
+    async fn send_during<T>(
         &self,
         responses: &mut Responses,
         mut doing: Pin<&mut impl Future<Output = T>>,
@@ -507,7 +511,7 @@ impl Connection {
         departure: Departure,
         unsent: &mut Responses,
         timing: &mut Option<Timing>,
-    ) -> Result<Outcome, Failure> {
+    ) -> Result<Outcome, CloseReason> {
         if api::may_answer_much(&frame) {
             self.services.process.unread.answers.has_room().await;
         }
@@ -541,7 +545,7 @@ impl Connection {
                 outcome = &mut answering => return outcome,
                 () = tokio::task::yield_now() => {}
             }
-            if let Some(outcome) = self.send_beside(unsent, answering.as_mut()).await? {
+            if let Some(outcome) = self.send_during(unsent, answering.as_mut()).await? {
                 return outcome;
             }
         }
@@ -579,7 +583,7 @@ impl Connection {
     }
 
     /// The next request without its length prefix, or `None` if the client has closed the connection.
-    async fn next_frame(&self, incoming: &mut Incoming, largest: usize) -> Result<Option<Bytes>, Failure> {
+    async fn next_frame(&self, incoming: &mut Incoming, largest: usize) -> Result<Option<Bytes>, CloseReason> {
         let mut buffer = incoming.buffer.take().unwrap_or_else(|| self.buffers.take());
         let (mut share, mut has_waited) = (None, false);
         loop {
@@ -595,7 +599,7 @@ impl Connection {
                     if has_waited {
                         incoming.busy_since = None;
                     } else {
-                        incoming.give_way(&self.turns).await;
+                        incoming.yield_turn(&self.turns).await;
                     }
                     let frame = frame.split_off(4);
                     return Ok(Some(match share {
@@ -611,7 +615,7 @@ impl Connection {
             match self.stream.read(&mut buffer, wanted) {
                 Ok(0) => return Ok(None),
                 // A large frame, too, may arrive so fast that reading it never waits.
-                Ok(_) if buffer.len() > SMALL => incoming.give_way(&self.turns).await,
+                Ok(_) if buffer.len() > SMALL => incoming.yield_turn(&self.turns).await,
                 Ok(_) => {}
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                     buffer = self.wait(buffer).await?;
@@ -643,14 +647,14 @@ impl Connection {
     }
 
     /// Waits for more bytes. Between requests the buffer is given back, so that idle connections use no memory for it.
-    async fn wait(&self, buffer: BytesMut) -> Result<BytesMut, Failure> {
+    async fn wait(&self, buffer: BytesMut) -> Result<BytesMut, CloseReason> {
         let readable = timeout(self.limits.idle, self.stream.socket().readable());
         if !buffer.is_empty() {
-            readable.await.map_err(|_| Failure::Idle)??;
+            readable.await.map_err(|_| CloseReason::Idle)??;
             return Ok(buffer);
         }
         self.buffers.give_back(buffer);
-        readable.await.map_err(|_| Failure::Idle)??;
+        readable.await.map_err(|_| CloseReason::Idle)??;
         Ok(self.buffers.take())
     }
 }
@@ -661,14 +665,14 @@ fn is_tls(size: i32) -> bool {
 }
 
 /// The size that the first frame in `buffer` claims, or `None` until its four bytes have arrived.
-fn frame_size(buffer: &BytesMut, largest: usize) -> Result<Option<usize>, Failure> {
+fn frame_size(buffer: &BytesMut, largest: usize) -> Result<Option<usize>, CloseReason> {
     let Some(size) = buffer.first_chunk::<4>() else {
         return Ok(None);
     };
     let claimed = i32::from_be_bytes(*size);
     match usize::try_from(claimed) {
         Ok(size) if size <= largest => Ok(Some(size)),
-        _ => Err(Failure::BadSize(claimed, largest)),
+        _ => Err(CloseReason::BadSize(claimed, largest)),
     }
 }
 

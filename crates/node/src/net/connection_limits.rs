@@ -62,9 +62,9 @@ struct State {
     by_listener: HashMap<Arc<str>, usize>,
     by_address: HashMap<IpAddr, usize>,
     /// Open connections, without those that were told to close.
-    guests: HashMap<u64, Arc<OpenConnection>>,
-    /// The key that the latest connection got in `guests`.
-    next_guest: u64,
+    connections: HashMap<u64, Arc<OpenConnection>>,
+    /// The key that the latest connection got in `connections`.
+    next_id: u64,
     /// Connections that were told to close and are still counted.
     leaving: usize,
     /// The rate of new connections on all listeners except the protected one.
@@ -360,20 +360,20 @@ impl Quotas {
         *state.by_address.entry(address).or_insert(0) += 1;
         *state.by_listener.entry(listener.clone()).or_insert(0) += 1;
         state.close_idle_connections();
-        let guest = Arc::new(OpenConnection {
+        let connection = Arc::new(OpenConnection {
             listener: listener.clone(),
             last_used: AtomicU64::new(self.now()),
             leave: Notify::new(),
         });
-        state.next_guest += 1;
-        let number = state.next_guest;
-        state.guests.insert(number, guest.clone());
+        state.next_id += 1;
+        let number = state.next_id;
+        state.connections.insert(number, connection.clone());
         drop(state);
         Some(Some(ConnectionSlot {
             quotas: self.clone(),
             address,
             number,
-            guest,
+            connection,
         }))
     }
 
@@ -395,9 +395,12 @@ impl State {
         if excess == 0 {
             return;
         }
-        let may_go = self.guests.iter().filter(|(_, guest)| !self.protects(&guest.listener));
+        let may_go = self
+            .connections
+            .iter()
+            .filter(|(_, connection)| !self.protects(&connection.listener));
         let mut may_go: Vec<(u64, u64)> = may_go
-            .map(|(number, guest)| (guest.last_used.load(Ordering::Relaxed), *number))
+            .map(|(number, connection)| (connection.last_used.load(Ordering::Relaxed), *number))
             .collect();
         let excess = excess.min(may_go.len());
         if excess == 0 {
@@ -405,9 +408,9 @@ impl State {
         }
         may_go.select_nth_unstable(excess - 1);
         for (_, number) in may_go.into_iter().take(excess) {
-            if let Some(guest) = self.guests.remove(&number) {
+            if let Some(connection) = self.connections.remove(&number) {
                 self.leaving += 1;
-                guest.leave.notify_one();
+                connection.leave.notify_one();
             }
         }
         info!("more than max.connections: {excess} that were silent for longest are closed");
@@ -418,16 +421,16 @@ impl State {
 pub struct ConnectionSlot {
     quotas: Arc<Quotas>,
     address: IpAddr,
-    /// The key of this connection in `State::guests`.
+    /// The key of this connection in `State::connections`.
     number: u64,
-    guest: Arc<OpenConnection>,
+    connection: Arc<OpenConnection>,
 }
 
 impl Admission {
     /// Records that a request has arrived. Connections that were idle for longest are closed first.
     pub fn used(&self) {
         if let Admission::Within(slot) = self {
-            slot.guest.last_used.store(slot.quotas.now(), Ordering::Relaxed);
+            slot.connection.last_used.store(slot.quotas.now(), Ordering::Relaxed);
         }
     }
 
@@ -435,7 +438,7 @@ impl Admission {
     /// keep others out.
     pub fn timeout(&self, usually: Duration) -> Duration {
         match self {
-            Admission::Within(slot) if !slot.quotas.lock().fills(&slot.guest.listener) => usually,
+            Admission::Within(slot) if !slot.quotas.lock().fills(&slot.connection.listener) => usually,
             _ => usually.min(HURRY),
         }
     }
@@ -443,7 +446,7 @@ impl Admission {
     /// Resolves if the connection has to close to make room for others.
     pub async fn taken_back(&self) {
         match self {
-            Admission::Within(slot) => slot.guest.leave.notified().await,
+            Admission::Within(slot) => slot.connection.leave.notified().await,
             Admission::Over(slot) => slot.taken_back().await,
         }
     }
@@ -454,9 +457,9 @@ impl Drop for ConnectionSlot {
         let mut state = self.quotas.lock();
         state.total -= 1;
         one_less(&mut state.by_address, &self.address);
-        one_less(&mut state.by_listener, &self.guest.listener);
+        one_less(&mut state.by_listener, &self.connection.listener);
         // The entry is already gone if the connection was closed to make room.
-        if state.guests.remove(&self.number).is_none() {
+        if state.connections.remove(&self.number).is_none() {
             state.leaving -= 1;
         }
         drop(state);

@@ -3,7 +3,7 @@
 use crate::session::stale_requests::StaleRisk;
 use ottla_system::{Instant, TcpStream, has_peer_just_closed};
 use ottla_types::clock::Clock;
-use ottla_types::rules::{Rule, holds};
+use ottla_types::rules::{Rule, is_switched_on};
 use std::time::Duration;
 
 /// A client that closes its connection right after a small request still expects it to be carried out.
@@ -68,5 +68,5 @@ impl Departure {
 }
 
 fn has_left(socket: &TcpStream) -> bool {
-    has_peer_just_closed(socket) && holds(Rule::DropAbandonedRequests)
+    has_peer_just_closed(socket) && is_switched_on(Rule::DropAbandonedRequests)
 }

@@ -171,11 +171,11 @@ pub async fn serve(
         let Some(place) = place else {
             continue;
         };
-        if let Some(came_to) = stream.local_addr().ok().filter(|_| listener.anywhere) {
-            peer.came_to(came_to, listener.container.as_ref());
+        if let Some(own_address) = stream.local_addr().ok().filter(|_| listener.anywhere) {
+            peer.advertise_connected_address(own_address, listener.container.as_ref());
         }
-        if let Some((host, port)) = services.metadata.config().told_anew(&listener.name) {
-            peer.tell(host, port);
+        if let Some((host, port)) = services.metadata.config().dynamic_advertised_address(&listener.name) {
+            peer.advertise(host, port);
         }
         let (listener, services, buffers) = (listener.clone(), services.clone(), buffers.clone());
         let accepted = AcceptedClient { stream, peer, place };
@@ -241,7 +241,7 @@ async fn enter(
         if !gone {
             services.security.logins.count(&listener.name, Outcome::Failed);
         }
-        if !gone && listener.refused.is_news(peer.address.ip(), error.to_string()) {
+        if !gone && listener.refused.should_log(peer.address.ip(), error.to_string()) {
             warn!(peer = %peer.address, listener = %peer.listener, "closing: no session of TLS: {error}")
         } else {
             debug!(peer = %peer.address, "closing: no session of TLS: {error}")
@@ -260,17 +260,17 @@ pub struct Refused(Mutex<VecDeque<(IpAddr, String, Instant)>>);
 
 impl Refused {
     /// Whether to log this refusal. If so, it is remembered, and the same one is not logged again within `SILENCE`.
-    pub fn is_news(&self, address: IpAddr, reason: String) -> bool {
+    pub fn should_log(&self, address: IpAddr, reason: String) -> bool {
         let mut told = self.0.lock();
         while told.front().is_some_and(|(_, _, since)| since.elapsed() >= SILENCE) {
             told.pop_front();
         }
-        let is_news =
+        let should_log =
             told.len() < MAX_LOGGED && !told.iter().any(|(known, why, _)| (*known, why) == (address, &reason));
-        if is_news {
+        if should_log {
             told.push_back((address, reason, Instant::now()));
         }
-        is_news
+        should_log
     }
 }
 
@@ -282,7 +282,7 @@ mod tests {
     fn the_number_of_log_lines_about_refused_connections_is_limited() {
         let refused = Refused::default();
         let address = IpAddr::from([127, 0, 0, 1]);
-        let told = (0..1000).filter(|number: &i32| refused.is_news(address, number.to_string()));
+        let told = (0..1000).filter(|number: &i32| refused.should_log(address, number.to_string()));
         assert_eq!(told.count(), MAX_LOGGED);
     }
 }

@@ -193,16 +193,16 @@ impl QuorumHandle {
     }
 
     /// Like `submit`, for requests of brokers. They do not queue behind the commands of clients.
-    pub async fn judge<R: Send + 'static>(
+    pub async fn submit_for_broker<R: Send + 'static>(
         &self,
         decide: impl FnOnce(&Controller, &mut Moment<'_>) -> Outcome<Result<R, Refusal>> + Send + 'static,
     ) -> Result<Result<R, Refusal>, Stopped> {
         let decided = self.decide(decide).await;
-        self.judged(decided).await
+        self.committed_reply(decided).await
     }
 
     /// Waits for the commit like `done`. A command without a reply becomes a refusal.
-    pub(super) async fn judged<R>(
+    pub(super) async fn committed_reply<R>(
         &self,
         decided: Result<Decided<Result<R, Refusal>>, Undecided>,
     ) -> Result<Result<R, Refusal>, Stopped> {

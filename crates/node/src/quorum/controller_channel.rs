@@ -74,8 +74,8 @@ impl LocalChannel {
 }
 
 /// Returns the response, or one with the error code of the refusal.
-fn unwrap<R>(judged: Result<R, Refusal>, refuse: impl FnOnce(i16) -> R) -> R {
-    judged.unwrap_or_else(|refusal| {
+fn unwrap<R>(outcome: Result<R, Refusal>, refuse: impl FnOnce(i16) -> R) -> R {
+    outcome.unwrap_or_else(|refusal| {
         tracing::warn!(
             "The controller refused: {:?} {}",
             refusal.code,
@@ -88,7 +88,7 @@ fn unwrap<R>(judged: Result<R, Refusal>, refuse: impl FnOnce(i16) -> R) -> R {
 impl ControllerChannel for LocalChannel {
     fn register(&self, request: BrokerRegistrationRequest) -> ResponseFuture<'_, BrokerRegistrationResponse> {
         Box::pin(async move {
-            let register = self.quorum.judge(move |controller, moment| {
+            let register = self.quorum.submit_for_broker(move |controller, moment| {
                 controller.register_broker(moment, REGISTRATION_VERSION, &request, true)
             });
             let refuse = |error_code| BrokerRegistrationResponse {
@@ -118,7 +118,7 @@ impl ControllerChannel for LocalChannel {
                 error_code,
                 ..Default::default()
             };
-            Ok(unwrap(self.quorum.judge(alter).await?, refuse))
+            Ok(unwrap(self.quorum.submit_for_broker(alter).await?, refuse))
         })
     }
 
@@ -129,7 +129,7 @@ impl ControllerChannel for LocalChannel {
         Box::pin(async move {
             let assign = self
                 .quorum
-                .judge(move |controller, _| controller.assign_replicas_to_dirs(&request));
+                .submit_for_broker(move |controller, _| controller.assign_replicas_to_dirs(&request));
             let refuse = |error_code| AssignReplicasToDirsResponse {
                 error_code,
                 ..Default::default()
@@ -145,7 +145,7 @@ impl ControllerChannel for LocalChannel {
         Box::pin(async move {
             let allocate = self
                 .quorum
-                .judge(move |controller, _| controller.allocate_producer_ids(&request));
+                .submit_for_broker(move |controller, _| controller.allocate_producer_ids(&request));
             let refuse = |error_code| AllocateProducerIdsResponse {
                 error_code,
                 ..Default::default()

@@ -23,7 +23,7 @@ pub(super) fn spawn(handle: &QuorumHandle, config: &BrokerConfig) -> Vec<JoinHan
     if !idle.is_zero() {
         tasks.push(critical_task::spawn(
             "writing no-op records",
-            show_life(handle.clone(), idle),
+            write_no_ops(handle.clone(), idle),
         ));
     }
     if config.auto_leader_rebalance_enable() {
@@ -45,7 +45,7 @@ pub(super) fn spawn(handle: &QuorumHandle, config: &BrokerConfig) -> Vec<JoinHan
 }
 
 /// Writes a no-op record at each interval, so that other nodes see that their metadata is up to date.
-async fn show_life(handle: QuorumHandle, interval: Duration) {
+async fn write_no_ops(handle: QuorumHandle, interval: Duration) {
     loop {
         tokio::time::sleep(interval).await;
         // If another decision is running, it writes records anyway.

@@ -20,11 +20,11 @@ use std::panic;
 use std::panic::AssertUnwindSafe;
 
 /// Why a decision has failed.
-enum Failure {
+enum DecisionError {
     /// The records cannot be encoded. Nothing has changed.
     Unwritable(Unwritable),
     /// The decision has panicked. Nothing has changed, because it could only read the controller.
-    Judging,
+    PanicWhileDeciding,
     /// The term is over. The controller may have applied records that are not in the log.
     NotLeader,
     /// The controller and the log differ, so the quorum must stop.
@@ -68,17 +68,17 @@ impl QuorumHandle {
         &self,
         request: BrokerHeartbeatRequest,
     ) -> Result<Result<BrokerHeartbeatResponse, Refusal>, Stopped> {
-        let changes_nothing = |active: &Active| active.controller.is_mere_heartbeat(&request);
+        let changes_nothing = |active: &Active| active.controller.only_renews_session(&request);
         let free = self.0.controller_slot.try_permit();
         let Some(permit) = free.filter(|permit| permit.as_ref().is_some_and(changes_nothing)) else {
             return self
-                .judge(move |controller, moment| controller.heartbeat(moment, &request))
+                .submit_for_broker(move |controller, moment| controller.heartbeat(moment, &request))
                 .await;
         };
         let decided = self
             .0
             .decide(permit, |controller, moment| controller.heartbeat(moment, &request));
-        self.judged(decided).await
+        self.committed_reply(decided).await
     }
 }
 
@@ -110,16 +110,16 @@ impl Shared {
                 end: active.controller.end(),
                 committed: active.committed.clone(),
             }),
-            Err(Failure::Judging) => Err(Undecided::Refused),
-            Err(Failure::Unwritable(why)) => {
+            Err(DecisionError::PanicWhileDeciding) => Err(Undecided::Refused),
+            Err(DecisionError::Unwritable(why)) => {
                 tracing::warn!("A command was refused, for it cannot be written: {why}.");
                 Err(Undecided::Refused)
             }
-            Err(Failure::NotLeader) => {
+            Err(DecisionError::NotLeader) => {
                 *permit = None;
                 Err(self.why_not_active())
             }
-            Err(Failure::Store(error)) => {
+            Err(DecisionError::Store(error)) => {
                 *permit = None;
                 self.fail(error);
                 Err(Undecided::Stopped)
@@ -129,7 +129,7 @@ impl Shared {
 
     /// Decides, encodes, applies and appends. All records are encoded before the first one is applied, so that a
     /// command that cannot be written changes nothing.
-    fn carry_out(&self, active: &mut Active, decide: Decide<'_>) -> Result<(), Failure> {
+    fn carry_out(&self, active: &mut Active, decide: Decide<'_>) -> Result<(), DecisionError> {
         self.follow_quorum(active)?;
         active.controller.share_topics(&self.store.image());
         let mut moment = Moment {
@@ -139,7 +139,7 @@ impl Shared {
         };
         // If the decision panics, it has changed nothing yet. The panic was already logged.
         let judged = panic::catch_unwind(AssertUnwindSafe(|| decide(&active.controller, &mut moment)));
-        let mut outcome = judged.map_err(|_| Failure::Judging)?;
+        let mut outcome = judged.map_err(|_| DecisionError::PanicWhileDeciding)?;
         // After a suspension, another node may lead without this one knowing. A reply such as "nothing to change" would then
         // be wrong, so it has to wait for a record that a majority accepts.
         let suspended_ms = self.clock.suspended_ms();
@@ -149,7 +149,7 @@ impl Shared {
         }
         let level = level(&active.controller, &outcome.records);
         let max_bytes = self.store.settings().batch_bytes as usize;
-        let drafts = draft(outcome.records, level, outcome.atomic, max_bytes).map_err(Failure::Unwritable)?;
+        let drafts = draft(outcome.records, level, outcome.atomic, max_bytes).map_err(DecisionError::Unwritable)?;
         if outcome.upgrades_quorum {
             self.upgrade_quorum(active)?;
         }
@@ -162,11 +162,11 @@ impl Shared {
     }
 
     /// Checks that the term goes on, and tells the controller of the control records that the quorum has appended.
-    fn follow_quorum(&self, active: &mut Active) -> Result<(), Failure> {
+    fn follow_quorum(&self, active: &mut Active) -> Result<(), DecisionError> {
         let core = self.core.lock();
         let status = core.replica.status();
         if core.has_ended || (status.role, status.epoch) != (RoleName::Leader, active.epoch) {
-            return Err(Failure::NotLeader);
+            return Err(DecisionError::NotLeader);
         }
         let refused = core.replica.check_upgrade(active.epoch, LATEST_KRAFT_VERSION).err();
         let facts = QuorumFacts {
@@ -184,32 +184,32 @@ impl Shared {
     }
 
     /// Applies one batch to the controller, and passes it to the quorum.
-    fn append(&self, active: &mut Active, draft: &Draft) -> Result<(), Failure> {
+    fn append(&self, active: &mut Active, draft: &Draft) -> Result<(), DecisionError> {
         let controller = &mut active.controller;
         let base_offset = controller.end();
         // The records are applied before they are appended, so that contradicting records never reach the log.
         let applied = controller.apply(base_offset, active.epoch, &draft.records);
-        applied.map_err(|error| Failure::Store(StoreError::contradiction(&error)))?;
+        applied.map_err(|error| DecisionError::Store(StoreError::contradiction(&error)))?;
         controller.publish();
         let mut core = self.core.lock();
         if core.has_ended {
-            return Err(Failure::NotLeader);
+            return Err(DecisionError::NotLeader);
         }
         let end = core.replica.status().log_end.offset;
         let actions = core.replica.append(self.now(), active.epoch, &draft.values);
-        let actions = actions.map_err(|_| Failure::NotLeader)?;
+        let actions = actions.map_err(|_| DecisionError::NotLeader)?;
         assert_eq!(end, base_offset, "the log and the controller count alike");
-        self.hand_on(&mut core, actions);
+        self.dispatch_actions(&mut core, actions);
         Ok(())
     }
 
     /// Moves the voters from the configuration into the log (kraft.version 1). The decision has checked that this is
     /// possible, so it fails only if the term is over.
-    fn upgrade_quorum(&self, active: &mut Active) -> Result<(), Failure> {
+    fn upgrade_quorum(&self, active: &mut Active) -> Result<(), DecisionError> {
         {
             let mut core = self.core.lock();
             let actions = core.replica.upgrade(self.now(), active.epoch, LATEST_KRAFT_VERSION);
-            self.hand_on(&mut core, actions.map_err(|_| Failure::NotLeader)?);
+            self.dispatch_actions(&mut core, actions.map_err(|_| DecisionError::NotLeader)?);
         }
         self.follow_quorum(active)
     }

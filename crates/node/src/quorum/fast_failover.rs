@@ -53,8 +53,8 @@ impl QuorumHandle {
 
 /// Watches all unfenced brokers in other processes, until the task is aborted.
 pub(super) async fn run(quorum: QuorumHandle) {
-    let (mut news, mut tasks, mut watched) = (quorum.news(), Tasks::new(), BTreeSet::new());
-    while news.changed().await.is_ok() {
+    let (mut commits, mut tasks, mut watched) = (quorum.commit_watch(), Tasks::new(), BTreeSet::new());
+    while commits.changed().await.is_ok() {
         while let Some(Ok(ended)) = tasks.try_join_next() {
             watched.remove(&ended);
         }
@@ -76,8 +76,8 @@ pub(super) async fn run(quorum: QuorumHandle) {
 
 async fn until_fenced(quorum: &QuorumHandle, broker: &Broker) {
     let is_same = |known: &Arc<Broker>| known.epoch == broker.epoch && !known.fenced;
-    let mut news = quorum.news();
-    while quorum.image().broker(broker.id).is_some_and(is_same) && news.changed().await.is_ok() {}
+    let mut commits = quorum.commit_watch();
+    while quorum.image().broker(broker.id).is_some_and(is_same) && commits.changed().await.is_ok() {}
 }
 
 async fn watch(quorum: &QuorumHandle, broker: &Broker) {

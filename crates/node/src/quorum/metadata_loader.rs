@@ -262,8 +262,8 @@ fn open_log(
     warnings: &mut Vec<String>,
 ) -> Result<Log, StoreError> {
     let from = latest.map_or(0, |id| id.end_offset);
-    let how = open_options(oldest.map_or(0, |oldest| oldest.end_offset), from, now);
-    let (log, report) = Log::open(place, Arc::new(settings.for_log()), &how)?;
+    let options = open_options(oldest.map_or(0, |oldest| oldest.end_offset), from, now);
+    let (log, report) = Log::open(place, Arc::new(settings.for_log()), &options)?;
     // A folder that was just formatted lacks some files of the log. That is normal and needs no warning.
     if log.end_offset() > 0 {
         warnings.extend(report.warnings);

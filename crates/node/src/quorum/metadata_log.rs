@@ -1,6 +1,6 @@
 //! Access to the cluster metadata, no matter whether this process leads the metadata log or follows another node.
 //!
-//! A reader subscribes to `news`, calls `read` until it returns no batches, and then waits for the next change.
+//! A reader subscribes to `commit_watch`, calls `read` until it returns no batches, and then waits for the next change.
 //! `observer.rs` does that.
 
 use ottla_decisions::metadata::{Image, MetadataRecord};
@@ -41,5 +41,5 @@ pub trait MetadataLog: Send + Sync {
     fn first_end(&self) -> watch::Receiver<Option<Offset>>;
 
     /// Changes when records are committed.
-    fn news(&self) -> watch::Receiver<Offset>;
+    fn commit_watch(&self) -> watch::Receiver<Offset>;
 }

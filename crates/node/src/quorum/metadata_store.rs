@@ -22,7 +22,7 @@ use ottla_messages::file_range::FileRange;
 use ottla_messages::writer::Records;
 use ottla_records::batch::{Batch, batches};
 use ottla_system::locks::Mutex;
-use ottla_types::rules::{Rule, holds};
+use ottla_types::rules::{Rule, is_switched_on};
 use ottla_types::{ErrorCode, LeaderEpoch, Offset, Timestamp};
 use std::sync::Arc;
 
@@ -258,7 +258,7 @@ impl MetadataStore {
 
     /// Flushes all records below `end`.
     pub fn flush(&self, end: Offset, now: Timestamp) -> Result<(), StoreError> {
-        if holds(Rule::SyncMetadata) {
+        if is_switched_on(Rule::SyncMetadata) {
             let flushed = self.files.log.flush(end, now);
             flushed.map_err(|error| StoreError::new("cannot flush metadata", error.message))?;
         }

@@ -117,18 +117,18 @@ impl Observer {
     /// Applies everything that was committed when this node first heard from the quorum leader. `None` if the log
     /// closes before.
     pub(crate) async fn catch_up(&mut self) -> Option<Arc<Image>> {
-        let mut news = self.log.news();
+        let mut commits = self.log.commit_watch();
         let mut end = self.log.first_end();
         let target = end.wait_for(Option::is_some).await.ok().and_then(|end| *end)?;
         loop {
-            news.borrow_and_update();
+            commits.borrow_and_update();
             while self.take_in().is_some() {}
             let image = self.replay.publish().0;
             // The first leader of a new cluster reports its high watermark before it has written the first records.
             if image.offset + 1 >= target && image.metadata_version().is_some() {
                 return Some(image);
             }
-            news.changed().await.ok()?;
+            commits.changed().await.ok()?;
         }
     }
 
@@ -145,18 +145,18 @@ impl Observer {
         published: &Published,
         over: impl Future<Output = ()>,
     ) -> bool {
-        let (mut news, mut over) = (self.log.news(), pin!(over));
+        let (mut commits, mut over) = (self.log.commit_watch(), pin!(over));
         let image = self.replay.publish().0;
         let changes = Changes::between(&Image::default(), &image);
         act(&listener, published, image, changes).await;
         loop {
-            news.borrow_and_update();
+            commits.borrow_and_update();
             while let Some((image, changes)) = self.take_in() {
                 act(&listener, published, image, changes).await;
             }
             tokio::select! {
                 () = &mut over => return true,
-                changed = news.changed() => if changed.is_err() { return false },
+                changed = commits.changed() => if changed.is_err() { return false },
             }
         }
     }

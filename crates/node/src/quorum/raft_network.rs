@@ -8,7 +8,7 @@ use crate::quorum::replica::Shared;
 use crate::quorum::store_error::StoreError;
 use ottla_client::peers::security::ConnectionSecurity;
 use ottla_config::voters::Address;
-use ottla_decisions::raft::replica::{CallId, Event, Failure, Request, Response};
+use ottla_decisions::raft::replica::{CallError, CallId, Event, Request, Response};
 use ottla_decisions::raft::requests::highest_common;
 use ottla_messages::api_versions_response::ApiVersion;
 use ottla_system as system;
@@ -155,7 +155,7 @@ impl Network {
     }
 
     /// Keeps the connection of a request that was answered, and logs why one was not.
-    fn note(&self, to: Address, peer: ControllerPeer, answered: io::Result<Response>) -> Result<Response, Failure> {
+    fn note(&self, to: Address, peer: ControllerPeer, answered: io::Result<Response>) -> Result<Response, CallError> {
         let mut peers = self.peers.lock();
         let error = match answered {
             Ok(response) => {
@@ -166,7 +166,7 @@ impl Network {
                 peers.idle.push((to, peer));
                 return Ok(response);
             }
-            Err(error) if error.kind() == io::ErrorKind::Unsupported => return Err(Failure::UnsupportedVersion),
+            Err(error) if error.kind() == io::ErrorKind::Unsupported => return Err(CallError::UnsupportedVersion),
             Err(error) => error,
         };
         // The other idle connections to that controller are probably dead, too.
@@ -178,8 +178,8 @@ impl Network {
             peers.unreachable.push(failure);
         }
         Err(match error.kind() {
-            io::ErrorKind::ConnectionRefused => Failure::Refused,
-            _ => Failure::NoResponse,
+            io::ErrorKind::ConnectionRefused => CallError::Refused,
+            _ => CallError::NoResponse,
         })
     }
 }

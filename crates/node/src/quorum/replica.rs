@@ -248,7 +248,7 @@ impl Shared {
             return;
         }
         match core.replica.step(self.now(), event) {
-            Ok(actions) => self.hand_on(&mut core, actions),
+            Ok(actions) => self.dispatch_actions(&mut core, actions),
             Err(fatal) => {
                 core.has_ended = true;
                 drop(core);
@@ -273,7 +273,7 @@ impl Shared {
     }
 
     /// Distributes the actions of one step. The lock keeps them in their order.
-    pub fn hand_on(&self, core: &mut Core, actions: Vec<Action>) {
+    pub fn dispatch_actions(&self, core: &mut Core, actions: Vec<Action>) {
         // A queue is closed only after its task has ended. Then nothing has to be done any more.
         let ordered = |ordered| drop(self.ordered_actions.send(ordered));
         for action in actions {
@@ -309,7 +309,7 @@ impl Shared {
         let Status {
             epoch,
             leader,
-            first_told: told,
+            first_reported: told,
             ..
         } = core.replica.status();
         // The announcement waits for the disk. If that has stalled, the broker must reach the new controller all the same.
@@ -471,7 +471,7 @@ impl MetadataLog for QuorumHandle {
         self.0.first_end.subscribe()
     }
 
-    fn news(&self) -> watch::Receiver<Offset> {
+    fn commit_watch(&self) -> watch::Receiver<Offset> {
         self.0.committed.subscribe()
     }
 }

@@ -147,6 +147,8 @@ impl Caller for AclCaller {
     }
 
     fn would_allow(&self, operation: Operation, resource: Resource<'_>) -> bool {
-        self.0.as_ref().is_none_or(|access| access.looks(operation, resource))
+        self.0
+            .as_ref()
+            .is_none_or(|access| access.would_allow(operation, resource))
     }
 }

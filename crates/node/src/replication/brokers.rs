@@ -172,7 +172,7 @@ impl Brokers {
         self.changes.load(Ordering::Acquire)
     }
 
-    /// Returns the partitions that need `Partition::look_after_followers`, and empties the list.
+    /// Returns the partitions that need `Partition::check_lagging_followers`, and empties the list.
     pub(crate) fn take_to_check(&self) -> BTreeSet<(Uuid, PartitionId)> {
         std::mem::take(&mut self.to_check.lock())
     }

@@ -4,14 +4,14 @@
 //! in one of three ways: a batch header cannot be read, a client fetches the same offset again because it has found a wrong
 //! checksum or the response broke off, or the scrub gets there.
 
-use crate::replication::partition::{Held, Partition};
+use crate::replication::partition::{Partition, PartitionState};
 use ottla_disk::log::{Log, ReadError, Verified};
 use ottla_messages::fetch_response::{LeaderLog, PartitionData};
 use ottla_messages::file_range::FileRange;
 use ottla_messages::writer::Records;
 use ottla_records::header::BatchHeader;
 use ottla_system::blocking::may_take_long;
-use ottla_types::rules::{Rule, holds};
+use ottla_types::rules::{Rule, is_switched_on};
 use ottla_types::topics::is_internal;
 use ottla_types::{ErrorCode, LeaderEpoch, NodeId, Offset};
 use std::io;
@@ -93,7 +93,7 @@ impl Partition {
         {
             log.check_disk_error(error);
         }
-        if !error.is_damage() || !holds(Rule::NoticeDamagedReads) {
+        if !error.is_damage() || !is_switched_on(Rule::NoticeDamagedReads) {
             return error.into();
         }
         if !self.finds_damage(offset, 1)
@@ -151,7 +151,7 @@ impl Partition {
     /// Whether a batch in the first `bytes` from `offset` on is damaged. Java's consumer fails in the middle of a response, so that
     /// need not be the first one.
     pub(crate) fn finds_damage(&self, offset: Offset, bytes: u32) -> bool {
-        holds(Rule::NoticeDamagedReads)
+        is_switched_on(Rule::NoticeDamagedReads)
             && self
                 .check(offset..Offset::MAX, bytes)
                 .is_ok_and(|checked| checked.is_damaged)
@@ -235,7 +235,7 @@ impl Partition {
     }
 }
 
-impl Held {
+impl PartitionState {
     pub(super) fn accepts_writes(&self) -> bool {
         self.role.leads && !self.awaits_replay()
     }
@@ -249,7 +249,7 @@ impl Held {
 
     /// Until the replay, a retry could be written twice, and consumers could get aborted records.
     fn awaits_replay(&self) -> bool {
-        self.log.needs_replay() && holds(Rule::AwaitRepair)
+        self.log.needs_replay() && is_switched_on(Rule::AwaitRepair)
     }
 }
 

@@ -189,7 +189,7 @@ impl FetchReader<'_> {
         };
         // A partition that is certain to be in the response stays due, and needs no subscription, unless it may
         // be remote.
-        let may_wait = !read.is_final || entry.told.is_some() || !self.remote_max_wait.is_zero();
+        let may_wait = !read.is_final || entry.last_sent.is_some() || !self.remote_max_wait.is_zero();
         let subscribe = |waiters: &Waiters| may_wait.then(|| set.inbox.subscribe(slot, &[waiters]));
         entry.subscription = None;
         let planned = (wanted.offset == 0).then(|| self.replicas.get_planned(topic_id, index));
@@ -212,7 +212,7 @@ impl FetchReader<'_> {
             aborted_transactions: None,
             ..failed(error)
         });
-        if !entry.is_news(&answer) {
+        if !entry.must_be_sent(&answer) {
             return partition.is_none_or(|partition| partition.try_idle(&request, &answer, &set.activity));
         }
         read.is_final |= answer.error_code != 0 || answer.diverging_epoch.end_offset >= 0;

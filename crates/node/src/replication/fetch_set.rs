@@ -36,9 +36,9 @@ pub(super) struct Entry {
     pub wanted: FetchPartition,
     pub subscription: Option<Arc<Subscription<usize>>>,
     /// The high watermark and the log start offset that the client was last told.
-    pub told: Option<(i64, i64)>,
+    pub last_sent: Option<(i64, i64)>,
     /// The tagged struct that came with them.
-    told_log: Option<Box<LeaderLog>>,
+    last_sent_log: Option<Box<LeaderLog>>,
     /// Partitions with a lower turn use up the size limit of a response first.
     turn: u64,
 }
@@ -89,8 +89,8 @@ impl FetchSet {
             key: key.clone(),
             wanted,
             subscription: None,
-            told: None,
-            told_log: None,
+            last_sent: None,
+            last_sent_log: None,
             turn: self.last_turn,
         });
     }
@@ -140,8 +140,8 @@ impl FetchSet {
         for (key, answer) in answers {
             let Some(slot) = self.slots.get(key) else { continue };
             let entry = &mut self.entries[*slot];
-            entry.told = offsets_in(answer);
-            entry.told_log.clone_from(&answer.ottla_leader_log);
+            entry.last_sent = offsets_in(answer);
+            entry.last_sent_log.clone_from(&answer.ottla_leader_log);
             if rotates && has_records(answer) {
                 self.last_turn += 1;
                 entry.turn = self.last_turn;
@@ -152,9 +152,10 @@ impl FetchSet {
 
 impl Entry {
     /// Whether the response must include this result.
-    pub fn is_news(&self, answer: &PartitionData) -> bool {
-        let is_known =
-            self.told.is_some() && self.told == offsets_in(answer) && self.told_log == answer.ottla_leader_log;
+    pub fn must_be_sent(&self, answer: &PartitionData) -> bool {
+        let is_known = self.last_sent.is_some()
+            && self.last_sent == offsets_in(answer)
+            && self.last_sent_log == answer.ottla_leader_log;
         !is_known || has_records(answer) || answer.preferred_read_replica >= 0
     }
 }

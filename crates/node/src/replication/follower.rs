@@ -7,13 +7,13 @@
 //! fetch request is built.
 
 use crate::replication::fetch_tags::LogReport;
-use crate::replication::partition::{Held, Partition};
+use crate::replication::partition::{Partition, PartitionState};
 use bytes::Bytes;
 use ottla_disk::log::{Access, Health, Log, Missed, SpaceUse};
 use ottla_records::batch::batches;
 use ottla_records::validate::Rejection;
 use ottla_system::blocking::may_take_long;
-use ottla_types::rules::{Rule, holds};
+use ottla_types::rules::{Rule, is_switched_on};
 use ottla_types::topics::SHARE_GROUP_STATE;
 use ottla_types::{ErrorCode, LeaderEpoch, NodeId, Offset, Timestamp};
 use std::io;
@@ -195,10 +195,10 @@ impl Partition {
 
     /// The state of the log, without changing it. Fails if this broker does not follow in this leader epoch, if the log has failed,
     /// or if a flush that is due fails.
-    pub fn standing(&self, epoch: LeaderEpoch) -> Result<FollowerProgress, Rejection> {
+    pub fn follower_progress(&self, epoch: LeaderEpoch) -> Result<FollowerProgress, Rejection> {
         self.follow(epoch, |held| {
             let (log, now) = (&held.log, self.brokers.date());
-            if !holds(Rule::FlushBeforeConfirming) {
+            if !is_switched_on(Rule::FlushBeforeConfirming) {
                 return Ok(());
             }
             // The next fetch confirms all records, even those whose append was followed by an error or a crash.
@@ -218,7 +218,7 @@ impl Partition {
         start: Offset,
         last_deleted: LeaderEpoch,
     ) -> Result<FollowerProgress, Rejection> {
-        self.follow(epoch, |Held { log, .. }| {
+        self.follow(epoch, |PartitionState { log, .. }| {
             let has_record = log.doubtful_from().is_none() && (1..=log.end_offset()).contains(&start);
             if has_record && log.epoch_at(start - 1) == Some(last_deleted) {
                 log.advance_high_watermark(start);
@@ -238,7 +238,7 @@ impl Partition {
             .leaders_high_watermark
             .store(fetched.high_watermark, Ordering::Relaxed);
         let mut must_flush = false;
-        let standing = self.change(epoch, now, |held| {
+        let progress = self.change(epoch, now, |held| {
             let log = &held.log;
             check_replayed(log)?;
             if self.drop_outdated(held, fetched, now)? {
@@ -274,12 +274,12 @@ impl Partition {
         if must_flush {
             self.flush_once_caught_up(epoch, fetched.high_watermark, now)?;
         }
-        Ok(standing)
+        Ok(progress)
     }
 
     /// No checksum covers the leader epoch of a batch, and one that goes back would wipe the list of epochs. The repeated fetch makes
     /// the leader repair it. If it cannot, a replica that is not electable accepts the batch in the end.
-    fn check_epochs(&self, held: &Held, records: &[u8]) -> Result<(), Rejection> {
+    fn check_epochs(&self, held: &PartitionState, records: &[u8]) -> Result<(), Rejection> {
         let go_back = |own: Option<LeaderEpoch>| {
             let fetched = batches(records).map(|batch| batch.header.leader_epoch);
             !own.into_iter().chain(fetched).is_sorted()
@@ -313,13 +313,13 @@ impl Partition {
 
     /// Removes records that may differ from the leader's, although the leader epochs agree. Returns `true` if the fetched
     /// records no longer continue the log.
-    fn drop_outdated(&self, held: &Held, fetched: &Fetched, now: Timestamp) -> Result<bool, Rejection> {
+    fn drop_outdated(&self, held: &PartitionState, fetched: &Fetched, now: Timestamp) -> Result<bool, Rejection> {
         let (log, epoch) = (&held.log, held.role.leader_epoch);
         let is_unconfirmed = !held.is_in_isr && log.latest_epoch() < Some(epoch);
         let start = fetched.log_start;
         // The leader sees no divergence if this log ends exactly where its own begins.
         if is_unconfirmed && is_beyond_comparison(log, log.end_offset(), start) {
-            may_take_long(|| self.begin_anew(log, epoch, start, now))?;
+            may_take_long(|| self.clear_log(log, epoch, start, now))?;
         }
         if fetched.is_leader_damaged {
             return Ok(false);
@@ -329,7 +329,7 @@ impl Partition {
             self.as_follower.uncommitted_cut_in.store(epoch, Ordering::Relaxed);
             return Ok(true);
         }
-        if self.must_copy_anew(held, fetched, now)? {
+        if self.must_copy_again(held, fetched, now)? {
             warn!(
                 "{}-{}: the leader has compacted records that this replica never got; it is copied again",
                 self.topic, self.index
@@ -346,7 +346,7 @@ impl Partition {
     ///
     /// The leader must not be adding this replica to the ISR meanwhile. A high watermark beyond the end of this log proves
     /// that, and so does a gap at its end, because compaction removes only committed records.
-    fn may_have_diverged_unseen(&self, held: &Held, fetched: &Fetched) -> bool {
+    fn may_have_diverged_unseen(&self, held: &PartitionState, fetched: &Fetched) -> bool {
         let (log, end) = (&held.log, held.log.end_offset());
         let is_behind = end < fetched.high_watermark && log.settings().batches.compacted;
         // Later gaps lie between records of this leader.
@@ -361,10 +361,10 @@ impl Partition {
     }
 
     /// Whether the log must begin anew, because it has records whose tombstones or markers the leader has removed.
-    fn must_copy_anew(&self, held: &Held, fetched: &Fetched, now: Timestamp) -> Result<bool, Rejection> {
+    fn must_copy_again(&self, held: &PartitionState, fetched: &Fetched, now: Timestamp) -> Result<bool, Rejection> {
         let log = &held.log;
         // The topic's config does not matter: it may have been compacted until recently, or be so without this broker knowing.
-        if fetched.records.is_empty() || !holds(Rule::CopyCompacted) {
+        if fetched.records.is_empty() || !is_switched_on(Rule::CopyCompacted) {
             return Ok(false);
         }
         if log.log_start() == log.end_offset() && log.ongoing_transactions().is_empty() {
@@ -407,15 +407,15 @@ impl Partition {
             let log = &held.log;
             let own = log.epoch_end_offset(theirs.epoch);
             // The end of the log is the upper limit, because a truncation cannot add records.
-            let at = parting(own, theirs).min(log.end_offset());
+            let at = divergence_offset(own, theirs).min(log.end_offset());
             check_cut(held, at)?;
             log.check_room(SpaceUse::Truncation)?;
             if is_beyond_comparison(log, at, theirs.log_start) {
-                return self.begin_anew(log, epoch, at, now);
+                return self.clear_log(log, epoch, at, now);
             }
             // A log that awaits its repair gets only such responses (`fetcher/requests.rs`).
             if log.needs_replay() && theirs.log_start > at {
-                return self.begin_anew(log, epoch, theirs.log_start, now);
+                return self.clear_log(log, epoch, theirs.log_start, now);
             } else if log.needs_replay() && at == log.end_offset() && log.latest_epoch() == Some(theirs.epoch) {
                 log.advance_high_watermark(theirs.high_watermark);
                 log.advance_log_start(theirs.log_start)?;
@@ -441,12 +441,12 @@ impl Partition {
     /// The leader has confirmed `epoch`, but the log `has_unusable_epochs`. That is damage which no checksum covers, so
     /// the records that are not known to have this epoch or an earlier one become doubtful.
     pub(crate) fn doubt_epochs(&self, epoch: LeaderEpoch) -> Result<FollowerProgress, Rejection> {
-        let standing = self.follow(epoch, |Held { log, .. }| {
+        let progress = self.follow(epoch, |PartitionState { log, .. }| {
             let from = log.epoch_end_offset(epoch).map_or(log.log_start(), |(_, end)| end);
             log.degrade(Health::doubtful(from)).map_err(storage_error)
         });
         self.brokers.damage_found.notify_one();
-        standing
+        progress
     }
 
     /// Truncates the log to `offset`.
@@ -464,17 +464,17 @@ impl Partition {
         offset: Offset,
         now: Timestamp,
     ) -> Result<FollowerProgress, Rejection> {
-        self.change(epoch, now, |Held { log, .. }| {
+        self.change(epoch, now, |PartitionState { log, .. }| {
             // A larger log makes room for the new files by itself.
             if log.size() < 1 << 20 {
                 log.check_room(SpaceUse::Truncation)?;
             }
-            self.begin_anew(log, epoch, offset, now)
+            self.clear_log(log, epoch, offset, now)
         })
     }
 
     /// Removes all records and all state of producers. `start` is the leader's log start offset.
-    fn begin_anew(&self, log: &Log, epoch: LeaderEpoch, start: Offset, now: Timestamp) -> Result<(), Rejection> {
+    fn clear_log(&self, log: &Log, epoch: LeaderEpoch, start: Offset, now: Timestamp) -> Result<(), Rejection> {
         log.truncate_fully_and_start_at(start, now)?;
         self.as_follower.start_checked_in.store(epoch, Ordering::Relaxed);
         self.as_follower.flushed_in.store(-1, Ordering::Relaxed);
@@ -499,13 +499,13 @@ impl Partition {
 
     /// An empty log has no leader epochs, so the leader cannot tell whether it diverges. After a loss or an unclean
     /// election, the leader may have new records at offsets that were deleted here.
-    fn is_start_unchecked(&self, held: &Held) -> bool {
+    fn is_start_unchecked(&self, held: &PartitionState) -> bool {
         let start = held.log.log_start();
         !held.may_be_elected
             && start > 0
             && start == held.log.end_offset()
             && self.as_follower.start_checked_in.load(Ordering::Relaxed) != held.role.leader_epoch
-            && holds(Rule::CheckEmptyLogs)
+            && is_switched_on(Rule::CheckEmptyLogs)
     }
 
     /// Like `follow`, for changes after a response of the leader. Doubtful records are truncated instead, so that they
@@ -514,7 +514,7 @@ impl Partition {
         &self,
         epoch: LeaderEpoch,
         now: Timestamp,
-        act: impl FnOnce(&Held) -> Result<(), Rejection>,
+        act: impl FnOnce(&PartitionState) -> Result<(), Rejection>,
     ) -> Result<FollowerProgress, Rejection> {
         self.follow(epoch, |held| {
             let end = held.log.end_offset();
@@ -527,7 +527,7 @@ impl Partition {
         })
     }
 
-    fn cut_doubtful(&self, held: &Held, now: Timestamp) -> Result<(), Rejection> {
+    fn cut_doubtful(&self, held: &PartitionState, now: Timestamp) -> Result<(), Rejection> {
         self.leader_serves();
         if must_wait(held) {
             let message = "it has lost records, and copies them again once the controller does not elect it any more";
@@ -541,7 +541,7 @@ impl Partition {
     pub(super) fn follow(
         &self,
         epoch: LeaderEpoch,
-        act: impl FnOnce(&Held) -> Result<(), Rejection>,
+        act: impl FnOnce(&PartitionState) -> Result<(), Rejection>,
     ) -> Result<FollowerProgress, Rejection> {
         let held = self.held();
         if held.leader.is_some() || held.role.leads || held.role.leader_epoch != epoch {
@@ -582,7 +582,7 @@ fn storage_error(error: io::Error) -> Rejection {
 
 /// A replica in the ISR keeps its committed records, because it may be elected at any moment. A leader that asks for such a cut is
 /// damaged. If it is not repaired, it will remove this replica from the ISR.
-fn check_cut(held: &Held, at: Offset) -> Result<(), Rejection> {
+fn check_cut(held: &PartitionState, at: Offset) -> Result<(), Rejection> {
     if held.is_in_isr && at < held.log.high_watermark() {
         let message = format!("the leader wants committed records cut from offset {at} on");
         return Err(Rejection::new(ErrorCode::ReplicaNotAvailable, message));
@@ -593,12 +593,12 @@ fn check_cut(held: &Held, at: Offset) -> Result<(), Rejection> {
 /// Whether a log that is kept up to `end` has uncommitted records, and the leader's log begins at `start`, after all that they could be compared
 /// with. They may have diverged, and would leave wrong sequence numbers and open transactions behind.
 fn is_beyond_comparison(log: &Log, end: Offset, start: Offset) -> bool {
-    end == start && log.high_watermark() < end && holds(Rule::DropUnconfirmed)
+    end == start && log.high_watermark() < end && is_switched_on(Rule::DropUnconfirmed)
 }
 
 /// Whether a follower must not truncate its doubtful records yet. The controller could still elect it, and a replica
 /// with a truncated log must never be elected.
-fn must_wait(held: &Held) -> bool {
+fn must_wait(held: &PartitionState) -> bool {
     held.may_be_elected
         && held
             .log
@@ -617,7 +617,7 @@ fn check_replayed(log: &Log) -> Result<(), Rejection> {
 }
 
 /// Whether the log must be flushed before it joins the ISR, because it then replaces records that were flushed long ago.
-fn is_unflushed_copy(held: &Held) -> bool {
+fn is_unflushed_copy(held: &PartitionState) -> bool {
     held.is_being_added || (!held.is_in_isr && (held.log.has_unflushed_copy() || replaces_deleted_records(&held.log)))
 }
 
@@ -637,7 +637,7 @@ fn obey_flush_messages(log: &Log, now: Timestamp) -> Result<(), Rejection> {
 
 /// The highest offset at which two logs can diverge. `own` is the follower's greatest epoch that is not above the
 /// leader's, with its end offset.
-fn parting(own: Option<(LeaderEpoch, Offset)>, theirs: Diverging) -> Offset {
+fn divergence_offset(own: Option<(LeaderEpoch, Offset)>, theirs: Diverging) -> Offset {
     match own {
         // This log does not have the leader's epoch. Everything after the previous epoch is removed; the next response
         // tells whether more must go.

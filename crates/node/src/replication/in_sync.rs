@@ -4,13 +4,13 @@
 //! watermark, and wakes the requests that wait.
 
 use crate::replication::leader::{FollowerFetch, IsrProposal, IsrSettings, Leader, SessionActivity};
-use crate::replication::partition::{Held, Partition, ReadRequest};
+use crate::replication::partition::{Partition, PartitionState, ReadRequest};
 use ottla_decisions::metadata;
 use ottla_disk::log::LogSettings;
 use ottla_messages::fetch_response::PartitionData;
 use ottla_records::validate::Rejection;
 use ottla_system::locks::Mutex;
-use ottla_types::rules::{Rule, holds};
+use ottla_types::rules::{Rule, is_switched_on};
 use ottla_types::{ErrorCode, LeaderEpoch, NodeId, Offset};
 use std::sync::atomic::Ordering;
 
@@ -18,11 +18,11 @@ use std::sync::atomic::Ordering;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Uncommitted {
     end: Offset,
-    /// `Held::leads_since` at the time of the append.
+    /// `PartitionState::leads_since` at the time of the append.
     leads_since: LeaderEpoch,
 }
 
-impl Held {
+impl PartitionState {
     /// The wait for records that end at `end`. Returns `None` if the partition has no other replicas.
     pub(super) fn uncommitted(&self, end: Offset) -> Option<Uncommitted> {
         let leads_since = self.leads_since;
@@ -43,7 +43,7 @@ struct Notifications {
 
 impl Partition {
     /// The current limits for the ISR. They are looked up for each use, so that changed configs take effect at once.
-    fn terms(&self, settings: &LogSettings) -> IsrSettings {
+    fn isr_settings(&self, settings: &LogSettings) -> IsrSettings {
         IsrSettings {
             max_lag_ms: self.brokers.max_lag_ms(),
             min_isr: settings.min_insync_replicas,
@@ -53,9 +53,11 @@ impl Partition {
 
     /// Refuses an append with acks=all if the ISR is smaller than `min.insync.replicas`. The message is worded as in
     /// Kafka.
-    pub(super) fn check_enough_in_sync(&self, held: &Held) -> Result<(), Rejection> {
+    pub(super) fn check_enough_in_sync(&self, held: &PartitionState) -> Result<(), Rejection> {
         let Some(leader) = &held.leader else { return Ok(()) };
-        let checked = leader.lock().check_enough_in_sync(self.terms(&held.log.settings()));
+        let checked = leader
+            .lock()
+            .check_enough_in_sync(self.isr_settings(&held.log.settings()));
         checked.map_err(|few| {
             let isr: Vec<String> = few.isr.iter().map(NodeId::to_string).collect();
             let message = format!(
@@ -87,7 +89,7 @@ impl Partition {
     }
 
     /// Marks records up to `end` as written on this broker. Returns whether the high watermark may have moved.
-    pub(super) fn commit(&self, held: &Held, end: Offset) -> bool {
+    pub(super) fn commit(&self, held: &PartitionState, end: Offset) -> bool {
         match &held.leader {
             // A partition with one replica commits its records immediately.
             None => {
@@ -104,7 +106,7 @@ impl Partition {
 
     /// Moves the high watermark forward if all in-sync replicas have the records. The leader's state stays locked, so
     /// that no replica with fewer records can join the ISR in between.
-    pub(super) fn advance(&self, held: &Held, leader: &Leader) -> bool {
+    pub(super) fn advance(&self, held: &PartitionState, leader: &Leader) -> bool {
         let before = held.log.high_watermark();
         if !held.role.leads || !leader.is_at_rest(before) {
             self.check_later();
@@ -112,8 +114,8 @@ impl Partition {
         if !held.role.leads {
             return false;
         }
-        let terms = self.terms(&held.log.settings());
-        let committed = leader.committed(terms, &self.brokers.active(), self.brokers.now());
+        let limits = self.isr_settings(&held.log.settings());
+        let committed = leader.committed(limits, &self.brokers.active(), self.brokers.now());
         let Some(to) = committed.filter(|to| *to > before) else {
             return false;
         };
@@ -154,22 +156,22 @@ impl Partition {
     /// released. Fails if this broker is not the leader or has no followers.
     fn learn(
         &self,
-        learn: impl FnOnce(&Held, &mut Leader) -> Result<Notifications, ErrorCode>,
+        learn: impl FnOnce(&PartitionState, &mut Leader) -> Result<Notifications, ErrorCode>,
     ) -> Result<(), ErrorCode> {
         let held = self.held();
         let leader = held.leader.as_ref().ok_or(ErrorCode::NotLeaderOrFollower)?;
         let mut leader = leader.lock();
-        let news = learn(&held, &mut leader)?;
+        let notifications = learn(&held, &mut leader)?;
         let committed = self.advance(&held, &leader);
         drop(leader);
         drop(held);
-        if news.isr_wanted {
+        if notifications.isr_wanted {
             self.brokers.want_isr(self.topic_id, self.index);
         }
-        if (committed && holds(Rule::WakeAfterCommit)) || news.cut {
+        if (committed && is_switched_on(Rule::WakeAfterCommit)) || notifications.cut {
             self.waiters.wake();
         }
-        if news.ends_idle {
+        if notifications.ends_idle {
             self.followers_waiting.wake();
         }
         Ok(())
@@ -229,12 +231,14 @@ impl Partition {
             let high_watermark = held.log.high_watermark();
             // If it were elected before the response has moved its log start offset, deleted records would return.
             let has_deleted_records = || (0..held.log.log_start()).contains(&fetch.log_start);
-            let is_too_new = || leader.is_too_new(fetch.id, self.terms(&held.log.settings()), self.brokers.now());
+            let is_too_new =
+                || leader.is_too_new(fetch.id, self.isr_settings(&held.log.settings()), self.brokers.now());
             let may_join = !leader.is_in_sync(fetch.id) && !has_deleted_records() && !is_too_new();
             // If this log is damaged, the follower is not to blame.
             let may_be_stuck = is_repeated && !held.log.is_damaged();
             let isr_wanted = (is_first && leader.expel(fetch, high_watermark))
-                || (may_be_stuck && leader.expel_stuck(fetch, self.terms(&held.log.settings()), self.brokers.now()))
+                || (may_be_stuck
+                    && leader.expel_stuck(fetch, self.isr_settings(&held.log.settings()), self.brokers.now()))
                 || (may_join && leader.expand(fetch.id, high_watermark, &self.brokers.active()));
             Ok(Notifications {
                 isr_wanted,
@@ -285,14 +289,14 @@ impl Partition {
     }
 
     /// Proposes to remove followers from the ISR that were not caught up for longer than `replica.lag.time.max.ms`.
-    pub(crate) fn look_after_followers(&self) {
+    pub(crate) fn check_lagging_followers(&self) {
         self.awaits_check.store(false, Ordering::Release);
         if self.check_comparison() {
             return self.check_later();
         }
         // The call fails if the partition has no followers. Then there is nothing to do.
         let _ = self.learn(|held, leader| {
-            let isr_wanted = leader.shrink(self.terms(&held.log.settings()), self.brokers.now());
+            let isr_wanted = leader.shrink(self.isr_settings(&held.log.settings()), self.brokers.now());
             Ok(Notifications {
                 isr_wanted,
                 ..Notifications::default()
@@ -365,8 +369,8 @@ impl Partition {
         if held.log.high_watermark() < uncommitted.end {
             return Ok(false);
         }
-        let terms = self.terms(&held.log.settings());
-        let enough = |leader: &Mutex<Leader>| leader.lock().still_enough_in_sync(terms);
+        let limits = self.isr_settings(&held.log.settings());
+        let enough = |leader: &Mutex<Leader>| leader.lock().still_enough_in_sync(limits);
         if held.leader.as_ref().is_none_or(enough) {
             Ok(true)
         } else {

@@ -10,7 +10,7 @@
 
 use ottla_decisions::metadata;
 use ottla_types::clock::Uptime;
-use ottla_types::rules::{Rule, holds};
+use ottla_types::rules::{Rule, is_switched_on};
 use ottla_types::{ErrorCode, LeaderEpoch, NodeId, Offset};
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -112,7 +112,8 @@ impl FollowerFetch {
 
 /// Whether a broker may be in sync, and still has this broker epoch.
 fn is_active(id: NodeId, broker_epoch: i64, active: &ActiveBrokers) -> bool {
-    let is_it = |epoch: &i64| broker_epoch == ANY_EPOCH || broker_epoch == *epoch || !holds(Rule::CheckBrokerEpochs);
+    let is_it =
+        |epoch: &i64| broker_epoch == ANY_EPOCH || broker_epoch == *epoch || !is_switched_on(Rule::CheckBrokerEpochs);
     active.get(&id).is_some_and(is_it)
 }
 
@@ -297,8 +298,8 @@ impl Leader {
     }
 
     /// Checks `min.insync.replicas` before an append with acks=all.
-    pub(crate) fn check_enough_in_sync(&self, terms: IsrSettings) -> Result<(), NotEnough> {
-        let needed = self.needed(terms);
+    pub(crate) fn check_enough_in_sync(&self, limits: IsrSettings) -> Result<(), NotEnough> {
+        let needed = self.needed(limits);
         if self.isr.len() < needed {
             Err(NotEnough {
                 isr: self.isr.clone(),
@@ -310,17 +311,17 @@ impl Leader {
     }
 
     /// The same check after the append, because the ISR may have shrunk meanwhile.
-    pub(crate) fn still_enough_in_sync(&self, terms: IsrSettings) -> bool {
+    pub(crate) fn still_enough_in_sync(&self, limits: IsrSettings) -> bool {
         let joining = self.proposed_ids().filter(|id| !self.isr.contains(id));
-        self.isr.len() + joining.count() >= self.needed(terms)
+        self.isr.len() + joining.count() >= self.needed(limits)
     }
 
     /// Number of in-sync replicas that are required, but never more than the partition has replicas.
-    fn needed(&self, terms: IsrSettings) -> usize {
+    fn needed(&self, limits: IsrSettings) -> usize {
         // Eligible replicas must have all committed records. Kafka's controller leaves them in place when it elects one of them,
         // even if `min.insync.replicas` was lowered to 1 meanwhile. It removes them with the next change of the ISR.
-        let min = if self.has_eligible && terms.elr_enabled { 2 } else { 0 };
-        terms.min_isr.max(min).min(self.followers.len() + 1)
+        let min = if self.has_eligible && limits.elr_enabled { 2 } else { 0 };
+        limits.min_isr.max(min).min(self.followers.len() + 1)
     }
 
     /// Sets the end of the leader's own log, after an append or a flush.
@@ -429,16 +430,16 @@ impl Leader {
     /// The offset up to which all in-sync replicas have the records; `None` if there are too few in-sync replicas. A
     /// follower that is about to join the ISR is waited for, too. Otherwise the high watermark would run ahead of it,
     /// and it could never join.
-    pub fn committed(&self, terms: IsrSettings, active: &ActiveBrokers, now: Uptime) -> Option<Offset> {
-        if self.isr.len() < self.needed(terms) {
+    pub fn committed(&self, limits: IsrSettings, active: &ActiveBrokers, now: Uptime) -> Option<Offset> {
+        if self.isr.len() < self.needed(limits) {
             return None;
         }
-        if !holds(Rule::WaitForReplicas) {
+        if !is_switched_on(Rule::WaitForReplicas) {
             return Some(self.own_end);
         }
         let counts = |follower: &&Follower| {
             self.is_in_maximal_isr(follower.id)
-                || (follower.is_caught_up(self.own_end, terms, now) && follower.may_join(active))
+                || (follower.is_caught_up(self.own_end, limits, now) && follower.may_join(active))
         };
         let ends = self.followers.iter().filter(counts).map(Follower::end);
         // A follower that has not fetched in this epoch may have none of its records.
@@ -449,7 +450,7 @@ impl Leader {
 
     /// Checks in debug builds that each replica that could be elected has the records below a new high watermark.
     pub(super) fn check_committed(&self, high_watermark: Offset) {
-        if cfg!(debug_assertions) && holds(Rule::WaitForReplicas) {
+        if cfg!(debug_assertions) && is_switched_on(Rule::WaitForReplicas) {
             assert!(
                 high_watermark <= self.own_end,
                 "the leader lacks records below {high_watermark}: {self:?}"
@@ -495,10 +496,10 @@ impl Leader {
 
     /// Whether a replica that a reassignment adds must come closer to the end of the log before it joins. With too few in-sync
     /// replicas the high watermark stands still, but acks=1 is accepted. These records would be deleted with the old replicas.
-    pub(crate) fn is_too_new(&self, id: NodeId, terms: IsrSettings, now: Uptime) -> bool {
+    pub(crate) fn is_too_new(&self, id: NodeId, limits: IsrSettings, now: Uptime) -> bool {
         let is_behind = |follower: &Follower| follower.caught_up.is_none_or(|at| now - at > CLOSE_BEHIND_MS);
         let mut added = self.followers.iter().filter(|follower| follower.is_being_added);
-        self.isr.len() < self.needed(terms) && added.any(|follower| follower.id == id && is_behind(follower))
+        self.isr.len() < self.needed(limits) && added.any(|follower| follower.id == id && is_behind(follower))
     }
 
     /// Proposes to add the follower that has just fetched to the ISR, if it has all committed records. Returns whether
@@ -543,7 +544,7 @@ impl Leader {
 
     /// Proposes to remove a follower that cannot append, for example because its disk is full, if only it keeps records
     /// from being committed. Producers would otherwise wait for `replica.lag.time.max.ms`.
-    pub(crate) fn expel_stuck(&mut self, fetch: &FollowerFetch, terms: IsrSettings, now: Uptime) -> bool {
+    pub(crate) fn expel_stuck(&mut self, fetch: &FollowerFetch, limits: IsrSettings, now: Uptime) -> bool {
         let holds_back = |follower: &&Follower| self.is_in_sync(follower.id) && follower.end() <= Some(fetch.offset);
         let is_only_one = self
             .followers
@@ -551,7 +552,7 @@ impl Leader {
             .filter(holds_back)
             .map(|follower| follower.id)
             .eq([fetch.id]);
-        if !is_only_one || self.proposed.is_some() || self.isr.len() <= self.needed(terms) {
+        if !is_only_one || self.proposed.is_some() || self.isr.len() <= self.needed(limits) {
             return false;
         }
         let is_stuck = |follower: &&mut Follower| {
@@ -569,13 +570,13 @@ impl Leader {
 
     /// Proposes to remove followers from the ISR that were not caught up for too long. They count as in sync until the
     /// controller agrees.
-    pub(crate) fn shrink(&mut self, terms: IsrSettings, now: Uptime) -> bool {
+    pub(crate) fn shrink(&mut self, limits: IsrSettings, now: Uptime) -> bool {
         if self.proposed.is_some() {
             return false;
         }
         let lags = |id: &NodeId| {
             let follower = self.followers.iter().find(|follower| follower.id == *id);
-            follower.is_some_and(|follower| !follower.is_caught_up(self.own_end, terms, now))
+            follower.is_some_and(|follower| !follower.is_caught_up(self.own_end, limits, now))
         };
         let staying: Vec<NodeId> = self.isr.iter().copied().filter(|id| !lags(id)).collect();
         if staying.len() == self.isr.len() {
@@ -656,8 +657,8 @@ impl Follower {
     }
 
     /// Whether the follower has all records now, or had them within `replica.lag.time.max.ms`.
-    fn is_caught_up(&self, leader_end: Offset, terms: IsrSettings, now: Uptime) -> bool {
-        self.end() == Some(leader_end) || self.caught_up.is_some_and(|at| now.0 - at.0 <= terms.max_lag_ms)
+    fn is_caught_up(&self, leader_end: Offset, limits: IsrSettings, now: Uptime) -> bool {
+        self.end() == Some(leader_end) || self.caught_up.is_some_and(|at| now.0 - at.0 <= limits.max_lag_ms)
     }
 
     /// Whether the follower's broker still has the epoch of its last fetch, and may be in sync.

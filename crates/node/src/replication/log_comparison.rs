@@ -20,14 +20,14 @@ pub(super) use verdict::Comparison;
 use crate::replication::fetch_tags::{LogReport, Question};
 use crate::replication::follower::FollowerProgress;
 use crate::replication::leader::FollowerFetch;
-use crate::replication::partition::{Follower, Held, Partition};
+use crate::replication::partition::{Follower, Partition, PartitionState};
 use crate::replication::session::FetchPartition;
 use ottla_decisions::metadata;
 use ottla_disk::log::Log;
 use ottla_messages::alter_partition_request;
 use ottla_records::validate::Rejection;
 use ottla_types::clock::Uptime;
-use ottla_types::rules::{Rule, holds};
+use ottla_types::rules::{Rule, is_switched_on};
 use ottla_types::{LeaderEpoch, NodeId, Offset};
 use std::sync::atomic::Ordering;
 use tracing::{error, warn};
@@ -60,7 +60,7 @@ fn own_log(log: &Log, accepts_loss: bool) -> OwnLog {
 impl Partition {
     /// Begins or drops the comparison when the metadata changes. `lacks` tells whether the replica is known to lack
     /// records.
-    pub(super) fn update_comparison(&self, held: &mut Held, known: &metadata::Partition, lacks: bool) {
+    pub(super) fn update_comparison(&self, held: &mut PartitionState, known: &metadata::Partition, lacks: bool) {
         let (own, is_unclean) = (
             self.brokers.own,
             known.leader_recovery == metadata::LeaderRecovery::Recovering,
@@ -73,7 +73,7 @@ impl Partition {
             .filter(|id| **id != own && !known.is_lost(**id));
         let eligible = eligible.filter_map(|id| Some((*id, self.brokers.epoch_of(*id)?)));
         let were_eligible = std::mem::replace(&mut held.eligible, eligible.collect());
-        if known.leader != own || known.replicas.len() == 1 || !holds(Rule::CompareLogEnds) {
+        if known.leader != own || known.replicas.len() == 1 || !is_switched_on(Rule::CompareLogEnds) {
             held.comparison = None;
             return;
         }
@@ -143,8 +143,9 @@ impl Partition {
     pub(super) fn compare_with(&self, follower: Follower, wanted: &FetchPartition) -> Option<Question> {
         let (fetch, report) = (follower.fetching(wanted), wanted.report.as_deref().copied());
         let mut question = None;
-        self.go_on_comparing(|held| {
-            let is_follower = |held: &Held| held.leader.iter().any(|leader| leader.lock().has_follower(fetch.id));
+        self.continue_comparison(|held| {
+            let is_follower =
+                |held: &PartitionState| held.leader.iter().any(|leader| leader.lock().has_follower(fetch.id));
             if wanted.current_leader_epoch == held.role.leader_epoch
                 && is_follower(held)
                 && let Some(comparison) = &mut held.comparison
@@ -177,18 +178,18 @@ impl Partition {
         let has_all = is_prefix || is_overruled;
         // Deleted records must not return if this replica takes over.
         let start = if has_all { theirs.start } else { 0 };
-        let standing = self.follow(epoch, |held| held.log.advance_log_start(start))?;
-        let reporting = |report| Ok(FollowerProgress { report, ..standing });
+        let progress = self.follow(epoch, |held| held.log.advance_log_start(start))?;
+        let reporting = |report| Ok(FollowerProgress { report, ..progress });
         // An empty log has no epoch, so the leader could not tell it from one that is new or was lost.
-        let are_both_empty = [theirs.start, standing.log_start, standing.end] == [theirs.end; 3];
-        if are_both_empty && self.is_established(&log) && holds(Rule::CountEmptyLogs) {
-            return reporting(Some(LogReport::Empty { end: standing.end }));
+        let are_both_empty = [theirs.start, progress.log_start, progress.end] == [theirs.end; 3];
+        if are_both_empty && self.is_established(&log) && is_switched_on(Rule::CountEmptyLogs) {
+            return reporting(Some(LogReport::Empty { end: progress.end }));
         }
         // Doubtful records are still better than none.
         let end = if (is_prefix && log.has_lost_records()) || theirs.start == theirs.end {
             log.end_as_leader()
         } else {
-            standing.end
+            progress.end
         };
         let overruled_offsets = if is_overruled { theirs.end - common_end } else { 0 };
         let is_longer = end.saturating_add(overruled_offsets) > theirs.end;
@@ -198,7 +199,7 @@ impl Partition {
                 self.as_follower.ahead_of.store(leader, Ordering::Relaxed);
                 Ok(())
             })?;
-        } else if !standing.awaits_replay || log.doubtful_from().is_some() {
+        } else if !progress.awaits_replay || log.doubtful_from().is_some() {
             return reporting(None);
         }
         reporting(Some(LogReport::Reaches {
@@ -231,7 +232,7 @@ impl Partition {
 
     /// Ends a comparison whose time is up. Returns `false` if there was none.
     pub(super) fn check_comparison(&self) -> bool {
-        self.go_on_comparing(|_| {})
+        self.continue_comparison(|_| {})
     }
 
     /// Waits until the comparison has ended, in whatever way.
@@ -246,7 +247,7 @@ impl Partition {
     }
 
     /// Runs `learn`, and then takes the step that is due. Returns `false` if there is no comparison.
-    fn go_on_comparing(&self, learn: impl FnOnce(&mut Held)) -> bool {
+    fn continue_comparison(&self, learn: impl FnOnce(&mut PartitionState)) -> bool {
         if self.held().comparison.is_none() {
             return false;
         }
@@ -267,7 +268,7 @@ impl Partition {
         true
     }
 
-    fn verdict(&self, held: &mut Held) -> Verdict {
+    fn verdict(&self, held: &mut PartitionState) -> Verdict {
         let (Some(comparison), Some(leader)) = (&mut held.comparison, &held.leader) else {
             return Verdict::Wait;
         };
@@ -294,7 +295,7 @@ impl Partition {
         comparison.verdict(&given, |fetch| fetch.may_join(&active))
     }
 
-    fn wait_for(&self, held: &mut Held, awaited: NodeId) {
+    fn wait_for(&self, held: &mut PartitionState, awaited: NodeId) {
         if let Some(comparison) = &mut held.comparison
             && comparison.prolong(awaited, self.brokers.now())
         {
@@ -307,7 +308,7 @@ impl Partition {
     }
 
     /// Proposes the follower for the ISR. Once it is in, this replica steps aside because its log is doubtful.
-    fn hand_over(&self, held: &Held, fetch: &FollowerFetch) {
+    fn hand_over(&self, held: &PartitionState, fetch: &FollowerFetch) {
         let (Some(leader), true) = (&held.leader, held.log.doubt_end()) else {
             return;
         };
@@ -331,7 +332,7 @@ impl Partition {
         }
     }
 
-    fn begin_to_serve(&self, held: &mut Held) {
+    fn begin_to_serve(&self, held: &mut PartitionState) {
         held.comparison = None;
         held.role.leads = true;
         self.begin_epoch(&held.log, held.role.leader_epoch);

@@ -36,7 +36,7 @@ use ottla_records::validate::{Accepted, Rejection};
 use ottla_system as system;
 use ottla_system::blocking::{Attempt, may_take_long};
 use ottla_system::locks::{Mutex, RwLock, RwLockReadGuard};
-use ottla_types::rules::{Rule, holds};
+use ottla_types::rules::{Rule, is_switched_on};
 use ottla_types::{ErrorCode, LeaderEpoch, NO_TIMESTAMP, NodeId, Offset, PartitionId, Timestamp, Uuid};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -51,7 +51,7 @@ pub struct Partition {
     /// The counters for metrics, shared by all partitions of the topic on this broker.
     pub traffic: Arc<Traffic>,
     pub(super) brokers: Arc<Brokers>,
-    pub(super) held: RwLock<Held>,
+    pub(super) held: RwLock<PartitionState>,
     /// Requests that wait until more records are committed.
     pub(super) waiters: Waiters,
     /// Fetches of followers that wait for new records.
@@ -69,7 +69,7 @@ pub struct Partition {
 }
 
 /// State under one lock. Appends wait while the leadership or the log changes.
-pub(super) struct Held {
+pub(super) struct PartitionState {
     pub log: Arc<Log>,
     pub role: Role,
     /// While this broker leads: the leader epoch since which it has done so without interruption.
@@ -94,7 +94,7 @@ pub(super) struct Held {
     pub comparison: Option<Box<Comparison>>,
 }
 
-impl Held {
+impl PartitionState {
     fn is_elected(&self) -> bool {
         self.role.leads || self.comparison.is_some()
     }
@@ -176,7 +176,7 @@ impl Partition {
             leads: false,
             leader_epoch: -1,
         };
-        let held = Held {
+        let held = PartitionState {
             log,
             role,
             leads_since: -1,
@@ -236,7 +236,7 @@ impl Partition {
     }
 
     pub(crate) fn is_closed(&self) -> bool {
-        self.is_closed.load(Ordering::Acquire) && holds(Rule::NoticeClosedReplicas)
+        self.is_closed.load(Ordering::Acquire) && is_switched_on(Rule::NoticeClosedReplicas)
     }
 
     pub fn log_start(&self) -> Offset {
@@ -291,7 +291,7 @@ impl Partition {
             _ => {
                 // An only replica acknowledges records once they are flushed. Those that still wait for that are committed
                 // now, so that no follower joins the ISR and takes over without them.
-                if !is_new && role.leads && holds(Rule::CommitUnflushed) {
+                if !is_new && role.leads && is_switched_on(Rule::CommitUnflushed) {
                     held.log.advance_high_watermark(held.log.end_offset());
                 }
                 let begins = if is_new {
@@ -313,13 +313,13 @@ impl Partition {
         }
         self.request_repair(&held.log);
         drop(held);
-        if holds(Rule::WakeAfterMetadata) {
+        if is_switched_on(Rule::WakeAfterMetadata) {
             self.wake_all();
         }
     }
 
     /// Notes whether this replica is in the ISR.
-    fn follow_isr(&self, held: &mut Held, known: &metadata::Partition) {
+    fn follow_isr(&self, held: &mut PartitionState, known: &metadata::Partition) {
         let was_in_isr = held.is_in_isr;
         held.is_in_isr = known.isr.contains(&self.brokers.own);
         if held.is_in_isr != was_in_isr {
@@ -378,7 +378,7 @@ impl Partition {
     }
 
     /// Locks the role and the log for reading. They cannot change while the guard lives.
-    pub(super) fn held(&self) -> RwLockReadGuard<'_, Held> {
+    pub(super) fn held(&self) -> RwLockReadGuard<'_, PartitionState> {
         // A change of the role may be waiting for a follower's flush. Its readers must not occupy the threads of all other clients.
         let read = || may_take_long(|| self.held.read());
         self.held.try_read().unwrap_or_else(read)
@@ -399,8 +399,8 @@ impl Partition {
         proof: Proof,
         now: Timestamp,
     ) -> Result<Attempt<(Appended, Option<Uncommitted>)>, Rejection> {
-        let (held, how) = self.admit(wants_all, proof)?;
-        let Attempt::Done(appended) = held.log.append_if_quick(records, &how, now)? else {
+        let (held, options) = self.admit(wants_all, proof)?;
+        let Attempt::Done(appended) = held.log.append_if_quick(records, &options, now)? else {
             return Ok(Attempt::TakesLong);
         };
         Ok(Attempt::Done((appended, self.appended(held, &appended))))
@@ -426,8 +426,8 @@ impl Partition {
         proof: Proof,
         now: Timestamp,
     ) -> Result<(Appended, Option<Uncommitted>), Rejection> {
-        let (held, how) = self.admit(wants_all, proof)?;
-        let appended = held.log.append_validated(accepted, &how, now)?;
+        let (held, options) = self.admit(wants_all, proof)?;
+        let appended = held.log.append_validated(accepted, &options, now)?;
         Ok((appended, self.appended(held, &appended)))
     }
 
@@ -437,9 +437,9 @@ impl Partition {
         records: &[u8],
         now: Timestamp,
     ) -> Result<(Appended, Option<Uncommitted>), Rejection> {
-        let (held, how) = self.admit(true, Proof::Missing)?;
+        let (held, options) = self.admit(true, Proof::Missing)?;
         let before = held.log.end_offset();
-        let appended = held.log.append_restored(records, how.leader_epoch, now);
+        let appended = held.log.append_restored(records, options.leader_epoch, now);
         // The log may have a new start, and even after an error some new batches.
         if appended.is_err() && held.log.end_offset() > before && !held.log.has_reached_flush_messages() {
             self.commit(&held, held.log.end_offset());
@@ -474,7 +474,11 @@ impl Partition {
     }
 
     /// Checks that a client may append now. Returns the partition's lock, and how to append under it.
-    fn admit(&self, wants_all: bool, proof: Proof) -> Result<(RwLockReadGuard<'_, Held>, AppendOptions), Rejection> {
+    fn admit(
+        &self,
+        wants_all: bool,
+        proof: Proof,
+    ) -> Result<(RwLockReadGuard<'_, PartitionState>, AppendOptions), Rejection> {
         // Held until the batch is written, so that the leadership cannot change during an append.
         let held = self.held();
         if self.is_suspended() || !held.accepts_writes() {
@@ -486,30 +490,30 @@ impl Partition {
         if wants_all {
             self.check_enough_in_sync(&held)?;
         }
-        let how = AppendOptions {
+        let options = AppendOptions {
             proof,
             ..AppendOptions::client(held.role.leader_epoch)
         };
-        Ok((held, how))
+        Ok((held, options))
     }
 
     /// Appends records of this broker itself, such as transaction markers. Fails if it no longer leads in the epoch
-    /// that `how` names.
+    /// that `options` names.
     pub(crate) fn append_own(
         &self,
         records: &Bytes,
-        how: &AppendOptions,
+        options: &AppendOptions,
         now: Timestamp,
     ) -> Result<Option<Uncommitted>, Rejection> {
         let held = self.held();
-        if !held.accepts_writes() || held.role.leader_epoch != how.leader_epoch {
+        if !held.accepts_writes() || held.role.leader_epoch != options.leader_epoch {
             return Err(Rejection::new(
                 ErrorCode::NotLeaderOrFollower,
                 "this broker does not lead the partition any more",
             ));
         }
         self.check_enough_in_sync(&held)?;
-        let appended = held.log.append(records, how, now)?;
+        let appended = held.log.append(records, options, now)?;
         let uncommitted = self.appended(held, &appended);
         if appended.flush_due {
             may_take_long(|| self.flush(now))?;
@@ -519,7 +523,7 @@ impl Partition {
 
     /// Makes the batch visible to consumers if it is committed. With other replicas, returns what the caller has to
     /// wait for.
-    fn appended(&self, held: RwLockReadGuard<'_, Held>, appended: &Appended) -> Option<Uncommitted> {
+    fn appended(&self, held: RwLockReadGuard<'_, PartitionState>, appended: &Appended) -> Option<Uncommitted> {
         // With `flush.messages`, consumers see records only after the flush.
         let committed = !appended.flush_due && self.commit(&held, appended.last_offset + 1);
         let uncommitted = held.uncommitted(appended.last_offset + 1);
@@ -527,7 +531,7 @@ impl Partition {
         if committed {
             self.waiters.wake();
         }
-        if holds(Rule::WakeAfterAppend) {
+        if is_switched_on(Rule::WakeAfterAppend) {
             self.followers_waiting.wake();
         }
         uncommitted
@@ -616,7 +620,7 @@ impl Partition {
         loop {
             let log = self.log();
             let deleted = log.delete_records(before);
-            if holds(Rule::WakeAfterDeletion) {
+            if is_switched_on(Rule::WakeAfterDeletion) {
                 self.wake_all();
             }
             before = deleted?;
@@ -711,7 +715,7 @@ impl FetchIsolation {
     pub fn offset_in(self, log: &Log) -> Offset {
         match self {
             FetchIsolation::LogEnd => log.end_offset(),
-            _ if !holds(Rule::HideUncommitted) => log.end_offset(),
+            _ if !is_switched_on(Rule::HideUncommitted) => log.end_offset(),
             FetchIsolation::HighWatermark => log.high_watermark(),
             FetchIsolation::LastStableOffset => log.last_stable_offset(),
         }

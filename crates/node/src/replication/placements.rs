@@ -22,7 +22,7 @@ pub struct Placements {
 #[derive(Default)]
 struct State {
     /// Log dirs that were not reported yet.
-    untold: BTreeMap<Replica, Uuid>,
+    unreported: BTreeMap<Replica, Uuid>,
     /// The replicas that lost records, until they are complete again.
     lacking: BTreeMap<Replica, Lacking>,
 }
@@ -103,7 +103,7 @@ impl Placements {
     pub fn place(&self, replica: Replica, directory: Uuid) {
         let mut state = self.state.lock();
         if !state.lacking.get(&replica).is_some_and(|lacking| lacking.is_reported) {
-            state.untold.insert(replica, directory);
+            state.unreported.insert(replica, directory);
         }
     }
 
@@ -123,7 +123,7 @@ impl Placements {
     ) -> bool {
         let replica = (topic_id, known.index);
         let mut state = self.state.lock();
-        let State { untold, lacking } = &mut *state;
+        let State { unreported, lacking } = &mut *state;
         let Some(loss) = lacking.get_mut(&replica).filter(|loss| loss.seen_at <= seen_at) else {
             return false;
         };
@@ -149,13 +149,13 @@ impl Placements {
         let is_best = is_whole || leads || own.is_some_and(|log| log.is_ahead);
         let is_lost = !is_best && (is_worst || known.rivals(self.node_id).any(may_have_more));
         let may_be_elected = known.may_be_elected(self.node_id);
-        let told = known.directory_of(self.node_id);
+        let reported = known.directory_of(self.node_id);
         loss.is_out = !may_be_elected;
-        let is_news = told != Some(directory::LOST);
+        let must_be_sent = reported != Some(directory::LOST);
         // The controller cannot elect a last leader that has a new disk. The others must learn that, or they would wait for it.
-        let has_new_disk = own.is_some_and(|log| log.directory != told);
-        let must_be_kept_out = may_be_elected || (is_news && is_last_leader && (is_worst || has_new_disk));
-        loss.is_reported = is_lost && (must_be_kept_out || told == Some(directory::LOST));
+        let has_new_disk = own.is_some_and(|log| log.directory != reported);
+        let must_be_kept_out = may_be_elected || (must_be_sent && is_last_leader && (is_worst || has_new_disk));
+        loss.is_reported = is_lost && (must_be_kept_out || reported == Some(directory::LOST));
         if is_whole {
             lacking.remove(&replica);
         }
@@ -164,13 +164,13 @@ impl Placements {
         let to_tell = if is_lost {
             must_be_kept_out.then_some(directory::LOST)
         } else {
-            own.and_then(|log| log.directory).filter(|real| Some(*real) != told)
+            own.and_then(|log| log.directory).filter(|real| Some(*real) != reported)
         };
         match to_tell {
-            Some(directory) => drop(untold.insert(replica, directory)),
+            Some(directory) => drop(unreported.insert(replica, directory)),
             // The new log dir of a log that is about to move must still be reported.
-            None if !is_lost && untold.get(&replica) != Some(&directory::LOST) => {}
-            None => drop(untold.remove(&replica)),
+            None if !is_lost && unreported.get(&replica) != Some(&directory::LOST) => {}
+            None => drop(unreported.remove(&replica)),
         }
         is_whole
     }
@@ -188,29 +188,32 @@ impl Placements {
         self.state.lock().lacking.remove(replica).is_some()
     }
 
-    /// The reports that are still due. They stay due until the caller passes them to `told`.
-    pub fn untold(&self) -> Vec<Placed> {
+    /// The reports that are still due. They stay due until the caller passes them to `mark_reported`.
+    pub fn unreported(&self) -> Vec<Placed> {
         let state = self.state.lock();
-        let untold = state.untold.iter().map(|((topic_id, partition), directory)| Placed {
-            topic_id: *topic_id,
-            partition: *partition,
-            directory: *directory,
-        });
-        untold.collect()
+        let unreported = state
+            .unreported
+            .iter()
+            .map(|((topic_id, partition), directory)| Placed {
+                topic_id: *topic_id,
+                partition: *partition,
+                directory: *directory,
+            });
+        unreported.collect()
     }
 
     /// Whether no report is due.
-    pub fn is_all_told(&self) -> bool {
-        self.state.lock().untold.is_empty()
+    pub fn is_all_reported(&self) -> bool {
+        self.state.lock().unreported.is_empty()
     }
 
     /// Removes what was reported to the controller, unless the replica has moved again since.
-    pub fn told(&self, told: &[Placed]) {
+    pub fn mark_reported(&self, reported: &[Placed]) {
         let mut state = self.state.lock();
-        for replica in told {
+        for replica in reported {
             let key = (replica.topic_id, replica.partition);
-            if state.untold.get(&key) == Some(&replica.directory) {
-                state.untold.remove(&key);
+            if state.unreported.get(&key) == Some(&replica.directory) {
+                state.unreported.remove(&key);
             }
         }
     }
@@ -249,9 +252,9 @@ mod tests {
     /// The log dir that is reported to the controller after this metadata change.
     fn told_after(placements: &Placements, known: &Partition, own: OwnLog) -> Option<Uuid> {
         placements.follow(TOPIC, known, 0, Some(own), |_| Some(false));
-        let untold = placements.untold();
-        placements.told(&untold);
-        untold.first().map(|placed| placed.directory)
+        let unreported = placements.unreported();
+        placements.mark_reported(&unreported);
+        unreported.first().map(|placed| placed.directory)
     }
 
     #[test]
@@ -269,7 +272,7 @@ mod tests {
     fn a_replica_that_lacks_records_is_reported_as_lost_until_it_has_copied_them() {
         let placements = lacking();
         let lost = directory::LOST;
-        for (step, known, told) in [
+        for (step, known, reported) in [
             (
                 "it is eligible",
                 partition(REAL, NO_LEADER, &[], &[OWN, OTHER]),
@@ -284,7 +287,7 @@ mod tests {
             ("the leader is back", partition(lost, OTHER, &[OTHER], &[OWN]), None),
             ("it is in sync", partition(lost, OTHER, &[OTHER, OWN], &[]), Some(REAL)),
         ] {
-            assert_eq!(told_after(&placements, &known, WHOLE), told, "{step}");
+            assert_eq!(told_after(&placements, &known, WHOLE), reported, "{step}");
         }
         assert_eq!(placements.forget(|_| false), [], "it lacks nothing any more");
     }
@@ -296,16 +299,16 @@ mod tests {
             Some(false)
         });
         placements.place((TOPIC, 0), REAL);
-        let untold = placements.untold();
+        let unreported = placements.unreported();
         assert_eq!(
-            untold.iter().map(|placed| placed.directory).collect::<Vec<_>>(),
+            unreported.iter().map(|placed| placed.directory).collect::<Vec<_>>(),
             [directory::LOST]
         );
-        placements.told(&untold);
+        placements.mark_reported(&unreported);
         let known = partition(directory::LOST, OTHER, &[OTHER], &[OWN]);
         placements.follow(TOPIC, &known, 0, Some(WHOLE), |_| Some(false));
         placements.place((TOPIC, 0), REAL);
-        assert!(placements.is_all_told());
+        assert!(placements.is_all_reported());
     }
 
     #[test]
@@ -346,8 +349,8 @@ mod tests {
         ] {
             let placements = lacking();
             placements.follow(TOPIC, known, 0, Some(own), |_| is_registered.then_some(false));
-            let told = placements.untold().first().map(|placed| placed.directory);
-            assert_eq!(told, leads.then_some(REAL), "{case}");
+            let reported = placements.unreported().first().map(|placed| placed.directory);
+            assert_eq!(reported, leads.then_some(REAL), "{case}");
         }
     }
 
@@ -372,10 +375,10 @@ mod tests {
             is_empty: true,
             ..WHOLE
         });
-        for (is_active, told) in [(false, None), (true, Some(REAL))] {
+        for (is_active, reported) in [(false, None), (true, Some(REAL))] {
             let placements = lacking();
             placements.follow(TOPIC, &known, 0, empty, |_| Some(is_active));
-            assert_eq!(placements.untold().first().map(|placed| placed.directory), told);
+            assert_eq!(placements.unreported().first().map(|placed| placed.directory), reported);
         }
     }
 
@@ -406,7 +409,7 @@ mod tests {
                 Some(true)
             });
             assert_eq!(
-                placements.untold().first().map(|placed| placed.directory),
+                placements.unreported().first().map(|placed| placed.directory),
                 Some(directory::LOST)
             );
         }

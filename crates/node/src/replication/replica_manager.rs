@@ -496,7 +496,7 @@ impl ReplicaManager {
     }
 
     /// Deletes the logs of partitions that were removed from this broker while its logs were opened.
-    pub fn drop_what_left(&self, image: &Image, now: Timestamp) {
+    pub fn delete_removed_partitions(&self, image: &Image, now: Timestamp) {
         let is_here = |topic_id, index| {
             let known = image.partition(topic_id, index);
             known.is_some_and(|partition| partition.replicas.contains(&self.node_id))
@@ -563,7 +563,7 @@ impl ReplicaManager {
         if !changes.brokers.is_empty() {
             self.follow_losses(image);
         }
-        if to_make || !self.brokers.placements.is_all_told() {
+        if to_make || !self.brokers.placements.is_all_reported() {
             // Notified last, because the task that creates logs would block the planning of others.
             self.planned.notify_one();
         }

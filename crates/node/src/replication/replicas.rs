@@ -11,7 +11,7 @@ use ottla_decisions::metadata::Image;
 use ottla_disk::log::{Choice, LogSettings};
 use ottla_system::blocking::may_take_long;
 use ottla_system::locks::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
-use ottla_types::rules::{Rule, holds};
+use ottla_types::rules::{Rule, is_switched_on};
 use ottla_types::{ErrorCode, NodeId, PartitionId, Uuid};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -51,7 +51,7 @@ pub enum CreateLogError {
 
 /// The state of one replica on this broker.
 #[derive(Clone)]
-enum Held {
+enum ReplicaState {
     /// The log is open.
     Here(Arc<Partition>),
     /// The log will be created at its first use, or by `make_planned`.
@@ -72,7 +72,7 @@ pub(crate) struct Planned {
 
 impl Drop for Planned {
     fn drop(&mut self) {
-        if holds(Rule::WakeAfterCreation) {
+        if is_switched_on(Rule::WakeAfterCreation) {
             self.waiters.wake();
         }
     }
@@ -83,27 +83,27 @@ type Key = (Uuid, PartitionId);
 /// The state of each replica, and an index of the planned ones.
 #[derive(Default)]
 struct Table {
-    all: HashMap<Key, Held>,
+    all: HashMap<Key, ReplicaState>,
     /// The last one is created next. Metadata changes and requests visit partitions in ascending order, and would wait
     /// for one log after the other if the creation went the same way.
     planned: BTreeSet<Key>,
 }
 
 impl Table {
-    fn get(&self, key: &Key) -> Option<&Held> {
+    fn get(&self, key: &Key) -> Option<&ReplicaState> {
         self.all.get(key)
     }
 
-    fn insert(&mut self, key: Key, held: Held) -> Option<Held> {
+    fn insert(&mut self, key: Key, held: ReplicaState) -> Option<ReplicaState> {
         let previous = self.remove(&key);
-        if let Held::Planned(_) = held {
+        if let ReplicaState::Planned(_) = held {
             self.planned.insert(key);
         }
         self.all.insert(key, held);
         previous
     }
 
-    fn remove(&mut self, key: &Key) -> Option<Held> {
+    fn remove(&mut self, key: &Key) -> Option<ReplicaState> {
         self.planned.remove(key);
         self.all.remove(key)
     }
@@ -153,7 +153,7 @@ impl Replicas {
 
     /// Whether the disk of this replica has stalled. This does not create its log.
     pub(crate) fn is_suspended(&self, key: Key) -> bool {
-        matches!(self.held().get(&key), Some(Held::Here(partition)) if partition.is_suspended())
+        matches!(self.held().get(&key), Some(ReplicaState::Here(partition)) if partition.is_suspended())
     }
 
     /// Waits for other tasks that append, but returns `None` once a disk turns out to have stalled. They may be
@@ -175,15 +175,18 @@ impl Replicas {
     /// The plan of a partition whose log does not exist yet.
     pub(crate) fn get_planned(&self, topic_id: Uuid, index: PartitionId) -> Option<Arc<Planned>> {
         match self.held().get(&(topic_id, index))? {
-            Held::Planned(planned) => Some(planned.clone()),
-            Held::Here(_) | Held::Offline => None,
+            ReplicaState::Planned(planned) => Some(planned.clone()),
+            ReplicaState::Here(_) | ReplicaState::Offline => None,
         }
     }
 
     /// Whether this broker has a replica that is not offline. This does not create its log.
     pub fn has(&self, topic_id: Uuid, index: PartitionId) -> bool {
         let held = self.held();
-        matches!(held.get(&(topic_id, index)), Some(Held::Here(_) | Held::Planned(_)))
+        matches!(
+            held.get(&(topic_id, index)),
+            Some(ReplicaState::Here(_) | ReplicaState::Planned(_))
+        )
     }
 
     /// Like `has`, but an offline replica counts, too.
@@ -195,19 +198,19 @@ impl Replicas {
     fn made(&self, key: Key) -> Result<Option<Arc<Partition>>, ErrorCode> {
         match self.held().get(&key) {
             None => return Ok(None),
-            Some(Held::Here(partition)) => return Ok(Some(partition.clone())),
-            Some(Held::Offline) => return Err(ErrorCode::KafkaStorageError),
-            Some(Held::Planned(_)) => {}
+            Some(ReplicaState::Here(partition)) => return Ok(Some(partition.clone())),
+            Some(ReplicaState::Offline) => return Err(ErrorCode::KafkaStorageError),
+            Some(ReplicaState::Planned(_)) => {}
         }
         may_take_long(|| {
             self.settled(key, |found| match found {
                 None => Ok(None),
-                Some(Held::Here(partition)) => Ok(Some(partition)),
-                Some(Held::Offline) => Err(ErrorCode::KafkaStorageError),
-                Some(Held::Planned(planned)) => {
+                Some(ReplicaState::Here(partition)) => Ok(Some(partition)),
+                Some(ReplicaState::Offline) => Err(ErrorCode::KafkaStorageError),
+                Some(ReplicaState::Planned(planned)) => {
                     let made = (self.make)(&planned.plan);
                     match &made {
-                        Ok(partition) => drop(self.put(key, Held::Here(partition.clone()))),
+                        Ok(partition) => drop(self.put(key, ReplicaState::Here(partition.clone()))),
                         Err(CreateLogError::Offline) => drop(self.take_offline(key.0, key.1)),
                         Err(CreateLogError::ForNow) => {}
                     }
@@ -218,17 +221,18 @@ impl Replicas {
     }
 
     /// Runs `act` on the entry of a partition while no other thread creates its log.
-    fn settled<T>(&self, key: Key, act: impl FnOnce(Option<Held>) -> T) -> T {
+    fn settled<T>(&self, key: Key, act: impl FnOnce(Option<ReplicaState>) -> T) -> T {
         loop {
             let found = self.held().get(&key).cloned();
-            let Some(Held::Planned(planned)) = &found else {
+            let Some(ReplicaState::Planned(planned)) = &found else {
                 return act(found);
             };
             let planned = planned.clone();
             let _making = planned.making.lock();
             // While this thread waited for the lock, another one may have created the log or replaced the plan.
-            let is_meant = matches!(self.held().get(&key), Some(Held::Planned(now)) if Arc::ptr_eq(now, &planned));
-            if is_meant {
+            let is_selected =
+                matches!(self.held().get(&key), Some(ReplicaState::Planned(now)) if Arc::ptr_eq(now, &planned));
+            if is_selected {
                 return act(found);
             }
         }
@@ -238,13 +242,13 @@ impl Replicas {
     pub fn follow_metadata(&self, topic_id: Uuid, known: &Arc<metadata::Partition>) -> bool {
         self.settled((topic_id, known.index), |found| {
             match found {
-                Some(Held::Here(partition)) => partition.follow_metadata(known),
-                Some(Held::Planned(planned)) => {
+                Some(ReplicaState::Here(partition)) => partition.follow_metadata(known),
+                Some(ReplicaState::Planned(planned)) => {
                     let (plan, known) = (planned.plan.clone(), known.clone());
                     self.plan(Plan { known, ..plan });
                 }
                 // It stays offline until the broker restarts.
-                Some(Held::Offline) => {}
+                Some(ReplicaState::Offline) => {}
                 None => return false,
             }
             true
@@ -255,13 +259,13 @@ impl Replicas {
     pub fn plan(&self, plan: Plan) {
         let key = (plan.topic_id, plan.index);
         let (waiters, making) = Default::default();
-        self.put(key, Held::Planned(Arc::new(Planned { plan, waiters, making })));
+        self.put(key, ReplicaState::Planned(Arc::new(Planned { plan, waiters, making })));
     }
 
     /// Marks a partition whose log dir has failed. Clients then get a storage error instead of being sent to another
     /// broker.
     pub fn take_offline(&self, topic_id: Uuid, index: PartitionId) -> Option<Arc<Partition>> {
-        let partition = here(self.put((topic_id, index), Held::Offline));
+        let partition = here(self.put((topic_id, index), ReplicaState::Offline));
         self.failures.fetch_add(1, Ordering::Release);
         partition
     }
@@ -305,7 +309,7 @@ impl Replicas {
     pub fn drop_plans(&self) {
         while let Some(key) = self.next_planned() {
             self.settled(key, |found| {
-                if let Some(Held::Planned(_)) = found {
+                if let Some(ReplicaState::Planned(_)) = found {
                     self.held_mut().remove(&key);
                 }
             });
@@ -330,23 +334,23 @@ impl Replicas {
         choose: impl FnOnce(&LogSettings) -> Option<Arc<LogSettings>>,
     ) {
         self.settled((topic_id, index), |found| match found {
-            Some(Held::Here(partition)) => {
+            Some(ReplicaState::Here(partition)) => {
                 if let Some(settings) = choose(&partition.log().settings()) {
                     partition.set_settings(settings);
                 }
             }
-            Some(Held::Planned(planned)) => {
+            Some(ReplicaState::Planned(planned)) => {
                 if let Some(settings) = choose(&planned.plan.settings) {
                     let plan = planned.plan.clone();
                     self.plan(Plan { settings, ..plan });
                 }
             }
-            Some(Held::Offline) | None => {}
+            Some(ReplicaState::Offline) | None => {}
         });
     }
 
     /// Sets the entry of a partition, and returns the previous one.
-    fn put(&self, key: Key, held: Held) -> Option<Held> {
+    fn put(&self, key: Key, held: ReplicaState) -> Option<ReplicaState> {
         self.held_mut().insert(key, held)
     }
 
@@ -359,9 +363,9 @@ impl Replicas {
     }
 }
 
-fn here(held: Option<Held>) -> Option<Arc<Partition>> {
+fn here(held: Option<ReplicaState>) -> Option<Arc<Partition>> {
     match held {
-        Some(Held::Here(partition)) => Some(partition),
+        Some(ReplicaState::Here(partition)) => Some(partition),
         _ => None,
     }
 }

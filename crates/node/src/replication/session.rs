@@ -425,7 +425,7 @@ mod tests {
     #[test]
     fn a_partition_is_in_the_response_if_only_its_tagged_struct_changes() {
         let mut set = FetchSet::of(&[(key(0), wanted(0))]);
-        for (start, is_news) in [
+        for (start, must_be_sent) in [
             (None, true),
             (Some(1), true),
             (Some(1), false),
@@ -439,7 +439,7 @@ mod tests {
                     ..LeaderLog::default()
                 })
             });
-            assert_eq!(set.entries[0].is_news(&answer), is_news, "{start:?}");
+            assert_eq!(set.entries[0].must_be_sent(&answer), must_be_sent, "{start:?}");
             set.note_response(&[(key, answer)], true);
         }
     }

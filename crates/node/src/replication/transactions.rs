@@ -70,11 +70,11 @@ impl Partition {
             producer_epoch: ending.producer_epoch,
             ..BatchSpec::default()
         });
-        let how = AppendOptions {
+        let options = AppendOptions {
             transaction_version: ending.transaction_version,
             proof: ending.proof,
             ..AppendOptions::coordinator(epoch)
         };
-        self.append_own(&marker, &how, now)
+        self.append_own(&marker, &options, now)
     }
 }

@@ -151,7 +151,7 @@ impl ControllerAccess {
     ) -> Result<ControllerRegistrationResponse, Stopped> {
         let register =
             move |controller: &Controller, _: &mut Moment<'_>| controller.register_controller(&request).map(Ok);
-        let registered = self.quorum.judge(register).await?;
+        let registered = self.quorum.submit_for_broker(register).await?;
         Ok(registered.unwrap_or_else(|refusal| ControllerRegistrationResponse {
             error_code: refusal.code.code(),
             error_message: refusal.message,

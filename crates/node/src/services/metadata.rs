@@ -90,7 +90,7 @@ impl Metadata {
         broker: NodeId,
     ) -> Option<(&'a Arc<Broker>, &'a Endpoint)> {
         let (broker, endpoint) = image.reachable(broker, &peer.listener)?;
-        Some((broker, self.told(peer, broker, endpoint)))
+        Some((broker, self.advertised_endpoint(peer, broker, endpoint)))
     }
 
     /// The brokers to name to a client, and their endpoints on the listener that `peer` uses.
@@ -100,7 +100,7 @@ impl Metadata {
         image: &'a Image,
     ) -> impl Iterator<Item = (&'a Arc<Broker>, &'a Endpoint)> {
         let listed = image.listed_brokers(self.node_id, &peer.listener);
-        listed.map(|(broker, endpoint)| (broker, self.told(peer, broker, endpoint)))
+        listed.map(|(broker, endpoint)| (broker, self.advertised_endpoint(peer, broker, endpoint)))
     }
 
     /// The names by which HTTP clients may call this node. A listener without a host registers that of the machine.
@@ -113,8 +113,8 @@ impl Metadata {
     }
 
     /// The endpoint that `peer` is told for `broker`. For this broker it may differ from the registered `endpoint`.
-    pub fn told<'a>(&self, peer: &'a Peer, broker: &Broker, endpoint: &'a Endpoint) -> &'a Endpoint {
-        let own = peer.told.as_ref().filter(|_| broker.id == self.node_id);
+    pub fn advertised_endpoint<'a>(&self, peer: &'a Peer, broker: &Broker, endpoint: &'a Endpoint) -> &'a Endpoint {
+        let own = peer.advertised.as_ref().filter(|_| broker.id == self.node_id);
         own.unwrap_or(endpoint)
     }
 

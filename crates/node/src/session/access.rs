@@ -77,10 +77,10 @@ impl Access {
 
     /// Applies the ACLs, and logs the result in the format of Kafka's authorizer. `times` is how often the request
     /// refers to the resource; it only appears in the log.
-    fn judge(&self, operation: Operation, resource: Resource<'_>, asked: AccessKind, times: usize) -> bool {
+    fn authorize(&self, operation: Operation, resource: Resource<'_>, asked: AccessKind, times: usize) -> bool {
         let rule = self
             .authorizer
-            .judge(self.image.acls(), &self.requester, operation, resource);
+            .authorize(self.image.acls(), &self.requester, operation, resource);
         let allows = rule.allows();
         let line = || {
             format!(
@@ -89,7 +89,7 @@ impl Access {
                 shortened(&self.requester.principal),
                 if allows { "Allowed" } else { "Denied" },
                 self.requester.host,
-                resource.kind().spoken(),
+                resource.kind().audit_name(),
                 shortened(resource.name()),
                 self.api,
             )
@@ -109,12 +109,14 @@ impl Access {
 /// Logs the number of refusals beyond `MAX_LOGGED` when the request ends.
 impl Drop for Access {
     fn drop(&mut self) {
-        let untold = self.denied.get_mut().saturating_sub(MAX_LOGGED);
-        if untold > 0 {
+        let unreported = self.denied.get_mut().saturating_sub(MAX_LOGGED);
+        if unreported > 0 {
             let (principal, host, api) = (&self.requester.principal, self.requester.host, self.api);
             let shown = shortened(principal);
             caused_by(principal, || {
-                info!("Principal = {shown} is Denied {untold} more operations from host = {host} for request = {api}");
+                info!(
+                    "Principal = {shown} is Denied {unreported} more operations from host = {host} for request = {api}"
+                );
             });
         }
     }
@@ -122,7 +124,7 @@ impl Drop for Access {
 
 impl Context {
     /// The same request with the current ACLs, or `None` if they have not changed since it was authorized.
-    pub fn by_new_lists(&self, published: &Published) -> Option<Context> {
+    pub fn with_current_acls(&self, published: &Published) -> Option<Context> {
         let (access, image) = (self.access.as_ref()?, published.image());
         if image.acls().is_same(access.image.acls()) {
             return None;
@@ -156,14 +158,14 @@ impl Context {
     /// Like `allows`, for a request that refers to several partitions of a topic.
     pub fn allows_parts(&self, operation: Operation, resource: Resource<'_>, parts: usize) -> bool {
         let access = self.access.as_ref();
-        access.is_none_or(|access| access.judge(operation, resource, AccessKind::Use, parts))
+        access.is_none_or(|access| access.authorize(operation, resource, AccessKind::Use, parts))
     }
 
     /// Like `allows`, but a refusal is not logged. For resources that the client did not name, or that another
     /// permission may still allow.
     pub fn would_allow(&self, operation: Operation, resource: Resource<'_>) -> bool {
         let access = self.access.as_ref();
-        access.is_none_or(|access| access.judge(operation, resource, AccessKind::Look, 1))
+        access.is_none_or(|access| access.authorize(operation, resource, AccessKind::Look, 1))
     }
 
     /// Whether there can be a resource of this type with which the client may do this.
@@ -176,7 +178,7 @@ impl Context {
                 requester,
                 ..
             } = &**access;
-            authorizer.judge_any(image.acls(), requester, operation, kind)
+            authorizer.authorize_any(image.acls(), requester, operation, kind)
         })
     }
 
@@ -191,22 +193,22 @@ impl Context {
 impl Access {
     /// Whether to show a topic in a list. A refusal is not logged, because the client did not name the topic.
     pub fn may_see(&self, topic: &str) -> bool {
-        self.looks(Operation::Describe, Resource::Topic(topic))
+        self.would_allow(Operation::Describe, Resource::Topic(topic))
     }
 
     /// Whether the client may send the requests of a broker.
     pub fn may_act_as_broker(&self) -> bool {
-        self.looks(Operation::ClusterAction, Resource::Cluster)
+        self.would_allow(Operation::ClusterAction, Resource::Cluster)
     }
 
     /// Checks an operation that the client has asked for. A refusal is logged.
     pub fn uses(&self, operation: Operation, resource: Resource<'_>) -> bool {
-        self.judge(operation, resource, AccessKind::Use, 1)
+        self.authorize(operation, resource, AccessKind::Use, 1)
     }
 
     /// Checks an operation whose refusal is no error by itself, and so is logged only at level TRACE.
-    pub fn looks(&self, operation: Operation, resource: Resource<'_>) -> bool {
-        self.judge(operation, resource, AccessKind::Look, 1)
+    pub fn would_allow(&self, operation: Operation, resource: Resource<'_>) -> bool {
+        self.authorize(operation, resource, AccessKind::Look, 1)
     }
 }
 
@@ -215,13 +217,17 @@ impl Rights for Access {
     fn topic(&self, action: Action, name: &str) -> bool {
         let topic = Resource::Topic(name);
         match action {
-            Action::Create => self.looks(Operation::Create, Resource::Cluster) || self.uses(Operation::Create, topic),
-            Action::Delete => self.looks(Operation::Delete, Resource::Cluster) || self.uses(Operation::Delete, topic),
+            Action::Create => {
+                self.would_allow(Operation::Create, Resource::Cluster) || self.uses(Operation::Create, topic)
+            }
+            Action::Delete => {
+                self.would_allow(Operation::Delete, Resource::Cluster) || self.uses(Operation::Delete, topic)
+            }
             // The controller checks this only for topics that a client wants to delete.
             Action::Describe => {
-                self.looks(Operation::Delete, Resource::Cluster) || self.uses(Operation::Describe, topic)
+                self.would_allow(Operation::Delete, Resource::Cluster) || self.uses(Operation::Describe, topic)
             }
-            Action::DescribeConfigs => self.looks(Operation::DescribeConfigs, topic),
+            Action::DescribeConfigs => self.would_allow(Operation::DescribeConfigs, topic),
             Action::Alter => self.uses(Operation::Alter, topic),
             Action::AlterConfigs => self.uses(Operation::AlterConfigs, topic),
         }

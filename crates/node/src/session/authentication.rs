@@ -3,7 +3,7 @@
 //! The client may ask for the API versions first. Then it names a SASL mechanism and exchanges tokens.
 //!
 //! `Authentication` is the state machine for one login. It does not touch the socket: `net/connection.rs` passes each
-//! frame to `hear`, and sends what comes back. The mechanisms themselves are in `ottla_decisions::auth`.
+//! frame to `handle_frame`, and sends what comes back. The mechanisms themselves are in `ottla_decisions::auth`.
 //!
 //! A session expires with its credentials or after `connections.max.reauth.ms`. Before that, the client may log in
 //! again on the same connection, with the same mechanism and the same principal.
@@ -118,7 +118,7 @@ impl<'a> Authentication<'a> {
     }
 
     /// Handles the next frame of the client. `dispatch` handles it if it is an ApiVersions request.
-    pub async fn hear<F: Future<Output = Outcome>>(
+    pub async fn handle_frame<F: Future<Output = Outcome>>(
         &mut self,
         frame: Bytes,
         dispatch: impl FnOnce(Bytes) -> F,
@@ -214,14 +214,14 @@ impl<'a> Authentication<'a> {
             };
             encoded(&response, prefix)
         };
-        match self.judge(&request.auth_bytes) {
-            Ok(Judged::Ask(token)) => LoginStep::Answer(answer(token, None)),
-            Ok(Judged::Enters(token, session, lifetime)) => LoginStep::Enters(answer(token, lifetime), session),
-            Ok(Judged::Leaves(reason)) => LoginStep::Leaves(reason),
-            Err(Failure { told, reason }) => {
+        match self.evaluate_token(&request.auth_bytes) {
+            Ok(TokenOutcome::Ask(token)) => LoginStep::Answer(answer(token, None)),
+            Ok(TokenOutcome::Enters(token, session, lifetime)) => LoginStep::Enters(answer(token, lifetime), session),
+            Ok(TokenOutcome::Leaves(reason)) => LoginStep::Leaves(reason),
+            Err(LoginError { client_message, reason }) => {
                 let response = SaslAuthenticateResponse {
                     error_code: ErrorCode::SaslAuthenticationFailed.code(),
-                    error_message: Some(told.into()),
+                    error_message: Some(client_message.into()),
                     ..SaslAuthenticateResponse::default()
                 };
                 LoginStep::Refused(encoded(&response, prefix), reason)
@@ -238,18 +238,18 @@ impl<'a> Authentication<'a> {
             frame.extend_from_slice(&token);
             vec![Part::Own(frame)]
         };
-        match self.judge(token) {
-            Ok(Judged::Ask(token)) => LoginStep::Answer(answer(token)),
-            Ok(Judged::Enters(token, session, _)) => LoginStep::Enters(answer(token), session),
-            Ok(Judged::Leaves(reason)) => LoginStep::Leaves(reason),
+        match self.evaluate_token(token) {
+            Ok(TokenOutcome::Ask(token)) => LoginStep::Answer(answer(token)),
+            Ok(TokenOutcome::Enters(token, session, _)) => LoginStep::Enters(answer(token), session),
+            Ok(TokenOutcome::Leaves(reason)) => LoginStep::Leaves(reason),
             Err(failure) => LoginStep::Refused(Vec::new(), failure.reason),
         }
     }
 
     /// Passes a token to the mechanism, and creates the session if that was the last one.
-    fn judge(&mut self, token: &[u8]) -> Result<Judged, Failure> {
+    fn evaluate_token(&mut self, token: &[u8]) -> Result<TokenOutcome, LoginError> {
         let Expected::Tokens { mechanism, server, .. } = &mut self.expected else {
-            return Err(Failure::told("no mechanism was named".to_owned()));
+            return Err(LoginError::visible_to_client("no mechanism was named".to_owned()));
         };
         let mechanism = *mechanism;
         let users = UserDirectory::of(self.users, &self.peer.listener, mechanism);
@@ -258,20 +258,20 @@ impl<'a> Authentication<'a> {
             self.claimed = user;
         }
         match step {
-            Ok(Step::Ask(token)) => Ok(Judged::Ask(token)),
+            Ok(Step::Ask(token)) => Ok(TokenOutcome::Ask(token)),
             Ok(Step::Done(token, proven)) => {
                 let (session, lifetime) = self.session(mechanism, &proven)?;
-                Ok(Judged::Enters(token, session, lifetime))
+                Ok(TokenOutcome::Enters(token, session, lifetime))
             }
-            Err(Denied::ForNow(reason)) => Ok(Judged::Leaves(reason)),
-            Err(Denied::Told(reason)) => Err(Failure::told(reason)),
-            Err(Denied::Hidden(reason)) => Err(Failure::hidden(reason, mechanism.name(), self.before.is_some())),
+            Err(Denied::ForNow(reason)) => Ok(TokenOutcome::Leaves(reason)),
+            Err(Denied::Told(reason)) => Err(LoginError::visible_to_client(reason)),
+            Err(Denied::Hidden(reason)) => Err(LoginError::hidden(reason, mechanism.name(), self.before.is_some())),
         }
     }
 
     /// The session of a client that has proven its identity, and its lifetime. A re-authentication must keep the
     /// principal.
-    fn session(&self, mechanism: Mechanism, proven: &Proven) -> Result<(Session, Option<Duration>), Failure> {
+    fn session(&self, mechanism: Mechanism, proven: &Proven) -> Result<(Session, Option<Duration>), LoginError> {
         let principal = Principal {
             name: proven.user.as_str().into(),
             by_token: proven.by_token,
@@ -279,10 +279,10 @@ impl<'a> Authentication<'a> {
         };
         let before = self.before.as_ref().map(|before| &before.peer.principal);
         if let Some(before) = before.filter(|before| before.to_string() != principal.to_string()) {
-            let spoken = |principal: &Principal| format!("{}.{}", principal.kind, principal.name);
-            let (before, wanted) = (spoken(before), spoken(&principal));
+            let audit_name = |principal: &Principal| format!("{}.{}", principal.kind, principal.name);
+            let (before, wanted) = (audit_name(before), audit_name(&principal));
             let reason = format!("Cannot change principals during re-authentication from {before}: {wanted}");
-            return Err(Failure::told(reason));
+            return Err(LoginError::visible_to_client(reason));
         }
         let now = Instant::now();
         let lifetime = self.lifetime(mechanism, proven);
@@ -328,36 +328,36 @@ fn out_of_place(prefix: Prefix) -> LoginStep {
 }
 
 /// How the login continues after a token. The variants correspond to those of `LoginStep`.
-enum Judged {
+enum TokenOutcome {
     Ask(Vec<u8>),
     Enters(Vec<u8>, Session, Option<Duration>),
     Leaves(String),
 }
 
 /// Why a login failed: what the client is told, and the reason for the log.
-struct Failure {
-    told: String,
+struct LoginError {
+    client_message: String,
     reason: String,
 }
 
-impl Failure {
+impl LoginError {
     /// A failure whose reason the client may see.
-    fn told(reason: String) -> Failure {
-        Failure {
-            told: reason.clone(),
+    fn visible_to_client(reason: String) -> LoginError {
+        LoginError {
+            client_message: reason.clone(),
             reason,
         }
     }
 
     /// The response says only that the credentials are invalid, not why.
-    fn hidden(reason: &str, mechanism: &str, again: bool) -> Failure {
+    fn hidden(reason: &str, mechanism: &str, again: bool) -> LoginError {
         let prefix = if again { "re-" } else { "" };
-        let told = format!(
+        let client_message = format!(
             "Authentication failed during {prefix}authentication due to invalid credentials with SASL mechanism {mechanism}"
         );
-        Failure {
-            reason: format!("{told}: {reason}"),
-            told,
+        LoginError {
+            reason: format!("{client_message}: {reason}"),
+            client_message,
         }
     }
 }

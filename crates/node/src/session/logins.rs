@@ -92,7 +92,7 @@ impl Logins {
         if delayed.len() >= MANY {
             delayed.retain(|_, delay| delay.until > now);
         }
-        let address = neighbourhood(address);
+        let address = network_of(address);
         let delay = delayed.entry(address).or_default();
         if delay.until <= now {
             delay.users.clear();
@@ -106,7 +106,7 @@ impl Logins {
 
     /// Remembers a successful login from this address. Returns how long to delay the response.
     pub fn correct(&self, address: IpAddr, user: &str, now: Uptime) -> Duration {
-        let address = neighbourhood(address);
+        let address = network_of(address);
         let key = self.hashes.hash_one((address, user));
         let applies = |delay: &&Delay| delay.users.len() == MANY_USERS || delay.users.contains(&key);
         let delayed_until = self
@@ -126,7 +126,7 @@ impl Logins {
 }
 
 /// Maps an IPv6 address to its /64 network, because one host may use all addresses in it.
-fn neighbourhood(address: IpAddr) -> IpAddr {
+fn network_of(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
         address => address,

@@ -37,7 +37,7 @@ pub struct Peer {
     /// A value that is dropped when the connection ends.
     kept: Arc<OnceLock<Box<dyn Any + Send + Sync>>>,
     /// The endpoint that this client is told for this broker, if it differs from the registered one.
-    pub told: Option<Endpoint>,
+    pub advertised: Option<Endpoint>,
 }
 
 impl Peer {
@@ -57,7 +57,7 @@ impl Peer {
             reporter: Arc::default(),
             refused_batches: Arc::default(),
             kept: Arc::default(),
-            told: None,
+            advertised: None,
         }
     }
 
@@ -121,19 +121,19 @@ impl Peer {
 
     /// Tells the client that this broker has the address that the client connected to. If this broker runs in a
     /// container and the client does not, the client came through a mapped port and is told `localhost`.
-    pub fn came_to(&mut self, address: SocketAddr, container: Option<&Container>) {
+    pub fn advertise_connected_address(&mut self, address: SocketAddr, container: Option<&Container>) {
         let is_outside = container.is_some_and(|container| container.is_outside(self.address.ip()));
         let host = if is_outside {
             "localhost".to_owned()
         } else {
             address.ip().to_canonical().to_string()
         };
-        self.tell(&host, address.port());
+        self.advertise(&host, address.port());
     }
 
     /// Sets the address that this client is told for this broker.
-    pub fn tell(&mut self, host: &str, port: u16) {
-        self.told = Some(Endpoint {
+    pub fn advertise(&mut self, host: &str, port: u16) {
+        self.advertised = Some(Endpoint {
             listener: (*self.listener).into(),
             host: host.into(),
             port,
@@ -162,16 +162,16 @@ mod tests {
     fn advertised_address_is_the_one_used_or_localhost_from_outside_a_container() {
         let routes = format!("\neth0 {:08x} 0 1 0 0 0 {:08x}", ip("10.0.0.0"), ip("255.0.0.0"));
         let container = Container::of(&routes).unwrap();
-        for (from, to, told) in [
+        for (from, to, advertised) in [
             ("10.0.0.3:40000", "10.0.0.2:9092", "10.0.0.2"),
             ("[::ffff:10.0.0.9]:40000", "[::ffff:10.0.0.1]:9092", "10.0.0.1"),
             ("[fd00::2]:40000", "[fd00::1]:9092", "fd00::1"),
             ("[::ffff:192.168.1.1]:40000", "10.0.0.2:9092", "localhost"),
         ] {
             let mut peer = Peer::new(from.parse().unwrap(), "PLAINTEXT".into(), false);
-            peer.came_to(to.parse().unwrap(), Some(&container));
-            let endpoint = peer.told.unwrap();
-            assert_eq!((endpoint.host.as_str(), endpoint.port), (told, 9092), "{from}");
+            peer.advertise_connected_address(to.parse().unwrap(), Some(&container));
+            let endpoint = peer.advertised.unwrap();
+            assert_eq!((endpoint.host.as_str(), endpoint.port), (advertised, 9092), "{from}");
         }
     }
 }

@@ -12,7 +12,7 @@ use ottla_messages::wire::MAX_TOPIC_LENGTH;
 use ottla_messages::writer::Records;
 use ottla_records::header::BatchHeader;
 use ottla_system::locks::Mutex;
-use ottla_types::rules::{Rule, holds};
+use ottla_types::rules::{Rule, is_switched_on};
 use ottla_types::{ErrorCode, PartitionId, ProducerEpoch, ProducerId, Uuid};
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -96,7 +96,7 @@ pub struct RefusedBatches {
 
 impl RefusedBatches {
     pub fn has_any(&self) -> bool {
-        self.has_any.load(Ordering::Relaxed) && holds(Rule::RefuseLaterBatches)
+        self.has_any.load(Ordering::Relaxed) && is_switched_on(Rule::RefuseLaterBatches)
     }
 
     /// Call this if a batch gets an error, also from `error_for` or after its append.

@@ -16,7 +16,7 @@ use ottla_messages::share_fetch_request::ShareFetchRequest;
 use ottla_messages::txn_offset_commit_request::TxnOffsetCommitRequest;
 use ottla_messages::write_txn_markers_request::WriteTxnMarkersRequest;
 use ottla_types::protocol::header::{Prefix, after_client_id};
-use ottla_types::rules::{Rule, holds};
+use ottla_types::rules::{Rule, is_switched_on};
 
 /// The harm that a request can do after its client has closed the connection. The client may have sent newer requests on another one.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -45,7 +45,7 @@ impl StaleRisk {
             DeleteRecordsRequest::KEY | OffsetDeleteRequest::KEY => Some(StaleRisk::UndoesLaterWrite),
             // It deletes one group after the other, and may wait for followers in between.
             DeleteGroupsRequest::KEY => Some(StaleRisk::UndoesLaterChange),
-            ShareFetchRequest::KEY if holds(Rule::DropAbandonedFetches) => Some(StaleRisk::UsesUpDelivery),
+            ShareFetchRequest::KEY if is_switched_on(Rule::DropAbandonedFetches) => Some(StaleRisk::UsesUpDelivery),
             // A broker closes its connection to the controller when it gives up a forwarded request.
             EnvelopeRequest::KEY => StaleRisk::of_change(forwarded_key(frame)?),
             _ => StaleRisk::of_change(key),

@@ -45,7 +45,7 @@ impl Subscription {
                 let entries = entries.map(str::trim).filter(|entry| !entry.is_empty());
                 entries.map(CompactString::from).collect::<Vec<_>>()
             };
-            if list("match").iter().all(|pattern| is_meant(cx, instance, pattern)) {
+            if list("match").iter().all(|pattern| is_selected(cx, instance, pattern)) {
                 metrics.extend(list("metrics"));
                 let interval = values.get("interval.ms").and_then(|text| text.parse().ok());
                 interval_ms = interval_ms.min(interval.unwrap_or(INTERVAL_MS));
@@ -76,7 +76,7 @@ fn id(metrics: &[CompactString], interval_ms: i64, instance: Uuid) -> i32 {
 }
 
 /// Whether a pattern of `match` in a subscription fits this client.
-fn is_meant(cx: &Context, instance: Uuid, pattern: &str) -> bool {
+fn is_selected(cx: &Context, instance: Uuid, pattern: &str) -> bool {
     let Some((what, expression)) = client_match(pattern) else {
         return false;
     };
@@ -126,7 +126,7 @@ impl Instance {
     }
 
     /// Resets the state if the client instance or its subscription has changed.
-    fn become_of(&mut self, id: Uuid, subscription: &Subscription) {
+    fn reset_if_changed(&mut self, id: Uuid, subscription: &Subscription) {
         if (self.id, self.subscription) != (id, subscription.id) {
             *self = Instance {
                 id,
@@ -148,7 +148,7 @@ impl Reporter {
     /// Checks a GetTelemetrySubscriptions request.
     pub fn ask(&self, now: Uptime, instance: Uuid, subscription: &Subscription) -> Result<(), ErrorCode> {
         let mut last = self.last.lock();
-        last.become_of(instance, subscription);
+        last.reset_if_changed(instance, subscription);
         let is_due = Instance::is_due(last.asked.max(last.pushed), now, subscription);
         if !is_due && !last.is_outdated {
             return Err(ErrorCode::ThrottlingQuotaExceeded);
@@ -182,7 +182,7 @@ impl Reporter {
             return Err(ErrorCode::InvalidRequest);
         }
         let mut last = self.last.lock();
-        last.become_of(request.client_instance_id, subscription);
+        last.reset_if_changed(request.client_instance_id, subscription);
         let was_last = std::mem::replace(&mut last.is_last_push, request.terminating);
         if was_last {
             return Err(ErrorCode::InvalidRequest);

@@ -49,7 +49,7 @@ pub struct Usage {
     /// Time spent on requests that are exempt from quotas, in percent of a thread.
     exempt: Mutex<Samples>,
     /// Time window over which metrics are averaged.
-    watched: Windows,
+    metric_windows: Windows,
     /// Maximum delay for request time and for the rate of connections.
     max_ms: i64,
     inter_broker_listener: String,
@@ -84,7 +84,7 @@ impl Usage {
             changed: Mutex::new(Meter::new(of_controller)),
             connected: Mutex::new(Meter::new(windows)),
             exempt: Mutex::default(),
-            watched: Windows {
+            metric_windows: Windows {
                 count: usize::try_from(values.int("metrics.num.samples")).unwrap_or(1),
                 length_ms: values.long("metrics.sample.window.ms"),
             },
@@ -103,7 +103,7 @@ impl Usage {
             ("Request", &self.worked),
         ];
         let of = |(resource, meter): (&'static str, &Mutex<Meter<Used>>)| {
-            let seen = meter.lock().seen(self.watched, now).into_iter();
+            let seen = meter.lock().seen(self.metric_windows, now).into_iter();
             seen.map(move |recent| Seen {
                 resource,
                 user: recent.sharers.user,
@@ -117,7 +117,7 @@ impl Usage {
 
     /// Percentage of a thread's time spent on requests that are exempt from quotas.
     pub fn exempt(&self, now: Uptime) -> f64 {
-        self.exempt.lock().per_second(self.watched, now)
+        self.exempt.lock().per_second(self.metric_windows, now)
     }
 
     /// Counts a new connection. If its address has exceeded its rate, returns how long to hold the connection before it
@@ -238,7 +238,7 @@ impl Context {
     fn worked(&self, quota: &Quota, took: Duration) -> i32 {
         if self.peer.was_exempt() {
             let (usage, now) = (&self.usage, self.usage.clock.uptime());
-            usage.exempt.lock().note(percent(took), usage.watched, now);
+            usage.exempt.lock().note(percent(took), usage.metric_windows, now);
             return 0;
         }
         self.note_time(quota, percent(took))
@@ -265,7 +265,7 @@ impl Context {
         if let Some(quota) = self.quota(what) {
             let pause_ms = for_bytes_ms.max(for_time_ms);
             let now = usage.clock.uptime();
-            meter.lock().note_pause(&quota, pause_ms, usage.watched, now);
+            meter.lock().note_pause(&quota, pause_ms, usage.metric_windows, now);
         }
     }
 

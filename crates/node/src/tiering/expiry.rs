@@ -9,7 +9,7 @@ use ottla_tier::health::Operation;
 use ottla_tier::records::State;
 use ottla_tier::retention::{Expiry, NEVER, Retention};
 use ottla_tier::segment::PartitionKey;
-use ottla_types::rules::{Rule, holds};
+use ottla_types::rules::{Rule, is_switched_on};
 use ottla_types::topics::REMOTE_LOG_METADATA;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -93,7 +93,7 @@ impl RemoteLogManager {
             quorum: self.services.controller.quorum.clone(),
             published: self.services.metadata.published.clone(),
         };
-        if holds(Rule::ConfirmBeforeExpiry) {
+        if is_switched_on(Rule::ConfirmBeforeExpiry) {
             current.catch_up_with(decided_at).await;
         }
         self.topic.catch_up(key).await?;

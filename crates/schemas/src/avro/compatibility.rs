@@ -34,7 +34,7 @@ pub(super) fn check(
 }
 
 /// The kind of the first reason, or `None` if the types are compatible.
-type Failure = Option<&'static str>;
+type FirstMismatch = Option<&'static str>;
 
 /// The branches of a union by what they can read, so that large unions do not take quadratic time.
 type BranchIndex<'a> = HashMap<BranchKey<'a>, Vec<usize>>;
@@ -59,7 +59,7 @@ struct Comparison<'a> {
     direction: Direction,
     budget: &'a Budget,
     /// Named types that were compared. A pair counts as compatible while it is being compared, which ends recursion.
-    pairs: HashMap<(usize, usize), Failure>,
+    pairs: HashMap<(usize, usize), FirstMismatch>,
     /// The reader's unions, by their address.
     unions: HashMap<*const [Type], BranchIndex<'a>>,
     path: Vec<Segment<'a>>,
@@ -67,7 +67,7 @@ struct Comparison<'a> {
 }
 
 impl<'a> Comparison<'a> {
-    fn types(&mut self, reader: &'a Type, writer: &'a Type) -> Result<Failure, Error> {
+    fn types(&mut self, reader: &'a Type, writer: &'a Type) -> Result<FirstMismatch, Error> {
         self.budget.spend(1)?;
         match (reader, writer) {
             (_, Type::Union(branches)) => {
@@ -89,7 +89,7 @@ impl<'a> Comparison<'a> {
         }
     }
 
-    fn enter(&mut self, segment: Segment<'a>, reader: &'a Type, writer: &'a Type) -> Result<Failure, Error> {
+    fn enter(&mut self, segment: Segment<'a>, reader: &'a Type, writer: &'a Type) -> Result<FirstMismatch, Error> {
         deeper(self.path.len())?;
         self.path.push(segment);
         let failure = self.types(reader, writer);
@@ -109,7 +109,7 @@ impl<'a> Comparison<'a> {
     }
 
     /// If no branch fits, the reasons of those with the right name stay in the list: they say what has to change.
-    fn any_branch(&mut self, branches: &'a [Type], writer: &'a Type) -> Result<Failure, Error> {
+    fn any_branch(&mut self, branches: &'a [Type], writer: &'a Type) -> Result<FirstMismatch, Error> {
         let earlier = self.reasons.len();
         for position in self.candidates(branches, writer)? {
             let branch = &branches[position];
@@ -173,7 +173,7 @@ impl<'a> Comparison<'a> {
         Ok(index)
     }
 
-    fn named(&mut self, reader: usize, writer: usize) -> Result<Failure, Error> {
+    fn named(&mut self, reader: usize, writer: usize) -> Result<FirstMismatch, Error> {
         let pair = (reader, writer);
         let (reader, writer) = (&self.reader.definitions[reader], &self.writer.definitions[writer]);
         match self.pairs.get(&pair) {
@@ -193,7 +193,7 @@ impl<'a> Comparison<'a> {
     }
 
     /// The namespace does not count in the name, but it does in an alias.
-    fn names(&mut self, reader: &Definition, writer: &Definition) -> Result<Failure, Error> {
+    fn names(&mut self, reader: &Definition, writer: &Definition) -> Result<FirstMismatch, Error> {
         self.budget.spend(reader.aliases.len())?;
         if reader.name.simple() == writer.name.simple()
             || reader.aliases.iter().any(|alias| alias.full == writer.name.full)
@@ -206,7 +206,7 @@ impl<'a> Comparison<'a> {
         })
     }
 
-    fn bodies(&mut self, reader: &'a Body, writer: &'a Body) -> Result<Failure, Error> {
+    fn bodies(&mut self, reader: &'a Body, writer: &'a Body) -> Result<FirstMismatch, Error> {
         match (reader, writer) {
             (Body::Record { fields, .. }, Body::Record { fields: written, .. }) => self.fields(fields, written),
             (Body::Enum { symbols, default }, Body::Enum { symbols: written, .. }) => {
@@ -220,7 +220,7 @@ impl<'a> Comparison<'a> {
         }
     }
 
-    fn fields(&mut self, reader: &'a [Field], writer: &'a [Field]) -> Result<Failure, Error> {
+    fn fields(&mut self, reader: &'a [Field], writer: &'a [Field]) -> Result<FirstMismatch, Error> {
         let mut failure = None;
         for (position, (field, sources)) in reader.iter().zip(self.sources(reader, writer)?).enumerate() {
             deeper(self.path.len())?;
@@ -259,7 +259,12 @@ impl<'a> Comparison<'a> {
         reader.iter().map(sources_of).collect()
     }
 
-    fn symbols(&mut self, reader: &[Box<str>], default: Option<&str>, writer: &[Box<str>]) -> Result<Failure, Error> {
+    fn symbols(
+        &mut self,
+        reader: &[Box<str>],
+        default: Option<&str>,
+        writer: &[Box<str>],
+    ) -> Result<FirstMismatch, Error> {
         for symbol in reader.iter().chain(writer).map(|symbol| &**symbol).chain(default) {
             spend_on_name(self.budget, symbol)?;
         }
@@ -284,7 +289,7 @@ impl<'a> Comparison<'a> {
     }
 
     /// `problem` words the middle of the sentence. It only runs if the list has room.
-    fn report(&mut self, kind: &'static str, problem: &dyn Fn(&Self) -> String) -> Result<Failure, Error> {
+    fn report(&mut self, kind: &'static str, problem: &dyn Fn(&Self) -> String) -> Result<FirstMismatch, Error> {
         if self.reasons.len() < MAX_INCOMPATIBILITIES {
             self.budget.spend(STEPS_PER_REASON)?;
             let (place, problem) = (self.place(), problem(self));

@@ -15,7 +15,7 @@ const OFFER: [u8; 4] = [NO_LAYER, 1, 0, 0];
 /// The client's reply, in the same format.
 const CHOICE: [u8; 4] = [NO_LAYER, 0, 0, 0];
 
-fn told(error: Error) -> String {
+fn error_text(error: Error) -> String {
     error.to_string()
 }
 
@@ -35,9 +35,9 @@ impl From<SecurityError> for TicketRefusal {
 impl From<Error> for TicketRefusal {
     fn from(error: Error) -> TicketRefusal {
         if FOR_NOW.contains(&error.minor) {
-            TicketRefusal::ForNow(told(error))
+            TicketRefusal::ForNow(error_text(error))
         } else {
-            TicketRefusal::ForGood(told(error))
+            TicketRefusal::ForGood(error_text(error))
         }
     }
 }
@@ -131,7 +131,8 @@ pub struct Initiator {
 impl Initiator {
     /// Starts a login to this service on this host. Also returns the first message.
     pub fn begin(credentials: &Credentials, service: &str, host: &str) -> Result<(Initiator, Vec<u8>), SecurityError> {
-        let target = Name::new(format!("{service}@{host}").as_bytes(), Some(GSS_NT_HOSTBASED_SERVICE)).map_err(told)?;
+        let target =
+            Name::new(format!("{service}@{host}").as_bytes(), Some(GSS_NT_HOSTBASED_SERVICE)).map_err(error_text)?;
         let flags = CtxFlags::GSS_C_MUTUAL_FLAG | CtxFlags::GSS_C_INTEG_FLAG;
         let credentials = Some(credentials.to_initiate()?);
         let mut context = ClientCtx::new(credentials, target, flags, Some(GSS_MECH_KRB5));
@@ -146,20 +147,20 @@ impl Initiator {
     pub fn step(&mut self, token: &[u8]) -> Result<Option<Vec<u8>>, SecurityError> {
         match self.stage {
             Stage::Context => {
-                let answer = self.context.step(Some(token), None).map_err(told)?;
+                let answer = self.context.step(Some(token), None).map_err(error_text)?;
                 if self.context.is_complete() {
                     self.stage = Stage::Offer;
                 }
                 Ok(Some(answer.map(|answer| answer.to_vec()).unwrap_or_default()))
             }
             Stage::Offer => {
-                let offer = self.context.unwrap(token).map_err(told)?;
+                let offer = self.context.unwrap(token).map_err(error_text)?;
                 let layers = offer.first().copied().unwrap_or(0);
                 if offer.len() != OFFER.len() || layers & NO_LAYER == 0 {
                     return Err("the server wants a security layer, which Kafka's protocol has no place for".into());
                 }
                 self.stage = Stage::Over;
-                let choice = self.context.wrap(false, &CHOICE).map_err(told)?;
+                let choice = self.context.wrap(false, &CHOICE).map_err(error_text)?;
                 Ok(Some(choice.to_vec()))
             }
             Stage::Choice | Stage::Over => Ok(None),

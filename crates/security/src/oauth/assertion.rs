@@ -87,7 +87,7 @@ impl Signing {
             system::fill_random(&mut id).map_err(|error| error.to_string())?;
             claims.push(("jti".to_owned(), Json::text(Uuid(id).to_string())));
         }
-        let encode = |fields| BASE64_URL_SAFE_NO_PAD.encode(Json::Object(last_ones(fields)).to_string());
+        let encode = |fields| BASE64_URL_SAFE_NO_PAD.encode(Json::Object(without_duplicate_fields(fields)).to_string());
         let signed = format!("{}.{}", encode(header), encode(claims));
         let signature = self.sign(signed.as_bytes());
         let signature = signature.map_err(|reason| format!("{}: {reason}", self.key.display()))?;
@@ -113,7 +113,7 @@ impl Signing {
 }
 
 /// If several fields have the same name, keeps only the last one.
-fn last_ones(fields: Vec<(String, Json)>) -> Vec<(String, Json)> {
+fn without_duplicate_fields(fields: Vec<(String, Json)>) -> Vec<(String, Json)> {
     let mut kept: Vec<(String, Json)> = Vec::new();
     for (name, value) in fields {
         kept.retain(|(known, _)| *known != name);

@@ -74,14 +74,14 @@ impl Issuer {
     }
 
     /// Verifies a token and returns its user.
-    pub fn judge(
+    pub fn verify_token(
         self: &Arc<Issuer>,
         token: &str,
         expected: &Expected,
         now: Timestamp,
     ) -> Result<Bearer, SecurityError> {
         let keys = self.keys(jwt::key_id(token).as_deref());
-        jwt::judge(token, &keys, expected, now)
+        jwt::verify_token(token, &keys, expected, now)
     }
 
     /// Returns the cached keys, or reads them again if they may have changed. Only a login with an unknown key id
@@ -103,7 +103,7 @@ impl Issuer {
         }
         (held.asked, held.changed, held.is_asking) = (Instant::now(), changed, true);
         let known = held.keys.clone();
-        let asking = Asking(self.clone(), held.asked);
+        let asking = PendingRequest(self.clone(), held.asked);
         drop(held);
         // Wait for the keys if this login needs them, or if they only come from a file. Otherwise refresh them in the
         // background.
@@ -123,9 +123,9 @@ impl Issuer {
 }
 
 /// A running request with its start time. Dropping it marks the request as ended.
-struct Asking(Arc<Issuer>, Instant);
+struct PendingRequest(Arc<Issuer>, Instant);
 
-impl Asking {
+impl PendingRequest {
     fn read(&self) {
         let place = &self.0.place;
         match place.read() {
@@ -142,7 +142,7 @@ impl Asking {
     }
 }
 
-impl Drop for Asking {
+impl Drop for PendingRequest {
     fn drop(&mut self) {
         self.0.held.lock().is_asking = false;
     }

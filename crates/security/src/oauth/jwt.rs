@@ -2,7 +2,7 @@
 //! Unsigned tokens are refused, and so are signatures that the client could have made itself.
 //!
 //! A token has three parts in URL-safe base64, separated by dots: a header that names the algorithm and the key, the
-//! claims, and a signature over the first two. `judge` checks the signature before it trusts any claim.
+//! claims, and a signature over the first two. `verify_token` checks the signature before it trusts any claim.
 
 use crate::SecurityError;
 use base64::Engine;
@@ -81,7 +81,7 @@ impl Key {
         }
         let verified = match &self.public {
             Public::Rsa(key) => {
-                let way = match algorithm {
+                let verifier = match algorithm {
                     "RS256" => &signature::RSA_PKCS1_2048_8192_SHA256,
                     "RS384" => &signature::RSA_PKCS1_2048_8192_SHA384,
                     "RS512" => &signature::RSA_PKCS1_2048_8192_SHA512,
@@ -90,16 +90,16 @@ impl Key {
                     "PS512" => &signature::RSA_PSS_2048_8192_SHA512,
                     _ => return false,
                 };
-                key.verify(way, signed, signature)
+                key.verify(verifier, signed, signature)
             }
             Public::Point(curve, point) => {
-                let way: &dyn signature::VerificationAlgorithm = match (algorithm, curve.as_str()) {
+                let verifier: &dyn signature::VerificationAlgorithm = match (algorithm, curve.as_str()) {
                     ("ES256", "P-256") => &signature::ECDSA_P256_SHA256_FIXED,
                     ("ES384", "P-384") => &signature::ECDSA_P384_SHA384_FIXED,
                     ("EdDSA", "Ed25519") => &signature::ED25519,
                     _ => return false,
                 };
-                UnparsedPublicKey::new(way, point).verify(signed, signature)
+                UnparsedPublicKey::new(verifier, point).verify(signed, signature)
             }
         };
         verified.is_ok()
@@ -171,7 +171,7 @@ pub fn key_id(token: &str) -> Option<String> {
 }
 
 /// Verifies a token. Returns its user, or why it is not valid.
-pub fn judge(token: &str, keys: &Keys, expected: &Expected, now: Timestamp) -> Result<Bearer, SecurityError> {
+pub fn verify_token(token: &str, keys: &Keys, expected: &Expected, now: Timestamp) -> Result<Bearer, SecurityError> {
     let (signed, signature) = token.rsplit_once('.').ok_or("it has no signature")?;
     let (header, claims) = signed.split_once('.').ok_or("it does not have three parts")?;
     let header = object(header).ok_or("its header is malformed")?;
@@ -309,9 +309,9 @@ mod tests {
 
     impl Provider {
         fn new() -> Provider {
-            let (way, random) = (&signature::ECDSA_P256_SHA256_FIXED_SIGNING, SystemRandom::new());
-            let pair = EcdsaKeyPair::generate_pkcs8(way, &random).unwrap();
-            Provider(EcdsaKeyPair::from_pkcs8(way, pair.as_ref(), &random).unwrap())
+            let (verifier, random) = (&signature::ECDSA_P256_SHA256_FIXED_SIGNING, SystemRandom::new());
+            let pair = EcdsaKeyPair::generate_pkcs8(verifier, &random).unwrap();
+            Provider(EcdsaKeyPair::from_pkcs8(verifier, pair.as_ref(), &random).unwrap())
         }
 
         fn published(&self, more: &str) -> Keys {
@@ -349,11 +349,11 @@ mod tests {
     fn a_signed_token_authenticates_its_subject_until_it_expires() {
         let provider = Provider::new();
         let keys = provider.published("");
-        let judge = |now| judge(&provider.sign(HEADER, CLAIMS), &keys, &expected(&[], None), now);
-        let proven = judge(NOW).unwrap();
+        let verify = |now| verify_token(&provider.sign(HEADER, CLAIMS), &keys, &expected(&[], None), now);
+        let proven = verify(NOW).unwrap();
         assert_eq!((proven.user.as_str(), proven.until), ("ann", 1_000_100_000));
-        assert!(judge(1_000_129_999).is_ok(), "clocks may differ by 30 seconds");
-        assert_eq!(judge(1_000_130_000).unwrap_err().to_string(), "it has expired");
+        assert!(verify(1_000_129_999).is_ok(), "clocks may differ by 30 seconds");
+        assert_eq!(verify(1_000_130_000).unwrap_err().to_string(), "it has expired");
     }
 
     #[test]
@@ -366,7 +366,7 @@ mod tests {
             (r"\u0001 ann\t", "ann"),
         ] {
             let claims = CLAIMS.replace(" ann ", name);
-            let proven = judge(&provider.sign(HEADER, &claims), &keys, &expected(&[], None), NOW).unwrap();
+            let proven = verify_token(&provider.sign(HEADER, &claims), &keys, &expected(&[], None), NOW).unwrap();
             assert_eq!(proven.user, user, "{name}");
         }
     }
@@ -374,7 +374,7 @@ mod tests {
     #[test]
     fn a_token_that_the_provider_did_not_sign_is_refused() {
         let (provider, other) = (Provider::new(), Provider::new());
-        let judge = |token: &str, keys: &Keys| judge(token, keys, &expected(&[], None), NOW);
+        let verify = |token: &str, keys: &Keys| verify_token(token, keys, &expected(&[], None), NOW);
         let unsigned = format!("{}.{}.", encode(br#"{"alg":"none"}"#), encode(CLAIMS.as_bytes()));
         let good = provider.sign(HEADER, CLAIMS);
         let changed = good.replace(
@@ -388,19 +388,19 @@ mod tests {
             provider.sign(r#"{"alg":"ES256","kid":"b"}"#, CLAIMS),
             provider.sign(r#"{"alg":"HS256","kid":"a"}"#, CLAIMS),
         ] {
-            let reason = judge(&token, &provider.published("")).unwrap_err().to_string();
+            let reason = verify(&token, &provider.published("")).unwrap_err().to_string();
             assert_eq!(reason, "none of the provider's keys has signed it", "{token}");
         }
-        assert!(judge(&good, &provider.published(r#","use":"sig","alg":"ES256""#)).is_ok());
+        assert!(verify(&good, &provider.published(r#","use":"sig","alg":"ES256""#)).is_ok());
         for key_for_other in [r#","use":"enc""#, r#","alg":"ES384""#] {
-            assert!(judge(&good, &provider.published(key_for_other)).is_err());
+            assert!(verify(&good, &provider.published(key_for_other)).is_err());
         }
         let by_number = provider.sign(r#"{"alg":"ES256","kid":5}"#, CLAIMS);
-        assert!(judge(&by_number, &provider.published("")).is_err());
+        assert!(verify(&by_number, &provider.published("")).is_err());
         let critical = provider.sign(r#"{"alg":"ES256","crit":["x"]}"#, CLAIMS);
-        assert!(judge(&critical, &provider.published("")).is_err());
+        assert!(verify(&critical, &provider.published("")).is_err());
         for senseless in ["", ".", "..", "a.b", "a.b.c", "e30.e30.", &good.replace('.', "")] {
-            assert!(judge(senseless, &provider.published("")).is_err(), "{senseless}");
+            assert!(verify(senseless, &provider.published("")).is_err(), "{senseless}");
         }
     }
 
@@ -410,7 +410,7 @@ mod tests {
         let keys = provider.published("");
         let is_taken = |more: &str, expected: Expected| {
             let claims = format!(r#"{{"sub":"ann","iat":999990,"exp":1000100{more}}}"#);
-            judge(&provider.sign(HEADER, &claims), &keys, &expected, NOW).is_ok()
+            verify_token(&provider.sign(HEADER, &claims), &keys, &expected, NOW).is_ok()
         };
         let table: [(&str, &[&str], Option<&str>, bool); 20] = [
             ("", &[], None, true),
@@ -447,7 +447,7 @@ mod tests {
             r#"{"exp":1000100,"iat":1}"#,
         ] {
             assert!(
-                judge(&provider.sign(HEADER, missing), &keys, &expected(&[], None), NOW).is_err(),
+                verify_token(&provider.sign(HEADER, missing), &keys, &expected(&[], None), NOW).is_err(),
                 "{missing}"
             );
         }

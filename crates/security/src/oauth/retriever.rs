@@ -110,9 +110,9 @@ fn without_secrets(url: &str) -> &str {
 }
 
 /// Why a request for a token has failed.
-enum Failure {
+enum TokenRequestError {
     /// Another attempt may succeed.
-    Passing(String),
+    Transient(String),
     Final(String),
 }
 
@@ -124,8 +124,8 @@ impl Endpoint {
         loop {
             let reason = match self.ask() {
                 Ok(text) => return Ok(text),
-                Err(Failure::Final(reason)) => return Err(reason.into()),
-                Err(Failure::Passing(reason)) => reason,
+                Err(TokenRequestError::Final(reason)) => return Err(reason.into()),
+                Err(TokenRequestError::Transient(reason)) => reason,
             };
             let left = until.saturating_duration_since(Instant::now());
             let pause = backoff.min(left);
@@ -141,13 +141,13 @@ impl Endpoint {
         }
     }
 
-    fn ask(&self) -> Result<String, Failure> {
+    fn ask(&self) -> Result<String, TokenRequestError> {
         let (authorization, form) = self
             .grant
             .form(self.scope.as_deref())
-            .map_err(|error| Failure::Final(error.to_string()))?;
+            .map_err(|error| TokenRequestError::Final(error.to_string()))?;
         let answer = http_client::post(&self.url, &self.settings, self.timeout, authorization.as_deref(), &form);
-        match answer.map_err(|error| Failure::Passing(error.to_string()))? {
+        match answer.map_err(|error| TokenRequestError::Transient(error.to_string()))? {
             HttpResponse {
                 status: 200 | 201,
                 text,
@@ -155,9 +155,9 @@ impl Endpoint {
             HttpResponse { status, text } => {
                 let reason = format!("it answers {status}{}", error_in(&text));
                 Err(if FINAL.contains(&status) || (300..400).contains(&status) {
-                    Failure::Final(reason)
+                    TokenRequestError::Final(reason)
                 } else {
-                    Failure::Passing(reason)
+                    TokenRequestError::Transient(reason)
                 })
             }
         }

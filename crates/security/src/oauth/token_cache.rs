@@ -54,7 +54,7 @@ pub struct TokenCache {
     refresh: Refresh,
     held: Mutex<CachedToken>,
     /// Notified when a request to the provider has ended.
-    news: watch::Sender<()>,
+    request_ended: watch::Sender<()>,
 }
 
 /// The current token, and the state of the request for a new one.
@@ -83,7 +83,7 @@ impl TokenCache {
             retriever,
             refresh,
             held: Mutex::default(),
-            news: watch::Sender::new(()),
+            request_ended: watch::Sender::new(()),
         }
     }
 
@@ -110,12 +110,12 @@ impl TokenCache {
     /// Returns a valid token. Waits only if there is none, and then at most for `time_limit`.
     pub async fn token(self: &Arc<TokenCache>, time_limit: Duration) -> Result<String, SecurityError> {
         let waiting = async {
-            let mut news = self.news.subscribe();
+            let mut request_ended = self.request_ended.subscribe();
             loop {
-                match self.look() {
+                match self.lookup() {
                     Lookup::Token(token) => return Ok(token.text),
                     Lookup::Nothing(reason) => return Err(reason),
-                    Lookup::Later => drop(news.changed().await),
+                    Lookup::Later => drop(request_ended.changed().await),
                 }
             }
         };
@@ -124,7 +124,7 @@ impl TokenCache {
     }
 
     /// Returns what is available now, and starts a request in the background if the token is due or missing.
-    fn look(self: &Arc<TokenCache>) -> Lookup {
+    fn lookup(self: &Arc<TokenCache>) -> Lookup {
         let now = system::date();
         let mut held = self.held.lock();
         let token = held.token.clone().filter(|token| now < token.expires);
@@ -135,7 +135,7 @@ impl TokenCache {
         if is_due && failed.is_none() && !held.is_asking {
             held.is_asking = true;
             drop(held);
-            self.ask_aside();
+            self.request_in_background();
         }
         match (token, failed) {
             (Some(token), _) => Lookup::Token(token),
@@ -145,8 +145,8 @@ impl TokenCache {
     }
 
     /// Requests a token on a separate thread. The process can end without waiting for it.
-    fn ask_aside(self: &Arc<TokenCache>) {
-        let asking = Asking(self.clone());
+    fn request_in_background(self: &Arc<TokenCache>) {
+        let asking = PendingRequest(self.clone());
         let ask = move || {
             let token_cache = &asking.0;
             if let Err(reason) = token_cache.renew() {
@@ -171,12 +171,12 @@ impl TokenCache {
 }
 
 /// Marks the request as ended when the thread ends, even after a panic.
-struct Asking(Arc<TokenCache>);
+struct PendingRequest(Arc<TokenCache>);
 
-impl Drop for Asking {
+impl Drop for PendingRequest {
     fn drop(&mut self) {
         self.0.held.lock().is_asking = false;
-        self.0.news.send_replace(());
+        self.0.request_ended.send_replace(());
     }
 }
 

@@ -168,7 +168,7 @@ fn names_in(folder: &Path) -> io::Result<Names> {
 }
 
 /// Lets the disk of a folder die. The page cache hides that from everything but flushes.
-pub fn let_die(dir: &Path) -> io::Result<()> {
+pub fn fail_disk(dir: &Path) -> io::Result<()> {
     DISKS.lock().dead.push(dir.canonicalize()?);
     Ok(())
 }

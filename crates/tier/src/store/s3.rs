@@ -20,7 +20,7 @@ use object_store::{Attributes, MultipartUpload, ObjectStore, ObjectStoreExt};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use std::ops::Range;
 use std::sync::Arc;
-use transport::{Failure, elements};
+use transport::{TransportError, elements};
 
 /// Limit for one listing: two million segments of one partition.
 const MAX_NAMES: usize = 6_000_000;
@@ -59,14 +59,14 @@ impl S3Store {
             // The library panics if they do not fit into a header.
             Ok(found) if is_printable(&found.key_id) && found.token.iter().all(is_printable) => return Ok(found),
             Ok(_) => "the key id or the token has invalid characters".into(),
-            Err(error) => format!("asking for those of a role has failed: {}", Failure::of(&error)),
+            Err(error) => format!("asking for those of a role has failed: {}", TransportError::of(&error)),
         };
         Err(StoreError::Unavailable(format!(
             "no credentials for S3 ({problem}); set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or use an IAM role"
         )))
     }
 
-    fn error(&self, key: &str, failure: impl Into<Failure>) -> StoreError {
+    fn error(&self, key: &str, failure: impl Into<TransportError>) -> StoreError {
         let failure = failure.into();
         let meaning = match failure.code() {
             "NoSuchKey" => return StoreError::NotFound(key.into()),
@@ -81,25 +81,25 @@ impl S3Store {
     }
 
     /// One page of ListMultipartUploads is enough: it has a thousand, and each failed attempt is followed by this call.
-    async fn abort_all(&self, path: &Path) -> Result<(), Failure> {
+    async fn abort_all(&self, path: &Path) -> Result<(), TransportError> {
         let prefix = utf8_percent_encode(path.as_ref(), NON_ALPHANUMERIC);
         let mut request = HttpRequest::new(HttpRequestBody::empty());
         let url = format!("{}?prefix={prefix}&uploads=", self.bucket_url);
-        *request.uri_mut() = url.parse().map_err(|error| Failure::of(&error))?;
+        *request.uri_mut() = url.parse().map_err(|error| TransportError::of(&error))?;
         let credentials = self.s3.credentials().get_credential().await?;
         AwsAuthorizer::new(&credentials, "s3", &self.region).try_authorize(&mut request, None)?;
         let listing = async { self.http.execute(request).await?.into_body().bytes().await };
-        let listing = listing.await.map_err(|error| Failure::of(&error))?;
+        let listing = listing.await.map_err(|error| TransportError::of(&error))?;
         let listing = String::from_utf8_lossy(&listing);
         // The listing also has longer keys. The prefix is not compared, because XML may have escaped it.
-        let is_meant = |upload: &&str| elements(upload, "Key").any(|key| key.rsplit('/').next() == path.filename());
-        let uploads = elements(&listing, "Upload").filter(is_meant);
+        let is_selected = |upload: &&str| elements(upload, "Key").any(|key| key.rsplit('/').next() == path.filename());
+        let uploads = elements(&listing, "Upload").filter(is_selected);
         let ids: Vec<String> = uploads
             .flat_map(|upload| elements(upload, "UploadId"))
             .map(String::from)
             .collect();
         for id in ids {
-            match self.s3.abort_multipart(path, &id).await.map_err(Failure::from) {
+            match self.s3.abort_multipart(path, &id).await.map_err(TransportError::from) {
                 Err(failure) if failure.code() == "NoSuchUpload" => {}
                 aborted => aborted?,
             }
@@ -134,7 +134,7 @@ impl Store for S3Store {
         Box::pin(async move {
             match self.abort_all(&self.prepare(key).await?).await {
                 // Not permitted or not implemented. A lifecycle rule of the bucket has to remove the parts then.
-                Err(Failure::Refused {
+                Err(TransportError::Refused {
                     status: 403 | 405 | 501,
                     ..
                 }) => Ok(()),
@@ -149,10 +149,10 @@ impl Store for S3Store {
                 .s3
                 .get_range(&self.prepare(key).await?, range)
                 .await
-                .map_err(Failure::from)
+                .map_err(TransportError::from)
             {
                 // The object ends before the range.
-                Err(Failure::Refused { status: 416, .. }) => Ok(Bytes::new()),
+                Err(TransportError::Refused { status: 416, .. }) => Ok(Bytes::new()),
                 bytes => bytes.map_err(|failure| self.error(key, failure)),
             }
         })
@@ -160,8 +160,12 @@ impl Store for S3Store {
 
     fn size<'a>(&'a self, key: &'a str) -> Call<'a, u64> {
         Box::pin(async move {
-            let head = self.s3.head(&self.prepare(key).await?).await.map_err(Failure::from);
-            if let Err(Failure::Refused { .. }) = head {
+            let head = self
+                .s3
+                .head(&self.prepare(key).await?)
+                .await
+                .map_err(TransportError::from);
+            if let Err(TransportError::Refused { .. }) = head {
                 // The response to HEAD has no body, so it does not tell a missing object from a missing bucket.
                 self.get(key, 0..1).await?;
             }

@@ -10,7 +10,7 @@ use crate::acls::binding::{Entry, Lists, Pattern, lines};
 use crate::exit::ToolExit;
 use crate::options::Options;
 use crate::{Bootstrap, connect, java_exceptions, java_order, say};
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_client::client::{Client, To};
 use ottla_decisions::auth::resource::{Operation, PatternType, Permission, ResourceType};
 use ottla_messages::create_acls_request::{AclCreation, CreateAclsRequest};
@@ -62,7 +62,7 @@ fn executing(wrong: ToolExit) -> ToolExit {
     ToolExit::failed_openly(format!("Error while executing ACL command: {}", wrong.into_text()))
 }
 
-fn refused(failure: Failure) -> ToolExit {
+fn refused(failure: ClientError) -> ToolExit {
     executing(ToolExit::failed(java_exceptions::exception(&failure)))
 }
 
@@ -101,7 +101,7 @@ async fn add(client: &mut Client, options: &Options) -> Result<(), ToolExit> {
     Ok(())
 }
 
-async fn create(client: &mut Client, pattern: &Pattern, entries: &BTreeSet<Entry>) -> Result<(), Failure> {
+async fn create(client: &mut Client, pattern: &Pattern, entries: &BTreeSet<Entry>) -> Result<(), ClientError> {
     let creations = entries.iter().map(|entry| AclCreation {
         resource_type: pattern.resource_type,
         resource_name: pattern.name.as_str().into(),
@@ -116,7 +116,7 @@ async fn create(client: &mut Client, pattern: &Pattern, entries: &BTreeSet<Entry
     };
     let answer: CreateAclsResponse = client.ask("createAcls", To::Anyone, &request).await?;
     let mut results = answer.results.iter();
-    results.try_for_each(|result| Failure::check(result.error_code, result.error_message.as_deref()))
+    results.try_for_each(|result| ClientError::check(result.error_code, result.error_message.as_deref()))
 }
 
 /// Deletes the entries, one resource at a time. The user must confirm each resource unless `--force` is given. A
@@ -152,7 +152,7 @@ fn confirms(question: &str) -> Result<bool, ToolExit> {
 }
 
 /// Deletes these entries from the resources that match the pattern. Without entries, deletes all of their entries.
-async fn delete(client: &mut Client, pattern: &Pattern, entries: &BTreeSet<Entry>) -> Result<(), Failure> {
+async fn delete(client: &mut Client, pattern: &Pattern, entries: &BTreeSet<Entry>) -> Result<(), ClientError> {
     let all = DeleteAclsFilter {
         resource_type_filter: pattern.resource_type,
         resource_name_filter: Some(pattern.name.as_str().into()),
@@ -175,10 +175,10 @@ async fn delete(client: &mut Client, pattern: &Pattern, entries: &BTreeSet<Entry
     };
     let answer: DeleteAclsResponse = client.ask("deleteAcls", To::Anyone, &request).await?;
     for result in &answer.filter_results {
-        Failure::check(result.error_code, result.error_message.as_deref())?;
+        ClientError::check(result.error_code, result.error_message.as_deref())?;
         // Besides the filter as a whole, each entry that it matched has an error code.
         let mut removed = result.matching_acls.iter();
-        removed.try_for_each(|acl| Failure::check(acl.error_code, acl.error_message.as_deref()))?;
+        removed.try_for_each(|acl| ClientError::check(acl.error_code, acl.error_message.as_deref()))?;
     }
     Ok(())
 }
@@ -224,7 +224,7 @@ fn show(lists: &Lists) {
 }
 
 /// Fetches the entries for the given resources, or for all.
-async fn describe(client: &mut Client, pattern: Option<&Pattern>) -> Result<Lists, Failure> {
+async fn describe(client: &mut Client, pattern: Option<&Pattern>) -> Result<Lists, ClientError> {
     let request = DescribeAclsRequest {
         resource_type_filter: pattern.map_or(ResourceType::Any.code(), |pattern| pattern.resource_type),
         resource_name_filter: pattern.map(|pattern| pattern.name.as_str().into()),
@@ -235,7 +235,7 @@ async fn describe(client: &mut Client, pattern: Option<&Pattern>) -> Result<List
         permission_type: Permission::Any.code(),
     };
     let answer: DescribeAclsResponse = client.ask("describeAcls", To::Anyone, &request).await?;
-    Failure::check(answer.error_code, answer.error_message.as_deref())?;
+    ClientError::check(answer.error_code, answer.error_message.as_deref())?;
     let mut lists = Lists::new();
     for resource in answer.resources {
         let pattern = Pattern {

@@ -1,13 +1,13 @@
 //! `kafka-configs --alter`: sets and deletes configs.
 
-use crate::configs::describe::{configs, number_of, singular, who};
+use crate::configs::describe::{configs, node_to_ask, number_of, singular};
 use crate::configs::entities::{CLIENTS, Entities, IPS, LOGGERS, USERS};
-use crate::configs::{ConfigsError, mistaken, quotas, users};
+use crate::configs::{ConfigsError, quotas, usage_error, users};
 use crate::options::Options;
 use crate::properties::in_file;
 use crate::say;
 use ottla_client::client::Client;
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_config::Properties;
 use ottla_messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
@@ -59,7 +59,7 @@ impl Changes {
         }
         if let Some(text) = options.text("add-config")? {
             added.extend(pairs(text).ok_or_else(|| {
-                mistaken(
+                usage_error(
                     "requirement failed: Invalid entity config: all configs to be added must be in the format \"key=val\" or  \
                      \"key=[val1,val2]\" to group values which contain commas.",
                 )
@@ -67,7 +67,7 @@ impl Changes {
         }
         let legal = |letter: char| letter.is_ascii_alphanumeric() || "$._-".contains(letter);
         if let Some(key) = added.keys().find(|key| !key.chars().all(legal)) {
-            return Err(mistaken(format!("Invalid character found for config key: {key}")));
+            return Err(usage_error(format!("Invalid character found for config key: {key}")));
         }
         let deleted = options.texts("delete-config");
         let deleted = deleted
@@ -124,13 +124,13 @@ async fn check_loggers(client: &mut Client, name: &str, changes: &Changes) -> Re
     if unknown.is_empty() {
         Ok(())
     } else {
-        Err(mistaken(format!("Invalid broker logger(s): {}", unknown.join(","))))
+        Err(usage_error(format!("Invalid broker logger(s): {}", unknown.join(","))))
     }
 }
 
 /// Changes the configs of a topic, a broker or another resource with IncrementalAlterConfigs, so all other configs keep
 /// their values. An empty name means the defaults for all brokers.
-pub async fn alter(client: &mut Client, kind: &str, name: &str, changes: &Changes) -> Result<(), Failure> {
+pub async fn alter(client: &mut Client, kind: &str, name: &str, changes: &Changes) -> Result<(), ClientError> {
     let deleted = changes.deleted.iter().map(|key| AlterableConfig {
         name: key.as_str().into(),
         config_operation: DELETE,
@@ -149,10 +149,11 @@ pub async fn alter(client: &mut Client, kind: &str, name: &str, changes: &Change
         }],
         validate_only: false,
     };
-    let answer: IncrementalAlterConfigsResponse =
-        client.ask("incrementalAlterConfigs", who(kind, name), &request).await?;
+    let answer: IncrementalAlterConfigsResponse = client
+        .ask("incrementalAlterConfigs", node_to_ask(kind, name), &request)
+        .await?;
     for resource in answer.responses {
-        Failure::check(resource.error_code, resource.error_message.as_deref())?;
+        ClientError::check(resource.error_code, resource.error_message.as_deref())?;
     }
     Ok(())
 }

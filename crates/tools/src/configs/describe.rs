@@ -1,12 +1,12 @@
 //! `kafka-configs --describe`: prints configs.
 
 use crate::configs::entities::{BROKERS, CLIENTS, Entities, GROUPS, IPS, LOGGERS, METRICS, TOPICS, USERS};
-use crate::configs::{ConfigsError, mistaken, quotas, users};
+use crate::configs::{ConfigsError, quotas, usage_error, users};
 use crate::options::Options;
 use crate::topic_configs::source;
 use crate::topics::all_topics;
 use crate::{java_order, say};
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_client::client::{Client, To};
 use ottla_decisions::controller::check_topic_name;
 use ottla_messages::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
@@ -87,7 +87,7 @@ pub async fn selected(
         return known(client, kind).await.map(Some);
     };
     if kind == TOPICS && !all {
-        check_topic_name(name).map_err(mistaken)?;
+        check_topic_name(name).map_err(usage_error)?;
     }
     // Check that the entity exists, so that a mistyped name is not shown as an entity without configs.
     let exists = all || known(client, kind).await?.contains(name);
@@ -136,12 +136,12 @@ async fn known(client: &mut Client, kind: &str) -> Result<Vec<String>, ConfigsEr
 }
 
 /// Names of the entities that have configs of their own.
-async fn with_configs(client: &mut Client, kind: &str) -> Result<Vec<String>, Failure> {
+async fn with_configs(client: &mut Client, kind: &str) -> Result<Vec<String>, ClientError> {
     let request = ListConfigResourcesRequest {
         resource_types: vec![number_of(kind)],
     };
     let answer: ListConfigResourcesResponse = client.ask("listConfigResources", To::Anyone, &request).await?;
-    Failure::check(answer.error_code, None)?;
+    ClientError::check(answer.error_code, None)?;
     Ok(answer
         .config_resources
         .into_iter()
@@ -150,7 +150,7 @@ async fn with_configs(client: &mut Client, kind: &str) -> Result<Vec<String>, Fa
 }
 
 /// Returns the node to ask about an entity. Each broker answers for its own configs.
-pub fn who(kind: &str, name: &str) -> To {
+pub fn node_to_ask(kind: &str, name: &str) -> To {
     match name.parse() {
         Ok(id) if kind == BROKERS || kind == LOGGERS => To::Node(id),
         _ => To::Anyone,
@@ -173,9 +173,9 @@ pub async fn configs(
         include_synonyms: true,
         include_documentation: false,
     };
-    let answer: DescribeConfigsResponse = client.ask("describeConfigs", who(kind, name), &request).await?;
+    let answer: DescribeConfigsResponse = client.ask("describeConfigs", node_to_ask(kind, name), &request).await?;
     let found = answer.results.into_iter().next().unwrap_or_default();
-    Failure::check(found.error_code, found.error_message.as_deref())?;
+    ClientError::check(found.error_code, found.error_message.as_deref())?;
     // Only entries from this config source were set for the entity itself. `topic_configs::SOURCES` has the names of
     // the codes. Loggers are not filtered.
     let own = match kind {

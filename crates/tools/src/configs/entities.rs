@@ -3,7 +3,7 @@
 //! An entity is what configs belong to. It is selected either by `--entity-type` with `--entity-name` or
 //! `--entity-default`, or by a shorthand like `--topic NAME` or `--user-defaults`.
 
-use crate::configs::{ConfigsError, mistaken};
+use crate::configs::{ConfigsError, usage_error};
 use crate::exit::ToolExit;
 use crate::options::Options;
 
@@ -103,18 +103,18 @@ impl Entities {
             .map(|index| types[index].as_str())
             .collect();
         if !twice.is_empty() {
-            return Err(mistaken(format!(
+            return Err(usage_error(format!(
                 "Duplicate entity type(s) specified: {}",
                 twice.join(",")
             )));
         }
         if !options.has("bootstrap-server") && !options.has("bootstrap-controller") {
-            return Err(mistaken(
+            return Err(usage_error(
                 "Either --bootstrap-server or --bootstrap-controller must be specified.",
             ));
         }
         if let Some(unknown) = types.iter().find(|kind| !TYPES.contains(&kind.as_str())) {
-            return Err(mistaken(format!(
+            return Err(usage_error(format!(
                 "Invalid entity type {unknown}, the entity type must be one of {} with a --bootstrap-server or \
                  --bootstrap-controller argument",
                 TYPES.join(", ")
@@ -122,10 +122,10 @@ impl Entities {
         }
         let pair = types.len() == 2 && self.has(USERS) && self.has(CLIENTS);
         match types.len() {
-            0 => Err(mistaken("At least one entity type must be specified")),
+            0 => Err(usage_error("At least one entity type must be specified")),
             1 => Ok(()),
             _ if pair => Ok(()),
-            _ => Err(mistaken(format!(
+            _ => Err(usage_error(format!(
                 "Only '{USERS}' and '{CLIENTS}' entity types may be specified together"
             ))),
         }
@@ -139,24 +139,24 @@ impl Entities {
             .any(|option| options.has(option));
         let specific = NAMING.iter().chain(&DEFAULTS).any(|(option, _)| options.has(option));
         if general && specific {
-            return Err(mistaken(
+            return Err(usage_error(
                 "--entity-{type,name,default} should not be used in conjunction with specific entity flags",
             ));
         }
         if options.has("bootstrap-server") && options.has("bootstrap-controller") {
-            return Err(mistaken(
+            return Err(usage_error(
                 "Only one of --bootstrap-server or --bootstrap-controller can be specified",
             ));
         }
         let kind = &self.types[0];
         for name in self.names.iter().filter(|name| !name.is_empty()) {
             if (self.has(BROKERS) || self.has(LOGGERS)) && name.parse::<i32>().is_err() {
-                return Err(mistaken(format!(
+                return Err(usage_error(format!(
                     "The entity name for {kind} must be a valid integer broker id, but it is: {name}"
                 )));
             }
             if self.has(IPS) && tokio::net::lookup_host((name.as_str(), 0)).await.is_err() {
-                return Err(mistaken(format!(
+                return Err(usage_error(format!(
                     "The entity name for {kind} must be a valid IP or resolvable host, but it is: {name}"
                 )));
             }
@@ -172,11 +172,11 @@ impl Entities {
     fn check_describe(&self, options: &Options) -> Result<(), ConfigsError> {
         let types = self.types.join(",");
         if !self.has_defaults() && options.has("entity-default") {
-            Err(mistaken(format!(
+            Err(usage_error(format!(
                 "--entity-default must not be specified with --describe of {types}"
             )))
         } else if self.has(LOGGERS) && !self.has_name() {
-            Err(mistaken(format!(
+            Err(usage_error(format!(
                 "An entity name must be specified with --describe of {types}"
             )))
         } else {
@@ -188,25 +188,25 @@ impl Entities {
     fn check_alter(&self, options: &Options) -> Result<(), ConfigsError> {
         let nobody = self.names.is_empty();
         if self.has_defaults() && nobody {
-            return Err(mistaken(
+            return Err(usage_error(
                 "An entity-name or default entity must be specified with --alter of users, clients, brokers or ips",
             ));
         } else if !self.has_defaults() && !self.has_name() {
             let types = self.types.join(",");
-            return Err(mistaken(format!(
+            return Err(usage_error(format!(
                 "An entity name must be specified with --alter of {types}"
             )));
         }
         let changes = ["add-config", "add-config-file", "delete-config"].map(|option| options.has(option));
         match changes {
-            [true, true, _] => Err(mistaken(
+            [true, true, _] => Err(usage_error(
                 "Only one of --add-config or --add-config-file must be specified",
             )),
-            [false, false, false] => Err(mistaken(
+            [false, false, false] => Err(usage_error(
                 "At least one of --add-config, --add-config-file, or --delete-config must be specified with --alter",
             )),
             _ if self.types.len() != self.names.len() => {
-                Err(mistaken("An entity name must be specified for every entity type"))
+                Err(usage_error("An entity name must be specified for every entity type"))
             }
             _ => Ok(()),
         }

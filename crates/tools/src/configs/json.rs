@@ -4,13 +4,13 @@
 
 use crate::configs::describe::{configs, missing, selected, singular};
 use crate::configs::entities::{CLIENTS, Entities, IPS, USERS};
-use crate::configs::{ConfigsError, mistaken, quotas};
+use crate::configs::{ConfigsError, quotas, usage_error};
 use crate::options::Options;
 use crate::output::text_or_null;
 use crate::topic_configs::source;
 use crate::{output, scram_users};
 use ottla_client::client::Client;
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_decisions::auth::scram::Mechanism;
 use ottla_messages::describe_configs_response::DescribeConfigsResourceResult;
 use ottla_text::json::Json;
@@ -32,7 +32,7 @@ pub async fn describe(client: &mut Client, options: &Options, entities: &Entitie
         kind => {
             let (name, all) = (entities.names.first(), options.has("all"));
             let names = selected(client, kind, name, all).await?;
-            for name in names.ok_or_else(|| mistaken(missing(kind, name)))? {
+            for name in names.ok_or_else(|| usage_error(missing(kind, name)))? {
                 let configs = configs(client, kind, &name, all).await?;
                 let entity = Entity::from([(singular(kind).to_owned(), Some(name).filter(|name| !name.is_empty()))]);
                 described.insert(entity, configs.iter().map(config).collect());
@@ -87,7 +87,11 @@ async fn add_quotas(client: &mut Client, entities: &Entities, described: &mut De
 }
 
 /// Adds the mechanisms and iterations of SCRAM credentials. Only users with a name have them.
-async fn add_credentials(client: &mut Client, entities: &Entities, described: &mut Described) -> Result<(), Failure> {
+async fn add_credentials(
+    client: &mut Client,
+    entities: &Entities,
+    described: &mut Described,
+) -> Result<(), ClientError> {
     if entities.types != [USERS] || entities.names.iter().any(String::is_empty) {
         return Ok(());
     }
@@ -95,7 +99,7 @@ async fn add_credentials(client: &mut Client, entities: &Entities, described: &m
         if user.error_code == ErrorCode::ResourceNotFound.code() {
             continue;
         }
-        Failure::check(user.error_code, user.error_message.as_deref())?;
+        ClientError::check(user.error_code, user.error_message.as_deref())?;
         let credentials = user.credential_infos.iter().map(|info| {
             let mechanism = Mechanism::from_number(info.mechanism).map_or("UNKNOWN", Mechanism::name);
             pair(mechanism, format!("iterations={}", info.iterations))

@@ -15,7 +15,7 @@ use crate::exit::ToolExit;
 use crate::options::Options;
 use crate::output::Output;
 use crate::{Bootstrap, connect, output};
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_types::ErrorCode;
 
 const PURPOSE: &str = "This tool helps to manipulate and describe entity config for a topic, client, user, broker, ip, client-metrics or group";
@@ -34,8 +34,8 @@ impl From<ToolExit> for ConfigsError {
     }
 }
 
-impl From<Failure> for ConfigsError {
-    fn from(failure: Failure) -> ConfigsError {
+impl From<ClientError> for ConfigsError {
+    fn from(failure: ClientError) -> ConfigsError {
         match failure.code {
             ErrorCode::UnsupportedVersion => ConfigsError::Ended(ToolExit::failed(failure.to_string())),
             _ => ConfigsError::Unforeseen(failure.to_string()),
@@ -44,7 +44,7 @@ impl From<Failure> for ConfigsError {
 }
 
 /// A mistake in the command line.
-fn mistaken(text: impl ToString) -> ConfigsError {
+fn usage_error(text: impl ToString) -> ConfigsError {
     ConfigsError::Ended(ToolExit::failed(text))
 }
 

@@ -5,9 +5,9 @@
 
 use crate::configs::alter::Changes;
 use crate::configs::entities::{CLIENTS, Entities, IPS, USERS};
-use crate::configs::{ConfigsError, mistaken};
+use crate::configs::{ConfigsError, usage_error};
 use crate::{java_order, say};
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_client::client::{Client, To};
 use ottla_config::value::java_double;
 use ottla_messages::alter_client_quotas_request as asked;
@@ -64,7 +64,7 @@ pub async fn describe(client: &mut Client, entities: &Entities) -> Result<(), Co
 /// combined with a client id.
 pub async fn find(client: &mut Client, entities: &Entities) -> Result<Vec<EntryData>, ConfigsError> {
     if entities.names.len() > entities.types.len() {
-        return Err(mistaken("More entity names specified than entity types"));
+        return Err(usage_error("More entity names specified than entity types"));
     }
     let components = entities.types.iter().enumerate().map(|(index, kind)| {
         let (match_type, name) = match entities.names.get(index).map(String::as_str) {
@@ -83,7 +83,7 @@ pub async fn find(client: &mut Client, entities: &Entities) -> Result<Vec<EntryD
         strict: true,
     };
     let answer: DescribeClientQuotasResponse = client.ask("describeClientQuotas", To::Anyone, &request).await?;
-    Failure::check(answer.error_code, answer.error_message.as_deref())?;
+    ClientError::check(answer.error_code, answer.error_message.as_deref())?;
     Ok(answer.entries.unwrap_or_default())
 }
 
@@ -95,7 +95,7 @@ pub async fn alter_ip(client: &mut Client, entities: &Entities, changes: &Change
         .filter(|key| *key != "connection_creation_rate")
         .collect();
     if !unknown.is_empty() {
-        return Err(mistaken(format!(
+        return Err(usage_error(format!(
             "Only connection quota configs can be added for '{IPS}' using --bootstrap-server. Unexpected config names: {}",
             unknown.join(",")
         )));
@@ -112,12 +112,13 @@ pub async fn alter(client: &mut Client, entities: &Entities, changes: &Changes) 
         .filter(|key| !old.values.iter().any(|value| value.key == key.as_str()));
     let unknown: Vec<&str> = unknown.map(String::as_str).collect();
     if !unknown.is_empty() {
-        return Err(mistaken(format!("Invalid config(s): {}", unknown.join(","))));
+        return Err(usage_error(format!("Invalid config(s): {}", unknown.join(","))));
     }
     let mut ops = Vec::new();
     for (key, text) in &changes.added {
         let value = text.trim().parse();
-        let value = value.map_err(|_| mistaken(format!("Cannot parse quota configuration value for {key}: {text}")))?;
+        let value =
+            value.map_err(|_| usage_error(format!("Cannot parse quota configuration value for {key}: {text}")))?;
         ops.push(OpData {
             key: key.as_str().into(),
             value,
@@ -147,7 +148,7 @@ pub async fn alter(client: &mut Client, entities: &Entities, changes: &Changes) 
     };
     let answer: AlterClientQuotasResponse = client.ask("alterClientQuotas", To::Anyone, &request).await?;
     for entry in answer.entries {
-        Failure::check(entry.error_code, entry.error_message.as_deref())?;
+        ClientError::check(entry.error_code, entry.error_message.as_deref())?;
     }
     Ok(())
 }

@@ -2,11 +2,11 @@
 
 use crate::configs::alter::Changes;
 use crate::configs::entities::{CLIENTS, Entities, USERS};
-use crate::configs::{ConfigsError, mistaken, quotas};
+use crate::configs::{ConfigsError, quotas, usage_error};
 use crate::scram_users::DEFAULT_ITERATIONS;
 use crate::{java_exceptions, say, scram_users};
 use ottla_client::client::Client;
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_decisions::auth::scram::Mechanism;
 use ottla_messages::alter_user_scram_credentials_request::{
     AlterUserScramCredentialsRequest, ScramCredentialDeletion, ScramCredentialUpsertion,
@@ -35,7 +35,7 @@ pub async fn describe(client: &mut Client, entities: &Entities) -> Result<(), Co
         if user.error_code == ottla_types::ErrorCode::ResourceNotFound.code() {
             continue;
         }
-        if let Err(failure) = Failure::check(user.error_code, user.error_message.as_deref()) {
+        if let Err(failure) = ClientError::check(user.error_code, user.error_message.as_deref()) {
             let reason = java_exceptions::exception(&failure);
             say(format_args!(
                 "Error retrieving SCRAM credential configs for user-principal '{name}': ExecutionException: {reason}"
@@ -78,7 +78,7 @@ fn check(entities: &Entities, changes: &Changes) -> Result<(), ConfigsError> {
         ("quota and SCRAM credential", USERS)
     };
     let refused = |verb: &str, collection: &str, keys: Vec<&str>| {
-        mistaken(format!(
+        usage_error(format!(
             "Only {kinds} configs can be {verb} for '{whose}' using --bootstrap-server. Unexpected config names: {collection}({})",
             keys.join(", ")
         ))
@@ -111,12 +111,12 @@ fn check(entities: &Entities, changes: &Changes) -> Result<(), ConfigsError> {
         return Ok(());
     }
     if entities.names.iter().any(String::is_empty) {
-        return Err(mistaken(
+        return Err(usage_error(
             "The use of --entity-default or --user-defaults is not allowed with User SCRAM Credentials using --bootstrap-server.",
         ));
     }
     if all().any(|key| quota(key)) {
-        Err(mistaken(format!(
+        Err(usage_error(format!(
             "Cannot alter both quota and SCRAM credential configs simultaneously for '{USERS}' using --bootstrap-server."
         )))
     } else {
@@ -147,7 +147,7 @@ async fn alter_credentials(client: &mut Client, user: &str, changes: &Changes) -
 /// Reads credentials like `iterations=8192,password=secret`. The iterations may be left out or be -1 for the default.
 /// Everything after `password=` is the password.
 fn upsertion(user: &str, mechanism: Mechanism, text: &str) -> Result<ScramCredentialUpsertion, ConfigsError> {
-    let invalid = || mistaken(format!("Invalid credential property {}={text}", mechanism.constant()));
+    let invalid = || usage_error(format!("Invalid credential property {}={text}", mechanism.constant()));
     let (iterations, rest) = match text.strip_prefix("iterations=").and_then(|rest| rest.split_once(',')) {
         Some(("-1", rest)) => (DEFAULT_ITERATIONS, rest),
         Some((number, rest)) => (number.parse().map_err(|_| invalid())?, rest),
@@ -155,7 +155,7 @@ fn upsertion(user: &str, mechanism: Mechanism, text: &str) -> Result<ScramCreden
     };
     let password = rest.strip_prefix("password=").ok_or_else(invalid)?;
     if iterations < MIN_ITERATIONS {
-        return Err(mistaken(format!(
+        return Err(usage_error(format!(
             "Iterations {iterations} is less than the minimum {MIN_ITERATIONS} required for {}",
             mechanism.name()
         )));

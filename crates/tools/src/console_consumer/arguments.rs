@@ -114,7 +114,7 @@ fn consumer_properties(options: &Options, has_partition: bool) -> Result<Propert
         Some(file) => properties::in_file(file)?,
         None => Properties::new(),
     };
-    let words = properties::of_words(&options.texts(words));
+    let words = properties::from_arguments(&options.texts(words));
     let group = group(options, [&file, &words], "consumer.config")?;
     if group.is_some() && has_partition {
         return Err(options.usage("Options group and partition cannot be specified together."));
@@ -224,7 +224,7 @@ pub fn formatter(options: &Options, registry: Option<&str>) -> Result<Formatter,
             given.insert(key.to_owned(), class.to_owned());
         }
     }
-    given.extend(properties::of_words(&options.texts(words)));
+    given.extend(properties::from_arguments(&options.texts(words)));
     given.extend(registry.map(|url| (schemas::URL.to_owned(), url.to_owned())));
     Formatter::new(class, &given).map_err(ToolExit::failed)
 }

@@ -14,7 +14,7 @@ use crate::options::{Options, explained};
 use crate::{complain, exit, log_error, say};
 use ottla_client::client::consumer::Consumer;
 use ottla_client::client::consumer::chunk::FetchedRecord;
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_system as system;
 use ottla_system::Instant;
 use std::io;
@@ -81,11 +81,11 @@ pub fn processed(count: u64) -> String {
 /// A consumer whose records are printed.
 pub trait Source {
     /// Passes the next records to `printing`, and returns their number. That is 0 only if none arrived in time.
-    async fn poll(&mut self, until: Instant, printing: &mut Printer<'_>) -> Result<usize, Failure>;
+    async fn poll(&mut self, until: Instant, printing: &mut Printer<'_>) -> Result<usize, ClientError>;
 }
 
 impl Source for Consumer {
-    async fn poll(&mut self, until: Instant, printing: &mut Printer<'_>) -> Result<usize, Failure> {
+    async fn poll(&mut self, until: Instant, printing: &mut Printer<'_>) -> Result<usize, ClientError> {
         let mut print = |arrived: &FetchedRecord<'_>| {
             printing.print(arrived);
             printing.goes_on()
@@ -103,7 +103,7 @@ pub struct Printer<'f> {
     /// The tool stops if no record arrives for this long (`--timeout-ms`).
     timeout: Duration,
     /// Whether to print `shutdown_complete` at the end (`--enable-systest-events`).
-    tells_events: bool,
+    prints_events: bool,
     /// The word that the log uses for the handling of a record that cannot be formatted. `None` ends the tool.
     pub on_error: Option<&'static str>,
     output: BufWriter<io::Stdout>,
@@ -126,7 +126,7 @@ impl<'f> Printer<'f> {
                 .parsed::<i32>("max-messages")?
                 .and_then(|max| u64::try_from(max).ok()),
             timeout: timeout.map_or(FOREVER, Duration::from_millis),
-            tells_events: options.has("enable-systest-events"),
+            prints_events: options.has("enable-systest-events"),
             on_error: None,
             output: BufWriter::with_capacity(BUFFER, io::stdout()),
             is_output_closed: false,
@@ -137,7 +137,7 @@ impl<'f> Printer<'f> {
 
     /// The result of the tool. The exit code of a signal wins over any other.
     pub fn finish(self, signal: Option<u8>) -> Result<(), ToolExit> {
-        if self.tells_events {
+        if self.prints_events {
             say("shutdown_complete");
         }
         match signal.map(exit::by_signal).or(self.ended) {

@@ -13,7 +13,7 @@ use crate::java_exceptions::exception;
 use crate::options::Options;
 use crate::{complain, exit, log_error, properties, say};
 use ottla_client::client::Client;
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_client::client::producer::settings::ProducerSettings;
 use ottla_client::client::producer::{Delivery, Outgoing, Producer};
 use ottla_config::Properties;
@@ -89,7 +89,7 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
         Err(failure) => delivery
             .marks
             .iter()
-            .for_each(|mark| tell(delivery.topic, *mark, failure)),
+            .for_each(|mark| log_lost_record(delivery.topic, *mark, failure)),
         Ok(_) => {}
     };
     let producer = Arc::new(Producer::start(settings, Box::new(on_delivery)));
@@ -117,7 +117,7 @@ async fn send_all(
     form: &LineFormat,
     topic: &str,
     producer: &Producer,
-    last_failure: Option<&Arc<Mutex<Option<Failure>>>>,
+    last_failure: Option<&Arc<Mutex<Option<ClientError>>>>,
 ) -> Result<(), ToolExit> {
     // The prompt is for a person who types; it must not appear in pipes and files.
     let prompts = io::stdin().is_terminal() && io::stdout().is_terminal();
@@ -145,7 +145,7 @@ async fn send_all(
         let sent = producer.send(&record).await;
         let Some(last_failure) = last_failure else {
             if let Err(failure) = sent {
-                tell(topic, record.mark, &failure);
+                log_lost_record(topic, record.mark, &failure);
             }
             continue;
         };
@@ -241,7 +241,7 @@ fn mark(key: Option<&[u8]>, value: Option<&[u8]>) -> u64 {
 }
 
 /// Logs that a record is lost.
-fn tell(topic: &str, mark: u64, failure: &Failure) {
+fn log_lost_record(topic: &str, mark: u64, failure: &ClientError) {
     let shown = |size: u64| match size {
         0 => "null".to_owned(),
         size => format!("{} bytes", size - 1),

@@ -1,6 +1,6 @@
 //! `kafka-consumer-groups --delete` and `--delete-offsets`: delete groups or their committed offsets.
 
-use crate::consumer_groups::meant;
+use crate::consumer_groups::selected_groups;
 use crate::exit::ToolExit;
 use crate::group_offsets::delete::Outcomes;
 use crate::group_offsets::{delete, error};
@@ -13,8 +13,8 @@ use std::collections::BTreeSet;
 pub async fn groups(client: &mut Client, options: &Options) -> Result<(), ToolExit> {
     let mut deleted = Vec::new();
     let mut failed = Vec::new();
-    let meant: BTreeSet<String> = meant(client, options).await?.into_iter().collect();
-    for id in meant {
+    let selected: BTreeSet<String> = selected_groups(client, options).await?.into_iter().collect();
+    for id in selected {
         match delete::group(client, &id).await {
             Ok(()) => deleted.push(id),
             Err(failure) => failed.push((id, failure)),

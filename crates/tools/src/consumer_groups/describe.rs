@@ -1,7 +1,7 @@
 //! `kafka-consumer-groups --describe`: prints the offsets, members or state of groups.
 
 use crate::consumer_groups::members::{DescribeGroupError, Group, Member};
-use crate::consumer_groups::{failed, json, meant, members, thrown, wrapped};
+use crate::consumer_groups::{exception_of, failed, json, members, selected_groups, wrapped};
 use crate::exit::ToolExit;
 use crate::group_offsets::error;
 use crate::options::Options;
@@ -22,9 +22,9 @@ const MISSING: &str = "-";
 /// Offsets are printed unless `--members` or `--state` is given.
 pub async fn run(client: &mut Client, options: &Options, format: Output) -> Result<(), ToolExit> {
     let mut groups = BTreeMap::new();
-    for id in meant(client, options).await? {
+    for id in selected_groups(client, options).await? {
         let group = members::describe(client, &id).await.map_err(|wrong| match wrong {
-            DescribeGroupError::Refused(failure) => thrown(failure),
+            DescribeGroupError::Refused(failure) => exception_of(failure),
             DescribeGroupError::NoConsumers(text) => failed(format_args!("java.lang.IllegalArgumentException: {text}")),
         })?;
         groups.insert(id, group);
@@ -34,7 +34,7 @@ pub async fn run(client: &mut Client, options: &Options, format: Output) -> Resu
         let mut entries = Vec::new();
         for group in groups.values() {
             let coordinator = client.coordinator("describeConsumerGroups", CoordinatorKey::Group(&group.id));
-            let coordinator = coordinator.await.map_err(thrown)?;
+            let coordinator = coordinator.await.map_err(exception_of)?;
             entries.push(json::described(group, coordinator, &rows(client, group).await?));
         }
         output::print(entries);
@@ -290,8 +290,8 @@ async fn show_state(client: &mut Client, group: &Group, verbose: bool) -> Result
     let id = client
         .coordinator("describeConsumerGroups", CoordinatorKey::Group(&group.id))
         .await
-        .map_err(thrown)?;
-    let brokers = client.brokers("listNodes").await.map_err(thrown)?;
+        .map_err(exception_of)?;
+    let brokers = client.brokers("listNodes").await.map_err(exception_of)?;
     let address = brokers
         .iter()
         .find(|(broker, _)| *broker == id)

@@ -3,7 +3,7 @@
 use crate::consumer_groups::PROTOCOL_TYPES;
 use ottla_client::client::Client;
 use ottla_client::client::coordinators::CoordinatorKey;
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
 use ottla_messages::consumer_group_describe_request::ConsumerGroupDescribeRequest;
 use ottla_messages::consumer_group_describe_response::ConsumerGroupDescribeResponse;
@@ -48,13 +48,13 @@ pub struct Member {
 /// Why a group cannot be described: an error of its coordinator, or it is not a consumer group.
 pub enum DescribeGroupError {
     /// The coordinator returned an error, or could not be reached.
-    Refused(Failure),
+    Refused(ClientError),
     /// The group has another protocol type, as those of Kafka Connect do. Contains the message.
     NoConsumers(String),
 }
 
-impl From<Failure> for DescribeGroupError {
-    fn from(failure: Failure) -> DescribeGroupError {
+impl From<ClientError> for DescribeGroupError {
+    fn from(failure: ClientError) -> DescribeGroupError {
         DescribeGroupError::Refused(failure)
     }
 }
@@ -83,7 +83,7 @@ pub async fn describe(client: &mut Client, id: &str) -> Result<Group, DescribeGr
         Some(group) => match ErrorCode::from_code(group.error_code) {
             ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion => group.error_message,
             _ => {
-                Failure::check(group.error_code, group.error_message.as_deref())?;
+                ClientError::check(group.error_code, group.error_message.as_deref())?;
                 return Ok(newer(group));
             }
         },
@@ -137,7 +137,7 @@ async fn describe_classic(client: &mut Client, id: &str, told: Option<&str>) -> 
         .ask_coordinator(last, "describeConsumerGroups", of, &request, code)
         .await?;
     let group = answer.groups.into_iter().next().unwrap_or_default();
-    Failure::check(group.error_code, told.or(group.error_message.as_deref()))?;
+    ClientError::check(group.error_code, told.or(group.error_message.as_deref()))?;
     if !PROTOCOL_TYPES.contains(&group.protocol_type.as_str()) {
         let kind = &group.protocol_type;
         return Err(DescribeGroupError::NoConsumers(format!(

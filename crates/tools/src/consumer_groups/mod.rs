@@ -17,7 +17,7 @@ use crate::options::Options;
 use crate::output::Output;
 use crate::{admin, complain, java_exceptions, java_order, missing_config, output, say};
 use ottla_client::client::Client;
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_decisions::group::consumer::Pattern;
 use ottla_messages::list_groups_response::ListedGroup;
 use std::time::Duration;
@@ -89,16 +89,16 @@ fn failed(reason: impl std::fmt::Display) -> ToolExit {
 }
 
 fn ended(error: OffsetsError) -> ToolExit {
-    error.into_ended(failed)
+    error.into_exit(failed)
 }
 
 /// For failures that Kafka's tool prints directly.
-fn thrown(failure: Failure) -> ToolExit {
+fn exception_of(failure: ClientError) -> ToolExit {
     failed(java_exceptions::exception(&failure))
 }
 
 /// For failures that Kafka's tool prints as the cause of an `ExecutionException`.
-fn wrapped(failure: Failure) -> ToolExit {
+fn wrapped(failure: ClientError) -> ToolExit {
     failed(java_exceptions::wrapped(&failure))
 }
 
@@ -116,7 +116,7 @@ async fn list(client: &mut Client, options: &Options, format: Output) -> Result<
     };
     let groups = consumer_groups(client, &states, &types).await.map_err(|failure| {
         if with_type || with_state {
-            thrown(failure)
+            exception_of(failure)
         } else {
             wrapped(failure)
         }
@@ -185,7 +185,11 @@ fn chosen(options: &Options, option: &str, valid: &[&'static str]) -> Result<Vec
 }
 
 /// Fetches the consumer groups, in the order in which Kafka's client returns them.
-async fn consumer_groups(client: &mut Client, states: &[&str], types: &[&str]) -> Result<Vec<ListedGroup>, Failure> {
+async fn consumer_groups(
+    client: &mut Client,
+    states: &[&str],
+    types: &[&str],
+) -> Result<Vec<ListedGroup>, ClientError> {
     let groups = client.groups(states, types).await?.into_values();
     let mut groups: Vec<ListedGroup> = groups
         .filter(|group| PROTOCOL_TYPES.contains(&group.protocol_type.as_str()))
@@ -195,7 +199,7 @@ async fn consumer_groups(client: &mut Client, states: &[&str], types: &[&str]) -
 }
 
 /// Returns the groups that `--group` or `--all-groups` selects.
-async fn meant(client: &mut Client, options: &Options) -> Result<Vec<String>, ToolExit> {
+async fn selected_groups(client: &mut Client, options: &Options) -> Result<Vec<String>, ToolExit> {
     if !options.has("all-groups") {
         return Ok(options.texts("group").into_iter().map(str::to_owned).collect());
     }

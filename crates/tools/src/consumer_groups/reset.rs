@@ -4,7 +4,7 @@
 //! `--execute`; otherwise they are just printed. Groups with active members are refused.
 
 use crate::consumer_groups::members::DescribeGroupError;
-use crate::consumer_groups::{ended, failed, json, meant, members, wrapped};
+use crate::consumer_groups::{ended, failed, json, members, selected_groups, wrapped};
 use crate::exit::ToolExit;
 use crate::group_offsets::error;
 use crate::group_offsets::reset::{NumberOptions, Offsets, check, exported, partitions_of, show, target};
@@ -18,7 +18,7 @@ use ottla_types::ErrorCode;
 pub async fn run(client: &mut Client, options: &Options, format: Output) -> Result<(), ToolExit> {
     let numbers = NumberOptions::read(options).map_err(ended)?;
     let mut reset: Vec<(String, Vec<(TopicPartition, i64)>)> = Vec::new();
-    let mut groups = meant(client, options).await?;
+    let mut groups = selected_groups(client, options).await?;
     groups.sort_unstable();
     groups.dedup();
     java_order::sort(&mut groups, java_order::DEFAULT_CAPACITY, |id| id);

@@ -3,7 +3,7 @@
 use crate::doctor::report::require_rights;
 use crate::shell_word;
 use ottla_client::client::ask_once;
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_client::client::settings::ClientSettings;
 use ottla_config::voters::Address;
 use ottla_messages::Request;
@@ -88,7 +88,7 @@ impl Cluster {
 
     /// Fails unless the user may describe the transaction coordinators' topic. The metadata silently leaves out
     /// forbidden topics, and a user who may see this one usually sees all.
-    pub async fn require_all_topics(&self) -> Result<(), Failure> {
+    pub async fn require_all_topics(&self) -> Result<(), ClientError> {
         let topic = MetadataRequestTopic {
             name: Some(TRANSACTION_TOPIC.into()),
             ..MetadataRequestTopic::default()
@@ -114,7 +114,7 @@ impl Cluster {
     }
 
     /// Asks the bootstrap server, which works even if its advertised address is wrong.
-    pub async fn ask<Q: Request>(&self, request: &Q) -> Result<Q::Answer, Failure> {
+    pub async fn ask<Q: Request>(&self, request: &Q) -> Result<Q::Answer, ClientError> {
         ask_once(&self.server, &self.settings, request).await
     }
 
@@ -123,7 +123,7 @@ impl Cluster {
         &self,
         brokers: &Brokers,
         request: impl Fn(NodeId) -> Q,
-    ) -> Vec<(NodeId, Result<Q::Answer, Failure>)> {
+    ) -> Vec<(NodeId, Result<Q::Answer, ClientError>)> {
         let asking = Vec::from_iter(brokers.iter().map(|(id, address)| {
             let (address, settings, request) = (address.clone(), self.settings.clone(), request(*id));
             (
@@ -133,7 +133,7 @@ impl Cluster {
         }));
         let mut answers = Vec::new();
         for (id, task) in asking {
-            answers.push((id, task.await.unwrap_or_else(|_| Err(Failure::lost()))));
+            answers.push((id, task.await.unwrap_or_else(|_| Err(ClientError::lost()))));
         }
         answers
     }
@@ -179,8 +179,8 @@ pub fn config_request(
 }
 
 /// The number that `config_request` has asked for. `None` if it is not set.
-pub fn config_value(result: &DescribeConfigsResult) -> Result<Option<i64>, Failure> {
-    Failure::check(result.error_code, None)?;
+pub fn config_value(result: &DescribeConfigsResult) -> Result<Option<i64>, ClientError> {
+    ClientError::check(result.error_code, None)?;
     let value = result
         .configs
         .first()

@@ -3,7 +3,7 @@
 use crate::doctor::cluster::{BROKER, Brokers, Cluster, config_request, config_value};
 use crate::doctor::report::Finding;
 use crate::doctor::{integrity, tiers};
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_config::reserve::{RESERVED_BYTES, default_reserve};
 use ottla_messages::describe_log_dirs_request::DescribeLogDirsRequest;
 
@@ -34,7 +34,7 @@ pub async fn check(cluster: &Cluster, brokers: &Brokers, min_free_percent: u32) 
     let mut stalled = Finding::error("stalled disks", advice, command());
     let mut skipped = None;
     for ((id, answer), (_, config)) in answers.into_iter().zip(configs) {
-        let dirs = answer.and_then(|answer| Failure::check(answer.error_code, None).map(|()| answer.results));
+        let dirs = answer.and_then(|answer| ClientError::check(answer.error_code, None).map(|()| answer.results));
         let reserve = config.and_then(|config| config.results.first().map_or(Ok(None), config_value));
         if let Some(failure) = dirs.as_ref().err().or(reserve.as_ref().err()) {
             let rights = "Describe and DescribeConfigs on the cluster";

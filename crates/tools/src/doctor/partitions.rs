@@ -2,7 +2,7 @@
 
 use crate::doctor::cluster::{Cluster, TOPIC, config_request, config_value};
 use crate::doctor::report::Finding;
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
 use ottla_messages::list_partition_reassignments_request::ListPartitionReassignmentsRequest;
 use ottla_types::NodeId;
@@ -58,7 +58,7 @@ pub async fn check(cluster: &Cluster) -> Vec<Finding> {
     vec![offline, under_min, under_replicated]
 }
 
-async fn min_isr(cluster: &Cluster, topics: BTreeSet<&str>) -> Result<BTreeMap<String, i64>, Failure> {
+async fn min_isr(cluster: &Cluster, topics: BTreeSet<&str>) -> Result<BTreeMap<String, i64>, ClientError> {
     let answer = cluster
         .ask(&config_request(TOPIC, topics, "min.insync.replicas"))
         .await?;

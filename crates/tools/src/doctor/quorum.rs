@@ -2,7 +2,7 @@
 
 use crate::doctor::cluster::{Cluster, SECOND_LOOK, host_and_port};
 use crate::doctor::report::{Finding, is_denied};
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_messages::describe_quorum_request::{DescribeQuorumRequest, PartitionData, TopicData};
 use ottla_types::{ErrorCode, NodeId};
 
@@ -38,16 +38,16 @@ pub async fn check(cluster: &Cluster) -> Vec<Finding> {
     }]
 }
 
-async fn lagging_voters(cluster: &Cluster) -> Result<Vec<NodeId>, Failure> {
+async fn lagging_voters(cluster: &Cluster) -> Result<Vec<NodeId>, ClientError> {
     let topics = vec![TopicData {
         topic_name: "__cluster_metadata".into(),
         partitions: vec![PartitionData { partition_index: 0 }],
     }];
     let answer = cluster.ask(&DescribeQuorumRequest { topics }).await?;
-    Failure::check(answer.error_code, None)?;
+    ClientError::check(answer.error_code, None)?;
     let quorum = answer.topics.first().and_then(|topic| topic.partitions.first());
-    let quorum = quorum.ok_or_else(Failure::lost)?;
-    Failure::check(quorum.error_code, None)?;
+    let quorum = quorum.ok_or_else(ClientError::lost)?;
+    ClientError::check(quorum.error_code, None)?;
     // The leader reports its current time for itself, so the clock of this machine does not matter.
     let voters = || quorum.current_voters.iter();
     let now = voters().map(|voter| voter.last_caught_up_timestamp).max().unwrap_or(0);

@@ -1,7 +1,7 @@
 //! The findings of the checks, as text and as JSON.
 
 use crate::{output, say};
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_text::json::Json;
 use ottla_types::ErrorCode;
 
@@ -50,7 +50,7 @@ impl Finding {
     }
 
     /// Says that `subject` was not checked. `rights` are the ACLs that this needs.
-    pub fn skipped(subject: &str, rights: &str, failure: &Failure) -> Finding {
+    pub fn skipped(subject: &str, rights: &str, failure: &ClientError) -> Finding {
         Finding {
             severity: Severity::Skipped,
             problem: "not checked",
@@ -114,7 +114,7 @@ impl Finding {
     }
 }
 
-pub fn is_denied(failure: &Failure) -> bool {
+pub fn is_denied(failure: &ClientError) -> bool {
     matches!(
         failure.code,
         ErrorCode::ClusterAuthorizationFailed
@@ -124,8 +124,8 @@ pub fn is_denied(failure: &Failure) -> bool {
 }
 
 /// Fails only if the error is a lack of rights.
-pub fn require_rights(error_code: i16) -> Result<(), Failure> {
-    Failure::check(error_code, None)
+pub fn require_rights(error_code: i16) -> Result<(), ClientError> {
+    ClientError::check(error_code, None)
         .err()
         .filter(is_denied)
         .map_or(Ok(()), Err)

@@ -6,7 +6,7 @@
 use crate::doctor::cluster::{Brokers, Cluster, SECOND_LOOK, TRANSACTION_TOPIC};
 use crate::doctor::report::{Finding, require_rights};
 use crate::shell_word;
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
 use ottla_messages::describe_producers_request::{DescribeProducersRequest, TopicRequest};
 use ottla_messages::describe_transactions_request::DescribeTransactionsRequest;
@@ -41,7 +41,7 @@ pub async fn check(cluster: &Cluster, brokers: &Brokers) -> Vec<Finding> {
     vec![finding.affecting(names)]
 }
 
-async fn hanging(cluster: &Cluster, brokers: &Brokers) -> Result<OpenTransactions, Failure> {
+async fn hanging(cluster: &Cluster, brokers: &Brokers) -> Result<OpenTransactions, ClientError> {
     let mut suspects = open(cluster, brokers).await?;
     remove_coordinated(cluster, brokers, &mut suspects).await?;
     if !suspects.is_empty() {
@@ -58,7 +58,7 @@ async fn hanging(cluster: &Cluster, brokers: &Brokers) -> Result<OpenTransaction
 }
 
 /// Asks each broker about the partitions that it leads.
-async fn open(cluster: &Cluster, brokers: &Brokers) -> Result<OpenTransactions, Failure> {
+async fn open(cluster: &Cluster, brokers: &Brokers) -> Result<OpenTransactions, ClientError> {
     let request = |id: NodeId| {
         let topics = cluster.metadata.topics.iter().map(|topic| {
             let led = topic.partitions.iter().filter(|partition| partition.leader_id == id);
@@ -88,7 +88,11 @@ async fn open(cluster: &Cluster, brokers: &Brokers) -> Result<OpenTransactions, 
 }
 
 /// Removes the transactions that a coordinator will end.
-async fn remove_coordinated(cluster: &Cluster, brokers: &Brokers, open: &mut OpenTransactions) -> Result<(), Failure> {
+async fn remove_coordinated(
+    cluster: &Cluster,
+    brokers: &Brokers,
+    open: &mut OpenTransactions,
+) -> Result<(), ClientError> {
     if open.is_empty() {
         return Ok(());
     }
@@ -99,7 +103,7 @@ async fn remove_coordinated(cluster: &Cluster, brokers: &Brokers, open: &mut Ope
     let mut ids = BTreeMap::new();
     for (broker, answer) in cluster.ask_each(brokers, list).await {
         let answer = answer?;
-        Failure::check(answer.error_code, None)?;
+        ClientError::check(answer.error_code, None)?;
         let states = answer.transaction_states.into_iter();
         ids.insert(broker, Vec::from_iter(states.map(|state| state.transactional_id)));
     }
@@ -108,7 +112,7 @@ async fn remove_coordinated(cluster: &Cluster, brokers: &Brokers, open: &mut Ope
     };
     for (_, answer) in cluster.ask_each(brokers, describe).await {
         for state in answer?.transaction_states {
-            Failure::check(state.error_code, None)?;
+            ClientError::check(state.error_code, None)?;
             for topic in state.topics {
                 for index in topic.partitions {
                     open.remove(&(TopicPartition::new(topic.topic.as_str(), index), state.producer_id));
@@ -120,11 +124,11 @@ async fn remove_coordinated(cluster: &Cluster, brokers: &Brokers, open: &mut Ope
 }
 
 /// Fails if a coordinator may have a transaction that it has not shown. Aborting that one would break its atomicity.
-async fn require_full_view(cluster: &Cluster, brokers: &Brokers) -> Result<(), Failure> {
+async fn require_full_view(cluster: &Cluster, brokers: &Brokers) -> Result<(), ClientError> {
     cluster.require_all_topics().await?;
     let mut coordinators = cluster.partitions().filter(|(topic, _)| *topic == TRANSACTION_TOPIC);
     if brokers.len() < cluster.brokers.len() || coordinators.any(|(_, partition)| partition.leader_id < 0) {
-        return Err(Failure::general("Some transaction coordinators are not available."));
+        return Err(ClientError::general("Some transaction coordinators are not available."));
     }
     // Lists silently leave out what the user may not describe. Only a request with a name is refused.
     let transactional_ids = vec!["any-transactional-id".into()];

@@ -78,7 +78,7 @@ fn offset_entry(base: Offset, entry: &[u8; OFFSET_ENTRY]) -> (Offset, u64) {
 
 /// Prints an `.index` file. Each entry must point to a batch that ends at the entry's offset; others are reported as
 /// mismatches.
-pub(super) fn dump_offsets(path: &Path, how: IndexCheck, output: &mut Output) -> Result<(), Problem> {
+pub(super) fn dump_offsets(path: &Path, check: IndexCheck, output: &mut Output) -> Result<(), Problem> {
     let (base, log) = beside(path, folder::LOG)?;
     let log_file = File::open(&log)?;
     let size = log_file.metadata()?.len();
@@ -92,7 +92,7 @@ pub(super) fn dump_offsets(path: &Path, how: IndexCheck, output: &mut Output) ->
         let (offset, position) = offset_entry(base, &entry);
         last = offset;
         number += 1;
-        if how.sanity_only {
+        if check.sanity_only {
             continue;
         }
         // Kafka preallocates its indexes. If it did not close this one, zeros follow the last entry.
@@ -111,11 +111,11 @@ pub(super) fn dump_offsets(path: &Path, how: IndexCheck, output: &mut Output) ->
                 format!("  Index offset: {offset}, log offset: {}", batch.last_offset()),
             );
         }
-        if !how.verify_only {
+        if !check.verify_only {
             output.line(format_args!("offset: {offset} position: {position}"))?;
         }
     }
-    if how.sanity_only {
+    if check.sanity_only {
         let wrong = (last < base).then(|| {
             let path = absolute(path);
             format!(
@@ -154,7 +154,7 @@ fn pass(
 
 /// Prints a `.timeindex` file and compares it with the segment. The offset index tells where to look for each batch, so
 /// it must exist, too.
-pub(super) fn dump_times(path: &Path, how: IndexCheck, output: &mut Output) -> Result<(), Problem> {
+pub(super) fn dump_times(path: &Path, check: IndexCheck, output: &mut Output) -> Result<(), Problem> {
     let (base, log) = beside(path, folder::LOG)?;
     let (_, index) = beside(path, folder::INDEX)?;
     let log_file = File::open(&log)?;
@@ -172,7 +172,7 @@ pub(super) fn dump_times(path: &Path, how: IndexCheck, output: &mut Output) -> R
         number += 1;
         last = offset;
         times = (if number == 1 { timestamp } else { times.0 }, timestamp);
-        if how.sanity_only {
+        if check.sanity_only {
             continue;
         }
         // The zeros of a preallocated index begin here.
@@ -194,12 +194,12 @@ pub(super) fn dump_times(path: &Path, how: IndexCheck, output: &mut Output) -> R
             position,
         };
         check_time(path, &log, &log_file, claim, output)?;
-        if !how.verify_only {
+        if !check.verify_only {
             output.line(format_args!("timestamp: {timestamp} offset: {offset}"))?;
         }
         before = timestamp;
     }
-    if how.sanity_only {
+    if check.sanity_only {
         let wrong = match times {
             (first, end) if end < first => {
                 format!("last timestamp is {end} which is less than the first timestamp {first}")

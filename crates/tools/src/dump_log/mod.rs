@@ -97,14 +97,14 @@ fn dump(file: &Path, options: &Options, output: &mut Output) -> Result<(), ToolE
     output.line(format_args!("Dumping {}", file.display()))?;
     let name = file.file_name().unwrap_or_default().to_string_lossy();
     let suffix = name.rfind('.').and_then(|dot| name.get(dot..)).unwrap_or_default();
-    let how = indexes::IndexCheck {
+    let check = indexes::IndexCheck {
         sanity_only: options.has("index-sanity-check"),
         verify_only: options.has("verify-index-only"),
     };
     let done = match suffix {
         ".log" | ".checkpoint" => batches::dump(file, &name, &wanted(options)?, output),
-        ".index" => indexes::dump_offsets(file, how, output),
-        ".timeindex" => indexes::dump_times(file, how, output),
+        ".index" => indexes::dump_offsets(file, check, output),
+        ".timeindex" => indexes::dump_times(file, check, output),
         ".txnindex" => indexes::dump_aborted(file, output),
         ".snapshot" => indexes::dump_producers(file, output),
         _ => {

@@ -8,7 +8,7 @@ use crate::table::widest;
 use crate::{java_exceptions, say};
 use ottla_client::client::Client;
 use ottla_client::client::coordinators::CoordinatorKey;
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::{TopicPartition, by_topic};
 use ottla_messages::Message;
 use ottla_messages::delete_groups_request::DeleteGroupsRequest;
@@ -21,7 +21,7 @@ use ottla_types::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Sends DeleteGroups to the group's coordinator.
-pub async fn group(client: &mut Client, id: &str) -> Result<(), Failure> {
+pub async fn group(client: &mut Client, id: &str) -> Result<(), ClientError> {
     let request = DeleteGroupsRequest {
         groups_names: vec![id.into()],
     };
@@ -31,11 +31,11 @@ pub async fn group(client: &mut Client, id: &str) -> Result<(), Failure> {
     let answer = client
         .ask_coordinator(last, "deleteConsumerGroups", of, &request, code)
         .await?;
-    Failure::check(code(&answer), None)
+    ClientError::check(code(&answer), None)
 }
 
 /// Result for each partition. If a topic cannot be looked up, its partition is `None`.
-pub type Outcomes = BTreeMap<(String, Option<i32>), Result<(), Failure>>;
+pub type Outcomes = BTreeMap<(String, Option<i32>), Result<(), ClientError>>;
 
 /// Deletes a group's committed offsets, and prints the result for each partition, together with the earlier `outcomes`.
 pub async fn offsets(client: &mut Client, group: &str, partitions: &BTreeSet<TopicPartition>, mut outcomes: Outcomes) {
@@ -110,7 +110,7 @@ async fn delete_offsets(
     group: &str,
     partitions: &BTreeSet<TopicPartition>,
     outcomes: &mut Outcomes,
-) -> Option<Failure> {
+) -> Option<ClientError> {
     let pairs = partitions.iter().map(|partition| (partition, ()));
     let topics = by_topic(pairs)
         .into_iter()
@@ -130,7 +130,7 @@ async fn delete_offsets(
     let of = CoordinatorKey::Group(group);
     let answer = client.ask_coordinator(last, "offsetDelete", of, &request, code).await;
     // An error for the whole group counts as the result of every partition.
-    let answer = answer.and_then(|answer| Failure::check(answer.error_code, None).map(|()| answer));
+    let answer = answer.and_then(|answer| ClientError::check(answer.error_code, None).map(|()| answer));
     let key = |topic: &str, index| (topic.to_owned(), Some(index));
     match answer {
         Err(failure) => {
@@ -143,7 +143,7 @@ async fn delete_offsets(
             let mut first = None;
             for topic in &answer.topics {
                 for partition in &topic.partitions {
-                    let outcome = Failure::check(partition.error_code, None);
+                    let outcome = ClientError::check(partition.error_code, None);
                     first = first.or(outcome.clone().err());
                     outcomes.insert(key(&topic.name, partition.partition_index), outcome);
                 }

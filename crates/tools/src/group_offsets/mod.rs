@@ -6,7 +6,7 @@ mod time;
 
 use crate::exit::ToolExit;
 use crate::java_exceptions;
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use std::fmt::Display;
 
 /// Why a step has failed.
@@ -19,7 +19,7 @@ pub enum OffsetsError {
 
 impl OffsetsError {
     /// `failed` is how the tool reports a reason.
-    pub fn into_ended(self, failed: fn(String) -> ToolExit) -> ToolExit {
+    pub fn into_exit(self, failed: fn(String) -> ToolExit) -> ToolExit {
         match self {
             OffsetsError::Usage(ended) => ended,
             OffsetsError::Failed(reason) => failed(reason),
@@ -43,6 +43,6 @@ fn failed(reason: impl Display) -> OffsetsError {
 }
 
 /// For failures that Kafka's tools print as the cause of an `ExecutionException`.
-fn wrapped(failure: Failure) -> OffsetsError {
+fn wrapped(failure: ClientError) -> OffsetsError {
     failed(java_exceptions::wrapped(&failure))
 }

@@ -6,7 +6,7 @@ use crate::options::Options;
 use crate::output::Output;
 use crate::table::widest;
 use crate::{complain, java_order, output, say, text_of};
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::{EARLIEST, LATEST, Leaders, TopicPartition};
 use ottla_client::client::{Client, offsets};
 use ottla_system as system;
@@ -160,7 +160,7 @@ pub async fn target(
 async fn found(client: &mut Client, wanted: &Offsets) -> Result<Offsets, OffsetsError> {
     let found = client.offsets(wanted).await.map_err(wrapped)?;
     let offsets = found.into_iter().map(|(partition, offset)| Ok((partition, offset?)));
-    offsets.collect::<Result<Offsets, Failure>>().map_err(wrapped)
+    offsets.collect::<Result<Offsets, ClientError>>().map_err(wrapped)
 }
 
 /// Replaces offsets outside of the log by its start or end. Prints a warning for each of them.

@@ -4,7 +4,7 @@ use crate::options::Options;
 use crate::reassign_partitions::execute::timeout;
 use crate::reassign_partitions::plan::{Dirs, ReassignmentPlan};
 use crate::reassign_partitions::{ReassignmentError, dirs, joined, moves, plural, throttles};
-use crate::{say, say_on};
+use crate::{print_without_newline, say};
 use ottla_client::client::Client;
 use std::collections::BTreeMap;
 
@@ -45,7 +45,7 @@ pub async fn run(client: &mut Client, options: &Options, text: &str) -> Result<(
     let back: Dirs = back.collect();
     if back.is_empty() {
         // Kafka's tool does not end this line.
-        say_on("None of the specified partition moves are active.");
+        print_without_newline("None of the specified partition moves are active.");
     } else {
         dirs::move_replicas(client, back, timeout).await?;
     }

@@ -7,7 +7,7 @@ use crate::reassign_partitions::plan::ReassignmentPlan;
 use crate::reassign_partitions::{Replica, dirs, moves, plural};
 use crate::{complain, progress};
 use ottla_client::client::Client;
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
 use ottla_types::NodeId;
 use std::collections::BTreeSet;
@@ -62,7 +62,7 @@ pub async fn show_once(client: &mut Client, plan: Option<&ReassignmentPlan>) {
 }
 
 /// Returns when no move of the plan is under way. Shows the progress meanwhile.
-pub async fn wait(client: &mut Client, plan: &ReassignmentPlan) -> Result<(), Failure> {
+pub async fn wait(client: &mut Client, plan: &ReassignmentPlan) -> Result<(), ClientError> {
     loop {
         let copied = measure(client, Some(plan)).await?;
         if copied.moves == 0 {
@@ -73,7 +73,7 @@ pub async fn wait(client: &mut Client, plan: &ReassignmentPlan) -> Result<(), Fa
     }
 }
 
-async fn measure(client: &mut Client, plan: Option<&ReassignmentPlan>) -> Result<Copied, Failure> {
+async fn measure(client: &mut Client, plan: Option<&ReassignmentPlan>) -> Result<Copied, ClientError> {
     let mut moving: Moves = moves::current(client).await?;
     if let Some(plan) = plan {
         let planned: BTreeSet<&TopicPartition> = plan.partitions.iter().map(|(partition, _)| partition).collect();

@@ -6,7 +6,7 @@
 use crate::reassign_partitions::plan::{Assignment, Dirs};
 use crate::reassign_partitions::{ReassignmentError, Replica, joined, plural};
 use crate::say;
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::{TopicPartition, by_topic};
 use ottla_client::client::{Client, To};
 use ottla_messages::alter_replica_log_dirs_request::{
@@ -42,7 +42,7 @@ pub struct ReplicaDirs {
 pub async fn places(
     client: &mut Client,
     replicas: impl Iterator<Item = &Replica>,
-) -> Result<BTreeMap<Replica, ReplicaDirs>, Failure> {
+) -> Result<BTreeMap<Replica, ReplicaDirs>, ClientError> {
     let mut places: BTreeMap<Replica, ReplicaDirs> = replicas
         .map(|replica| (replica.clone(), ReplicaDirs::default()))
         .collect();
@@ -59,7 +59,7 @@ pub async fn places(
             topics: Some(topics.collect()),
         };
         let answer: DescribeLogDirsResponse = client.ask("describeReplicaLogDirs", To::Node(broker), &request).await?;
-        Failure::check(answer.error_code, None)?;
+        ClientError::check(answer.error_code, None)?;
         for dir in answer.results.iter().filter(|dir| dir.error_code == 0) {
             for topic in &dir.topics {
                 for found in &topic.partitions {
@@ -80,7 +80,7 @@ pub async fn places(
 }
 
 /// Returns the log dirs of all replicas, except of those on brokers that are down.
-pub async fn current(client: &mut Client, assignment: &Assignment) -> Result<Dirs, Failure> {
+pub async fn current(client: &mut Client, assignment: &Assignment) -> Result<Dirs, ClientError> {
     let live = client.brokers("describeReplicaLogDirs").await?;
     let replicas = assignment.iter().flat_map(|(partition, brokers)| {
         let replica = |broker: &NodeId| Replica {

@@ -5,7 +5,7 @@ use crate::reassign_partitions::plan::{Assignment, ReassignmentPlan};
 use crate::reassign_partitions::{ReassignmentError, dirs, joined, moves, plan, plural, throttles};
 use crate::{java_order, say};
 use ottla_client::client::Client;
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
 use ottla_types::{ErrorCode, NodeId};
 use std::collections::BTreeSet;
@@ -91,7 +91,7 @@ async fn check_brokers(client: &mut Client, wanted: &Assignment) -> Result<(), R
 }
 
 /// Returns the current replicas of the partitions that are to move. Fails if one of them does not exist.
-async fn current(client: &mut Client, wanted: &Assignment) -> Result<Assignment, Failure> {
+async fn current(client: &mut Client, wanted: &Assignment) -> Result<Assignment, ClientError> {
     let topics = wanted.keys().map(|partition| partition.topic.as_str()).collect();
     let mut current = moves::replicas(client, &topics).await?;
     current.retain(|partition, _| wanted.contains_key(partition));
@@ -103,7 +103,7 @@ async fn current(client: &mut Client, wanted: &Assignment) -> Result<Assignment,
     let names: Vec<String> = missing.iter().map(|partition| partition.to_string()).collect();
     if !names.is_empty() {
         let text = format!("Unable to find partition: {}", names.join(", "));
-        Failure::check(ErrorCode::UnknownTopicOrPartition.code(), Some(&text))?;
+        ClientError::check(ErrorCode::UnknownTopicOrPartition.code(), Some(&text))?;
     }
     Ok(current)
 }

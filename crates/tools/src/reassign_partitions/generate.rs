@@ -22,18 +22,18 @@ pub async fn run(client: &mut Client, options: &Options, text: &str) -> Result<(
         .split(',')
         .map(number)
         .collect::<Result<_, _>>()?;
-    let twice = plan::twice(&wanted);
-    if !twice.is_empty() {
+    let duplicates = plan::duplicates(&wanted);
+    if !duplicates.is_empty() {
         return Err(ReassignmentError::Error(format!(
-            "Broker list contains duplicate entries: {twice:?}"
+            "Broker list contains duplicate entries: {duplicates:?}"
         )));
     }
     let topics = topics(text)?;
-    let twice = plan::twice(&topics);
-    if !twice.is_empty() {
-        let twice = twice.join(", ");
+    let duplicates = plan::duplicates(&topics);
+    if !duplicates.is_empty() {
+        let duplicates = duplicates.join(", ");
         return Err(ReassignmentError::Error(format!(
-            "List of topics to reassign contains duplicate entries: [{twice}]"
+            "List of topics to reassign contains duplicate entries: [{duplicates}]"
         )));
     }
     let current = moves::replicas(client, &topics.iter().map(String::as_str).collect()).await?;

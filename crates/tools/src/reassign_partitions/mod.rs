@@ -21,7 +21,7 @@ use crate::options::{Options, OwnOption};
 use crate::reassign_partitions::plan::ReassignmentPlan;
 use crate::{Bootstrap, connect, java_exceptions, say, text_of};
 use ottla_client::client::Client;
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
 use ottla_text::json::JsonError;
 use ottla_types::NodeId;
@@ -41,8 +41,8 @@ enum ReassignmentError {
     Error(String),
 }
 
-impl From<Failure> for ReassignmentError {
-    fn from(failure: Failure) -> ReassignmentError {
+impl From<ClientError> for ReassignmentError {
+    fn from(failure: ClientError) -> ReassignmentError {
         ReassignmentError::Error(java_exceptions::exception(&failure))
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::reassign_partitions::joined;
 use crate::reassign_partitions::plan::Assignment;
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::{TopicPartition, by_topic};
 use ottla_client::client::{Client, To};
 use ottla_messages::alter_partition_reassignments_request::{
@@ -20,10 +20,10 @@ use std::collections::{BTreeMap, BTreeSet};
 pub type Moves = BTreeMap<TopicPartition, OngoingPartitionReassignment>;
 
 /// Fetches all reassignments that are under way.
-pub async fn current(client: &mut Client) -> Result<Moves, Failure> {
+pub async fn current(client: &mut Client) -> Result<Moves, ClientError> {
     let all = ListPartitionReassignmentsRequest::default();
     let answer: ListPartitionReassignmentsResponse = client.ask("listPartitionReassignments", To::Anyone, &all).await?;
-    Failure::check(answer.error_code, answer.error_message.as_deref())?;
+    ClientError::check(answer.error_code, answer.error_message.as_deref())?;
     let topics = answer.topics.into_iter().flat_map(|topic| {
         let name = topic.name;
         let partitions = topic.partitions.into_iter();
@@ -33,7 +33,7 @@ pub async fn current(client: &mut Client) -> Result<Moves, Failure> {
 }
 
 /// Returns the text of `--list`.
-pub async fn listed(client: &mut Client) -> Result<String, Failure> {
+pub async fn listed(client: &mut Client) -> Result<String, ClientError> {
     let moves = current(client).await?;
     if moves.is_empty() {
         return Ok("No partition reassignments found.".to_owned());
@@ -57,7 +57,7 @@ pub async fn listed(client: &mut Client) -> Result<String, Failure> {
 }
 
 /// The replicas of all partitions of these topics.
-pub async fn replicas(client: &mut Client, topics: &BTreeSet<&str>) -> Result<Assignment, Failure> {
+pub async fn replicas(client: &mut Client, topics: &BTreeSet<&str>) -> Result<Assignment, ClientError> {
     let mut found = Assignment::new();
     if topics.is_empty() {
         return Ok(found);
@@ -66,7 +66,7 @@ pub async fn replicas(client: &mut Client, topics: &BTreeSet<&str>) -> Result<As
         let name = topic.name.unwrap_or_default();
         let missing = format!("Topic {name} not found.");
         let unknown = topic.error_code == ErrorCode::UnknownTopicOrPartition.code();
-        Failure::check(topic.error_code, unknown.then_some(missing.as_str()))?;
+        ClientError::check(topic.error_code, unknown.then_some(missing.as_str()))?;
         found.extend(topic.partitions.into_iter().map(|partition| {
             (
                 TopicPartition::new(name.as_str(), partition.partition_index),
@@ -83,7 +83,7 @@ pub async fn alter(
     client: &mut Client,
     wanted: &BTreeMap<TopicPartition, Option<Vec<NodeId>>>,
     allow_replication_factor_change: bool,
-) -> Result<BTreeMap<TopicPartition, Failure>, Failure> {
+) -> Result<BTreeMap<TopicPartition, ClientError>, ClientError> {
     let topics = by_topic(wanted).into_iter().map(|(name, partitions)| {
         let partitions = partitions
             .into_iter()
@@ -103,14 +103,14 @@ pub async fn alter(
     };
     let answer: AlterPartitionReassignmentsResponse =
         client.ask("alterPartitionReassignments", To::Anyone, &request).await?;
-    let whole = Failure::check(answer.error_code, answer.error_message.as_deref());
+    let whole = ClientError::check(answer.error_code, answer.error_message.as_deref());
     let mut refused = BTreeMap::new();
     if let Err(failure) = whole {
         refused.extend(wanted.keys().map(|partition| (partition.clone(), failure.clone())));
     }
     for topic in answer.responses {
         for partition in topic.partitions {
-            if let Err(failure) = Failure::check(partition.error_code, partition.error_message.as_deref()) {
+            if let Err(failure) = ClientError::check(partition.error_code, partition.error_message.as_deref()) {
                 refused.insert(
                     TopicPartition::new(topic.name.as_str(), partition.partition_index),
                     failure,
@@ -122,7 +122,7 @@ pub async fn alter(
 }
 
 /// Formats errors, each on a line of its own.
-pub fn lines(refused: &BTreeMap<TopicPartition, Failure>) -> String {
+pub fn lines(refused: &BTreeMap<TopicPartition, ClientError>) -> String {
     refused
         .iter()
         .map(|(partition, failure)| format!("\n{partition}: {failure}"))

@@ -87,7 +87,7 @@ impl ReassignmentPlan {
             return Err("Partition replica list cannot be empty".to_owned());
         }
         let names: Vec<&TopicPartition> = self.partitions.iter().map(|(partition, _)| partition).collect();
-        let again = twice(&names);
+        let again = duplicates(&names);
         if !again.is_empty() {
             return Err(format!(
                 "Partition reassignment contains duplicate topic partitions: {}",
@@ -95,7 +95,7 @@ impl ReassignmentPlan {
             ));
         }
         let lists = self.partitions.iter().filter_map(|(partition, replicas)| {
-            let again = twice(replicas);
+            let again = duplicates(replicas);
             (!again.is_empty()).then(|| format!("{partition} contains multiple entries for {}", joined(again)))
         });
         let lists: Vec<String> = lists.collect();
@@ -111,11 +111,11 @@ impl ReassignmentPlan {
 }
 
 /// Items that occur more than once, each listed once.
-pub fn twice<T: Ord + Clone>(items: &[T]) -> Vec<T> {
+pub fn duplicates<T: Ord + Clone>(items: &[T]) -> Vec<T> {
     let mut counts: BTreeMap<&T, usize> = BTreeMap::new();
     items.iter().for_each(|item| *counts.entry(item).or_default() += 1);
-    let twice = counts.into_iter().filter(|(_, count)| *count > 1);
-    twice.map(|(item, _)| item.clone()).collect()
+    let duplicates = counts.into_iter().filter(|(_, count)| *count > 1);
+    duplicates.map(|(item, _)| item.clone()).collect()
 }
 
 /// Formats a plan that `ReassignmentPlan::read` accepts.

@@ -9,7 +9,7 @@ use crate::reassign_partitions::plan::Assignment;
 use crate::reassign_partitions::{joined, plural};
 use crate::{java_order, say};
 use ottla_client::client::Client;
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
 use ottla_config::Properties;
 use ottla_types::NodeId;
@@ -78,7 +78,7 @@ pub async fn limit(
     wanted: &Assignment,
     current: &Assignment,
     rate: i64,
-) -> Result<(), Failure> {
+) -> Result<(), ClientError> {
     let flows = flows(moves, wanted, current);
     let mut topics: BTreeMap<&str, [BTreeSet<String>; 2]> = BTreeMap::new();
     for (partition, (from, to)) in &flows {
@@ -101,7 +101,7 @@ pub async fn limit(
 }
 
 /// Throttles moves between the log dirs of a broker.
-pub async fn limit_dirs(client: &mut Client, brokers: &BTreeSet<NodeId>, rate: i64) -> Result<(), Failure> {
+pub async fn limit_dirs(client: &mut Client, brokers: &BTreeSet<NodeId>, rate: i64) -> Result<(), ClientError> {
     for broker in brokers {
         alter(
             client,
@@ -119,7 +119,7 @@ pub async fn limit_dirs(client: &mut Client, brokers: &BTreeSet<NodeId>, rate: i
 
 /// Removes the throttles. Includes all brokers, because it is not known which of them took part. On the topics of
 /// `partitions`, the lists of throttled replicas are deleted as a whole.
-pub async fn clear(client: &mut Client, partitions: &[(TopicPartition, Vec<NodeId>)]) -> Result<(), Failure> {
+pub async fn clear(client: &mut Client, partitions: &[(TopicPartition, Vec<NodeId>)]) -> Result<(), ClientError> {
     let known = client.brokers("listNodes").await?;
     let known = known.iter().map(|(id, _)| *id);
     let brokers: BTreeSet<NodeId> = known

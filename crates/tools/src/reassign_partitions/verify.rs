@@ -5,7 +5,7 @@ use crate::reassign_partitions::plan::ReassignmentPlan;
 use crate::reassign_partitions::{ReassignmentError, Replica, dirs, joined, moves, throttles};
 use crate::say;
 use ottla_client::client::Client;
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
 use ottla_types::{ErrorCode, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -70,7 +70,7 @@ fn settled(partition: &TopicPartition, target: &Vec<NodeId>, current: &Vec<NodeI
 }
 
 /// Returns the replicas of a partition, or none if the partition does not exist.
-async fn replicas(client: &mut Client, partition: &TopicPartition) -> Result<Vec<NodeId>, Failure> {
+async fn replicas(client: &mut Client, partition: &TopicPartition) -> Result<Vec<NodeId>, ClientError> {
     let topics = BTreeSet::from([partition.topic.as_str()]);
     match moves::replicas(client, &topics).await {
         Ok(mut found) => Ok(found.remove(partition).unwrap_or_default()),

@@ -3,7 +3,7 @@
 use crate::delete_records::leader_of;
 use crate::exit::ToolExit;
 use bytes::Bytes;
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::{TopicPartition, list_offsets};
 use ottla_client::client::{BACKOFF, Client, To};
 use ottla_messages::Message;
@@ -41,7 +41,7 @@ pub async fn check_support(client: &mut Client, topic: &str) -> Result<(), ToolE
     let request = produce_request(&TopicPartition::new(topic, 0), Bytes::new());
     for (broker, _) in client.brokers("listNodes").await? {
         let answer = client.ask_up_to(NAMED, "produce", To::Node(broker), &request).await?;
-        let Err(failure) = produced(answer).unwrap_or(Err(Failure::lost())) else {
+        let Err(failure) = produced(answer).unwrap_or(Err(ClientError::lost())) else {
             continue;
         };
         return Err(ToolExit::failed(match failure.code {
@@ -61,7 +61,7 @@ pub async fn check_support(client: &mut Client, topic: &str) -> Result<(), ToolE
     Ok(())
 }
 
-pub async fn append(client: &mut Client, partition: &TopicPartition, records: Bytes) -> Result<(), Failure> {
+pub async fn append(client: &mut Client, partition: &TopicPartition, records: Bytes) -> Result<(), ClientError> {
     ask(client, partition, &produce_request(partition, records), produced).await
 }
 
@@ -82,15 +82,15 @@ fn produce_request(partition: &TopicPartition, records: Bytes) -> ProduceRequest
     }
 }
 
-fn produced(mut answer: ProduceResponse) -> Option<Result<(), Failure>> {
+fn produced(mut answer: ProduceResponse) -> Option<Result<(), ClientError>> {
     let answer = answer.responses.pop()?.partition_responses.pop()?;
-    Some(Failure::check(answer.error_code, answer.error_message.as_deref()))
+    Some(ClientError::check(answer.error_code, answer.error_message.as_deref()))
 }
 
-pub async fn offset(client: &mut Client, partition: &TopicPartition, timestamp: i64) -> Result<Offset, Failure> {
+pub async fn offset(client: &mut Client, partition: &TopicPartition, timestamp: i64) -> Result<Offset, ClientError> {
     let read = |mut answer: ListOffsetsResponse| {
         let answer = answer.topics.pop()?.partitions.pop()?;
-        Some(Failure::check(answer.error_code, None).map(|()| answer.offset))
+        Some(ClientError::check(answer.error_code, None).map(|()| answer.offset))
     };
     ask(client, partition, &list_offsets(vec![(partition, timestamp)]), read).await
 }
@@ -99,7 +99,7 @@ pub async fn header_at(
     client: &mut Client,
     partition: &TopicPartition,
     offset: Offset,
-) -> Result<BatchHeader, Failure> {
+) -> Result<BatchHeader, ClientError> {
     let request = FetchRequest {
         max_wait_ms: WAIT_MS,
         min_bytes: 1,
@@ -121,19 +121,19 @@ pub async fn header_at(
             Some(Records::Bytes(records)) => BatchHeader::parse(&records),
             _ => None,
         };
-        Failure::check(answer.error_code, None).map(|()| header).transpose()
+        ClientError::check(answer.error_code, None).map(|()| header).transpose()
     };
     ask(client, partition, &request, read).await
 }
 
-pub async fn producers(client: &mut Client, partition: &TopicPartition) -> Result<Vec<ProducerState>, Failure> {
+pub async fn producers(client: &mut Client, partition: &TopicPartition) -> Result<Vec<ProducerState>, ClientError> {
     let topics = vec![TopicRequest {
         name: partition.topic.as_str().into(),
         partition_indexes: vec![partition.index],
     }];
     let read = |mut answer: DescribeProducersResponse| {
         let answer = answer.topics.pop()?.partitions.pop()?;
-        Some(Failure::check(answer.error_code, None).map(|()| answer.active_producers))
+        Some(ClientError::check(answer.error_code, None).map(|()| answer.active_producers))
     };
     ask(client, partition, &DescribeProducersRequest { topics }, read).await
 }
@@ -143,8 +143,8 @@ async fn ask<Q: Message, A: Message, T>(
     client: &mut Client,
     partition: &TopicPartition,
     request: &Q,
-    read: fn(A) -> Option<Result<T, Failure>>,
-) -> Result<T, Failure> {
+    read: fn(A) -> Option<Result<T, ClientError>>,
+) -> Result<T, ClientError> {
     let until = Instant::now() + client.timeout();
     loop {
         let attempt = async {
@@ -152,11 +152,13 @@ async fn ask<Q: Message, A: Message, T>(
             let answer = client
                 .ask_leader(NAMED.min(Q::LAST_VERSION), "restore", leader, request)
                 .await?;
-            read(answer).unwrap_or_else(|| Err(Failure::timeout("restore")))
+            read(answer).unwrap_or_else(|| Err(ClientError::timeout("restore")))
         };
         match attempt.await {
             Err(failure) if RETRIED.contains(&failure.code) && Instant::now() < until => sleep(BACKOFF).await,
-            result => return result.map_err(|failure| Failure::new(failure.code, format!("{partition}: {failure}"))),
+            result => {
+                return result.map_err(|failure| ClientError::new(failure.code, format!("{partition}: {failure}")));
+            }
         }
     }
 }

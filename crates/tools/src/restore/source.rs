@@ -18,11 +18,11 @@ pub async fn find(options: &ArgMatches, target: Option<Uuid>) -> Result<StoredTo
     let location = location.map_err(|problem| ToolExit::failed(format!("Invalid --from: {problem}.")))?;
     let topics = listing::topics(&location.open().map_err(ToolExit::failed)?).await?;
     let (name, id) = (text(options, "topic").unwrap_or_default(), text(options, "topic-id"));
-    let is_meant = |topic: &StoredTopic| topic.name == name && id.is_none_or(|id| topic.id.to_string() == id);
-    let (mut meant, others): (Vec<_>, Vec<_>) = topics.into_iter().partition(is_meant);
-    if meant.len() > 1 {
+    let is_selected = |topic: &StoredTopic| topic.name == name && id.is_none_or(|id| topic.id.to_string() == id);
+    let (mut selected, others): (Vec<_>, Vec<_>) = topics.into_iter().partition(is_selected);
+    if selected.len() > 1 {
         // The new cluster may be tiering into the same store.
-        meant.retain(|topic| Some(topic.id) != target);
+        selected.retain(|topic| Some(topic.id) != target);
     }
     let list = |topics: &[StoredTopic]| {
         String::from_iter(
@@ -31,15 +31,15 @@ pub async fn find(options: &ArgMatches, target: Option<Uuid>) -> Result<StoredTo
                 .map(|topic| format!("\n  {} (id {})", topic.name, topic.id)),
         )
     };
-    Err(ToolExit::failed(match meant.len() {
-        1 => return Ok(meant.remove(0)),
+    Err(ToolExit::failed(match selected.len() {
+        1 => return Ok(selected.remove(0)),
         0 if others.is_empty() => {
             format!("{location} has no topics. The URL must include the key prefix, if there is one.")
         }
         0 => format!("{location} has no such topic. It has:{}", list(&others)),
         _ => format!(
             "{location} has several such topics. Choose one with --topic-id:{}",
-            list(&meant)
+            list(&selected)
         ),
     }))
 }

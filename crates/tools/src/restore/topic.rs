@@ -3,7 +3,7 @@
 use crate::exit::ToolExit;
 use crate::{say, topic_configs};
 use clap::ArgMatches;
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_client::client::{Client, To};
 use ottla_messages::create_topics_request::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
 use ottla_messages::create_topics_response::CreateTopicsResponse;
@@ -22,7 +22,7 @@ const LOCAL_RETENTION_MS: u64 = 24 * 3_600_000;
 
 type Configs = BTreeMap<String, String>;
 
-pub async fn find(client: &mut Client, name: &str) -> Result<Option<MetadataResponseTopic>, Failure> {
+pub async fn find(client: &mut Client, name: &str) -> Result<Option<MetadataResponseTopic>, ClientError> {
     let topic = client
         .topics("describeTopics", Some(&[name].into()))
         .await?
@@ -30,11 +30,11 @@ pub async fn find(client: &mut Client, name: &str) -> Result<Option<MetadataResp
         .pop();
     let topic = topic.filter(|topic| topic.error_code != ErrorCode::UnknownTopicOrPartition.code());
     topic
-        .map(|topic| Failure::check(topic.error_code, None).map(|()| topic))
+        .map(|topic| ClientError::check(topic.error_code, None).map(|()| topic))
         .transpose()
 }
 
-pub async fn create(client: &mut Client, name: &str, partitions: i32, options: &ArgMatches) -> Result<(), Failure> {
+pub async fn create(client: &mut Client, name: &str, partitions: i32, options: &ArgMatches) -> Result<(), ClientError> {
     let topic = CreatableTopic {
         name: name.into(),
         num_partitions: partitions,
@@ -70,7 +70,7 @@ pub async fn create(client: &mut Client, name: &str, partitions: i32, options: &
     Ok(())
 }
 
-async fn create_with(client: &mut Client, mut topic: CreatableTopic, configs: &Configs) -> Result<(), Failure> {
+async fn create_with(client: &mut Client, mut topic: CreatableTopic, configs: &Configs) -> Result<(), ClientError> {
     topic
         .configs
         .extend(configs.iter().map(|(key, value)| CreatableTopicConfig {
@@ -85,7 +85,7 @@ async fn create_with(client: &mut Client, mut topic: CreatableTopic, configs: &C
     answer
         .topics
         .iter()
-        .try_for_each(|topic| Failure::check(topic.error_code, topic.error_message.as_deref()))
+        .try_for_each(|topic| ClientError::check(topic.error_code, topic.error_message.as_deref()))
 }
 
 pub async fn check_configs(client: &mut Client, name: &str, options: &ArgMatches) -> Result<(), ToolExit> {

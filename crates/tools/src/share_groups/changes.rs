@@ -10,7 +10,7 @@ use crate::table::widest;
 use crate::{java_exceptions, java_order, say};
 use ottla_client::client::Client;
 use ottla_client::client::coordinators::CoordinatorKey;
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_client::client::offsets::check_altered;
 use ottla_client::client::partitions::{TopicPartition, by_topic};
 use ottla_messages::alter_share_group_offsets_request::{
@@ -29,7 +29,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub async fn delete_groups(client: &mut Client, options: &Options) -> Result<(), ToolExit> {
     let listed = TOOL.groups(client).await?;
     let (mut deleted, mut failures) = (Vec::new(), Vec::new());
-    for id in TOOL.each_meant(client, options).await? {
+    for id in TOOL.distinct_selected_groups(client, options).await? {
         match delete_group(client, &id, &listed).await {
             Ok(()) => deleted.push(id),
             Err(reason) => failures.push(format!("* Group '{id}' could not be deleted due to: {reason}")),
@@ -79,8 +79,8 @@ pub async fn reset_offsets(client: &mut Client, options: &Options) -> Result<(),
         }
         _ => {}
     }
-    let ended = |error: OffsetsError| error.into_ended(failed);
-    let refused = |failure: Failure| failed(failure.to_string());
+    let ended = |error: OffsetsError| error.into_exit(failed);
+    let refused = |failure: ClientError| failed(failure.to_string());
     let partitions = if options.has("topic") {
         partitions_of(client, options, options.texts("topic"))
             .await
@@ -101,7 +101,7 @@ pub async fn reset_offsets(client: &mut Client, options: &Options) -> Result<(),
 }
 
 /// Stores start offsets. The error names the partitions that were refused.
-async fn alter(client: &mut Client, id: &str, offsets: &Offsets) -> Result<(), Failure> {
+async fn alter(client: &mut Client, id: &str, offsets: &Offsets) -> Result<(), ClientError> {
     let partition = |(partition_index, offset): (i32, &i64)| AlterShareGroupOffsetsRequestPartition {
         partition_index,
         start_offset: *offset,
@@ -138,11 +138,11 @@ pub async fn delete_offsets(client: &mut Client, options: &Options) -> Result<()
     let topics: BTreeSet<&str> = options.texts("topic").into_iter().collect();
     let answer = delete_topics(client, id, &topics).await;
     let outcome = |topic: &str| {
-        let results = &answer.as_ref().map_err(Failure::clone)?.responses;
+        let results = &answer.as_ref().map_err(ClientError::clone)?.responses;
         let result = results.iter().find(|result| result.topic_name == topic);
         let missing = || format!("Offset deletion result for topic \"{topic}\" was not included in the response");
-        let result = result.ok_or_else(|| Failure::new(ErrorCode::UnknownServerError, missing()))?;
-        Failure::check(result.error_code, result.error_message.as_deref())
+        let result = result.ok_or_else(|| ClientError::new(ErrorCode::UnknownServerError, missing()))?;
+        ClientError::check(result.error_code, result.error_message.as_deref())
     };
     if let Some(failure) = topics.iter().find_map(|topic| outcome(topic).err()) {
         match failure.code {
@@ -172,7 +172,7 @@ async fn delete_topics(
     client: &mut Client,
     id: &str,
     topics: &BTreeSet<&str>,
-) -> Result<DeleteShareGroupOffsetsResponse, Failure> {
+) -> Result<DeleteShareGroupOffsetsResponse, ClientError> {
     let topic = |name: &&str| DeleteShareGroupOffsetsRequestTopic {
         topic_name: (*name).into(),
     };
@@ -183,6 +183,6 @@ async fn delete_topics(
     let code = |answer: &DeleteShareGroupOffsetsResponse| answer.error_code;
     let answer = client.ask_coordinator(0, "deleteShareGroupOffsets", CoordinatorKey::Group(id), &request, code);
     let answer = answer.await?;
-    Failure::check(answer.error_code, answer.error_message.as_deref())?;
+    ClientError::check(answer.error_code, answer.error_message.as_deref())?;
     Ok(answer)
 }

@@ -7,7 +7,7 @@ use crate::table::widest;
 use crate::{complain, java_exceptions, say};
 use ottla_client::client::Client;
 use ottla_client::client::coordinators::CoordinatorKey;
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_messages::share_group_describe_response::{DescribedGroup, Member};
 use std::collections::BTreeMap;
 
@@ -15,8 +15,8 @@ use std::collections::BTreeMap;
 pub async fn run(client: &mut Client, options: &Options) -> Result<(), ToolExit> {
     let verbose = options.has("verbose");
     let mut groups = BTreeMap::new();
-    for id in TOOL.meant(client, options).await? {
-        let group = described(client, &id).await.map_err(thrown)?;
+    for id in TOOL.selected_groups(client, options).await? {
+        let group = described(client, &id).await.map_err(exception_of)?;
         groups.insert(id, group);
     }
     for (id, group) in &groups {
@@ -29,7 +29,7 @@ pub async fn run(client: &mut Client, options: &Options) -> Result<(), ToolExit>
             complain(format_args!("\nShare group '{id}' has no active members."));
         }
         if options.has("state") {
-            show_state(client, group, verbose).await.map_err(thrown)?;
+            show_state(client, group, verbose).await.map_err(exception_of)?;
         } else if !group.members.is_empty() {
             show_members(group, verbose);
         }
@@ -37,7 +37,7 @@ pub async fn run(client: &mut Client, options: &Options) -> Result<(), ToolExit>
     Ok(())
 }
 
-fn thrown(failure: Failure) -> ToolExit {
+fn exception_of(failure: ClientError) -> ToolExit {
     failed(java_exceptions::exception(&failure))
 }
 
@@ -46,7 +46,7 @@ fn only_if(verbose: bool, text: String) -> String {
     if verbose { text } else { String::new() }
 }
 
-async fn show_offsets(client: &mut Client, id: &str, verbose: bool) -> Result<(), Failure> {
+async fn show_offsets(client: &mut Client, id: &str, verbose: bool) -> Result<(), ClientError> {
     let offsets = start_offsets(client, id).await?;
     if offsets.is_empty() {
         say(format_args!("\nShare group '{id}' has no offset information."));
@@ -75,7 +75,7 @@ async fn show_offsets(client: &mut Client, id: &str, verbose: bool) -> Result<()
     Ok(())
 }
 
-async fn show_state(client: &mut Client, group: &DescribedGroup, verbose: bool) -> Result<(), Failure> {
+async fn show_state(client: &mut Client, group: &DescribedGroup, verbose: bool) -> Result<(), ClientError> {
     let id = group.group_id.as_str();
     let node = client.coordinator(DESCRIBE_CALL, CoordinatorKey::Group(id)).await?;
     let brokers = client.brokers("listNodes").await?;

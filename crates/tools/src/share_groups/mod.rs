@@ -12,7 +12,7 @@ use crate::group_tool::GroupTool;
 use crate::options::Options;
 use ottla_client::client::Client;
 use ottla_client::client::coordinators::CoordinatorKey;
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
 use ottla_messages::Message;
 use ottla_messages::describe_share_group_offsets_request::{
@@ -56,7 +56,7 @@ fn failed(reason: String) -> ToolExit {
     )))
 }
 
-async fn described(client: &mut Client, id: &str) -> Result<DescribedGroup, Failure> {
+async fn described(client: &mut Client, id: &str) -> Result<DescribedGroup, ClientError> {
     let request = ShareGroupDescribeRequest {
         group_ids: vec![id.into()],
         ..Default::default()
@@ -65,7 +65,7 @@ async fn described(client: &mut Client, id: &str) -> Result<DescribedGroup, Fail
     let (last, of) = (ShareGroupDescribeRequest::LAST_VERSION, CoordinatorKey::Group(id));
     let answer = client.ask_coordinator(last, DESCRIBE_CALL, of, &request, code).await?;
     let group = answer.groups.into_iter().next().unwrap_or_default();
-    Failure::check(group.error_code, group.error_message.as_deref())?;
+    ClientError::check(group.error_code, group.error_message.as_deref())?;
     Ok(group)
 }
 
@@ -73,7 +73,7 @@ async fn described(client: &mut Client, id: &str) -> Result<DescribedGroup, Fail
 async fn start_offsets(
     client: &mut Client,
     id: &str,
-) -> Result<BTreeMap<TopicPartition, DescribeShareGroupOffsetsResponsePartition>, Failure> {
+) -> Result<BTreeMap<TopicPartition, DescribeShareGroupOffsetsResponsePartition>, ClientError> {
     let request = DescribeShareGroupOffsetsRequest {
         groups: vec![DescribeShareGroupOffsetsRequestGroup {
             group_id: id.into(),
@@ -87,7 +87,7 @@ async fn start_offsets(
     );
     let answer = client.ask_coordinator(last, "describeShareGroupOffsets", of, &request, code);
     let group = answer.await?.groups.into_iter().next().unwrap_or_default();
-    Failure::check(group.error_code, group.error_message.as_deref())?;
+    ClientError::check(group.error_code, group.error_message.as_deref())?;
     let mut offsets = BTreeMap::new();
     for topic in group.topics {
         for found in topic.partitions.into_iter().filter(|found| found.error_code == 0) {

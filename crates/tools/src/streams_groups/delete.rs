@@ -15,10 +15,10 @@ use std::collections::BTreeSet;
 
 /// Deletes the selected groups one by one. A failure is printed, but does not stop the others or change the exit code.
 pub async fn groups(client: &mut Client, options: &Options) -> Result<(), ToolExit> {
-    let meant = TOOL.each_meant(client, options).await?;
+    let selected = TOOL.distinct_selected_groups(client, options).await?;
     let listed = TOOL.groups(client).await?;
     let (mut deleted, mut failed) = (Vec::new(), Vec::new());
-    for id in meant {
+    for id in selected {
         match group(client, options, &id, &listed).await {
             Ok(topics) => deleted.push((id, topics)),
             Err(reason) => failed.push((id, reason)),

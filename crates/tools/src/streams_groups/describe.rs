@@ -3,7 +3,7 @@
 use crate::exit::ToolExit;
 use crate::group_offsets::error;
 use crate::options::Options;
-use crate::streams_groups::{DESCRIBE_CALL, TOOL, described, subtopologies, thrown, wrapped};
+use crate::streams_groups::{DESCRIBE_CALL, TOOL, described, exception_of, subtopologies, wrapped};
 use crate::table::widest;
 use crate::{java_order, say};
 use ottla_client::client::coordinators::CoordinatorKey;
@@ -15,8 +15,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Offsets are printed unless `--members` or `--state` is given. A group without members has only a state.
 pub async fn run(client: &mut Client, options: &Options) -> Result<(), ToolExit> {
     let verbose = options.has("verbose");
-    for id in TOOL.meant(client, options).await? {
-        let group = described(client, &id).await.map_err(thrown)?;
+    for id in TOOL.selected_groups(client, options).await? {
+        let group = described(client, &id).await.map_err(exception_of)?;
         if options.has("state") {
             show_state(client, &group, verbose).await?;
         } else if !group.members.is_empty() && options.has("members") {
@@ -33,8 +33,8 @@ async fn show_state(client: &mut Client, group: &DescribedGroup, verbose: bool) 
     let node = client
         .coordinator(DESCRIBE_CALL, CoordinatorKey::Group(id))
         .await
-        .map_err(thrown)?;
-    let brokers = client.brokers("listNodes").await.map_err(thrown)?;
+        .map_err(exception_of)?;
+    let brokers = client.brokers("listNodes").await.map_err(exception_of)?;
     let address = brokers.iter().find(|(broker, _)| *broker == node);
     let address = address.map(|(_, address)| format!("{}:{}", address.host, address.port));
     let coordinator = format!("{} ({node})", address.unwrap_or_default());
@@ -204,7 +204,7 @@ async fn active_partitions(client: &mut Client, group: &DescribedGroup) -> Resul
         }
     }
     let topics = partitions.iter().map(|partition| partition.topic.as_str()).collect();
-    let existing = client.leaders(&topics).await.map_err(thrown)?.into_keys();
+    let existing = client.leaders(&topics).await.map_err(exception_of)?.into_keys();
     Ok(existing.filter(|partition| partitions.contains(partition)).collect())
 }
 
@@ -215,8 +215,8 @@ async fn look_up(
     which: i64,
 ) -> Result<BTreeMap<TopicPartition, i64>, ToolExit> {
     let wanted = partitions.iter().map(|partition| (partition.clone(), which)).collect();
-    let found = client.offsets(&wanted).await.map_err(thrown)?.into_iter();
+    let found = client.offsets(&wanted).await.map_err(exception_of)?.into_iter();
     found
-        .map(|(partition, offset)| Ok((partition, offset.map_err(thrown)?)))
+        .map(|(partition, offset)| Ok((partition, offset.map_err(exception_of)?)))
         .collect()
 }

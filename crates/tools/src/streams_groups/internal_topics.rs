@@ -3,7 +3,7 @@
 use crate::group_offsets::error;
 use crate::say;
 use crate::streams_groups::{is_source, subtopologies};
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_client::client::{Client, To};
 use ottla_messages::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
 use ottla_messages::delete_topics_response::DeleteTopicsResponse;
@@ -38,7 +38,7 @@ pub fn of(group: &DescribedGroup) -> BTreeSet<String> {
 }
 
 /// Deletes topics with one request. Returns those that could not be deleted.
-pub async fn delete(client: &mut Client, topics: &BTreeSet<String>) -> Vec<(String, Failure)> {
+pub async fn delete(client: &mut Client, topics: &BTreeSet<String>) -> Vec<(String, ClientError)> {
     if topics.is_empty() {
         return Vec::new();
     }
@@ -57,7 +57,7 @@ pub async fn delete(client: &mut Client, topics: &BTreeSet<String>) -> Vec<(Stri
         Err(failure) => return topics.iter().map(|topic| (topic.clone(), failure.clone())).collect(),
     };
     let failures = answer.responses.into_iter().filter_map(|topic| {
-        let failure = Failure::check(topic.error_code, topic.error_message.as_deref()).err()?;
+        let failure = ClientError::check(topic.error_code, topic.error_message.as_deref()).err()?;
         Some((topic.name.unwrap_or_default().into(), failure))
     });
     failures.collect()

@@ -15,7 +15,7 @@ use crate::group_tool::GroupTool;
 use crate::java_exceptions;
 use crate::options::Options;
 use ottla_client::client::coordinators::CoordinatorKey;
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
 use ottla_client::client::{Client, offsets};
 use ottla_messages::streams_group_describe_request::StreamsGroupDescribeRequest;
@@ -55,20 +55,20 @@ fn failed(reason: impl Display) -> ToolExit {
 }
 
 fn ended(error: OffsetsError) -> ToolExit {
-    error.into_ended(failed)
+    error.into_exit(failed)
 }
 
 /// For failures that Kafka's tool prints directly.
-fn thrown(failure: Failure) -> ToolExit {
+fn exception_of(failure: ClientError) -> ToolExit {
     failed(java_exceptions::exception(&failure))
 }
 
 /// For failures that Kafka's tool prints as the cause of an `ExecutionException`.
-fn wrapped(failure: Failure) -> ToolExit {
+fn wrapped(failure: ClientError) -> ToolExit {
     failed(java_exceptions::wrapped(&failure))
 }
 
-async fn described(client: &mut Client, id: &str) -> Result<DescribedGroup, Failure> {
+async fn described(client: &mut Client, id: &str) -> Result<DescribedGroup, ClientError> {
     let request = StreamsGroupDescribeRequest {
         group_ids: vec![id.into()],
         ..Default::default()
@@ -76,7 +76,7 @@ async fn described(client: &mut Client, id: &str) -> Result<DescribedGroup, Fail
     let code = |answer: &StreamsGroupDescribeResponse| answer.groups.first().map_or(0, |group| group.error_code);
     let answer = client.ask_coordinator(0, DESCRIBE_CALL, CoordinatorKey::Group(id), &request, code);
     let group = answer.await?.groups.into_iter().next().unwrap_or_default();
-    Failure::check(group.error_code, group.error_message.as_deref())?;
+    ClientError::check(group.error_code, group.error_message.as_deref())?;
     Ok(group)
 }
 

@@ -18,7 +18,7 @@ pub async fn run(client: &mut Client, options: &Options) -> Result<(), ToolExit>
         OffsetsError::Usage(ended) => ended,
     })?;
     let mut reset = Vec::new();
-    for id in TOOL.each_meant(client, options).await? {
+    for id in TOOL.distinct_selected_groups(client, options).await? {
         let offsets = match described(client, &id).await {
             Ok(group) if ["Empty", "Dead"].contains(&group.group_state.as_str()) => {
                 let offsets = reset_group(client, options, &id, numbers).await?;

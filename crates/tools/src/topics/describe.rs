@@ -9,7 +9,7 @@ use crate::output::{Output, number_or_null, numbers, text_or_null};
 use crate::topic_configs::configs;
 use crate::topics::{all_topics, existing};
 use crate::{java_order, output, say};
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_client::client::{Client, To};
 use ottla_messages::describe_configs_response::DescribeConfigsResult;
 use ottla_messages::describe_topic_partitions_request as partitions_request;
@@ -57,7 +57,7 @@ struct Partition {
 type Moves = BTreeMap<(String, i32), OngoingPartitionReassignment>;
 
 /// Prints a line for each topic and for each of its partitions. `--topics-with-overrides` prints only the lines of
-/// topics, and the options in `Only` print only those of partitions.
+/// topics, and the options in `PartitionFilter` print only those of partitions.
 pub async fn run(client: &mut Client, options: &Options, format: Output) -> Result<(), ToolExit> {
     // An id that is invalid or zero is ignored, and `--topic` decides.
     let id = options
@@ -73,7 +73,7 @@ pub async fn run(client: &mut Client, options: &Options, format: Output) -> Resu
     let configs = configs(client, &names).await?;
     let alive: Vec<NodeId> = client.brokers("listNodes").await?.iter().map(|(id, _)| *id).collect();
     let moves = moves(client, &topics).await?;
-    let only = Only::read(options);
+    let only = PartitionFilter::read(options);
     let only_overrides = options.has("topics-with-overrides");
     let mut entries = Vec::new();
     for (topic, configs) in topics.iter().zip(&configs) {
@@ -113,16 +113,16 @@ fn min_in_sync(configs: &DescribeConfigsResult) -> usize {
 }
 
 /// The options that limit the output to partitions in a certain state.
-struct Only {
+struct PartitionFilter {
     under_replicated: bool,
     unavailable: bool,
     under_min_isr: bool,
     at_min_isr: bool,
 }
 
-impl Only {
-    fn read(options: &Options) -> Only {
-        Only {
+impl PartitionFilter {
+    fn read(options: &Options) -> PartitionFilter {
+        PartitionFilter {
             under_replicated: options.has("under-replicated-partitions"),
             unavailable: options.has("unavailable-partitions"),
             under_min_isr: options.has("under-min-isr-partitions"),
@@ -268,7 +268,7 @@ async fn by_name(client: &mut Client, options: &Options) -> Result<Vec<Described
         return Ok(Vec::new());
     }
     let page = options.parsed("partition-size-limit-per-response")?.unwrap_or(PAGE);
-    match in_pages(client, &names, page).await {
+    match describe_in_pages(client, &names, page).await {
         Err(failure) if failure.code == ErrorCode::UnsupportedVersion => {
             let named = names.iter().map(|name| MetadataRequestTopic {
                 name: Some(name.as_str().into()),
@@ -282,7 +282,7 @@ async fn by_name(client: &mut Client, options: &Options) -> Result<Vec<Described
 
 /// Sends DescribeTopicPartitions until the response has no cursor. `names` must be sorted, and `page` limits the
 /// partitions in one response.
-async fn in_pages(client: &mut Client, names: &[String], page: i32) -> Result<Vec<Described>, Failure> {
+async fn describe_in_pages(client: &mut Client, names: &[String], page: i32) -> Result<Vec<Described>, ClientError> {
     let wanted = names.iter().map(|name| TopicRequest {
         name: name.as_str().into(),
     });
@@ -296,7 +296,7 @@ async fn in_pages(client: &mut Client, names: &[String], page: i32) -> Result<Ve
         let call = "describeTopicPartitions";
         let answer: DescribeTopicPartitionsResponse = client.ask(call, To::Anyone, &request).await?;
         for topic in answer.topics {
-            Failure::check(topic.error_code, None)?;
+            ClientError::check(topic.error_code, None)?;
             let partitions = topic.partitions.into_iter().map(|partition| Partition {
                 index: partition.partition_index,
                 leader: partition.leader_id,
@@ -349,7 +349,7 @@ async fn by_id(client: &mut Client, options: &Options, id: Uuid) -> Result<Vec<D
 }
 
 /// Describes topics with a Metadata request, which does not return eligible leader replicas.
-async fn by_metadata(client: &mut Client, topics: Vec<MetadataRequestTopic>) -> Result<Vec<Described>, Failure> {
+async fn by_metadata(client: &mut Client, topics: Vec<MetadataRequestTopic>) -> Result<Vec<Described>, ClientError> {
     let request = MetadataRequest {
         topics: Some(topics),
         allow_auto_topic_creation: false,
@@ -358,7 +358,7 @@ async fn by_metadata(client: &mut Client, topics: Vec<MetadataRequestTopic>) -> 
     let answer: MetadataResponse = client.ask("describeTopics", To::Anyone, &request).await?;
     let mut described = Vec::with_capacity(answer.topics.len());
     for topic in answer.topics {
-        Failure::check(topic.error_code, None)?;
+        ClientError::check(topic.error_code, None)?;
         let partitions = topic.partitions.into_iter().map(|partition| Partition {
             index: partition.partition_index,
             leader: partition.leader_id,
@@ -396,7 +396,7 @@ async fn moves(client: &mut Client, topics: &[Described]) -> Result<Moves, ToolE
             Err(failure) if failure.code == ErrorCode::UnsupportedVersion => return Ok(Moves::new()),
             answer => answer?,
         };
-    Failure::check(answer.error_code, answer.error_message.as_deref())?;
+    ClientError::check(answer.error_code, answer.error_message.as_deref())?;
     let topics = answer.topics.into_iter().flat_map(|topic| {
         let name = topic.name;
         let partitions = topic.partitions.into_iter();

@@ -10,7 +10,7 @@ use crate::options::Options;
 use crate::output::Output;
 use crate::topics::arguments::TopicSpec;
 use crate::{admin, output, say};
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_client::client::{Client, To};
 use ottla_messages::create_partitions_request::{
     CreatePartitionsAssignment, CreatePartitionsRequest, CreatePartitionsTopic,
@@ -96,7 +96,7 @@ async fn create(client: &mut Client, options: &Options) -> Result<(), ToolExit> 
     };
     let answer: CreateTopicsResponse = client.ask("createTopics", To::Anyone, &request).await?;
     for topic in &answer.topics {
-        match Failure::check(topic.error_code, topic.error_message.as_deref()) {
+        match ClientError::check(topic.error_code, topic.error_message.as_deref()) {
             Ok(()) => say(format_args!("Created topic {}.", topic.name)),
             Err(failure) if failure.code == ErrorCode::TopicAlreadyExists && options.has("if-not-exists") => {}
             Err(failure) => return Err(failure.into()),
@@ -132,7 +132,7 @@ async fn add_partitions(client: &mut Client, options: &Options) -> Result<(), To
     };
     let answer: CreatePartitionsResponse = client.ask("createPartitions", To::Anyone, &request).await?;
     for topic in &answer.results {
-        Failure::check(topic.error_code, topic.error_message.as_deref())?;
+        ClientError::check(topic.error_code, topic.error_message.as_deref())?;
     }
     Ok(())
 }
@@ -156,7 +156,7 @@ async fn delete(client: &mut Client, options: &Options) -> Result<(), ToolExit> 
     };
     let answer: DeleteTopicsResponse = client.ask("deleteTopics", To::Anyone, &request).await?;
     for topic in &answer.responses {
-        Failure::check(topic.error_code, topic.error_message.as_deref())?;
+        ClientError::check(topic.error_code, topic.error_message.as_deref())?;
     }
     Ok(())
 }
@@ -193,7 +193,7 @@ async fn matching(client: &mut Client, options: &Options) -> Result<Vec<(String,
 }
 
 /// Fetches the metadata of all topics, including the internal ones.
-pub async fn all_topics(client: &mut Client) -> Result<MetadataResponse, Failure> {
+pub async fn all_topics(client: &mut Client) -> Result<MetadataResponse, ClientError> {
     client.topics("listTopics", None).await
 }
 

@@ -7,7 +7,7 @@ use crate::commands::Arguments;
 use crate::exit::ToolExit;
 use crate::transactions::{failed, producers};
 use ottla_client::client::coordinators::CoordinatorKey;
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
 use ottla_client::client::{Client, To};
 use ottla_messages::Message;
@@ -90,7 +90,7 @@ async fn starting_at(client: &mut Client, partition: &TopicPartition, start: i64
 }
 
 /// Sends WriteTxnMarkers with an ABORT marker to the partition's leader, as a coordinator would.
-async fn write_marker(client: &mut Client, partition: &TopicPartition, producer: &Producer) -> Result<(), Failure> {
+async fn write_marker(client: &mut Client, partition: &TopicPartition, producer: &Producer) -> Result<(), ClientError> {
     let leader = producers::leader(client, partition).await?;
     let request = WriteTxnMarkersRequest {
         markers: vec![WritableTxnMarker {
@@ -108,7 +108,7 @@ async fn write_marker(client: &mut Client, partition: &TopicPartition, producer:
     let answer: WriteTxnMarkersResponse = client.ask("abortTransaction", To::Node(leader), &request).await?;
     let topics = answer.markers.iter().flat_map(|marker| &marker.topics);
     let mut partitions = topics.flat_map(|topic| &topic.partitions);
-    partitions.try_for_each(|partition| Failure::check(partition.error_code, None))
+    partitions.try_for_each(|partition| ClientError::check(partition.error_code, None))
 }
 
 /// Ends the transaction of a transactional id: a new producer with the same id fences the old one.
@@ -123,7 +123,7 @@ pub async fn by_id(client: &mut Client, arguments: &Arguments) -> Result<(), Too
     let of = CoordinatorKey::Transactions(id);
     let last = InitProducerIdRequest::LAST_VERSION;
     let answer = client.ask_coordinator(last, "fenceProducer", of, &request, code).await;
-    let done = answer.and_then(|answer| Failure::check(answer.error_code, None));
+    let done = answer.and_then(|answer| ClientError::check(answer.error_code, None));
     done.map_err(|failure| {
         failed(
             format_args!("Failed to force terminate transactionalId `{id}`"),

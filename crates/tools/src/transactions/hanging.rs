@@ -11,7 +11,7 @@ use crate::table;
 use crate::transactions::producers::producers;
 use crate::transactions::{failed, listings, partitions, state_of};
 use ottla_client::client::Client;
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
 use ottla_messages::describe_producers_response::ProducerState;
 use ottla_messages::list_transactions_request::ListTransactionsRequest;
@@ -80,7 +80,7 @@ async fn scope(
         )
     };
     for topic in known.map_err(failed)?.topics {
-        Failure::check(topic.error_code, None).map_err(failed)?;
+        ClientError::check(topic.error_code, None).map_err(failed)?;
         let name = topic.name.unwrap_or_default();
         let here = topic
             .partitions
@@ -97,7 +97,7 @@ async fn open(
     searched: &[TopicPartition],
     broker: Option<NodeId>,
     longest: i64,
-) -> Result<OpenTransactions, Failure> {
+) -> Result<OpenTransactions, ClientError> {
     let mut open = OpenTransactions::new();
     for partition in searched {
         for producer in producers(client, partition, broker).await? {

@@ -11,7 +11,7 @@ use crate::commands::{Arguments, NotRun};
 use crate::exit::ToolExit;
 use crate::{Bootstrap, connect, java_order, table};
 use ottla_client::client::coordinators::CoordinatorKey;
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
 use ottla_client::client::{Client, To};
 use ottla_messages::describe_transactions_request::DescribeTransactionsRequest;
@@ -62,7 +62,7 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
 }
 
 /// Ends the tool with the wording that Kafka's tool has for all failed requests.
-fn failed(what: impl std::fmt::Display, failure: &Failure) -> ToolExit {
+fn failed(what: impl std::fmt::Display, failure: &ClientError) -> ToolExit {
     ToolExit::failed(format!(
         "{what}: {failure}. Enable debug logging for additional detail."
     ))
@@ -73,13 +73,13 @@ fn failed(what: impl std::fmt::Display, failure: &Failure) -> ToolExit {
 async fn listings(
     client: &mut Client,
     request: &ListTransactionsRequest,
-) -> Result<Vec<(NodeId, listed::TransactionState)>, Failure> {
+) -> Result<Vec<(NodeId, listed::TransactionState)>, ClientError> {
     let mut found = Vec::new();
     for (broker, _) in client.brokers("listTransactions(api=METADATA)").await? {
         let answer: ListTransactionsResponse = client.ask("listTransactions", To::Node(broker), request).await?;
         let unexpected =
             format!("ListTransactions request sent to broker {broker} failed with an unexpected exception");
-        Failure::check(answer.error_code, Some(&unexpected))?;
+        ClientError::check(answer.error_code, Some(&unexpected))?;
         found.extend(
             answer
                 .transaction_states
@@ -116,7 +116,7 @@ async fn list(client: &mut Client, arguments: &Arguments) -> Result<(), ToolExit
 }
 
 /// Describes the transaction of a transactional id. Also returns its coordinator.
-async fn state_of(client: &mut Client, id: &str) -> Result<(NodeId, described::TransactionState), Failure> {
+async fn state_of(client: &mut Client, id: &str) -> Result<(NodeId, described::TransactionState), ClientError> {
     let request = DescribeTransactionsRequest {
         transactional_ids: vec![id.into()],
     };
@@ -135,7 +135,7 @@ async fn state_of(client: &mut Client, id: &str) -> Result<(NodeId, described::T
         "unexpected error"
     };
     let text = format!("DescribeTransactions request for transactionalId `{id}` failed because {reason}");
-    Failure::check(state.error_code, Some(&text))?;
+    ClientError::check(state.error_code, Some(&text))?;
     Ok((client.coordinator("describeTransactions", of).await?, state))
 }
 

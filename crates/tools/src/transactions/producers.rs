@@ -4,7 +4,7 @@ use crate::commands::Arguments;
 use crate::exit::ToolExit;
 use crate::table;
 use crate::transactions::failed;
-use ottla_client::client::failure::Failure;
+use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
 use ottla_client::client::{Client, To};
 use ottla_messages::describe_producers_request::{DescribeProducersRequest, TopicRequest};
@@ -23,7 +23,7 @@ pub async fn producers(
     client: &mut Client,
     partition: &TopicPartition,
     broker: Option<NodeId>,
-) -> Result<Vec<ProducerState>, Failure> {
+) -> Result<Vec<ProducerState>, ClientError> {
     let broker = match broker {
         Some(broker) => broker,
         None => leader(client, partition).await?,
@@ -37,19 +37,19 @@ pub async fn producers(
     let answer: DescribeProducersResponse = client.ask("describeProducers", To::Node(broker), &request).await?;
     let topic = answer.topics.into_iter().next().unwrap_or_default();
     let found = topic.partitions.into_iter().next().unwrap_or_default();
-    Failure::check(found.error_code, found.error_message.as_deref())?;
+    ClientError::check(found.error_code, found.error_message.as_deref())?;
     Ok(found.active_producers)
 }
 
 /// Looks up the leader of a partition. Fails if the partition does not exist or has no leader.
-pub async fn leader(client: &mut Client, partition: &TopicPartition) -> Result<NodeId, Failure> {
+pub async fn leader(client: &mut Client, partition: &TopicPartition) -> Result<NodeId, ClientError> {
     let leaders = client.leaders(&BTreeSet::from([partition.topic.as_str()])).await?;
     let missing = match leaders.get(partition) {
         Some(Some(leader)) => return Ok(*leader),
         Some(None) => ErrorCode::LeaderNotAvailable,
         None => ErrorCode::UnknownTopicOrPartition,
     };
-    Failure::check(missing.code(), None).map(|()| -1)
+    ClientError::check(missing.code(), None).map(|()| -1)
 }
 
 /// Prints a row for each producer that the partition remembers. With `--broker-id`, that replica is asked instead of

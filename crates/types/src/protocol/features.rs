@@ -101,7 +101,11 @@ impl Features {
     }
 
     /// Tells an administrator how this node could join the cluster after all.
-    pub fn how_to_join<'a>(&self, finalized: impl Iterator<Item = (&'a str, i16)>, controller: &str) -> Option<String> {
+    pub fn advice_for_joining<'a>(
+        &self,
+        finalized: impl Iterator<Item = (&'a str, i16)>,
+        controller: &str,
+    ) -> Option<String> {
         let lower: Vec<String> = self
             .missing(finalized)
             .map(|(name, _)| format!("--feature {name}=0"))
@@ -145,7 +149,7 @@ mod tests {
                 Some("share.version=3, streams.version=2"),
             ),
         ] {
-            let command = features.how_to_join(finalized.iter().copied(), "c:9093");
+            let command = features.advice_for_joining(finalized.iter().copied(), "c:9093");
             let line = features.not_served(finalized.into_iter());
             assert_eq!(line.is_some(), named.is_some(), "{named:?}");
             assert!(line.is_none_or(|line| line.contains(named.unwrap_or_default()) && !line.contains('\n')));

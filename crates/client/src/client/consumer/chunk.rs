@@ -3,7 +3,7 @@
 //! With `read_committed`, the broker sends the records of aborted transactions, too, together with a list of those
 //! transactions. It is up to the consumer to skip them (KIP-98).
 
-use crate::client::failure::Failure;
+use crate::client::failure::ClientError;
 use bytes::Bytes;
 use compact_str::CompactString;
 use ottla_messages::fetch_response::AbortedTransaction;
@@ -97,7 +97,7 @@ impl Chunk {
         &mut self,
         mut position: Offset,
         visit: &mut dyn FnMut(&FetchedRecord<'_>) -> bool,
-    ) -> Result<ReadProgress, Failure> {
+    ) -> Result<ReadProgress, ClientError> {
         let records = self.records.clone();
         let (mut seen, mut at, mut epoch) = (0, 0, None);
         for batch in batches(&records) {
@@ -178,11 +178,11 @@ impl Chunk {
         !(batch.header.is_transactional() && self.aborting.contains(&producer))
     }
 
-    fn broken(&self, batch: &Batch<'_>, cause: &str) -> Failure {
+    fn broken(&self, batch: &Batch<'_>, cause: &str) -> ClientError {
         let (topic, partition, offset) = (&self.topic, self.partition, batch.header.base_offset);
         let message =
             format!("Record batch for partition {topic}-{partition} at offset {offset} is invalid, cause: {cause}");
-        Failure::new(ErrorCode::CorruptMessage, message)
+        ClientError::new(ErrorCode::CorruptMessage, message)
     }
 }
 

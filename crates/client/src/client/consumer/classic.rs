@@ -11,7 +11,7 @@ use crate::client::consumer::range::MemberSubscription;
 use crate::client::consumer::settings::ConsumerSettings;
 use crate::client::consumer::{ConsumerEvent, range};
 use crate::client::coordinators::is_retriable;
-use crate::client::failure::Failure;
+use crate::client::failure::ClientError;
 use crate::client::link::Link;
 use bytes::Bytes;
 use compact_str::CompactString;
@@ -56,10 +56,13 @@ pub struct Joined {
 }
 
 /// Returns the number of partitions of each topic. Unknown topics have none, and those with another error are left out.
-pub async fn count(client: &mut Client, topics: Vec<CompactString>) -> Result<BTreeMap<CompactString, usize>, Failure> {
-    let told = client.metadata("metadata", Some(topics), false).await?;
+pub async fn count(
+    client: &mut Client,
+    topics: Vec<CompactString>,
+) -> Result<BTreeMap<CompactString, usize>, ClientError> {
+    let response = client.metadata("metadata", Some(topics), false).await?;
     let counts = |code: i16| code == 0 || code == ErrorCode::UnknownTopicOrPartition.code();
-    let topics = told.topics.into_iter().filter(|topic| counts(topic.error_code));
+    let topics = response.topics.into_iter().filter(|topic| counts(topic.error_code));
     Ok(topics
         .map(|topic| (topic.name.unwrap_or_default(), topic.partitions.len()))
         .collect())
@@ -67,8 +70,8 @@ pub async fn count(client: &mut Client, topics: Vec<CompactString>) -> Result<BT
 
 impl Member {
     /// Joins the group, and repeats this until the member has an assignment.
-    pub async fn join(&mut self, client: &mut Client, topics: &[CompactString]) -> Result<Joined, Failure> {
-        self.heart.abort_all();
+    pub async fn join(&mut self, client: &mut Client, topics: &[CompactString]) -> Result<Joined, ClientError> {
+        self.heartbeat_task.abort_all();
         loop {
             match self.try_to_join(client, topics).await {
                 Ok(joined) => return Ok(joined),
@@ -78,7 +81,7 @@ impl Member {
     }
 
     /// Prepares another attempt after an error. Returns the error if another attempt would not help.
-    async fn recover(&mut self, failure: Failure) -> Result<(), Failure> {
+    async fn recover(&mut self, failure: ClientError) -> Result<(), ClientError> {
         match failure.code {
             ErrorCode::RebalanceInProgress | ErrorCode::MemberIdRequired => return Ok(()),
             // The group has gone on without this member, so it joins as a new one.
@@ -98,16 +101,16 @@ impl Member {
     /// One round of JoinGroup and SyncGroup. On success, it starts the heartbeat task.
     ///
     /// A new member first gets MEMBER_ID_REQUIRED together with an id, and has to join again with that id (KIP-394).
-    async fn try_to_join(&mut self, client: &mut Client, topics: &[CompactString]) -> Result<Joined, Failure> {
+    async fn try_to_join(&mut self, client: &mut Client, topics: &[CompactString]) -> Result<Joined, ClientError> {
         let node = self.coordinator.find(client).await?;
         let mut link = client.link(node, "joinGroup").await?;
         let timeout = self.settings.max_poll_interval + MARGIN;
         let joined: JoinGroupResponse = ask(&mut link, &self.join_request(topics), timeout).await?;
         if ErrorCode::from_code(joined.error_code) == ErrorCode::MemberIdRequired {
             self.id = joined.member_id;
-            return Err(Failure::new(ErrorCode::MemberIdRequired, ""));
+            return Err(ClientError::new(ErrorCode::MemberIdRequired, ""));
         }
-        Failure::check(joined.error_code, None)?;
+        ClientError::check(joined.error_code, None)?;
         self.id = joined.member_id.clone();
         self.epoch.store(joined.generation_id);
         let subscriptions = subscriptions(&joined);
@@ -136,9 +139,9 @@ impl Member {
             },
         };
         let synced: SyncGroupResponse = ask(&mut link, &request, timeout).await?;
-        Failure::check(synced.error_code, None)?;
-        self.heart = Tasks::new();
-        self.heart.spawn(beat(
+        ClientError::check(synced.error_code, None)?;
+        self.heartbeat_task = Tasks::new();
+        self.heartbeat_task.spawn(send_heartbeats(
             Route {
                 link,
                 client: client.another(),
@@ -147,7 +150,7 @@ impl Member {
             self.heartbeat(),
             Arc::clone(&self.settings),
             Arc::clone(&self.polled),
-            self.news.clone(),
+            self.events.clone(),
         ));
         Ok(Joined {
             assigned: assigned(synced.assignment),
@@ -220,7 +223,7 @@ struct Route {
 
 /// Sends heartbeats until the consumer has to act, for example because of a rebalance.
 /// If the application has not polled for `max.poll.interval.ms`, the member leaves the group (KIP-62).
-async fn beat(
+async fn send_heartbeats(
     Route {
         mut link,
         mut client,
@@ -229,7 +232,7 @@ async fn beat(
     request: HeartbeatRequest,
     settings: Arc<ConsumerSettings>,
     polled: Arc<Mutex<Instant>>,
-    news: mpsc::Sender<ConsumerEvent>,
+    events: mpsc::Sender<ConsumerEvent>,
 ) {
     loop {
         sleep(settings.heartbeat_interval).await;
@@ -248,7 +251,7 @@ async fn beat(
         }
     }
     // The consumer may have been closed.
-    let _ = news.send(ConsumerEvent::Group).await;
+    let _ = events.send(ConsumerEvent::Group).await;
 }
 
 /// Encodes a subscription or an assignment, with its version in front.

@@ -9,7 +9,7 @@ use crate::client::consumer::ConsumerEvent;
 use crate::client::consumer::member::{Coordinator, Epoch, Member, ask};
 use crate::client::consumer::settings::ConsumerSettings;
 use crate::client::coordinators::is_retriable;
-use crate::client::failure::Failure;
+use crate::client::failure::ClientError;
 use crate::client::link::Link;
 use compact_str::CompactString;
 use ottla_messages::consumer_group_heartbeat_request::{ConsumerGroupHeartbeatRequest, TopicPartitions};
@@ -57,8 +57,8 @@ impl Member {
         client: &mut Client,
         topics: &[CompactString],
         owned: &Partitions,
-    ) -> Result<Target, Failure> {
-        self.heart.abort_all();
+    ) -> Result<Target, ClientError> {
+        self.heartbeat_task.abort_all();
         if self.id.is_empty() {
             self.id = new_id()?;
             self.epoch.store(JOINS);
@@ -73,7 +73,7 @@ impl Member {
                 Err(failure) => match failure.code {
                     ErrorCode::FencedMemberEpoch | ErrorCode::UnknownMemberId => self.epoch.store(JOINS),
                     ErrorCode::CoordinatorLoadInProgress => {}
-                    ErrorCode::UnsupportedVersion => return Err(Failure::new(failure.code, NOT_SUPPORTED)),
+                    ErrorCode::UnsupportedVersion => return Err(ClientError::new(failure.code, NOT_SUPPORTED)),
                     code if is_retriable(code) || code == ErrorCode::RequestTimedOut => self.coordinator.forget(),
                     _ => return Err(failure),
                 },
@@ -89,33 +89,34 @@ impl Member {
         client: &mut Client,
         topics: &[CompactString],
         owned: &Partitions,
-    ) -> Result<Partitions, Failure> {
+    ) -> Result<Partitions, ClientError> {
         let names = names(client, topics).await?;
         let node = self.coordinator.find(client).await?;
         let mut link = client.link(node, "consumerGroupHeartbeat").await?;
         let whole = self.whole_heartbeat(topics, owned, &names);
         let timeout = self.settings.client.request_timeout;
         let answer: ConsumerGroupHeartbeatResponse = ask(&mut link, &whole, timeout).await?;
-        Failure::check(answer.error_code, answer.error_message.as_deref())?;
+        ClientError::check(answer.error_code, answer.error_message.as_deref())?;
         self.epoch.store(answer.member_epoch);
-        let mut assigned = answer.assignment.iter().flat_map(|told| &told.topic_partitions);
+        let mut assigned = answer.assignment.iter().flat_map(|response| &response.topic_partitions);
         let lacks_names = assigned.any(|topic| !names.contains_key(&topic.topic_id));
         if lacks_names {
             client.prefer_another_broker();
         }
-        self.heart = Tasks::new();
-        let heart = Heart {
+        self.heartbeat_task = Tasks::new();
+        let heartbeat_task = HeartbeatTask {
             link,
             client: client.another(),
             coordinator: self.coordinator.clone(),
-            request: self.sign_of_life(),
+            request: self.empty_heartbeat(),
             epoch: self.epoch.clone(),
             settings: Arc::clone(&self.settings),
             polled: Arc::clone(&self.polled),
-            news: self.news.clone(),
+            events: self.events.clone(),
             lacks_names,
         };
-        self.heart.spawn(heart.beat(interval_of(&answer)));
+        self.heartbeat_task
+            .spawn(heartbeat_task.send_heartbeats(interval_of(&answer)));
         Ok(match answer.assignment {
             Some(assignment) => named(assignment, &names),
             None => owned.clone(),
@@ -123,7 +124,7 @@ impl Member {
     }
 
     /// A heartbeat without changes.
-    fn sign_of_life(&self) -> ConsumerGroupHeartbeatRequest {
+    fn empty_heartbeat(&self) -> ConsumerGroupHeartbeatRequest {
         ConsumerGroupHeartbeatRequest {
             group_id: self.group.clone(),
             member_id: self.id.clone(),
@@ -154,7 +155,7 @@ impl Member {
             subscribed_topic_names: Some(topics.to_vec()),
             server_assignor: self.settings.remote_assignor.as_deref().map(CompactString::from),
             topic_partitions: Some(topic_partitions.filter(|topic| !topic.partitions.is_empty()).collect()),
-            ..self.sign_of_life()
+            ..self.empty_heartbeat()
         }
     }
 
@@ -165,7 +166,7 @@ impl Member {
         if let Some(node) = self.coordinator.known()
             && let Ok(mut link) = client.link(node, "consumerGroupHeartbeat").await
         {
-            leave(&mut link, self.sign_of_life()).await;
+            leave(&mut link, self.empty_heartbeat()).await;
         }
     }
 }
@@ -184,16 +185,16 @@ fn interval_of(answer: &ConsumerGroupHeartbeatResponse) -> Duration {
 }
 
 /// A random member id. The client chooses it, and keeps it when it joins again (KIP-1082).
-pub(super) fn new_id() -> Result<CompactString, Failure> {
+pub(super) fn new_id() -> Result<CompactString, ClientError> {
     let mut bytes = [0; 16];
     let filled = system::fill_random(&mut bytes);
-    filled.map_err(|error| Failure::general(&error.to_string()))?;
+    filled.map_err(|error| ClientError::general(&error.to_string()))?;
     Ok(CompactString::from(Uuid::from_random(bytes).to_string()))
 }
 
-async fn names(client: &mut Client, topics: &[CompactString]) -> Result<Names, Failure> {
-    let told = client.metadata("metadata", Some(topics.to_vec()), false).await?;
-    let topics = told.topics.into_iter().filter(|topic| topic.error_code == 0);
+async fn names(client: &mut Client, topics: &[CompactString]) -> Result<Names, ClientError> {
+    let response = client.metadata("metadata", Some(topics.to_vec()), false).await?;
+    let topics = response.topics.into_iter().filter(|topic| topic.error_code == 0);
     Ok(topics.filter_map(|topic| Some((topic.topic_id, topic.name?))).collect())
 }
 
@@ -211,7 +212,7 @@ fn named(assignment: Assignment, names: &Names) -> Partitions {
 
 /// The heartbeat task. It ends when the consumer has to act: after a new assignment, an error, or too long without
 /// `poll`.
-struct Heart {
+struct HeartbeatTask {
     link: Link,
     client: Client,
     coordinator: Coordinator,
@@ -219,13 +220,13 @@ struct Heart {
     epoch: Epoch,
     settings: Arc<ConsumerSettings>,
     polled: Arc<Mutex<Instant>>,
-    news: mpsc::Sender<ConsumerEvent>,
+    events: mpsc::Sender<ConsumerEvent>,
     /// Whether the assignment has a topic that the consumer's broker did not know.
     lacks_names: bool,
 }
 
-impl Heart {
-    async fn beat(mut self, mut interval: Duration) {
+impl HeartbeatTask {
+    async fn send_heartbeats(mut self, mut interval: Duration) {
         loop {
             sleep(interval).await;
             let stuck = self.polled.lock().elapsed() > self.settings.max_poll_interval;
@@ -245,7 +246,7 @@ impl Heart {
                     }
                     // The coordinator repeats the assignment only for a whole heartbeat. If the queue is full, the next beat asks.
                     if self.lacks_names {
-                        let _ = self.news.try_send(ConsumerEvent::Group);
+                        let _ = self.events.try_send(ConsumerEvent::Group);
                     }
                 }
                 Some(Ok(answer)) if !is_retriable(ErrorCode::from_code(answer.error_code)) => break,
@@ -256,6 +257,6 @@ impl Heart {
             }
         }
         // The consumer may have been closed.
-        let _ = self.news.send(ConsumerEvent::Group).await;
+        let _ = self.events.send(ConsumerEvent::Group).await;
     }
 }

@@ -45,12 +45,12 @@ pub struct Fetcher {
 }
 
 impl Fetcher {
-    /// The task connects with its first request, and again after a failure. Results arrive through `news`.
+    /// The task connects with its first request, and again after a failure. Results arrive through `events`.
     pub fn start(
         broker: NodeId,
         address: Address,
         settings: Arc<ConsumerSettings>,
-        news: mpsc::Sender<ConsumerEvent>,
+        events: mpsc::Sender<ConsumerEvent>,
     ) -> Fetcher {
         let (requests, mut wanted) = mpsc::channel::<Vec<FetchFrom>>(1);
         let mut task = Tasks::new();
@@ -62,7 +62,7 @@ impl Fetcher {
                     link = None;
                 }
                 let fetched = Fetched { broker, asked, answer };
-                if news.send(ConsumerEvent::Fetched(fetched)).await.is_err() {
+                if events.send(ConsumerEvent::Fetched(fetched)).await.is_err() {
                     return;
                 }
             }

@@ -4,7 +4,7 @@ use crate::client::Client;
 use crate::client::consumer::ConsumerEvent;
 use crate::client::consumer::settings::ConsumerSettings;
 use crate::client::coordinators::CoordinatorKey;
-use crate::client::failure::Failure;
+use crate::client::failure::ClientError;
 use crate::client::link::Link;
 use compact_str::CompactString;
 use ottla_messages::Message;
@@ -45,7 +45,7 @@ impl Coordinator {
     }
 
     /// The known coordinator, or else the result of one attempt to find it.
-    pub async fn find(&self, client: &mut Client) -> Result<NodeId, Failure> {
+    pub async fn find(&self, client: &mut Client) -> Result<NodeId, ClientError> {
         if let Some(known) = self.known() {
             return Ok(known);
         }
@@ -85,15 +85,15 @@ pub struct Member {
     pub(super) epoch: Epoch,
     pub(super) coordinator: Coordinator,
     /// Through this, the heartbeat task tells the consumer to join again.
-    pub(super) news: mpsc::Sender<ConsumerEvent>,
+    pub(super) events: mpsc::Sender<ConsumerEvent>,
     /// The heartbeat task. It is stopped while the consumer itself joins or leaves.
-    pub(super) heart: Tasks<()>,
+    pub(super) heartbeat_task: Tasks<()>,
     /// When the application last called `poll`.
     pub(super) polled: Arc<Mutex<Instant>>,
 }
 
 impl Member {
-    pub fn new(settings: Arc<ConsumerSettings>, group: &str, news: mpsc::Sender<ConsumerEvent>) -> Member {
+    pub fn new(settings: Arc<ConsumerSettings>, group: &str, events: mpsc::Sender<ConsumerEvent>) -> Member {
         Member {
             settings,
             group: group.into(),
@@ -103,8 +103,8 @@ impl Member {
                 group: group.into(),
                 node: Arc::default(),
             },
-            news,
-            heart: Tasks::new(),
+            events,
+            heartbeat_task: Tasks::new(),
             polled: Arc::new(Mutex::new(Instant::now())),
         }
     }
@@ -123,7 +123,7 @@ impl Member {
     /// Stops the heartbeats, and tells the coordinator if possible. Errors are ignored, because the session times out
     /// anyway.
     pub async fn leave(&mut self, client: &mut Client) {
-        self.heart.abort_all();
+        self.heartbeat_task.abort_all();
         if self.id.is_empty() {
             return;
         }
@@ -137,8 +137,12 @@ impl Member {
 
 /// Sends a request to the coordinator. A connection error becomes NOT_COORDINATOR, so that the caller looks for the
 /// coordinator again.
-pub(super) async fn ask<Q: Message, A: Message>(link: &mut Link, request: &Q, timeout: Duration) -> Result<A, Failure> {
-    let version = link.version::<Q>().ok_or_else(Failure::unsupported::<Q>)?;
+pub(super) async fn ask<Q: Message, A: Message>(
+    link: &mut Link,
+    request: &Q,
+    timeout: Duration,
+) -> Result<A, ClientError> {
+    let version = link.version::<Q>().ok_or_else(ClientError::unsupported::<Q>)?;
     let answer = link.connection.call(request, version, timeout).await;
-    answer.map_err(|error| Failure::new(ErrorCode::NotCoordinator, error.to_string()))
+    answer.map_err(|error| ClientError::new(ErrorCode::NotCoordinator, error.to_string()))
 }

@@ -23,7 +23,7 @@ use crate::client::consumer::chunk::{Chunk, FetchedRecord, ReadProgress};
 use crate::client::consumer::fetcher::{FetchFrom, Fetched, Fetcher};
 use crate::client::consumer::member::Member;
 use crate::client::consumer::settings::{ConsumerSettings, Reset};
-use crate::client::failure::Failure;
+use crate::client::failure::ClientError;
 use compact_str::CompactString;
 use ottla_messages::fetch_response::PartitionData;
 use ottla_messages::metadata_response::MetadataResponse;
@@ -128,9 +128,9 @@ pub struct Consumer {
     fetchers: BTreeMap<NodeId, Fetcher>,
     /// Fetched data that the caller has not read yet, oldest first.
     chunks: VecDeque<Chunk>,
-    /// The sending end of `heard`. Each background task gets a clone.
-    news: mpsc::Sender<ConsumerEvent>,
-    heard: mpsc::Receiver<ConsumerEvent>,
+    /// The sending end of `received`. Each background task gets a clone.
+    events: mpsc::Sender<ConsumerEvent>,
+    received: mpsc::Receiver<ConsumerEvent>,
     /// `None` unless the consumer has subscribed.
     member: Option<Member>,
     /// Whether the next `poll` has to join the group or to update the assignment.
@@ -142,7 +142,7 @@ pub struct Consumer {
     /// Whether the metadata turned out to be incomplete or wrong. It is then updated after the retry backoff.
     stale: bool,
     /// Whether a broker that the metadata names as a leader has contradicted it.
-    is_misled: bool,
+    has_stale_leader: bool,
     /// How long a leader may take to check positions, while no other partition is read. It doubles if that was too short.
     time_to_check: Duration,
     /// How long `poll` may take to join the group and to find positions, even beyond its deadline. Callers with short deadlines set
@@ -160,7 +160,7 @@ pub struct Consumer {
 
 impl Consumer {
     pub fn new(settings: ConsumerSettings) -> Consumer {
-        let (news, heard) = mpsc::channel(NEWS);
+        let (events, received) = mpsc::channel(NEWS);
         let settings = Arc::new(settings);
         Consumer {
             client: Client::new(settings.client.clone()),
@@ -169,14 +169,14 @@ impl Consumer {
             partitions: Vec::new(),
             fetchers: BTreeMap::new(),
             chunks: VecDeque::new(),
-            news,
-            heard,
+            events,
+            received,
             member: None,
             must_join: false,
             counted: None,
             learned: None,
             stale: true,
-            is_misled: false,
+            has_stale_leader: false,
             time_to_check: Duration::from_secs(1),
             time_to_prepare: Duration::ZERO,
             committed: Instant::now(),
@@ -205,32 +205,32 @@ impl Consumer {
 
     /// Lets the group assign partitions of these topics. The consumer joins with the next `poll`. Fails without
     /// `group.id`.
-    pub fn subscribe(&mut self, topics: &[&str]) -> Result<(), Failure> {
+    pub fn subscribe(&mut self, topics: &[&str]) -> Result<(), ClientError> {
         self.join_a_group(Subscription::Topics(
             topics.iter().map(|topic| CompactString::from(*topic)).collect(),
         ))
     }
 
     /// Like `subscribe`, for all topics whose names match, including those that are created later.
-    pub fn subscribe_to_pattern(&mut self, pattern: Regex) -> Result<(), Failure> {
+    pub fn subscribe_to_pattern(&mut self, pattern: Regex) -> Result<(), ClientError> {
         self.join_a_group(Subscription::Pattern(pattern))
     }
 
-    fn join_a_group(&mut self, subscription: Subscription) -> Result<(), Failure> {
+    fn join_a_group(&mut self, subscription: Subscription) -> Result<(), ClientError> {
         let Some(group) = &self.settings.group else {
-            return Err(Failure::new(
+            return Err(ClientError::new(
                 ErrorCode::InvalidGroupId,
                 "To use the group management or offset commit APIs, you must provide a valid group.id in the consumer configuration.",
             ));
         };
-        self.member = Some(Member::new(Arc::clone(&self.settings), group, self.news.clone()));
+        self.member = Some(Member::new(Arc::clone(&self.settings), group, self.events.clone()));
         self.subscription = subscription;
         self.must_join = true;
         Ok(())
     }
 
     /// Waits until the start position of each partition is known.
-    pub async fn settle(&mut self) -> Result<(), Failure> {
+    pub async fn settle(&mut self) -> Result<(), ClientError> {
         loop {
             self.prepare().await?;
             if self.partitions.iter().all(|partition| partition.position.is_some()) {
@@ -279,7 +279,7 @@ impl Consumer {
         &mut self,
         until: Instant,
         visit: &mut impl FnMut(&FetchedRecord<'_>) -> bool,
-    ) -> Result<usize, Failure> {
+    ) -> Result<usize, ClientError> {
         loop {
             if let Some(member) = &self.member {
                 member.polled();
@@ -300,8 +300,8 @@ impl Consumer {
             }
             // Wake up regularly even without news, because metadata updates, retries and commits may become due.
             let retry_at = Instant::now() + self.settings.retry_backoff;
-            match timeout_at(until.min(retry_at), self.heard.recv()).await {
-                Ok(Some(news)) => self.hear(news)?,
+            match timeout_at(until.min(retry_at), self.received.recv()).await {
+                Ok(Some(events)) => self.handle_event(events)?,
                 Ok(None) | Err(_) if Instant::now() >= until => return Ok(0),
                 Ok(None) | Err(_) => {}
             }
@@ -310,7 +310,11 @@ impl Consumer {
 
     /// Passes a chunk's records to `visit`, and returns their number. If `visit` stops early, the rest is read first
     /// next time.
-    fn read(&mut self, mut chunk: Chunk, visit: &mut dyn FnMut(&FetchedRecord<'_>) -> bool) -> Result<usize, Failure> {
+    fn read(
+        &mut self,
+        mut chunk: Chunk,
+        visit: &mut dyn FnMut(&FetchedRecord<'_>) -> bool,
+    ) -> Result<usize, ClientError> {
         let found = self
             .partitions
             .iter_mut()
@@ -347,13 +351,13 @@ impl Consumer {
 
     /// Does what is due before records can be read, in this order: handle finished fetches, update the metadata, join
     /// the group, find start positions, commit, and send new fetch requests.
-    async fn prepare(&mut self) -> Result<(), Failure> {
-        while let Ok(news) = self.heard.try_recv() {
-            self.hear(news)?;
+    async fn prepare(&mut self) -> Result<(), ClientError> {
+        while let Ok(events) = self.received.try_recv() {
+            self.handle_event(events)?;
         }
         let age = self.learned.map(|learned| learned.elapsed());
         let is_due = age.is_none_or(|age| {
-            if self.stale || self.is_misled {
+            if self.stale || self.has_stale_leader {
                 age > self.settings.retry_backoff
             } else {
                 age > self.settings.metadata_max_age
@@ -383,7 +387,7 @@ impl Consumer {
     }
 
     /// Updates the metadata of the topics that the consumer reads; for a pattern, of all topics.
-    async fn learn(&mut self) -> Result<(), Failure> {
+    async fn learn(&mut self) -> Result<(), ClientError> {
         let create = self.settings.create_topics;
         let asked = match &self.subscription {
             Subscription::Pattern(_) => None,
@@ -404,13 +408,13 @@ impl Consumer {
             }
         };
         // It stays set if this call is interrupted, because its broker may hang.
-        if std::mem::replace(&mut self.is_misled, true) {
+        if std::mem::replace(&mut self.has_stale_leader, true) {
             self.client.prefer_another_broker();
         }
-        let told = self.client.metadata("metadata", asked, create).await?;
-        (self.learned, self.is_misled) = (Some(Instant::now()), false);
-        self.stale = told.topics.iter().any(|topic| topic.error_code != 0);
-        for topic in &told.topics {
+        let response = self.client.metadata("metadata", asked, create).await?;
+        (self.learned, self.has_stale_leader) = (Some(Instant::now()), false);
+        self.stale = response.topics.iter().any(|topic| topic.error_code != 0);
+        for topic in &response.topics {
             let (code, name) = (
                 ErrorCode::from_code(topic.error_code),
                 topic.name.as_deref().unwrap_or_default(),
@@ -420,17 +424,17 @@ impl Consumer {
                 ErrorCode::TopicAuthorizationFailed => format!("Not authorized to access topics: [{name}]"),
                 _ => continue,
             };
-            return Err(Failure::new(code, message));
+            return Err(ClientError::new(code, message));
         }
-        self.find_leaders(&told);
-        self.watch_topics(&told);
+        self.find_leaders(&response);
+        self.watch_topics(&response);
         Ok(())
     }
 
     /// Stores the leader of each partition, and starts a fetcher for each broker that has none.
-    fn find_leaders(&mut self, told: &MetadataResponse) {
+    fn find_leaders(&mut self, response: &MetadataResponse) {
         for partition in &mut self.partitions {
-            let topic = told
+            let topic = response
                 .topics
                 .iter()
                 .find(|topic| topic.name.as_ref() == Some(&partition.topic));
@@ -450,7 +454,7 @@ impl Consumer {
             });
             // A broker that is cut off from the controllers names old leaders.
             if !is_new_topic && found.is_some_and(|found| (0..partition.leader_epoch).contains(&found.leader_epoch)) {
-                self.is_misled = true;
+                self.has_stale_leader = true;
                 continue;
             }
             partition.leader = found.map(|found| found.leader_id).filter(|leader| *leader >= 0);
@@ -466,7 +470,12 @@ impl Consumer {
         }
         for (broker, address) in self.client.known() {
             self.fetchers.entry(*broker).or_insert_with(|| {
-                Fetcher::start(*broker, address.clone(), Arc::clone(&self.settings), self.news.clone())
+                Fetcher::start(
+                    *broker,
+                    address.clone(),
+                    Arc::clone(&self.settings),
+                    self.events.clone(),
+                )
             });
         }
     }
@@ -499,8 +508,8 @@ impl Consumer {
     }
 
     /// Handles an event of a background task.
-    fn hear(&mut self, news: ConsumerEvent) -> Result<(), Failure> {
-        let fetched = match news {
+    fn handle_event(&mut self, events: ConsumerEvent) -> Result<(), ClientError> {
+        let fetched = match events {
             ConsumerEvent::Fetched(fetched) => fetched,
             ConsumerEvent::Group => {
                 self.must_join = true;
@@ -517,12 +526,13 @@ impl Consumer {
             self.lose(broker);
             return Ok(());
         };
-        Failure::check(answer.error_code, None)?;
+        ClientError::check(answer.error_code, None)?;
         for topic in answer.responses {
-            for told in topic.partitions {
-                let asked = |asked: &&FetchFrom| asked.topic == topic.topic && asked.partition == told.partition_index;
+            for response in topic.partitions {
+                let asked =
+                    |asked: &&FetchFrom| asked.topic == topic.topic && asked.partition == response.partition_index;
                 if let Some(asked) = fetched.asked.iter().find(asked) {
-                    self.take(broker, asked, told)?;
+                    self.take(broker, asked, response)?;
                 }
             }
         }
@@ -531,14 +541,14 @@ impl Consumer {
 
     /// Forgets that this broker leads any partition, so that the leaders are looked up again.
     fn lose(&mut self, broker: NodeId) {
-        self.is_misled = true;
+        self.has_stale_leader = true;
         for partition in &mut self.partitions {
             partition.leader = partition.leader.filter(|leader| *leader != broker);
         }
     }
 
     /// Handles the fetched data of a partition, unless the consumer's position or the leader has changed in the meantime.
-    fn take(&mut self, broker: NodeId, asked: &FetchFrom, told: PartitionData) -> Result<(), Failure> {
+    fn take(&mut self, broker: NodeId, asked: &FetchFrom, response: PartitionData) -> Result<(), ClientError> {
         let (topic, index, offset) = (&asked.topic, asked.partition, asked.offset);
         let mut partitions = self.partitions.iter_mut();
         let found = partitions.find(|partition| partition.index == index && partition.topic == *topic);
@@ -548,7 +558,7 @@ impl Consumer {
         if partition.leader_epoch != asked.leader_epoch || partition.may_be_truncated() {
             return Ok(());
         }
-        match ErrorCode::from_code(told.error_code) {
+        match ErrorCode::from_code(response.error_code) {
             ErrorCode::None => partition.is_confirmed = true,
             // Usually retention has removed the records at this position. A former leader just does not have them.
             ErrorCode::OffsetOutOfRange if !(0..partition.read_epoch).contains(&partition.leader_epoch) => {
@@ -558,18 +568,18 @@ impl Consumer {
                 return Ok(());
             }
             ErrorCode::TopicAuthorizationFailed | ErrorCode::CorruptMessage => {
-                return Failure::check(told.error_code, None);
+                return ClientError::check(response.error_code, None);
             }
             _ => {
                 partition.leader = None;
-                self.is_misled = true;
+                self.has_stale_leader = true;
                 return Ok(());
             }
         }
-        let Some(Records::Bytes(records)) = told.records.filter(|records| !records.is_empty()) else {
+        let Some(Records::Bytes(records)) = response.records.filter(|records| !records.is_empty()) else {
             return Ok(());
         };
-        let aborted = told.aborted_transactions.unwrap_or_default();
+        let aborted = response.aborted_transactions.unwrap_or_default();
         let chunk = Chunk::new(broker, (topic.clone(), index), records, aborted);
         if let Some(end) = chunk.end() {
             partition.next = end.max(offset);
@@ -581,7 +591,7 @@ impl Consumer {
     /// Leaves the group, so that other members get the partitions at once. Returns those partitions.
     pub async fn close(mut self) -> Vec<(CompactString, i32)> {
         // If this fails, the group removes the member when its session times out.
-        let _ = timeout(CLOSING, self.take_leave()).await;
+        let _ = timeout(CLOSING, self.commit_and_leave()).await;
         let partitions = self.partitions.into_iter();
         partitions.map(|partition| (partition.topic, partition.index)).collect()
     }
@@ -589,11 +599,11 @@ impl Consumer {
 
 impl Reset {
     /// Where to continue if `offset` is out of range. Fails if `auto.offset.reset` is `none`.
-    fn start(self, topic: &str, partition: i32, offset: Offset) -> Result<Start, Failure> {
+    fn start(self, topic: &str, partition: i32, offset: Offset) -> Result<Start, ClientError> {
         match self {
             Reset::Earliest => Ok(Start::Earliest),
             Reset::Latest => Ok(Start::Latest),
-            Reset::Refuse => Err(Failure::new(
+            Reset::Refuse => Err(ClientError::new(
                 ErrorCode::OffsetOutOfRange,
                 format!(
                     "Fetch position {offset} is out of range for partition {topic}-{partition} and no reset policy is configured"

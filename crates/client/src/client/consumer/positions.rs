@@ -6,7 +6,7 @@
 use crate::client::consumer::settings::Reset;
 use crate::client::consumer::{Consumer, Position, Start};
 use crate::client::coordinators::is_retriable;
-use crate::client::failure::Failure;
+use crate::client::failure::ClientError;
 use crate::client::partitions::{EARLIEST, LATEST};
 use compact_str::CompactString;
 use ottla_messages::Message;
@@ -26,7 +26,7 @@ const NEWEST: i16 = 9;
 impl Consumer {
     /// Determines the position of each partition that has none yet, and checks the others with new leaders.
     /// Partitions without a known leader have to wait.
-    pub(super) async fn find_positions(&mut self) -> Result<(), Failure> {
+    pub(super) async fn find_positions(&mut self) -> Result<(), ClientError> {
         if self
             .partitions
             .iter()
@@ -65,7 +65,7 @@ impl Consumer {
 
     /// Asks the coordinator for committed offsets. Partitions for which it has no answer yet keep `Start::Committed`,
     /// and are asked for again.
-    async fn ask_the_group(&mut self) -> Result<(), Failure> {
+    async fn ask_the_group(&mut self) -> Result<(), ClientError> {
         let (Some(group), Some(member)) = (self.settings.group.clone(), self.member.as_mut()) else {
             return Ok(());
         };
@@ -110,12 +110,12 @@ impl Consumer {
             return Ok(());
         }
         for topic in answer.topics {
-            for told in topic.partitions {
+            for response in topic.partitions {
                 // An open transaction may still commit another offset, so try again later.
-                if told.error_code != 0 {
+                if response.error_code != 0 {
                     continue;
                 }
-                self.begin(&topic.name, &told)?;
+                self.begin(&topic.name, &response)?;
             }
         }
         Ok(())
@@ -123,7 +123,7 @@ impl Consumer {
 
     /// Sets the start position of a partition from the group's committed offset.
     /// A negative offset means that the group has none, so `auto.offset.reset` decides.
-    fn begin(&mut self, topic: &CompactString, stored: &OffsetFetchResponsePartitions) -> Result<(), Failure> {
+    fn begin(&mut self, topic: &CompactString, stored: &OffsetFetchResponsePartitions) -> Result<(), ClientError> {
         let (index, committed, reset) = (stored.partition_index, stored.committed_offset, self.settings.reset);
         let mut partitions = self.partitions.iter_mut();
         let Some(partition) = partitions.find(|known| known.index == index && known.topic == *topic) else {
@@ -136,7 +136,7 @@ impl Consumer {
             }
             (_, Reset::Refuse) => {
                 let message = format!("Undefined offset with no reset policy for partitions: [{topic}-{index}]");
-                return Err(Failure::new(ErrorCode::OffsetOutOfRange, message));
+                return Err(ClientError::new(ErrorCode::OffsetOutOfRange, message));
             }
             (_, reset) => reset.start(topic, index, committed)?,
         };
@@ -145,7 +145,7 @@ impl Consumer {
 
     /// Checks the error code of a coordinator's response. If this broker is no longer the coordinator, returns
     /// `false`, and the next attempt looks for the new one.
-    fn is_served(&mut self, code: i16) -> Result<bool, Failure> {
+    fn is_served(&mut self, code: i16) -> Result<bool, ClientError> {
         match ErrorCode::from_code(code) {
             ErrorCode::None => Ok(true),
             ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable => {
@@ -155,12 +155,12 @@ impl Consumer {
                 Ok(false)
             }
             ErrorCode::CoordinatorLoadInProgress => Ok(false),
-            code => Err(Failure::new(code, code.text())),
+            code => Err(ClientError::new(code, code.text())),
         }
     }
 
     /// Resolves `Start::Earliest` and `Start::Latest` with ListOffsets, for the partitions that this broker leads.
-    async fn ask_the_leader(&mut self, leader: NodeId) -> Result<(), Failure> {
+    async fn ask_the_leader(&mut self, leader: NodeId) -> Result<(), ClientError> {
         let mut topics: Vec<ListOffsetsTopic> = Vec::new();
         for partition in &self.partitions {
             let timestamp = match partition.start {
@@ -204,14 +204,15 @@ impl Consumer {
             answer => answer?,
         };
         for topic in answer.topics {
-            for told in topic.partitions {
+            for response in topic.partitions {
                 let mut partitions = self.partitions.iter_mut();
-                let found = partitions.find(|known| known.index == told.partition_index && known.topic == topic.name);
+                let found =
+                    partitions.find(|known| known.index == response.partition_index && known.topic == topic.name);
                 let Some(partition) = found else { continue };
-                match told.error_code {
+                match response.error_code {
                     0 => {
-                        partition.position = Some(told.offset);
-                        partition.next = told.offset;
+                        partition.position = Some(response.offset);
+                        partition.next = response.offset;
                     }
                     _ => {
                         partition.leader = None;
@@ -225,7 +226,7 @@ impl Consumer {
 
     /// Commits the current positions for the group, and returns them.
     /// There is only one attempt. A consumer that has not subscribed commits nothing.
-    pub async fn commit(&mut self) -> Result<Vec<Position>, Failure> {
+    pub async fn commit(&mut self) -> Result<Vec<Position>, ClientError> {
         // An automatic commit that arrived later would set the offsets back.
         self.committing.join_next().await;
         let positions: Vec<_> = self.positions().collect();
@@ -238,7 +239,7 @@ impl Consumer {
         for partition in answer.topics.iter().flat_map(|topic| &topic.partitions) {
             if !self.is_served(partition.error_code)? {
                 let code = ErrorCode::from_code(partition.error_code);
-                return Err(Failure::new(code, code.text()));
+                return Err(ClientError::new(code, code.text()));
             }
         }
         Ok(positions)

@@ -3,7 +3,7 @@
 use crate::client::consumer::consumer_protocol::{Partitions, Target};
 use crate::client::consumer::{AssignmentChange, Consumer, Partition, Start, Subscription};
 use crate::client::coordinators::is_retriable;
-use crate::client::failure::Failure;
+use crate::client::failure::ClientError;
 use compact_str::CompactString;
 use ottla_messages::metadata_response::MetadataResponse;
 use ottla_system as system;
@@ -16,12 +16,12 @@ const LAST_COMMIT: Duration = Duration::from_secs(8);
 impl Consumer {
     /// Sets `must_join` if the subscribed topics have changed or, for the leader of a classic group, their numbers of
     /// partitions.
-    pub(super) fn watch_topics(&mut self, told: &MetadataResponse) {
+    pub(super) fn watch_topics(&mut self, response: &MetadataResponse) {
         let mut topics: Vec<CompactString> = match &self.subscription {
             Subscription::None => return,
             Subscription::Topics(topics) => topics.clone(),
             Subscription::Pattern(pattern) => {
-                let shown = told
+                let shown = response
                     .topics
                     .iter()
                     .filter(|topic| !(topic.is_internal && self.settings.exclude_internal));
@@ -33,7 +33,7 @@ impl Consumer {
         self.must_join |= topics != self.topics;
         self.topics = topics;
         let Some(counted) = &self.counted else { return };
-        let has_changed = told.topics.iter().any(|topic| {
+        let has_changed = response.topics.iter().any(|topic| {
             let name = topic
                 .name
                 .as_ref()
@@ -44,7 +44,7 @@ impl Consumer {
     }
 
     /// A rebalance with the classic protocol. It is eager: the consumer gives up all partitions before it joins.
-    pub(super) async fn rejoin(&mut self) -> Result<(), Failure> {
+    pub(super) async fn rejoin(&mut self) -> Result<(), ClientError> {
         self.commit_before_others_read().await;
         self.give_up(|_| true);
         let Some(member) = &mut self.member else {
@@ -64,7 +64,7 @@ impl Consumer {
     /// Revokes and takes partitions until the consumer has the assignment that its group wants.
     /// With the consumer protocol, partitions that stay are kept. Each further round reports the new state, which tells
     /// the coordinator that the revoked partitions are free for other members.
-    pub(super) async fn reconcile(&mut self) -> Result<(), Failure> {
+    pub(super) async fn reconcile(&mut self) -> Result<(), ClientError> {
         loop {
             let owned: Partitions = self.partitions.iter().map(Partition::named).collect();
             let Some(member) = &mut self.member else {
@@ -124,7 +124,7 @@ impl Consumer {
     }
 
     /// Commits once more if automatic commits are on, and leaves the group. The caller sets a time limit.
-    pub(super) async fn take_leave(&mut self) {
+    pub(super) async fn commit_and_leave(&mut self) {
         self.commit_automatically().await;
         if let Some(member) = &mut self.member {
             member.leave(&mut self.client).await;

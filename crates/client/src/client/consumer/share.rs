@@ -7,7 +7,7 @@ use crate::client::consumer::chunk::{Chunk, FetchedRecord};
 use crate::client::consumer::consumer_protocol::new_id;
 use crate::client::consumer::settings::ConsumerSettings;
 use crate::client::coordinators::CoordinatorKey;
-use crate::client::failure::Failure;
+use crate::client::failure::ClientError;
 use crate::client::link::Link;
 use crate::client::{BACKOFF, Client};
 use compact_str::CompactString;
@@ -73,7 +73,7 @@ struct Session {
 }
 
 impl ShareConsumer {
-    pub fn new(settings: ConsumerSettings, topic: &str) -> Result<ShareConsumer, Failure> {
+    pub fn new(settings: ConsumerSettings, topic: &str) -> Result<ShareConsumer, ClientError> {
         Ok(ShareConsumer {
             client: Client::new(settings.client.clone()),
             group: settings.group.as_deref().unwrap_or_default().into(),
@@ -92,7 +92,7 @@ impl ShareConsumer {
 
     /// Passes the next records to `visit`, and returns their number. That is 0 only if none arrived in time. The next call
     /// sends their outcomes.
-    pub async fn poll(&mut self, until: Instant, visit: &mut Visitor<'_>) -> Result<usize, Failure> {
+    pub async fn poll(&mut self, until: Instant, visit: &mut Visitor<'_>) -> Result<usize, ClientError> {
         loop {
             if self.next_heartbeat <= Instant::now() {
                 self.heartbeat().await?;
@@ -155,7 +155,7 @@ impl ShareConsumer {
         let _ = timeout(CLOSING, closing).await;
     }
 
-    async fn heartbeat(&mut self) -> Result<(), Failure> {
+    async fn heartbeat(&mut self) -> Result<(), ClientError> {
         let request = ShareGroupHeartbeatRequest {
             group_id: self.group.clone(),
             member_id: self.member_id.clone(),
@@ -176,7 +176,7 @@ impl ShareConsumer {
             self.member_epoch = 0;
             return Ok(());
         }
-        Failure::check(answer.error_code, answer.error_message.as_deref())?;
+        ClientError::check(answer.error_code, answer.error_message.as_deref())?;
         self.member_epoch = answer.member_epoch;
         if let Some(assignment) = answer.assignment {
             let topics = assignment.topic_partitions.into_iter();
@@ -193,7 +193,7 @@ impl ShareConsumer {
         Ok(())
     }
 
-    async fn find_leaders(&mut self) -> Result<BTreeMap<NodeId, BTreeSet<PartitionId>>, Failure> {
+    async fn find_leaders(&mut self) -> Result<BTreeMap<NodeId, BTreeSet<PartitionId>>, ClientError> {
         let (names, creates) = (Some(vec![self.topic.clone()]), self.settings.create_topics);
         let topic = match self.client.metadata("metadata", names, creates).await {
             Err(failure) if failure.code == ErrorCode::RequestTimedOut => Default::default(),
@@ -230,7 +230,7 @@ impl ShareConsumer {
         partitions: &BTreeSet<PartitionId>,
         wait: Duration,
         visit: &mut Visitor<'_>,
-    ) -> Result<bool, Failure> {
+    ) -> Result<bool, ClientError> {
         let max_records = i32::try_from(self.settings.max_poll_records).unwrap_or(i32::MAX);
         let request = ShareFetchRequest {
             max_wait_ms: i32::try_from(wait.as_millis()).unwrap_or(i32::MAX),
@@ -314,7 +314,7 @@ impl Session {
         (self.epoch, self.partitions) = (self.epoch.checked_add(1).unwrap_or(1), wanted.clone());
         let answer: ShareFetchResponse = self.link.ask(&request).await?.ok()?;
         for data in answer.responses.iter().flat_map(|topic| &topic.partitions) {
-            if let Err(failure) = Failure::check(data.acknowledge_error_code, None) {
+            if let Err(failure) = ClientError::check(data.acknowledge_error_code, None) {
                 warn!(
                     "records of partition {} may be delivered again: {failure}",
                     data.partition_index
@@ -332,7 +332,7 @@ fn read(
     data: PartitionData,
     outcomes: &mut Vec<AcknowledgementBatch>,
     visit: &mut Visitor<'_>,
-) -> Result<bool, Failure> {
+) -> Result<bool, ClientError> {
     let Some(Records::Bytes(bytes)) = data.records else {
         return Ok(true);
     };
@@ -386,14 +386,14 @@ fn note(outcomes: &mut Vec<AcknowledgementBatch>, offsets: std::ops::Range<Offse
 }
 
 /// Fails for the errors that do not go away when the request is repeated.
-fn fail_if_lasting(code: i16) -> Result<(), Failure> {
+fn fail_if_lasting(code: i16) -> Result<(), ClientError> {
     match ErrorCode::from_code(code) {
         ErrorCode::TopicAuthorizationFailed
         | ErrorCode::GroupAuthorizationFailed
         | ErrorCode::InvalidTopicException
         | ErrorCode::UnsupportedVersion
         | ErrorCode::InvalidRequest
-        | ErrorCode::CorruptMessage => Failure::check(code, None),
+        | ErrorCode::CorruptMessage => ClientError::check(code, None),
         _ => Ok(()),
     }
 }

@@ -4,7 +4,7 @@
 
 use crate::client::consumer::settings::Reset;
 use crate::client::consumer::{Consumer, Partition};
-use crate::client::failure::Failure;
+use crate::client::failure::ClientError;
 use ottla_messages::Message;
 use ottla_messages::offset_for_leader_epoch_request::{
     OffsetForLeaderEpochRequest, OffsetForLeaderPartition, OffsetForLeaderTopic,
@@ -21,13 +21,13 @@ impl Partition {
     }
 
     /// Goes back to where the leader's log differs from what was read, if it does.
-    fn confirm(&mut self, end: &EpochEndOffset, reset: Reset) -> Result<(), Failure> {
+    fn confirm(&mut self, end: &EpochEndOffset, reset: Reset) -> Result<(), ClientError> {
         let is_truncated = |position| (0..position).contains(&end.end_offset);
         if self.position.is_some_and(is_truncated) {
             if matches!(reset, Reset::Refuse) {
                 let (topic, index, offset) = (&self.topic, self.index, end.end_offset);
                 let message = format!("Truncated partition {topic}-{index} detected with divergent offset {offset}");
-                return Err(Failure::new(ErrorCode::OffsetOutOfRange, message));
+                return Err(ClientError::new(ErrorCode::OffsetOutOfRange, message));
             }
             self.position = Some(end.end_offset);
             self.next = end.end_offset;
@@ -40,7 +40,7 @@ impl Partition {
 
 impl Consumer {
     /// Asks this broker where the epochs of the last records that were read end in its logs.
-    pub(super) async fn check_for_truncation(&mut self, leader: NodeId) -> Result<(), Failure> {
+    pub(super) async fn check_for_truncation(&mut self, leader: NodeId) -> Result<(), ClientError> {
         let mut topics = BTreeMap::<_, Vec<_>>::new();
         let is_asked = |partition: &Partition| partition.leader == Some(leader) && partition.may_be_truncated();
         for partition in self.partitions.iter().filter(|partition| is_asked(partition)) {
@@ -63,7 +63,7 @@ impl Consumer {
         let answer = self.client.ask_leader(last, "offsetForLeaderEpoch", leader, &request);
         let answer = timeout(self.time_to_check, answer).await.unwrap_or_else(|_| {
             self.time_to_check *= 2;
-            Err(Failure::lost())
+            Err(ClientError::lost())
         });
         let answer: OffsetForLeaderEpochResponse = match answer {
             Err(failure) if failure.code == ErrorCode::NetworkException => {
@@ -78,7 +78,7 @@ impl Consumer {
                 Some(end) if end.error_code == 0 => partition.confirm(end, self.settings.reset)?,
                 _ => {
                     partition.leader = None;
-                    self.is_misled = true;
+                    self.has_stale_leader = true;
                 }
             }
         }

@@ -1,7 +1,7 @@
 //! The keeper, a background task of a producer. It sends all requests other than Produce: for metadata, for the
 //! producer id, and for transactions. It also starts one sender for each broker.
 
-use crate::client::failure::Failure;
+use crate::client::failure::ClientError;
 use crate::client::producer::queue::{Batch, Identity, Queue};
 use crate::client::producer::sender::Sender;
 use crate::client::producer::transaction::coordinator;
@@ -76,10 +76,10 @@ async fn learn(shared: &Arc<Shared>, client: &mut Client, senders: &mut Tasks<()
         let mut state = shared.state.lock();
         (state.topics.keys().cloned().collect(), std::mem::take(&mut state.stale))
     };
-    let told = client.metadata("metadata", Some(topics), true).await;
+    let response = client.metadata("metadata", Some(topics), true).await;
     let mut state = shared.state.lock();
-    let told = match told {
-        Ok(told) => told,
+    let response = match response {
+        Ok(response) => response,
         // Waiting does not help against a wrong password, so the next `send` reports it.
         Err(failure) if failure.code == ErrorCode::SaslAuthenticationFailed => {
             let unknown = state.topics.values_mut().filter(|topic| topic.is_unknown());
@@ -88,7 +88,7 @@ async fn learn(shared: &Arc<Shared>, client: &mut Client, senders: &mut Tasks<()
         Err(_) => return,
     };
     let mut has_news = false;
-    for topic in &told.topics {
+    for topic in &response.topics {
         has_news |= state.learn(topic);
     }
     if was_stale && !has_news {
@@ -113,7 +113,7 @@ async fn learn(shared: &Arc<Shared>, client: &mut Client, senders: &mut Tasks<()
 }
 
 /// Gets a producer id and epoch. With a transactional id, this also fences earlier producers with that id.
-async fn introduce(shared: &Shared, client: &mut Client) -> Result<Identity, Failure> {
+async fn introduce(shared: &Shared, client: &mut Client) -> Result<Identity, ClientError> {
     let settings = &shared.settings;
     let timeout = match &settings.transactional_id {
         Some(_) => settings.transaction_timeout.as_millis(),
@@ -125,7 +125,7 @@ async fn introduce(shared: &Shared, client: &mut Client) -> Result<Identity, Fai
         transaction_timeout_ms: i32::try_from(timeout).unwrap_or(i32::MAX),
         ..InitProducerIdRequest::default()
     };
-    let told: InitProducerIdResponse = match &settings.transactional_id {
+    let response: InitProducerIdResponse = match &settings.transactional_id {
         Some(id) => {
             let node = coordinator(client, id).await?;
             let last = InitProducerIdRequest::LAST_VERSION;
@@ -133,13 +133,13 @@ async fn introduce(shared: &Shared, client: &mut Client) -> Result<Identity, Fai
         }
         None => client.ask("initProducerId", To::Anyone, &request).await?,
     };
-    Failure::check(told.error_code, None)?;
-    Ok((told.producer_id, told.producer_epoch))
+    ClientError::check(response.error_code, None)?;
+    Ok((response.producer_id, response.producer_epoch))
 }
 
 /// Takes the result of InitProducerId. A final error, such as a missing permission, fails the waiting batches and the
 /// transaction. Returns whether there was such an error.
-fn note_identity(shared: &Shared, result: Result<Identity, Failure>) -> bool {
+fn note_identity(shared: &Shared, result: Result<Identity, ClientError>) -> bool {
     match result {
         Ok(identity) => {
             let mut state = shared.state.lock();
@@ -150,7 +150,7 @@ fn note_identity(shared: &Shared, result: Result<Identity, Failure>) -> bool {
         Err(failure) if transaction::may_pass(failure.code) => false,
         Err(failure) => {
             if shared.settings.transactional_id.is_some() {
-                shared.state.lock().spoiled = Some(failure.clone());
+                shared.state.lock().fatal_error = Some(failure.clone());
             }
             // The time lies ahead, so that it also covers a batch that was begun in this instant.
             give_up(shared, Instant::now() + TICK, |_, _| failure.clone());
@@ -170,12 +170,12 @@ fn give_up_expired(shared: &Shared) -> bool {
         let (count, waited) = (batch.marks.len(), time_limit.as_millis());
         let message =
             format!("Expiring {count} record(s) for {topic}-{partition}:{waited} ms has passed since batch creation");
-        Failure::new(ErrorCode::RequestTimedOut, message)
+        ClientError::new(ErrorCode::RequestTimedOut, message)
     })
 }
 
 /// Fails the waiting batches that were begun before this time. Returns whether there were any.
-fn give_up(shared: &Shared, before: Instant, why: impl Fn(&Queue, &Batch) -> Failure) -> bool {
+fn give_up(shared: &Shared, before: Instant, why: impl Fn(&Queue, &Batch) -> ClientError) -> bool {
     let mut expired = Vec::new();
     let mut state = shared.state.lock();
     for (index, queue) in state.queues.iter_mut().enumerate() {
@@ -236,11 +236,11 @@ mod tests {
         };
         producer.send(&record).await.unwrap();
 
-        let loading = Failure::new(ErrorCode::CoordinatorLoadInProgress, "loading");
+        let loading = ClientError::new(ErrorCode::CoordinatorLoadInProgress, "loading");
         assert!(!note_identity(shared, Err(loading)));
         assert!(reports.try_recv().is_err());
 
-        let denied = Failure::new(ErrorCode::TransactionalIdAuthorizationFailed, "denied");
+        let denied = ClientError::new(ErrorCode::TransactionalIdAuthorizationFailed, "denied");
         assert!(note_identity(shared, Err(denied.clone())));
         assert_eq!(reports.try_recv(), Ok(Err(denied.clone())));
         assert_eq!(producer.commit().await, Err(denied));

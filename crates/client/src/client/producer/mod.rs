@@ -16,7 +16,7 @@ mod state;
 mod transaction;
 
 use crate::client::Client;
-use crate::client::failure::Failure;
+use crate::client::failure::ClientError;
 use crate::client::producer::settings::ProducerSettings;
 use crate::client::producer::state::{Appended, SendState};
 use ottla_records::build::RecordHeader;
@@ -68,7 +68,7 @@ pub struct Delivery<'a> {
     /// The `mark` of each record, in the order of their offsets.
     pub marks: &'a [u64],
     /// Offset of its first record, or -1 if the broker does not return it.
-    pub outcome: Result<Offset, Failure>,
+    pub outcome: Result<Offset, ClientError>,
 }
 
 /// Called once for each batch with its final result. It runs on the producer's tasks, so it should be quick.
@@ -114,15 +114,15 @@ impl Producer {
 
     /// Adds a record to its batch. As in Kafka's producer, this only waits for the first metadata of a topic, and for
     /// free memory. After an error, the current transaction cannot be committed.
-    pub async fn send(&self, record: &Outgoing<'_>) -> Result<(), Failure> {
+    pub async fn send(&self, record: &Outgoing<'_>) -> Result<(), ClientError> {
         self.append(record).await.inspect_err(|failure| {
             if self.shared.settings.transactional_id.is_some() {
-                self.shared.state.lock().spoiled = Some(failure.clone());
+                self.shared.state.lock().fatal_error = Some(failure.clone());
             }
         })
     }
 
-    async fn append(&self, record: &Outgoing<'_>) -> Result<(), Failure> {
+    async fn append(&self, record: &Outgoing<'_>) -> Result<(), ClientError> {
         let size = record.size();
         let settings = &self.shared.settings;
         if size > settings.max_request_size {
@@ -164,7 +164,7 @@ impl Producer {
     }
 
     /// The error after `max.block.ms`, which depends on what `send` was waiting for.
-    fn blocked(&self, appended: &Appended, topic: &str, size: usize) -> Failure {
+    fn blocked(&self, appended: &Appended, topic: &str, size: usize) -> ClientError {
         let settings = &self.shared.settings;
         let waited = settings.max_block.as_millis();
         let message = match appended {
@@ -176,7 +176,7 @@ impl Producer {
                 )
             }
         };
-        Failure::new(ErrorCode::RequestTimedOut, message)
+        ClientError::new(ErrorCode::RequestTimedOut, message)
     }
 
     /// Sends all records, and returns when each of them is delivered or has failed.
@@ -185,8 +185,8 @@ impl Producer {
             let changed = self.shared.changed.notified();
             {
                 let mut state = self.shared.state.lock();
-                state.hurry = !state.is_empty();
-                if !state.hurry {
+                state.is_flushing = !state.is_empty();
+                if !state.is_flushing {
                     return;
                 }
                 state.wake_senders();
@@ -196,6 +196,6 @@ impl Producer {
     }
 }
 
-fn too_large(message: String) -> Failure {
-    Failure::new(ErrorCode::MessageTooLarge, message)
+fn too_large(message: String) -> ClientError {
+    ClientError::new(ErrorCode::MessageTooLarge, message)
 }

@@ -57,10 +57,10 @@ enum Content {
 
 impl Batch {
     /// Returns the encoded batch. It is compressed the first time.
-    pub fn bytes(&mut self, identity: Option<Identity>, how: Compression, is_transactional: bool) -> Bytes {
+    pub fn bytes(&mut self, identity: Option<Identity>, compression: Compression, is_transactional: bool) -> Bytes {
         let bytes = match std::mem::replace(&mut self.content, Content::Bytes(Bytes::new())) {
             Content::Bytes(bytes) => bytes,
-            Content::Records(builder) => builder.finish(how),
+            Content::Records(builder) => builder.finish(compression),
         };
         let bytes = match identity.zip(self.sequence) {
             Some((identity, sequence)) => numbered(bytes, identity, sequence, is_transactional),
@@ -289,7 +289,7 @@ impl Queue {
 
     /// Puts back a batch that was sent but not delivered.
     /// It returns to its old position, and the queue pauses until `from`.
-    pub fn again(&mut self, batch: Batch, from: Instant) {
+    pub fn requeue(&mut self, batch: Batch, from: Instant) {
         self.in_flight -= 1;
         self.paused = self.paused.max(Some(from));
         let place = self.waiting.partition_point(|other| other.order < batch.order);
@@ -347,7 +347,7 @@ mod tests {
         let first = queue.take(Instant::now(), ALL).unwrap();
         queue.set_leader(Some(2), Instant::now());
         assert!(queue.take(Instant::now(), ALL).is_none());
-        queue.again(first, Instant::now());
+        queue.requeue(first, Instant::now());
         assert_eq!(queue.take(Instant::now(), ALL).unwrap().marks, [1]);
     }
 
@@ -383,12 +383,12 @@ mod tests {
         let mut second = take(&mut queue).unwrap();
         assert_eq!([sent(&mut first), sent(&mut second)], [(10, 0), (11, 1)]);
         let now = Instant::now();
-        queue.again(first, now);
+        queue.requeue(first, now);
         assert!(
             take(&mut queue).is_none(),
             "nothing goes out while something may come back"
         );
-        queue.again(second, now);
+        queue.requeue(second, now);
         let again: Vec<_> = std::iter::from_fn(|| take(&mut queue))
             .map(|mut batch| sent(&mut batch))
             .collect();
@@ -405,8 +405,8 @@ mod tests {
         assert_eq!((sent(&mut second), queue.numbered()), ((11, 1), 1));
         let third = take(&mut queue).unwrap();
         second.forget_number();
-        queue.again(second, Instant::now());
-        queue.again(third, Instant::now());
+        queue.requeue(second, Instant::now());
+        queue.requeue(third, Instant::now());
         queue.has_gap = true;
         assert!(take(&mut queue).is_none() && queue.renumber());
         assert_eq!(sent(&mut take(&mut queue).unwrap()), (11, 0));
@@ -432,7 +432,7 @@ mod tests {
         queue.in_flight -= 1;
         for part in whole.split() {
             queue.in_flight += 1;
-            queue.again(part, Instant::now());
+            queue.requeue(part, Instant::now());
         }
         let parts = std::iter::from_fn(|| take(&mut queue)).map(|mut batch| sent(&mut batch));
         assert_eq!(parts.collect::<Vec<_>>(), [(0, 0), (2, 2)]);

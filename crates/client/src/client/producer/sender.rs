@@ -1,9 +1,9 @@
 //! Sends batches to one broker. Several requests can be in flight at the same time.
 //!
-//! Responses arrive in the order of the requests. Each batch then has one of three fates, which `Sender::judge`
+//! Responses arrive in the order of the requests. Each batch then has one of three fates, which `Sender::settle_or_retry`
 //! decides: it is delivered, it goes back to its queue for another attempt, or it has failed for good.
 
-use crate::client::failure::Failure;
+use crate::client::failure::ClientError;
 use crate::client::link::Link;
 use crate::client::producer::queue::Batch;
 use crate::client::producer::{Delivery, Shared};
@@ -14,7 +14,7 @@ use ottla_messages::writer::Records;
 use ottla_system::Instant;
 use ottla_types::clock::milliseconds;
 use ottla_types::protocol::header::Prefix;
-use ottla_types::rules::{Rule, holds};
+use ottla_types::rules::{Rule, is_switched_on};
 use ottla_types::{ErrorCode, NodeId, Offset};
 use std::collections::VecDeque;
 use std::future::pending;
@@ -31,7 +31,7 @@ const NEWEST: i16 = 12;
 const NEWEST_OF_TRANSACTIONS: i16 = 11;
 
 /// A request without a response yet, with its batches. Each batch has the index of its queue.
-struct Flying {
+struct InFlightRequest {
     sent: Prefix,
     /// When the request times out.
     until: Instant,
@@ -43,19 +43,19 @@ struct SettledBatch {
     topic: CompactString,
     partition: i32,
     batch: Batch,
-    outcome: Result<Offset, Failure>,
+    outcome: Result<Offset, ClientError>,
 }
 
 /// A broker's answer for a batch.
-struct Said {
+struct BatchResponse {
     code: ErrorCode,
     message: Option<String>,
     base_offset: Offset,
 }
 
-impl Said {
-    fn error(code: ErrorCode) -> Said {
-        Said {
+impl BatchResponse {
+    fn error(code: ErrorCode) -> BatchResponse {
+        BatchResponse {
             code,
             message: None,
             base_offset: -1,
@@ -76,17 +76,17 @@ pub(super) struct Sender {
 impl Sender {
     /// Runs until the task is cancelled.
     pub async fn run(mut self) {
-        let mut flying = VecDeque::new();
+        let mut in_flight = VecDeque::new();
         let mut link = None;
         loop {
-            if let Err(_lost) = self.step(&mut link, &mut flying).await {
+            if let Err(_lost) = self.step(&mut link, &mut in_flight).await {
                 // It is unknown which of these batches have arrived. All are sent again; the broker detects duplicates
                 // by their sequence numbers.
                 link = None;
-                for lost in flying.drain(..) {
-                    let lost: Flying = lost;
+                for lost in in_flight.drain(..) {
+                    let lost: InFlightRequest = lost;
                     let batches = lost.batches.into_iter();
-                    self.settle(batches.map(|batch| (batch, Said::error(ErrorCode::NetworkException))));
+                    self.settle(batches.map(|batch| (batch, BatchResponse::error(ErrorCode::NetworkException))));
                 }
             }
         }
@@ -94,12 +94,12 @@ impl Sender {
 
     /// Sends the batches that are due. If there are none, waits for a response or until a batch is due.
     /// An error means that the connection is lost.
-    async fn step(&mut self, link: &mut Option<Link>, flying: &mut VecDeque<Flying>) -> io::Result<()> {
+    async fn step(&mut self, link: &mut Option<Link>, in_flight: &mut VecDeque<InFlightRequest>) -> io::Result<()> {
         let settings = &self.shared.settings;
         // A request into such a connection would be lost for good with `acks=0` or `retries=0`.
-        link.take_if(|link| flying.is_empty() && (link.connection.is_stale() || link.connection.is_closed()));
-        let is_expiring = !flying.is_empty() && link.as_ref().is_some_and(|link| link.connection.is_stale());
-        let may_send = flying.len() < settings.in_flight && !is_expiring;
+        link.take_if(|link| in_flight.is_empty() && (link.connection.is_stale() || link.connection.is_closed()));
+        let is_expiring = !in_flight.is_empty() && link.as_ref().is_some_and(|link| link.connection.is_stale());
+        let may_send = in_flight.len() < settings.in_flight && !is_expiring;
         let mut due = None;
         if may_send {
             due = self
@@ -115,13 +115,13 @@ impl Sender {
             };
             let batches = self.shared.state.lock().take(self.broker, settings);
             if !batches.is_empty() {
-                return self.send(link, flying, batches).await;
+                return self.send(link, in_flight, batches).await;
             }
         }
         // If a batch is due but could not be sent, it waits for another event.
         let due = due.filter(|due| *due > Instant::now());
         let answer = async {
-            match (link.as_mut(), flying.front()) {
+            match (link.as_mut(), in_flight.front()) {
                 (Some(link), Some(first)) => {
                     let timeout = first.until.saturating_duration_since(Instant::now());
                     link.connection.receive::<ProduceResponse>(first.sent, timeout).await
@@ -130,7 +130,7 @@ impl Sender {
             }
         };
         tokio::select! {
-            answer = answer => self.hear_first(flying, &answer?),
+            answer = answer => self.handle_oldest_response(in_flight, &answer?),
             () = self.wake.notified(), if may_send => {}
             () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {}
         }
@@ -141,7 +141,7 @@ impl Sender {
     async fn send(
         &mut self,
         link: &mut Link,
-        flying: &mut VecDeque<Flying>,
+        in_flight: &mut VecDeque<InFlightRequest>,
         mut batches: Vec<(usize, Batch)>,
     ) -> io::Result<()> {
         let settings = &self.shared.settings;
@@ -151,22 +151,26 @@ impl Sender {
             None => NEWEST,
         };
         let version = link.version::<ProduceRequest>().unwrap_or(NEWEST).min(newest);
-        let sent = self.write(link, flying, &request, version).await;
+        let sent = self.write(link, in_flight, &request, version).await;
         let settings = &self.shared.settings;
         match sent {
             Ok(sent) if settings.acks != 0 => {
                 let until = Instant::now() + settings.client.request_timeout;
-                flying.push_back(Flying { sent, until, batches });
+                in_flight.push_back(InFlightRequest { sent, until, batches });
                 Ok(())
             }
             Ok(_) => {
                 // With `acks=0`, there is no response.
-                self.settle(batches.into_iter().map(|batch| (batch, Said::error(ErrorCode::None))));
+                self.settle(
+                    batches
+                        .into_iter()
+                        .map(|batch| (batch, BatchResponse::error(ErrorCode::None))),
+                );
                 Ok(())
             }
             Err(error) => {
                 let lost = batches.into_iter();
-                self.settle(lost.map(|batch| (batch, Said::error(ErrorCode::NetworkException))));
+                self.settle(lost.map(|batch| (batch, BatchResponse::error(ErrorCode::NetworkException))));
                 Err(error)
             }
         }
@@ -177,7 +181,7 @@ impl Sender {
     async fn write(
         &mut self,
         link: &mut Link,
-        flying: &mut VecDeque<Flying>,
+        in_flight: &mut VecDeque<InFlightRequest>,
         request: &ProduceRequest,
         version: i16,
     ) -> io::Result<Prefix> {
@@ -185,12 +189,12 @@ impl Sender {
         loop {
             let muted = self.throttled_until.saturating_duration_since(Instant::now());
             let timeout = muted + self.shared.settings.client.request_timeout;
-            match (link.connection.write(&mut request, timeout).await, flying.front()) {
+            match (link.connection.write(&mut request, timeout).await, in_flight.front()) {
                 (Err(error), Some(first))
-                    if error.kind() == io::ErrorKind::TimedOut && holds(Rule::ReadWhileWriting) =>
+                    if error.kind() == io::ErrorKind::TimedOut && is_switched_on(Rule::ReadWhileWriting) =>
                 {
                     let answer = link.connection.receive(first.sent, Duration::ZERO).await?;
-                    self.hear_first(flying, &answer);
+                    self.handle_oldest_response(in_flight, &answer);
                 }
                 (sent, _) => return sent,
             }
@@ -198,12 +202,12 @@ impl Sender {
     }
 
     /// Handles the response to the oldest request. The others get more time if the broker throttles.
-    fn hear_first(&mut self, flying: &mut VecDeque<Flying>, answer: &ProduceResponse) {
+    fn handle_oldest_response(&mut self, in_flight: &mut VecDeque<InFlightRequest>, answer: &ProduceResponse) {
         let throttle = milliseconds(answer.throttle_time_ms);
         self.throttled_until = Instant::now() + throttle;
-        flying.iter_mut().for_each(|request| request.until += throttle);
-        if let Some(first) = flying.pop_front() {
-            self.hear(first.batches, answer);
+        in_flight.iter_mut().for_each(|request| request.until += throttle);
+        if let Some(first) = in_flight.pop_front() {
+            self.handle_response(first.batches, answer);
         }
     }
 
@@ -269,31 +273,35 @@ impl Sender {
     }
 
     /// Matches a response with the batches of its request. A partition that is missing in it counts as failed.
-    fn hear(&self, batches: Vec<(usize, Batch)>, answer: &ProduceResponse) {
-        let said = |index: usize| {
+    fn handle_response(&self, batches: Vec<(usize, Batch)>, answer: &ProduceResponse) {
+        let batch_response = |index: usize| {
             let (topic, partition) = {
                 let state = self.shared.state.lock();
                 let queue = state.queues.get(index)?;
                 (queue.topic.clone(), queue.partition)
             };
-            let topic = answer.responses.iter().find(|told| told.name == topic)?;
-            let told = &topic.partition_responses;
-            told.iter().find(|told| told.index == partition).map(Said::by)
+            let topic = answer.responses.iter().find(|response| response.name == topic)?;
+            let response = &topic.partition_responses;
+            response
+                .iter()
+                .find(|response| response.index == partition)
+                .map(BatchResponse::by)
         };
         let batches: Vec<_> = batches
             .into_iter()
             .map(|(index, batch)| {
-                let said = said(index).unwrap_or_else(|| Said::error(ErrorCode::UnknownServerError));
-                ((index, batch), said)
+                let batch_response =
+                    batch_response(index).unwrap_or_else(|| BatchResponse::error(ErrorCode::UnknownServerError));
+                ((index, batch), batch_response)
             })
             .collect();
         self.settle(batches.into_iter());
     }
 
     /// Reports the batches with a final result to the application, and puts the others back for another attempt.
-    fn settle(&self, batches: impl Iterator<Item = ((usize, Batch), Said)>) {
-        for ((index, batch), said) in batches {
-            let Some(settled) = self.judge(index, batch, said) else {
+    fn settle(&self, batches: impl Iterator<Item = ((usize, Batch), BatchResponse)>) {
+        for ((index, batch), batch_response) in batches {
+            let Some(settled) = self.settle_or_retry(index, batch, batch_response) else {
                 continue;
             };
             (self.shared.on_delivery)(&Delivery {
@@ -311,15 +319,15 @@ impl Sender {
     }
 
     /// Decides what a broker's answer means for a batch. Returns `None` if the batch was put back to be sent again.
-    fn judge(&self, index: usize, mut batch: Batch, said: Said) -> Option<SettledBatch> {
+    fn settle_or_retry(&self, index: usize, mut batch: Batch, batch_response: BatchResponse) -> Option<SettledBatch> {
         let settings = &self.shared.settings;
         let mut state = self.shared.state.lock();
         let state = &mut *state;
         let queue = state.queues.get_mut(index)?;
         let (topic, partition) = (queue.topic.clone(), queue.partition);
-        let outcome = match said.code {
+        let outcome = match batch_response.code {
             // A duplicate means that an earlier attempt has arrived.
-            ErrorCode::None | ErrorCode::DuplicateSequenceNumber => Ok(said.base_offset),
+            ErrorCode::None | ErrorCode::DuplicateSequenceNumber => Ok(batch_response.base_offset),
             // An earlier batch is missing, so the broker has not stored this one either.
             ErrorCode::OutOfOrderSequenceNumber | ErrorCode::UnknownProducerId | ErrorCode::InvalidProducerEpoch
                 if settings.idempotent && settings.transactional_id.is_none() =>
@@ -329,13 +337,13 @@ impl Sender {
                     batch.forget_number();
                     queue.has_gap = true;
                 }
-                queue.again(batch, Instant::now());
+                queue.requeue(batch, Instant::now());
                 self.shared.asked.notify_one();
                 return None;
             }
             // A transaction keeps its epoch, but an earlier batch that is sent again fills the gap.
             ErrorCode::OutOfOrderSequenceNumber if !queue.is_first(&batch) => {
-                queue.again(batch, Instant::now());
+                queue.requeue(batch, Instant::now());
                 return None;
             }
             // Its halves may fit. This does not count as a failed attempt.
@@ -348,7 +356,7 @@ impl Sender {
                 batch.failures += 1;
                 // Otherwise each timeout would use up a retry of all batches behind this one.
                 queue.may_pipeline = false;
-                queue.again(batch, Instant::now() + settings.retry_backoff);
+                queue.requeue(batch, Instant::now() + settings.retry_backoff);
                 // Further attempts would be wasted while the request for metadata takes long.
                 if code == ErrorCode::NotLeaderOrFollower && queue.leader == Some(self.broker) {
                     queue.leader = None;
@@ -358,8 +366,8 @@ impl Sender {
                 return None;
             }
             code => {
-                let message = said.message.unwrap_or_else(|| code.text().to_owned());
-                let failure = Failure::new(code, message);
+                let message = batch_response.message.unwrap_or_else(|| code.text().to_owned());
+                let failure = ClientError::new(code, message);
                 state.lose(index, &batch, &failure, settings.transactional_id.is_some());
                 self.shared.asked.notify_one();
                 Err(failure)
@@ -378,12 +386,12 @@ impl Sender {
     }
 }
 
-impl Said {
-    fn by(told: &PartitionProduceResponse) -> Said {
-        Said {
-            code: ErrorCode::from_code(told.error_code),
-            message: told.error_message.as_ref().map(ToString::to_string),
-            base_offset: told.base_offset,
+impl BatchResponse {
+    fn by(response: &PartitionProduceResponse) -> BatchResponse {
+        BatchResponse {
+            code: ErrorCode::from_code(response.error_code),
+            message: response.error_message.as_ref().map(ToString::to_string),
+            base_offset: response.base_offset,
         }
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! One lock protects all of it. Nothing here does I/O or waits, so the lock is only held briefly.
 
-use crate::client::failure::Failure;
+use crate::client::failure::ClientError;
 use crate::client::producer::queue::{Batch, Identity, Queue, RequestLimits};
 use crate::client::producer::settings::ProducerSettings;
 use crate::client::producer::{Outgoing, partitioner};
@@ -32,13 +32,13 @@ pub struct SendState {
     /// The id and latest epoch. `None` until InitProducerId has been answered, and always for a producer that is not idempotent.
     pub identity: Option<Identity>,
     /// Whether a flush is waiting. Batches then do not linger.
-    pub hurry: bool,
+    pub is_flushing: bool,
     /// Whether the application waits for free memory.
     is_full: bool,
     /// Whether the application has asked to commit the transaction.
     pub is_ending: bool,
     /// Why this transaction and all later ones cannot be committed.
-    pub spoiled: Option<Failure>,
+    pub fatal_error: Option<ClientError>,
     /// Whether leaders have changed, so that new metadata is needed.
     pub stale: bool,
 }
@@ -52,7 +52,7 @@ pub struct Topic {
     /// that news may be outdated, and a new queue would repeat their sequence numbers.
     count: usize,
     /// An error from the metadata. The next `send` to this topic returns and clears it.
-    pub failure: Option<Failure>,
+    pub failure: Option<ClientError>,
     /// Current partition for records without a key.
     sticky: Option<usize>,
     /// Bytes that the `sticky` partition has got since it was chosen.
@@ -81,7 +81,7 @@ impl SendState {
         record: &Outgoing<'_>,
         size: usize,
         settings: &ProducerSettings,
-    ) -> Result<Appended, Failure> {
+    ) -> Result<Appended, ClientError> {
         let Some(topic) = self.topics.get_mut(record.topic) else {
             self.topics.insert(record.topic.into(), Topic::default());
             return Ok(Appended::NoTopic);
@@ -102,11 +102,11 @@ impl SendState {
             (Some(partition), _) if partition >= count => {
                 let name = record.topic;
                 let message = format!("Topic {name} has {count} partitions, and none of the number {partition}.");
-                return Err(Failure::new(ErrorCode::UnknownTopicOrPartition, message));
+                return Err(ClientError::new(ErrorCode::UnknownTopicOrPartition, message));
             }
             (Some(partition), _) => partition,
             (None, Some(key)) => partitioner::of_key(key, count),
-            (None, None) => topic.stick(size, settings.batch_size, &self.queues),
+            (None, None) => topic.sticky_partition(size, settings.batch_size, &self.queues),
         };
         let index = topic.queues.get(partition).copied().unwrap_or_default();
         let Some(queue) = self.queues.get_mut(index) else {
@@ -144,7 +144,7 @@ impl SendState {
     }
 
     fn linger(&self, settings: &ProducerSettings) -> Duration {
-        if self.hurry || self.is_full {
+        if self.is_flushing || self.is_full {
             Duration::ZERO
         } else {
             settings.linger
@@ -198,17 +198,17 @@ impl SendState {
         queue.in_flight -= 1;
         for part in batch.split() {
             self.buffered += part.size;
-            // `again` expects a batch that is in flight.
+            // `requeue` expects a batch that is in flight.
             queue.in_flight += 1;
-            queue.again(part, Instant::now());
+            queue.requeue(part, Instant::now());
         }
     }
 
     /// Called when a batch cannot be delivered. The current transaction can then not be committed. Without
     /// transactions, the sequence numbers of its queue have to start again.
-    pub fn lose(&mut self, index: usize, batch: &Batch, why: &Failure, is_transactional: bool) {
+    pub fn lose(&mut self, index: usize, batch: &Batch, why: &ClientError, is_transactional: bool) {
         if is_transactional {
-            self.spoiled = Some(why.clone())
+            self.fatal_error = Some(why.clone())
         } else if let Some(queue) = self.queues.get_mut(index) {
             queue.has_gap |= batch.is_numbered()
         }
@@ -240,30 +240,30 @@ impl SendState {
     }
 
     /// Updates a topic from its metadata. New partitions get their queues. Returns whether a leader epoch is new.
-    pub fn learn(&mut self, told: &MetadataResponseTopic) -> bool {
-        let name = told.name.clone().unwrap_or_default();
+    pub fn learn(&mut self, response: &MetadataResponseTopic) -> bool {
+        let name = response.name.clone().unwrap_or_default();
         let Some(topic) = self.topics.get_mut(&name) else {
             return false;
         };
-        match ErrorCode::from_code(told.error_code) {
+        match ErrorCode::from_code(response.error_code) {
             ErrorCode::None => {}
             // The topic may be created automatically, so wait for it.
             ErrorCode::UnknownTopicOrPartition | ErrorCode::LeaderNotAvailable => return false,
             ErrorCode::InvalidTopicException => {
                 let message = format!("Invalid topics: [{name}]");
-                topic.failure = Some(Failure::new(ErrorCode::InvalidTopicException, message));
+                topic.failure = Some(ClientError::new(ErrorCode::InvalidTopicException, message));
                 return false;
             }
             code => {
-                topic.failure = Some(Failure::new(code, code.text()));
+                topic.failure = Some(ClientError::new(code, code.text()));
                 return false;
             }
         }
-        let mut partitions: Vec<_> = told.partitions.iter().collect();
+        let mut partitions: Vec<_> = response.partitions.iter().collect();
         partitions.sort_by_key(|partition| partition.partition_index);
         // A topic that was created again may have fewer partitions.
         let first = topic.queues.first().and_then(|index| self.queues.get(*index));
-        if first.is_some_and(|queue| queue.leader_since.0 != told.topic_id) {
+        if first.is_some_and(|queue| queue.leader_since.0 != response.topic_id) {
             (topic.count, topic.sticky) = (0, None);
         }
         let mut has_news = false;
@@ -278,11 +278,11 @@ impl SendState {
             topic.count = topic.count.max(place + 1);
             // A broker that is cut off from the controllers names old leaders. A new topic of the same name has lower epochs, too.
             let (id, epoch) = queue.leader_since;
-            if id != Uuid::ZERO && id == told.topic_id && epoch > partition.leader_epoch {
+            if id != Uuid::ZERO && id == response.topic_id && epoch > partition.leader_epoch {
                 self.stale |= queue.leader.is_none();
                 continue;
             }
-            queue.leader_since = (told.topic_id, partition.leader_epoch);
+            queue.leader_since = (response.topic_id, partition.leader_epoch);
             has_news |= queue.leader_since != (id, epoch);
             queue.set_leader(Some(partition.leader_id).filter(|leader| *leader >= 0), Instant::now());
         }
@@ -298,7 +298,7 @@ impl Topic {
 
     /// Returns the partition for the next record without a key. It stays the same for about one batch, and is then
     /// chosen at random.
-    fn stick(&mut self, size: usize, batch_size: usize, queues: &[Queue]) -> usize {
+    fn sticky_partition(&mut self, size: usize, batch_size: usize, queues: &[Queue]) -> usize {
         let current = self.sticky.filter(|_| self.stuck < batch_size);
         let partition = current.unwrap_or_else(|| {
             self.stuck = 0;
@@ -336,7 +336,7 @@ mod tests {
         let settings = ProducerSettings::new("localhost:1", &Default::default()).unwrap();
         let mut state = SendState {
             identity: Some((7, 0)),
-            hurry: true,
+            is_flushing: true,
             ..SendState::default()
         };
         let send = |state: &mut SendState, index: usize| {
@@ -348,7 +348,7 @@ mod tests {
         state.queues.extend([0, 1].map(|index| Queue::new("t".into(), index)));
         let [_unanswered, refused] = [0, 1].map(|index| send(&mut state, index).unwrap());
         state.queues[1].in_flight -= 1;
-        state.lose(1, &refused, &Failure::new(ErrorCode::MessageTooLarge, ""), false);
+        state.lose(1, &refused, &ClientError::new(ErrorCode::MessageTooLarge, ""), false);
         state.renew();
         assert!(send(&mut state, 1).is_some());
         let identities = state.queues.iter().map(|queue| queue.identity);

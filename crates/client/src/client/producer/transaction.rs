@@ -6,7 +6,7 @@
 
 use crate::client::Client;
 use crate::client::coordinators::CoordinatorKey;
-use crate::client::failure::Failure;
+use crate::client::failure::ClientError;
 use crate::client::producer::queue::Identity;
 use crate::client::producer::{Producer, Shared};
 use compact_str::CompactString;
@@ -24,20 +24,20 @@ const NEWEST_END: i16 = 4;
 impl Producer {
     /// Commits the current transaction. It contains all records since the last commit. Either all of them become
     /// visible, or none.
-    pub async fn commit(&self) -> Result<(), Failure> {
+    pub async fn commit(&self) -> Result<(), ClientError> {
         // Every record must have its result first. A lost one spoils the transaction.
         self.flush().await;
         {
             // If no partition was added, the coordinator knows no transaction, and there may be no producer id either.
             let mut state = self.shared.state.lock();
-            state.is_ending = state.spoiled.is_none() && state.queues.iter().any(|queue| queue.is_enlisted);
+            state.is_ending = state.fatal_error.is_none() && state.queues.iter().any(|queue| queue.is_enlisted);
         }
         loop {
             let changed = self.shared.changed.notified();
             self.shared.asked.notify_one();
             {
                 let state = self.shared.state.lock();
-                if let Some(failure) = &state.spoiled {
+                if let Some(failure) = &state.fatal_error {
                     return Err(failure.clone());
                 }
                 if !state.is_ending {
@@ -50,7 +50,7 @@ impl Producer {
 }
 
 /// One attempt to find the transaction coordinator.
-pub async fn coordinator(client: &mut Client, id: &str) -> Result<NodeId, Failure> {
+pub async fn coordinator(client: &mut Client, id: &str) -> Result<NodeId, ClientError> {
     client
         .find_coordinator("findCoordinator", CoordinatorKey::Transactions(id))
         .await
@@ -73,7 +73,7 @@ pub(super) async fn advance(shared: &Shared, client: &mut Client, id: &CompactSt
     if let Err(failure) = done
         && !may_pass(failure.code)
     {
-        shared.state.lock().spoiled = Some(failure);
+        shared.state.lock().fatal_error = Some(failure);
     }
 }
 
@@ -92,7 +92,7 @@ pub(super) fn may_pass(code: ErrorCode) -> bool {
 }
 
 /// Commits with EndTxn.
-async fn end(shared: &Shared, client: &mut Client, id: &CompactString, identity: Identity) -> Result<(), Failure> {
+async fn end(shared: &Shared, client: &mut Client, id: &CompactString, identity: Identity) -> Result<(), ClientError> {
     let request = EndTxnRequest {
         transactional_id: id.clone(),
         producer_id: identity.0,
@@ -102,7 +102,7 @@ async fn end(shared: &Shared, client: &mut Client, id: &CompactString, identity:
     let node = coordinator(client, id).await?;
     let answer = client.ask_leader(NEWEST_END, "endTxn", node, &request);
     let answer: EndTxnResponse = answer.await?;
-    Failure::check(answer.error_code, None)?;
+    ClientError::check(answer.error_code, None)?;
     let mut state = shared.state.lock();
     state.queues.iter_mut().for_each(|queue| queue.is_enlisted = false);
     state.is_ending = false;
@@ -116,7 +116,7 @@ async fn add_partitions(
     id: &CompactString,
     identity: Identity,
     new: Vec<(CompactString, i32)>,
-) -> Result<(), Failure> {
+) -> Result<(), ClientError> {
     let mut topics: Vec<AddPartitionsToTxnTopic> = Vec::new();
     for (name, partition) in &new {
         match topics.iter_mut().find(|topic| topic.name == *name) {
@@ -139,7 +139,7 @@ async fn add_partitions(
     let answer: AddPartitionsToTxnResponse = answer.await?;
     for topic in &answer.results_by_topic_v3_and_below {
         for partition in &topic.results_by_partition {
-            Failure::check(partition.partition_error_code, None)?;
+            ClientError::check(partition.partition_error_code, None)?;
         }
     }
     let mut state = shared.state.lock();

@@ -139,7 +139,7 @@ impl Server {
     /// Handles the client's next message, which SASL calls a token. After `Step::Done` or an error the login is over.
     pub fn step(&mut self, users: &dyn Users, token: &[u8]) -> Result<Step, Denied> {
         match self {
-            Server::Plain => plain::judge(users, token),
+            Server::Plain => plain::verify(users, token),
             Server::Bearer(server) => server.step(users, token),
             #[cfg(feature = "gssapi")]
             Server::Gssapi(server) => server.step(users, token),

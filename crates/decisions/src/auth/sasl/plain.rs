@@ -8,7 +8,7 @@ pub fn token(user: &str, password: &str) -> Vec<u8> {
 }
 
 /// Checks the client's message on the server. An authorization id is accepted only if it is the user's own name.
-pub fn judge(users: &dyn Users, token: &[u8]) -> Result<Step, Denied> {
+pub fn verify(users: &dyn Users, token: &[u8]) -> Result<Step, Denied> {
     let text = String::from_utf8_lossy(token);
     let parts: Vec<&str> = text.split('\0').take(4).collect();
     let [wanted, user, password] = parts[..] else {

@@ -75,7 +75,7 @@ impl ClassicGroup {
             session_timeout_ms: request.session_timeout_ms,
         };
         if id.is_empty() {
-            return self.join_anew(context, client, request, joining, fresh);
+            return self.join_without_id(context, client, request, joining, fresh);
         }
         // The client returns with the member id that it was given.
         if self.pending.contains(id) {
@@ -124,7 +124,7 @@ impl ClassicGroup {
     }
 
     /// Handles a join without a member id: a new member, or a static member that has restarted (KIP-345).
-    fn join_anew(
+    fn join_without_id(
         &mut self,
         context: &mut CommandContext<'_>,
         client: &Client,
@@ -161,7 +161,7 @@ impl ClassicGroup {
         id: CompactString,
     ) {
         if let Some(initial) = &mut self.initial {
-            initial.member_came = true;
+            initial.has_new_member = true;
         }
         if self.members.is_empty() {
             self.protocol_type = Some(request.protocol_type.clone());

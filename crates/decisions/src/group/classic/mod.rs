@@ -67,7 +67,7 @@ struct InitialDelay {
     /// By how much the wait may still be extended. In total it is limited by the rebalance timeout.
     remaining_ms: i32,
     /// Whether a member has joined during the current wait, so that another wait follows.
-    member_came: bool,
+    has_new_member: bool,
 }
 
 /// A classic group with its members, and the requests of theirs that wait for a response.

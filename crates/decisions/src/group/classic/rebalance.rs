@@ -36,7 +36,7 @@ impl ClassicGroup {
             self.initial = Some(InitialDelay {
                 delay_ms,
                 remaining_ms: self.rebalance_timeout_ms().saturating_sub(delay_ms).max(0),
-                member_came: false,
+                has_new_member: false,
             });
             context.set_timer(Timer::Join(self.id.clone()), delay_ms);
         } else if self.have_all_joined() {
@@ -71,14 +71,14 @@ impl ClassicGroup {
             return;
         }
         match self.initial {
-            Some(initial) if initial.member_came && initial.remaining_ms != 0 => {
+            Some(initial) if initial.has_new_member && initial.remaining_ms != 0 => {
                 let delay_ms = context
                     .int("group.initial.rebalance.delay.ms")
                     .min(initial.remaining_ms);
                 self.initial = Some(InitialDelay {
                     delay_ms,
                     remaining_ms: initial.remaining_ms.saturating_sub(initial.delay_ms).max(0),
-                    member_came: false,
+                    has_new_member: false,
                 });
                 context.set_timer(Timer::Join(self.id.clone()), delay_ms);
             }

@@ -26,7 +26,8 @@ impl ClassicGroup {
         if request.generation_id != self.generation {
             return Err(ErrorCode::IllegalGeneration);
         }
-        let differs = |said: &Option<CompactString>, known: &Option<CompactString>| said.is_some() && said != known;
+        let differs =
+            |claimed: &Option<CompactString>, known: &Option<CompactString>| claimed.is_some() && claimed != known;
         if differs(&request.protocol_type, &self.protocol_type) || differs(&request.protocol_name, &self.protocol) {
             return Err(ErrorCode::InconsistentGroupProtocol);
         }

@@ -51,7 +51,9 @@ impl ConsumerGroup {
                 self.membership.target_epoch = -1;
                 self.membership.target_timestamp = 0;
             }
-            Record::ConsumerMember(key, Some(value)) => self.told(&key.member_id, MemberInfo::from_record(value)),
+            Record::ConsumerMember(key, Some(value)) => {
+                self.update_member_info(&key.member_id, MemberInfo::from_record(value))
+            }
             Record::ConsumerMember(key, None) => self.forget(&key.member_id),
             Record::ConsumerCurrent(key, Some(value)) => {
                 self.moved(&key.member_id, CurrentAssignment::from_record(value))
@@ -70,9 +72,9 @@ impl ConsumerGroup {
     }
 
     /// Stores what a member has reported about itself, and updates the index.
-    fn told(&mut self, id: &CompactString, about: MemberInfo) {
+    fn update_member_info(&mut self, id: &CompactString, about: MemberInfo) {
         self.change_member(id, |index, member| {
-            index.told(id, &member.about, &about);
+            index.update_member_info(id, &member.about, &about);
             member.about = Arc::new(about);
         });
     }
@@ -98,7 +100,7 @@ impl ConsumerGroup {
     /// Removes a member with its subscriptions and partitions. Its target has a tombstone of its own.
     fn forget(&mut self, id: &CompactString) {
         if let Some(member) = self.membership.members.remove(id) {
-            self.index.told(id, &member.about, &MemberInfo::default());
+            self.index.update_member_info(id, &member.about, &MemberInfo::default());
             self.index.moved(id, &member.standing, &CurrentAssignment::default());
         }
         self.soft.revoking_since.remove(id);

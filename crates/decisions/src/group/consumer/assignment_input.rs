@@ -27,12 +27,12 @@ pub struct AssignmentInput {
     pub epoch: i32,
     pub assignor: Assignor,
     pub image: Arc<Image>,
-    pub meanings: ResolvedRegexes,
+    pub resolved_regexes: ResolvedRegexes,
     pub members: Vec<AssignableMember>,
 }
 
 /// Subscription of a member: topic names and a pattern.
-type Words<'a> = (&'a SortedSet<CompactString>, Option<&'a CompactString>);
+type NamesAndPattern<'a> = (&'a SortedSet<CompactString>, Option<&'a CompactString>);
 
 impl AssignmentInput {
     /// Computes the target assignment of each member.
@@ -45,7 +45,7 @@ impl AssignmentInput {
     /// Converts the subscriptions to topic ids and partition counts, which is all that an assignor sees.
     fn candidates(&self) -> Group {
         // Members with the same subscription share one set of topics.
-        let mut known: HashMap<Words<'_>, Arc<BTreeSet<Uuid>>> = HashMap::new();
+        let mut known: HashMap<NamesAndPattern<'_>, Arc<BTreeSet<Uuid>>> = HashMap::new();
         let members = self.members.iter().map(|member| {
             let about = &member.about;
             let topics = known.entry((&about.topics, about.regex()));
@@ -71,8 +71,8 @@ impl AssignmentInput {
 
     /// Topics that the member subscribes to by name or by pattern.
     fn wanted_by(&self, about: &MemberInfo) -> BTreeSet<Uuid> {
-        let meant = about.regex().and_then(|regex| self.meanings.get(regex));
-        let meant = meant.into_iter().flat_map(|topics| topics.iter());
-        topic_ids(&self.image, about.topics.iter().chain(meant))
+        let matched = about.regex().and_then(|regex| self.resolved_regexes.get(regex));
+        let matched = matched.into_iter().flat_map(|topics| topics.iter());
+        topic_ids(&self.image, about.topics.iter().chain(matched))
     }
 }

@@ -51,7 +51,7 @@ impl ConsumerGroup {
             return Err((id, ErrorCode::MemberIdRequired));
         }
         let (member, replaces) = self.joiner(&id, request).map_err(refused)?;
-        self.let_join(world, client, request, (&member, replaces.as_ref()))
+        self.admit_member(world, client, request, (&member, replaces.as_ref()))
             .map_err(refused)
     }
 
@@ -94,7 +94,7 @@ impl ConsumerGroup {
 
     /// Takes the same steps as a heartbeat: stores the subscription, updates the group epoch and the target, and moves
     /// the member towards it.
-    fn let_join(
+    fn admit_member(
         &mut self,
         world: &CoordinatorInputs,
         client: &Client,
@@ -117,7 +117,7 @@ impl ConsumerGroup {
 
         let mut changes = Changes::default();
         let heard = self
-            .hear(world, &sender, &mut changes)
+            .update_member(world, &sender, &mut changes)
             .map_err(|refusal| refusal.error)?;
         let bump = heard.subscription_changed();
         let epoch = self.update_epoch(world, &sender, bump, &mut changes.records);
@@ -194,7 +194,8 @@ impl ConsumerGroup {
         let Some(protocol) = classic.supported_protocols.first() else {
             return (Err(ErrorCode::UnknownServerError), changes);
         };
-        let differs = |said: &Option<CompactString>, known: &str| said.as_deref().is_some_and(|said| said != known);
+        let differs =
+            |claimed: &Option<CompactString>, known: &str| claimed.as_deref().is_some_and(|claimed| claimed != known);
         if differs(&request.protocol_type, CONSUMER) || differs(&request.protocol_name, &protocol.name) {
             return (Err(ErrorCode::InconsistentGroupProtocol), changes);
         }

@@ -59,7 +59,7 @@ impl ConsumerGroup {
             subscribed_topic_names: about.topics.iter().cloned().collect(),
             subscribed_topic_regex: about.regex.clone(),
             assignment: responsible_for(image, &member.standing.assigned, &member.standing.revoking),
-            target_assignment: told(image, &self.target(&member.id)),
+            target_assignment: describe_assignment(image, &self.target(&member.id)),
             // In the response, 0 stands for the classic protocol and 1 for the consumer protocol.
             member_type: i8::from(!member.is_classic()),
         }
@@ -75,7 +75,7 @@ fn responsible_for(image: &Image, assigned: &PartitionEpochs, revoking: &Partiti
     assignment(image, all.into_iter())
 }
 
-fn told(image: &Image, target: &Partitions) -> Assignment {
+fn describe_assignment(image: &Image, target: &Partitions) -> Assignment {
     let all = target
         .iter()
         .map(|(topic, partitions)| (*topic, partitions.iter().copied().collect()));

@@ -1,7 +1,7 @@
 //! ConsumerGroupHeartbeat: a member joins, stays, changes its subscription, reports revoked partitions, or leaves.
 //!
 //! A member that joins or stays goes through four steps, which `stay` calls in this order:
-//! - `hear` stores what the member reports about itself.
+//! - `update_member` stores what the member reports about itself.
 //! - `update_epoch` increases the group epoch if a new assignment is needed.
 //! - `update_target` computes that assignment if it is due.
 //! - `reconcile` moves the member towards its part of it.
@@ -88,7 +88,7 @@ impl ConsumerGroup {
             visible: &client.visible,
         };
         let mut changes = Changes::default();
-        let heard = self.hear(world, &sender, &mut changes)?;
+        let heard = self.update_member(world, &sender, &mut changes)?;
         // A pattern whose topics are not known yet increases the epoch later, when it has been matched.
         let bump = heard.topics_changed || heard.regex == RegexChange::Known;
         let epoch = self.update_epoch(world, &sender, bump, &mut changes.records);
@@ -109,7 +109,7 @@ impl ConsumerGroup {
     }
 
     /// Stores what the member reports about itself.
-    pub(super) fn hear(
+    pub(super) fn update_member(
         &mut self,
         world: &CoordinatorInputs,
         sender: &HeartbeatSender<'_>,

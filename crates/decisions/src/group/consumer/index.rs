@@ -28,7 +28,7 @@ pub struct Index {
 impl Index {
     /// Updates the counters when a member's metadata changes. For a member that joins or leaves, the missing side is
     /// the default value.
-    pub fn told(&mut self, member: &CompactString, before: &MemberInfo, now: &MemberInfo) {
+    pub fn update_member_info(&mut self, member: &CompactString, before: &MemberInfo, now: &MemberInfo) {
         for topic in &before.topics {
             decrease(&mut self.topics, topic);
         }

@@ -109,9 +109,9 @@ impl ConsumerGroup {
             .filter(|(regex, count)| self.index.members_with(regex) == *count);
         for (regex, _) in last {
             changes.records.push(self.regex_record(regex, None));
-            let meant = self.resolved.get(regex).into_iter();
-            let meant = meant.flat_map(|resolved| resolved.topics.iter());
-            meant.for_each(|topic| *less.entry(topic).or_default() += 1);
+            let matched = self.resolved.get(regex).into_iter();
+            let matched = matched.flat_map(|resolved| resolved.topics.iter());
+            matched.for_each(|topic| *less.entry(topic).or_default() += 1);
         }
         let counts = &self.index.topics;
         let stays = |topic: &CompactString| counts.get(topic).copied() > less.get(topic).copied();

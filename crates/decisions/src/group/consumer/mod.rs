@@ -147,12 +147,12 @@ pub struct ConsumerGroup {
     resolved: BTreeMap<CompactString, Resolved>,
     /// Counters and lookup tables over `members` and `resolved`. They are rebuilt as the records are applied.
     index: Index,
-    soft: Soft,
+    soft: SoftState,
 }
 
 /// State that is not written to the log. After a restart it is empty.
 #[derive(Debug, Default)]
-struct Soft {
+struct SoftState {
     /// Cached configuration; read it through `ConsumerGroup::settings`.
     settings: Option<ConsumerGroupSettings>,
     /// Cached hashes of the subscribed topics.
@@ -170,7 +170,7 @@ struct Soft {
     /// Whether a target assignment is being computed in the background.
     is_assigning: bool,
     /// When the result of matching could not be written the last time.
-    in_vain_at: Option<Timestamp>,
+    write_failed_at: Option<Timestamp>,
     /// Hash of all topic names when the patterns were last matched.
     resolved_topics: Option<u64>,
 }
@@ -184,7 +184,7 @@ impl ConsumerGroup {
             has_partition_record: false,
             resolved: BTreeMap::new(),
             index: Index::default(),
-            soft: Soft::default(),
+            soft: SoftState::default(),
         }
     }
 

@@ -77,6 +77,6 @@ fn matching(image: &Image, regex: &str, visible: &VisibleTopics) -> BTreeSet<Com
         return BTreeSet::new();
     };
     let names = image.topics().map(|topic| &topic.name);
-    let meant = names.filter(|name| pattern.matches(name) && visible.has(name));
-    meant.cloned().collect()
+    let matched = names.filter(|name| pattern.matches(name) && visible.has(name));
+    matched.cloned().collect()
 }

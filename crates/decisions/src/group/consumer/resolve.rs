@@ -71,7 +71,7 @@ impl ConsumerGroup {
     /// topics were created or deleted. Never while a round is running or within `MIN_INTERVAL_MS` of the last.
     fn is_time_to_resolve(&mut self, world: &CoordinatorInputs, sender: &HeartbeatSender<'_>, needed: bool) -> bool {
         let last = self.resolved.values().map(|resolved| resolved.timestamp).max();
-        let last = last.max(self.soft.in_vain_at);
+        let last = last.max(self.soft.write_failed_at);
         // A time in the future means that the clock was set back. It counts as long ago.
         let within = |interval| last.is_some_and(|last| (0..=interval).contains(&(world.now - last)));
         if self.soft.is_resolving || within(MIN_INTERVAL_MS) {
@@ -146,8 +146,8 @@ impl ConsumerGroup {
     }
 
     /// Called when the matches could not be written. This delays the next round of matching.
-    pub fn resolved_in_vain(&mut self, world: &CoordinatorInputs) {
-        self.soft.in_vain_at = Some(world.now);
+    pub fn note_failed_resolution(&mut self, world: &CoordinatorInputs) {
+        self.soft.write_failed_at = Some(world.now);
     }
 
     /// Called when all matches are stored. Increases the group epoch if anything has changed.
@@ -172,9 +172,9 @@ impl ConsumerGroup {
         let last = before
             .regex()
             .filter(|regex| Some(*regex) != now.regex() && self.index.members_with(regex) == 1);
-        let meant = last.and_then(|regex| self.resolved.get(regex));
-        let meant = meant.into_iter().flat_map(|resolved| resolved.topics.iter());
-        meant.for_each(|topic| decrease(&mut topics, topic));
+        let matched = last.and_then(|regex| self.resolved.get(regex));
+        let matched = matched.into_iter().flat_map(|resolved| resolved.topics.iter());
+        matched.for_each(|topic| decrease(&mut topics, topic));
         now.topics.iter().for_each(|topic| increase(&mut topics, topic));
         topics
     }

@@ -133,7 +133,7 @@ impl ConsumerGroup {
             epoch,
             assignor,
             image: world.image.clone(),
-            meanings: resolved
+            resolved_regexes: resolved
                 .map(|(regex, resolved)| (regex.clone(), resolved.topics.clone()))
                 .collect(),
             members: members.collect(),
@@ -225,7 +225,7 @@ impl ConsumerGroup {
     /// Topics that the member subscribes to by name or by pattern.
     pub(super) fn wanted_topics(&self, image: &Image, about: &MemberInfo) -> BTreeSet<Uuid> {
         let resolved = about.regex().and_then(|regex| self.resolved.get(regex));
-        let meant = resolved.iter().flat_map(|resolved| resolved.topics.iter());
-        topic_ids(image, about.topics.iter().chain(meant))
+        let matched = resolved.iter().flat_map(|resolved| resolved.topics.iter());
+        topic_ids(image, about.topics.iter().chain(matched))
     }
 }

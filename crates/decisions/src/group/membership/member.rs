@@ -94,14 +94,17 @@ impl<Info, Held> Member<Info, Held> {
 impl<Held> MemberAssignment<Held> {
     /// Checks the epoch in a heartbeat. A member that missed the response with its new epoch may still send the
     /// previous one, if it owns nothing outside of its assignment. `kind` is the group type for the error message.
-    pub fn check_epoch(&self, kind: &str, said: i32, owns_only: impl FnOnce(&Held) -> bool) -> Result<(), Refusal> {
+    pub fn check_epoch(&self, kind: &str, claimed: i32, owns_only: impl FnOnce(&Held) -> bool) -> Result<(), Refusal> {
         let known = self.epoch;
-        if said == JOIN || said == known || said < known && said == self.previous_epoch && owns_only(&self.assigned) {
+        if claimed == JOIN
+            || claimed == known
+            || claimed < known && claimed == self.previous_epoch && owns_only(&self.assigned)
+        {
             return Ok(());
         }
-        let compared = if said > known { "greater" } else { "smaller" };
+        let compared = if claimed > known { "greater" } else { "smaller" };
         let message = format!(
-            "The {kind} group member has a {compared} member epoch ({said}) than the one known by the group coordinator \
+            "The {kind} group member has a {compared} member epoch ({claimed}) than the one known by the group coordinator \
              ({known}). The member must abandon all its partitions and rejoin."
         );
         Err(Refusal::new(ErrorCode::FencedMemberEpoch, message))

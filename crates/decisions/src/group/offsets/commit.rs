@@ -18,7 +18,7 @@ use ottla_messages::offset_delete_request::{OffsetDeleteRequest, OffsetDeleteReq
 use ottla_messages::offset_delete_response::{
     OffsetDeleteResponse, OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
 };
-use ottla_types::rules::{Rule, holds};
+use ottla_types::rules::{Rule, is_switched_on};
 use ottla_types::{ErrorCode, Uuid};
 use std::collections::BTreeSet;
 
@@ -34,7 +34,7 @@ impl Groups {
         client: &Client,
         request: &OffsetCommitRequest,
     ) -> Result<(), ErrorCode> {
-        if holds(Rule::FenceMembers) {
+        if is_switched_on(Rule::FenceMembers) {
             self.check_commit(context, client, request)?;
         }
         check_topics(&context.world.image, request.topics.iter().map(|topic| topic.topic_id))?;

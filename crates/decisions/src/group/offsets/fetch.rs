@@ -63,7 +63,7 @@ impl Offsets {
                     .pending
                     .has(&response.group_id, &topic.name, partition.partition_index)
                 {
-                    *partition = told(partition.partition_index, None);
+                    *partition = partition_response(partition.partition_index, None);
                     partition.error_code = ErrorCode::UnstableOffsetCommit.code();
                 }
             }
@@ -78,7 +78,7 @@ fn asked(image: &Image, offsets: Option<&ByTopic>, topic: OffsetFetchRequestTopi
     let id = named.or_else(|| image.topic_id(&topic.name));
     let partitions = topic.partition_indexes.iter().map(|index| {
         let committed = known.and_then(|known| known.get(index)).map(|committed| &**committed);
-        told(*index, committed.filter(|committed| is_of(committed, id)))
+        partition_response(*index, committed.filter(|committed| is_of(committed, id)))
     });
     OffsetFetchResponseTopics {
         partitions: partitions.collect(),
@@ -90,18 +90,18 @@ fn asked(image: &Image, offsets: Option<&ByTopic>, topic: OffsetFetchRequestTopi
 /// Returns all offsets of the group. The caller fills in the topic ids.
 fn all(image: &Image, offsets: Option<&ByTopic>) -> Vec<OffsetFetchResponseTopics> {
     let topics = offsets.into_iter().flatten();
-    let told = topics.map(|(name, partitions)| {
+    let responses = topics.map(|(name, partitions)| {
         let id = image.topic_id(name);
         let current = partitions.iter().filter(|(_, committed)| is_of(committed, id));
         OffsetFetchResponseTopics {
             name: name.clone(),
             topic_id: Uuid::ZERO,
             partitions: current
-                .map(|(index, committed)| told(*index, Some(committed)))
+                .map(|(index, committed)| partition_response(*index, Some(committed)))
                 .collect(),
         }
     });
-    told.filter(|topic| !topic.partitions.is_empty()).collect()
+    responses.filter(|topic| !topic.partitions.is_empty()).collect()
 }
 
 /// Whether an offset may belong to this topic. That of a deleted topic is removed only after a while.
@@ -110,7 +110,7 @@ fn is_of(committed: &Committed, topic_id: Option<Uuid>) -> bool {
 }
 
 /// The response row of one partition. A partition without an offset gets -1, not an error.
-fn told(partition_index: PartitionId, committed: Option<&Committed>) -> OffsetFetchResponsePartitions {
+fn partition_response(partition_index: PartitionId, committed: Option<&Committed>) -> OffsetFetchResponsePartitions {
     OffsetFetchResponsePartitions {
         partition_index,
         committed_offset: committed.map_or(-1, |committed| committed.offset),

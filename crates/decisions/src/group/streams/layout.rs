@@ -55,7 +55,7 @@ pub struct TaskRange {
 }
 
 /// Why there is no complete layout.
-enum Failure {
+enum LayoutError {
     /// The topics do not fit. That may change, so the member stays in the group.
     Obstacle(Status),
     Invalid(Refusal),
@@ -68,18 +68,18 @@ impl Layout {
         // map.
         let count = subtopologies.len();
         subtopologies.sort_by_key(|subtopology| hash::bucket(&subtopology.subtopology_id, count));
-        let counting = Counting {
+        let counting = PartitionCounter {
             image,
             subtopologies,
             decided: BTreeMap::new(),
         };
         match counting.run() {
             Ok(layout) => Ok(layout),
-            Err(Failure::Obstacle(status)) => Ok(Layout {
+            Err(LayoutError::Obstacle(status)) => Ok(Layout {
                 obstacle: Some(status),
                 ..Layout::default()
             }),
-            Err(Failure::Invalid(refusal)) => Err(refusal),
+            Err(LayoutError::Invalid(refusal)) => Err(refusal),
         }
     }
 
@@ -89,15 +89,15 @@ impl Layout {
 }
 
 /// Works out the partition counts. The time that it takes grows with the size of the topology, but not with the counts.
-struct Counting<'a> {
+struct PartitionCounter<'a> {
     image: &'a Image,
     subtopologies: Vec<&'a Subtopology>,
     /// The counts that internal topics are to have.
     decided: BTreeMap<&'a str, i32>,
 }
 
-impl<'a> Counting<'a> {
-    fn run(mut self) -> Result<Layout, Failure> {
+impl<'a> PartitionCounter<'a> {
+    fn run(mut self) -> Result<Layout, LayoutError> {
         self.check_sources()?;
         self.count_repartition_topics()?;
         self.copartition()?;
@@ -126,7 +126,7 @@ impl<'a> Counting<'a> {
         subtopologies.flat_map(|subtopology| &subtopology.repartition_source_topics)
     }
 
-    fn check_sources(&self) -> Result<(), Failure> {
+    fn check_sources(&self) -> Result<(), LayoutError> {
         let sources = self
             .subtopologies
             .iter()
@@ -139,14 +139,14 @@ impl<'a> Counting<'a> {
             return Ok(());
         }
         let detail = format!("Source topics {} are missing.", some_of(missing.into_iter()));
-        Err(Failure::Obstacle(StreamsStatus::MissingSourceTopics.with(detail)))
+        Err(LayoutError::Obstacle(StreamsStatus::MissingSourceTopics.with(detail)))
     }
 
     /// Passes counts from the inputs of each subtopology to the repartition topics that it writes.
     ///
     /// The result is that of going over all subtopologies in rounds until nothing changes. But a subtopology is visited
     /// only after an input has got its count, because a long chain could need as many rounds as it has links.
-    fn count_repartition_topics(&mut self) -> Result<(), Failure> {
+    fn count_repartition_topics(&mut self) -> Result<(), LayoutError> {
         let fixed = self.repartition_topics().filter(|topic| topic.partitions != 0);
         let mut decided: BTreeMap<&str, i32> = fixed.map(|topic| (topic.name.as_str(), topic.partitions)).collect();
         let mut readers: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
@@ -191,11 +191,11 @@ impl<'a> Counting<'a> {
             return Ok(());
         };
         let message = format!("Failed to compute number of partitions for all repartition topics{reason}");
-        Err(Failure::Invalid(invalid(message)))
+        Err(LayoutError::Invalid(invalid(message)))
     }
 
     /// Gives the repartition topics of each copartition group the same count.
-    fn copartition(&mut self) -> Result<(), Failure> {
+    fn copartition(&mut self) -> Result<(), LayoutError> {
         let names = |is_wanted: fn(&&TopicInfo) -> bool| -> BTreeSet<&'a str> {
             let topics = self.repartition_topics().filter(is_wanted);
             topics.map(|topic| topic.name.as_str()).collect()
@@ -227,13 +227,13 @@ impl<'a> Counting<'a> {
     }
 
     /// Counts the tasks, and with them the partitions of the changelogs.
-    fn count_tasks(&mut self) -> Result<BTreeMap<Arc<str>, TaskRange>, Failure> {
+    fn count_tasks(&mut self) -> Result<BTreeMap<Arc<str>, TaskRange>, LayoutError> {
         let (mut tasks, mut changelogs) = (BTreeMap::new(), Vec::new());
         for &subtopology in &self.subtopologies {
             let (id, stores) = (&subtopology.subtopology_id, &subtopology.state_changelog_topics);
             let count = inputs(subtopology).map(|topic| self.count(topic)).max();
             let count = count
-                .ok_or_else(|| Failure::Invalid(invalid(format!("No source topics found for subtopology {id}"))))?;
+                .ok_or_else(|| LayoutError::Invalid(invalid(format!("No source topics found for subtopology {id}"))))?;
             changelogs.extend(stores.iter().map(|topic| (topic.name.as_str(), count)));
             let is_stateful = !stores.is_empty();
             tasks.insert(id.as_str().into(), TaskRange { count, is_stateful });
@@ -243,7 +243,7 @@ impl<'a> Counting<'a> {
     }
 
     /// Finds the internal topics that are missing, and checks the counts of the others.
-    fn compare_internal_topics(&self) -> Result<Layout, Failure> {
+    fn compare_internal_topics(&self) -> Result<Layout, LayoutError> {
         let topics = self.subtopologies.iter().copied().flat_map(internal_topics);
         let topics: BTreeMap<&str, &TopicInfo> = topics.map(|topic| (topic.name.as_str(), topic)).collect();
         let (mut layout, mut missing) = (Layout::default(), Vec::new());
@@ -274,7 +274,7 @@ impl<'a> Counting<'a> {
     }
 
     /// Many subtopologies may read the same large topic, so a small topology can have very many tasks.
-    fn check_size(&self, tasks: &BTreeMap<Arc<str>, TaskRange>) -> Result<(), Failure> {
+    fn check_size(&self, tasks: &BTreeMap<Arc<str>, TaskRange>) -> Result<(), LayoutError> {
         let (mut all, mut for_ids, mut read) = (0, 0, 0);
         for subtopology in &self.subtopologies {
             let range = tasks.get(subtopology.subtopology_id.as_str());
@@ -287,7 +287,7 @@ impl<'a> Counting<'a> {
         if all + for_ids <= MAX_TASKS && read <= MAX_INPUTS {
             return Ok(());
         }
-        Err(Failure::Invalid(invalid(format!(
+        Err(LayoutError::Invalid(invalid(format!(
             "The topology has {all} tasks with {read} inputs, but at most {MAX_TASKS} tasks with {MAX_INPUTS} inputs are \
              supported. Its long subtopology ids count as {for_ids} more tasks."
         ))))
@@ -300,7 +300,7 @@ fn common_count(
     sources: &BTreeMap<&str, i32>,
     internal: &BTreeMap<&str, i32>,
     fixed_counts: &BTreeSet<i32>,
-) -> Result<Option<i32>, Failure> {
+) -> Result<Option<i32>, LayoutError> {
     let (min, max) = match (sources.is_empty(), internal.is_empty()) {
         (false, _) => (sources.values().min(), sources.values().max()),
         (true, false) if !fixed_counts.is_empty() => (fixed_counts.first(), fixed_counts.last()),
@@ -320,8 +320,8 @@ fn common_count(
     )))
 }
 
-fn incorrect(detail: String) -> Failure {
-    Failure::Obstacle(StreamsStatus::IncorrectlyPartitionedTopics.with(detail))
+fn incorrect(detail: String) -> LayoutError {
+    LayoutError::Obstacle(StreamsStatus::IncorrectlyPartitionedTopics.with(detail))
 }
 
 /// Names the first few topics, and counts the rest.

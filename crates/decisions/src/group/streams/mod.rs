@@ -78,12 +78,12 @@ pub struct StreamsGroup {
     topology: Option<Arc<Topology>>,
     /// Which members have each task. It is rebuilt as the records are applied.
     holders: Holders,
-    soft: Soft,
+    soft: SoftState,
 }
 
 /// State that is not written to the log. After a restart it is empty.
 #[derive(Default)]
-struct Soft {
+struct SoftState {
     /// Tells this group from a deleted one with the same id, whose background task may still be running.
     identity: Arc<()>,
     /// Members that have reported other tasks than they are assigned, with the time of that report.
@@ -129,7 +129,7 @@ impl StreamsGroup {
             metadata: StreamsGroupMetadataValue::default(),
             topology: None,
             holders: Holders::default(),
-            soft: Soft::default(),
+            soft: SoftState::default(),
         }
     }
 

@@ -44,7 +44,7 @@ impl StreamsRequest {
     }
 
     /// Whether the member joins or leaves, which always writes records.
-    pub(in crate::group) fn means_to_write(&self) -> bool {
+    pub(in crate::group) fn needs_write(&self) -> bool {
         self.fields.member_epoch <= JOIN
     }
 

@@ -90,7 +90,7 @@ impl Replica {
             ErrorCode::RequestTimedOut | ErrorCode::DuplicateVoter | ErrorCode::VoterNotFound => {}
             // The next fetch finds the new leader.
             ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch | ErrorCode::UnknownLeaderEpoch => {}
-            error => self.complain(call, format_args!("{} to a change of this voter", error.name())),
+            error => self.warn_of_response(call, format_args!("{} to a change of this voter", error.name())),
         }
         if let Response::UpdateRaftVoter(response) = response {
             let leader = &response.current_leader;

@@ -10,7 +10,7 @@ use crate::raft::replica::messages::{
     LeaderHint, Request, Response, hint_in, metadata_topic, name_leader, only_partition,
 };
 use crate::raft::replica::roles::{Election, Role};
-use crate::raft::replica::rules::{Rule, holds};
+use crate::raft::replica::rules::{Rule, is_switched_on};
 use crate::raft::replica::voters::{address_on, stands_for};
 use ottla_messages::vote_request::{PartitionData, VoteRequest};
 use ottla_messages::vote_response::VoteResponse;
@@ -169,7 +169,7 @@ impl Replica {
         self.check_addressee((addressee, candidacy.voter_directory_id))?;
         let end = self.log.end_for_votes();
         let is_up_to_date =
-            (last_epoch, candidacy.last_offset) >= (end.epoch, end.offset) || !holds(Rule::CompareLogsInVotes);
+            (last_epoch, candidacy.last_offset) >= (end.epoch, end.offset) || !is_switched_on(Rule::CompareLogsInVotes);
         if candidacy.pre_vote {
             return Ok(is_up_to_date && !self.has_live_leader());
         }
@@ -180,7 +180,7 @@ impl Replica {
         if self.election.leader.is_some() || candidate.0 == self.id() {
             return false;
         }
-        if let Some(voted) = self.election.voted.filter(|_| holds(Rule::VoteOnce)) {
+        if let Some(voted) = self.election.voted.filter(|_| is_switched_on(Rule::VoteOnce)) {
             // The candidate asks again if the response was lost.
             return stands_for(voted, candidate);
         }

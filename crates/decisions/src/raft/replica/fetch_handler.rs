@@ -3,7 +3,7 @@
 use crate::raft::replica::interface::{Action, Ticket};
 use crate::raft::replica::messages::{Response, Source, Unfilled};
 use crate::raft::replica::roles::Role;
-use crate::raft::replica::rules::{Rule, holds};
+use crate::raft::replica::rules::{Rule, is_switched_on};
 use crate::raft::replica::{LogEnd, Replica};
 use crate::raft::requests::TOPIC;
 use crate::raft::snapshot::SnapshotId;
@@ -95,8 +95,8 @@ impl Replica {
             });
         }
         let own = self.log.end_of_epoch(follower.epoch);
-        let diverges =
-            (own.epoch != follower.epoch && holds(Rule::CompareEpochsInFetches)) || own.offset < follower.offset;
+        let diverges = (own.epoch != follower.epoch && is_switched_on(Rule::CompareEpochsInFetches))
+            || own.offset < follower.offset;
         (diverges && follower.offset > 0).then(|| PartitionData {
             diverging_epoch: fetch_response::EpochEndOffset {
                 epoch: own.epoch,
@@ -120,7 +120,7 @@ impl Replica {
     fn answer_fetch(&mut self, fetch: &WaitingFetch) {
         let response = self.fetch_response(&fetch.listener, self.served_partition());
         let (from, to, max_bytes) = (fetch.offset, self.durable_end(), fetch.max_bytes);
-        self.outbox.speak(if from < to {
+        self.outbox.push_ordered(if from < to {
             let source = Source::Log { from, to, max_bytes };
             Action::ReplyWithBytes(fetch.ticket, Unfilled { source, response })
         } else {
@@ -215,7 +215,7 @@ impl Replica {
         let response = self.snapshot_response(listener, TOPIC, partition);
         let source = Source::Snapshot { id, position, length };
         self.outbox
-            .speak(Action::ReplyWithBytes(ticket, Unfilled { source, response }));
+            .push_ordered(Action::ReplyWithBytes(ticket, Unfilled { source, response }));
         Ok(None)
     }
 

@@ -67,7 +67,7 @@ pub enum Fault {
 
 /// Returns the complete batches in `records`, and the end of the log after them. The last batch in a fetch response may
 /// be cut off.
-pub fn judge(records: &Bytes, end: LogEnd, leader_epoch: LeaderEpoch) -> Result<(Bytes, LogEnd), Fault> {
+pub fn validate(records: &Bytes, end: LogEnd, leader_epoch: LeaderEpoch) -> Result<(Bytes, LogEnd), Fault> {
     let mut walk = batches(records);
     let mut end = end;
     for batch in walk.by_ref() {
@@ -217,7 +217,7 @@ mod tests {
             ),
         ] {
             let end = LogEnd { offset: 10, epoch: 3 };
-            let judged = judge(&Bytes::from(records), end, 5);
+            let judged = validate(&Bytes::from(records), end, 5);
             let judged = judged.map(|(whole, end)| (whole.len(), end.offset, end.epoch));
             assert_eq!(judged, expected, "{case}");
         }

@@ -5,12 +5,12 @@
 
 use crate::raft::replica::calls::{Call, Lane};
 use crate::raft::replica::fetched::{Fetched, next_part, only_partition, truncation_point};
-use crate::raft::replica::interface::{Failure, Write};
+use crate::raft::replica::interface::{CallError, Write};
 use crate::raft::replica::messages::{LeaderHint, Request, hint_in};
 use crate::raft::replica::outbox::Durability;
 use crate::raft::replica::outline::{LogOutline, StoredSnapshot};
 use crate::raft::replica::roles::Role;
-use crate::raft::replica::rules::{Rule, holds};
+use crate::raft::replica::rules::{Rule, is_switched_on};
 use crate::raft::replica::voters::{address_on, endpoint};
 use crate::raft::replica::{Fatal, LogEnd, Replica};
 use crate::raft::requests::Position;
@@ -50,7 +50,7 @@ impl Following {
 }
 
 /// Why a response of the leader was not used. The text continues "The controller answered with".
-type Complaint = String;
+type BadResponse = String;
 
 impl Replica {
     /// Sends the next fetch, if none is in flight.
@@ -72,7 +72,7 @@ impl Replica {
                 leader_epoch: self.election.epoch,
                 offset: end.offset,
                 last_epoch: end.epoch,
-                high_watermark: self.first_told.map_or(-1, |_| self.committed),
+                high_watermark: self.first_reported.map_or(-1, |_| self.committed),
             })),
         };
         if let Some(to) = leader.or_else(|| self.next_server()).or_else(|| self.leader_address()) {
@@ -93,15 +93,15 @@ impl Replica {
         servers.get(self.next_server % servers.len().max(1)).cloned()
     }
 
-    pub(super) fn fetch_failed(&mut self, call: &Call, failure: Failure) {
+    pub(super) fn fetch_failed(&mut self, call: &Call, failure: CallError) {
         let was_leader = self.leader_address().as_ref() == Some(&call.to);
         if let Role::Follower(following) = &mut self.role {
             following.ask_elsewhere = was_leader;
         }
-        if failure == Failure::UnsupportedVersion {
-            self.complain(call, "versions of Fetch that are older than those of Kafka 3.9");
+        if failure == CallError::UnsupportedVersion {
+            self.warn_of_response(call, "versions of Fetch that are older than those of Kafka 3.9");
         }
-        if was_leader && failure == Failure::Refused {
+        if was_leader && failure == CallError::Refused {
             // The short wait lets the other followers notice it, too.
             self.give_up_leader(self.settings.election_timeout_ms / 20 + self.turn_delay_ms());
         }
@@ -155,16 +155,16 @@ impl Replica {
         }
         // This comes first, because a new leader that the response names gets a new role without this failure.
         if !is_from_leader {
-            self.fetch_failed(call, Failure::NoResponse);
+            self.fetch_failed(call, CallError::NoResponse);
         }
         self.learn(hint) && is_from_leader && matches!(self.role, Role::Follower(_))
     }
 
     /// A usable response starts the fetch timeout again, and the next fetch follows without a delay.
-    fn conclude(&mut self, call: &Call, taken: Result<(), Complaint>) {
+    fn conclude(&mut self, call: &Call, taken: Result<(), BadResponse>) {
         if let Err(complaint) = taken {
-            self.complain(call, complaint);
-            return self.fetch_failed(call, Failure::NoResponse);
+            self.warn_of_response(call, complaint);
+            return self.fetch_failed(call, CallError::NoResponse);
         }
         let (until, turn_delay_ms) = (self.now() + self.settings.fetch_timeout_ms.max(1), self.turn_delay_ms());
         if let Role::Follower(following) = &mut self.role {
@@ -175,13 +175,13 @@ impl Replica {
         }
     }
 
-    fn take_records(&mut self, call: &Call, records: &Bytes, high_watermark: Offset) -> Result<(), Complaint> {
+    fn take_records(&mut self, call: &Call, records: &Bytes, high_watermark: Offset) -> Result<(), BadResponse> {
         let batches = self
             .log
             .extend(records, self.election.epoch)
             .map_err(|fault| fault.to_string())?;
         if !batches.is_empty() {
-            let durability = match (self.settings.is_controller(), holds(Rule::FlushBeforeFetching)) {
+            let durability = match (self.settings.is_controller(), is_switched_on(Rule::FlushBeforeFetching)) {
                 (true, true) => Durability::BeforeSpeaking,
                 (true, false) => Durability::BeforeCounting,
                 (false, _) => Durability::NotNeeded,
@@ -194,14 +194,14 @@ impl Replica {
             following.caught_up_as_of = (0..=end).contains(&high_watermark).then_some(call.sent_at);
         }
         if high_watermark >= 0 {
-            self.first_told.get_or_insert(high_watermark);
+            self.first_reported.get_or_insert(high_watermark);
         }
         // The leader has just confirmed that the logs match up to here. Other responses do not, and commit nothing.
         self.commit(high_watermark.min(end));
         Ok(())
     }
 
-    fn truncate(&mut self, leaders: LogEnd) -> Result<Result<(), Complaint>, Fatal> {
+    fn truncate(&mut self, leaders: LogEnd) -> Result<Result<(), BadResponse>, Fatal> {
         let to = truncation_point(leaders, &self.log, self.log.protected(self.committed))?;
         if to >= self.log.end().offset {
             return Ok(Err(format!(
@@ -215,7 +215,7 @@ impl Replica {
         Ok(Ok(()))
     }
 
-    fn begin_download(&mut self, id: SnapshotId) -> Result<Result<(), Complaint>, Fatal> {
+    fn begin_download(&mut self, id: SnapshotId) -> Result<Result<(), BadResponse>, Fatal> {
         let (end, committed) = (id.end_offset, self.committed);
         // No real log comes near the upper limit, which keeps later offsets from overflowing.
         if !(1..Offset::MAX / 2).contains(&end) || !(0..=self.election.epoch).contains(&id.epoch) {
@@ -271,7 +271,7 @@ impl Replica {
 
     /// Replaces the log with a complete snapshot. The leader names a snapshot only if the local log has no committed
     /// record beyond it.
-    fn install(&mut self, id: SnapshotId, bytes: Bytes) -> Result<(), Complaint> {
+    fn install(&mut self, id: SnapshotId, bytes: Bytes) -> Result<(), BadResponse> {
         let damaged = |why: &dyn std::fmt::Display| format!("a snapshot that cannot be read: {why}");
         let head = read_snapshot(&bytes, |_| {}).map_err(|error| damaged(&error))?;
         let size = bytes.len() as i64;

@@ -88,7 +88,7 @@ pub enum Event {
         request: Request,
     },
     /// The result of an `Action::Send`. Late and repeated results are ignored.
-    Response(CallId, Result<Response, Failure>),
+    Response(CallId, Result<Response, CallError>),
     /// The last `Action::Flush` is complete.
     Flushed,
     /// This node has written and flushed a snapshot of committed records.
@@ -115,7 +115,7 @@ impl Event {
 
 /// Why a request has no response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Failure {
+pub enum CallError {
     /// The host has refused the connection, so the process is not running. Followers then elect a new leader without
     /// waiting for the fetch timeout.
     Refused,
@@ -202,7 +202,7 @@ pub struct Status {
     pub committed: Offset,
     /// The first high watermark that a leader reported since the start. A node that has applied everything below it has
     /// caught up.
-    pub first_told: Option<Offset>,
+    pub first_reported: Option<Offset>,
     pub kraft_version: i16,
 }
 

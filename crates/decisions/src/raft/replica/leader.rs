@@ -11,7 +11,7 @@ use crate::raft::replica::messages::convert_endpoints;
 use crate::raft::replica::outbox::Durability;
 use crate::raft::replica::quorum_epoch::Resigning;
 use crate::raft::replica::roles::{Election, Role};
-use crate::raft::replica::rules::{Rule, holds};
+use crate::raft::replica::rules::{Rule, is_switched_on};
 use crate::raft::replica::voters::{key_of, stands_for};
 use crate::raft::replica::{Replica, Shutdown};
 use bytes::Bytes;
@@ -187,7 +187,7 @@ impl Replica {
 
     /// The leader counts and sends only the records below this offset.
     pub(super) fn durable_end(&self) -> Offset {
-        if holds(Rule::FlushBeforeCounting) {
+        if is_switched_on(Rule::FlushBeforeCounting) {
             self.outbox.flushed_end()
         } else {
             self.log.end().offset
@@ -222,12 +222,12 @@ impl Replica {
         });
         // A majority alone does not protect records of earlier epochs. A node whose last record has a higher epoch
         // could still be elected, and would replace them (figure 8 of the Raft paper).
-        let is_safe = |offset: &Offset| *offset > leading.epoch_start || !holds(Rule::CommitOwnEpoch);
+        let is_safe = |offset: &Offset| *offset > leading.epoch_start || !is_switched_on(Rule::CommitOwnEpoch);
         if let Some(offset) = reached.flatten().filter(is_safe)
             && Some(offset) > leading.high_watermark
         {
             leading.high_watermark = Some(offset);
-            self.first_told.get_or_insert(offset);
+            self.first_reported.get_or_insert(offset);
             self.commit(offset);
         }
     }
@@ -279,7 +279,7 @@ impl Replica {
     pub(super) fn refuse_waiting_requests(&mut self, leading: Leading) {
         for fetch in leading.waiting {
             let response = self.refused_fetch(&fetch.listener, ErrorCode::NotLeaderOrFollower);
-            self.outbox.speak(Action::Reply(fetch.ticket, response));
+            self.outbox.push_ordered(Action::Reply(fetch.ticket, response));
         }
         if let Some(change) = leading.change {
             self.end_voter_change(&change, Err(ErrorCode::NotLeaderOrFollower.into()));

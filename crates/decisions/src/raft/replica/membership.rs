@@ -10,7 +10,7 @@ use crate::raft::replica::calls::Lane;
 use crate::raft::replica::interface::{Action, ChangeRefused, Ticket};
 use crate::raft::replica::messages::{Request, Response, convert_endpoints};
 use crate::raft::replica::roles::Role;
-use crate::raft::replica::rules::{Rule, holds};
+use crate::raft::replica::rules::{Rule, is_switched_on};
 use crate::raft::replica::voters::{Voters, address_on, key_of, key_text};
 use compact_str::CompactString;
 use ottla_messages::add_raft_voter_request::AddRaftVoterRequest;
@@ -194,13 +194,13 @@ impl Replica {
         };
         let awaited = if leading.change.is_some() {
             "leader to handle previous voter change request".to_owned()
-        } else if leading.high_watermark.is_none() && holds(Rule::CommitBeforeVoterChange) {
+        } else if leading.high_watermark.is_none() && is_switched_on(Rule::CommitBeforeVoterChange) {
             // Another node may have an uncommitted voter set of an earlier leader. Once a record of this epoch is
             // committed, that node cannot be elected any more.
             "leader to establish HWM and fence previous voter changes".to_owned()
         } else if let Some(offset) = self.log.voters_offset()
             && offset >= self.committed
-            && holds(Rule::OneVoterChangeAtATime)
+            && is_switched_on(Rule::OneVoterChangeAtATime)
         {
             format!(
                 "voters to commit the latest voter change at Optional[{offset}] with HWM {}",
@@ -335,7 +335,7 @@ impl Replica {
     pub(super) fn end_voter_change(&mut self, change: &VoterChange, result: Result<(), ChangeRefused>) {
         self.calls.reset(Lane::NewVoter);
         self.outbox
-            .speak(Action::Reply(change.ticket, change.kind.response(result)));
+            .push_ordered(Action::Reply(change.ticket, change.kind.response(result)));
     }
 }
 

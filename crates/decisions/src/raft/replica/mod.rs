@@ -74,7 +74,7 @@ mod voters;
 
 pub use fetched::Fault;
 pub use interface::{
-    Action, CallId, ChangeRefused, Event, Failure, Fatal, KnownLeader, Leadership, LogEnd, NotLeader, Now, RoleName,
+    Action, CallError, CallId, ChangeRefused, Event, Fatal, KnownLeader, Leadership, LogEnd, NotLeader, Now, RoleName,
     Settings, Status, Ticket, Write,
 };
 pub use messages::{Request, Response, Source, Unfilled};
@@ -106,7 +106,7 @@ pub struct Replica {
     role_changed: bool,
     /// The highest high watermark that this node has known in any role.
     committed: Offset,
-    first_told: Option<Offset>,
+    first_reported: Option<Offset>,
     announced: Option<Leadership>,
     shutdown: Shutdown,
     /// Counts the fetches from other nodes than the leader, so that they are asked in turn.
@@ -154,7 +154,7 @@ impl Replica {
             role: Role::Unattached,
             role_until: now.uptime,
             role_changed: false,
-            first_told: None,
+            first_reported: None,
             announced: None,
             shutdown: Shutdown::NotAsked,
             next_server: 0,
@@ -226,7 +226,7 @@ impl Replica {
             voted: self.election.voted,
             log_end: self.log.end(),
             committed: self.committed,
-            first_told: self.first_told,
+            first_reported: self.first_reported,
             kraft_version: self.kraft_version(),
         }
     }
@@ -261,7 +261,7 @@ impl Replica {
             Request::ApiVersions(_) => Err(ErrorCode::InvalidRequest),
         };
         if let Some(response) = handled.unwrap_or_else(|error| Some(request.failed(error))) {
-            self.outbox.speak(Action::Reply(ticket, response));
+            self.outbox.push_ordered(Action::Reply(ticket, response));
         }
     }
 
@@ -274,20 +274,20 @@ impl Replica {
             (Lane::Voter(id), Response::Vote(vote), ErrorCode::None) => self.vote_answered(id, vote),
             (Lane::Voter(id), Response::BeginQuorumEpoch(begun), ErrorCode::None) => self.begin_answered(id, begun),
             (Lane::Voter(id), Response::EndQuorumEpoch(ended), ErrorCode::None) => self.end_answered(id, ended),
-            (_, _, ErrorCode::UnsupportedVersion) => self.unanswered(call, Failure::UnsupportedVersion),
+            (_, _, ErrorCode::UnsupportedVersion) => self.unanswered(call, CallError::UnsupportedVersion),
             (_, _, error) => {
-                self.complain(call, error.name());
-                self.unanswered(call, Failure::NoResponse);
+                self.warn_of_response(call, error.name());
+                self.unanswered(call, CallError::NoResponse);
             }
         }
         Ok(())
     }
 
-    fn unanswered(&mut self, call: &Call, failure: Failure) {
+    fn unanswered(&mut self, call: &Call, failure: CallError) {
         match (call.lane, failure) {
             (Lane::Fetch, _) => self.fetch_failed(call, failure),
-            (Lane::Voter(_), Failure::UnsupportedVersion) => self.skip_pre_vote(),
-            (Lane::OwnEntry, Failure::UnsupportedVersion) => self.stop_reporting(),
+            (Lane::Voter(_), CallError::UnsupportedVersion) => self.skip_pre_vote(),
+            (Lane::OwnEntry, CallError::UnsupportedVersion) => self.stop_reporting(),
             (Lane::NewVoter, _) => self.new_voter_unreachable(),
             (Lane::Voter(_) | Lane::OwnEntry, _) => {}
         }
@@ -298,7 +298,7 @@ impl Replica {
         let now = self.now();
         while let Some((id, _)) = self.calls.first_to_expire().filter(|(_, until)| *until <= now) {
             if let Some(call) = self.end_call(id) {
-                self.unanswered(&call, Failure::NoResponse);
+                self.unanswered(&call, CallError::NoResponse);
             }
         }
         self.timer.next = None;
@@ -320,7 +320,7 @@ impl Replica {
         let Shutdown::Until(until) = self.shutdown else { return };
         let is_needed = match &self.role {
             Role::Follower(_) => false,
-            Role::Resigned(resigning) if !self.is_voter() => resigning.has_voters_to_tell(),
+            Role::Resigned(resigning) if !self.is_voter() => resigning.has_voters_to_notify(),
             _ => self.is_voter() && self.voters().iter().len() > 1,
         };
         if !is_needed || self.timer.is_due(until) {
@@ -338,14 +338,14 @@ impl Replica {
     fn call(&mut self, lane: Lane, to: Address, request: Request) {
         let until = self.now() + self.settings.request_timeout_ms.max(1);
         let call = self.calls.begin(lane, to.clone(), self.now(), until);
-        self.outbox.speak(Action::Send { call, to, request });
+        self.outbox.push_ordered(Action::Send { call, to, request });
     }
 
     fn end_call(&mut self, id: CallId) -> Option<Call> {
         self.calls.end(id, self.now(), self.settings.retry_backoff_ms)
     }
 
-    fn complain(&mut self, call: &Call, answer: impl std::fmt::Display) {
+    fn warn_of_response(&mut self, call: &Call, answer: impl std::fmt::Display) {
         let Address { host, port } = &call.to;
         self.outbox
             .warn(format!("The controller at {host}:{port} answered with {answer}."));
@@ -356,7 +356,7 @@ impl Replica {
         if high_watermark > self.committed {
             self.committed = high_watermark;
             self.log.commit(high_watermark);
-            self.outbox.speak(Action::Commit(high_watermark));
+            self.outbox.push_ordered(Action::Commit(high_watermark));
         }
     }
 

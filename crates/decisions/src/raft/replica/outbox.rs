@@ -81,7 +81,7 @@ impl Outbox {
     }
 
     /// Adds an action that shows this node's state to others. Such actions keep their order.
-    pub fn speak(&mut self, action: Action) {
+    pub fn push_ordered(&mut self, action: Action) {
         if self.may_speak() {
             self.ready.push(action);
         } else {

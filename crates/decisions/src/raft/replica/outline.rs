@@ -6,8 +6,8 @@ use crate::raft::entries::of_batch;
 use crate::raft::epoch::VoterSet;
 use crate::raft::observers::ReplicaKey;
 use crate::raft::replica::LogEnd;
-use crate::raft::replica::fetched::{Fault, judge};
-use crate::raft::replica::rules::{Rule, holds};
+use crate::raft::replica::fetched::{Fault, validate};
+use crate::raft::replica::rules::{Rule, is_switched_on};
 use crate::raft::replica::voters::Voters;
 use crate::raft::snapshot::SnapshotId;
 use bytes::Bytes;
@@ -72,7 +72,7 @@ impl LogOutline {
     /// Adds the batches that follow the end of the log, if all of them are valid and none has an epoch above
     /// `highest_epoch`. Returns them without an incomplete last one.
     pub fn extend(&mut self, records: &Bytes, highest_epoch: LeaderEpoch) -> Result<Bytes, Fault> {
-        let (whole, _) = judge(records, self.end(), highest_epoch)?;
+        let (whole, _) = validate(records, self.end(), highest_epoch)?;
         let mut voter_sets = Vec::new();
         for batch in batches(&whole).filter(|batch| batch.header.is_control()) {
             voter_sets.extend(voter_sets_in(&batch).ok_or(Fault::Damaged(batch.header.base_offset))?);
@@ -97,7 +97,7 @@ impl LogOutline {
         if let Some(last) = self.epoch_ends.last_mut() {
             last.offset = last.offset.min(to);
         }
-        if holds(Rule::TruncateVoterSets) {
+        if is_switched_on(Rule::TruncateVoterSets) {
             self.voter_sets.retain(|(offset, _)| *offset < to);
         }
     }

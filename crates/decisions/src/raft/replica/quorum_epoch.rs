@@ -20,19 +20,19 @@ use ottla_types::{ErrorCode, NodeId, Uuid};
 /// The state of a leader that has resigned.
 pub struct Resigning {
     /// The voters that have not confirmed the resignation yet.
-    to_tell: Vec<NodeId>,
+    to_notify: Vec<NodeId>,
     /// The other voters, with the longest log first. Empty after a restart.
     successors: Vec<ReplicaKey>,
 }
 
 impl Resigning {
     pub fn new(voters: &Voters, own_id: NodeId, successors: Vec<ReplicaKey>) -> Resigning {
-        let to_tell = voters.except(own_id).map(|voter| voter.voter_id).collect();
-        Resigning { to_tell, successors }
+        let to_notify = voters.except(own_id).map(|voter| voter.voter_id).collect();
+        Resigning { to_notify, successors }
     }
 
-    pub fn has_voters_to_tell(&self) -> bool {
-        !self.to_tell.is_empty()
+    pub fn has_voters_to_notify(&self) -> bool {
+        !self.to_notify.is_empty()
     }
 }
 
@@ -164,7 +164,7 @@ impl Replica {
         for voter in self.voters().clone().iter() {
             let lane = Lane::Voter(voter.voter_id);
             let is_open =
-                matches!(&self.role, Role::Resigned(resigning) if resigning.to_tell.contains(&voter.voter_id));
+                matches!(&self.role, Role::Resigned(resigning) if resigning.to_notify.contains(&voter.voter_id));
             if is_open
                 && self.may_call(lane)
                 && let Some(to) = address_on(&voter.endpoints, &self.settings.listener)
@@ -203,7 +203,7 @@ impl Replica {
             && answer.error_code == 0
             && let Role::Resigned(resigning) = &mut self.role
         {
-            resigning.to_tell.retain(|id| *id != voter);
+            resigning.to_notify.retain(|id| *id != voter);
         }
     }
 

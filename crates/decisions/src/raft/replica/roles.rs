@@ -9,7 +9,7 @@ use crate::raft::replica::leader::Leading;
 use crate::raft::replica::messages::LeaderHint;
 use crate::raft::replica::outbox::Durability;
 use crate::raft::replica::quorum_epoch::Resigning;
-use crate::raft::replica::rules::{Rule, holds};
+use crate::raft::replica::rules::{Rule, is_switched_on};
 use crate::raft::replica::voters::{address_on, on_listener};
 use crate::raft::replica::{KnownLeader, Replica, Shutdown};
 use ottla_config::voters::Address;
@@ -50,7 +50,7 @@ impl Election {
             Some(state) if state.leader_epoch >= log_epoch => Election {
                 epoch: state.leader_epoch,
                 leader: (state.leader_id >= 0).then_some(state.leader_id),
-                voted: (state.voted_id >= 0 && holds(Rule::RememberVotes))
+                voted: (state.voted_id >= 0 && is_switched_on(Rule::RememberVotes))
                     .then_some((state.voted_id, state.voted_directory)),
             },
             _ => Election::undecided(log_epoch),
@@ -62,7 +62,7 @@ impl Replica {
     /// Takes the first role after a start.
     pub(super) fn resume(&mut self) {
         // A killed process leaves writes in the page cache. They can be read, but a power failure would lose them.
-        if holds(Rule::FlushAtStart) {
+        if is_switched_on(Rule::FlushAtStart) {
             self.outbox.require(Durability::BeforeSpeaking);
         }
         if self.election.leader == Some(self.id()) {
@@ -158,7 +158,7 @@ impl Replica {
             voted_directory,
             voters: (self.kraft_version() == 0).then(|| self.static_voters.ids()),
         };
-        let durability = if holds(Rule::FlushQuorumState) {
+        let durability = if is_switched_on(Rule::FlushQuorumState) {
             Durability::BeforeSpeaking
         } else {
             Durability::BeforeCounting
@@ -269,7 +269,7 @@ impl Replica {
         };
         if self.announced.as_ref() != Some(&leadership) {
             self.announced = Some(leadership.clone());
-            self.outbox.speak(Action::Announce(leadership));
+            self.outbox.push_ordered(Action::Announce(leadership));
         }
     }
 

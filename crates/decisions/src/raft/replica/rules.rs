@@ -6,7 +6,7 @@
 pub use ottla_types::rules::Rule;
 
 #[cfg(not(test))]
-pub use ottla_types::rules::holds;
+pub use ottla_types::rules::is_switched_on;
 
 #[cfg(test)]
 thread_local! {
@@ -14,6 +14,6 @@ thread_local! {
 }
 
 #[cfg(test)]
-pub fn holds(rule: Rule) -> bool {
+pub fn is_switched_on(rule: Rule) -> bool {
     SWITCHED_OFF.get() != Some(rule)
 }

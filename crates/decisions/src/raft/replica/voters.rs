@@ -3,7 +3,7 @@
 use crate::raft::epoch::VoterSet;
 use crate::raft::observers::ReplicaKey;
 use crate::raft::replica::fetched;
-use crate::raft::replica::rules::{Rule, holds};
+use crate::raft::replica::rules::{Rule, is_switched_on};
 use ottla_config::voters::Address;
 use ottla_messages::Message;
 use ottla_messages::voters_record::{Endpoint, Voter, VotersRecord};
@@ -76,7 +76,7 @@ impl Voters {
     pub(super) fn reached_by_majority<T: Ord + Copy>(&self, value: impl Fn(&Voter) -> T) -> Option<T> {
         let mut values: Vec<T> = self.iter().map(value).collect();
         values.sort_unstable_by(|one, other| other.cmp(one));
-        let others_needed = if holds(Rule::NeedMajority) {
+        let others_needed = if is_switched_on(Rule::NeedMajority) {
             values.len() / 2
         } else {
             values.len().saturating_sub(1) / 2
@@ -112,7 +112,8 @@ pub(super) fn key_of(voter: &Voter) -> ReplicaKey {
 /// Whether `named` means this replica. A key without a directory id means every replica with that node id.
 pub(super) fn stands_for(named: ReplicaKey, replica: ReplicaKey) -> bool {
     let ((named_id, named_directory), (id, directory)) = (named, replica);
-    named_id == id && (named_directory == Uuid::ZERO || named_directory == directory || !holds(Rule::CheckDirectoryIds))
+    named_id == id
+        && (named_directory == Uuid::ZERO || named_directory == directory || !is_switched_on(Rule::CheckDirectoryIds))
 }
 
 /// Returns `None` if no connection to this host and port is possible.

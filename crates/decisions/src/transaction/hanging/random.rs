@@ -65,7 +65,7 @@ impl Model {
             .extend(written.map(|written| (written, commit && !times_out)));
         let markers = self.driver.due(true);
         self.maybe_compact();
-        markers.iter().for_each(|marker| self.driver.told(marker));
+        markers.iter().for_each(|marker| self.driver.confirm_marker(marker));
         if times_out || self.random.below(8) == 0 {
             self.producer = self.driver.begin("x", None).unwrap();
         }

@@ -69,8 +69,8 @@ fn transaction_markers_are_sent_again_after_a_coordinator_change() {
     driver.reload();
     assert_eq!(driver.due(false), markers);
     // A repeated or late confirmation has no effect.
-    driver.told(&markers[0]);
-    driver.told(&markers[0]);
+    driver.confirm_marker(&markers[0]);
+    driver.confirm_marker(&markers[0]);
     assert_eq!(driver.state("x"), "CompleteCommit");
 }
 
@@ -443,10 +443,10 @@ fn old_marker_confirmations_do_not_complete_the_next_transaction() {
         driver.add("x", producer, &[0], SHARED_EPOCH);
         driver.end("x", producer, true, SHARED_EPOCH).unwrap();
         markers.extend(driver.due(false));
-        driver.told(&markers[0]);
+        driver.confirm_marker(&markers[0]);
     }
     assert_eq!(driver.state("x"), "PrepareCommit");
-    driver.told(&markers[1]);
+    driver.confirm_marker(&markers[1]);
     assert_eq!(driver.state("x"), "CompleteCommit");
 }
 

@@ -84,7 +84,7 @@ fn answer(deliveries: &[MarkerDelivery], error: impl Fn(PartitionId) -> ErrorCod
 }
 
 fn told(delivery: &mut Delivery) -> Vec<PartitionId> {
-    let told = delivery.take_told();
+    let told = delivery.take_results();
     let all = told.into_values().flatten().flat_map(|told| told.partitions);
     all.map(|(_, index)| index).collect()
 }
@@ -212,7 +212,7 @@ fn a_producer_continues_only_after_all_markers_of_its_last_transaction() {
     delivery.add(cluster.image(), source(driver.machine.round), markers);
     let heard = answer(&first, |_| ErrorCode::None);
     delivery.answered(1, first, heard);
-    for told in delivery.take_told().into_values() {
+    for told in delivery.take_results().into_values() {
         driver.run(Command::MarkersWritten(told.into()));
     }
     assert_eq!(
@@ -223,7 +223,7 @@ fn a_producer_continues_only_after_all_markers_of_its_last_transaction() {
     let (_, second) = delivery.take_next().unwrap();
     let heard = answer(&second, |_| ErrorCode::None);
     delivery.answered(1, second, heard);
-    for told in delivery.take_told().into_values() {
+    for told in delivery.take_results().into_values() {
         driver.run(Command::MarkersWritten(told.into()));
     }
     assert_eq!(driver.state("x"), "CompleteCommit");

@@ -187,7 +187,7 @@ impl Scenario {
             });
         }
         self.mark(&marker);
-        self.driver.told(&marker);
+        self.driver.confirm_marker(&marker);
     }
 
     fn mark(&mut self, marker: &Marker) {
@@ -210,7 +210,7 @@ impl Scenario {
         for _ in 0..2 {
             for marker in self.driver.due(true) {
                 self.mark(&marker);
-                self.driver.told(&marker);
+                self.driver.confirm_marker(&marker);
             }
             self.driver.sleep(100_000);
         }

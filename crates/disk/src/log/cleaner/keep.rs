@@ -32,7 +32,7 @@ pub struct Round<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchRetention {
     /// All records are dropped.
-    pub records_go: bool,
+    pub drops_records: bool,
     /// The batch header is kept even if no record is left, because it holds a producer's state or the last offset of
     /// the round.
     pub stays: bool,
@@ -46,7 +46,7 @@ impl Round<'_> {
     pub fn batch(&self, header: &BatchHeader, discarded: bool) -> BatchRetention {
         let is_control = header.is_control();
         BatchRetention {
-            records_go: discarded && (!is_control || self.is_over(header)),
+            drops_records: discarded && (!is_control || self.is_over(header)),
             stays: self.is_last_of_producer(header) || header.next_offset() == self.upper_bound,
             idle_marker: discarded && is_control,
         }
@@ -169,7 +169,7 @@ mod tests {
                 }
                 true
             };
-            batch.look_through(visit).unwrap();
+            batch.scan_records(visit).unwrap();
             assert_eq!(found, kept, "{case}");
         }
     }
@@ -202,7 +202,7 @@ mod tests {
 
     #[test]
     fn transaction_markers_wait_for_a_delete_horizon_but_aborted_records_do_not() {
-        for (case, control, discarded, horizon, records_go, idle_marker) in [
+        for (case, control, discarded, horizon, drops_records, idle_marker) in [
             ("data", false, false, None, false, false),
             ("aborted data", false, true, None, true, false),
             ("a marker that is needed", true, false, Some(0), false, false),
@@ -222,7 +222,7 @@ mod tests {
                 has_passed: &|horizon| horizon <= NOW,
             };
             let batch_retention = BatchRetention {
-                records_go,
+                drops_records,
                 stays: false,
                 idle_marker,
             };

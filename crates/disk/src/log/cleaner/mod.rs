@@ -155,7 +155,7 @@ impl Work<'_> {
         // could destroy both. The same holds for the markers of their transactions, which may be anywhere behind them.
         let has_markers = self.log.saw_transactions();
         let needed = if has_markers { self.log.end_offset() } else { end };
-        self.log.flush_for_good(needed, self.now)?;
+        self.log.flush_and_checkpoint(needed, self.now)?;
         self.report.first_dirty = dirt.first_dirty;
         self.report.end = end;
         self.report.keys = map.len();
@@ -401,7 +401,7 @@ fn map_batch(
     if batch.header.is_control() {
         transactions.control(batch);
     } else if !transactions.data(&batch.header) {
-        let read = batch.look_through(|record| {
+        let read = batch.scan_records(|record| {
             if let Some(key) = record.key.filter(|_| record.offset >= first_dirty) {
                 fits = map.put(key, record.offset);
             }
@@ -432,7 +432,7 @@ fn write_batch(
         transactions.data(header)
     };
     let batch_retention = round.batch(header, discarded);
-    let left = if batch_retention.records_go {
+    let left = if batch_retention.drops_records {
         Left::Nothing
     } else {
         let filter = round.filter(header, batch_retention, horizon);

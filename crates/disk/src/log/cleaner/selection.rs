@@ -21,7 +21,7 @@ pub struct Dirty {
 
 impl Drop for Dirty {
     fn drop(&mut self) {
-        self.log.cleaning.let_go();
+        self.log.cleaning.release();
     }
 }
 

@@ -60,7 +60,7 @@ impl CleanerState {
         self.rest_until(Timestamp::MIN);
     }
 
-    /// Reserves the log for one cleaner, until `let_go`. Returns `false` if another cleaner has it or if it must not be
+    /// Reserves the log for one cleaner, until `release`. Returns `false` if another cleaner has it or if it must not be
     /// compacted now.
     pub(crate) fn grab(&self, now: Timestamp) -> bool {
         let may_begin = now >= self.rests_until.load(Ordering::Acquire) && self.copies.load(Ordering::Acquire) == 0;
@@ -84,7 +84,7 @@ impl CleanerState {
         self.owes_retention.swap(false, Ordering::Relaxed)
     }
 
-    pub(crate) fn let_go(&self) {
+    pub(crate) fn release(&self) {
         self.busy.store(false, Ordering::Release);
     }
 

@@ -111,7 +111,7 @@ impl Log {
         let mut list = segments.to_vec();
         list.splice(place, settled.collect::<io::Result<Vec<_>>>()?);
         self.set_segments(list);
-        self.tell_extent();
+        self.publish_extent();
         writer.folder_changed = true;
         Ok(())
     }

@@ -62,7 +62,7 @@ pub struct Dir {
     pub(crate) advances: Mutex<ClockAdvances>,
     /// Held while the offsets of its logs are collected for a checkpoint and written. Each dir has its own lock, so that a disk that
     /// hangs does not block the logs of the others.
-    pub(crate) keeping: Mutex<()>,
+    pub(crate) checkpoint_lock: Mutex<()>,
     /// Held while the disk is probed. Two probes would rename the same file, and one of them would fail.
     pub(crate) probing: Mutex<()>,
     /// Content of each checkpoint file, as it was last read or written.
@@ -145,7 +145,7 @@ impl Dir {
             roster: Mutex::default(),
             extents: Extents::none(),
             space: Arc::default(),
-            keeping: Mutex::default(),
+            checkpoint_lock: Mutex::default(),
             schedule: Schedule::default(),
             probing: Mutex::default(),
             checkpoints: Mutex::default(),
@@ -374,7 +374,7 @@ impl Dir {
 
     /// Removes a new log from all checkpoints. They may still hold the offsets of a deleted log of the same name, and
     /// recovery after a crash would apply those to the new one.
-    pub(crate) fn forget_namesake(
+    pub(crate) fn remove_from_checkpoints(
         &self,
         log: &TopicPartition,
         is_gone: impl Fn(&TopicPartition) -> bool,
@@ -411,7 +411,7 @@ pub enum FolderName {
     /// `__cluster_metadata-0`. The metadata quorum opens it, not the log manager.
     ClusterMetadata,
     /// A name of no known form. The folder is ignored with a warning.
-    Strange,
+    Unknown,
 }
 
 /// Maximum length of a file name on common file systems.
@@ -437,7 +437,7 @@ impl FolderName {
         }
         match split(name) {
             Some((topic, partition)) => FolderName::Partition(topic, partition),
-            None => FolderName::Strange,
+            None => FolderName::Unknown,
         }
     }
 
@@ -502,10 +502,10 @@ mod tests {
             (format!("orders-3.{hex}-stray"), FolderName::Stray),
             (format!("orders-3.{hex}-future"), FolderName::Future("orders".into(), 3)),
             ("__cluster_metadata-0".to_string(), FolderName::ClusterMetadata),
-            ("lost+found".to_string(), FolderName::Strange),
-            ("orders".to_string(), FolderName::Strange),
-            ("-0".to_string(), FolderName::Strange),
-            ("a-99999999999".to_string(), FolderName::Strange),
+            ("lost+found".to_string(), FolderName::Unknown),
+            ("orders".to_string(), FolderName::Unknown),
+            ("-0".to_string(), FolderName::Unknown),
+            ("a-99999999999".to_string(), FolderName::Unknown),
         ] {
             assert_eq!(FolderName::parse(&name), expected, "{name}");
         }

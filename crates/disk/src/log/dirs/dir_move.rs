@@ -14,7 +14,7 @@ use crate::log::read::ReadError;
 use crate::log::replica::Log;
 use crate::storage::{folder, replace};
 use ottla_records::validate::Rejection;
-use ottla_types::rules::{Rule, holds};
+use ottla_types::rules::{Rule, is_switched_on};
 use ottla_types::{ErrorCode, LeaderEpoch, Offset, PartitionId, Timestamp, Uuid};
 use std::path::Path;
 use std::sync::Arc;
@@ -61,7 +61,7 @@ impl LogDirs {
                     return Err(refuse(ErrorCode::InvalidReplicaAssignment, "the log dir is cordoned"));
                 }
                 let Some(log) = table.logs.get(topic, partition).cloned() else {
-                    table.wish(topic, partition, dir);
+                    table.prefer_dir(topic, partition, dir);
                     return Err(refuse(ErrorCode::ReplicaNotAvailable, "no such replica here"));
                 };
                 let copy = table.copies.get(topic, partition);
@@ -72,7 +72,7 @@ impl LogDirs {
             };
             if let Some(copy) = given_up {
                 log.log.copy_ended();
-                self.doom(&copy, now)?;
+                self.schedule_deletion(&copy, now)?;
             }
             if Arc::ptr_eq(&log.dir, dir) {
                 return Ok(());
@@ -83,7 +83,7 @@ impl LogDirs {
             {
                 let mut table = self.table_mut();
                 // `fail` marks a dir as offline before it collects the copies in it.
-                let is_online = dir.is_online() || !holds(Rule::CheckMoveTarget);
+                let is_online = dir.is_online() || !is_switched_on(Rule::CheckMoveTarget);
                 if is_online && table.logs.holds(&log.log) && table.copies.get(topic, partition).is_none() {
                     table.copies.insert(copy);
                     drop(table);
@@ -93,7 +93,7 @@ impl LogDirs {
             }
             // The target has failed, or another request has moved or deleted the log meanwhile.
             log.log.copy_ended();
-            self.doom(&copy, now)?;
+            self.schedule_deletion(&copy, now)?;
         }
     }
 
@@ -146,7 +146,7 @@ impl LogDirs {
     fn give_final_name(&self, copy: &HostedLog) -> Result<bool, Rejection> {
         let (topic, partition) = (copy.log.topic(), copy.log.partition());
         let named = self
-            .forget_namesake(&copy.dir, &(topic.to_string(), partition))
+            .remove_from_checkpoints(&copy.dir, &(topic.to_string(), partition))
             .and_then(|()| copy.log.take_name(copy.dir.path().join(format!("{topic}-{partition}"))));
         named.map_err(|error| refuse(ErrorCode::KafkaStorageError, &error.to_string()))
     }
@@ -167,7 +167,7 @@ impl LogDirs {
             table.copies.remove(copy.log.topic(), copy.log.partition());
         }
         moving.log.log.copy_ended();
-        self.doom(copy, now).map(|()| true)
+        self.schedule_deletion(copy, now).map(|()| true)
     }
 
     /// Copies the next `max_bytes`, up to the high watermark. The copy is flushed only at the end of the move: during a
@@ -222,8 +222,8 @@ impl LogDirs {
             return Ok(false);
         }
         let mut table = self.table_mut();
-        let meant = table.logs.holds(log) && table.copies.holds(copy);
-        if meant {
+        let is_current = table.logs.holds(log) && table.copies.holds(copy);
+        if is_current {
             table.copies.remove(copy.topic(), copy.partition());
             table.logs.insert(moving.copy.clone());
             table.replaced.insert(moving.log.clone());
@@ -231,7 +231,7 @@ impl LogDirs {
             // The old folder stays until `finish_move` has flushed the new one, or for good if that fails.
             log.folder.without_rename(|| mark_as_replaced(&log.path()));
         }
-        Ok(meant)
+        Ok(is_current)
     }
 
     /// Flushes the new log, then deletes the old one.
@@ -240,7 +240,7 @@ impl LogDirs {
         // If the old folder returned after a power failure without its mark, it would be served while the new disk is offline.
         // Errors do not stop the move, because logs are often moved away from a disk that fails.
         let flush_names = |folder: &Path| {
-            if holds(Rule::FlushReplaced) {
+            if is_switched_on(Rule::FlushReplaced) {
                 let _ = replace::sync_folder(folder);
             }
         };
@@ -250,7 +250,7 @@ impl LogDirs {
         let due = now.saturating_add(copy.log.settings().file_delete_delay_ms);
         // Until its folder has another name, the old log stays in the table, where `delete` finds it. If both rename
         // the folder, no harm is done.
-        self.doom(&moving.log, due)?;
+        self.schedule_deletion(&moving.log, due)?;
         self.table_mut().replaced.remove(copy.log.topic(), copy.log.partition());
         // A full disk may have had no room for the mark.
         flush_names(moving.log.dir.path());
@@ -271,7 +271,7 @@ impl HostedLog {
     /// Flushes the records, the offsets and the name of a log, so that another folder of its partition can be given up.
     pub(crate) fn flush_as_replacement(&self, now: Timestamp) -> Result<(), Rejection> {
         // Above the stored recovery point, the gaps of a compacted log would count as losses.
-        self.log.flush_for_good(self.log.end_offset(), now)?;
+        self.log.flush_and_checkpoint(self.log.end_offset(), now)?;
         self.log.keep_log_start()?;
         self.log.guarded(replace::sync_folder(self.dir.path()))
     }

@@ -22,7 +22,7 @@ use ottla_records::validate::Rejection;
 use ottla_system as system;
 use ottla_system::crash_point;
 use ottla_system::locks::Mutex;
-use ottla_types::rules::{Rule, holds};
+use ottla_types::rules::{Rule, is_switched_on};
 use ottla_types::{Offset, PartitionId, Timestamp, Uuid};
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::io;
@@ -480,7 +480,7 @@ impl LogDirs {
         let checkpoints = Arc::new(Checkpoints::read(dir, warnings)?);
         dir.forget_clean_stop()?;
         let mut found = Vec::new();
-        let mut strange = Vec::new();
+        let mut unknown_names = Vec::new();
         for entry in std::fs::read_dir(dir.path())? {
             let entry = entry?;
             let name = entry.file_name().to_string_lossy().into_owned();
@@ -497,9 +497,9 @@ impl LogDirs {
                 }
                 FolderName::Stray | FolderName::ClusterMetadata => continue,
                 // Kafka's cache of remote indexes.
-                FolderName::Strange if name == "remote-log-index-cache" => continue,
-                FolderName::Strange => {
-                    strange.push(name);
+                FolderName::Unknown if name == "remote-log-index-cache" => continue,
+                FolderName::Unknown => {
+                    unknown_names.push(name);
                     continue;
                 }
             };
@@ -513,11 +513,11 @@ impl LogDirs {
                 checkpoints: checkpoints.clone(),
             });
         }
-        if !strange.is_empty() {
+        if !unknown_names.is_empty() {
             warnings.push(format!(
                 "{}: ignored folders of unknown names: {}",
                 dir.path().display(),
-                strange.join(", ")
+                unknown_names.join(", ")
             ));
         }
         Ok((found, checkpoints))
@@ -550,7 +550,7 @@ impl LogDirs {
                 if found.is_future {
                     let other = self.table_mut().copies.insert(hosted);
                     // A crash can leave two copies; one is enough.
-                    let given_up = other.map_or(Ok(()), |other| self.doom(&other, now));
+                    let given_up = other.map_or(Ok(()), |other| self.schedule_deletion(&other, now));
                     report
                         .warnings
                         .extend(given_up.err().map(|rejection| rejection.message));
@@ -708,8 +708,8 @@ impl LogDirs {
             return Ok(Opened::Log(Box::new(log), OpenReport::default()));
         }
         // A copy that may take the place of its log needs the same checks, because it may never have been flushed.
-        let replicated =
-            (!found.is_future || holds(Rule::DoubtOrphans)) && catalogue.is_replicated(&found.topic, found.partition);
+        let replicated = (!found.is_future || is_switched_on(Rule::DoubtOrphans))
+            && catalogue.is_replicated(&found.topic, found.partition);
         let replication = if replicated {
             Replication::Replicated
         } else {

@@ -291,7 +291,7 @@ impl LogDirs {
 
     /// Writes the roster with all logs of the dir. Those that could not be opened keep their entries.
     pub(crate) fn write_roster(&self, dir: &Arc<Dir>, state: DirState) -> io::Result<()> {
-        let _writing = dir.keeping.lock();
+        let _writing = dir.checkpoint_lock.lock();
         dir.schedule.begin_checkpoint(Task::Roster);
         let entry = if state == DirState::Running {
             RosterEntry::of
@@ -333,7 +333,7 @@ impl LogDirs {
         if !dir.schedule.begin_checkpoint(Task::Roster) {
             return self.write_roster(dir, DirState::Running);
         }
-        let _writing = dir.keeping.lock();
+        let _writing = dir.checkpoint_lock.lock();
         let changed = self.take_due(dir, Task::Roster, NEXT_RUN);
         let changed = Vec::from_iter(changed.map(|hosted| (key_of(&hosted.log), RosterEntry::of(&hosted.log))));
         dir.update_roster(|roster| {
@@ -365,7 +365,7 @@ impl LogDirs {
 
     /// Only one thread at a time does this for a dir, so that old numbers never overwrite newer ones.
     fn update_checkpoint(&self, dir: &Arc<Dir>, file: &Checkpoint) -> io::Result<()> {
-        let _writing = dir.keeping.lock();
+        let _writing = dir.checkpoint_lock.lock();
         let changed = self.take_due(dir, file.task, NEXT_RUN);
         let changes = changed
             .map(|hosted| (key_of(&hosted.log), (file.offset)(&hosted)))
@@ -397,14 +397,14 @@ impl LogDirs {
     }
 
     /// Removes a log from the checkpoints before another log gets its name.
-    pub(crate) fn forget_namesake(&self, dir: &Dir, log: &TopicPartition) -> io::Result<()> {
+    pub(crate) fn remove_from_checkpoints(&self, dir: &Dir, log: &TopicPartition) -> io::Result<()> {
         // Another thread may be collecting offsets for a checkpoint, and would write the old ones afterwards.
-        let _writing = dir.keeping.lock();
+        let _writing = dir.checkpoint_lock.lock();
         // The other partitions of a deleted topic go at once, too. Otherwise each new one would flush all checkpoints again.
         let is_gone = |(topic, index): &TopicPartition| {
             *topic == log.0 && self.get(topic, *index).is_none() && !self.is_broken(topic, *index)
         };
-        dir.forget_namesake(log, is_gone)
+        dir.remove_from_checkpoints(log, is_gone)
     }
 
     /// Collects one number of each log in this dir.

@@ -244,7 +244,7 @@ impl LogDirs {
         let place = self.place(&dir, format!("{topic}-{partition}"), (topic, partition), topic_id);
         let make = || {
             let _access = dir.activity.begin(Access::Flush);
-            self.forget_namesake(&dir, &(topic.to_string(), partition))?;
+            self.remove_from_checkpoints(&dir, &(topic.to_string(), partition))?;
             Log::create(place.clone(), settings.clone(), now)
         };
         let made = match make() {
@@ -359,8 +359,8 @@ impl LogDirs {
     /// Sorted ids of the cordoned log dirs. Dirs without an id are left out.
     pub fn cordoned_ids(&self) -> Vec<Uuid> {
         let table = self.table();
-        let meant = self.dirs.iter().filter(|dir| table.cordoned.contains(dir.path()));
-        let mut ids: Vec<Uuid> = meant.filter_map(|dir| dir.id()).collect();
+        let listed = self.dirs.iter().filter(|dir| table.cordoned.contains(dir.path()));
+        let mut ids: Vec<Uuid> = listed.filter_map(|dir| dir.id()).collect();
         ids.sort();
         ids
     }
@@ -380,17 +380,17 @@ impl LogDirs {
             broken.dir.schedule.invalidate_checkpoints();
         }
         // Each folder is tried, even after an error. One that keeps its name would block the next log of that name.
-        let mut deleted = copy.map_or(Ok(()), |copy| self.doom(&copy, now));
+        let mut deleted = copy.map_or(Ok(()), |copy| self.schedule_deletion(&copy, now));
         for log in replaced.iter().chain(&log) {
             let due = now.saturating_add(log.log.settings().file_delete_delay_ms);
-            let renamed = self.try_to_doom(log, due);
+            let renamed = self.try_schedule_deletion(log, due);
             deleted = deleted.and(renamed.map_err(|error| self.deletion_failed(&log.dir, &log.log.path(), &error)));
         }
-        deleted.and(broken.map_or(Ok(()), |_| self.doom_unopened(topic, partition, now)))
+        deleted.and(broken.map_or(Ok(()), |_| self.delete_unopened(topic, partition, now)))
     }
 
     /// Deletes the folder of a log that could not be opened. Otherwise it would block the next log of this name.
-    fn doom_unopened(&self, topic: &str, partition: PartitionId, now: Timestamp) -> Result<(), Rejection> {
+    fn delete_unopened(&self, topic: &str, partition: PartitionId, now: Timestamp) -> Result<(), Rejection> {
         for dir in self.dirs.iter().filter(|dir| dir.is_online()) {
             let folder = dir.path().join(format!("{topic}-{partition}"));
             // If the file system ignores case, this path may lead to the folder of another topic.
@@ -410,12 +410,12 @@ impl LogDirs {
     }
 
     /// Deletes a log that was already taken out of the table: renames its folder, which is removed at the time `due`.
-    pub(crate) fn doom(&self, hosted: &HostedLog, due: Timestamp) -> Result<(), Rejection> {
-        let renamed = self.try_to_doom(hosted, due);
+    pub(crate) fn schedule_deletion(&self, hosted: &HostedLog, due: Timestamp) -> Result<(), Rejection> {
+        let renamed = self.try_schedule_deletion(hosted, due);
         renamed.map_err(|error| not_renamed(&hosted.log.path(), &error))
     }
 
-    fn try_to_doom(&self, hosted: &HostedLog, due: Timestamp) -> io::Result<()> {
+    fn try_schedule_deletion(&self, hosted: &HostedLog, due: Timestamp) -> io::Result<()> {
         let target = self.retire_as(hosted, DELETE)?;
         self.remove_later(&hosted.dir, target, due);
         Ok(())

@@ -46,7 +46,7 @@ pub struct Broken {
 
 impl Table {
     /// Remembers the log dir for a replica that does not exist yet. It takes precedence over the controller's choice.
-    pub fn wish(&mut self, topic: &str, partition: PartitionId, dir: &Arc<Dir>) {
+    pub fn prefer_dir(&mut self, topic: &str, partition: PartitionId, dir: &Arc<Dir>) {
         if self.preferred_dirs.len() < MAX_PREFERRED_DIRS {
             self.preferred_dirs.insert((topic.to_string(), partition), dir.clone());
         }

@@ -312,7 +312,7 @@ impl OwnExtent {
     /// Call this after batches were written.
     pub fn grow(&self, bytes: u64, end: Offset) {
         self.row.cell(BYTES).fetch_add(bytes as i64, Ordering::Relaxed);
-        // An unknown extent stays unknown until `tell` sets it again.
+        // An unknown extent stays unknown until `set` sets it again.
         if self.row.cell(END).load(Ordering::Relaxed) != UNKNOWN {
             self.row.cell(END).store(end, Ordering::Relaxed);
         }
@@ -329,7 +329,7 @@ impl OwnExtent {
     }
 
     /// Sets the whole extent. The end offset is stored last, because it makes an unknown extent valid again.
-    pub fn tell(&self, extent: Extent) {
+    pub fn set(&self, extent: Extent) {
         self.row.cell(BYTES).store(extent.bytes as i64, Ordering::Relaxed);
         self.row.cell(ABORTED).store(extent.aborted as i64, Ordering::Relaxed);
         self.row.cell(END).store(extent.end, Ordering::Release);
@@ -368,11 +368,11 @@ mod tests {
         let open = |is_intact| Extents::open(folder.path(), is_intact).unwrap();
         let extents = open(false);
         let own = extents.claim(ID, 3).unwrap();
-        own.tell(extent(100, 5));
+        own.set(extent(100, 5));
         own.grow(20, 7);
         own.list_aborted();
         let other = extents.claim(ID, 4).unwrap();
-        other.tell(extent(1, 1));
+        other.set(extent(1, 1));
         other.forget();
         other.grow(1, 2);
         let next = open(true);
@@ -407,14 +407,14 @@ mod tests {
         let extents = Extents::open(folder.path(), false).unwrap();
         for partition in 0..3 * ROWS_AT_ONCE as PartitionId {
             let own = extents.claim(ID, partition).unwrap();
-            own.tell(extent(1, 1));
+            own.set(extent(1, 1));
             own.retire();
         }
         let length = std::fs::metadata(folder.path().join(NAME)).unwrap().len();
         assert_eq!(length, BYTES_AT_ONCE as u64);
         let kept = extents.claim(ID, 0).unwrap();
         // All its records have expired, but its end offset must not be lost.
-        kept.tell(extent(0, 1));
+        kept.set(extent(0, 1));
         drop((kept, extents));
         let next = Extents::open(folder.path(), true).unwrap();
         assert_eq!(next.unclaimed(), [(ID, 0)], "its folder is gone");

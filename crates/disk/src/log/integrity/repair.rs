@@ -118,7 +118,7 @@ impl Log {
         let next = segments.get(place.end).ok_or_else(has_changed)?;
         let rest = self.segment_start(offsets.start)..next.base_offset;
         drop(writer);
-        self.flush_for_good(rest.end, now).map_err(failed)?;
+        self.flush_and_checkpoint(rest.end, now).map_err(failed)?;
         let (old, mut aborted) = (segments[place].to_vec(), Vec::new());
         self.check_room_for_repair(bytes_of(&old))?;
         let needs_replay = old
@@ -443,7 +443,7 @@ impl Drop for Repair {
     fn drop(&mut self) {
         // Files that cannot be removed now are removed at the next start.
         self.new.drain(..).for_each(|new| drop(new.discard()));
-        self.log.cleaning.let_go();
+        self.log.cleaning.release();
     }
 }
 

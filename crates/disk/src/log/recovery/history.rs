@@ -164,7 +164,7 @@ impl Log {
         writer.producers = replay.producers;
         writer.producers.on_high_watermark(self.high_watermark());
         self.publish_unstable(&writer);
-        self.tell_extent();
+        self.publish_extent();
         sync_folder(&self.path())?;
         self.update_manifest(|manifest| {
             manifest.list(&segments, manifest.listed_end());

@@ -36,7 +36,7 @@ pub struct Inventory {
     /// was under way.
     pub missing: Vec<Offset>,
     /// Files with names that neither Kafka nor Ottla uses.
-    pub strange: Vec<String>,
+    pub unknown_names: Vec<String>,
 }
 
 impl Inventory {
@@ -86,7 +86,9 @@ impl Inventory {
         for entry in std::fs::read_dir(path)? {
             let entry = entry?;
             let Ok(name) = entry.file_name().into_string() else {
-                found.strange.push(entry.file_name().to_string_lossy().into_owned());
+                found
+                    .unknown_names
+                    .push(entry.file_name().to_string_lossy().into_owned());
                 continue;
             };
             let Some((base, suffix)) = parse_file_name(&name) else {
@@ -120,7 +122,7 @@ impl Inventory {
                     .find(|kind| suffix == format!("{kind}{}", folder::SWAP))
                 {
                     Some(kind) => leftovers.swaps.entry(base).or_default().push((kind, entry.path())),
-                    None => found.strange.push(name),
+                    None => found.unknown_names.push(name),
                 },
             }
         }
@@ -135,7 +137,7 @@ impl Inventory {
         } else if name == folder::START {
             self.has_start = true;
         } else if name != folder::METADATA && name != "quorum-state" && !is_raft_snapshot(&name) {
-            self.strange.push(name);
+            self.unknown_names.push(name);
         }
     }
 

@@ -237,10 +237,10 @@ impl<'a> LogOpener<'a> {
     }
 
     fn warn_of_unknown_files(&mut self, inventory: &Inventory) {
-        if !inventory.strange.is_empty() {
+        if !inventory.unknown_names.is_empty() {
             self.warn(format!(
                 "ignored files of unknown names: {}",
-                inventory.strange.join(", ")
+                inventory.unknown_names.join(", ")
             ));
         }
     }

@@ -20,7 +20,7 @@ use crate::storage::segment::{Damage, Segment, SegmentError};
 use crate::storage::txn_index::AbortedTxn;
 use ottla_records::batch::Batch;
 use ottla_records::header::{BatchHeader, HEADER_SIZE};
-use ottla_types::rules::{Rule, holds};
+use ottla_types::rules::{Rule, is_switched_on};
 use ottla_types::{Offset, ProducerId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -199,7 +199,7 @@ impl Replay {
             body.resize(size - HEADER_SIZE, 0);
             read_at_most(&*segment.file()?, &mut body, position + HEADER_SIZE as u64)?;
         }
-        let judge = ValidationRules {
+        let rules = ValidationRules {
             origin: None,
             transaction_version: 0,
             proof: Proof::Missing,
@@ -215,7 +215,7 @@ impl Replay {
             self.broken.get_or_insert(segment.base_offset);
         }
         // Without an origin no batch is refused, because everything in the log was checked when it was written.
-        if let Ok(Verdict::Fresh(change)) = self.producers.check(&batch, &judge) {
+        if let Ok(Verdict::Fresh(change)) = self.producers.check(&batch, &rules) {
             self.aborted.extend(self.producers.apply(change));
         }
         Ok(())
@@ -565,7 +565,7 @@ fn settle(segment: &Segment, outcome: Outcome, sealed: bool) -> io::Result<()> {
     segment.adopt_indexes(outcome.builder, sealed)?;
     // If the segment is closed without another record, no later flush covers it, and a power failure could bring back
     // what was cut off.
-    if is_cut && holds(Rule::FlushCuts) {
+    if is_cut && is_switched_on(Rule::FlushCuts) {
         segment.flush()?;
         segment.flush_indexes()?;
     }

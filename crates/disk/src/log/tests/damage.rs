@@ -238,10 +238,10 @@ fn the_log_start_offset_stays_even_if_the_first_records_are_unreadable() {
 }
 
 /// Damages an index file or a snapshot.
-fn harm(path: &Path, how: &str) {
+fn harm(path: &Path, damage_kind: &str) {
     let length = std::fs::metadata(path).unwrap().len();
     let noise: Vec<u8> = (0..length.max(50)).map(|index| (index * 7_919 % 251) as u8).collect();
-    match how {
+    match damage_kind {
         "lost" => std::fs::remove_file(path).unwrap(),
         "empty" => std::fs::write(path, b"").unwrap(),
         "noise" => std::fs::write(path, &noise).unwrap(),
@@ -282,7 +282,7 @@ fn damage_to_files_other_than_log_files_loses_no_records() {
         "odd length",
     ];
     for clean in [true, false] {
-        for how in harms {
+        for damage_kind in harms {
             for pick in [
                 "first.index",
                 "first.timeindex",
@@ -292,14 +292,14 @@ fn damage_to_files_other_than_log_files_loses_no_records() {
                 "leader-epoch-checkpoint",
                 "partition.metadata",
             ] {
-                survives(clean, how, pick);
+                survives(clean, damage_kind, pick);
             }
         }
     }
 }
 
-fn survives(clean: bool, how: &str, pick: &str) {
-    let case = format!("{pick} {how}, clean: {clean}");
+fn survives(clean: bool, damage_kind: &str, pick: &str) {
+    let case = format!("{pick} {damage_kind}, clean: {clean}");
     let mut world = World::small_segments();
     world.fill(20);
     for sequence in 0..7 {
@@ -321,7 +321,7 @@ fn survives(clean: bool, how: &str, pick: &str) {
             .unwrap(),
         _ => pick.to_string(),
     };
-    harm(&world.path(&name), how);
+    harm(&world.path(&name), damage_kind);
     let report = world.reopen(clean, known);
     assert!(report.damaged.is_empty() && report.cut_bytes == 0, "{case}");
     assert_eq!(world.log.end_offset(), 27, "{case}");
@@ -498,8 +498,8 @@ fn a_transaction_index_that_is_damaged_while_the_log_is_open_is_not_believed() {
 #[test]
 fn a_damaged_transaction_index_does_not_hide_aborted_transactions() {
     for clean in [true, false] {
-        for how in ["lost", "empty", "noise", "longer", "odd length"] {
-            let case = format!("{how}, clean: {clean}");
+        for damage_kind in ["lost", "empty", "noise", "longer", "odd length"] {
+            let case = format!("{damage_kind}, clean: {clean}");
             let mut world = World::new();
             for epoch in 0..4 {
                 world.append(&transactional(5, epoch, 0)).unwrap();
@@ -516,7 +516,7 @@ fn a_damaged_transaction_index_does_not_hide_aborted_transactions() {
             let aborted = world.log.aborted_transactions(0, 8).unwrap();
             assert_eq!(aborted.len(), 3);
             let known = world.stop();
-            harm(&world.path(&format!("{FIRST}.txnindex")), how);
+            harm(&world.path(&format!("{FIRST}.txnindex")), damage_kind);
             world.reopen(clean, known);
             assert_eq!(world.log.aborted_transactions(0, 8).unwrap(), aborted, "{case}");
         }
@@ -525,7 +525,7 @@ fn a_damaged_transaction_index_does_not_hide_aborted_transactions() {
 
 #[test]
 fn a_changed_transaction_index_of_a_flushed_segment_is_rebuilt_after_a_power_failure() {
-    for how in ["empty", "shorter", "flipped bit"] {
+    for damage_kind in ["empty", "shorter", "flipped bit"] {
         let mut world = World::new();
         for producer in [5, 6] {
             world.append(&transactional(producer, 0, 0)).unwrap();
@@ -538,9 +538,9 @@ fn a_changed_transaction_index_of_a_flushed_segment_is_rebuilt_after_a_power_fai
         world.log.roll(NOW).unwrap();
         world.log.flush(4, NOW).unwrap();
         let (aborted, known) = (world.log.aborted_transactions(0, 4).unwrap(), world.known());
-        harm(&world.path(&format!("{FIRST}.txnindex")), how);
+        harm(&world.path(&format!("{FIRST}.txnindex")), damage_kind);
         world.reopen(false, known);
-        assert_eq!(world.log.aborted_transactions(0, 4).unwrap(), aborted, "{how}");
+        assert_eq!(world.log.aborted_transactions(0, 4).unwrap(), aborted, "{damage_kind}");
     }
 }
 
@@ -617,8 +617,8 @@ fn leader_epochs_of_truncated_records_do_not_return_after_a_power_failure() {
     let mut world = World::new();
     let append = |world: &World, epochs: &[i32]| {
         for epoch in epochs {
-            let how = AppendOptions::client(*epoch);
-            world.log.append(&batch(&[world.now], 10), &how, world.now).unwrap();
+            let options = AppendOptions::client(*epoch);
+            world.log.append(&batch(&[world.now], 10), &options, world.now).unwrap();
         }
     };
     append(&world, &[1, 1, 5, 5]);

@@ -455,7 +455,7 @@ fn a_kill_at_the_end_of_a_move_keeps_the_new_records_of_a_log_that_was_once_comp
     broker.dirs.dirs().iter().for_each(|dir| dir.begin(Uuid::ONE).unwrap());
     broker.create(0);
     let before = broker.fill_with_gaps();
-    before.flush_for_good(before.end_offset(), NOW).unwrap();
+    before.flush_and_checkpoint(before.end_offset(), NOW).unwrap();
     broker.move_without_flush();
     broker.fill(0, 5);
     drop(before);
@@ -467,7 +467,7 @@ fn a_kill_at_the_end_of_a_move_keeps_the_new_records_of_a_log_that_was_once_comp
 fn gaps_that_both_folders_of_a_move_have_do_not_make_the_old_one_win() {
     let broker = Broker::start();
     broker.create(0);
-    broker.fill_with_gaps().flush_for_good(191, NOW).unwrap();
+    broker.fill_with_gaps().flush_and_checkpoint(191, NOW).unwrap();
     broker.move_without_flush();
     broker.fill(0, 5);
     let (broker, report) = broker.restart(false);
@@ -555,7 +555,7 @@ fn an_old_folder_without_a_mark_waits_for_the_log_dir_on_record_but_a_rescued_on
         let broker = Broker::start();
         broker.create(0);
         broker.fill(0, 3);
-        broker.dirs.get("t", 0).unwrap().flush_for_good(3, NOW).unwrap();
+        broker.dirs.get("t", 0).unwrap().flush_and_checkpoint(3, NOW).unwrap();
         broker.move_without_flush();
         broker.fill(0, 3);
         std::fs::remove_file(broker.path("one/t-0/.ottla_replaced")).unwrap();
@@ -621,7 +621,7 @@ fn lose_power_at_the_end_of_a_move(harm: impl FnOnce(Vec<PathBuf>)) -> Broker {
     broker.create(0);
     broker.fill(0, 20);
     let log = broker.dirs.get("t", 0).unwrap();
-    log.flush_for_good(20, NOW).unwrap();
+    log.flush_and_checkpoint(20, NOW).unwrap();
     broker.copy_to_second_dir();
     log.delete_records(3).unwrap();
     broker.copy();

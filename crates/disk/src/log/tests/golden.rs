@@ -157,7 +157,7 @@ fn transactions_produce_the_same_files_as_in_kafka() {
     let mut world = World::new();
     let stored = [bytes(TXN_FIRST_LOG), bytes(TXN_LOG)].concat();
     for batch in batches(&stored) {
-        let how = if batch.header.is_control() {
+        let options = if batch.header.is_control() {
             AppendOptions {
                 transaction_version: 2,
                 ..AppendOptions::coordinator(0)
@@ -166,7 +166,7 @@ fn transactions_produce_the_same_files_as_in_kafka() {
             unverified()
         };
         let now = batch.header.max_timestamp;
-        let appended = world.log.append(&as_sent(&batch), &how, now).unwrap();
+        let appended = world.log.append(&as_sent(&batch), &options, now).unwrap();
         assert_eq!(appended.first_offset, batch.header.base_offset);
         world.log.advance_high_watermark(appended.last_offset + 1);
     }

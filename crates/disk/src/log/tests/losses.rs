@@ -455,8 +455,8 @@ fn lost_transaction_indexes_are_rebuilt_even_without_producer_snapshots() {
         for is_compacted in [true, false] {
             let mut world = World::with(|settings| settings.batches.compacted = is_compacted);
             world.append(&record(spec(5, 0, true), "a", Some("aborted"))).unwrap();
-            let how = AppendOptions::coordinator(0);
-            world.log.append(&marker(5, 0, false), &how, NOW).unwrap();
+            let options = AppendOptions::coordinator(0);
+            world.log.append(&marker(5, 0, false), &options, NOW).unwrap();
             world.log.roll(NOW).unwrap();
             world.put("b", Some("behind it"));
             world.log.flush(world.log.end_offset(), NOW).unwrap();

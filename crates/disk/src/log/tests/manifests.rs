@@ -200,13 +200,13 @@ fn the_log_of_a_transaction_coordinator_remembers_a_power_failure_after_a_clean_
     let world = World::new();
     let open = |clean, now| {
         let place = LogLocation::alone(world.log.path().to_path_buf(), TRANSACTION_STATE, 0, TOPIC_ID);
-        let how = LogOpenOptions {
+        let options = LogOpenOptions {
             stop: if clean { Stop::Clean(None) } else { Stop::PowerFailure },
             dir_history: DirHistory::OttlaLast,
             now,
             ..LogOpenOptions::default()
         };
-        Log::open(place, world.log.settings(), &how)
+        Log::open(place, world.log.settings(), &options)
             .unwrap()
             .0
             .power_failed_at()

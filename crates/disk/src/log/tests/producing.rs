@@ -119,11 +119,11 @@ fn the_last_stable_offset_waits_until_the_transaction_marker_is_replicated() {
     assert!(world.log.has_ongoing_transaction(5, 0));
     let refused = world.append(&produced(5, 0, 1)).unwrap_err();
     assert_eq!(refused.code, ErrorCode::InvalidTxnState);
-    let how = AppendOptions {
+    let options = AppendOptions {
         transaction_version: 2,
         ..AppendOptions::coordinator(0)
     };
-    world.log.append(&marker(5, 1, false), &how, NOW).unwrap();
+    world.log.append(&marker(5, 1, false), &options, NOW).unwrap();
     assert_eq!(world.log.last_stable_offset(), 1, "the marker is not replicated yet");
     world.log.advance_high_watermark(4);
     assert_eq!(world.log.last_stable_offset(), 4);
@@ -167,11 +167,11 @@ fn the_transaction_version_decides_which_producer_epochs_a_marker_may_have() {
         if open {
             world.append(&transactional(5, 3, 0)).unwrap();
         }
-        let how = AppendOptions {
+        let options = AppendOptions {
             transaction_version: version,
             ..AppendOptions::coordinator(0)
         };
-        let answer = world.log.append(&marker(5, epoch, true), &how, NOW);
+        let answer = world.log.append(&marker(5, epoch, true), &options, NOW);
         assert_eq!(
             answer.map(|_| ()).map_err(|refusal| refusal.code),
             expected,
@@ -184,11 +184,11 @@ fn the_transaction_version_decides_which_producer_epochs_a_marker_may_have() {
 fn a_hanging_transaction_is_aborted_only_if_its_producer_has_not_continued() {
     let world = World::new();
     let end = |last_offset| {
-        let how = AppendOptions {
+        let options = AppendOptions {
             proof: Proof::Unchanged(last_offset),
             ..AppendOptions::coordinator(0)
         };
-        let ended = world.log.append(&marker(5, 3, false), &how, NOW);
+        let ended = world.log.append(&marker(5, 3, false), &options, NOW);
         ended.map(drop).map_err(|refusal| refusal.code)
     };
     world.append(&transactional(5, 3, 0)).unwrap();
@@ -222,11 +222,15 @@ fn offsets_whose_verification_is_late_do_not_join_the_next_transaction() {
             .unwrap_or_default()
     };
     let write = |batch, proof| {
-        let how = AppendOptions {
+        let options = AppendOptions {
             proof,
             ..AppendOptions::coordinator(0)
         };
-        world.log.append(&batch, &how, NOW).err().map(|refusal| refusal.code)
+        world
+            .log
+            .append(&batch, &options, NOW)
+            .err()
+            .map(|refusal| refusal.code)
     };
     let late = begin();
     assert_eq!(write(transactional(5, 0, 0), begin()), None);
@@ -250,12 +254,12 @@ fn a_verification_from_before_a_truncation_does_not_count_for_the_next_transacti
     let late = begin();
     world.log.truncate_to(1, NOW).unwrap();
     for (proof, is_accepted) in [(late, false), (begin(), true)] {
-        let how = AppendOptions {
+        let options = AppendOptions {
             proof,
             ..AppendOptions::client(0)
         };
         assert_eq!(
-            world.log.append(&transactional(5, 0, 0), &how, NOW).is_ok(),
+            world.log.append(&transactional(5, 0, 0), &options, NOW).is_ok(),
             is_accepted
         );
     }
@@ -275,21 +279,21 @@ fn a_transaction_can_only_begin_with_a_valid_verification() {
         proof.map_err(|refusal| refusal.code)
     };
     let write = |epoch, sequence, proof| {
-        let how = AppendOptions {
+        let options = AppendOptions {
             proof,
             ..AppendOptions::client(0)
         };
-        let appended = world.log.append(&transactional(5, epoch, sequence), &how, NOW);
+        let appended = world.log.append(&transactional(5, epoch, sequence), &options, NOW);
         appended
             .map(|appended| appended.first_offset)
             .map_err(|refusal| refusal.code)
     };
     let end = |epoch, transaction_version| {
-        let how = AppendOptions {
+        let options = AppendOptions {
             transaction_version,
             ..AppendOptions::coordinator(0)
         };
-        world.log.append(&marker(5, epoch, true), &how, NOW).unwrap();
+        world.log.append(&marker(5, epoch, true), &options, NOW).unwrap();
     };
     assert_eq!(write(1, 0, Proof::Missing), Err(ErrorCode::InvalidTxnState));
     let late = begin(1, 0, false).unwrap().unwrap();
@@ -367,14 +371,14 @@ fn a_marker_that_compaction_has_emptied_still_ends_its_transaction() {
         header: retain::emptied(&Batch::parse(&marker).unwrap().header),
         body: &[],
     };
-    let judge = ValidationRules {
+    let rules = ValidationRules {
         origin: None,
         transaction_version: 0,
         proof: Proof::Missing,
         partition: "",
         now: NOW,
     };
-    let Ok(Verdict::Fresh(change)) = producers.check(&emptied, &judge) else {
+    let Ok(Verdict::Fresh(change)) = producers.check(&emptied, &rules) else {
         panic!("it is refused");
     };
     assert_eq!(producers.apply(change), None, "it lists no aborted transaction");

@@ -82,10 +82,10 @@ fn retention_by_size_keeps_at_least_retention_bytes() {
 fn retention_removes_nothing_above_the_high_watermark() {
     let mut world = World::small_segments();
     world.fill(3);
-    let how = crate::log::AppendOptions::client(0);
+    let options = crate::log::AppendOptions::client(0);
     for _ in 0..10 {
         let records = crate::log::tests::world::batch(&[world.now], 100);
-        world.log.append(&records, &how, world.now).unwrap();
+        world.log.append(&records, &options, world.now).unwrap();
     }
     world.set(|settings| settings.retention_ms = 1);
     assert_eq!(world.log.apply_retention(world.now + 1_000).unwrap(), 0);

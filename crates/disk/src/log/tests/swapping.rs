@@ -48,8 +48,8 @@ fn a_crash_between_the_file_renames_of_a_compaction_loses_no_records() {
 fn with_history() -> World {
     let mut world = compacted();
     world.append(&record(spec(5, 0, true), "a", Some("aborted"))).unwrap();
-    let how = AppendOptions::coordinator(0);
-    world.log.append(&marker(5, 0, false), &how, NOW).unwrap();
+    let options = AppendOptions::coordinator(0);
+    world.log.append(&marker(5, 0, false), &options, NOW).unwrap();
     for offset in 0..30 {
         world.put(&format!("k{}", offset % 3), Some(&"v".repeat(60)));
     }

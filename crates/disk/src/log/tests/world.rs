@@ -176,7 +176,7 @@ impl World {
     }
 
     pub fn reopen(&mut self, clean: bool, known: Known) -> OpenReport {
-        let how = LogOpenOptions {
+        let options = LogOpenOptions {
             stop: if clean {
                 Stop::Clean(known.extent_at_stop)
             } else {
@@ -195,7 +195,7 @@ impl World {
             now: self.now,
             ..LogOpenOptions::default()
         };
-        let (log, report) = Log::open(place(&self.folder), Arc::new(self.settings.clone()), &how).unwrap();
+        let (log, report) = Log::open(place(&self.folder), Arc::new(self.settings.clone()), &options).unwrap();
         self.log = Arc::new(log);
         report
     }

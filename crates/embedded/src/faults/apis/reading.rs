@@ -15,9 +15,9 @@ use std::collections::BTreeSet;
 impl Faultable for MetadataRequest {
     const FIELDS: &'static [Field] = &[Field::Topic];
 
-    fn remove(&mut self, is_meant: Filter<'_>) {
+    fn remove(&mut self, is_selected: Filter<'_>) {
         if let Some(topics) = &mut self.topics {
-            topics.retain(|topic| !is_meant(Target::of_topic(&name(&topic.name), topic.topic_id)));
+            topics.retain(|topic| !is_selected(Target::of_topic(&name(&topic.name), topic.topic_id)));
         }
     }
 
@@ -51,7 +51,7 @@ impl Faultable for MetadataRequest {
 impl Faultable for FindCoordinatorRequest {
     const FIELDS: &'static [Field] = &[Field::Group, Field::TransactionalId];
 
-    fn remove(&mut self, is_meant: Filter<'_>) {
+    fn remove(&mut self, is_selected: Filter<'_>) {
         let is_of_transactions = self.key_type == 1;
         let target = |key: &CompactString| Target {
             group: (!is_of_transactions).then(|| key.clone()),
@@ -59,9 +59,9 @@ impl Faultable for FindCoordinatorRequest {
             ..Target::default()
         };
         if self.coordinator_keys.is_empty() {
-            is_meant(target(&self.key));
+            is_selected(target(&self.key));
         }
-        self.coordinator_keys.retain(|key| !is_meant(target(key)));
+        self.coordinator_keys.retain(|key| !is_selected(target(key)));
     }
 
     /// Each version has either the fields at the top or the list.
@@ -77,7 +77,7 @@ impl Faultable for FindCoordinatorRequest {
 impl Faultable for OffsetFetchRequest {
     const FIELDS: &'static [Field] = &[Field::Group, Field::Topic, Field::Partition];
 
-    fn remove(&mut self, is_meant: Filter<'_>) {
+    fn remove(&mut self, is_selected: Filter<'_>) {
         let mut visit = |group: &CompactString, partitions: Vec<Target>| {
             let partitions = if partitions.is_empty() {
                 vec![Target::default()]
@@ -85,7 +85,7 @@ impl Faultable for OffsetFetchRequest {
                 partitions
             };
             partitions.into_iter().for_each(|target| {
-                _ = is_meant(Target {
+                _ = is_selected(Target {
                     group: Some(group.clone()),
                     ..target
                 })
@@ -165,13 +165,13 @@ fn is_of_session(error: ErrorCode) -> bool {
 impl Faultable for FetchRequest {
     const FIELDS: &'static [Field] = &[Field::Topic, Field::Partition];
 
-    fn remove(&mut self, is_meant: Filter<'_>) {
+    fn remove(&mut self, is_selected: Filter<'_>) {
         for topic in &self.topics {
             let of_topic = Target::of_topic(&topic.topic, topic.topic_id);
             topic
                 .partitions
                 .iter()
-                .for_each(|item| _ = is_meant(of_topic.at(item.partition)));
+                .for_each(|item| _ = is_selected(of_topic.at(item.partition)));
         }
     }
 
@@ -246,12 +246,12 @@ fn of_share_group(group: &Option<CompactString>, topic_id: Uuid, index: i32) -> 
 impl Faultable for ShareFetchRequest {
     const FIELDS: &'static [Field] = &[Field::Group, Field::Topic, Field::Partition];
 
-    fn remove(&mut self, is_meant: Filter<'_>) {
+    fn remove(&mut self, is_selected: Filter<'_>) {
         for topic in &mut self.topics {
             let partitions = topic.partitions.iter_mut();
-            let meant = partitions
-                .filter(|item| is_meant(of_share_group(&self.group_id, topic.topic_id, item.partition_index)));
-            meant.for_each(|item| item.acknowledgement_batches.clear());
+            let selected = partitions
+                .filter(|item| is_selected(of_share_group(&self.group_id, topic.topic_id, item.partition_index)));
+            selected.for_each(|item| item.acknowledgement_batches.clear());
         }
     }
 
@@ -313,10 +313,10 @@ impl Faultable for ShareFetchRequest {
 impl Faultable for ShareAcknowledgeRequest {
     const FIELDS: &'static [Field] = &[Field::Group, Field::Topic, Field::Partition];
 
-    fn remove(&mut self, is_meant: Filter<'_>) {
+    fn remove(&mut self, is_selected: Filter<'_>) {
         for topic in &mut self.topics {
             (topic.partitions)
-                .retain(|item| !is_meant(of_share_group(&self.group_id, topic.topic_id, item.partition_index)));
+                .retain(|item| !is_selected(of_share_group(&self.group_id, topic.topic_id, item.partition_index)));
         }
     }
 

@@ -107,7 +107,7 @@ impl Users<'_> {
     }
 
     /// Adds the JAAS configurations of a listener, which tell who can log in.
-    fn let_in(&self, listener: &str, properties: &mut Properties) {
+    fn add_jaas_configs(&self, listener: &str, properties: &mut Properties) {
         let mut set = |mechanism: &str, module: String| {
             properties.insert(mechanism_key(listener, mechanism, "sasl.jaas.config"), module);
         };
@@ -170,7 +170,7 @@ pub fn keys(environment: &Environment, named: &Properties, secrets: Secrets<'_>)
     }
     for (listener, protocol) in users.protocols() {
         if protocol.starts_with("SASL_") {
-            users.let_in(listener, &mut properties);
+            users.add_jaas_configs(listener, &mut properties);
         }
         let asked = value(
             environment,

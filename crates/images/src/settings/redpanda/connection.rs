@@ -25,7 +25,7 @@ pub struct ConnectionSettings {
 /// Returns how to reach the brokers. `file` is the text of the node's configuration. The security protocol follows from
 /// the keys: SASL if there is a `user`, and TLS if the `tls.` keys or the node's own listener ask for it.
 pub fn to_brokers(keys: &Keys, file: &str) -> Result<ConnectionSettings, String> {
-    let named = said(keys, "brokers");
+    let named = value_of(keys, "brokers");
     let settings = parse(file)?;
     let mut all = Certificates::read(&settings, "kafka_api_tls", None)?.into_iter();
     let own = listeners::read(&settings, "kafka_api", 9092)?
@@ -42,7 +42,7 @@ pub fn to_brokers(keys: &Keys, file: &str) -> Result<ConnectionSettings, String>
     if secured.is_none() {
         allow_plain_text(&settings, "kafka_api", keys, "tls.")?;
     }
-    let login = said(keys, "user").map(|user| login(user, keys));
+    let login = value_of(keys, "user").map(|user| login(user, keys));
     let protocol = match (login.is_some(), secured.is_some()) {
         (true, true) => "SASL_SSL",
         (true, false) => "SASL_PLAINTEXT",
@@ -63,7 +63,7 @@ pub fn to_brokers(keys: &Keys, file: &str) -> Result<ConnectionSettings, String>
 
 /// Returns how to reach the admin API. The login is not among the properties, because it is sent as an HTTP header.
 pub fn to_administration(keys: &Keys, file: &str) -> Result<ConnectionSettings, String> {
-    let named = said(keys, "admin.hosts");
+    let named = value_of(keys, "admin.hosts");
     let settings = parse(file)?;
     let own = AdminApi::read(&settings)?;
     let here = if own.address.ip().is_unspecified() {
@@ -96,14 +96,14 @@ fn parse(file: &str) -> Result<Settings, String> {
 /// Fails if only the file's section `rpk` asks for TLS. It is not translated, so passwords would be sent unencrypted.
 fn allow_plain_text(settings: &Settings, api: &str, keys: &Keys, prefix: &str) -> Result<(), String> {
     let tls = settings.get("rpk").get(api).get("tls");
-    if tls.is_set() && tls.get("enabled").boolean(true)? && said(keys, &format!("{prefix}enabled")).is_none() {
+    if tls.is_set() && tls.get("enabled").boolean(true)? && value_of(keys, &format!("{prefix}enabled")).is_none() {
         return Err(tls.error(&format!("not supported; use -X {prefix}enabled and -X {prefix}ca")));
     }
     Ok(())
 }
 
 /// Returns the trimmed value of a key. An empty one counts as missing.
-fn said<'k>(keys: &'k Keys, key: &str) -> Option<&'k str> {
+fn value_of<'k>(keys: &'k Keys, key: &str) -> Option<&'k str> {
     keys.get(key)
         .map(|value| value.trim())
         .filter(|value| !value.is_empty())
@@ -111,7 +111,9 @@ fn said<'k>(keys: &'k Keys, key: &str) -> Option<&'k str> {
 
 /// Returns the SASL properties for a user. Every mechanism but PLAIN uses the login module for SCRAM.
 fn login(user: &str, keys: &Keys) -> Properties {
-    let mechanism = said(keys, "sasl.mechanism").unwrap_or(DEFAULT_MECHANISM).to_uppercase();
+    let mechanism = value_of(keys, "sasl.mechanism")
+        .unwrap_or(DEFAULT_MECHANISM)
+        .to_uppercase();
     let module = if mechanism == "PLAIN" { jaas::PLAIN } else { jaas::SCRAM };
     let password = keys.get("pass").map_or("", String::as_str);
     let login = jaas::login(module, [("username", user), ("password", password)]);
@@ -123,7 +125,7 @@ fn login(user: &str, keys: &Keys) -> Properties {
 /// Returns the TLS properties, or `None` without TLS. A certificate file turns TLS on. `prefix` is `tls.` for the
 /// brokers or `admin.tls.` for the admin API. `insecure_skip_verify` is refused.
 fn tls(keys: &Keys, prefix: &str) -> Result<Option<Properties>, String> {
-    let of = |name: &str| said(keys, &format!("{prefix}{name}"));
+    let of = |name: &str| value_of(keys, &format!("{prefix}{name}"));
     let is_true = |name: &str| match of(name).map(str::to_lowercase).as_deref() {
         None | Some("false" | "f" | "0") => Ok(false),
         Some("true" | "t" | "1") => Ok(true),

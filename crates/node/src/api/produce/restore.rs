@@ -5,7 +5,7 @@
 //! Kafka skips the tagged field, and would append at other offsets. So the tool first sends a request without records.
 //! Kafka refuses that; here it only checks the client's rights.
 
-use super::{ALL, Refusal, encode, meant, refuse_whole};
+use super::{ALL, Refusal, encode, find_topic, refuse_whole};
 use crate::replication::partition::Appended;
 use crate::services::Partitions;
 use crate::session::context::Context;
@@ -58,7 +58,7 @@ async fn append(
     partitions: &Partitions,
     topic: &TopicProduceData,
 ) -> Result<Option<Appended>, Refusal> {
-    let (found, data) = (meant(image, topic), &topic.partition_data[0]);
+    let (found, data) = (find_topic(image, topic), &topic.partition_data[0]);
     let name = found.map_or(&topic.name, |found| &found.name);
     if !cx.allows(Operation::ClusterAction, Resource::Cluster) {
         return Err(ErrorCode::ClusterAuthorizationFailed.into());

@@ -3,7 +3,7 @@
 //! The transaction coordinator is asked before anything is appended (`api_common/txn_verification.rs`). The result is a `Proof`
 //! for each batch, which the log checks when it appends the batch.
 
-use crate::api::produce::{PositionInRequest, Refusal, is_kept_from, meant};
+use crate::api::produce::{PositionInRequest, Refusal, find_topic, is_kept_from};
 use crate::api_common::txn_verification::{ProducerSupport, Writer, Written, verify_transaction};
 use crate::replication::transactions::Proof;
 use crate::services::{Coordination, Partitions};
@@ -109,7 +109,7 @@ impl Proofs {
             let is_writable = |found: &Arc<Topic>| {
                 !is_kept_from(cx, &found.name) && cx.would_allow(Operation::Write, Resource::Topic(&found.name))
             };
-            let Some(found) = meant(image, topic).filter(|found| is_writable(found)) else {
+            let Some(found) = find_topic(image, topic).filter(|found| is_writable(found)) else {
                 continue;
             };
             for (index, data) in topic.partition_data.iter().enumerate() {

@@ -178,7 +178,7 @@ async fn a_broker_that_stops_its_heartbeats_stays_active_until_its_session_ends(
     let node = Node::start(&folder).await;
     let broker = node.register(1, -1).await;
     assert!(broker.ready().await);
-    broker.fall_silent().await;
+    broker.stop_heartbeats().await;
     let image = committed_image(&node.quorum.handle());
     assert!(image.broker(1).unwrap().is_active());
     node.stop().await;
@@ -284,7 +284,7 @@ async fn heartbeats_stay_frequent_while_no_controller_answers() {
         heartbeats.wait_for(|count| *count > 20),
     );
     assert!(many.await.is_ok());
-    broker.fall_silent().await;
+    broker.stop_heartbeats().await;
     node.stop().await;
 }
 
@@ -307,6 +307,6 @@ async fn a_broker_that_was_replaced_does_not_take_its_id_back() {
     heartbeats.wait_for(|count| *count > before + 3).await.unwrap();
     assert_eq!(*channel.registrations.borrow(), 1);
     assert!(old.broker_epoch() < successor.broker_epoch());
-    old.fall_silent().await;
+    old.stop_heartbeats().await;
     node.stop().await;
 }

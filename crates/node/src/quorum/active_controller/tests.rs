@@ -16,7 +16,7 @@ use ottla_records::control::ControlType;
 use ottla_system as system;
 use ottla_types::Uuid;
 
-fn sign_of_life(_: &Controller, _: &mut Moment<'_>) -> Outcome<()> {
+fn empty_heartbeat(_: &Controller, _: &mut Moment<'_>) -> Outcome<()> {
     Outcome::of(vec![NoOpRecord::default().into()], ())
 }
 
@@ -182,7 +182,7 @@ async fn a_snapshot_and_later_records_restore_the_same_metadata_image() {
         "there is no broker yet"
     );
     let image = committed_image(&handle);
-    handle.submit(sign_of_life).await.unwrap();
+    handle.submit(empty_heartbeat).await.unwrap();
     quorum.stop().await.unwrap();
     let snapshot = crate::quorum::snapshots::find(&folder.metadata())
         .unwrap()
@@ -307,7 +307,7 @@ async fn snapshots_contain_the_voters_only_after_the_kraft_version_upgrade() {
 async fn an_idle_controller_writes_no_op_records() {
     let folder = Folder::formatted();
     let quorum = folder.start(&[("metadata.max.idle.interval.ms", "1")]).await;
-    let mut end = quorum.handle().news();
+    let mut end = quorum.handle().commit_watch();
     for _ in 0..3 {
         end.changed().await.unwrap();
     }

@@ -123,7 +123,7 @@ impl World {
     /// Runs the periodic check first.
     fn proposed_isr(&self) -> Option<Vec<NodeId>> {
         if !self.partition.brokers.take_to_check().is_empty() {
-            self.partition.look_after_followers();
+            self.partition.check_lagging_followers();
         }
         Some(self.partition.isr_proposal(0)?.isr.iter().map(|(id, _)| *id).collect())
     }

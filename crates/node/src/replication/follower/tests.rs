@@ -86,11 +86,15 @@ fn a_replica_that_may_be_elected_keeps_its_whole_log() {
             ..metadata::Partition::new(0, vec![OWN, LEADER, 3], vec![directory, Uuid::ONE, Uuid::ONE], isr)
         });
         // The leader must not add the replica to the ISR before the doubtful records are truncated.
-        assert_eq!(partition.standing(1).unwrap().is_to_be_cut, kept == 5, "{case}");
+        assert_eq!(
+            partition.follower_progress(1).unwrap().is_to_be_cut,
+            kept == 5,
+            "{case}"
+        );
         // Truncation is refused while the controller may elect this replica.
         let _ = partition.append_fetched(1, &nothing_new, 0);
-        let standing = partition.standing(1).unwrap();
-        assert_eq!((standing.end, standing.is_to_be_cut), (5, false), "{case}");
+        let progress = partition.follower_progress(1).unwrap();
+        assert_eq!((progress.end, progress.is_to_be_cut), (5, false), "{case}");
         assert_eq!(partition.log().end_offset(), kept, "{case}");
     }
 }
@@ -133,8 +137,8 @@ fn a_follower_that_may_have_missed_a_tombstone_copies_the_compacted_log_again_on
         partition.append_fetched(1, &fetched(0, 1), 0).unwrap();
         partition.follow_metadata(&with_isr(&[LEADER, OWN]));
         partition.follow_metadata(&with_isr(isr));
-        let standing = partition.append_fetched(1, &fetched(next, 10), now);
-        assert_eq!(standing.ok().map(|standing| standing.end), end, "{case}");
+        let progress = partition.append_fetched(1, &fetched(next, 10), now);
+        assert_eq!(progress.ok().map(|progress| progress.end), end, "{case}");
         if end == Some(0) {
             // The leader's high watermark is 0, as after a start without its checkpoint.
             let ends = [2, 5, 9].map(|offset| partition.append_fetched(1, &fetched(offset, 0), now).unwrap().end);
@@ -331,7 +335,7 @@ fn a_follower_truncates_to_the_smaller_end_offset_of_the_common_epoch() {
             is_leader_damaged: false,
             log_start: 0,
         };
-        assert_eq!(parting(own, theirs), expected, "{case}");
+        assert_eq!(divergence_offset(own, theirs), expected, "{case}");
     }
 }
 
@@ -509,9 +513,9 @@ fn a_follower_whose_records_are_all_doubtful_is_ahead_of_an_empty_leader() {
     let folder = Scratch::make().unwrap();
     let partition = returning(&folder, false);
     partition.log().degrade(Health::doubtful(0)).unwrap();
-    let standing = partition.answer_comparison(1, EMPTY_LEADER).unwrap();
-    assert!(matches!(standing.report, Some(LogReport::Reaches { end: 1, .. })));
-    assert_eq!(standing.end, 0, "these records must not take it into the ISR");
+    let progress = partition.answer_comparison(1, EMPTY_LEADER).unwrap();
+    assert!(matches!(progress.report, Some(LogReport::Reaches { end: 1, .. })));
+    assert_eq!(progress.end, 0, "these records must not take it into the ISR");
 }
 
 #[test]
@@ -593,7 +597,7 @@ fn a_replica_that_is_being_added_does_not_fetch_on_if_its_copy_cannot_be_flushed
     std::fs::remove_dir_all(folder.path().join("t-0")).unwrap();
     assert!(partition.append_fetched(1, &fetched(2), 0).is_err());
     assert_eq!(partition.log().end_offset(), 3);
-    assert!(partition.standing(1).is_err());
+    assert!(partition.follower_progress(1).is_err());
 }
 
 #[test]
@@ -613,7 +617,7 @@ fn batches_before_a_bad_one_are_flushed_before_the_next_fetch_confirms_them() {
         *records.last_mut().unwrap() ^= 1;
         let fetched = response(records.into(), 2, 0);
         assert!(partition.append_fetched(1, &fetched, 0).is_err());
-        assert_eq!(partition.standing(1).unwrap().end, 2);
+        assert_eq!(partition.follower_progress(1).unwrap().end, 2);
         assert_eq!(partition.log().recovery_point(), 2, "{is_being_added}");
     }
 }
@@ -625,7 +629,7 @@ fn a_log_that_is_cut_within_its_compacted_part_is_copied_again() {
         let partition = returning(&folder, true);
         let log = partition.log();
         log.append_as_follower(&record_of_epoch(1, 0), 0, 0).unwrap();
-        let how = LogOpenOptions {
+        let options = LogOpenOptions {
             stop: Stop::PowerFailure,
             recovery_point: 2,
             log_start: 0,
@@ -637,7 +641,7 @@ fn a_log_that_is_cut_within_its_compacted_part_is_copied_again() {
             ..LogOpenOptions::default()
         };
         let place = LogLocation::alone(log.path().to_path_buf(), "t", 0, Uuid::ONE);
-        let reopen = || Log::open(place, log.settings(), &how).map(|(log, _)| Some(Arc::new(log)));
+        let reopen = || Log::open(place, log.settings(), &options).map(|(log, _)| Some(Arc::new(log)));
         partition.replace_log(reopen).unwrap();
         let theirs = Diverging {
             high_watermark: 0,
@@ -702,7 +706,7 @@ fn a_response_is_not_appended_after_doubtful_records_were_cut() {
     let partition = doubtful(&folder);
     partition.follow_metadata(&follows_with(Uuid::ONE, vec![LEADER]));
     let _ = partition.append_fetched(1, &response(record_of_epoch(10, 0), 11, 0), 0);
-    assert_eq!(partition.standing(1).unwrap().end, 5);
+    assert_eq!(partition.follower_progress(1).unwrap().end, 5);
 }
 
 #[test]
@@ -759,7 +763,7 @@ fn a_follower_that_is_elected_during_its_repair_knows_that_its_last_batch_is_dam
     let partition = damaged(&folder, 9, 65);
     partition.log().advance_high_watermark(10);
     assert!(partition.finds_damage(0, u32::MAX));
-    assert_eq!(partition.standing(1).unwrap().end, 10);
+    assert_eq!(partition.follower_progress(1).unwrap().end, 10);
     partition.follow_metadata(&metadata::Partition {
         leader: OWN,
         leader_epoch: 2,

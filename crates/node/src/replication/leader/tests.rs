@@ -91,14 +91,14 @@ fn a_leader_does_not_commit_alone_while_another_replica_is_eligible() {
 
 #[test]
 fn no_record_is_committed_with_fewer_than_min_insync_replicas() {
-    let terms = |min_isr| IsrSettings { min_isr, ..TERMS };
+    let isr_settings = |min_isr| IsrSettings { min_isr, ..TERMS };
     let mut world = World::new(&[1]);
     world.now = world.now + 2 * LAG;
-    let committed = |world: &World, min_isr| world.leader.committed(terms(min_isr), &world.active, world.now);
+    let committed = |world: &World, min_isr| world.leader.committed(isr_settings(min_isr), &world.active, world.now);
     assert_eq!(committed(&world, 1), Some(100));
     assert_eq!(committed(&world, 2), None);
-    assert!(world.leader.check_enough_in_sync(terms(1)).is_ok());
-    let few = world.leader.check_enough_in_sync(terms(9)).unwrap_err();
+    assert!(world.leader.check_enough_in_sync(isr_settings(1)).is_ok());
+    let few = world.leader.check_enough_in_sync(isr_settings(9)).unwrap_err();
     assert_eq!((few.isr, few.needed), (vec![1], 3), "more than all cannot be wanted");
 }
 
@@ -284,12 +284,12 @@ fn a_replica_that_is_being_added_must_be_close_to_the_end_if_the_high_watermark_
         ..known(&[1], 1)
     };
     world.leader.update(&adding, world.now);
-    let terms = IsrSettings { min_isr: 2, ..TERMS };
+    let limits = IsrSettings { min_isr: 2, ..TERMS };
     for (pause_ms, end, offset, joins) in [(0, 200, 100, false), (2_000, 300, 200, false), (10, 310, 300, true)] {
         world.now = world.now + pause_ms;
         world.leader.appended(end);
         world.fetch(2, offset).unwrap();
-        assert_eq!(!world.leader.is_too_new(2, terms, world.now), joins, "at {offset}");
+        assert_eq!(!world.leader.is_too_new(2, limits, world.now), joins, "at {offset}");
         assert!(!world.leader.is_too_new(2, TERMS, world.now));
     }
 }

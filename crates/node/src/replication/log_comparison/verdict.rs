@@ -5,7 +5,7 @@
 use crate::replication::fetch_tags::{LogReport, Question};
 use crate::replication::leader::FollowerFetch;
 use ottla_types::clock::Uptime;
-use ottla_types::rules::{Rule, holds};
+use ottla_types::rules::{Rule, is_switched_on};
 use ottla_types::{LeaderEpoch, NodeId, Offset};
 use std::collections::BTreeMap;
 
@@ -112,7 +112,7 @@ impl Comparison {
         }
         let verdict = self.timed_verdict(given.followers, given.now, given.max_ms, may_join);
         let running = self.indispensable(given.witnesses, |id| given.may_return.contains(&id));
-        let is_needed = |id: &NodeId| holds(Rule::AwaitMissing) && self.may_have_missing(*id, &verdict);
+        let is_needed = |id: &NodeId| is_switched_on(Rule::AwaitMissing) && self.may_have_missing(*id, &verdict);
         running
             .filter(|_| matches!(verdict, Verdict::Serve))
             .or_else(|| given.may_return.iter().copied().find(is_needed))

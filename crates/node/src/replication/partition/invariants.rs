@@ -3,19 +3,19 @@
 //! Each rule holds whatever the controller or a follower sends. `leader.rs` checks the rules for the ISR and the high
 //! watermark, and the log checks its own.
 
-use crate::replication::partition::{Held, Partition};
+use crate::replication::partition::{Partition, PartitionState};
 use ottla_system::locks::RwLockWriteGuard;
 use std::ops::{Deref, DerefMut};
 
 /// Holds the lock of a partition for writing, and checks the invariants before it releases it.
 pub(in crate::replication) struct WriteGuard<'a> {
     pub(super) partition: &'a Partition,
-    pub(super) held: RwLockWriteGuard<'a, Held>,
+    pub(super) held: RwLockWriteGuard<'a, PartitionState>,
 }
 
 impl WriteGuard<'_> {
     fn check_invariants(&self) {
-        let Held { log, role, .. } = &*self.held;
+        let PartitionState { log, role, .. } = &*self.held;
         let Partition { topic, index, .. } = self.partition;
         let check = |is_met: bool, problem: &str| assert!(is_met, "{topic}-{index} {problem}: {role:?}");
         if !self.is_elected() {
@@ -53,15 +53,15 @@ impl Drop for WriteGuard<'_> {
 }
 
 impl Deref for WriteGuard<'_> {
-    type Target = Held;
+    type Target = PartitionState;
 
-    fn deref(&self) -> &Held {
+    fn deref(&self) -> &PartitionState {
         &self.held
     }
 }
 
 impl DerefMut for WriteGuard<'_> {
-    fn deref_mut(&mut self) -> &mut Held {
+    fn deref_mut(&mut self) -> &mut PartitionState {
         &mut self.held
     }
 }
@@ -79,7 +79,7 @@ mod tests {
     use std::sync::Arc;
 
     /// Changes the leader of an empty partition with two in-sync replicas under its lock.
-    fn change_leader(change: impl FnOnce(&mut Held)) {
+    fn change_leader(change: impl FnOnce(&mut PartitionState)) {
         let folder = Scratch::make().unwrap();
         let place = LogLocation::alone(folder.path().join("t-0"), "t", 0, Uuid::ONE);
         let log = Log::create(place, Arc::default(), 0).unwrap();

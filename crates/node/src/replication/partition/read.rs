@@ -7,7 +7,7 @@ use ottla_disk::log::{Log, LogSlice, ReadError};
 use ottla_messages::fetch_response::{AbortedTransaction, EpochEndOffset, PartitionData};
 use ottla_messages::file_range::FileRange;
 use ottla_messages::writer::Records;
-use ottla_types::rules::{Rule, holds};
+use ottla_types::rules::{Rule, is_switched_on};
 use ottla_types::{ErrorCode, Offset};
 
 impl Partition {
@@ -141,7 +141,9 @@ impl Partition {
         if slice.range.is_some() {
             self.check_role(role)?;
             // A follower also cuts its log within one leader epoch, and a repair may just have replaced segments.
-            if (!role.leads && reading.upto.offset_in(log) < upto) || (log.needs_replay() && holds(Rule::AwaitRepair)) {
+            if (!role.leads && reading.upto.offset_in(log) < upto)
+                || (log.needs_replay() && is_switched_on(Rule::AwaitRepair))
+            {
                 return Err(ErrorCode::NotLeaderOrFollower);
             }
         }
@@ -174,7 +176,7 @@ impl Partition {
 
 /// Where the follower's log diverges from this one, if it does (KIP-595).
 fn divergence(log: &Log, wanted: &FetchPartition) -> Result<Option<EpochEndOffset>, ErrorCode> {
-    if wanted.last_fetched_epoch < 0 || !holds(Rule::CutByEpoch) {
+    if wanted.last_fetched_epoch < 0 || !is_switched_on(Rule::CutByEpoch) {
         return Ok(None);
     }
     let Some((epoch, end_offset)) = log.epoch_end_offset(wanted.last_fetched_epoch) else {

@@ -50,9 +50,9 @@ impl Broker {
             return Vec::new();
         }
         self.replica_manager.replicas.make_planned(|| true);
-        let placed = self.replica_manager.brokers.placements.untold();
-        self.replica_manager.brokers.placements.told(&placed);
-        assert!(self.replica_manager.brokers.placements.is_all_told());
+        let placed = self.replica_manager.brokers.placements.unreported();
+        self.replica_manager.brokers.placements.mark_reported(&placed);
+        assert!(self.replica_manager.brokers.placements.is_all_reported());
         placed.iter().map(|replica| replica.directory).collect()
     }
 
@@ -414,9 +414,9 @@ async fn a_log_that_cannot_be_opened_counts_as_lost_until_it_can() {
     let aside = folder.path().join("aside");
     std::fs::rename(&log, &aside).unwrap();
     std::fs::create_dir(&log).unwrap();
-    for (known, told) in [(ONE, &[directory::LOST][..]), (directory::LOST, &[])] {
+    for (known, reported) in [(ONE, &[directory::LOST][..]), (directory::LOST, &[])] {
         let broker = Broker::start(&folder, &dirs, known);
-        assert_eq!(broker.placed().await, told);
+        assert_eq!(broker.placed().await, reported);
         broker.stop();
     }
     std::fs::remove_dir(&log).unwrap();
@@ -491,7 +491,7 @@ async fn an_only_replica_that_never_had_a_log_dir_is_created_beside_an_offline_o
 fn a_replica_in_an_offline_dir_does_not_block_its_name_if_it_is_deleted_during_the_start() {
     let folder = Scratch::make().unwrap();
     let Broker { replica_manager } = beside_offline_dir(&folder, only_replica(TWO));
-    replica_manager.drop_what_left(&Image::default(), 0);
+    replica_manager.delete_removed_partitions(&Image::default(), 0);
     let created = replica_manager
         .dirs
         .get_or_create(("t", 0), Uuid::ONE, Choice::FewestLogs, Arc::default(), 0);
@@ -500,10 +500,10 @@ fn a_replica_in_an_offline_dir_does_not_block_its_name_if_it_is_deleted_during_t
 
 #[tokio::test]
 async fn an_only_replica_that_waits_for_an_offline_dir_does_not_stay_the_leader() {
-    for (on_record, told) in [(ONE, &[directory::LOST][..]), (TWO, &[]), (directory::LOST, &[])] {
+    for (on_record, reported) in [(ONE, &[directory::LOST][..]), (TWO, &[]), (directory::LOST, &[])] {
         let folder = Scratch::make().unwrap();
         let broker = beside_offline_dir(&folder, only_replica(on_record));
-        assert_eq!(broker.placed().await, told);
+        assert_eq!(broker.placed().await, reported);
         assert!(broker.replica_manager.replicas.get(TOPIC, 0).is_none());
     }
 }
@@ -524,10 +524,10 @@ async fn a_replica_whose_unreported_log_may_be_in_an_offline_dir_does_not_lead_w
 #[tokio::test]
 async fn a_replica_with_no_log_dir_on_record_lacks_records_only_if_a_dir_is_gone() {
     let dirs = [("one", ONE), ("two", TWO)];
-    for (dirs, told) in [(&dirs[..], ONE), (&dirs[..1], directory::LOST)] {
+    for (dirs, reported) in [(&dirs[..], ONE), (&dirs[..1], directory::LOST)] {
         let folder = Scratch::make().unwrap();
         let broker = Broker::start(&folder, dirs, directory::UNASSIGNED);
-        assert_eq!(broker.placed().await, [told]);
+        assert_eq!(broker.placed().await, [reported]);
     }
 }
 

@@ -4,7 +4,7 @@
 //! shared credentials file, the container, the instance.
 
 use super::S3Store;
-use super::transport::{Connector, Failure};
+use super::transport::{Connector, TransportError};
 use crate::location::Bucket;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, AwsCredential};
 use object_store::client::HttpConnector;
@@ -58,7 +58,7 @@ pub fn build(bucket: &Bucket, environment: &Environment) -> Result<S3Store, Stri
         });
     let http = Connector.connect(&options);
     Ok(S3Store {
-        http: http.map_err(|error| format!("Cannot create a client for S3: {}", Failure::of(&error)))?,
+        http: http.map_err(|error| format!("Cannot create a client for S3: {}", TransportError::of(&error)))?,
         s3: builder
             .build()
             .map_err(|_| "The AWS_ variables in the environment are incomplete or invalid.")?,

@@ -17,37 +17,37 @@ const MAX_BODY_BYTES: usize = 4 << 20;
 
 /// Why a request has failed, without secrets.
 #[derive(Clone, Debug, thiserror::Error)]
-pub enum Failure {
+pub enum TransportError {
     #[error("HTTP {status}, {code}")]
     Refused { status: u16, code: String },
     #[error("{0}")]
     Other(String),
 }
 
-impl Failure {
-    pub fn of(error: &(dyn Error + 'static)) -> Failure {
+impl TransportError {
+    pub fn of(error: &(dyn Error + 'static)) -> TransportError {
         let causes = || std::iter::successors(Some(error), |&error| error.source());
         let root = causes().last().unwrap_or(error);
-        if let Some(failure) = root.downcast_ref::<Failure>() {
+        if let Some(failure) = root.downcast_ref::<TransportError>() {
             failure.clone()
         } else if causes().any(|cause| cause.is::<reqwest::Error>() || cause.is::<std::io::Error>()) {
-            Failure::Other(root.to_string())
+            TransportError::Other(root.to_string())
         } else {
-            Failure::Other("no valid response".into())
+            TransportError::Other("no valid response".into())
         }
     }
 
     pub fn code(&self) -> &str {
         match self {
-            Failure::Refused { code, .. } => code,
-            Failure::Other(_) => "",
+            TransportError::Refused { code, .. } => code,
+            TransportError::Other(_) => "",
         }
     }
 }
 
-impl From<object_store::Error> for Failure {
-    fn from(error: object_store::Error) -> Failure {
-        Failure::of(&error)
+impl From<object_store::Error> for TransportError {
+    fn from(error: object_store::Error) -> TransportError {
+        TransportError::of(&error)
     }
 }
 
@@ -106,7 +106,7 @@ async fn refusal(response: HttpResponse) -> HttpError {
         408 | 429 | 500 | 502..=504 => HttpErrorKind::Request,
         _ => HttpErrorKind::Unknown,
     };
-    HttpError::new(kind, Failure::Refused { status, code })
+    HttpError::new(kind, TransportError::Refused { status, code })
 }
 
 /// The raw contents of the XML elements with this name.

@@ -4,7 +4,7 @@ use super::messages::*;
 use super::node::{Node, disk_with};
 use super::*;
 use crate::raft::quorum_state::QuorumState;
-use crate::raft::replica::{Event, Failure, Fatal, KnownLeader, Leadership, Request, RoleName, Ticket, Write};
+use crate::raft::replica::{CallError, Event, Fatal, KnownLeader, Leadership, Request, RoleName, Ticket, Write};
 use ottla_records::control::leader_change;
 use ottla_types::{ErrorCode, Uuid};
 
@@ -143,7 +143,7 @@ fn a_late_pre_vote_does_not_count_as_a_vote() {
 #[test]
 fn a_voter_without_pre_votes_starts_the_real_election() {
     let mut node = Node::with_log(&[]).prospective();
-    node.fail(1, Failure::UnsupportedVersion);
+    node.fail(1, CallError::UnsupportedVersion);
     assert_eq!(node.role(), RoleName::Candidate);
     let mut node = Node::with_log(&[]).prospective();
     node.answer(1, pre_vote(0, 0, (0, 0)).failed(ErrorCode::UnsupportedVersion));
@@ -184,7 +184,7 @@ fn a_pre_vote_that_names_a_leader_counts_only_if_that_leader_was_known() {
 #[test]
 fn a_pre_vote_that_failed_or_was_rejected_is_asked_again_after_a_delay() {
     let mut node = Node::with_log(&[]).prospective();
-    node.fail(1, Failure::NoResponse);
+    node.fail(1, CallError::NoResponse);
     node.answer(2, voted(false, 0, -1));
     node.sent.clear();
     node.sleep(19);

@@ -5,7 +5,7 @@ use super::messages::*;
 use super::node::{DATE, Node, batch, disk_with};
 use super::*;
 use crate::raft::epoch::{VoterSet, change_voters};
-use crate::raft::replica::{Event, Failure, Fatal, LogEnd, Response, RoleName};
+use crate::raft::replica::{CallError, Event, Fatal, LogEnd, Response, RoleName};
 use bytes::Bytes;
 use ottla_messages::fetch_snapshot_response::{FetchSnapshotResponse, PartitionSnapshot, TopicSnapshot};
 use ottla_messages::writer::Records;
@@ -63,8 +63,8 @@ pub fn part(bytes: Bytes, position: i64, change: impl FnOnce(&mut PartitionSnaps
 #[test]
 fn only_the_first_retry_of_a_fetch_has_no_delay() {
     let mut node = broker();
-    node.fail(2, Failure::Refused);
-    node.fail(1, Failure::Refused);
+    node.fail(2, CallError::Refused);
+    node.fail(1, CallError::Refused);
     assert!(node.take_sent(2).is_none());
     node.sleep(40);
     node.take_fetch(2);
@@ -73,7 +73,7 @@ fn only_the_first_retry_of_a_fetch_has_no_delay() {
 #[test]
 fn an_observer_asks_the_servers_in_turn_until_one_names_the_leader() {
     let mut node = broker();
-    node.fail(2, Failure::Refused);
+    node.fail(2, CallError::Refused);
     node.sleep(20);
     node.answer_fetch(
         1,
@@ -129,7 +129,7 @@ fn the_local_high_watermark_stays_within_the_log_and_never_goes_back() {
         node.answer_fetch(1, records(1, 5, &[], told));
         assert_eq!(node.applied, applied);
     }
-    assert_eq!(node.status().first_told, Some(9));
+    assert_eq!(node.status().first_reported, Some(9));
     let Request::Fetch(request) = node.take_fetch(1).1 else {
         panic!()
     };

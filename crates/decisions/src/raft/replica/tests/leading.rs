@@ -324,7 +324,7 @@ fn a_resigned_leader_names_the_longest_logs_first_until_each_voter_has_answered(
         candidates.iter().map(|info| info.candidate_id).collect::<Vec<_>>(),
         [2, 1]
     );
-    node.fail(1, crate::raft::replica::Failure::NoResponse);
+    node.fail(1, crate::raft::replica::CallError::NoResponse);
     node.sent.clear();
     node.sleep(100);
     assert!(matches!(node.sent[..], [(1, _, Request::EndQuorumEpoch(_))]));

@@ -4,7 +4,7 @@ use super::disk::Disk;
 use super::messages::*;
 use super::node::{Node, disk_with};
 use super::*;
-use crate::raft::replica::{Event, Failure, Response, RoleName};
+use crate::raft::replica::{CallError, Event, Response, RoleName};
 use ottla_messages::update_raft_voter_request::{self, KRaftVersionFeature, UpdateRaftVoterRequest};
 use ottla_types::ErrorCode;
 
@@ -85,7 +85,12 @@ fn a_voter_that_adds_itself_is_answered_before_the_commit() {
 fn a_new_voter_must_answer_support_the_version_and_be_caught_up() {
     let versions = |level| Ok(Response::ApiVersions(supporting(level)));
     for (case, fetched_ms_ago, answer, expected) in [
-        ("no answer", Some(0), Err(Failure::Refused), ErrorCode::RequestTimedOut),
+        (
+            "no answer",
+            Some(0),
+            Err(CallError::Refused),
+            ErrorCode::RequestTimedOut,
+        ),
         ("too old", Some(0), versions(0), ErrorCode::InvalidRequest),
         ("never fetched", None, versions(1), ErrorCode::RequestTimedOut),
         ("stopped fetching", Some(4_000), versions(1), ErrorCode::RequestTimedOut),

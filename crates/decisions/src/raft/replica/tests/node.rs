@@ -5,7 +5,7 @@ use super::messages::{Position, begin, fetch, voted};
 use super::{LISTENER, key, settings, voters};
 use crate::raft::entries::data_batch;
 use crate::raft::replica::{
-    Action, CallId, Event, Failure, Leadership, Now, Replica, Request, Response, RoleName, Settings, Status, Ticket,
+    Action, CallError, CallId, Event, Leadership, Now, Replica, Request, Response, RoleName, Settings, Status, Ticket,
     Write,
 };
 use bytes::Bytes;
@@ -240,11 +240,11 @@ impl Node {
         self.end_request(from, Ok(response))
     }
 
-    pub fn fail(&mut self, to: NodeId, failure: Failure) -> Request {
+    pub fn fail(&mut self, to: NodeId, failure: CallError) -> Request {
         self.end_request(to, Err(failure))
     }
 
-    fn end_request(&mut self, to: NodeId, result: Result<Response, Failure>) -> Request {
+    fn end_request(&mut self, to: NodeId, result: Result<Response, CallError>) -> Request {
         let (call, request) = self.take_sent(to).expect("a request to this node");
         self.step(Event::Response(call, result));
         request

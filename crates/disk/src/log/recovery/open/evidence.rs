@@ -13,7 +13,7 @@ use crate::storage::scan::LARGE_WINDOW;
 use crate::storage::segment::{Segment, SegmentError};
 use crate::storage::{folder, limits, partition_metadata};
 use ottla_types::Offset;
-use ottla_types::rules::{Rule, holds};
+use ottla_types::rules::{Rule, is_switched_on};
 use ottla_types::topics::is_internal;
 use std::collections::BTreeMap;
 use std::io;
@@ -36,7 +36,7 @@ impl LogOpener<'_> {
         for (base, state) in &mut segments {
             // Retention would delete a segment again that an administrator has put back.
             let is_put_back = *base < local_start && local_start <= self.local_start;
-            if (is_put_back || *state == SegmentState::Superseded) && holds(Rule::SetMergedAside) {
+            if (is_put_back || *state == SegmentState::Superseded) && is_switched_on(Rule::SetMergedAside) {
                 *state = SegmentState::Superseded;
                 inventory.segments.remove(base);
             }
@@ -233,7 +233,7 @@ impl LogOpener<'_> {
         // A lone coordinator skips damage, and a controller has its own checks.
         let skips_damage =
             self.settings.is_metadata_log || (!self.options.is_replicated() && is_internal(&self.place.topic));
-        if skips_damage || !holds(Rule::CopyDoubtful) {
+        if skips_damage || !is_switched_on(Rule::CopyDoubtful) {
             let health = self.manifest.integrity.health.min(Health::Unproven);
             self.manifest.integrity = Integrity {
                 health,
@@ -258,7 +258,7 @@ impl LogOpener<'_> {
     }
 
     fn set_aside(&mut self, base: Offset) -> io::Result<()> {
-        if !holds(Rule::SetMergedAside) {
+        if !is_switched_on(Rule::SetMergedAside) {
             return Ok(());
         }
         self.warn(format!(

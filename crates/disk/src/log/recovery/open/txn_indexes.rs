@@ -9,7 +9,7 @@ use crate::log::recovery::recover::Replay;
 use crate::storage::replace::sync_folder;
 use crate::storage::segment::Segment;
 use ottla_types::Offset;
-use ottla_types::rules::{Rule, holds};
+use ottla_types::rules::{Rule, is_switched_on};
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
@@ -47,7 +47,7 @@ impl LogOpener<'_> {
                         && (!self.is_imported() || (segments.len() == 1 && self.options.dir_history.includes_ottla()))
                 }
             };
-            if is_suspect && holds(Rule::RebuildRestoredIndexes) {
+            if is_suspect && is_switched_on(Rule::RebuildRestoredIndexes) {
                 self.suspect_txn_indexes.push(segment.base_offset);
             }
         }

@@ -6,7 +6,7 @@ use super::wire;
 use crate::raft::replica::tests::disk::Disk;
 use crate::raft::replica::tests::{LISTENER, supporting};
 use crate::raft::replica::{
-    Action, CallId, Event, Failure, Leadership, Now, Replica, Request, Response, RoleName, Settings, Status, Ticket,
+    Action, CallError, CallId, Event, Leadership, Now, Replica, Request, Response, RoleName, Settings, Status, Ticket,
 };
 use bytes::Bytes;
 use ottla_types::clock::Uptime;
@@ -55,7 +55,7 @@ pub struct Caller {
 pub enum SimulationEvent {
     /// A request without a caller comes from an admin client, which ignores the response.
     Request(Option<Caller>, Request),
-    Response(Caller, Result<Response, Failure>),
+    Response(Caller, Result<Response, CallError>),
     Timer {
         start: u32,
     },
@@ -201,7 +201,7 @@ impl World {
     pub fn kill(&mut self, node: usize) {
         let open = self.hosts[node].process.take().map(|process| process.open);
         for (_, caller, _) in open.unwrap_or_default().into_values() {
-            self.respond(node, caller, Err(Failure::NoResponse));
+            self.respond(node, caller, Err(CallError::NoResponse));
         }
     }
 
@@ -209,7 +209,7 @@ impl World {
         self.last_number += 1;
         let ticket = Ticket(self.last_number);
         match (&mut self.hosts[node].process, &request) {
-            (None, _) => self.respond(node, caller, Err(Failure::Refused)),
+            (None, _) => self.respond(node, caller, Err(CallError::Refused)),
             (Some(_), Request::ApiVersions(_)) => self.respond(node, caller, Ok(Response::ApiVersions(supporting(1)))),
             (Some(process), _) => {
                 process.open.insert(ticket, (self.now, caller, request.clone()));
@@ -309,7 +309,7 @@ impl World {
                         to,
                         SimulationEvent::Request(Some(caller), wire::request(request, version)),
                     ),
-                    None => self.respond(to, Some(caller), Err(Failure::UnsupportedVersion)),
+                    None => self.respond(to, Some(caller), Err(CallError::UnsupportedVersion)),
                 }
             }
             Action::Reply(ticket, response) => {
@@ -329,7 +329,7 @@ impl World {
         Ok(())
     }
 
-    fn respond(&mut self, from: usize, caller: Option<Caller>, result: Result<Response, Failure>) {
+    fn respond(&mut self, from: usize, caller: Option<Caller>, result: Result<Response, CallError>) {
         if let Some(caller) = caller {
             let result = result.map(|response| wire::response(response, caller.version));
             self.transmit(from, caller.node, SimulationEvent::Response(caller, result));

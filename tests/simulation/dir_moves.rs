@@ -22,14 +22,14 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 /// An administrator with its own client.
-pub struct Mover {
+pub struct DirMover {
     client: Client,
     history: Arc<History>,
 }
 
-impl Mover {
-    pub fn new(history: Arc<History>) -> Mover {
-        Mover {
+impl DirMover {
+    pub fn new(history: Arc<History>) -> DirMover {
+        DirMover {
             client: Client::new("mover", NUMBERS.name),
             history,
         }

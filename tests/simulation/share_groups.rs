@@ -37,7 +37,7 @@ const RELEASE: i8 = 2;
 const REJECT: i8 = 3;
 
 /// The share group, with all that its consumers have seen.
-pub struct Queue {
+pub struct ShareGroup {
     history: Arc<History>,
     ledgers: Mutex<BTreeMap<Partition, Ledger>>,
 }
@@ -101,10 +101,10 @@ pub async fn configure() {
     }
 }
 
-impl Queue {
-    pub fn new(history: Arc<History>) -> Arc<Queue> {
+impl ShareGroup {
+    pub fn new(history: Arc<History>) -> Arc<ShareGroup> {
         let ledgers = Mutex::default();
-        Arc::new(Queue { history, ledgers })
+        Arc::new(ShareGroup { history, ledgers })
     }
 
     /// Keeps a member in the group, so that its share partitions are created. Leaders do not check assignments.
