@@ -27,7 +27,7 @@ pub struct ClusterOptions {
 
 /// Runs a cluster until it is told to stop.
 pub fn run(options: ClusterOptions) -> Result<(), Box<dyn std::error::Error>> {
-    let program = std::env::current_exe().map_err(|error| format!("this program is gone: {error}"))?;
+    let program = std::env::current_exe().map_err(|error| format!("cannot find the path of this program: {error}"))?;
     limits::raise_open_files();
     let builder = options
         .builder
@@ -57,7 +57,7 @@ async fn serve(cluster: Arc<Supervisor>, until_input_ends: bool) -> Result<(), B
         announce(format!("The schema registry is at {url}"));
     }
     announce(format!(
-        "The cluster is ready: {} (help lists what it can be told)",
+        "The cluster is ready: {} (type help for the commands)",
         cluster.bootstrap_servers()
     ));
     let mut lines = input()?;
@@ -140,5 +140,5 @@ fn input() -> Result<mpsc::Receiver<String>, String> {
     let reader = Worker::start("commands", read);
     reader
         .map(|_| heard)
-        .map_err(|error| format!("no thread for commands: {error}"))
+        .map_err(|error| format!("cannot start the thread for commands: {error}"))
 }

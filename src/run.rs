@@ -84,7 +84,7 @@ pub(crate) fn supervise(
     builder = tests.fixture.iter().fold(builder, Builder::fixture);
     builder = tests.chaos.into_iter().fold(builder, Builder::chaos);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| format!("no thread to work with: {error}"))?;
+    let runtime = runtime.map_err(|error| format!("cannot start a thread: {error}"))?;
     let ended = runtime.block_on(async {
         // Signals are handled from the beginning, because a program that waits for the line "listens" may stop this one
         // right after it.

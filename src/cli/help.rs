@@ -84,7 +84,7 @@ fn may_be_a_file(word: &str) -> bool {
 fn advice(word: &str) -> String {
     let name = ottla_tools::plain(word).to_lowercase();
     if ONLY_IN_KAFKA.contains(&name.as_str()) {
-        return format!("Kafka's tool {name} is not in this program yet. `ottla --help` lists the commands.");
+        return format!("Kafka's tool {name} is not supported by Ottla yet. `ottla --help` lists the commands.");
     }
     let hint = match (name.as_str(), &closest(&name)[..]) {
         ("start" | "run" | "serve" | "server" | "server-start" | "broker", _) => {

@@ -201,7 +201,7 @@ pub fn unchecked_properties(matches: &ArgMatches) -> Result<(Properties, Option<
         );
     }
     if matches.get_flag("until-input-ends") {
-        system::stop_when_input_ends().map_err(|error| format!("nobody can listen to the input: {error}"))?;
+        system::stop_when_input_ends().map_err(|error| format!("cannot watch standard input: {error}"))?;
     }
     let scratch = if testing::is_in_memory(matches) {
         Some(in_memory(&mut given)?)

@@ -4,15 +4,15 @@ use ottla_embedded::NodeAction;
 use ottla_types::NodeId;
 
 pub const HELP: &str = "\
-kill ID      as kill -9: it flushes nothing and takes leave of nobody
+kill ID      end the node like kill -9, without a flush or a controlled shutdown
 restart ID   start it again; if it still runs, it is stopped first, as for an upgrade
-pause ID     it stands still (SIGSTOP), as a laptop that is closed
-resume ID    it goes on
-isolate ID   nothing passes between it and the other nodes; clients still reach it
-heal ID      all that was held up arrives
-status       how each of them is
-help         this
-quit         stop all cleanly";
+pause ID     suspend it (SIGSTOP)
+resume ID    let it continue
+isolate ID   cut it off from the other nodes; clients still reach it
+heal ID      end the isolation; delayed traffic is delivered
+status       show the state of each node
+help         show this list
+quit         stop all nodes cleanly";
 
 /// A line that the user typed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,7 +45,7 @@ pub fn parse(line: &str) -> Result<Option<Command>, String> {
         _ => None,
     };
     let name = words.first().copied().unwrap_or_default();
-    let needed = || format!("{name} needs the number of one node, as in: {name} 1");
+    let needed = || format!("{name} needs the id of one node, as in: {name} 1");
     node.map(|node| Some(Command::To(node, act))).ok_or_else(needed)
 }
 
@@ -59,12 +59,9 @@ mod tests {
             ("", Ok(None)),
             (" kill  2 ", Ok(Some(Command::To(2, NodeAction::Kill)))),
             ("status", Ok(Some(Command::Status))),
-            ("kill", Err("kill needs the number of one node, as in: kill 1")),
-            ("heal all", Err("heal needs the number of one node, as in: heal 1")),
-            (
-                "isolate 1 2",
-                Err("isolate needs the number of one node, as in: isolate 1"),
-            ),
+            ("kill", Err("kill needs the id of one node, as in: kill 1")),
+            ("heal all", Err("heal needs the id of one node, as in: heal 1")),
+            ("isolate 1 2", Err("isolate needs the id of one node, as in: isolate 1")),
             ("stop 1", Err("Unknown command: stop 1. Try help.")),
         ] {
             assert_eq!(parse(line), expected.map_err(str::to_owned), "{line}");

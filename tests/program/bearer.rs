@@ -126,7 +126,7 @@ fn a_broker_that_cannot_verify_oauthbearer_tokens_does_not_start() {
                 "listener.name.sasl_plaintext.oauthbearer.sasl.server.callback.handler.class",
                 UNSECURED,
             ),
-            "anybody could be whom he likes",
+            "without it, tokens are not verified, and a client could log in as any user",
         ),
     ] {
         let said = refused(start);

@@ -28,7 +28,7 @@ fn an_unknown_command_is_named_together_with_the_closest_one() {
         ("start", "`ottla` without a command starts a broker."),
         (
             "metadata-shell --help",
-            "Kafka's tool metadata-shell is not in this program yet.",
+            "Kafka's tool metadata-shell is not supported by Ottla yet.",
         ),
         ("--memory topics", "the command must come first"),
         ("no.properties", "cannot read no.properties"),

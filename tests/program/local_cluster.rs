@@ -282,6 +282,9 @@ fn the_reason_for_a_failed_broker_start_is_not_taken_from_an_old_log() {
     said.sort();
     assert_eq!(
         said,
-        ["Broker 1 does not start: it ended without a word", "Broker 1 is dead"]
+        [
+            "Broker 1 does not start: it exited without any output",
+            "Broker 1 is dead"
+        ]
     );
 }

@@ -361,7 +361,7 @@ fn a_node_that_cannot_start_enough_threads_exits_with_an_error() {
         names(
             &case,
             &refusal(&case, &output),
-            &["no threads", "ulimit -u", "TasksMax"],
+            &["cannot start threads", "ulimit -u", "TasksMax"],
         );
     }
     assert!(!folder.join("data").exists());

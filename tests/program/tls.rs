@@ -206,7 +206,7 @@ fn a_tls_key_update_of_a_client_works_or_closes_its_connection() {
     let (_, said) = broker.stop();
     // The kernel supports new keys for an existing session since Linux 6.14.
     assert_eq!(
-        said.matches("this kernel takes no others").count(),
+        said.matches("does not support key updates").count(),
         usize::from(!served),
         "{said}"
     );
@@ -236,7 +236,7 @@ fn a_required_client_certificate_gives_the_principal() {
     }
     let (_, said) = broker.stop();
     for reason in [
-        "no rule of ssl.principal.mapping.rules fits CN=bob,O=Ottla",
+        "no rule of ssl.principal.mapping.rules matches CN=bob,O=Ottla",
         "has expired",
         "ssl.client.auth requires one",
     ] {

@@ -138,7 +138,7 @@ impl<S: Read + Write> Client<S> {
         let mut reader = Reader::new(self.read_frame()?);
         let wrong = |what: &str| io::Error::new(io::ErrorKind::InvalidData, what.to_string());
         if reader.i32().ok() != Some(id) {
-            return Err(wrong("an answer to another request"));
+            return Err(wrong("the response has a wrong correlation id"));
         }
         if version >= A::FIRST_FLEXIBLE && A::KEY != API_VERSIONS {
             reader.i8().map_err(|_| wrong("no tags in the header"))?;

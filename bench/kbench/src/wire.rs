@@ -139,7 +139,11 @@ impl Connection {
         let stream = TcpStream::connect(address)?;
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(TIMEOUT))?;
-        Ok(Connection { stream: BufReader::new(stream), sent: 0, read: 0 })
+        Ok(Connection {
+            stream: BufReader::new(stream),
+            sent: 0,
+            read: 0,
+        })
     }
 
     /// Encodes a request that is sent later. Frames must be sent in the order in which they were made. Flexible
@@ -148,7 +152,13 @@ impl Connection {
         self.sent += 1;
         let head = Body::default().i16(key).i16(version).i32(self.sent).text("kbench");
         let head = if flexible { head.i8(0) } else { head };
-        Body::default().i32((head.0.len() + body.0.len()) as i32).0.into_iter().chain(head.0).chain(body.0.iter().copied()).collect()
+        Body::default()
+            .i32((head.0.len() + body.0.len()) as i32)
+            .0
+            .into_iter()
+            .chain(head.0)
+            .chain(body.0.iter().copied())
+            .collect()
     }
 
     pub fn send(&mut self, frames: &[u8]) {
@@ -157,7 +167,11 @@ impl Connection {
 
     /// Lets the caller wait for responses on several connections.
     pub fn pollfd(&self) -> libc::pollfd {
-        libc::pollfd { fd: self.stream.get_ref().as_raw_fd(), events: libc::POLLIN, revents: 0 }
+        libc::pollfd {
+            fd: self.stream.get_ref().as_raw_fd(),
+            events: libc::POLLIN,
+            revents: 0,
+        }
     }
 
     /// Reads the next response and skips its header.
@@ -172,7 +186,7 @@ impl Connection {
         self.stream.read_exact(&mut bytes)?;
         self.read += 1;
         let mut answer = Answer { bytes, at: 0 };
-        assert_eq!(answer.i32(), self.read, "an answer to another request");
+        assert_eq!(answer.i32(), self.read, "the response has a wrong correlation id");
         if flexible {
             answer.i8();
         }

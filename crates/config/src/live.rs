@@ -274,7 +274,9 @@ fn clamp(given: &mut Properties, start: &Values, warnings: &mut Vec<String>) {
         };
         let held = value.max(limit("min")).min(limit("max"));
         if held != value {
-            warnings.push(format!("The config '{name}' has value {value}; it is held at {held}"));
+            warnings.push(format!(
+                "The config '{name}' has value {value}; it is limited to {held}"
+            ));
             given.insert(name, held.to_string());
         }
     }

@@ -31,7 +31,7 @@ pub struct Cluster {
 impl Builder {
     /// Starts the cluster on threads of its own, and returns when clients can connect. It may be called in a task, too.
     pub fn start(self) -> Result<Cluster, Error> {
-        let threads = NodeThreads::start(1, pending()).map_err(Error::io("no threads to work with"))?;
+        let threads = NodeThreads::start(1, pending()).map_err(Error::io("cannot start threads"))?;
         let supervisor = Arc::new(threads.block_on(self.prepare()).ok_or_else(broken)??);
         let cluster = Cluster { supervisor, threads };
         cluster.run(async |supervisor| supervisor.start().await.map(drop))?;

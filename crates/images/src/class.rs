@@ -60,7 +60,7 @@ pub fn run(words: &[String]) -> Result<Action, Box<dyn Error>> {
         ("Kafka", _) => server::start(&rest),
         ("StorageTool", _) => Ok(Action::Done(storage::run(&rest))),
         (_, Some(tool)) => Ok(Action::Done(tool.run(rest))),
-        (_, None) => Err(format!("{class} is not in this program").into()),
+        (_, None) => Err(format!("{class} is not supported by Ottla").into()),
     }
 }
 

@@ -75,7 +75,7 @@ pub fn answer(arguments: &[OsString]) -> Option<Action> {
         "rpk" => rpk::run(rest),
         // An unknown tool must not start a broker.
         name if name.starts_with("kafka-") && Tool::find(name).is_none() => {
-            Err(format!("{name} is not in this program yet").into())
+            Err(format!("{name} is not supported by Ottla yet").into())
         }
         _ => match rest.split_first() {
             Some((first, rest)) if first == "image" => assist(rest),

@@ -35,7 +35,7 @@ pub fn read(question: &HttpRequest<'_>) -> Option<Result<UserRequest, String>> {
         None => return None,
     };
     Some(match (question.method, name) {
-        (_, Some(None)) => Err("this name is no text".to_owned()),
+        (_, Some(None)) => Err("this name is not valid UTF-8".to_owned()),
         ("GET", None) => Ok(UserRequest::List),
         ("POST", None) => set(question.body, None),
         ("PUT", Some(Some(name))) => set(question.body, Some(name)),
@@ -47,7 +47,7 @@ pub fn read(question: &HttpRequest<'_>) -> Option<Result<UserRequest, String>> {
 /// Reads the JSON body of POST or PUT. `name` comes from the path; without it, the body must name the user.
 fn set(body: &[u8], name: Option<String>) -> Result<UserRequest, String> {
     let body = std::str::from_utf8(body).ok().and_then(Json::parse);
-    let body = body.ok_or("the body is no JSON")?;
+    let body = body.ok_or("the body is not valid JSON")?;
     // The error must not repeat the value, because it may be a password.
     let field = |name: &str| match body.find(name) {
         Ok(Some(Json::Text(text))) => Ok(text.clone()),

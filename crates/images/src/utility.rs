@@ -44,7 +44,7 @@ pub fn run(words: &[String]) -> Result<Action, Box<dyn Error>> {
         ["zk-ready", ..] => {}
         _ => {
             return Err(format!(
-                "usage: kafka-ready, ensure, path, listeners, wait or template; {} is not known here",
+                "usage: kafka-ready, ensure, path, listeners, wait or template; {} is not supported",
                 words.join(" ")
             )
             .into());
@@ -69,7 +69,7 @@ fn check(path: &str, wanted: &str) -> Result<(), Box<dyn Error>> {
 fn rendered(template: &str) -> Result<String, Box<dyn Error>> {
     let name = Path::new(template).file_name().unwrap_or_default().to_string_lossy();
     if Path::new(template).exists() {
-        Err(format!("{template}: templates of others are not rendered here").into())
+        Err(format!("{template}: custom templates are not supported").into())
     } else if name.contains("log4j") {
         Ok(String::new())
     } else if name == "kafka.properties.template" {
@@ -99,7 +99,7 @@ fn wait_for(host: &str, port: &str, seconds: &str) -> Result<(), Box<dyn Error>>
 /// Runs a future to its end, in a new runtime on the current thread.
 pub fn run_here<T>(work: impl Future<Output = T>) -> Result<T, Box<dyn Error>> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| format!("no thread to work with: {error}"))?;
+    let runtime = runtime.map_err(|error| format!("cannot start a thread: {error}"))?;
     let done = runtime.block_on(work);
     // Do not wait for host names that are still being looked up.
     runtime.shutdown_background();

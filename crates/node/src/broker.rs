@@ -517,8 +517,8 @@ async fn join_quorum<T>(
 }
 
 fn process(options: &NodeOptions) -> Result<Process, NodeError> {
-    let clock: SharedClock =
-        SystemClock::start().map_err(|error| NodeError::System(format!("no thread for the clock: {error}")))?;
+    let clock: SharedClock = SystemClock::start()
+        .map_err(|error| NodeError::System(format!("cannot start the thread of the clock: {error}")))?;
     clock.set_advances(options.advances.clone());
     Ok(Process {
         clock,

@@ -116,7 +116,7 @@ pub async fn answer(page: Arc<Page>, request: Request) -> Response {
 }
 
 fn not_found() -> Response {
-    Response::text(404, "there are /, /metrics and /health\n")
+    Response::text(404, "Not found. The paths are /, /metrics and /health\n")
 }
 
 async fn data(page: &Page, request: &Request) -> Answer {

@@ -408,7 +408,7 @@ impl<'a> SnappyReader<'a> {
         if length > packed.len().saturating_mul(SNAPPY_MAX_RATIO) {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
-                "snappy block claims too much",
+                "snappy block declares an impossible size",
             ));
         }
         self.block.resize(length, 0);

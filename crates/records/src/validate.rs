@@ -172,7 +172,7 @@ pub fn validate(
     partition: &str,
     now: Timestamp,
 ) -> Result<Accepted, Rejection> {
-    let too_much = || Rejection::new(ErrorCode::UnknownServerError, "the batch is too much work");
+    let too_much = || Rejection::new(ErrorCode::UnknownServerError, "validating the batch takes too long");
     validate_within(ANY_WORK, records, rules, origin, partition, now).unwrap_or_else(|| Err(too_much()))
 }
 

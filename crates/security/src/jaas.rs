@@ -115,7 +115,7 @@ mod tests {
             ),
             (
                 "a.B required password=\"secret;",
-                "JAAS config has a quote without an end",
+                "JAAS config has an unterminated quote",
             ),
             (
                 "com.sun.security.auth.module.JndiLoginModule required;",

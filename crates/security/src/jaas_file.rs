@@ -202,7 +202,7 @@ fn modules(words: &mut Words<'_>) -> Result<Vec<String>, SecurityError> {
     let (mut modules, mut module) = (Vec::new(), String::new());
     loop {
         let word = words.read_as_written()?;
-        let (word, written) = word.ok_or("the last section has no end")?;
+        let (word, written) = word.ok_or("the last section is not closed")?;
         match word {
             Word::Sign('}') if module.is_empty() => return Ok(modules),
             Word::Sign(sign @ ('{' | '}')) => return Err(format!("`{sign}` is not expected within a module").into()),

@@ -91,7 +91,7 @@ impl<'a> Words<'a> {
 
     /// Reads a string after its opening quote, and resolves escapes. It must end on the same line.
     fn quoted(&mut self, quote: char) -> Result<String, SecurityError> {
-        let unended = || "JAAS config has a quote without an end".to_owned();
+        let unended = || "JAAS config has an unterminated quote".to_owned();
         let mut text = String::new();
         loop {
             match self.0.next().ok_or_else(unended)? {

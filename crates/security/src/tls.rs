@@ -108,7 +108,7 @@ fn registry_settings(config: &BrokerConfig) -> Result<Option<ListenerTls>, Confi
 pub fn client_security(given: &Properties) -> Result<Security, SecurityError> {
     let named = given.get("security.protocol").map_or("PLAINTEXT", |name| name.trim());
     let unknown =
-        || format!("Invalid value {named} for configuration security.protocol: it is none of Kafka's protocols");
+        || format!("Invalid value {named} for configuration security.protocol: it is not one of Kafka's protocols");
     let protocol = SecurityProtocol::from_name(named).ok_or_else(unknown)?;
     if !protocol.uses_tls() {
         return Ok(Security::None);
@@ -139,7 +139,7 @@ fn settings(value: impl Fn(&str) -> Result<Value, ConfigError>) -> Result<TlsSet
         })
     };
     if let Some(class) = text("ssl.engine.factory.class")?.filter(|class| !OWN_ENGINES.contains(&class.as_str())) {
-        let reason = "Java classes are not run here, and whom it would turn away must not be let in";
+        let reason = "Ottla cannot run Java classes, and ignoring this one could admit clients that it would refuse";
         return Err(ConfigError::value("ssl.engine.factory.class", &class, reason));
     }
     let rules = text("ssl.principal.mapping.rules")?;

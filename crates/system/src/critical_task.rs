@@ -25,7 +25,7 @@ pub async fn run<T>(task: impl Future<Output = T>) -> Result<T, TaskPanicked> {
 /// Runs a task that the node depends on. If the task panics, the node ends. `what` names the task in the log.
 pub async fn watch(what: &'static str, task: impl Future<Output = ()>) {
     if let Err(broken) = run(task).await {
-        crate::fail(format!("{what}: {broken}, and the node ends"));
+        crate::fail(format!("{what}: {broken}; the node stops"));
     }
 }
 

@@ -43,7 +43,7 @@ pub fn check_threads(wanted: usize) -> io::Result<()> {
     });
     if let Some(error) = failed {
         return Err(io::Error::other(format!(
-            "no threads to work with: {wanted} are needed, and this process may have {had} (ulimit -u, pids.max, TasksMax): {error}"
+            "cannot start threads: {wanted} are needed, and this process may have {had} (ulimit -u, pids.max, TasksMax): {error}"
         )));
     }
     let began = Instant::now();

@@ -125,7 +125,9 @@ impl Queue {
                 Some(line)
             }
             Some(Entry::Lost(lost)) => {
-                let notice = format!("ottla: warning: {lost} messages were lost here, because nobody read them\n");
+                let notice = format!(
+                    "ottla: warning: {lost} messages were lost here, because the output was not read in time\n"
+                );
                 Some(notice.into_bytes())
             }
         }

@@ -133,7 +133,7 @@ fn pieces(replacement: &str, pattern: &Regex) -> Result<Vec<Piece>, String> {
         let group = match (character, next.and_then(|next| next.to_digit(10))) {
             ('\\', _) => {
                 let escaped = characters.next();
-                text.push(escaped.ok_or_else(|| format!("`{replacement}` ends where a character is to follow"))?);
+                text.push(escaped.ok_or_else(|| format!("`{replacement}` ends with an incomplete escape"))?);
                 continue;
             }
             ('$', Some(digit)) if digit as usize <= groups => {
@@ -162,7 +162,7 @@ fn pieces(replacement: &str, pattern: &Regex) -> Result<Vec<Piece>, String> {
                 continue;
             }
         };
-        let group = group.ok_or_else(|| format!("`{replacement}` names a group that `{pattern}` has not"))?;
+        let group = group.ok_or_else(|| format!("`{replacement}` names a group that `{pattern}` does not have"))?;
         pieces.push(Piece::Text(std::mem::take(&mut text)));
         pieces.push(Piece::Group(group));
     }

@@ -43,7 +43,7 @@ pub fn private_key(bytes: &[u8], password: &str) -> Result<Vec<u8>, TlsError> {
         let mut fields = Der(bytes).enter(SEQUENCE)?;
         Some((fields.enter(SEQUENCE)?, fields.field(OCTET_STRING)?))
     };
-    let (algorithm, content) = fields().ok_or("it is no encrypted key")?;
+    let (algorithm, content) = fields().ok_or("it is not an encrypted key")?;
     decrypt(algorithm, content, password)
 }
 
@@ -57,7 +57,7 @@ pub fn decrypt(algorithm: Der<'_>, content: &[u8], password: &str) -> Result<Vec
         Cipher::TripleDes => unlock::<TdesEde3>(&key, &start, content),
         Cipher::Rc2 => unlock::<Rc2>(&key, &start, content),
     };
-    plain.ok_or_else(|| "the password does not fit".into())
+    plain.ok_or_else(|| "the password is wrong".into())
 }
 
 /// Decrypts in CBC mode. Returns `None` if the padding is invalid, which is how a wrong password usually shows.

@@ -29,7 +29,7 @@ pub fn text(error: &Error) -> String {
     match error {
         Error::InvalidCertificate(reason) => format!("the certificate of the other side {}", of_certificate(reason)),
         Error::NoCertificatesPresented => {
-            "the other side shows no certificate, and ssl.client.auth requires one".to_owned()
+            "the other side sent no certificate, and ssl.client.auth requires one".to_owned()
         }
         Error::InvalidMessage(InvalidMessage::InvalidContentType | InvalidMessage::UnknownProtocolVersion) => {
             "the other side does not speak TLS".to_owned()
@@ -40,7 +40,7 @@ pub fn text(error: &Error) -> String {
         }
         Error::AlertReceived(alert) => match alert {
             AlertDescription::UnknownCA | AlertDescription::BadCertificate | AlertDescription::CertificateUnknown => {
-                format!("the other side does not accept the certificate that it is shown ({alert:?})")
+                format!("the other side rejects the certificate of this side ({alert:?})")
             }
             AlertDescription::CertificateRequired => "the other side requires a certificate".to_owned(),
             _ => format!("the other side refuses the session ({alert:?})"),
@@ -53,9 +53,9 @@ fn of_certificate(reason: &CertificateError) -> String {
     let text = match reason {
         CertificateError::Expired | CertificateError::ExpiredContext { .. } => "has expired",
         CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => "is not valid yet",
-        CertificateError::UnknownIssuer => "is signed by nobody whom ssl.truststore.* trusts",
+        CertificateError::UnknownIssuer => "is not signed by an authority in ssl.truststore.*",
         CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
-            "is made out to another name than that of the host (ssl.endpoint.identification.algorithm)"
+            "does not match the host name (ssl.endpoint.identification.algorithm)"
         }
         CertificateError::BadSignature => "has a wrong signature",
         CertificateError::BadEncoding => "cannot be read",

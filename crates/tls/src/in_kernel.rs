@@ -133,7 +133,7 @@ impl InKernel {
             ))),
             ControlRecord::Unexpected => {
                 let _ = kernel_tls::send_record(&self.socket, RecordType::Alert, &UNEXPECTED_MESSAGE);
-                Err(failure::refusal("the other side does not keep to TLS".to_owned()))
+                Err(failure::refusal("the other side violates the TLS protocol".to_owned()))
             }
         }
     }
@@ -170,8 +170,7 @@ impl InKernel {
     /// Logs why the connection must be closed instead of changing its keys, and returns the error.
     fn key_limit_error(&self) -> io::Error {
         let peer = self.socket.peer_addr().map(|peer| peer.to_string()).unwrap_or_default();
-        let reason =
-            "the keys of its session are used up, and this kernel takes no others; the client may connect again";
+        let reason = "the TLS session needs new keys, and this kernel does not support key updates; the client may connect again";
         info!(peer, "closing: {reason}");
         io::Error::other(reason)
     }

@@ -20,7 +20,7 @@ pub fn read(file: &[u8], password: Option<&str>, key_password: &str) -> Result<E
     let (content, sum) = file.split_last_chunk::<SUM>().ok_or(UNREADABLE)?;
     // The format prescribes this phrase as part of the checksum.
     if password.is_some_and(|password| hash(password, &[b"Mighty Aphrodite", content]) != *sum) {
-        return Err("the password does not fit".into());
+        return Err("the password is wrong".into());
     }
     let mut fields = Fields(content);
     let head = (fields.number(), fields.number(), fields.number());
@@ -105,7 +105,7 @@ fn unlock(entry: &[u8], password: &str) -> Result<Vec<u8>, TlsError> {
     if hash(password, &[&plain]) == *sum {
         Ok(plain)
     } else {
-        Err("the password of the key does not fit".into())
+        Err("the password of the key is wrong".into())
     }
 }
 

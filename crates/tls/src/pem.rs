@@ -7,14 +7,12 @@ use ottla_text::from_base64;
 pub fn sections(text: &str) -> Result<Vec<(&str, Vec<u8>)>, TlsError> {
     let (mut found, mut rest) = (Vec::new(), text);
     while let Some((_, after)) = rest.split_once("-----BEGIN ") {
-        let unended = || "a section of PEM has no end".to_owned();
+        let unended = || "a PEM section has no END line".to_owned();
         let (name, after) = after.split_once("-----").ok_or_else(unended)?;
         let (body, after) = after.split_once("-----END ").ok_or_else(unended)?;
         // This header marks OpenSSL's traditional encryption, which is not supported.
         if body.contains("Proc-Type:") {
-            return Err(
-                "a key is encrypted as openssl did it once; `openssl pkcs8 -topk8` brings it into today's form".into(),
-            );
+            return Err("a key uses OpenSSL's legacy encryption; convert it with `openssl pkcs8 -topk8`".into());
         }
         let bytes = decode(body).ok_or_else(|| format!("a {name} is no base64"))?;
         found.push((name, bytes));

@@ -104,7 +104,7 @@ fn check(safe: &[u8], mut integrity: Der<'_>, password: &str) -> Result<(), TlsE
         [0x60, 0x86, 0x48, 1, 0x65, 3, 4, 2, 1] => (&digest::SHA256, hmac::HMAC_SHA256),
         [0x60, 0x86, 0x48, 1, 0x65, 3, 4, 2, 2] => (&digest::SHA384, hmac::HMAC_SHA384),
         [0x60, 0x86, 0x48, 1, 0x65, 3, 4, 2, 3] => (&digest::SHA512, hmac::HMAC_SHA512),
-        _ => return Err("its check sum is made by a method that is not supported".into()),
+        _ => return Err("its MAC algorithm is not supported".into()),
     };
     let key = encrypted::derive(
         hash,
@@ -113,7 +113,7 @@ fn check(safe: &[u8], mut integrity: Der<'_>, password: &str) -> Result<(), TlsE
         encrypted::KeyDerivation { salt, rounds },
         hash.output_len(),
     );
-    hmac::verify(&hmac::Key::new(by, &key), safe, sum).map_err(|_| "the password does not fit".into())
+    hmac::verify(&hmac::Key::new(by, &key), safe, sum).map_err(|_| "the password is wrong".into())
 }
 
 impl Bags {

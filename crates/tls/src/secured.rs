@@ -238,7 +238,7 @@ impl Secured {
         };
         let name = Certificate::read(&shown).map(|read| read.subject()).unwrap_or_default();
         let principal = self.settings.rules.principal(&name);
-        principal.ok_or_else(|| io::Error::other(format!("no rule of ssl.principal.mapping.rules fits {name}")))
+        principal.ok_or_else(|| io::Error::other(format!("no rule of ssl.principal.mapping.rules matches {name}")))
     }
 }
 
@@ -335,7 +335,7 @@ impl Security {
             Security::Unread => return Err(io::Error::other("the keys for TLS have not been read")),
         };
         let name = ServerName::try_from(host.to_owned());
-        let name = name.map_err(|error| failure::refusal(format!("{host} cannot be in a certificate: {error}")))?;
+        let name = name.map_err(|error| failure::refusal(format!("{host} is not a valid name for TLS: {error}")))?;
         ClientConnection::new(config.clone(), name)
             .map(Some)
             .map_err(io::Error::other)

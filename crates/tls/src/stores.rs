@@ -70,7 +70,7 @@ impl Stores {
             if let (Some(held), Some(next)) = (&held, &next)
                 && !Arc::ptr_eq(held, next)
             {
-                info!("new sessions of TLS by {listener} begin with its changed stores");
+                info!("listener {listener} uses its changed key store and trust store for new TLS sessions");
             }
             by_listener.extend(next.or(held).map(|next| (listener, next)));
         }

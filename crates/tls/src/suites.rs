@@ -79,7 +79,7 @@ pub fn allowed(
             .filter_map(|name| all.iter().find(|suite| name_of(suite) == *name));
         provider.cipher_suites = named.copied().collect();
         if provider.cipher_suites.is_empty() {
-            return Err("ssl.cipher.suites: none of them is supported; those that are keep a session secret even if a key is lost".into());
+            return Err("ssl.cipher.suites: none of them is supported; only suites with forward secrecy are".into());
         }
     }
     let mut versions: Vec<&SupportedProtocolVersion> = Vec::new();
@@ -100,7 +100,7 @@ pub fn allowed(
         suites.any(|suite| suite.version().version == version.version)
     });
     if versions.is_empty() {
-        Err("ssl.enabled.protocols: neither TLSv1.2 nor TLSv1.3 is allowed, with a cipher suite for it".into())
+        Err("ssl.enabled.protocols: TLSv1.2 or TLSv1.3 must be enabled, with a matching cipher suite".into())
     } else {
         Ok((provider, versions))
     }

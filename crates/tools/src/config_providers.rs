@@ -116,8 +116,11 @@ impl Environment {
     fn by(parameters: &Properties) -> Result<Environment, ConfigError> {
         let pattern = parameters.get("allowlist.pattern");
         let allowed = pattern.map(|pattern| {
-            java_regex::whole(pattern)
-                .map_err(|_| ConfigError::Invalid(format!("allowlist.pattern is no regular expression: {pattern}")))
+            java_regex::whole(pattern).map_err(|_| {
+                ConfigError::Invalid(format!(
+                    "allowlist.pattern is not a valid regular expression: {pattern}"
+                ))
+            })
         });
         Ok(Environment {
             allowed: allowed.transpose()?,

@@ -217,7 +217,7 @@ impl Connection {
     async fn next_answer(&mut self, sent: Prefix, time_limit: Duration) -> io::Result<AnyAnswer> {
         let frame = self.next_frame(time_limit).await?;
         let answer = AnyAnswer::open(frame, sent).map_err(invalid)?;
-        answer.ok_or_else(|| invalid("an answer to another request"))
+        answer.ok_or_else(|| invalid("the response has a wrong correlation id"))
     }
 
     /// Reads one frame, and returns it without its length. It is safe to cancel, because partial data stays in
@@ -230,7 +230,7 @@ impl Connection {
                 }
                 match u32::from_be_bytes(*size) {
                     claimed if claimed > MAX_RESPONSE_BYTES => {
-                        return Err(invalid(format!("an answer of {claimed} bytes")));
+                        return Err(invalid(format!("the response has an invalid size of {claimed} bytes")));
                     }
                     claimed => break claimed as usize + 4,
                 }

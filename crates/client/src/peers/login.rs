@@ -238,7 +238,7 @@ impl Login {
         if answer.error_code != 0 {
             let offered = answer.mechanisms.join(", ");
             return Err(denied(format!(
-                "the SASL mechanism {mechanism} is not offered, but {offered}"
+                "the SASL mechanism {mechanism} is not offered; the server offers {offered}"
             )));
         }
         let mut token = Some(client.begin());

@@ -6,9 +6,9 @@ keys! { GROUP:
     "consumer.assignment.interval.ms" Int = "1000", AtLeast(0), Medium, From(&[("group.consumer.assignment.interval.ms", 1)]),
         "Shortest time between two assignments of the group.";
     "consumer.heartbeat.interval.ms" Int = "5000", AtLeast(1), Medium, From(&[("group.consumer.heartbeat.interval.ms", 1)]),
-        "Heartbeat interval that members are told.";
+        "Heartbeat interval of the members.";
     "consumer.session.timeout.ms" Int = "45000", AtLeast(1), Medium, From(&[("group.consumer.session.timeout.ms", 1)]),
-        "A member that is silent for longer is removed.";
+        "Time without a heartbeat after which a member is removed.";
     // Two keys of Kafka 4.4. As internal ones they are shown only if they are set, so descriptions equal those of 4.3.
     "errors.deadletterqueue.copy.record.enable" Boolean = "false", Any, Internal, Own,
         "Whether dead letters have the key and the value of their record.";
@@ -21,34 +21,34 @@ keys! { GROUP:
     "share.delivery.count.limit" Int = "5", AtLeast(2), Medium, From(&[("group.share.delivery.count.limit", 1)]),
         "How often a record is delivered before it is given up.";
     "share.heartbeat.interval.ms" Int = "5000", AtLeast(1), Medium, From(&[("group.share.heartbeat.interval.ms", 1)]),
-        "Heartbeat interval that members are told.";
+        "Heartbeat interval of the members.";
     "share.isolation.level" String = "read_uncommitted", OneOf(&["read_committed", "read_uncommitted"]), Medium, Own,
         "Whether records of open or aborted transactions are delivered.";
     "share.partition.max.record.locks" Int = "2000", AtLeast(100), Medium, From(&[("group.share.partition.max.record.locks", 1)]),
-        "Most records of a share partition that are in flight at a time.";
+        "Maximum number of records of a share partition that are in flight at a time.";
     "share.record.lock.duration.ms" Int = "30000", AtLeast(1000), Medium, From(&[("group.share.record.lock.duration.ms", 1)]),
         "How long a delivered record waits for its acknowledgement.";
     "share.renew.acknowledge.enable" Boolean = "true", Any, Medium, Own,
-        "Whether members may prolong that time.";
+        "Whether members may renew the lock of a delivered record.";
     "share.session.timeout.ms" Int = "45000", AtLeast(1), Medium, From(&[("group.share.session.timeout.ms", 1)]),
-        "A member that is silent for longer is removed.";
+        "Time without a heartbeat after which a member is removed.";
     "streams.assignment.interval.ms" Int = "1000", AtLeast(0), Medium, From(&[("group.streams.assignment.interval.ms", 1)]),
         "Shortest time between two assignments of the group.";
     "streams.heartbeat.interval.ms" Int = "5000", AtLeast(1), Medium, From(&[("group.streams.heartbeat.interval.ms", 1)]),
-        "Heartbeat interval that members are told.";
+        "Heartbeat interval of the members.";
     "streams.initial.rebalance.delay.ms" Int = "3000", AtLeast(0), Medium, From(&[("group.streams.initial.rebalance.delay.ms", 1)]),
         "How long a new group waits for more members.";
     "streams.num.standby.replicas" Int = "0", AtLeast(0), Medium, From(&[("group.streams.num.standby.replicas", 1)]),
         "Standby copies of each task.";
     "streams.session.timeout.ms" Int = "45000", AtLeast(1), Medium, From(&[("group.streams.session.timeout.ms", 1)]),
-        "A member that is silent for longer is removed.";
+        "Time without a heartbeat after which a member is removed.";
 }
 
 keys! { CLIENT_METRICS:
     "interval.ms" Int = "300000", Any, Medium, Own,
         "Time between two pushes of a client's metrics.";
     "match" List = "", Names, Medium, Own,
-        "Which clients are meant, as name=pattern.";
+        "The clients that the subscription applies to, as name=pattern.";
     "metrics" List = "", Names, Medium, Own,
         "Prefixes of the names of the metrics that are asked for; * means all.";
 }

@@ -4,7 +4,7 @@ use crate::key::keys;
 
 keys! { GENERAL:
     "node.id" Int = required, AtLeast(0), High, ReadOnly,
-        "Number of this node, unique in the cluster.";
+        "Id of this node, unique in the cluster.";
     "broker.id" Int = "-1", Any, High, ReadOnly,
         "Older name of node.id; the two must agree when both are set.";
     "broker.rack" String = null, Any, Medium, ReadOnly,
@@ -18,7 +18,7 @@ keys! { GENERAL:
     "message.max.bytes" Int = "1048588", AtLeast(0), High, ClusterWide,
         "Largest record batch that is accepted, after compression.";
     "fetch.max.bytes" Int = "57671680", AtLeast(1024), Medium, ReadOnly,
-        "Most bytes that one fetch returns, but for a first batch that is larger.";
+        "Maximum number of bytes that one fetch returns, unless its first batch is larger.";
     "max.incremental.fetch.session.cache.slots" Int = "1000", AtLeast(0), Medium, ReadOnly,
         "Incremental fetch sessions kept in memory.";
     "fetch.purgatory.purge.interval.requests" Int = "1000", Any, Medium, ReadOnly,
@@ -40,25 +40,25 @@ keys! { GENERAL:
     "controlled.shutdown.enable" Boolean = "true", Any, Medium, ReadOnly,
         "Whether a broker hands its leaderships over before it stops.";
     "create.topic.policy.class.name" Class = null, Any, Low, ReadOnly,
-        "Class of a policy for new topics; Java classes are not run here.";
+        "Class of a policy for new topics; Ottla cannot run Java classes.";
     "alter.config.policy.class.name" Class = null, Any, Low, ReadOnly,
-        "Class of a policy for changes of configurations; Java classes are not run here.";
+        "Class of a policy for changes of configurations; Ottla cannot run Java classes.";
     "client.quota.callback.class" Class = null, Any, Low, ReadOnly,
-        "Class that decides about quotas; Java classes are not run here.";
+        "Class that decides about quotas; Ottla cannot run Java classes.";
     "config.providers" List = "", Names, Low, ClusterWide,
         "Aliases of providers for values written as ${alias:path:key}.";
     "metric.reporters" List = "org.apache.kafka.common.metrics.JmxReporter", Names, Low, ClusterWide,
-        "Classes that report metrics; Java classes are not run here.";
+        "Classes that report metrics; Ottla cannot run Java classes.";
     "kafka.metrics.reporters" List = "", Names, Low, ReadOnly,
-        "Classes of the older metrics library; Java classes are not run here.";
+        "Classes of the older metrics library; Ottla cannot run Java classes.";
     "kafka.metrics.polling.interval.secs" Int = "10", AtLeast(1), Low, ReadOnly,
-        "Seconds between two readings of those reporters.";
+        "Seconds between two polls of the reporters in kafka.metrics.reporters.";
     "metrics.num.samples" Int = "2", AtLeast(1), Low, ReadOnly,
         "Samples that a rate is computed from.";
     "metrics.recording.level" String = "INFO", Any, Low, ReadOnly,
         "Highest level of the metrics that are recorded.";
     "metrics.sample.window.ms" Long = "30000", AtLeast(1), Low, ReadOnly,
-        "Time that one of those samples covers.";
+        "Time that one sample of a metric covers.";
     "telemetry.max.bytes" Int = "1048576", AtLeast(1), Low, ReadOnly,
         "Largest push of client metrics that is accepted, as it comes on the wire.";
     "quota.window.num" Int = "11", AtLeast(1), Low, ReadOnly,

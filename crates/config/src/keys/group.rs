@@ -14,19 +14,19 @@ keys! { GROUP:
     "group.coordinator.cached.buffer.max.bytes" Int = "1048588", AtLeast(524_288), Medium, ClusterWide,
         "Largest write buffer that the coordinator keeps for reuse.";
     "group.min.session.timeout.ms" Int = "6000", Any, Medium, ReadOnly,
-        "Shortest session that a member of a classic group may ask for.";
+        "Shortest session timeout that a member of a classic group may ask for.";
     "group.max.session.timeout.ms" Int = "1800000", Any, Medium, ReadOnly,
-        "Longest session that a member of a classic group may ask for.";
+        "Longest session timeout that a member of a classic group may ask for.";
     "group.initial.rebalance.delay.ms" Int = "3000", Any, Medium, ReadOnly,
         "How long an empty group waits for more members before its first rebalance.";
     "group.max.size" Int = "2147483647", AtLeast(1), Medium, ReadOnly,
-        "Most members of a classic group.";
+        "Maximum number of members of a classic group.";
     "group.consumer.session.timeout.ms" Int = "45000", AtLeast(1), Medium, ReadOnly,
         "A member of a consumer group that is silent for longer is removed.";
     "group.consumer.min.session.timeout.ms" Int = "45000", AtLeast(1), Medium, ReadOnly,
-        "Smallest consumer session that a group may be given.";
+        "Smallest consumer session timeout that a group may be given.";
     "group.consumer.max.session.timeout.ms" Int = "60000", AtLeast(1), Medium, ReadOnly,
-        "Largest consumer session that a group may be given.";
+        "Largest consumer session timeout that a group may be given.";
     "group.consumer.heartbeat.interval.ms" Int = "5000", AtLeast(1), Medium, ReadOnly,
         "Heartbeat interval that members of consumer groups are told.";
     "group.consumer.min.heartbeat.interval.ms" Int = "5000", AtLeast(1), Medium, ReadOnly,
@@ -40,19 +40,19 @@ keys! { GROUP:
     "group.consumer.max.assignment.interval.ms" Int = "15000", AtLeast(0), Medium, ReadOnly,
         "Largest consumer assignment interval that a group may be given.";
     "group.consumer.max.size" Int = "2147483647", AtLeast(1), Medium, ReadOnly,
-        "Most members of a consumer group.";
+        "Maximum number of members of a consumer group.";
     "group.consumer.assignors" List = "uniform,range", SomeNames, Medium, ReadOnly,
         "Assignors of consumer groups; the first is the default.";
     "group.consumer.migration.policy" String = "bidirectional", OneOfAnyCase(&["DISABLED", "DOWNGRADE", "UPGRADE", "BIDIRECTIONAL"]), Medium, ReadOnly,
-        "Between which protocols a group with members may move.";
+        "Whether a group with members may switch between the classic and the consumer protocol.";
     "group.consumer.regex.refresh.interval.ms" Int = "600000", AtLeast(10_000), Internal, ReadOnly,
         "Time between two evaluations of subscribed patterns.";
     "group.share.session.timeout.ms" Int = "45000", AtLeast(1), Medium, ReadOnly,
         "A member of a share group that is silent for longer is removed.";
     "group.share.min.session.timeout.ms" Int = "45000", AtLeast(1), Medium, ReadOnly,
-        "Smallest share session that a group may be given.";
+        "Smallest share session timeout that a group may be given.";
     "group.share.max.session.timeout.ms" Int = "60000", AtLeast(1), Medium, ReadOnly,
-        "Largest share session that a group may be given.";
+        "Largest share session timeout that a group may be given.";
     "group.share.heartbeat.interval.ms" Int = "5000", AtLeast(1), Medium, ReadOnly,
         "Heartbeat interval that members of share groups are told.";
     "group.share.min.heartbeat.interval.ms" Int = "5000", AtLeast(1), Medium, ReadOnly,
@@ -66,7 +66,7 @@ keys! { GROUP:
     "group.share.max.assignment.interval.ms" Int = "15000", AtLeast(0), Medium, ReadOnly,
         "Largest share assignment interval that a group may be given.";
     "group.share.max.size" Int = "200", Between(1, 1000), Medium, ReadOnly,
-        "Most members of a share group.";
+        "Maximum number of members of a share group.";
     "group.share.assignors" List = "simple", SomeNames, Medium, ReadOnly,
         "The assignor of share groups.";
     "group.share.delivery.count.limit" Int = "5", Between(2, 10), Medium, ReadOnly,
@@ -76,7 +76,7 @@ keys! { GROUP:
     "group.share.max.delivery.count.limit" Int = "10", Between(5, 25), Medium, ReadOnly,
         "Largest delivery limit that a group may be given.";
     "group.share.partition.max.record.locks" Int = "2000", Between(100, 10_000), Medium, ReadOnly,
-        "Most records of a share partition that are in flight at a time.";
+        "Maximum number of records of a share partition that are in flight at a time.";
     "group.share.min.partition.max.record.locks" Int = "100", Between(100, 2000), Medium, ReadOnly,
         "Smallest limit of records in flight that a group may be given.";
     "group.share.max.partition.max.record.locks" Int = "4000", Between(2000, 10_000), Medium, ReadOnly,
@@ -88,7 +88,7 @@ keys! { GROUP:
     "group.share.max.record.lock.duration.ms" Int = "60000", Between(30_000, 3_600_000), Medium, ReadOnly,
         "Largest acknowledgement time that a group may be given.";
     "group.share.max.share.sessions" Int = "2000", AtLeast(1), Medium, ReadOnly,
-        "Most share sessions of this broker.";
+        "Maximum number of share sessions of this broker.";
     "group.share.initialize.retry.interval.ms" Int = "30000", AtLeast(1), Internal, ReadOnly,
         "Wait before the state of a share partition is initialised again.";
     // Two keys of Kafka 4.4. As internal ones they are shown only if they are set, so descriptions equal those of 4.3.
@@ -101,9 +101,9 @@ keys! { GROUP:
     "group.streams.session.timeout.ms" Int = "45000", AtLeast(1), Medium, ReadOnly,
         "A member of a streams group that is silent for longer is removed.";
     "group.streams.min.session.timeout.ms" Int = "45000", AtLeast(1), Medium, ReadOnly,
-        "Smallest streams session that a group may be given.";
+        "Smallest streams session timeout that a group may be given.";
     "group.streams.max.session.timeout.ms" Int = "60000", AtLeast(1), Medium, ReadOnly,
-        "Largest streams session that a group may be given.";
+        "Largest streams session timeout that a group may be given.";
     "group.streams.heartbeat.interval.ms" Int = "5000", AtLeast(1), Medium, ReadOnly,
         "Heartbeat interval that members of streams groups are told.";
     "group.streams.min.heartbeat.interval.ms" Int = "5000", AtLeast(1), Medium, ReadOnly,
@@ -117,11 +117,11 @@ keys! { GROUP:
     "group.streams.max.assignment.interval.ms" Int = "15000", AtLeast(0), Medium, ReadOnly,
         "Largest streams assignment interval that a group may be given.";
     "group.streams.max.size" Int = "2147483647", AtLeast(1), Medium, ReadOnly,
-        "Most members of a streams group.";
+        "Maximum number of members of a streams group.";
     "group.streams.num.standby.replicas" Int = "0", AtLeast(0), Medium, ReadOnly,
         "Standby copies of each task of a streams group.";
     "group.streams.max.standby.replicas" Int = "2", AtLeast(0), Medium, ReadOnly,
-        "Most standby copies that a group may be given.";
+        "Maximum number of standby copies that a group may be given.";
     "group.streams.initial.rebalance.delay.ms" Int = "3000", AtLeast(0), Medium, ReadOnly,
         "How long a new streams group waits for more members.";
     "offset.metadata.max.bytes" Int = "4096", Any, High, ReadOnly,
@@ -149,7 +149,7 @@ keys! { GROUP:
     "share.coordinator.cached.buffer.max.bytes" Int = "1048588", AtLeast(524_288), Medium, ClusterWide,
         "Largest write buffer that the share coordinator keeps for reuse.";
     "share.coordinator.cold.partition.snapshot.interval.ms" Int = "300000", AtLeast(1), Internal, ReadOnly,
-        "Time after which the state of a quiet share partition is written anew.";
+        "Time after which the state of an idle share partition is written again.";
     "share.coordinator.load.buffer.size" Int = "5242880", AtLeast(1), High, ReadOnly,
         "Bytes read at a time when the share state topic is loaded.";
     "share.coordinator.snapshot.update.records.per.snapshot" Int = "500", Between(0, 500), Medium, ReadOnly,

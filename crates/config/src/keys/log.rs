@@ -16,17 +16,17 @@ keys! { LOG:
     "log.roll.ms" Long = null, Any, High, ClusterWide,
         "Longest time before a new segment is started.";
     "log.roll.hours" Int = "168", AtLeast(1), High, ReadOnly,
-        "The same in hours, when log.roll.ms is not set.";
+        "Longest time in hours before a new segment is started, if log.roll.ms is not set.";
     "log.roll.jitter.ms" Long = null, Any, High, ClusterWide,
-        "Most random time that is taken off log.roll.ms.";
+        "Maximum random jitter that is subtracted from log.roll.ms.";
     "log.roll.jitter.hours" Int = "0", AtLeast(0), High, ReadOnly,
-        "The same in hours, when log.roll.jitter.ms is not set.";
+        "Maximum jitter of the roll time in hours, if log.roll.jitter.ms is not set.";
     "log.retention.ms" Long = null, Any, High, ClusterWide,
         "How long segments are kept; -1 means for ever.";
     "log.retention.minutes" Int = null, Any, High, ReadOnly,
-        "The same in minutes, when log.retention.ms is not set.";
+        "Retention time in minutes, if log.retention.ms is not set.";
     "log.retention.hours" Int = "168", Any, High, ReadOnly,
-        "The same in hours, when neither log.retention.ms nor log.retention.minutes is set.";
+        "Retention time in hours, if neither log.retention.ms nor log.retention.minutes is set.";
     "log.retention.bytes" Long = "-1", Any, High, ClusterWide,
         "Size of a partition above which old segments are deleted; -1 means no limit.";
     "log.retention.check.interval.ms" Long = "300000", AtLeast(1), Medium, ReadOnly,
@@ -44,9 +44,9 @@ keys! { LOG:
     "log.flush.scheduler.interval.ms" Long = "9223372036854775807", Any, High, ReadOnly,
         "Time between two searches for logs to flush.";
     "log.flush.offset.checkpoint.interval.ms" Int = "60000", AtLeast(0), High, ReadOnly,
-        "Time between two savings of recovery points.";
+        "Time between two checkpoints of recovery points.";
     "log.flush.start.offset.checkpoint.interval.ms" Int = "60000", AtLeast(0), High, ReadOnly,
-        "Time between two savings of log start offsets.";
+        "Time between two checkpoints of log start offsets.";
     "log.segment.delete.delay.ms" Long = "60000", AtLeast(0), High, ClusterWide,
         "Wait before a deleted file leaves the disk.";
     "log.initial.task.delay.ms" Long = "30000", AtLeast(0), Internal, ReadOnly,
@@ -60,9 +60,9 @@ keys! { LOG:
     "log.message.timestamp.after.max.ms" Long = "3600000", AtLeast(0), Medium, ClusterWide,
         "How far a record's time may lie in the future.";
     "log.local.retention.ms" Long = "-2", AtLeast(-2), Medium, ClusterWide,
-        "How long segments stay on local disk when they are also in remote storage; -2 means as long as they are kept at all.";
+        "How long segments stay on local disk when they are also in remote storage; -2 means log.retention.ms.";
     "log.local.retention.bytes" Long = "-2", AtLeast(-2), Medium, ClusterWide,
-        "Size of the local part of a partition in remote storage; -2 means as its whole size.";
+        "Size of the local part of a partition in remote storage; -2 means log.retention.bytes.";
     "log.dir.failure.timeout.ms" Long = "30000", AtLeast(1), Low, ReadOnly,
         "How long a broker may fail to tell the controller about a failed log directory before it stops.";
     "log.cleaner.enable" Boolean = "true", Any, Medium, ReadOnly,
@@ -76,9 +76,9 @@ keys! { LOG:
     "log.cleaner.io.buffer.size" Int = "524288", AtLeast(0), Medium, ClusterWide,
         "Memory for reading and writing while compacting, over all threads.";
     "log.cleaner.io.buffer.load.factor" Double = "0.9", Any, Medium, ClusterWide,
-        "How full the key memory may get.";
+        "Maximum load factor of the cleaner's map of keys.";
     "log.cleaner.io.max.bytes.per.second" Double = "1.7976931348623157E308", Any, Medium, ClusterWide,
-        "Most bytes per second that compaction reads and writes.";
+        "Maximum number of bytes per second that compaction reads and writes.";
     "log.cleaner.min.cleanable.ratio" Double = "0.5", Between(0, 1), Medium, ClusterWide,
         "Share of uncompacted bytes at which a log is compacted.";
     "log.cleaner.min.compaction.lag.ms" Long = "0", AtLeast(0), Medium, ClusterWide,
@@ -94,5 +94,5 @@ keys! { LOG:
     "producer.id.expiration.ms" Int = "86400000", AtLeast(1), Low, ClusterWide,
         "Time without writes after which an idempotent producer is forgotten.";
     "producer.id.expiration.check.interval.ms" Int = "600000", AtLeast(1), Internal, ReadOnly,
-        "Time between two searches for such producers.";
+        "Time between two searches for expired producer ids.";
 }

@@ -28,17 +28,17 @@ keys! { NET:
     "socket.connection.setup.timeout.ms" Long = "10000", Any, Medium, ReadOnly,
         "How long to wait for an outgoing connection at first.";
     "socket.connection.setup.timeout.max.ms" Long = "30000", Any, Medium, ReadOnly,
-        "Upper limit of that wait after repeated failures.";
+        "Longest wait for an outgoing connection after repeated failures.";
     "max.connections" Int = "2147483647", AtLeast(0), Medium, ClusterWide,
-        "Most connections at a time; may be set for one listener with its prefix.";
+        "Maximum number of connections at a time; may be set for one listener with its prefix.";
     "max.connections.per.ip" Int = "2147483647", AtLeast(0), Medium, ClusterWide,
-        "Most connections at a time from one address.";
+        "Maximum number of connections at a time from one address.";
     "max.connections.per.ip.overrides" String = "", Any, Medium, ClusterWide,
         "Other limits for single addresses or host names, as host:limit.";
     "max.connection.creation.rate" Int = "2147483647", AtLeast(0), Medium, ClusterWide,
-        "Most new connections per second; may be set for one listener with its prefix.";
+        "Maximum number of new connections per second; may be set for one listener with its prefix.";
     "connections.max.idle.ms" Long = "600000", Any, Medium, ReadOnly,
-        "Connections that are silent for longer are closed.";
+        "Time after which an idle connection is closed.";
     "connections.max.reauth.ms" Long = "0", Any, Medium, ReadOnly,
         "Longest life of a SASL session before the client must authenticate again; 0 means no limit.";
     "connection.failed.authentication.delay.ms" Int = "100", AtLeast(0), Low, ReadOnly,
@@ -56,5 +56,5 @@ keys! { NET:
     "background.threads" Int = "10", AtLeast(1), High, ClusterWide,
         "Threads for housekeeping.";
     "max.request.partition.size.limit" Int = "2000", AtLeast(1), Medium, ReadOnly,
-        "Most partitions that one paged request may return.";
+        "Maximum number of partitions that one paged request may return.";
 }

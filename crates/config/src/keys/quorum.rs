@@ -10,15 +10,15 @@ keys! { QUORUM:
     "controller.quorum.auto.join.enable" Boolean = "false", Any, Low, ReadOnly,
         "Whether a controller that is not a voter joins the voters by itself.";
     "controller.quorum.election.timeout.ms" Int = "1000", AtLeast(0), High, ReadOnly,
-        "How long a candidate waits for votes before it starts anew.";
+        "How long a candidate waits for votes before it starts a new election.";
     "controller.quorum.election.backoff.max.ms" Int = "1000", AtLeast(0), High, ReadOnly,
         "Longest random wait between two elections.";
     "controller.quorum.fetch.timeout.ms" Int = "2000", AtLeast(0), High, ReadOnly,
         "How long a follower goes without a successful fetch before it seeks a new leader.";
     "controller.quorum.fetch.max.bytes" Int = "1048576", AtLeast(1), Low, ReadOnly,
-        "Most bytes of the metadata log that one fetch asks for.";
+        "Maximum number of bytes of the metadata log that one fetch asks for.";
     "controller.quorum.fetch.snapshot.max.bytes" Int = "1048576", AtLeast(1), Low, ReadOnly,
-        "Most bytes of a metadata snapshot that one request asks for.";
+        "Maximum number of bytes of a metadata snapshot that one request asks for.";
     "controller.quorum.append.linger.ms" Int = "25", AtLeast(0), Medium, ReadOnly,
         "How long the leader gathers records before it writes them to disk.";
     "controller.quorum.request.timeout.ms" Int = "2000", AtLeast(0), Medium, ReadOnly,
@@ -66,7 +66,7 @@ keys! { QUORUM:
     "unclean.leader.election.enable" Boolean = "false", Any, High, ClusterWide,
         "Whether a replica that is not in sync may lead when no other can, at the price of lost records.";
     "unclean.leader.election.interval.ms" Long = "300000", AtLeast(1), Internal, ReadOnly,
-        "Time between two searches for partitions that may be led only by such a replica.";
+        "Time between two searches for partitions that need an unclean leader election.";
     "sasl.mechanism.controller.protocol" String = "GSSAPI", Any, High, ReadOnly,
         "SASL mechanism for connections to controllers.";
 }

@@ -12,11 +12,11 @@ keys! { REPLICATION:
     "replica.fetch.max.bytes" Int = "1048576", AtLeast(0), Medium, ReadOnly,
         "Bytes that a follower asks for of each partition.";
     "replica.fetch.min.bytes" Int = "1", Any, High, ReadOnly,
-        "Fewest bytes for which a follower's fetch is answered at once.";
+        "Minimum number of bytes for which a follower's fetch is answered at once.";
     "replica.fetch.wait.max.ms" Int = "500", Any, High, ReadOnly,
         "Longest wait of a follower's fetch.";
     "replica.fetch.response.max.bytes" Int = "10485760", AtLeast(0), Medium, ReadOnly,
-        "Most bytes that a follower asks for in one fetch.";
+        "Maximum number of bytes that a follower asks for in one fetch.";
     "replica.fetch.backoff.ms" Int = "1000", AtLeast(0), Medium, ReadOnly,
         "Wait after a failed fetch of a partition.";
     "replica.lag.time.max.ms" Long = "30000", Any, High, ReadOnly,
@@ -26,9 +26,9 @@ keys! { REPLICATION:
     "replica.socket.receive.buffer.bytes" Int = "65536", Any, High, ReadOnly,
         "SO_RCVBUF of sockets for fetches between brokers.";
     "replica.high.watermark.checkpoint.interval.ms" Long = "5000", Any, High, ReadOnly,
-        "Time between two savings of high watermarks.";
+        "Time between two checkpoints of high watermarks.";
     "replica.selector.class" String = null, Any, Medium, ReadOnly,
         "Class that chooses the replica a consumer reads from.";
     "follower.fetch.last.tiered.offset.enable" Boolean = "false", Any, Medium, ClusterWide,
-        "Whether an empty follower begins behind what lies in remote storage.";
+        "Whether an empty follower skips the records that are already in remote storage.";
 }

@@ -8,7 +8,7 @@ keys! { SECURITY:
     "principal.builder.class" Class = "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder", Any, Medium, PerBroker,
         "Class that makes a principal of a connection.";
     "security.providers" String = null, Any, Low, ReadOnly,
-        "Classes of security providers; Java classes are not run here.";
+        "Classes of security providers; Ottla cannot run Java classes.";
     "ssl.allow.dn.changes" Boolean = "false", Any, Low, ReadOnly,
         "Whether a reloaded certificate may carry another distinguished name.";
     "ssl.allow.san.changes" Boolean = "false", Any, Low, ReadOnly,
@@ -22,7 +22,7 @@ keys! { SECURITY:
     "ssl.endpoint.identification.algorithm" String = "https", Any, Low, PerBroker,
         "How the name in a server's certificate is checked; empty means not at all.";
     "ssl.engine.factory.class" Class = null, Any, Low, PerBroker,
-        "Class that makes TLS engines; Java classes are not run here.";
+        "Class that makes TLS engines; Ottla cannot run Java classes.";
     "ssl.key.password" Password = null, Any, Medium, PerBroker,
         "Password of the private key.";
     "ssl.keymanager.algorithm" String = "SunX509", Any, Medium, PerBroker,
@@ -36,7 +36,7 @@ keys! { SECURITY:
     "ssl.keystore.password" Password = null, Any, Medium, PerBroker,
         "Password of that file.";
     "ssl.keystore.type" String = "JKS", Any, Medium, PerBroker,
-        "Format of that file: JKS, PKCS12 or PEM.";
+        "Format of the key store: JKS, PKCS12 or PEM.";
     "ssl.principal.mapping.rules" String = "DEFAULT", Any, Low, ReadOnly,
         "Rules that make a principal of a certificate's distinguished name.";
     "ssl.protocol" String = "TLSv1.3", Any, Medium, PerBroker,
@@ -62,27 +62,27 @@ keys! { SECURITY:
     "sasl.jaas.config" Password = null, Any, Medium, PerBroker,
         "Login of this node and users of its mechanisms, in JAAS notation.";
     "sasl.client.callback.handler.class" Class = null, Any, Medium, ReadOnly,
-        "Class of the client-side callback handler; Java classes are not run here.";
+        "Class of the client-side callback handler; Ottla cannot run Java classes.";
     "sasl.server.callback.handler.class" Class = null, Any, Medium, ReadOnly,
-        "Class of the server-side callback handler; Java classes are not run here.";
+        "Class of the server-side callback handler; Ottla cannot run Java classes.";
     "sasl.server.max.receive.size" Int = "524288", Any, Medium, ReadOnly,
         "Largest message before authentication is complete.";
     "sasl.login.callback.handler.class" Class = null, Any, Medium, ReadOnly,
-        "Class of the login callback handler; Java classes are not run here.";
+        "Class of the login callback handler; Ottla cannot run Java classes.";
     "sasl.login.class" Class = null, Any, Medium, ReadOnly,
-        "Class of the login; Java classes are not run here.";
+        "Class of the login; Ottla cannot run Java classes.";
     "sasl.login.connect.timeout.ms" Int = null, Any, Low, ReadOnly,
         "How long to wait for a connection to an identity provider.";
     "sasl.login.read.timeout.ms" Int = null, Any, Low, ReadOnly,
         "How long to wait for an answer of an identity provider.";
     "sasl.login.refresh.buffer.seconds" Short = "300", Any, Medium, PerBroker,
-        "Time before expiry in which a credential is not refreshed any more, if it can be helped.";
+        "How long before its expiry a credential should be refreshed at the latest.";
     "sasl.login.refresh.min.period.seconds" Short = "60", Any, Medium, PerBroker,
         "Shortest time between two refreshes of a credential.";
     "sasl.login.refresh.window.factor" Double = "0.8", Any, Medium, PerBroker,
         "Share of a credential's life after which it is refreshed.";
     "sasl.login.refresh.window.jitter" Double = "0.05", Any, Medium, PerBroker,
-        "Random share that is added to that.";
+        "Random jitter that is added to the refresh time of a credential.";
     "sasl.login.retry.backoff.ms" Long = "100", Any, Low, ReadOnly,
         "First wait between two attempts to log in at an identity provider.";
     "sasl.login.retry.backoff.max.ms" Long = "10000", Any, Low, ReadOnly,
@@ -134,15 +134,15 @@ keys! { SECURITY:
     "sasl.oauthbearer.jwks.endpoint.refresh.ms" Long = "3600000", Any, Low, ReadOnly,
         "Time between two readings of the identity provider's keys.";
     "sasl.oauthbearer.jwks.endpoint.retry.backoff.ms" Long = "100", Any, Low, ReadOnly,
-        "First wait between two attempts to read those keys.";
+        "First wait between two attempts to read the identity provider's keys.";
     "sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms" Long = "10000", Any, Low, ReadOnly,
-        "Longest wait between two attempts to read those keys.";
+        "Longest wait between two attempts to read the identity provider's keys.";
     "sasl.oauthbearer.jwks.endpoint.url" String = null, Any, Medium, ReadOnly,
-        "Where those keys are found.";
+        "URL of the identity provider's keys (JWKS).";
     "sasl.oauthbearer.jwt.retriever.class" Class = "org.apache.kafka.common.security.oauthbearer.DefaultJwtRetriever", Any, Medium, ReadOnly,
-        "Class that fetches tokens; Java classes are not run here.";
+        "Class that fetches tokens; Ottla cannot run Java classes.";
     "sasl.oauthbearer.jwt.validator.class" Class = "org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator", Any, Medium, ReadOnly,
-        "Class that checks tokens; Java classes are not run here.";
+        "Class that checks tokens; Ottla cannot run Java classes.";
     "sasl.oauthbearer.scope" String = null, Any, Medium, ReadOnly,
         "Scope that is asked for with a token.";
     "sasl.oauthbearer.scope.claim.name" String = "scope", Any, Low, ReadOnly,

@@ -33,9 +33,9 @@ keys! { TOPIC:
     "leader.replication.throttled.replicas" List = "", ThrottledReplicas, Medium, Own,
         "Replicas, as partition:broker, whose leaders are held to the leader's rate; * means all.";
     "local.retention.bytes" Long = "-2", AtLeast(-2), Medium, From(&[("log.local.retention.bytes", 1)]),
-        "Size of the local part of a partition in remote storage; -2 means as retention.bytes.";
+        "Size of the local part of a partition in remote storage; -2 means retention.bytes.";
     "local.retention.ms" Long = "-2", AtLeast(-2), Medium, From(&[("log.local.retention.ms", 1)]),
-        "How long segments stay on local disk when they are also in remote storage; -2 means as retention.ms.";
+        "How long segments stay on local disk when they are also in remote storage; -2 means retention.ms.";
     "max.compaction.lag.ms" Long = "9223372036854775807", AtLeast(1), Medium, From(&[("log.cleaner.max.compaction.lag.ms", 1)]),
         "Longest time that a record stays uncompacted.";
     "max.message.bytes" Int = "1048588", AtLeast(0), Medium, From(&[("message.max.bytes", 1)]),
@@ -69,7 +69,7 @@ keys! { TOPIC:
     "segment.index.bytes" Int = "10485760", AtLeast(4), Medium, From(&[("log.index.size.max.bytes", 1)]),
         "Largest index file of a segment.";
     "segment.jitter.ms" Long = "0", AtLeast(0), Medium, From(&[("log.roll.jitter.ms", 1), ("log.roll.jitter.hours", 3_600_000)]),
-        "Most random time that is taken off segment.ms.";
+        "Maximum random jitter that is subtracted from segment.ms.";
     "segment.ms" Long = "604800000", AtLeast(1), Medium, From(&[("log.roll.ms", 1), ("log.roll.hours", 3_600_000)]),
         "Longest time before a new segment is started.";
     "unclean.leader.election.enable" Boolean = "false", Any, Medium, From(&[("unclean.leader.election.enable", 1)]),

@@ -164,7 +164,7 @@ impl Groups {
         };
         let (changes, is_done) = group.finish_assigning(context.world, epoch, &targets, room);
         if let Err(refusal) = self.carry(context, &id, changes) {
-            warn!("Group {id} gets no new target: {}", refusal.message);
+            warn!("Group {id} cannot get a new target assignment: {}", refusal.message);
             self.consumer_mut(&id)
                 .into_iter()
                 .for_each(ConsumerGroup::give_up_assigning);
@@ -303,7 +303,7 @@ impl Groups {
         if let Some(Group::Consumer(group)) = self.groups.get_mut(id) {
             let changes = group.expire(context.world, timer);
             if let Err(refusal) = self.carry(context, id, changes) {
-                warn!("Group {id} stays as it is for now: {}", refusal.message);
+                warn!("Group {id} cannot be updated for now: {}", refusal.message);
                 context.set_timer(Timer::Consumer(id.clone(), timer.clone()), RETRY_MS);
             }
         }

@@ -35,7 +35,7 @@ pub enum ReplayError {
     #[error("config resources have no type {0}")]
     UnknownResource(i8),
     /// A transaction begins inside another one, or ends without having begun.
-    #[error("a metadata transaction begins or ends where it may not")]
+    #[error("a metadata transaction begins or ends at an unexpected place")]
     Transaction,
 }
 

@@ -50,7 +50,7 @@ pub enum EntryError {
     #[error("the batch at offset {base_offset} is damaged")]
     Damaged { base_offset: Offset },
     /// The bytes end with an incomplete batch.
-    #[error("the last {rest} bytes are no whole batch")]
+    #[error("the last {rest} bytes are not a complete batch")]
     Torn { rest: usize },
 }
 

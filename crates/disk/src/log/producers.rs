@@ -474,7 +474,7 @@ fn end(
         && (change.producer.txn_first_offset.is_none() || change.producer.last_offset() != last)
     {
         let message = format!(
-            "The transaction of producer {} has ended or gone on in partition {}",
+            "The transaction of producer {} has ended or continued in partition {}",
             header.producer_id, rules.partition
         );
         return Err(Rejection::new(ErrorCode::InvalidTxnState, message));

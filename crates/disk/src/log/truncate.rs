@@ -259,7 +259,7 @@ impl Log {
         if self.settings().is_metadata_log {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
-                "damage where the log is to be cut",
+                "the log is damaged at the offset of the truncation",
             ));
         }
         self.change_integrity(&Event::Damaged(self.segment_start(offset - 1)..offset))?;

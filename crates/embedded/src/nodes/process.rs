@@ -80,7 +80,7 @@ impl Process {
         listening.ok_or_else(|| {
             let output = std::fs::read(&self.log).unwrap_or_default();
             let output = String::from_utf8_lossy(output.get(self.log_length_at_start..).unwrap_or_default());
-            let reason = output.lines().last().unwrap_or("it ended without a word");
+            let reason = output.lines().last().unwrap_or("it exited without any output");
             NodeError::Failed(reason.trim_start_matches("ottla: ").to_owned()).into()
         })
     }

@@ -59,11 +59,11 @@ impl Administration {
     /// is refused unless the keys do.
     async fn ask_one(&self, host: &str, method: &str, path: &str, body: &str) -> io::Result<HttpResponse> {
         let (scheme, host) = host.split_once("://").unwrap_or(("", host));
-        let wrong = |_| io::Error::other("this is no host:port");
+        let wrong = |_| io::Error::other("expected host:port");
         let address = parse_address(host).map_err(wrong)?;
-        u16::try_from(address.port).map_err(|_| io::Error::other("this is no port"))?;
+        u16::try_from(address.port).map_err(|_| io::Error::other("the port is invalid"))?;
         if scheme == "https" && matches!(self.security, Security::None) {
-            return Err(io::Error::other("it is asked by TLS with -X admin.tls.enabled=true"));
+            return Err(io::Error::other("to use TLS, add -X admin.tls.enabled=true"));
         }
         let (security, login) = (self.security.clone(), self.login.clone());
         let (method, target, body) = (method.to_owned(), format!("{host}{path}"), body.to_owned());
@@ -83,7 +83,7 @@ fn body_of(response: &HttpResponse) -> Result<Json, String> {
         .and_then(|parsed| parsed.field("message").ok()?.as_text().ok());
     let status = response.status;
     let reason = reason.map(|reason| format!(": {reason}")).unwrap_or_default();
-    Err(format!("the administration answers with status {status}{reason}"))
+    Err(format!("the admin API answers with status {status}{reason}"))
 }
 
 #[cfg(test)]
@@ -95,11 +95,11 @@ mod tests {
         for (status, body, parsed) in [
             (200, "[]", Ok("[]")),
             (200, "", Ok("{}")),
-            (401, "", Err("the administration answers with status 401")),
+            (401, "", Err("the admin API answers with status 401")),
             (
                 400,
                 r#"{"message":"no","code":400}"#,
-                Err("the administration answers with status 400: no"),
+                Err("the admin API answers with status 400: no"),
             ),
         ] {
             let text = body.to_owned();

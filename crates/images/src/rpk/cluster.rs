@@ -71,7 +71,7 @@ async fn look(administration: &Administration) -> Result<(String, bool), String>
             let text = overview(*is_healthy, &list("all_nodes"), &list("nodes_down"));
             Ok((text, *is_healthy))
         }
-        _ => Err("unable to request cluster health: the administration says nothing of it".to_owned()),
+        _ => Err("unable to request cluster health: the response of the admin API does not contain it".to_owned()),
     }
 }
 

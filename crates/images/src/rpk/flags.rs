@@ -178,7 +178,7 @@ impl Flags {
             return Ok(default);
         };
         text.parse()
-            .map_err(|_| format!("invalid argument \"{text}\" for \"--{name}\" flag: it is no such number"))
+            .map_err(|_| format!("invalid argument \"{text}\" for \"--{name}\" flag: it is not a valid number"))
     }
 }
 

@@ -62,7 +62,7 @@ impl<R: BufRead> Input<R> {
                 Piece::Number(Number::Length(field), digits) => lengths.push((*field, self.number(*digits)?)),
                 Piece::Number(_, digits) => {
                     let number = i32::try_from(self.number(*digits)?);
-                    parsed.partition = Some(number.map_err(|_| "no partition has such a number".to_owned())?);
+                    parsed.partition = Some(number.map_err(|_| "the partition number is out of range".to_owned())?);
                 }
                 Piece::Headers(_) => {}
                 Piece::Bytes(field, encoding) => {
@@ -76,7 +76,9 @@ impl<R: BufRead> Input<R> {
                             self.until(delimiter, rest.peek().is_none())?
                         }
                         (None, None) => self.until(&[], true)?,
-                        (None, Some(_)) => return Err("invalid format: nothing says where a field ends".to_owned()),
+                        (None, Some(_)) => {
+                            return Err("invalid format: a field needs a delimiter or a length".to_owned());
+                        }
                     };
                     let bytes = Some(decoded(bytes, *encoding)?);
                     match field {

@@ -146,7 +146,7 @@ fn modifier(rest: &mut std::str::Chars<'_>) -> Result<String, String> {
                 depth += i32::from(letter == '{') - i32::from(letter == '}');
                 text.push(letter);
             }
-            None => return Err("invalid format: a brace is open at its end".to_owned()),
+            None => return Err("invalid format: a brace is not closed".to_owned()),
         }
     }
     *rest = inside;
@@ -169,7 +169,7 @@ fn field(name: char, modifier: &str) -> Result<Piece, String> {
         'e' => Number::Epoch,
         'd' => Number::Timestamp,
         'i' => Number::Count,
-        _ => return Err(format!("invalid format: %{name} is not known here")),
+        _ => return Err(format!("invalid format: %{name} is not supported")),
     };
     Ok(Piece::Number(number, digits(modifier)?))
 }
@@ -180,7 +180,7 @@ fn encoding(modifier: &str) -> Result<Encoding, String> {
         "hex" => Ok(Encoding::Hex),
         "base64" => Ok(Encoding::Base64),
         "base64raw" => Ok(Encoding::Base64Unpadded),
-        _ => Err(format!("invalid format: {{{modifier}}} is not known here")),
+        _ => Err(format!("invalid format: {{{modifier}}} is not supported")),
     }
 }
 
@@ -204,7 +204,7 @@ fn digits(modifier: &str) -> Result<Digits, String> {
             .or_else(|| bits("big").map(Digits::Big))
             .or_else(|| bits("little").map(Digits::Little))
             .or_else(fixed)
-            .ok_or_else(|| format!("invalid format: {{{modifier}}} is not known here"))?,
+            .ok_or_else(|| format!("invalid format: {{{modifier}}} is not supported"))?,
     })
 }
 

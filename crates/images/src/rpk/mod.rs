@@ -56,7 +56,7 @@ const KEYS: [(&str, &str); 15] = [
 const WITHOUT_EFFECT: [&str; 3] = ["registry.", "cloud.", "globals."];
 
 /// The error for a command that is not supported.
-const KNOWN: &str = "rpk: only redpanda start, cluster health or info, security user, and topic create, delete, describe, list, produce or consume are known here";
+const KNOWN: &str = "rpk: only redpanda start, cluster health or info, security user, and topic create, delete, describe, list, produce or consume are supported";
 
 /// Runs a command; `words` are the arguments after `rpk`. Only `redpanda start` returns a broker to start. All other
 /// commands have ended when this returns.

@@ -159,7 +159,7 @@ impl<'f> Template<'f> {
         let headers = flags.all("header").map(|header| {
             let parts = header.split_once(':');
             let (key, value) =
-                parts.ok_or_else(|| ToolExit::failed(format!("invalid header \"{header}\": it is no key:value")))?;
+                parts.ok_or_else(|| ToolExit::failed(format!("invalid header \"{header}\": expected key:value")))?;
             Ok((key.as_bytes(), Some(value.as_bytes())))
         });
         let partition: i32 = flags.number("partition", -1).map_err(ToolExit::failed)?;

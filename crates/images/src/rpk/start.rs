@@ -96,7 +96,7 @@ fn make_first_user(given: &Properties, user: &str) -> Result<(), Box<dyn Error>>
 /// Creates a random password. Only this process and the one for the admin API know it, for as long as they run.
 fn password() -> Result<String, Box<dyn Error>> {
     let mut bytes = [0; 32];
-    system::fill_random(&mut bytes).map_err(|error| format!("no password for this node: {error}"))?;
+    system::fill_random(&mut bytes).map_err(|error| format!("cannot generate a password for this node: {error}"))?;
     Ok(bytes.iter().map(|byte| format!("{byte:02x}")).collect())
 }
 

@@ -38,7 +38,7 @@ pub async fn create(flags: &Flags, keys: &Keys) -> Result<(), ToolExit> {
     let configs = flags.all("topic-config").map(|config| {
         let (name, value) = config
             .split_once('=')
-            .ok_or_else(|| ToolExit::failed(format!("invalid topic config \"{config}\": it is no key=value")))?;
+            .ok_or_else(|| ToolExit::failed(format!("invalid topic config \"{config}\": expected key=value")))?;
         Ok(wanted::CreatableTopicConfig {
             name: name.into(),
             value: Some(value.into()),

@@ -44,7 +44,7 @@ pub async fn run(flags: &Flags, keys: &Keys) -> Result<(), ToolExit> {
         }
         _ => {
             return Err(ToolExit::failed(
-                "rpk security user: only list, and create, update or delete with the name of one user, are known here",
+                "rpk security user: only list, and create, update or delete with the name of one user, are supported",
             ));
         }
     };

@@ -22,7 +22,7 @@ pub async fn handle(
     let alter = quorum.submit_for_broker(move |controller, _| controller.alter_partition(version, &request));
     let altered = alter.await?;
     Ok(altered.unwrap_or_else(|refusal| {
-        quorum_requests::note_refusal("who is in sync", broker, &refusal);
+        quorum_requests::note_refusal("an ISR change", broker, &refusal);
         AlterPartitionResponse {
             error_code: refusal.code.code(),
             ..AlterPartitionResponse::default()

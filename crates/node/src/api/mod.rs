@@ -491,7 +491,7 @@ pub(crate) async fn dispatch(
         _ => answering.as_mut().poll(task),
     };
     let answered = aside(lane, poll_fn(step));
-    let closed = || Outcome::Close("the work on a large request broke off".into());
+    let closed = || Outcome::Close("the handler of a large request was aborted".into());
     answered.await.unwrap_or_else(closed)
 }
 

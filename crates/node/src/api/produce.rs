@@ -229,7 +229,7 @@ async fn validate_aside(
     }
     Err(Rejection::new(
         ErrorCode::UnknownServerError,
-        "the validation broke off",
+        "the validation was aborted",
     ))
 }
 

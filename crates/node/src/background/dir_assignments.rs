@@ -63,7 +63,7 @@ pub async fn run(
             replica_manager.planned.notify_one();
         }
         let failed = made.unwrap_or_else(|_| {
-            warn!("logs could not be made in the background; they are made when they are used");
+            warn!("logs could not be created in the background; they are created on first use");
             0
         });
         if failed > 0 && postponed.is_empty() {

@@ -40,7 +40,7 @@ pub async fn run(
             telling.spawn(async move {
                 if timeout(time_limit, told).await.is_err() {
                     let dir = dir.path().display();
-                    error!("no controller has heard in time that log dir {dir} is offline, so this broker stops");
+                    error!("no controller could be told in time that log dir {dir} is offline, so this broker stops");
                     cut_off.notify_one();
                 }
             });
@@ -61,5 +61,5 @@ pub fn reason_to_end(dirs: &LogDirs, metadata: &Path) -> Option<&'static str> {
     }
     // Records that are written to the failed dir could be lost, and with them this node's view of the cluster.
     let is_lost = dirs.dirs().iter().any(|dir| !dir.is_online() && dir.path() == metadata);
-    is_lost.then_some("the log dir with the metadata is offline: this node ends")
+    is_lost.then_some("the log dir with the metadata is offline, so this node stops")
 }

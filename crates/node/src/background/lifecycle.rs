@@ -199,7 +199,7 @@ impl Lifecycle {
         let mut state = self.state.clone();
         let released = state.wait_for(|state| *state == BrokerState::ShuttingDown);
         if tokio::time::timeout(timeout, released).await.is_err() {
-            warn!("The controller did not let this broker go in time; it stops all the same.");
+            warn!("The controlled shutdown has timed out. The broker stops anyway.");
         }
         self.stop_heartbeats().await;
     }

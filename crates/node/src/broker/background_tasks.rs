@@ -45,12 +45,9 @@ pub fn start(
     maintain_logs(&mut background, replica_manager, services, &stop);
     report_replicas(&mut background, replica_manager, services, lifecycle, &stop);
     let markers = markers(services).run(stop.clone());
-    background.spawn(critical_task::watch(
-        "what partitions are told of transactions",
-        markers,
-    ));
+    background.spawn(critical_task::watch("writing transaction markers", markers));
     let hanging = hanging.end(stop.clone());
-    background.spawn(critical_task::watch("the ending of transactions that hang", hanging));
+    background.spawn(critical_task::watch("ending hanging transactions", hanging));
     let pruning = services.coordinators.shares.clone().prune_regularly(stop.clone());
     background.spawn(critical_task::watch("pruning the states of share groups", pruning));
     if let Some(forwarding) = services.process.client_metrics.forwarding(stop.clone()) {
@@ -63,10 +60,7 @@ pub fn start(
     background.spawn(memory::run(stop.clone()));
     let mut reporting = Tasks::new();
     let cordoned = report_cordoned(services.clone(), lifecycle.clone(), stop.clone());
-    reporting.spawn(critical_task::watch(
-        "what the controller is told of log dirs",
-        cordoned,
-    ));
+    reporting.spawn(critical_task::watch("reporting log dirs to the controller", cordoned));
     let current = services.metadata.config();
     let metadata = absolute(current.metadata_log_dir());
     let timeout = milliseconds(current.log_dir_failure_timeout_ms());
@@ -79,7 +73,7 @@ pub fn start(
         }
     };
     reporting.spawn(critical_task::watch(
-        "what the controller is told of failed log dirs",
+        "reporting failed log dirs to the controller",
         failures,
     ));
     BackgroundTasks {
@@ -106,7 +100,7 @@ fn report_replicas(
         channel.clone(),
         stop.clone(),
     );
-    background.spawn(critical_task::watch("the making of logs", placing));
+    background.spawn(critical_task::watch("creating logs", placing));
     let offers = log_offers::run(
         replica_manager.clone(),
         published,
@@ -116,10 +110,7 @@ fn report_replicas(
     );
     background.spawn(critical_task::watch("offering logs after a power failure", offers));
     let isr = isr::run(replica_manager.clone(), epoch, channel, stop.clone());
-    background.spawn(critical_task::watch(
-        "what the controller is told of replicas in sync",
-        isr,
-    ));
+    background.spawn(critical_task::watch("reporting ISR changes to the controller", isr));
 }
 
 fn while_serving(services: &Arc<Services>, fetchers: &Arc<Fetchers>, lifecycle: &Lifecycle) -> Tasks<()> {
@@ -134,7 +125,7 @@ fn while_serving(services: &Arc<Services>, fetchers: &Arc<Fetchers>, lifecycle: 
     for dir in replica_manager.dirs.dirs() {
         let (config, clock) = (services.metadata.config(), services.process.clock.clone());
         let timer = log_flusher::by_time(replica_manager.clone(), dir.clone(), config, clock);
-        tasks.spawn(critical_task::watch("the flushing of logs by time", timer));
+        tasks.spawn(critical_task::watch("flushing logs by time", timer));
         let monitor = StallMonitor {
             dir: dir.clone(),
             services: services.clone(),
@@ -165,15 +156,15 @@ fn maintain_logs(
         services.process.clock.clone(),
         stop.clone(),
     );
-    background.spawn(critical_task::watch("what logs need now and then", housekeeping));
+    background.spawn(critical_task::watch("log maintenance", housekeeping));
     let flushing = log_flusher::full_segments(replica_manager.clone(), services.process.clock.clone(), stop.clone());
-    background.spawn(critical_task::watch("the flushing of full segments", flushing));
+    background.spawn(critical_task::watch("flushing full segments", flushing));
     for dir in replica_manager.dirs.dirs() {
         let probing = disk_probe::run(replica_manager.clone(), dir.clone(), config.clone(), stop.clone());
-        background.spawn(critical_task::watch("the probing of a log dir", probing));
+        background.spawn(critical_task::watch("probing a log dir", probing));
         let reserve = config().log_dir_reserved_bytes;
         let measuring = disk_space::run(replica_manager.clone(), dir.clone(), reserve, stop.clone());
-        background.spawn(critical_task::watch("the measuring of free space", measuring));
+        background.spawn(critical_task::watch("measuring free space", measuring));
     }
     let published = services.metadata.published.clone();
     background.spawn(repair::run(

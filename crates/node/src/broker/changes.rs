@@ -89,7 +89,7 @@ impl Changed {
             .unwrap_or_else(|error| vec![error.to_string()]);
         refused
             .iter()
-            .for_each(|reason| warn!("{reason}; what was there before stays"));
+            .for_each(|reason| warn!("{reason}; the previous settings stay in use"));
         self.cordon(live.current());
         self.services.metadata.live.send_replace(live.clone());
         live

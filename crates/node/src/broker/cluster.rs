@@ -235,7 +235,7 @@ fn check_voters(
         && let Some(partition) = folders.dirs.any_partition()
     {
         return Err(format!(
-            "nothing is in it, yet {} is there; bring it back",
+            "it is empty although {} exists; restore the metadata log",
             partition.display()
         ));
     }

@@ -24,7 +24,7 @@ impl InitialTopics {
             reason: reason.into(),
         };
         if !services.metadata.config().roles.broker {
-            return Err(failure(&first.name, "this node is no broker"));
+            return Err(failure(&first.name, "this node is not a broker"));
         }
         let published = &services.metadata.published;
         let have_joined = |image: &Image| image.brokers().filter(|broker| !broker.fenced).count() >= self.brokers;

@@ -80,7 +80,7 @@ impl MetadataPublisher {
     pub async fn stop(mut self) {
         drop(self.stop);
         if timeout(LAST_CHANGES, &mut self.task).await.is_err() {
-            warn!("The last changes of the metadata take too long; the logs are closed all the same.");
+            warn!("The last changes of the metadata take too long; the logs are closed anyway.");
             self.task.abort();
         }
     }

@@ -113,7 +113,7 @@ impl Node {
             report.send_modify(|progress| progress.result = Some(result.map_err(Arc::new)));
         };
         let threads = NodeThreads::start(workers, main);
-        let threads = threads.map_err(|error| NodeError::System(format!("no threads to work with: {error}")))?;
+        let threads = threads.map_err(|error| NodeError::System(format!("cannot start threads: {error}")))?;
         Ok(Node {
             threads,
             progress,

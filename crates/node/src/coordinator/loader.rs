@@ -197,7 +197,11 @@ fn show<R: Written>(partition: &Partition, batch: &Batch<'_>, apply: &mut impl F
         true
     });
     if let Err(fault) = walked {
-        leave_out(partition, at, &format!("{fault}, and what follows it in its batch"));
+        leave_out(
+            partition,
+            at,
+            &format!("{fault}, so the rest of its batch is skipped, too"),
+        );
     }
 }
 

@@ -94,7 +94,7 @@ impl Markers {
                         match &answer {
                             Ok(_) => drop(silent.remove(&broker)),
                             Err(error) if silent.insert(broker) => {
-                                info!("Broker {broker} cannot be told how transactions have ended: {error}");
+                                info!("Cannot send transaction markers to broker {broker}: {error}");
                             }
                             Err(_) => {}
                         }

@@ -203,7 +203,7 @@ impl Fetchers {
                     return;
                 }
                 let (leader, number) = place;
-                error!("fetcher {number} of broker {leader} broke off and begins again");
+                error!("fetcher {number} of broker {leader} has failed and is restarted");
                 tokio::time::sleep(AFTER_BREAKING_OFF).await;
             }
         });

@@ -273,7 +273,7 @@ impl Fetcher {
                 } else {
                     Err(Rejection::new(
                         ErrorCode::UnknownServerError,
-                        "the leader's epochs make no sense",
+                        "the leader's epochs are inconsistent",
                     ))
                 }
             }
@@ -405,7 +405,10 @@ impl Fetcher {
                         return may_take_long(|| partition.doubt_epochs(epoch));
                     }
                     Reset::AskAgain => {
-                        return Err(Rejection::new(ErrorCode::OffsetOutOfRange, "the leader has moved on"));
+                        return Err(Rejection::new(
+                            ErrorCode::OffsetOutOfRange,
+                            "the leadership has changed",
+                        ));
                     }
                 };
                 log_truncation(partition, &asked.progress, &progress);
@@ -480,8 +483,10 @@ fn log_truncation(partition: &Partition, before: &FollowerProgress, after: &Foll
     let name = format!("{}-{}", partition.topic, partition.index);
     let (from, to) = (before.end, after.end);
     if after.end < before.high_watermark {
-        warn!("{name} is cut from offset {from} to {to}, and loses committed records that its leader does not have");
+        warn!(
+            "{name} is truncated from offset {from} to {to}, and loses committed records that its leader does not have"
+        );
     } else if after.end != before.end {
-        info!("{name} is cut from offset {from} to {to}, from where on its leader has other records");
+        info!("{name} is truncated from offset {from} to {to}, where it diverges from its leader");
     }
 }

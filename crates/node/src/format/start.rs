@@ -130,7 +130,7 @@ fn format_all(
         {
             let (host, port) = (&only.host, only.port);
             warn!(
-                "This node begins no cluster of its own, because its bootstrap server {host}:{port} may be another controller"
+                "This node does not create a new cluster, because its bootstrap server {host}:{port} may be another controller"
             );
         }
         return Err(FormatError(format!(
@@ -183,7 +183,7 @@ fn is_other_machine(config: &BrokerConfig, host: &str) -> bool {
 fn check_empty(found: &FolderContents) -> Result<(), FormatError> {
     if let Some(folder) = found.empty.iter().find(|folder| has_other_data(Path::new(folder))) {
         return Err(FormatError(format!(
-            "{folder}: neither empty nor a node's; name another directory in log.dirs"
+            "{folder}: neither empty nor formatted; name another directory in log.dirs"
         )));
     }
     Ok(())
@@ -378,7 +378,7 @@ mod tests {
         let folder = Scratch::make().unwrap();
         fs::write(folder.path().join("thesis.txt"), "words").expect("a file");
         let said = format!(
-            "{}: neither empty nor a node's; name another directory in log.dirs",
+            "{}: neither empty nor formatted; name another directory in log.dirs",
             folder.path().display()
         );
         assert_eq!(run(&[], &[folder.path()]), Err(said));
@@ -473,7 +473,7 @@ mod tests {
         let [one, two] = ["one", "two"].map(|name| folder.path().join(name));
         run(&[], &[&one]).expect("formatted");
         fs::create_dir_all(two.join("backup-2024")).unwrap();
-        assert!(run(&[], &[&one, &two]).is_err_and(|line| line.contains("neither empty nor a node's")));
+        assert!(run(&[], &[&one, &two]).is_err_and(|line| line.contains("neither empty nor formatted")));
     }
 
     #[test]

@@ -116,27 +116,27 @@ fn write_logins(logins: &BTreeMap<Arc<str>, Counts>, exposition: &mut Exposition
     };
     each(
         "kafka_server_socket_server_metrics_successful_authentication_total",
-        "Connections whose clients were let in.",
+        "Successful authentications.",
         &|counts| counts.successful,
     );
     each(
         "kafka_server_socket_server_metrics_failed_authentication_total",
-        "Connections that ended because their clients could not prove who they are.",
+        "Failed authentications.",
         &|counts| counts.failed,
     );
     each(
         "kafka_server_socket_server_metrics_successful_reauthentication_total",
-        "Logins of clients that proved again in time who they are.",
+        "Successful re-authentications.",
         &|counts| counts.successful_again,
     );
     each(
         "kafka_server_socket_server_metrics_failed_reauthentication_total",
-        "Connections that ended because their clients could not prove it again.",
+        "Failed re-authentications.",
         &|counts| counts.failed_again,
     );
     each(
         "kafka_server_socket_server_metrics_expired_connections_killed_count",
-        "Connections whose clients did not prove again in time who they are.",
+        "Connections that were closed because their SASL session expired.",
         &|counts| counts.expired,
     );
 }
@@ -268,12 +268,12 @@ fn write_partitions(hosted: &[Hosted], exposition: &mut Exposition) {
     let if_led = |partition: &Hosted, replicas: &[NodeId]| if partition.leads { replicas.len() as u64 } else { 0 };
     each(
         "kafka_cluster_partition_replicascount",
-        "Replicas, where they are led.",
+        "Number of replicas, reported by the leader.",
         &|partition| if_led(partition, &partition.known.replicas),
     );
     each(
         "kafka_cluster_partition_insyncreplicascount",
-        "Replicas in sync, where they are led.",
+        "Number of in-sync replicas, reported by the leader.",
         &|partition| if_led(partition, &partition.known.isr),
     );
     each(
@@ -341,12 +341,12 @@ fn write_traffic(topics: &[(compact_str::CompactString, Arc<Traffic>)], expositi
     );
     each(
         "kafka_server_brokertopicmetrics_totalfetchrequests_total",
-        "Partitions that consumers asked for.",
+        "Fetches, counted per partition.",
         &|traffic| &traffic.fetched,
     );
     each(
         "kafka_server_brokertopicmetrics_failedfetchrequests_total",
-        "Partitions that consumers asked for in vain.",
+        "Failed fetches, counted per partition.",
         &|traffic| &traffic.failed_to_fetch,
     );
 }

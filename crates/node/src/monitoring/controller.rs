@@ -14,7 +14,7 @@ pub fn write(node: &MonitoredNode, exposition: &mut Exposition) {
     exposition.single(
         "kafka_controller_kafkacontroller_activecontrollercount",
         Gauge,
-        "1 on the node that decides for the cluster.",
+        "1 on the active controller.",
         u8::from(active),
     );
     // Only the active controller reports these metrics, so that sums over all nodes are right.
@@ -23,7 +23,7 @@ pub fn write(node: &MonitoredNode, exposition: &mut Exposition) {
         exposition.single(
             "kafka_controller_controllerstats_uncleanleaderelections_total",
             Counter,
-            "Leaders that had not been in sync.",
+            "Unclean leader elections.",
             node.services.metadata.unclean_elections.load(Ordering::Relaxed),
         );
     }
@@ -42,7 +42,7 @@ fn write_cluster(image: &Image, exposition: &mut Exposition) {
     );
     gauge(
         "kafka_controller_kafkacontroller_fencedbrokercount",
-        "Brokers that do not serve.",
+        "Fenced brokers.",
         brokers(true),
     );
     gauge(
@@ -65,7 +65,7 @@ fn write_cluster(image: &Image, exposition: &mut Exposition) {
     };
     gauge(
         "kafka_controller_kafkacontroller_preferredreplicaimbalancecount",
-        "Partitions that another than their first replica leads.",
+        "Partitions whose leader is not the preferred replica.",
         partitions().filter(is_elsewhere).count(),
     );
 }
@@ -90,7 +90,7 @@ fn write_quorum(node: &MonitoredNode, image: &Image, exposition: &mut Exposition
     let mut family = exposition.family(
         "kafka_server_raftmetrics_current_state",
         Gauge,
-        "What this node is in the metadata quorum.",
+        "The role of this node in the metadata quorum.",
     );
     family.is(&[("current_state", &state)], 1);
     let mut gauge = |name, about, value: i64| exposition.single(name, Gauge, about, value);
@@ -107,16 +107,16 @@ fn write_quorum(node: &MonitoredNode, image: &Image, exposition: &mut Exposition
     gauge("kafka_server_raftmetrics_current_epoch", "Its epoch.", epoch.into());
     gauge(
         "kafka_server_raftmetrics_high_watermark",
-        "What is committed of the metadata.",
+        "High watermark of the metadata log.",
         image.offset + 1,
     );
     gauge(
         "kafka_server_raftmetrics_log_end_offset",
-        "What there is of the metadata.",
+        "End offset of the metadata log.",
         log_end,
     );
     if let Some(milliseconds) = commit_ms {
-        let about = "Milliseconds until a decision is on the disk.";
+        let about = "Milliseconds until a metadata change is on disk.";
         gauge("kafka_server_raftmetrics_commit_latency_avg", about, milliseconds);
     }
 }

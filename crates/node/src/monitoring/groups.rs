@@ -73,7 +73,11 @@ fn lag(node: &MonitoredNode, topic: &str, partition: PartitionId, offset: Offset
 
 /// Writes the committed offset of each group and partition, and the lag where it is known.
 pub fn write(groups: &[Progress], exposition: &mut Exposition) {
-    let mut offsets = exposition.family("kafka_consumergroup_current_offset", Gauge, "How far a group has come.");
+    let mut offsets = exposition.family(
+        "kafka_consumergroup_current_offset",
+        Gauge,
+        "The committed offset of a group.",
+    );
     for known in groups {
         offsets.is(&known.labels(), known.offset);
     }

@@ -18,11 +18,15 @@ pub fn write(idle: f64, exposition: &mut Exposition) {
         "Memory of this process.",
         resident,
     );
-    let mut used = exposition.family("jvm_memory_used_bytes", Gauge, "The same: there is no JVM.");
+    let mut used = exposition.family(
+        "jvm_memory_used_bytes",
+        Gauge,
+        "Memory of the process, because there is no JVM.",
+    );
     used.is(&[("area", &"heap")], resident);
     let threads = fs::read_dir("/proc/self/task").map_or(0, Iterator::count);
     exposition.single("jvm_threads_current", Gauge, "Threads of this process.", threads);
-    let none = "Nothing here has to be collected.";
+    let none = "Always 0, because there is no garbage collector.";
     exposition.single("jvm_gc_collection_seconds_sum", Counter, none, 0);
     exposition.single("jvm_gc_collection_seconds_count", Counter, none, 0);
     let read = number("/proc/self/io", "read_bytes:");

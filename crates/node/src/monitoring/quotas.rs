@@ -39,14 +39,14 @@ pub fn write(usage: &Usage, now: Uptime, exposition: &mut Exposition) {
     );
     each(
         "kafka_server_quota_throttle_time",
-        "Milliseconds that clients had to wait on average who used more than their quota; NaN if they had not to.",
+        "Average throttle time in milliseconds; NaN if no client was throttled.",
         &["Produce", "Fetch", "Request"],
         &|client| client.pause,
     );
     let mut exempt = exposition.family(
         "kafka_server_quota_exempt_request_time",
         Gauge,
-        "Percent of a thread's time that requests take for which nobody has to wait.",
+        "Percent of a thread's time taken by requests that are exempt from quotas.",
     );
     exempt.is(&[("resource", &"Request")], usage.exempt(now));
 }

@@ -361,7 +361,7 @@ impl Connection {
                 if held.is_over() {
                     self.count(logins::Outcome::Expired);
                     self.send(&mut unsent).await?;
-                    info!(peer = %self.peer.address, "closing: the client has not proven again who it is");
+                    info!(peer = %self.peer.address, "closing: the client has not re-authenticated in time");
                     return Ok(());
                 }
             }

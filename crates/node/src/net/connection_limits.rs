@@ -413,7 +413,7 @@ impl State {
                 connection.leave.notify_one();
             }
         }
-        info!("more than max.connections: {excess} that were silent for longest are closed");
+        info!("more than max.connections: closing the {excess} that have been idle longest");
     }
 }
 

@@ -242,9 +242,9 @@ async fn enter(
             services.security.logins.count(&listener.name, Outcome::Failed);
         }
         if !gone && listener.refused.should_log(peer.address.ip(), error.to_string()) {
-            warn!(peer = %peer.address, listener = %peer.listener, "closing: no session of TLS: {error}")
+            warn!(peer = %peer.address, listener = %peer.listener, "closing: the TLS handshake failed: {error}")
         } else {
-            debug!(peer = %peer.address, "closing: no session of TLS: {error}")
+            debug!(peer = %peer.address, "closing: the TLS handshake failed: {error}")
         }
     };
     entered.inspect_err(refused).ok()

@@ -80,7 +80,7 @@ async fn fence_silent(handle: QuorumHandle) {
                 reply: Some((broker, true)),
                 ..
             }) => {
-                tracing::warn!("Broker {broker} is fenced: it was silent for a whole session.")
+                tracing::warn!("Broker {broker} is fenced: it sent no heartbeat within broker.session.timeout.ms.")
             }
             Ok(_) => {}
             Err(Undecided::Refused) => {}

@@ -112,7 +112,7 @@ impl Shared {
             }),
             Err(DecisionError::PanicWhileDeciding) => Err(Undecided::Refused),
             Err(DecisionError::Unwritable(why)) => {
-                tracing::warn!("A command was refused, for it cannot be written: {why}.");
+                tracing::warn!("A command was refused because its records cannot be written: {why}.");
                 Err(Undecided::Refused)
             }
             Err(DecisionError::NotLeader) => {

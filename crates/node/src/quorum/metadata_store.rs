@@ -209,10 +209,10 @@ impl MetadataStore {
                 })
             }
             Write::Truncate(to) => {
-                tracing::info!("The metadata log is cut at offset {to}, from where on its leader has another.");
+                tracing::info!("The metadata log is truncated to offset {to}, where it diverges from the leader's.");
                 headroom::release_if_needed(self.files.folder());
                 let cut = log.truncate_to(*to, now);
-                cut.map_err(|error| StoreError::new("cannot cut the metadata log", error.message))
+                cut.map_err(|error| StoreError::new("cannot truncate the metadata log", error.message))
             }
             Write::InstallSnapshot(id, bytes) => self.install_snapshot(*id, bytes, now),
         }
@@ -308,7 +308,7 @@ impl MetadataStore {
         };
         let (base_offset, last_offset, next) = (first.offset, last.offset, progress.next);
         if base_offset != next || last_offset - base_offset + 1 != entries.len() as Offset {
-            let at = format_args!("offset {base_offset} where {next} was due");
+            let at = format_args!("offset {base_offset} where {next} was expected");
             return Err(StoreError::damage("the metadata log has gaps", at));
         }
         if let Some(unknown) = entries.iter().find(|entry| !entry.is_understood()) {

@@ -174,7 +174,7 @@ impl Network {
         let failure = (to, error.kind());
         if peers.unreachable.len() < MAX_PEERS && !peers.unreachable.contains(&failure) {
             let Address { host, port } = &failure.0;
-            tracing::warn!("The controller at {host}:{port} cannot be asked: {error}.");
+            tracing::warn!("The controller at {host}:{port} cannot be reached: {error}.");
             peers.unreachable.push(failure);
         }
         Err(match error.kind() {

@@ -214,7 +214,7 @@ impl RaftWriter {
         let shared = self.shared.clone();
         let act = move || act(&shared.store, shared.clock.now());
         let done = system::spawn_blocking(act).await;
-        done.unwrap_or_else(|error| Err(StoreError::new("work on the metadata log broke off", error)))
+        done.unwrap_or_else(|error| Err(StoreError::new("a task of the metadata log was aborted", error)))
     }
 
     /// Writes snapshots and removes old ones in the background, one job at a time.

@@ -170,11 +170,11 @@ impl RemoteController {
                     ErrorCode::NotController => {}
                     ErrorCode::UnsupportedVersion => return Err(NotForwarded::Outdated),
                     error => {
-                        debug!("the controller does not take what a client asked for: {error:?}");
+                        debug!("the controller has refused a forwarded request: {error:?}");
                         return Err(NotForwarded::Error(ErrorCode::UnknownServerError));
                     }
                 },
-                Ok(Err(error)) => debug!("a client's request could not be passed on: {error}"),
+                Ok(Err(error)) => debug!("a client's request could not be forwarded: {error}"),
             }
             // Without this check, a controller that refuses each attempt immediately would be asked forever.
             if Instant::now() >= deadline {

@@ -256,7 +256,7 @@ impl Shared {
                 if self.config.roles.controller {
                     self.store.note_conflict(&format!("{fatal}. {}", fatal.advice()));
                 }
-                self.fail(StoreError::new("the metadata log cannot go on", fatal));
+                self.fail(StoreError::new("the metadata log has failed", fatal));
             }
         }
     }

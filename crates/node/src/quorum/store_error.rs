@@ -40,7 +40,7 @@ impl StoreError {
 
     /// An error for records that this node has written but cannot apply.
     pub(super) fn contradiction(error: &dyn fmt::Display) -> StoreError {
-        StoreError::new("the metadata contradicts itself", error)
+        StoreError::new("the metadata is inconsistent", error)
     }
 
     /// Whether files are damaged. Another node may have good copies of them.

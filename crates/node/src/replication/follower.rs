@@ -584,7 +584,7 @@ fn storage_error(error: io::Error) -> Rejection {
 /// damaged. If it is not repaired, it will remove this replica from the ISR.
 fn check_cut(held: &PartitionState, at: Offset) -> Result<(), Rejection> {
     if held.is_in_isr && at < held.log.high_watermark() {
-        let message = format!("the leader wants committed records cut from offset {at} on");
+        let message = format!("the leader demands a truncation of committed records from offset {at} on");
         return Err(Rejection::new(ErrorCode::ReplicaNotAvailable, message));
     }
     Ok(())

@@ -491,7 +491,7 @@ impl ReplicaManager {
     /// Removes replicas from the list of losses in the roster. Each call writes the whole list.
     fn settle_losses(&self, settled: &[(Uuid, PartitionId)]) {
         if let Err(error) = self.dirs.settle_losses(settled) {
-            warn!("After the next start, replicas count as incomplete that are complete: {error}");
+            warn!("After the next start, complete replicas may count as incomplete: {error}");
         }
     }
 

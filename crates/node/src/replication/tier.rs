@@ -380,7 +380,7 @@ impl Partition {
             }
             _ => {
                 tier.starts.push((self.topic_id, self.index));
-                Err(waits("which has not told yet where to go on"))
+                Err(waits("whose end is not known yet"))
             }
         }
     }

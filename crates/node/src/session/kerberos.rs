@@ -37,7 +37,7 @@ fn denied(refusal: TicketRefusal) -> Denied {
         TicketRefusal::ForNow(reason) => Denied::ForNow(reason),
         TicketRefusal::ForGood(reason) => {
             info!("a login by Kerberos has failed: {reason}");
-            Denied::Hidden("its ticket is not taken")
+            Denied::Hidden("its ticket is rejected")
         }
     }
 }

@@ -99,16 +99,20 @@ impl Acceptor {
                 Ok(ExchangeStep::Answer(answer))
             }
             Stage::Offer if token.is_empty() => self.offer(),
-            Stage::Offer => Err("something was said where nothing was to be said".to_owned().into()),
+            Stage::Offer => Err("the client sent data where an empty token was expected"
+                .to_owned()
+                .into()),
             Stage::Choice => {
                 self.stage = Stage::Over;
                 let choice = self.context.unwrap(token)?;
                 // The authorization id follows. As in Kafka, it must be the client's own name.
                 if choice.len() < CHOICE.len() || choice.first() != Some(&NO_LAYER) {
-                    return Err("it wants a security layer, and none is offered".to_owned().into());
+                    return Err("the client asks for a SASL security layer, which is not supported"
+                        .to_owned()
+                        .into());
                 }
                 let name = self.context.source_name()?.display_name()?.to_vec();
-                let name = String::from_utf8(name).map_err(|_| "its name is no text".to_owned())?;
+                let name = String::from_utf8(name).map_err(|_| "its name is not valid UTF-8".to_owned())?;
                 Ok(ExchangeStep::Principal(name))
             }
             Stage::Over => Err("the exchange is over".to_owned().into()),
@@ -157,7 +161,7 @@ impl Initiator {
                 let offer = self.context.unwrap(token).map_err(error_text)?;
                 let layers = offer.first().copied().unwrap_or(0);
                 if offer.len() != OFFER.len() || layers & NO_LAYER == 0 {
-                    return Err("the server wants a security layer, which Kafka's protocol has no place for".into());
+                    return Err("the server wants a security layer, which Kafka's protocol does not support".into());
                 }
                 self.stage = Stage::Over;
                 let choice = self.context.wrap(false, &CHOICE).map_err(error_text)?;

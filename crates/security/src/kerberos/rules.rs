@@ -83,7 +83,7 @@ impl Rule {
         let components = group(2).unwrap_or_default().parse();
         let replaces = group(5).map(|pattern| Replacement::new(pattern, group(6).unwrap_or_default()));
         Ok(Rule::Made {
-            components: components.map_err(|_| invalid("it says for how many components it is".to_owned()))?,
+            components: components.map_err(|_| invalid("the number of components is missing".to_owned()))?,
             format: group(3).unwrap_or_default().to_owned(),
             fits: group(4)
                 .map(java_regex::whole)

@@ -63,7 +63,7 @@ impl Signing {
     fn make(&self, now: Timestamp) -> Result<String, SecurityError> {
         let (mut header, mut claims) = (Vec::new(), self.claims.clone());
         if let Some(path) = &self.template {
-            let malformed = || format!("{}: it is no template of an assertion", path.display());
+            let malformed = || format!("{}: it is not a valid assertion template", path.display());
             let template = Json::parse(&read(path)?).ok_or_else(malformed)?;
             for (name, part) in [("header", &mut header), ("payload", &mut claims)] {
                 if let Some(fields) = template.find(name).map_err(|_| malformed())? {

@@ -110,7 +110,7 @@ impl Given<'_> {
             None | Some("internals.unsecured.OAuthBearerUnsecuredLoginCallbackHandler") => self.unsecured(),
             Some("OAuthBearerLoginCallbackHandler" | "secured.OAuthBearerLoginCallbackHandler") => self.of_provider(),
             Some(_) => Err(format!(
-                "{key}: Java classes are not run here; {PACKAGE}OAuthBearerLoginCallbackHandler is known"
+                "{key}: Ottla cannot run Java classes; only {PACKAGE}OAuthBearerLoginCallbackHandler is supported"
             )
             .into()),
         }
@@ -132,10 +132,10 @@ impl Given<'_> {
             (Some("DefaultJwtRetriever" | "ClientCredentialsJwtRetriever"), None) => self.credentials()?,
             (Some("JwtBearerJwtRetriever"), None) => Grant::Bearer(self.assertion()?),
             (Some("FileJwtRetriever" | "ClientCredentialsJwtRetriever" | "JwtBearerJwtRetriever"), _) => {
-                return Err(format!("{URL}: {class} wants another kind of URL").into());
+                return Err(format!("{URL}: {class} needs another kind of URL").into());
             }
             _ => {
-                return Err(format!("{key}: Java classes are not run here, and {class} is none of Kafka's").into());
+                return Err(format!("{key}: Ottla cannot run Java classes, and {class} is not one of Kafka's").into());
             }
         };
         let default = Timeouts::default();

@@ -116,7 +116,7 @@ impl Issuer {
             Next::Ends
         };
         if let Err(error) = Worker::start("keys", read) {
-            warn!("the keys of an identity provider stay as they were: {error}");
+            warn!("cannot refresh the keys of an identity provider, so the old ones stay in use: {error}");
         }
         known
     }
@@ -137,7 +137,9 @@ impl PendingRequest {
                     held.keys = Arc::new(keys);
                 }
             }
-            Err(reason) => warn!("the keys of an identity provider stay as they were: {reason}"),
+            Err(reason) => {
+                warn!("cannot refresh the keys of an identity provider, so the old ones stay in use: {reason}")
+            }
         }
     }
 }

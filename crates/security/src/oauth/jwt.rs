@@ -34,7 +34,7 @@ enum Public {
 impl Keys {
     /// Parses a key set. Unsupported types of keys are ignored, because the others may be sufficient.
     pub fn parse(text: &str) -> Result<Keys, SecurityError> {
-        let set = Json::parse(text).ok_or("it is no JSON")?;
+        let set = Json::parse(text).ok_or("it is not valid JSON")?;
         let keys = set.field("keys")?.list()?.iter().filter_map(Key::read).collect();
         Ok(Keys(keys))
     }
@@ -199,7 +199,7 @@ pub fn verify_token(token: &str, keys: &Keys, expected: &Expected, now: Timestam
     let name = text_of(&claims, &expected.subject_claim).unwrap_or_default();
     let user = name.trim_matches(|letter| letter <= ' ');
     if user.is_empty() {
-        return Err(format!("its claim {} is no name", expected.subject_claim).into());
+        return Err(format!("its claim {} is not a valid name", expected.subject_claim).into());
     }
     Ok(Bearer {
         user: user.to_owned(),
@@ -210,24 +210,24 @@ pub fn verify_token(token: &str, keys: &Keys, expected: &Expected, now: Timestam
 /// Checks the times in the token, and returns when it expires. All times are in seconds.
 fn check_times(claims: &Json, skew: i64, now: i64) -> Result<i64, SecurityError> {
     let time = |name| time_of(claims, name);
-    let expires = time("exp")?.ok_or("it does not say when it expires")?;
-    let issued = time("iat")?.ok_or("it does not say when it was issued")?;
+    let expires = time("exp")?.ok_or("its claim exp is missing")?;
+    let issued = time("iat")?.ok_or("its claim iat is missing")?;
     let begins = time("nbf")?;
     if now.saturating_sub(skew) >= expires {
         return Err("it has expired".into());
     }
     if begins.is_some_and(|begins| now.saturating_add(skew) < begins) {
-        return Err("it does not hold yet".into());
+        return Err("it is not valid yet".into());
     }
     if expires < issued || begins.is_some_and(|begins| expires < begins) {
-        return Err("it expires before it holds".into());
+        return Err("it expires before it becomes valid".into());
     }
     Ok(expires)
 }
 
 /// Reads a claim in seconds since 1970. Fractions are cut off.
 fn time_of(claims: &Json, name: &str) -> Result<Option<i64>, SecurityError> {
-    let wrong = || format!("its claim {name} is no time");
+    let wrong = || format!("its claim {name} is not a timestamp");
     match given(claims, name)? {
         None => Ok(None),
         Some(Json::Number(number)) => Ok(Some(number.parse::<f64>().map_err(|_| wrong())? as i64)),
@@ -244,10 +244,10 @@ fn check_origin(claims: &Json, expected: &Expected) -> Result<(), SecurityError>
     let is_known = |named: &&str| expected.audiences.iter().any(|own| own == named);
     let nobody_minds = audiences.is_empty() && expected.audiences.is_empty();
     if !nobody_minds && !audiences.iter().any(is_known) {
-        return Err("it is for others (its claim aud)".into());
+        return Err("it is for another audience (its claim aud)".into());
     }
     if expected.issuer.is_some() && text_of(claims, "iss") != expected.issuer.as_deref() {
-        return Err("it is of another issuer (its claim iss)".into());
+        return Err("it is from another issuer (its claim iss)".into());
     }
     Ok(())
 }
@@ -260,7 +260,7 @@ fn check_scopes(claims: &Json, claim: &str) -> Result<(), SecurityError> {
     };
     let unique: BTreeSet<&str> = scopes.iter().map(|scope| scope.trim()).collect();
     if unique.len() < scopes.len() || unique.contains("") {
-        return Err(format!("its claim {claim} has an empty or a doubled scope").into());
+        return Err(format!("its claim {claim} has an empty or duplicate scope").into());
     }
     Ok(())
 }

@@ -56,15 +56,14 @@ pub fn tokens(
     if text("sasl.server.callback.handler.class")?.as_deref() != Some(HANDLER) {
         return Err(format!(
             "the listener {listener} offers OAUTHBEARER, but its key \
-             oauthbearer.sasl.server.callback.handler.class is not {HANDLER}: anybody could be whom he likes"
+             oauthbearer.sasl.server.callback.handler.class is not {HANDLER}: without it, tokens are not verified, and a client could log in as any user"
         )
         .into());
     }
     let url = text("sasl.oauthbearer.jwks.endpoint.url")?.filter(|url| !url.is_empty());
     let url = url.ok_or_else(|| {
         format!(
-            "the listener {listener} offers OAUTHBEARER, but sasl.oauthbearer.jwks.endpoint.url is not set: without \
-             its keys no token could be told from a forged one"
+            "the listener {listener} offers OAUTHBEARER, but sasl.oauthbearer.jwks.endpoint.url is not set: it is needed to verify the signatures of tokens"
         )
     })?;
     let refresh = number("sasl.oauthbearer.jwks.endpoint.refresh.ms")?;
@@ -89,7 +88,7 @@ fn place(url: String, refresh: Duration, login: &BTreeMap<String, String>) -> Re
     if let Some(path) = file_of(&url) {
         return Ok(KeySource::File(path));
     }
-    let (scheme, _) = url.split_once(':').ok_or("it is no URL")?;
+    let (scheme, _) = url.split_once(':').ok_or("it is not a URL")?;
     match scheme.to_lowercase().as_str() {
         "http" | "https" => {
             let settings = tls::client_settings(login)?.into();

@@ -133,7 +133,7 @@ impl Endpoint {
                 return Err(reason.into());
             }
             warn!(
-                "no token yet from {}, which is asked again: {reason}",
+                "cannot get a token from {}, retrying: {reason}",
                 without_secrets(&self.url)
             );
             system::pause(pause);
@@ -236,7 +236,7 @@ fn error_in(text: &str) -> String {
 
 /// Takes the token from the provider's response: `access_token`, or else `id_token`.
 fn token_in(text: &str) -> Result<Own, SecurityError> {
-    let answer = Json::parse(text).ok_or("its answer is no JSON")?;
+    let answer = Json::parse(text).ok_or("its answer is not valid JSON")?;
     let named = |name| {
         answer
             .find(name)

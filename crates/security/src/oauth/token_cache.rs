@@ -101,7 +101,7 @@ impl TokenCache {
     fn renew(&self) -> Result<(), SecurityError> {
         let token = self.retriever.retrieve()?;
         if token.expires <= system::date() {
-            return Err("the token that it gives has expired, or clocks differ".into());
+            return Err("the provider's token has expired, or the clocks differ".into());
         }
         self.put(token);
         Ok(())
@@ -150,7 +150,7 @@ impl TokenCache {
         let ask = move || {
             let token_cache = &asking.0;
             if let Err(reason) = token_cache.renew() {
-                warn!("no new token of an identity provider: {reason}");
+                warn!("cannot refresh the token from the identity provider: {reason}");
                 token_cache.held.lock().failed = Some((Instant::now(), reason));
             }
             Next::Ends

@@ -59,7 +59,10 @@ impl S3Store {
             // The library panics if they do not fit into a header.
             Ok(found) if is_printable(&found.key_id) && found.token.iter().all(is_printable) => return Ok(found),
             Ok(_) => "the key id or the token has invalid characters".into(),
-            Err(error) => format!("asking for those of a role has failed: {}", TransportError::of(&error)),
+            Err(error) => format!(
+                "the request for the credentials of a role has failed: {}",
+                TransportError::of(&error)
+            ),
         };
         Err(StoreError::Unavailable(format!(
             "no credentials for S3 ({problem}); set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or use an IAM role"

@@ -33,7 +33,9 @@ impl Schemas {
             Ok(json) => Ok(Some(json)),
             Err(DecodeError::Registry(reason)) => Err(reason),
             Err(DecodeError::Record(reason)) => {
-                let warning = format!("ottla: warning: what fits no schema is printed as it is. The first: {reason}");
+                let warning = format!(
+                    "ottla: warning: records that match no schema are printed unchanged. The first error: {reason}"
+                );
                 self.warning.call_once(|| complain(warning));
                 Ok(None)
             }

@@ -94,7 +94,7 @@ impl Features {
             .collect();
         (!named.is_empty()).then(|| {
             format!(
-                "the metadata log finalizes {}, which is not served yet; it is kept, everything else works",
+                "the metadata log finalizes {}, which Ottla does not support yet; the level is kept, and other features are not affected",
                 named.join(", ")
             )
         })

@@ -101,7 +101,7 @@ impl SendState {
         let partition = match (record.partition, key) {
             (Some(partition), _) if partition >= count => {
                 let name = record.topic;
-                let message = format!("Topic {name} has {count} partitions, and none of the number {partition}.");
+                let message = format!("Topic {name} has {count} partitions, so partition {partition} does not exist.");
                 return Err(ClientError::new(ErrorCode::UnknownTopicOrPartition, message));
             }
             (Some(partition), _) => partition,

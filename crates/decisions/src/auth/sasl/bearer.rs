@@ -59,7 +59,7 @@ pub fn extensions(options: &BTreeMap<String, String>) -> Result<Vec<(String, Str
             continue;
         };
         if key == "auth" || !is_pair(&(key, value)) {
-            return Err(ConfigError::Invalid(format!("{option} is no extension of a login")));
+            return Err(ConfigError::Invalid(format!("{option} is not a valid SASL extension")));
         }
         found.push((key.to_owned(), value.clone()));
     }

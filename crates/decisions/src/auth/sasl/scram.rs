@@ -49,7 +49,7 @@ impl Server {
     }
 
     pub fn step(&mut self, users: &dyn Users, token: &[u8]) -> Result<Step, Denied> {
-        let token = std::str::from_utf8(token).map_err(|_| Denied::Hidden("a token that is no text"))?;
+        let token = std::str::from_utf8(token).map_err(|_| Denied::Hidden("the token is not valid UTF-8"))?;
         match self.asked.take() {
             None => self.ask(users, token),
             Some(asked) => finish(self.hash, asked, token),
@@ -220,7 +220,7 @@ impl Client {
     }
 
     pub(super) fn step(&mut self, token: &[u8]) -> Result<Option<Vec<u8>>, String> {
-        let token = std::str::from_utf8(token).map_err(|_| "the server's token is no text")?;
+        let token = std::str::from_utf8(token).map_err(|_| "the server's token is not valid UTF-8")?;
         match self.expected.take() {
             None => self.answer(token).map(Some),
             Some(expected) => {
@@ -249,7 +249,7 @@ impl Client {
         let (nonce, salt, iterations) = (part("r=")?, part("s=")?, part("i=")?);
         // The server must have extended this client's nonce. Otherwise its message could be a replay.
         if !nonce.starts_with(&self.nonce) || nonce == self.nonce {
-            return Err("the server answers another login".to_owned());
+            return Err("the server's nonce does not match".to_owned());
         }
         let salt = BASE64_STANDARD.decode(salt).map_err(|_| malformed())?;
         let iterations = iterations.parse().map_err(|_| malformed())?;

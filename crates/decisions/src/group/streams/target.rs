@@ -129,7 +129,7 @@ impl StreamsGroup {
         let (records, is_all) = first_batch(self.target_records(&targets, context.now()), context.room());
         if let Err(error) = write(context, records) {
             // The next heartbeat starts again.
-            warn!("Group {} gets no new target: {}", self.id, error.text());
+            warn!("Group {} cannot get a new target assignment: {}", self.id, error.text());
         } else if !is_all {
             self.soft.is_assigning = true;
             let id = self.id.clone();

@@ -58,7 +58,7 @@ pub enum Fault {
     #[error("a damaged batch at offset {0}")]
     Damaged(Offset),
     /// The batch does not begin where the previous one ends, or it skips offsets.
-    #[error("offset {found} where {expected} was due")]
+    #[error("offset {found} where {expected} was expected")]
     Offsets { expected: Offset, found: Offset },
     /// The batch's epoch is lower than the previous batch's, or higher than the leader's.
     #[error("epoch {epoch} at offset {offset}")]

@@ -126,7 +126,7 @@ impl Replica {
 
     pub(super) fn fetched(&mut self, call: &Call, response: &FetchResponse) -> Result<(), Fatal> {
         let Some(answer) = only_partition(response) else {
-            self.conclude(call, Err("something else than the metadata log".to_owned()));
+            self.conclude(call, Err("something other than the metadata log".to_owned()));
             return Ok(());
         };
         let hint = hint_in!(response, answer.current_leader, &self.settings.listener);

@@ -249,11 +249,13 @@ pub struct KnownLeader {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Fatal {
     /// The leader's log diverges from the local one below the committed offset.
-    #[error("the controller wants the log cut at offset {to}, yet everything below offset {committed} was committed")]
+    #[error(
+        "the controller demands a truncation to offset {to}, but everything below offset {committed} was committed"
+    )]
     Truncation { to: Offset, committed: Offset },
     /// The leader offers a snapshot that ends below the committed offset.
     #[error(
-        "the controller wants a snapshot taken in that ends at offset {end}, yet everything below offset {committed} \
+        "the controller sends a snapshot that ends at offset {end}, but everything below offset {committed} \
          was committed"
     )]
     Snapshot { end: Offset, committed: Offset },

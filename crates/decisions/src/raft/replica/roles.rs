@@ -181,7 +181,7 @@ impl Replica {
         {
             let epoch = hint.epoch;
             self.outbox.warn(format!(
-                "Node {named} is said to lead the metadata in epoch {epoch}, which {known} leads."
+                "Node {named} is reported as the quorum leader of epoch {epoch}, but that is node {known}."
             ));
             return false;
         }

@@ -274,10 +274,7 @@ impl Dir {
             }
             checkpoint::CheckpointContent::Missing => Ok(Offsets::new()),
             checkpoint::CheckpointContent::Noise => {
-                warnings.push(format!(
-                    "{}/{name} cannot be read and is made anew",
-                    self.path.display()
-                ));
+                warnings.push(format!("{}/{name} cannot be read and is rebuilt", self.path.display()));
                 Ok(Offsets::new())
             }
         }

@@ -47,7 +47,10 @@ impl LogDirs {
         now: Timestamp,
     ) -> Result<(), Rejection> {
         if !FolderName::has_room_for_copy(topic, partition) {
-            return Err(refuse(ErrorCode::InvalidTopicException, "a copy could have no folder"));
+            return Err(refuse(
+                ErrorCode::InvalidTopicException,
+                "cannot create the folder of the copy",
+            ));
         }
         let dir = self.dirs.iter().find(|dir| dir.path() == target);
         let dir = dir.ok_or_else(|| refuse(ErrorCode::LogDirNotFound, "no such log dir"))?;

@@ -644,14 +644,14 @@ impl LogDirs {
         report.found_twice.push((loser.log.topic_id(), loser.log.partition()));
         if let Err(Rejection { message, .. }) = winner.flush_as_replacement(now) {
             report.warnings.push(format!(
-                "{name} is there twice, and is kept because the other log cannot be flushed: {message}"
+                "{name} exists twice, and is kept because the other log cannot be flushed: {message}"
             ));
             loser.log.retire();
             mark_as_replaced(&loser.log.path());
             return;
         }
         report.warnings.push(format!(
-            "{name} is there twice; the more recent log stays, and this one is set aside"
+            "{name} exists twice; the more recent log stays, and this one is set aside"
         ));
         report.strays.extend(self.set_aside(loser));
     }

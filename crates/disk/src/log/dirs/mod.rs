@@ -291,7 +291,7 @@ impl LogDirs {
         // new name.
         if let Some(kept) = orphan.and_then(|copy| self.set_aside(&copy)) {
             warn!(
-                "{topic}-{partition} begins anew; what had been copied of the lost log is in {}",
+                "{topic}-{partition} is created empty; the partial copy of the lost log is in {}",
                 kept.display()
             );
         }

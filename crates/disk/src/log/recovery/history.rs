@@ -284,7 +284,7 @@ impl Load<'_> {
                 Some(entries) => return Ok(Some((Producers::from_snapshot(&entries, self.now), *offset))),
                 None => {
                     self.warnings
-                        .push(format!("producer snapshot {offset} cannot be read and is made anew"));
+                        .push(format!("producer snapshot {offset} cannot be read and is rebuilt"));
                     remove_if_there(path)?;
                 }
             }

@@ -295,7 +295,7 @@ impl<'a> LogOpener<'a> {
     /// batches.
     fn run(&mut self, mut inventory: Inventory, stored_epochs: Vec<EpochEntry>) -> io::Result<InitialState> {
         if stored_epochs.is_empty() && inventory.bytes() > 0 {
-            self.warn("leader-epoch-checkpoint was lost or damaged and is made anew".into());
+            self.warn("leader-epoch-checkpoint was lost or damaged and is rebuilt".into());
             self.epoch_source = EpochSource::Batches;
         }
         let mut epochs = Epochs::new(stored_epochs);
@@ -310,7 +310,7 @@ impl<'a> LogOpener<'a> {
         }
         if self.begin_too_late(&epochs, &segments)? {
             // If Kafka loses this file, it begins a new one at the log end.
-            self.warn("leader-epoch-checkpoint begins later than the log and is made anew".into());
+            self.warn("leader-epoch-checkpoint begins later than the log and is rebuilt".into());
             epochs = Epochs::default();
             self.epoch_source = EpochSource::Batches;
         }
@@ -365,7 +365,7 @@ impl<'a> LogOpener<'a> {
             && let Some((_, epoch)) = self.clean_end(segments.get(..=filled).unwrap_or_default())?
             && epochs.latest().unwrap_or(-1) < epoch
         {
-            self.warn("leader-epoch-checkpoint does not fit the log and is made anew".into());
+            self.warn("leader-epoch-checkpoint does not fit the log and is rebuilt".into());
             epochs = self.rebuild_epochs(segments)?;
         }
         self.look_for_wrong_epoch(segments, end_offset, before, &epochs)?;
@@ -506,7 +506,7 @@ impl<'a> LogOpener<'a> {
         let is_size_trusted = size > 0 && self.options.stop.is_clean();
         if is_size_trusted && (lost || whole.contains(&false)) {
             self.warn(format!(
-                "the indexes of segment {base} were lost or damaged and are made anew"
+                "the indexes of segment {base} were lost or damaged and are rebuilt"
             ));
             segment.rebuild_indexes(Some(&self.settings.layout()))?;
         } else if whole.contains(&false) {
@@ -543,7 +543,7 @@ impl<'a> LogOpener<'a> {
         }
         if !index_fits(last)? {
             self.warn(format!(
-                "the index of segment {} does not fit its log and is made anew",
+                "the index of segment {} does not fit its log and is rebuilt",
                 last.base_offset
             ));
             last.rebuild_indexes(Some(&self.settings.layout()))?;

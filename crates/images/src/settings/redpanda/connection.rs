@@ -129,11 +129,11 @@ fn tls(keys: &Keys, prefix: &str) -> Result<Option<Properties>, String> {
     let is_true = |name: &str| match of(name).map(str::to_lowercase).as_deref() {
         None | Some("false" | "f" | "0") => Ok(false),
         Some("true" | "t" | "1") => Ok(true),
-        Some(other) => Err(format!("{prefix}{name} is true or false, and not {other}")),
+        Some(other) => Err(format!("{prefix}{name} must be true or false, not {other}")),
     };
     if is_true("insecure_skip_verify")? {
         return Err(format!(
-            "{prefix}insecure_skip_verify is not known here: name the certificate to be believed by {prefix}ca"
+            "{prefix}insecure_skip_verify is not supported: name the trusted certificate in {prefix}ca"
         ));
     }
     let mut secured = Properties::new();

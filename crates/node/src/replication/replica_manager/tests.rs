@@ -386,7 +386,7 @@ async fn a_complete_copy_replaces_its_lost_log_but_is_not_elected_before_it_has_
 async fn replicas_of_a_missing_log_dir_are_reported_as_lost_until_copied_again() {
     let folder = Scratch::make().unwrap();
     let dirs = [("one", ONE)];
-    for start in ["its dir is not configured any more", "the log was made anew meanwhile"] {
+    for start in ["its dir is not configured any more", "the log was rebuilt meanwhile"] {
         let broker = Broker::start(&folder, &dirs, TWO);
         assert_eq!(broker.placed().await, [directory::LOST], "{start}");
     }

@@ -55,7 +55,7 @@ impl LogOpener<'_> {
         } else {
             return Ok(());
         };
-        self.warn(format!("leader-epoch-checkpoint {fault} the log and is made anew"));
+        self.warn(format!("leader-epoch-checkpoint {fault} the log and is rebuilt"));
         *epochs = self.rebuild_epochs(segments)?;
         Ok(())
     }

@@ -126,7 +126,7 @@ impl LogOpener<'_> {
             let end = self.clean_end(segments)?;
             let is_whole = end.is_some_and(|(end, _)| end >= self.keep_below && !self.has_grown_to(end));
             if !is_whole {
-                self.warn("the log is not as the clean stop left it and is looked through".into());
+                self.warn("the log has changed since the clean shutdown and is verified".into());
             }
             first = segments.len() - usize::from(!is_whole);
         }

@@ -68,7 +68,7 @@ impl LogOpener<'_> {
             .filter(|segment| untrusted.contains(&segment.base_offset))
         {
             self.warn(format!(
-                "the list of aborted transactions of segment {} is made anew",
+                "the list of aborted transactions of segment {} is rebuilt",
                 segment.base_offset
             ));
             // Any snapshot will do: a transaction whose marker is gone adds nothing to the list.
