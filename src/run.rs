@@ -52,7 +52,8 @@ pub fn node(options: StartOptions) -> Result<(), Box<dyn Error>> {
     }
     // The node divides the limit between logs and connections.
     limits::raise_open_files();
-    let (id, mut node) = (config.node_id, NodeOptions::new(config, logging.into()));
+    let id = config.node_id;
+    let mut node = NodeOptions::new(config, logging.into());
     (node.startup_lines, node.say, node.topics.brokers) =
         (image_logging.startup_lines, announce, tests.brokers_for_topics);
     // In Redpanda's image the registry is on without being asked for.

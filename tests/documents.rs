@@ -89,7 +89,8 @@ fn anchor(heading: &str) -> String {
 
 /// The numbered lines outside of fenced and indented code.
 fn prose(text: &str) -> impl Iterator<Item = (usize, &str)> {
-    let (mut fenced, mut may_be_code) = (false, true);
+    let mut fenced = false;
+    let mut may_be_code = true;
     (1..).zip(text.lines()).filter(move |(_, line)| {
         fenced ^= line.trim_start().starts_with("```");
         // Indented code begins after an empty line. Other indented lines continue an item of a list.

@@ -515,7 +515,8 @@ impl Struct {
         )
         .unwrap();
         for (tag, field) in tagged {
-            let (name, kind) = (&field.name, field.rust_type());
+            let name = &field.name;
+            let kind = field.rust_type();
             let condition = field.versions.test();
             writeln!(
                 out,

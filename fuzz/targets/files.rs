@@ -159,7 +159,8 @@ pub fn partition(data: &[u8]) {
 
 /// What can be read, and over how many offsets that cannot; never without end.
 fn read(log: &Log) -> Vec<i64> {
-    let (mut at, mut found) = (log.log_start(), Vec::new());
+    let mut at = log.log_start();
+    let mut found = Vec::new();
     while at < log.end_offset() {
         let Ok(slice) = log.read(at, 300, true, log.end_offset()) else {
             break;

@@ -112,7 +112,8 @@ pub fn seeds() -> Vec<Vec<u8>> {
             },
         };
         let mut server = Server::new(mechanism, "nonce".to_owned());
-        let (mut seed, mut token) = (vec![number as u8], client.begin());
+        let mut seed = vec![number as u8];
+        let mut token = client.begin();
         loop {
             seed.extend_from_slice(&token);
             match server.step(&*KNOWN, &token).expect("a login") {

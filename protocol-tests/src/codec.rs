@@ -39,7 +39,8 @@ fn write_struct(out: &mut Vec<u8>, message: &Message, name: &str, version: i16, 
         .iter()
         .filter(|field| within(field.versions, version))
         .filter_map(|field| {
-            let (tag, value) = (field.tag?, given.get(&field.name)?);
+            let tag = field.tag?;
+            let value = given.get(&field.name)?;
             let mut bytes = Vec::new();
             write_field(&mut bytes, message, field, version, value);
             Some((tag, bytes))
@@ -238,7 +239,8 @@ fn read_struct(reader: &mut Reader, message: &Message, name: &str, version: i16)
     }
     if message.is_flexible(version) {
         for _ in 0..reader.uvarint()? {
-            let (tag, size) = (reader.uvarint()? as u32, reader.uvarint()? as usize);
+            let tag = reader.uvarint()? as u32;
+            let size = reader.uvarint()? as usize;
             let mut inner = Reader(reader.take(size)?);
             match fields
                 .iter()

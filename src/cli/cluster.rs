@@ -104,7 +104,8 @@ pub fn options(matches: &ArgMatches) -> Result<ClusterOptions, Box<dyn Error>> {
     for (key, value) in start::overridden(matches)? {
         builder = builder.set(&key, value);
     }
-    let (tests, until_input_ends) = (testing::options(matches), matches.get_flag("until-input-ends"));
+    let tests = testing::options(matches);
+    let until_input_ends = matches.get_flag("until-input-ends");
     Ok(ClusterOptions {
         builder,
         tests,

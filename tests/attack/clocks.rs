@@ -153,7 +153,9 @@ fn retries_to_a_suspended_broker_are_written_once_and_in_order() {
                 std::thread::sleep(RETRY_TIMEOUT);
             }
         });
-        let (began, mut sent, mut client) = (Instant::now(), Vec::new(), connect());
+        let began = Instant::now();
+        let mut sent = Vec::new();
+        let mut client = connect();
         while began.elapsed() < duration() {
             let sequence = sent.len() as i32;
             let records = batch(&format!("r{sequence}"), 1, 100, numbered(producer, sequence));

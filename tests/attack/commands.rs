@@ -251,7 +251,8 @@ fn concurrent_topic_changes_by_two_administrators_leave_a_working_cluster() {
     let start = || Start::on(&folder.join("data"));
     let broker = start().start();
     let administer = |seed| {
-        let (mut client, mut random) = (Client::connect(broker.address()).unwrap(), Random::seeded(seed));
+        let mut client = Client::connect(broker.address()).unwrap();
+        let mut random = Random::seeded(seed);
         let began = Instant::now();
         while began.elapsed() < duration() {
             let name = format!("t{}", random.below(NAMES));

@@ -84,7 +84,8 @@ fn new_fetchers_do_not_wait_for_an_old_one_whose_disk_hangs() {
 #[test]
 fn a_log_dir_goes_offline_if_the_folder_of_a_deleted_topic_cannot_be_renamed() {
     let folder = TestFolder::make();
-    let (faults, start) = (Faults::new(folder.path()), || Start::on(&folder.join("data")));
+    let faults = Faults::new(folder.path());
+    let start = || Start::on(&folder.join("data"));
     let broker = faults.under(start()).start();
     let mut client = Client::connect(broker.address()).unwrap();
     let use_topic = |client: &mut Client| {
@@ -107,7 +108,8 @@ fn a_log_dir_goes_offline_if_the_folder_of_a_deleted_topic_cannot_be_renamed() {
 #[test]
 fn a_move_that_a_disk_refuses_leaves_no_folder() {
     let folder = TestFolder::make();
-    let (faults, dirs) = (Faults::new(folder.path()), DIRS.map(|dir| folder.join(dir)));
+    let faults = Faults::new(folder.path());
+    let dirs = DIRS.map(|dir| folder.join(dir));
     let both = format!("{},{}", dirs[0].display(), dirs[1].display());
     let broker = faults.under(Start::on(&dirs[0]).set("log.dirs", &both)).start();
     let mut client = Client::connect(broker.address()).unwrap();

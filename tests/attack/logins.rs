@@ -58,7 +58,8 @@ fn two_thousand_simultaneous_logins_are_all_checked_correctly() {
     let file = folder.join("keys.json");
     std::fs::write(&file, key.published()).unwrap();
     let broker = broker(&folder.join("data"), &format!("file://{}", file.display())).start();
-    let (good, bad) = (key.token("ann", 1000), Key::new("one").token("ann", 1000));
+    let good = key.token("ann", 1000);
+    let bad = Key::new("one").token("ann", 1000);
     let together = Barrier::new(LOGINS);
     let log_in = |number: usize| {
         together.wait();
@@ -83,7 +84,8 @@ fn two_thousand_simultaneous_logins_are_all_checked_correctly() {
 fn an_unresponsive_jwks_endpoint_does_not_delay_tokens_with_known_keys() {
     let folder = TestFolder::make();
     let key = Key::new("one");
-    let (published, asked) = (key.published(), AtomicUsize::new(0));
+    let published = key.published();
+    let asked = AtomicUsize::new(0);
     let port = serve_bytes(move |_, mut stream| match asked.fetch_add(1, Ordering::Relaxed) {
         0 => {
             let length = published.len();

@@ -114,7 +114,8 @@ fn a_busy_partition_can_move_to_another_log_dir_on_a_slow_disk() {
     // While a sync takes a second, more records are written than may be missing at the end of a move.
     faults.syncs_take(Duration::from_secs(1));
     assert_eq!(client.move_replica("t", 0, target).unwrap(), 0);
-    let (began, mut written) = (Instant::now(), 1);
+    let began = Instant::now();
+    let mut written = 1;
     while !is_in(target) {
         // As in Kafka, a copy never catches up if records are written faster than it is copied, so the test waits.
         if missing_in_copy(&mut client) < 20 {

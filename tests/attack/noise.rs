@@ -59,7 +59,8 @@ fn garbage_before_a_login_affects_only_that_connection() {
     let secured = authority
         .broker(&folder.join("with-tls"), &own.save(&folder, "broker.pem"))
         .start();
-    let (plain, secure) = (broker.address(), secured.address());
+    let plain = broker.address();
+    let secure = secured.address();
     let seeds = [
         (plain, login("PLAIN", 1, &["\0alice\0alice-secret"])),
         (plain, login("PLAIN", 0, &["\0alice\0alice-secret"])),

@@ -193,7 +193,8 @@ fn producer_of_broker_one(cluster: &Cluster) -> Producer {
 #[test]
 fn a_marker_that_waits_for_the_stalled_disk_of_its_coordinator_goes_to_the_next_leader() {
     let (cluster, faults) = cluster_with_two_topics(&TRANSACTIONS);
-    let (mut producer, mut one) = (producer_of_broker_one(&cluster), cluster.client(1));
+    let mut producer = producer_of_broker_one(&cluster);
+    let mut one = cluster.client(1);
     assert_eq!(producer.send(&mut one, 12, "stalled", 0), (0, 1));
     faults.writes_stall(true);
     assert_eq!(producer.end(&mut one, 5, true), 0);
@@ -221,13 +222,11 @@ fn a_transaction_goes_on_when_the_disk_of_its_coordinator_stalls() {
             partitions: vec![0],
         }],
     }];
-    let (mut one, request) = (
-        cluster.client(1),
-        AddPartitionsToTxnRequest {
-            transactions,
-            ..Default::default()
-        },
-    );
+    let mut one = cluster.client(1);
+    let request = AddPartitionsToTxnRequest {
+        transactions,
+        ..Default::default()
+    };
     faults.writes_stall(true);
     one.ask(5, &request).unwrap();
     assert_ne!(
@@ -242,7 +241,8 @@ fn a_transaction_goes_on_when_the_disk_of_its_coordinator_stalls() {
 #[test]
 fn more_clients_than_threads_can_wait_for_the_stalled_disk_of_a_single_node() {
     let folder = TestFolder::make();
-    let (faults, home) = (Faults::new(folder.path()), folder.path().display());
+    let faults = Faults::new(folder.path());
+    let home = folder.path().display();
     let start = Start::on(folder.path()).set("log.dirs", &format!("{home}/data,{home}/more"));
     let broker = with_stalls(&faults, start).start();
     let connect = || Client::connect(broker.address()).unwrap();
@@ -310,7 +310,8 @@ fn a_killed_broker_keeps_its_session_if_fast_failover_is_off() {
 
 #[test]
 fn closed_connections_fence_neither_a_paused_broker_nor_one_whose_address_the_controller_cannot_reach() {
-    let (folder, wire) = (TestFolder::make(), Wire::new());
+    let folder = TestFolder::make();
+    let wire = Wire::new();
     roles::format(folder.path(), 100, CLUSTER, &["controller"]);
     let controller = roles::controller(folder.path())
         .set("broker.session.timeout.ms", "600000")
@@ -366,7 +367,8 @@ impl Combined {
         let nodes = Nodes::start_with(settings, "", environment.collect());
         nodes.create("t", "1:2:3,2:3:1,3:1:2");
         let active = active_controller(&nodes, 1);
-        let (other, faults) = (active % 3 + 1, faults.remove(active as usize - 1));
+        let other = active % 3 + 1;
+        let faults = faults.remove(active as usize - 1);
         let cluster = Combined {
             nodes,
             active,

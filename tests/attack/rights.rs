@@ -238,10 +238,8 @@ fn refusals_with_long_names_do_not_push_others_out_of_the_audit_log() {
         topics: Some((0..100).map(named).collect()),
         ..MetadataRequest::default()
     };
-    let (mut alice, mut bob) = (
-        users::come(broker.address(), "alice"),
-        users::come(broker.address(), "bob"),
-    );
+    let mut alice = users::come(broker.address(), "alice");
+    let mut bob = users::come(broker.address(), "bob");
     for number in 0..REQUESTS {
         alice.ask(9, &request).unwrap();
         let topic = format!("of-bob-{number}");
@@ -274,7 +272,8 @@ fn large_unauthorized_requests_delay_no_authorized_client() {
         )
         .start();
     let request = creations(0..100_000);
-    let (refused, ended) = (AtomicUsize::new(0), AtomicBool::new(false));
+    let refused = AtomicUsize::new(0);
+    let ended = AtomicBool::new(false);
     std::thread::scope(|scope| {
         for _ in 0..8 {
             scope.spawn(|| {

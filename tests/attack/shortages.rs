@@ -47,7 +47,8 @@ fn followers_can_connect_while_idle_clients_fill_the_limits() {
         },
     ];
     for limit in limits {
-        let (mut cluster, http) = (Cluster::start(&LONG_TIMEOUTS[..1]), free_address());
+        let mut cluster = Cluster::start(&LONG_TIMEOUTS[..1]);
+        let http = free_address();
         cluster.take(1).stop();
         cluster.start_broker_with(1, |start| limit(start.set("ottla.http.listener", &http)));
         let mut client = cluster.client(1);
@@ -277,7 +278,8 @@ fn free_address() -> String {
 
 /// The value of the first sample that begins with `name`.
 fn metric(http: &str, name: &str) -> i64 {
-    let (mut stream, mut text) = (TcpStream::connect(http).unwrap(), String::new());
+    let mut stream = TcpStream::connect(http).unwrap();
+    let mut text = String::new();
     stream
         .write_all(b"GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n")
         .unwrap();

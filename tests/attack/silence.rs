@@ -27,7 +27,8 @@ impl Wire {
     pub fn new() -> Wire {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port();
-        let (silent, opened) = (Arc::new(AtomicUsize::new(0)), Arc::new(Mutex::new(Vec::new())));
+        let silent = Arc::new(AtomicUsize::new(0));
+        let opened = Arc::new(Mutex::new(Vec::new()));
         let target = Arc::new(AtomicU16::new(0));
         let wire = Wire {
             port,

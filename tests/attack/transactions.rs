@@ -78,10 +78,8 @@ fn records_without_an_open_transaction_are_refused_and_block_no_consumers() {
 fn stored(key: (i16, &impl Message), value: (i16, &impl Message), spec: BatchSpec) -> Bytes {
     let bytes = |version: i16, message: Bytes| [&version.to_be_bytes(), message.as_ref()].concat();
     let mut builder = BatchBuilder::new(spec);
-    let (key, value) = (
-        bytes(key.0, key.1.to_bytes(0)),
-        bytes(value.0, value.1.to_bytes(value.0)),
-    );
+    let key = bytes(key.0, key.1.to_bytes(0));
+    let value = bytes(value.0, value.1.to_bytes(value.0));
     builder.push(FIRST_TIMESTAMP, Some(&key), Some(&value), &[]);
     builder.finish(Compression::NONE)
 }

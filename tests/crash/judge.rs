@@ -204,7 +204,8 @@ fn remembers(client: &mut Client, topic: &str, index: i32, partition: &Partition
         let answer = client.produce(topic, index, written.batch.clone());
         let answer = answer.map_err(|error| error.to_string())?;
         if (answer.error_code, answer.base_offset) != (0, at) {
-            let (code, offset) = (answer.error_code, answer.base_offset);
+            let code = answer.error_code;
+            let offset = answer.base_offset;
             return Err(format!(
                 "{topic}-{index}: {at} sent again is answered with {offset}, error {code}"
             ));

@@ -110,7 +110,8 @@ fn each_death(case: &str, pace: Pace, live: impl Fn(Death) -> Result<bool, Strin
             vec![at.is_multiple_of(2)]
         }
     };
-    let (mut at, mut wrong) = (1, Vec::new());
+    let mut at = 1;
+    let mut wrong = Vec::new();
     while at < TOO_MANY {
         let places = (0..pace.at_once).map(|place| at + place * stride);
         let deaths: Vec<_> = places

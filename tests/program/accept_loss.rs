@@ -42,7 +42,8 @@ fn a_flipped_bit_stops_consumers_until_its_loss_is_accepted() {
     let flipped = fs::read(&path).unwrap()[IN_VALUE] ^ 1;
     let file = File::options().write(true).open(path).unwrap();
     file.write_all_at(&[flipped], IN_VALUE as u64).unwrap();
-    let (mut client, until) = (connect(&broker), Instant::now() + TIMEOUT);
+    let mut client = connect(&broker);
+    let until = Instant::now() + TIMEOUT;
     while !is_corrupt(&mut client, 2) {
         assert!(Instant::now() < until, "repeated fetches do not find the damage");
     }

@@ -16,7 +16,8 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// An identity provider that issues tokens with this lifetime to clients with the right secret, and counts them.
 fn provider(seconds: i64) -> (u16, Arc<AtomicUsize>) {
-    let (key, given) = (Key::new("one"), Arc::new(AtomicUsize::new(0)));
+    let key = Key::new("one");
+    let given = Arc::new(AtomicUsize::new(0));
     let counted = given.clone();
     let port = serve(move |ReceivedRequest { what, login, form }| match what.as_str() {
         "GET /keys" => ("200 OK", key.published()),
@@ -83,7 +84,8 @@ fn broker(folder: &Path, node: i32, controller: u16) -> Start {
 }
 
 fn topics(port: u16, config: &Path, more: &[&str]) -> Output {
-    let (server, config) = (format!("127.0.0.1:{port}"), config.display().to_string());
+    let server = format!("127.0.0.1:{port}");
+    let config = config.display().to_string();
     let words = ["topics", "--bootstrap-server", &server, "--command-config", &config];
     let start = words
         .iter()
@@ -113,7 +115,8 @@ fn nodes_and_tools_can_use_oauthbearer_and_nodes_renew_their_tokens() {
     let created = topics(brokers[0].port, &config, &create);
     assert!(created.status.success(), "{created:?}");
     // By then each broker has renewed its token several times, and the first ones have expired.
-    let (until, enough) = (Instant::now() + TIMEOUT, given.load(Ordering::Relaxed) + 6);
+    let until = Instant::now() + TIMEOUT;
+    let enough = given.load(Ordering::Relaxed) + 6;
     while given.load(Ordering::Relaxed) < enough {
         assert!(Instant::now() < until, "nobody asks for new tokens");
         std::thread::yield_now();

@@ -112,7 +112,8 @@ fn new_groups_wait_for_more_members_only_with_a_file_and_data_on_disk() {
     let (empty, set) = (folder.join("empty.properties"), folder.join("set.properties"));
     fs::write(&empty, "").unwrap();
     fs::write(&set, format!("{DELAY}=7")).unwrap();
-    let (empty, set) = (empty.to_str().unwrap(), set.to_str().unwrap());
+    let empty = empty.to_str().unwrap();
+    let set = set.to_str().unwrap();
     for (arguments, expected) in [
         (vec![], 0),
         (vec![empty, "--format"], 3000),

@@ -216,7 +216,9 @@ fn inter_broker_connections_replace_the_client_that_was_idle_longest() {
 
 #[test]
 fn inter_broker_connections_are_kept_after_a_client_listener_is_added() {
-    let (folder, brokers, clients) = (TestFolder::make(), free_port(), free_port());
+    let folder = TestFolder::make();
+    let brokers = free_port();
+    let clients = free_port();
     let first = format!("PLAINTEXT://127.0.0.1:{brokers}");
     let broker = Start::on(folder.path())
         .set("listeners", &first)

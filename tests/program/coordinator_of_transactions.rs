@@ -162,7 +162,8 @@ fn ended(client: &mut Client, topic: &str) -> Option<usize> {
 /// The last stable offset, the log end offset, and the number of aborted transactions reported to a consumer that reads
 /// the whole log.
 fn read(client: &mut Client, topic: &str) -> (i64, i64, usize) {
-    let (mut at, mut aborted) = (0, BTreeSet::new());
+    let mut at = 0;
+    let mut aborted = BTreeSet::new();
     loop {
         let found = read_from(client, topic, at);
         let named = found.aborted_transactions.into_iter().flatten();
@@ -323,7 +324,8 @@ fn all_partition_leaders_get_transaction_markers_even_if_the_coordinator_dies() 
     }
 
     write(&cluster, &mut client, 1);
-    let (away, other) = (home % 3 + 1, (home + 1) % 3 + 1);
+    let away = home % 3 + 1;
+    let other = (home + 1) % 3 + 1;
     cluster.take(away).kill();
     assert_eq!(end(&mut client, producer, false), 0);
     // The transaction cannot complete without the killed broker's partition. The next coordinator has to wait for it,

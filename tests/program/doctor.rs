@@ -138,11 +138,10 @@ fn offline_and_nearly_full_log_dirs_are_reported() {
     assert!(start().stop().0);
     fs::remove_dir_all(&two).unwrap();
     fs::write(&two, "").unwrap();
-    let (broker, options) = (start(), "--timeout-ms 60000 --min-free-percent 100");
-    let (full, offline) = (
-        format!("nearly full disks (1): {one}"),
-        format!("offline log dirs (1): {two}"),
-    );
+    let broker = start();
+    let options = "--timeout-ms 60000 --min-free-percent 100";
+    let full = format!("nearly full disks (1): {one}");
+    let offline = format!("offline log dirs (1): {two}");
     await_report(broker.port, options, &[&full, &offline]);
     follow_advice(broker.port, options);
 }

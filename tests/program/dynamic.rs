@@ -52,7 +52,10 @@ fn told_ports(client: &mut Client) -> Vec<i32> {
 
 #[test]
 fn listeners_can_be_added_and_removed_without_a_restart() {
-    let (folder, port, extra, other) = (TestFolder::make(), free_port(), free_port(), free_port());
+    let folder = TestFolder::make();
+    let port = free_port();
+    let extra = free_port();
+    let other = free_port();
     let first = format!("PLAINTEXT://127.0.0.1:{port}");
     let broker = Start::on(folder.path())
         .set("listeners", &first)
@@ -80,7 +83,9 @@ fn listeners_can_be_added_and_removed_without_a_restart() {
 
 #[test]
 fn a_new_listener_is_advertised_after_the_next_restart() {
-    let (folder, port, extra) = (TestFolder::make(), free_port(), free_port());
+    let folder = TestFolder::make();
+    let port = free_port();
+    let extra = free_port();
     let first = format!("PLAINTEXT://127.0.0.1:{port}");
     let start = || {
         Start::on(folder.path())

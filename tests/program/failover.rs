@@ -295,7 +295,8 @@ fn stops_without(dir: &str, hears: bool) -> (bool, String) {
     ]);
     // One partition in each log dir.
     ["t", "u"].iter().for_each(|topic| cluster.create_topic(topic, &[1]));
-    let (broker, home) = (cluster.take(1), cluster.home(1));
+    let broker = cluster.take(1);
+    let home = cluster.home(1);
     let lose = || {
         std::fs::rename(home.join(dir), home.join("lost")).unwrap();
         std::fs::write(home.join(dir), "").unwrap();
@@ -334,7 +335,8 @@ fn a_follower_on_a_failed_disk_stays_out_of_the_isr_of_a_quiet_partition() {
         cluster.create_topic(topic, &[1, 2, 3]);
         assert_eq!(write(&mut cluster.client(1), topic, 1).0, 0);
     }
-    let (home, mut client) = (cluster.home(3), cluster.client(1));
+    let home = cluster.home(3);
+    let mut client = cluster.client(1);
     let failing = home.join(DIRS[1]);
     let topic = topics
         .into_iter()

@@ -139,7 +139,8 @@ fn a_misspelled_security_variable_stops_every_image() {
 #[test]
 fn only_superusers_may_manage_users_even_without_acls() {
     for (superuser, expected) in [("bob", "200"), ("admin", "403")] {
-        let (folder, admin_port) = (TestFolder::make(), free_port());
+        let folder = TestFolder::make();
+        let admin_port = free_port();
         let settings = format!("{LISTENER}  admin_api_require_auth: true\n  superusers: [{superuser}]");
         let _broker = configure(&folder, &settings)
             .argument(&format!("--set=redpanda.admin[0].port={admin_port}"))

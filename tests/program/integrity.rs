@@ -22,7 +22,8 @@ const ALL_HEALTHY: &str = "\nottla_unhealthy_replicas 0\n";
 
 #[test]
 fn each_round_of_the_scrub_repairs_new_damage_although_a_replica_is_absent() {
-    let (mut cluster, browser) = (Cluster::start(&LONG_TIMEOUTS), Browser::on_free_port());
+    let mut cluster = Cluster::start(&LONG_TIMEOUTS);
+    let browser = Browser::on_free_port();
     cluster.create_topic("t", &[1, 2, 3]);
     assert!(cluster.take(3).stop().0 && cluster.take(2).stop().0);
     cluster.start_broker_with(2, |start| {
@@ -54,7 +55,8 @@ fn each_round_of_the_scrub_repairs_new_damage_although_a_replica_is_absent() {
 
 #[test]
 fn a_leader_that_waits_for_an_absent_replica_is_reported_with_the_command_that_ends_the_wait() {
-    let (mut cluster, browser) = (Cluster::start(&LONG_TIMEOUTS), Browser::on_free_port());
+    let mut cluster = Cluster::start(&LONG_TIMEOUTS);
+    let browser = Browser::on_free_port();
     cluster.create_topic("t", &[1, 2]);
     fill(&mut cluster.client(1), "t");
     assert!(cluster.take(2).stop().0 && cluster.take(1).stop().0);
@@ -93,7 +95,8 @@ fn a_leader_that_waits_for_an_absent_replica_is_reported_with_the_command_that_e
 
 #[test]
 fn a_replica_that_has_lost_its_folder_is_shown_as_short_until_it_is_copied() {
-    let (mut cluster, browser) = (Cluster::start(&LONG_TIMEOUTS), Browser::on_free_port());
+    let mut cluster = Cluster::start(&LONG_TIMEOUTS);
+    let browser = Browser::on_free_port();
     cluster.create_topic("t", &[1, 2]);
     fill(&mut cluster.client(1), "t");
     assert!(cluster.take(2).stop().0 && cluster.take(1).stop().0);

@@ -248,7 +248,9 @@ fn offsets_with_the_longest_group_id_and_metadata_are_all_committed_or_refused()
     };
     let broker = start().start();
     let mut client = Client::connect(broker.address()).unwrap();
-    let (group, topic, note) = ("g".repeat(MAX_LENGTH), "t".repeat(249), "m".repeat(MAX_LENGTH));
+    let group = "g".repeat(MAX_LENGTH);
+    let topic = "t".repeat(249);
+    let note = "m".repeat(MAX_LENGTH);
     assert_eq!(client.create_topic("__consumer_offsets", 1, &[]).unwrap(), 0);
     assert_eq!(client.create_topic(&topic, 100, &[]).unwrap(), 0);
     client.await_leaders().unwrap();
@@ -349,7 +351,9 @@ fn large_fetches_that_wait_leave_time_for_other_large_requests() {
     let folder = TestFolder::make();
     let broker = Start::on(folder.path()).start();
     let connect = || Client::connect(broker.address()).unwrap();
-    let (mut producer, mut other, mut waiting) = (connect(), connect(), [connect(), connect()]);
+    let mut producer = connect();
+    let mut other = connect();
+    let mut waiting = [connect(), connect()];
     assert_eq!(producer.create_topic("t", 1, &[]).unwrap(), 0);
     let mut large = fetch_request("t", 0, 0);
     large.topics[0]

@@ -128,7 +128,8 @@ fn one_client_with_an_old_password_does_not_slow_down_others_at_its_address() {
 
 /// Lists topics with the command-line tool and the client properties in `config`.
 fn list_topics(tool: Start, broker: &Broker, config: &Path) -> Output {
-    let (server, config) = (format!("127.0.0.1:{}", broker.port), config.display().to_string());
+    let server = format!("127.0.0.1:{}", broker.port);
+    let config = config.display().to_string();
     let words = [
         "topics",
         "--list",

@@ -85,10 +85,8 @@ impl Kafka {
             .env_remove("KAFKA_VERSION")
             .output();
         let done = tool.unwrap();
-        let (out, error) = (
-            String::from_utf8_lossy(&done.stdout),
-            String::from_utf8_lossy(&done.stderr),
-        );
+        let out = String::from_utf8_lossy(&done.stdout);
+        let error = String::from_utf8_lossy(&done.stderr);
         assert!(done.status.success(), "{arguments:?}: {out} {error}");
         out.into_owned()
     }
@@ -412,7 +410,8 @@ async fn a_broker_follows_the_new_leader_after_a_controller_failover() {
 #[ignore = "needs Apache Kafka: scripts/test --all -k observer"]
 async fn a_broker_can_follow_a_static_controller_quorum() {
     let kafka = Kafka::start_static("static");
-    let (a, cluster_id) = (kafka.folder("a"), kafka.cluster_id());
+    let a = kafka.folder("a");
+    let cluster_id = kafka.cluster_id();
     let voters = format!("1@127.0.0.1:{CONTROLLER_PORT}");
     let known = [
         ("controller.quorum.bootstrap.servers", ""),

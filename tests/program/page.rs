@@ -52,7 +52,8 @@ pub fn open(start: Start) -> (Broker, Browser) {
 
 impl Browser {
     pub fn on_free_port() -> Browser {
-        let (port, token) = (free_port(), String::new());
+        let port = free_port();
+        let token = String::new();
         Browser { port, token }
     }
 
@@ -61,7 +62,8 @@ impl Browser {
     }
 
     fn send(&self, request_line: &str, headers: &str, body: &str) -> (u16, String) {
-        let (token, length) = (&self.token, body.len());
+        let token = &self.token;
+        let length = body.len();
         let request = format!(
             "{request_line} HTTP/1.1\r\nHost: localhost:1\r\nAuthorization: Bearer {token}\r\n{headers}\
              Content-Length: {length}\r\n\r\n{body}"
@@ -342,7 +344,8 @@ fn pages_of_messages_have_no_gaps_or_repeats_even_if_timestamps_go_back() {
         .flat_map(|partition| (0..10).map(move |offset| (partition, offset)))
         .collect();
     for (order, bound, side) in [("newest", "ends", 0), ("oldest", "starts", 1)] {
-        let (mut seen, mut positions) = (Vec::new(), String::new());
+        let mut seen = Vec::new();
+        let mut positions = String::new();
         for number in 1..=8 {
             let (_, page) = browser.get(&format!(
                 "/api/messages?topic=t&count=4&order={order}&{bound}={positions}"

@@ -333,7 +333,8 @@ fn a_corrupt_partition_does_not_delay_replication_of_others() {
 #[test]
 fn a_consumer_is_not_sent_to_a_replica_that_lacks_its_listener() {
     let selector = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
-    let (mut cluster, port) = (Cluster::start(&[("replica.selector.class", selector)]), free_port());
+    let mut cluster = Cluster::start(&[("replica.selector.class", selector)]);
+    let port = free_port();
     cluster.take(1).stop();
     cluster.start_broker_with(1, |start| {
         let protocols = "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,OUTSIDE:PLAINTEXT";
@@ -345,7 +346,8 @@ fn a_consumer_is_not_sent_to_a_replica_that_lacks_its_listener() {
             .set("listener.security.protocol.map", protocols)
     });
     cluster.create_topic("t", &[1, 2]);
-    let (mut inside, until) = (cluster.client(1), Instant::now() + TIMEOUT);
+    let mut inside = cluster.client(1);
+    let until = Instant::now() + TIMEOUT;
     produce(&mut inside, "t", "all", 10);
     while inside.fetch_in("rack-2", "t", 0, 0).unwrap().preferred_read_replica != 2 {
         assert!(Instant::now() < until, "the follower is never preferred");

@@ -49,11 +49,14 @@ fn transactions_keep_their_outcome_and_new_producers_go_on() {
         })
     };
     for layout in [Layout::default(), Layout::LocalTieredStorage] {
-        let (tier, (_folder, broker, mut client)) = (Tier::new(layout), single(&[]));
+        let tier = Tier::new(layout);
+        let (_folder, broker, mut client) = single(&[]);
         let client = &mut client;
-        let (idempotent, mut producer) = (client.init_producer().unwrap(), Producer::begin(client, "p"));
+        let idempotent = client.init_producer().unwrap();
+        let mut producer = Producer::begin(client, "p");
         // The old cluster has handed out the same ids, and had restored the topic itself.
-        let (id, restored_id) = (producer.identity.0, producer.identity.0 | 1 << 62);
+        let id = producer.identity.0;
+        let restored_id = producer.identity.0 | 1 << 62;
         tier.add(&[
             batch("old", 1, 10, numbered(idempotent, 0)),
             data("aborted", 1, id, 0),
@@ -85,7 +88,8 @@ fn transactions_keep_their_outcome_and_new_producers_go_on() {
 #[test]
 fn followers_begin_at_the_restored_offset_and_a_new_leader_resumes() {
     const START: i64 = 5_000_000_000;
-    let (tier, mut cluster) = (Tier::new(Layout::LocalTieredStorage), Cluster::start(&[]));
+    let tier = Tier::new(Layout::LocalTieredStorage);
+    let mut cluster = Cluster::start(&[]);
     let all = [
         plain(START, 10),
         plain(START + 2, 3 << 20),
@@ -148,7 +152,8 @@ fn what_a_broker_has_tiered_is_restored_and_tiered_again() {
 
 #[test]
 fn holes_and_damage_are_errors_with_a_way_to_go_on() {
-    let (tier, (_folder, broker, mut client)) = (Tier::new(Layout::default()), single(&[]));
+    let tier = Tier::new(Layout::default());
+    let (_folder, broker, mut client) = single(&[]);
     let logs = [0, 2, 4, 6].map(|offset| tier.add(&[plain(offset, 10)]));
     std::fs::remove_file(logs[1].with_extension("rsm-manifest")).unwrap();
     let mut damaged = std::fs::read(&logs[3]).unwrap();
@@ -172,7 +177,8 @@ fn holes_and_damage_are_errors_with_a_way_to_go_on() {
 
 #[test]
 fn the_source_must_be_clear_and_the_target_safe() {
-    let (mut tier, (_folder, broker, mut client)) = (Tier::new(Layout::default()), single(&[]));
+    let mut tier = Tier::new(Layout::default());
+    let (_folder, broker, mut client) = single(&[]);
     tier.restore(&broker, "", 1, "has no topics");
     tier.add(&[plain(0, 10), plain(2, 10)]);
     tier.restore(&broker, "--topic-id wrong", 1, &format!("t (id {})", tier.topic_id));
@@ -299,11 +305,10 @@ impl Tier {
     /// Adds a segment, and returns the path of its `.log`.
     #[tokio::main(flavor = "current_thread")]
     async fn add(&self, batches: &[Bytes]) -> PathBuf {
-        let (log, last) = (batches.concat(), batches.last().unwrap());
-        let (start, end) = (
-            BatchHeader::parse(&log).unwrap().base_offset,
-            BatchHeader::parse(last).unwrap().next_offset(),
-        );
+        let log = batches.concat();
+        let last = batches.last().unwrap();
+        let start = BatchHeader::parse(&log).unwrap().base_offset;
+        let end = BatchHeader::parse(last).unwrap().next_offset();
         let segment = RemoteSegment {
             topic: "t".into(),
             topic_id: self.topic_id,
@@ -335,7 +340,8 @@ impl Tier {
 
     #[track_caller]
     fn restore(&self, broker: &Broker, options: &str, code: i32, text: &str) {
-        let (port, url) = (broker.port, self.location());
+        let port = broker.port;
+        let url = self.location();
         let ran =
             tool::run(format!("restore --bootstrap-server 127.0.0.1:{port} --from {url} --topic t {options}").trim());
         let printed = ran.output + &ran.errors;

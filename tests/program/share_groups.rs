@@ -119,13 +119,11 @@ impl Consumer {
 
 /// The broker that coordinates the group.
 pub fn coordinator(client: &mut Client) -> i32 {
-    let (request, until) = (
-        FindCoordinatorRequest {
-            key: "g".into(),
-            ..Default::default()
-        },
-        Instant::now() + TIMEOUT,
-    );
+    let request = FindCoordinatorRequest {
+        key: "g".into(),
+        ..Default::default()
+    };
+    let until = Instant::now() + TIMEOUT;
     loop {
         let answer: FindCoordinatorResponse = client.call(3, &request).unwrap();
         if answer.error_code == 0 {
@@ -192,7 +190,8 @@ fn acknowledgements_survive_the_pruning_of_their_log_and_a_kill() {
     assert_eq!(consumer.fetch(), [(0, 3, 1)]);
     consumer.acknowledge(&[ACCEPT, RELEASE, ACCEPT]);
     let mut offset_for = |timestamp| client.offset_for("__share_group_state", 0, timestamp).unwrap().1;
-    let (written, until) = (offset_for(-1), Instant::now() + TIMEOUT);
+    let written = offset_for(-1);
+    let until = Instant::now() + TIMEOUT;
     while offset_for(-2) < written - 1 {
         assert!(Instant::now() < until, "the log is never pruned");
     }
@@ -281,10 +280,8 @@ fn a_waiting_consumer_gets_the_records_of_one_whose_connection_ends() {
     fill(&mut cluster.client(2));
     let mut admin = cluster.client(coordinator(&mut cluster.client(1)));
     rewind(&mut admin);
-    let (mut first, mut second) = (
-        Consumer::new(cluster.client(2), "a"),
-        Consumer::new(cluster.client(2), "b"),
-    );
+    let mut first = Consumer::new(cluster.client(2), "a");
+    let mut second = Consumer::new(cluster.client(2), "b");
     assert_eq!(first.fetch(), [(0, 3, 1)]);
     first.acknowledge(&[ACCEPT]);
     let waiting = std::thread::spawn(move || second.fetch());
@@ -378,7 +375,8 @@ fn a_request_for_too_many_partitions_is_refused() {
 fn dead_letters(client: &mut Client, count: usize) -> Vec<String> {
     let until = Instant::now() + TIMEOUT;
     loop {
-        let (mut letters, data) = (Vec::new(), client.fetch("dlq.g", 0, 0).unwrap());
+        let mut letters = Vec::new();
+        let data = client.fetch("dlq.g", 0, 0).unwrap();
         if let Some(Records::Bytes(bytes)) = &data.records {
             for batch in batches(bytes) {
                 let read = batch.for_each_record(1 << 20, |record| {

@@ -99,7 +99,8 @@ fn a_command_line_that_makes_no_sense_is_refused() {
     let folder = TestFolder::make();
     let (missing, bad) = (folder.join("no.properties"), folder.join("bad.properties"));
     fs::write(&bad, "a=1\nb=\\u00zz\n").unwrap();
-    let (missing, bad) = (missing.display().to_string(), bad.display().to_string());
+    let missing = missing.display().to_string();
+    let bad = bad.display().to_string();
     for (arguments, words) in [
         (
             vec!["--override", "num.partitions"],

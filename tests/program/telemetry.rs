@@ -51,7 +51,8 @@ fn is_advertised(client: &mut Client) -> bool {
 
 #[test]
 fn subscribed_metrics_are_shown_to_prometheus_and_sent_to_the_collector() {
-    let (folder, http) = (TestFolder::make(), format!("127.0.0.1:{}", free_port()));
+    let folder = TestFolder::make();
+    let http = format!("127.0.0.1:{}", free_port());
     let collector = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}/v1/metrics", collector.local_addr().unwrap());
     let start = Start::on(folder.path()).set("ottla.telemetry.otlp.endpoint", &url);
@@ -67,7 +68,8 @@ fn subscribed_metrics_are_shown_to_prometheus_and_sent_to_the_collector() {
     let metrics = [gauge("org.apache.kafka.wanted", 2.5), gauge("other", 1.0)].concat();
     assert_eq!(push(&mut client, &metrics), 0);
 
-    let (mut scraper, mut page) = (TcpStream::connect(&http).unwrap(), String::new());
+    let mut scraper = TcpStream::connect(&http).unwrap();
+    let mut page = String::new();
     scraper
         .write_all(b"GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n")
         .unwrap();
@@ -95,7 +97,8 @@ fn subscribed_metrics_are_shown_to_prometheus_and_sent_to_the_collector() {
 
 #[test]
 fn metrics_that_are_too_large_when_decompressed_are_refused() {
-    let (folder, http) = (TestFolder::make(), format!("127.0.0.1:{}", free_port()));
+    let folder = TestFolder::make();
+    let http = format!("127.0.0.1:{}", free_port());
     let start = Start::on(folder.path()).set("telemetry.max.bytes", "1000");
     let broker = start.set("ottla.http.listener", &http).start();
     let mut client = Client::connect(broker.address()).unwrap();

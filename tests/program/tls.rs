@@ -36,7 +36,8 @@ struct World {
 
 impl World {
     fn new() -> World {
-        let (folder, authority) = (TestFolder::make(), Authority::new("authority"));
+        let folder = TestFolder::make();
+        let authority = Authority::new("authority");
         World { folder, authority }
     }
 
@@ -99,7 +100,8 @@ impl Write for Kept {
 
 /// The nonces of all records that the broker has encrypted, for TLS 1.2 with AES.
 fn nonces(mut read: &[u8]) -> Vec<[u8; 8]> {
-    let (mut nonces, mut encrypted) = (Vec::new(), false);
+    let mut nonces = Vec::new();
+    let mut encrypted = false;
     while let [kind, _, _, high, low, rest @ ..] = read {
         let (content, rest) = rest.split_at(usize::from(*high) << 8 | usize::from(*low));
         if encrypted {

@@ -51,7 +51,8 @@ fn log_in(client: &mut Client, mechanism: &str, mut login: sasl::Client) -> Opti
     };
     let answer: SaslHandshakeResponse = client.call(1, &request).unwrap();
     assert_eq!(answer.error_code, 0);
-    let (mut token, mut lifetime) = (Some(login.begin()), 0);
+    let mut token = Some(login.begin());
+    let mut lifetime = 0;
     while let Some(auth_bytes) = token {
         let request = SaslAuthenticateRequest {
             auth_bytes: auth_bytes.into(),
@@ -130,7 +131,8 @@ fn a_delegation_token_can_be_used_until_it_is_revoked() {
 
 /// A SCRAM credential with the password "secret".
 fn credential(user: &str) -> ScramCredentialUpsertion {
-    let (hash, salt) = (Mechanism::Sha256, b"salt".to_vec());
+    let hash = Mechanism::Sha256;
+    let salt = b"salt".to_vec();
     ScramCredentialUpsertion {
         name: user.into(),
         mechanism: hash as i8,

@@ -61,7 +61,8 @@ fn unused() -> (TcpListener, String) {
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs the address 127.0.0.77")]
 fn tools_report_a_refused_connection_and_succeed_when_the_broker_appears() {
-    let (folder, (_reserved, address)) = (TestFolder::make(), unused());
+    let folder = TestFolder::make();
+    let (_reserved, address) = unused();
     let lines = [
         LIST,
         "console-producer --topic t",
@@ -89,15 +90,14 @@ fn on_a_terminal_the_producer_reports_a_wrong_address_before_the_first_line() {
 
 #[test]
 fn a_tool_reports_that_only_one_side_uses_tls() {
-    let (folder, authority) = (TestFolder::make(), Authority::new("authority"));
+    let folder = TestFolder::make();
+    let authority = Authority::new("authority");
     let keystore = authority.sign("broker", &["127.0.0.1"]).save(&folder, "broker.pem");
     let secure = authority.broker(&folder.join("secure"), &keystore).start();
     Trying::start(LIST, &at(secure.port)).warns("the broker expects TLS");
 
-    let (plain, file) = (
-        Start::on(&folder.join("plain")).start(),
-        folder.join("client.properties"),
-    );
+    let plain = Start::on(&folder.join("plain")).start();
+    let file = folder.join("client.properties");
     std::fs::write(&file, "security.protocol=SSL").unwrap();
     let line = format!("{LIST} --command-config {}", file.display());
     Trying::start(&line, &at(plain.port)).warns("does not use TLS");
@@ -109,14 +109,13 @@ fn a_tool_reports_that_only_one_side_uses_logins() {
     let secure = users::broker(&folder.join("secure")).start();
     Trying::start(LIST, &at(secure.port)).warns("requires authentication");
 
-    let (plain, file) = (
-        Start::on(&folder.join("plain")).start(),
-        folder.join("client.properties"),
-    );
+    let plain = Start::on(&folder.join("plain")).start();
+    let file = folder.join("client.properties");
     let login = "org.apache.kafka.common.security.plain.PlainLoginModule required username=a password=b;";
     let properties = format!("security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config={login}");
     std::fs::write(&file, properties).unwrap();
-    let (file, server) = (file.display(), at(plain.port));
+    let file = file.display();
+    let server = at(plain.port);
     let ran = tool::run(&format!("{LIST} --command-config {file} --bootstrap-server {server}"));
     assert!(ran.output.contains("the listener does not use SASL"), "{ran:?}");
 }
@@ -140,7 +139,8 @@ fn a_tool_reports_a_silent_server_and_a_web_server() {
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs the address 127.0.0.77")]
 fn a_tool_reports_an_advertised_address_that_it_cannot_reach() {
-    let (folder, (_reserved, address)) = (TestFolder::make(), unused());
+    let folder = TestFolder::make();
+    let (_reserved, address) = unused();
     let start = Start::on(folder.path()).set("advertised.listeners", &format!("PLAINTEXT://{address}"));
     let broker = start.start();
     let expected = format!("{address}, which the cluster names in advertised.listeners: connection refused");
@@ -182,7 +182,8 @@ fn tools_end_if_the_password_is_wrong_or_the_topic_is_forbidden() {
             "Not authorized to access topics: [t]",
         ),
     ] {
-        let (server, file) = (at(broker.port), login_file(&folder, "bob", password));
+        let server = at(broker.port);
+        let file = login_file(&folder, "bob", password);
         let line = format!("{tool} --topic t --bootstrap-server {server} --command-config {file}");
         let ran = tool::finish(tool::command(&line), "record\n");
         assert!(

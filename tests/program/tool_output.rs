@@ -146,10 +146,8 @@ fn a_reset_shows_progress_only_on_a_terminal() {
 
 #[test]
 fn a_reassignment_shows_progress_on_a_terminal_and_can_be_awaited() {
-    let (cluster, folder) = (
-        Cluster::start(&[("replica.fetch.max.bytes", "250000")]),
-        TestFolder::make(),
-    );
+    let cluster = Cluster::start(&[("replica.fetch.max.bytes", "250000")]);
+    let folder = TestFolder::make();
     cluster.create_topic("t", &[1]);
     let records = batch("record", 1, 200_000, BatchSpec::default());
     for _ in 0..5 {
@@ -183,7 +181,8 @@ fn a_reassignment_shows_progress_on_a_terminal_and_can_be_awaited() {
     );
 
     let waiting = Terminal::run(&format!("{reassign} --verify --wait {server}"));
-    let (mut terminal, mut shown) = (BufReader::new(waiting), Vec::new());
+    let mut terminal = BufReader::new(waiting);
+    let mut shown = Vec::new();
     terminal.read_until(b'%', &mut shown).unwrap();
     let first = String::from_utf8_lossy(&shown).into_owned();
     assert!(
@@ -201,9 +200,11 @@ fn a_reassignment_shows_progress_on_a_terminal_and_can_be_awaited() {
 
 #[test]
 fn waiting_for_a_reassignment_fails_if_its_plan_is_not_reached() {
-    let (cluster, folder) = (Cluster::start(&[]), TestFolder::make());
+    let cluster = Cluster::start(&[]);
+    let folder = TestFolder::make();
     cluster.create_topic("t", &[1]);
-    let (plan, port) = (folder.join("plan.json"), cluster.broker(1).port);
+    let plan = folder.join("plan.json");
+    let port = cluster.broker(1).port;
     for (broker, is_reached) in [(1, true), (2, false)] {
         let text = format!(r#"{{"version":1,"partitions":[{{"topic":"t","partition":0,"replicas":[{broker}]}}]}}"#);
         std::fs::write(&plan, text).unwrap();

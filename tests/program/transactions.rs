@@ -281,7 +281,8 @@ fn read_committed_returns_exactly_the_committed_records_after_a_leader_dies() {
     coordinator.metadata_when(led_by(1)).unwrap();
     cluster.create_topic("__transaction_state", &[3, 2]);
     let mut producer = Producer::begin(&mut coordinator, "a");
-    let (mut leads, mut expected) = (1, Vec::new());
+    let mut leads = 1;
+    let mut expected = Vec::new();
     let mut client = cluster.client(leads);
     for round in 0..ROUNDS {
         if round == ROUNDS / 3 {

@@ -115,7 +115,8 @@ async fn ask(coordinators: Arc<Coordinators<Count>>, partition: Arc<Partition>) 
 fn follow(partition: &Partition, ended: &AtomicBool) {
     let mut offset = 0;
     while !ended.load(Ordering::Relaxed) {
-        let (end, epoch) = (partition.log().end_offset(), partition.role().leader_epoch);
+        let end = partition.log().end_offset();
+        let epoch = partition.role().leader_epoch;
         if partition.read(&follower_reads(2, offset, epoch)).is_ok() {
             offset = end;
         }

@@ -49,7 +49,8 @@ pub fn run(scene: &Scene) {
     assert!(are_distinct, "two decisions saw the same state: {acknowledged:?}");
     let store = open(scene, &config).store;
     store.commit(store.end_offset()).expect("a log that can be applied");
-    let (greatest, stored) = (acknowledged.pop().unwrap_or(0), count(store.committed().image()));
+    let greatest = acknowledged.pop().unwrap_or(0);
+    let stored = count(store.committed().image());
     assert!(
         stored >= greatest,
         "{greatest} was acknowledged, and the next start has {stored}"
@@ -85,7 +86,8 @@ async fn ask(handle: QuorumHandle, published: Arc<Published>) -> Vec<u32> {
     let mut acknowledged = Vec::new();
     for _ in 0..COMMANDS {
         let Ok(done) = handle.submit(add_one).await else { break };
-        let (offset, flushed) = (done.offset, handle.flushed_end());
+        let offset = done.offset;
+        let flushed = handle.flushed_end();
         assert!(
             offset < flushed,
             "record {offset} is acknowledged, and {flushed} are flushed"

@@ -35,10 +35,12 @@ pub fn run(scene: &Scene) {
     replicas
         .iter()
         .for_each(|replica| replica.follow_metadata(&led_by(LEADERS[0], 1)));
-    let (acknowledged, ended) = (Acknowledged::default(), Arc::new(AtomicBool::new(false)));
+    let acknowledged = Acknowledged::default();
+    let ended = Arc::new(AtomicBool::new(false));
     let fetchers: Vec<_> = [0, 1]
         .map(|own| {
-            let (replicas, ended) = (replicas.clone(), ended.clone());
+            let replicas = replicas.clone();
+            let ended = ended.clone();
             shuttle::thread::spawn(move || {
                 while !ended.load(Ordering::Relaxed) {
                     fetch(&replicas[own], &replicas[1 - own], own as i32 + 1);
@@ -48,7 +50,8 @@ pub fn run(scene: &Scene) {
         })
         .into();
     let producer = {
-        let (replicas, acknowledged) = (replicas.clone(), acknowledged.clone());
+        let replicas = replicas.clone();
+        let acknowledged = acknowledged.clone();
         shuttle::future::spawn(async move {
             for value in 0..RECORDS {
                 produce(&replicas, false, value, &acknowledged).await;
@@ -90,7 +93,8 @@ pub fn reassign(scene: &Scene) {
     old.follow_metadata(&alone(1));
     let acknowledged = Acknowledged::default();
     let producers = [0, 1, 2].map(|value| {
-        let (replicas, acknowledged) = (replicas.clone(), acknowledged.clone());
+        let replicas = replicas.clone();
+        let acknowledged = acknowledged.clone();
         shuttle::future::spawn(async move { produce(&replicas, true, value, &acknowledged).await })
     });
     while old.log().end_offset() == 0 {
@@ -117,7 +121,8 @@ pub fn reassign(scene: &Scene) {
 fn settle(replicas: &Replicas) {
     let ends = || replicas.each_ref().map(|replica| replica.log().end_offset());
     let is_settled = || {
-        let (ends, committed) = (ends(), replicas[1].log().high_watermark());
+        let ends = ends();
+        let committed = replicas[1].log().high_watermark();
         ends[0] == ends[1]
             && committed == ends[1]
             // Compares the epochs of the last records, not the latest epochs: a leader without new records has begun an
@@ -228,7 +233,8 @@ fn check_acknowledged(records: &BTreeMap<i64, u8>, acknowledged: &BTreeMap<u8, i
 }
 
 fn contents(replica: &Partition) -> BTreeMap<i64, u8> {
-    let (log, mut found) = (replica.log(), BTreeMap::new());
+    let log = replica.log();
+    let mut found = BTreeMap::new();
     let mut next = 0;
     while next < log.end_offset() {
         let slice = log

@@ -14,7 +14,8 @@ use std::sync::atomic::{AtomicU8, Ordering};
 
 /// Two log dirs. The first one has a compacted log with a few segments.
 fn log_dirs(scene: &Scene) -> (Arc<LogDirs>, Arc<Log>) {
-    let (paths, names) = (["one", "two"].map(|name| scene.folder.join(name)), AtomicU8::new(1));
+    let paths = ["one", "two"].map(|name| scene.folder.join(name));
+    let names = AtomicU8::new(1);
     let random = Box::new(move || [names.fetch_add(1, Ordering::Relaxed); 16]);
     let dirs = LogDirs::lock(&paths, FilePool::new(100), random).expect("two log dirs");
     let log = create(&dirs, 0, TOPIC_ID);
@@ -68,7 +69,8 @@ pub fn fail_a_target(scene: &Scene) {
     let (dirs, _log) = log_dirs(scene);
     let target = dirs.dirs()[1].clone();
     let mover = {
-        let (dirs, path) = (dirs.clone(), target.path().to_owned());
+        let dirs = dirs.clone();
+        let path = target.path().to_owned();
         // The request may be refused.
         shuttle::thread::spawn(move || drop(dirs.begin_move(("t", 0), &path, NOW)))
     };

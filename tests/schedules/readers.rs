@@ -102,11 +102,14 @@ pub fn run(scene: &Scene) {
         append(&partition, 1, number, STEP * (number + 1));
     }
     let reader = {
-        let (partition, ended) = (partition.clone(), ended.clone());
+        let partition = partition.clone();
+        let ended = ended.clone();
         shuttle::thread::spawn(move || read(&partition, &ended))
     };
     let cleaner = {
-        let (dirs, partition, ended) = (dirs.clone(), partition.clone(), ended.clone());
+        let dirs = dirs.clone();
+        let partition = partition.clone();
+        let ended = ended.clone();
         shuttle::thread::spawn(move || clean(&dirs, &partition, &ended))
     };
     follow(&partition);
@@ -261,7 +264,8 @@ fn read(partition: &Partition, ended: &AtomicBool) {
 }
 
 fn read_all(partition: &Partition) -> BTreeSet<i64> {
-    let (mut offset, mut seen) = (0, BTreeSet::new());
+    let mut offset = 0;
+    let mut seen = BTreeSet::new();
     loop {
         match partition.read(&at(offset)) {
             Ok(answer) if answer.records.as_ref().is_none_or(Records::is_empty) => return seen,
@@ -294,7 +298,8 @@ fn take(answer: &PartitionData, from: i64, seen: &mut BTreeSet<i64>) -> i64 {
     };
     let mut aborted: Vec<_> = answer.aborted_transactions.iter().flatten().collect();
     aborted.sort_by_key(|transaction| std::cmp::Reverse(transaction.first_offset));
-    let (mut open, mut next) = (BTreeSet::new(), from);
+    let mut open = BTreeSet::new();
+    let mut next = from;
     for range in ranges {
         let mut bytes = vec![0; range.length as usize];
         let read = range

@@ -66,8 +66,10 @@ pub fn run(models: &[&Model], from: u64, extent: &Extent) -> ExitCode {
 
 /// Runs schedules of one model until one fails. Returns their number and the seed that failed.
 fn run_model(model: &Model, from: u64, extent: &Extent, models: usize) -> (u64, Option<u64>) {
-    let (next, done) = (AtomicU64::new(from), AtomicU64::new(0));
-    let (stop, failed) = (AtomicBool::new(false), Mutex::new(None::<u64>));
+    let next = AtomicU64::new(from);
+    let done = AtomicU64::new(0);
+    let stop = AtomicBool::new(false);
+    let failed = Mutex::new(None::<u64>);
     let began = Instant::now();
     let work = || {
         while !stop.load(Ordering::Relaxed) {

@@ -47,7 +47,8 @@ impl Scene {
 
     /// Advances the clock by a millisecond at a time until the flag is set, so that timers expire.
     pub fn let_time_pass(&self, until: &Arc<AtomicBool>) {
-        let (time, until) = (self.time.clone(), until.clone());
+        let time = self.time.clone();
+        let until = until.clone();
         shuttle::thread::spawn(move || {
             while !until.load(Ordering::Relaxed) {
                 time.block_on(tokio::time::advance(Duration::from_millis(1)));

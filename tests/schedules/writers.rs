@@ -28,7 +28,8 @@ pub fn run(scene: &Scene) {
     partition.follow_metadata(&alone(1));
     let ended = Arc::new(AtomicBool::new(false));
     let keeper = {
-        let (partition, ended) = (partition.clone(), ended.clone());
+        let partition = partition.clone();
+        let ended = ended.clone();
         shuttle::thread::spawn(move || {
             while !ended.load(Ordering::Relaxed) {
                 let log = partition.log();
@@ -90,7 +91,8 @@ fn produce(partition: &Partition, producer: i64) -> Vec<(Sent, i64)> {
         if appended.flush_due {
             partition.flush(NOW).expect("a log that works");
         }
-        let (offset, seen) = (appended.first_offset, partition.log().high_watermark());
+        let offset = appended.first_offset;
+        let seen = partition.log().high_watermark();
         assert!(seen > offset, "record {offset} is acknowledged, and {seen} may be read");
         told.push(((producer, sequence), offset));
     }
@@ -98,7 +100,9 @@ fn produce(partition: &Partition, producer: i64) -> Vec<(Sent, i64)> {
 }
 
 fn contents(partition: &Partition) -> BTreeMap<i64, Sent> {
-    let (log, mut found, mut next) = (partition.log(), BTreeMap::new(), 0);
+    let log = partition.log();
+    let mut found = BTreeMap::new();
+    let mut next = 0;
     while next < log.end_offset() {
         let slice = log
             .read(next, 1 << 20, true, log.end_offset())

@@ -14,9 +14,11 @@ const MAX_RECOVERY: Duration = Duration::from_secs(20);
 
 /// Call this when the last fault has ended. A new producer writes to each partition with `acks=all`.
 pub async fn check(history: &Arc<History>) {
-    let (own, mut writes) = (hosts::current().expect("the host of the clients"), JoinSet::new());
+    let own = hosts::current().expect("the host of the clients");
+    let mut writes = JoinSet::new();
     for partition in all_partitions() {
-        let (name, history) = (format!("probe-{}", history.writers()), history.clone());
+        let name = format!("probe-{}", history.writers());
+        let history = history.clone();
         writes.spawn(own.own(async move {
             let writer = Writer {
                 name,

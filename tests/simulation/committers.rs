@@ -31,7 +31,8 @@ impl Committer {
     pub async fn run(self, stop: watch::Receiver<bool>) {
         let mut client = Client::new(&self.group, NUMBERS.name);
         // The last offset that was sent, and the last one that was acknowledged.
-        let (mut tried, mut done) = (0, -1);
+        let mut tried = 0;
+        let mut done = -1;
         let mut before = losses();
         // Commits that the network may deliver after later ones. They set the offset back, as in Kafka.
         let mut delayed = Vec::new();
@@ -72,7 +73,8 @@ impl Committer {
     /// Checks the committed offset. A former coordinator may return old offsets until it learns that it was replaced,
     /// so the check is repeated. Nothing is committed meanwhile: a lost commit would stay lost.
     async fn check(&self, client: &mut Client, done: i64, tried: i64, delayed: &[i64]) {
-        let (until, before) = (Instant::now() + TIMEOUT, losses());
+        let until = Instant::now() + TIMEOUT;
+        let before = losses();
         loop {
             let found = committed(client, &self.group).await;
             if (done..=tried).contains(&found) || delayed.contains(&found) || before != losses() {

@@ -236,7 +236,8 @@ pub async fn set_quota(client: &mut Client, broker: i32, name: &str, value: f64)
 /// Lets the controller decide something new again and again. In the end every broker must know all that it has
 /// acknowledged.
 pub async fn keep_deciding(history: Arc<History>, stop: watch::Receiver<bool>) {
-    let (mut client, mut acknowledged) = (Client::new("decider", ""), BTreeSet::new());
+    let mut client = Client::new("decider", "");
+    let mut acknowledged = BTreeSet::new();
     for name in (0..)
         .map(|number| format!("decision-{number}"))
         .take_while(|_| !*stop.borrow())

@@ -169,7 +169,8 @@ impl Damage {
             }
         }
         let names: Vec<_> = hit.into_iter().map(name).collect();
-        let (dir, row) = (log_dirs::name(&folder), self.row());
+        let dir = log_dirs::name(&folder);
+        let row = self.row();
         history.fault(format_args!(
             "the disk {dir} has {self:?} ({row:?}): {}",
             names.join(" ")
@@ -299,7 +300,8 @@ pub fn append_torn_batch(folder: &Path) -> io::Result<()> {
     let file = folder.join(FIRST_SEGMENT);
     let mut bytes = fs::read(&file)?;
     let last = batches(&bytes).last().ok_or(io::ErrorKind::NotFound)?;
-    let (size, next_offset) = (last.size(), last.header.next_offset());
+    let size = last.size();
+    let next_offset = last.header.next_offset();
     let mut torn = bytes[bytes.len() - size..].to_vec();
     torn[..8].copy_from_slice(&next_offset.to_be_bytes());
     torn[HEADER_SIZE..].fill(0);
@@ -309,10 +311,8 @@ pub fn append_torn_batch(folder: &Path) -> io::Result<()> {
 
 /// Notes in the manifest that the log must be copied again from this offset on.
 pub fn mark_doubtful(partition: &Path, from: i64) -> io::Result<()> {
-    let (path, metadata) = (
-        partition.join(MANIFEST),
-        fs::read_to_string(partition.join("partition.metadata"))?,
-    );
+    let path = partition.join(MANIFEST);
+    let metadata = fs::read_to_string(partition.join("partition.metadata"))?;
     let topic_id = metadata.split_whitespace().next_back().unwrap_or_default();
     let index = partition
         .to_str()
@@ -367,7 +367,8 @@ pub fn flip_bit(file: &Path) -> io::Result<()> {
 
 /// Does nothing if the file is too short.
 pub fn flip_bits_at(file: &Path, position: usize, mask: u8) -> io::Result<()> {
-    let (open, mut byte) = (fs::File::options().read(true).write(true).open(file)?, [0]);
+    let open = fs::File::options().read(true).write(true).open(file)?;
+    let mut byte = [0];
     if open.read_at(&mut byte, position as u64)? == 1 {
         open.write_all_at(&[byte[0] ^ mask], position as u64)?;
     }

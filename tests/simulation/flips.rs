@@ -21,7 +21,8 @@ const UNCHECKED: [usize; 3] = [7, 11, 15];
 
 pub async fn keep_flipping(node: HostId, time: Duration, history: &History) -> io::Result<()> {
     history.expect_flips_in(node);
-    let (until, mut hit) = (Instant::now() + time, BTreeSet::new());
+    let until = Instant::now() + time;
+    let mut hit = BTreeSet::new();
     while Instant::now() < until {
         sleep(Duration::from_millis(random::below(5_000))).await;
         let dir = log_dirs::any(&log_dirs::working(node)).ok_or(io::ErrorKind::NotFound)?;
@@ -47,7 +48,8 @@ fn flip_in_batch(folder: &Path, history: &History) -> io::Result<Option<String>>
     let Some(file) = often_last(not_empty(segments(folder)?)) else {
         return Ok(None);
     };
-    let (bytes, mut end) = (fs::read(&file)?, 0);
+    let bytes = fs::read(&file)?;
+    let mut end = 0;
     let all = batches(&bytes).map(|batch| {
         end += batch.size();
         (end - batch.size(), batch)
@@ -105,7 +107,8 @@ fn flip_in_side_file(folder: &Path) -> io::Result<Option<String>> {
     // The rest of an active segment's index is unused.
     let used = fs::read(&file)?.iter().rposition(|byte| *byte != 0).unwrap_or(0) + 1;
     // A digit mostly stays a digit.
-    let (byte, bit) = (below(used), below(if of_segment { 8 } else { 3 }));
+    let byte = below(used);
+    let bit = below(if of_segment { 8 } else { 3 });
     flip_bits_at(&file, byte, 1 << bit)?;
     Ok(Some(format!("{}, byte {byte}, bit {bit}", file.display())))
 }

@@ -119,7 +119,8 @@ impl QuorumChecks {
     }
 
     pub fn votes(&self, voter: HostId, candidacy: &Candidacy) {
-        let (epoch, candidate) = (candidacy.replica_epoch, candidacy.replica_id);
+        let epoch = candidacy.replica_epoch;
+        let candidate = candidacy.replica_id;
         let wrong = |what| {
             self.history
                 .wrong(format_args!("{voter} votes for {candidate} in epoch {epoch}, {what}"));

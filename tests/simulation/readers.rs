@@ -116,8 +116,10 @@ fn records(partition: &str, data: &PartitionData, from: i64, history: &History) 
     };
     let mut aborted: Vec<_> = data.aborted_transactions.iter().flatten().collect();
     aborted.sort_by_key(|transaction| transaction.first_offset);
-    let (mut aborted, mut open) = (aborted.into_iter().peekable(), BTreeSet::new());
-    let (mut found, mut next) = (Vec::new(), from);
+    let mut aborted = aborted.into_iter().peekable();
+    let mut open = BTreeSet::new();
+    let mut found = Vec::new();
+    let mut next = from;
     for batch in batches(bytes) {
         if !batch.is_intact() || history.has_flipped_offset(partition, &batch.header) {
             history.wrong_checksum(batch.header.base_offset);
@@ -169,7 +171,8 @@ fn values_of(batch: &Batch<'_>) -> Vec<(i64, String)> {
 
 /// Reads up to `end` like a consumer that fetches a batch again as long as its checksum is wrong.
 pub async fn read_past_damage(partition: Partition, end: i64) {
-    let (mut client, mut at) = (Client::new("reader", partition.topic.name), 0);
+    let mut client = Client::new("reader", partition.topic.name);
+    let mut at = 0;
     while at < end {
         if let Ok(PartitionData {
             records: Some(Records::Bytes(bytes)),
@@ -242,7 +245,8 @@ pub async fn read_from(
     from: i64,
     history: &History,
 ) -> Option<BTreeMap<i64, String>> {
-    let (mut all, mut at) = (BTreeMap::new(), from);
+    let mut all = BTreeMap::new();
+    let mut at = from;
     let Source { name, index, .. } = source;
     loop {
         match fetch(client, source, at).await {

@@ -99,7 +99,8 @@ impl Transactions {
     }
 
     fn check(&mut self, batch: &Batch<'_>, log_start: i64) -> Result<(), String> {
-        let (producer, offset) = (batch.header.producer_id, batch.header.base_offset);
+        let producer = batch.header.producer_id;
+        let offset = batch.header.base_offset;
         if !batch.header.is_control() {
             if batch.header.is_transactional() && batch.header.count > 0 && offset >= log_start {
                 self.open.entry(producer).or_insert(offset);

@@ -479,7 +479,8 @@ impl Clients {
 
     /// In some seeds, an administrator keeps changing a config.
     fn change_configs(&mut self, seed: u64, history: &Arc<History>, stopping: &watch::Receiver<bool>) {
-        let (history, stopping) = (history.clone(), stopping.clone());
+        let history = history.clone();
+        let stopping = stopping.clone();
         match seed % 11 {
             _ if Focus::of_this_run() == Focus::Quorum => {}
             2..4 => self.add("fetchers".into(), keep_switching_fetchers(history, stopping)),

@@ -162,8 +162,11 @@ fn on_all_cores(work: impl Fn() + Sync) {
 }
 
 pub fn run(from: u64, extent: &Extent) -> ExitCode {
-    let (next, done, failed) = (AtomicU64::new(from), AtomicU64::new(0), Mutex::new(Vec::new()));
-    let (began, summaries) = (Instant::now(), Mutex::new(Vec::<u8>::new()));
+    let next = AtomicU64::new(from);
+    let done = AtomicU64::new(0);
+    let failed = Mutex::new(Vec::new());
+    let began = Instant::now();
+    let summaries = Mutex::new(Vec::<u8>::new());
     on_all_cores(|| {
         loop {
             let seed = next.fetch_add(1, Ordering::Relaxed);
@@ -192,7 +195,8 @@ pub fn run(from: u64, extent: &Extent) -> ExitCode {
             }
         }
     });
-    let (failed, done) = (failed.into_inner().expect("nobody panics with it"), done.into_inner());
+    let failed = failed.into_inner().expect("nobody panics with it");
+    let done = done.into_inner();
     let summaries = summaries.into_inner().expect("nobody panics with it");
     let is_meaningful = Focus::of_this_run() != Focus::Tier || has_used_tier(&String::from_utf8_lossy(&summaries));
     let hours = (done * Focus::of_this_run().minutes()) as f64 / 60.0;
@@ -225,7 +229,8 @@ pub fn run_scenarios(row: Option<Row>, seeds: Range<u64>) -> ExitCode {
         println!("there is no such scenario");
         return ExitCode::FAILURE;
     }
-    let (next, failed) = (AtomicUsize::new(0), Mutex::new(Vec::new()));
+    let next = AtomicUsize::new(0);
+    let failed = Mutex::new(Vec::new());
     on_all_cores(|| {
         while let Some((Scenario { name, row, .. }, seed)) = runs.get(next.fetch_add(1, Ordering::Relaxed)) {
             if let Err(why) = run_alone(&["--scenario", name, "--seed", &seed.to_string()], None) {
@@ -269,7 +274,8 @@ pub fn break_rules(from: u64) -> ExitCode {
         Focus::Quorum => (&RULES_OF_QUORUM, 100, 0),
     };
     for rule in rules {
-        let (next, noticed) = (AtomicU64::new(from), Mutex::new(None));
+        let next = AtomicU64::new(from);
+        let noticed = Mutex::new(None);
         on_all_cores(|| {
             while noticed.lock().expect("nobody panics with it").is_none() {
                 let seed = next.fetch_add(1, Ordering::Relaxed);

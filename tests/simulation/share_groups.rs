@@ -109,7 +109,8 @@ impl ShareGroup {
 
     /// Keeps a member in the group, so that its share partitions are created. Leaders do not check assignments.
     pub async fn stay_member(self: Arc<Self>, stop: watch::Receiver<bool>) {
-        let (mut client, mut epoch) = (Client::new(NAME, ""), 0);
+        let mut client = Client::new(NAME, "");
+        let mut epoch = 0;
         while !*stop.borrow() {
             let request = ShareGroupHeartbeatRequest {
                 group_id: NAME.into(),
@@ -128,7 +129,8 @@ impl ShareGroup {
     /// Consumes a partition. The consumer sometimes is too slow for its locks, and sometimes just leaves.
     pub async fn consume(self: Arc<Self>, partition: Partition, stop: watch::Receiver<bool>) {
         while !*stop.borrow() {
-            let (mut session, mut outcomes) = (Session::open(partition, &self.history).await, Vec::new());
+            let mut session = Session::open(partition, &self.history).await;
+            let mut outcomes = Vec::new();
             while !*stop.borrow() && !random::once_in(30) {
                 let Some(next) = self.exchange(&mut session, &outcomes).await else {
                     break;
@@ -152,7 +154,8 @@ impl ShareGroup {
     /// Consumes until nothing comes any more. Then each record must have been accepted, rejected, or delivered as often
     /// as the limit allows.
     pub async fn drain(&self, partition: Partition) {
-        let (mut session, mut outcomes) = (Session::open(partition, &self.history).await, Vec::new());
+        let mut session = Session::open(partition, &self.history).await;
+        let mut outcomes = Vec::new();
         let mut last_event = Instant::now();
         while last_event.elapsed() < 2 * LOCK_DURATION {
             match self.exchange(&mut session, &outcomes).await {
@@ -181,7 +184,10 @@ impl ShareGroup {
 
     /// Acknowledges records and fetches new ones. Returns the outcomes of these, or `None` if the session has failed.
     async fn exchange(&self, session: &mut Session, outcomes: &[Outcome]) -> Option<Vec<Outcome>> {
-        let (partition, broker, sent, before) = (session.partition, session.broker, Instant::now(), losses());
+        let partition = session.partition;
+        let broker = session.broker;
+        let sent = Instant::now();
+        let before = losses();
         for outcome in outcomes {
             self.check(partition, outcome.offset, |record, _| {
                 record.may_be_done |= outcome.kind != RELEASE && !outcome.is_damaged;
@@ -193,7 +199,8 @@ impl ShareGroup {
             return None;
         };
         let data = answer?;
-        let (code, acknowledge_code) = (data.error_code, data.acknowledge_error_code);
+        let code = data.error_code;
+        let acknowledge_code = data.acknowledge_error_code;
         let acquired = data.acquired_records.iter();
         let acquired = Vec::from_iter(acquired.map(|one| (one.first_offset..=one.last_offset, one.delivery_count)));
         if code != 0 || !outcomes.is_empty() || !acquired.is_empty() {
@@ -205,7 +212,8 @@ impl ShareGroup {
         for outcome in outcomes.iter().filter(|_| acknowledge_code == 0) {
             self.check(partition, outcome.offset, |record, _| record.confirm(*outcome, broker));
         }
-        let (values, mut next) = (values(&data.records), Vec::new());
+        let values = values(&data.records);
+        let mut next = Vec::new();
         for (offsets, count) in acquired {
             for offset in offsets {
                 self.check(partition, offset, |record, _| record.deliver(count, broker, sent));
@@ -263,7 +271,9 @@ impl Deliveries {
         if self.latest != Some((outcome.delivered, outcome.count)) {
             return None;
         }
-        let (count, kind, time) = (outcome.count, outcome.kind, Instant::now());
+        let count = outcome.count;
+        let kind = outcome.kind;
+        let time = Instant::now();
         if self
             .confirmed
             .insert(count, Confirmation { kind, broker, time })

@@ -98,7 +98,8 @@ impl Tools {
     /// Runs one consumer after the other. Some leave their group, and some are killed.
     pub async fn consume(self: Arc<Self>, stop: watch::Receiver<bool>) {
         while !*stop.borrow() {
-            let (mut consumer, until) = (self.consumer(), Instant::now() + Duration::from_secs(random::below(40)));
+            let mut consumer = self.consumer();
+            let until = Instant::now() + Duration::from_secs(random::below(40));
             while !*stop.borrow() && Instant::now() < until {
                 self.poll(&mut consumer).await;
             }
@@ -145,7 +146,8 @@ impl Tools {
 
     async fn poll(&self, consumer: &mut Consumer) {
         let mut visit = |arrived: &FetchedRecord<'_>| {
-            let (offset, value) = (arrived.record.offset, arrived.record.value.unwrap_or_default());
+            let offset = arrived.record.offset;
+            let value = arrived.record.value.unwrap_or_default();
             self.history.read(
                 NUMBERS.partition(arrived.partition),
                 offset,

@@ -138,7 +138,8 @@ impl Transactional {
             });
             let one = written.last_mut().expect("the transaction that was just added");
             let ended = self.one(&mut producer, one, &mut number).await;
-            let (name, first) = (&self.name, one.records.first());
+            let name = &self.name;
+            let first = one.records.first();
             let first = first.map(|(_, value)| value);
             self.history.note(format_args!(
                 "{name}: {:?} from {first:?} on, offset {:?}",
@@ -500,7 +501,8 @@ impl Written {
                 .first()
                 .map(|(partition, value)| format!("{value} in {partition}"));
             let first = first.unwrap_or_default();
-            let (records, outcome) = (self.records.len(), self.outcome);
+            let records = self.records.len();
+            let outcome = self.outcome;
             history.wrong(format_args!(
                 "{there} of {records} records from {first} on are there: {outcome:?}"
             ));
@@ -511,7 +513,8 @@ impl Written {
 
 /// Checks the transactions of one transactional id, and the offset that they have committed. `all` has the records of each partition.
 pub async fn judge(name: &str, written: &[Written], all: &BTreeMap<Partition, Vec<String>>, history: &History) {
-    let (mut expected, mut commits) = (-1, 0);
+    let mut expected = -1;
+    let mut commits = 0;
     for one in written {
         if one.judge(all, history) {
             commits += 1;

@@ -149,7 +149,8 @@ impl Cluster {
     pub fn until_same(&self, leader: i32, follower: i32, topic: &str) {
         let until = Instant::now() + TIMEOUT;
         loop {
-            let (theirs, own) = (self.log(leader, topic), self.log(follower, topic));
+            let theirs = self.log(leader, topic);
+            let own = self.log(follower, topic);
             if theirs == own && !own.is_empty() {
                 return;
             }

@@ -80,7 +80,8 @@ pub struct Read {
 /// Keys of all records that a consumer with `read_committed` sees, in order.
 pub fn read_committed(client: &mut Client, topic: &str, partition: i32) -> io::Result<Vec<String>> {
     let end = client.stable_offset(topic, partition)?;
-    let (mut at, mut seen) = (0, Vec::new());
+    let mut at = 0;
+    let mut seen = Vec::new();
     while at < end {
         let data = client.fetch_committed(topic, partition, at)?;
         let Some(Records::Bytes(bytes)) = data.records else {
@@ -88,7 +89,8 @@ pub fn read_committed(client: &mut Client, topic: &str, partition: i32) -> io::R
         };
         let mut aborted = data.aborted_transactions.unwrap_or_default();
         aborted.sort_by_key(|transaction| transaction.first_offset);
-        let (mut aborted, mut skipped) = (aborted.into_iter().peekable(), HashSet::new());
+        let mut aborted = aborted.into_iter().peekable();
+        let mut skipped = HashSet::new();
         for batch in batches(&bytes) {
             let header = &batch.header;
             while let Some(begun) = aborted.next_if(|begun| begun.first_offset <= header.base_offset) {
@@ -121,7 +123,8 @@ pub fn read_all(client: &mut Client, topic: &str, partition: i32) -> io::Result<
     };
     let start = offset(client.offset_for(topic, partition, -2)?)?;
     let end = offset(client.offset_for(topic, partition, -1)?)?;
-    let (mut at, mut found) = (start, Vec::new());
+    let mut at = start;
+    let mut found = Vec::new();
     while at < end {
         let data = client.fetch(topic, partition, at)?;
         if data.error_code != 0 {

@@ -20,7 +20,8 @@ fn encode(bytes: &[u8]) -> String {
 
 impl Key {
     pub fn new(id: &'static str) -> Key {
-        let (way, random) = (&ECDSA_P256_SHA256_FIXED_SIGNING, SystemRandom::new());
+        let way = &ECDSA_P256_SHA256_FIXED_SIGNING;
+        let random = SystemRandom::new();
         let made = EcdsaKeyPair::generate_pkcs8(way, &random).unwrap();
         let pair = EcdsaKeyPair::from_pkcs8(way, made.as_ref(), &random).unwrap();
         Key { id, pair }
@@ -28,7 +29,9 @@ impl Key {
 
     pub fn published(&self) -> String {
         let point = self.pair.public_key().as_ref();
-        let (id, x, y) = (self.id, encode(&point[1..33]), encode(&point[33..]));
+        let id = self.id;
+        let x = encode(&point[1..33]);
+        let y = encode(&point[33..]);
         format!(r#"{{"keys":[{{"kty":"EC","crv":"P-256","kid":"{id}","x":"{x}","y":"{y}"}}]}}"#)
     }
 
@@ -36,7 +39,8 @@ impl Key {
     pub fn token(&self, user: &str, seconds: i64) -> String {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs() as i64;
         let header = format!(r#"{{"alg":"ES256","kid":"{}"}}"#, self.id);
-        let (issued, expires) = (now.min(now + seconds), now + seconds);
+        let issued = now.min(now + seconds);
+        let expires = now + seconds;
         let claims = format!(r#"{{"sub":"{user}","iat":{issued},"exp":{expires},"aud":"ottla"}}"#);
         let signed = format!("{}.{}", encode(header.as_bytes()), encode(claims.as_bytes()));
         let signature = self.pair.sign(&SystemRandom::new(), signed.as_bytes()).unwrap();

@@ -50,7 +50,8 @@ impl Cluster {
 
     /// Sends requests to the leaders until all `pending` partitions are done. Panics after the timeout.
     pub fn complete<E: Exchange>(&mut self, topic: &str, mut pending: BTreeSet<i32>, exchange: &mut E) {
-        let (began, mut next_warning) = (Instant::now(), Duration::from_secs(20));
+        let began = Instant::now();
+        let mut next_warning = Duration::from_secs(20);
         loop {
             let mut failures = BTreeMap::new();
             for (address, partitions) in self.by_leader(topic, &pending) {
@@ -68,7 +69,8 @@ impl Cluster {
                 }
             }
             let Some(first) = pending.first() else { return };
-            let (waited, why) = (began.elapsed(), failures.get(first).map_or("no leader", String::as_str));
+            let waited = began.elapsed();
+            let why = failures.get(first).map_or("no leader", String::as_str);
             assert!(waited < self.timeout, "{topic}-{first}: {why}");
             if waited > next_warning {
                 eprintln!("kbench: {topic}-{first} has waited {waited:.0?}: {why}");

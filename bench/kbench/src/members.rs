@@ -45,7 +45,10 @@ impl Board {
         let all: usize = said.members.iter().map(|(_, held)| held).sum();
         let agree = said.members.len() == said.expected
             && generation > 0
-            && said.members.iter().all(|(other, held)| *other == generation && *held > 0)
+            && said
+                .members
+                .iter()
+                .all(|(other, held)| *other == generation && *held > 0)
             && all == self.partitions;
         match agree {
             true => {
@@ -62,7 +65,10 @@ impl Board {
         let mut said = self.said.lock().unwrap();
         (said.expected, said.agreed, said.began) = (members, None, None);
         self.changed.notify_all();
-        let (said, late) = self.changed.wait_timeout_while(said, TIMEOUT, |said| said.agreed.is_none()).unwrap();
+        let (said, late) = self
+            .changed
+            .wait_timeout_while(said, TIMEOUT, |said| said.agreed.is_none())
+            .unwrap();
         assert!(!late.timed_out(), "they never agreed: {:?}", said.members);
         let (began, agreed) = said.began.zip(said.agreed).expect("somebody came");
         (agreed - began).as_secs_f64()
@@ -76,9 +82,16 @@ impl Board {
 
 /// The command `rebalance`. `protocol` is `classic` or `consumer`.
 pub fn rebalance(a: &Args) {
-    let (members, already, group) = (a.int("members", 200), a.int("already", 199), a.text("group", "rebalance"));
+    let members = a.int("members", 200);
+    let already = a.int("already", 199);
+    let group = a.text("group", "rebalance");
     let pause = Duration::from_micros((a.num("pause", 2.0) * 1e3) as u64);
-    let board = Board { said: Mutex::default(), changed: Condvar::new(), partitions: a.int("partitions", 1000), pause };
+    let board = Board {
+        said: Mutex::default(),
+        changed: Condvar::new(),
+        partitions: a.int("partitions", 1000),
+        pause,
+    };
     let member = |number| Member {
         connection: Connection::open(a),
         group,
@@ -119,15 +132,23 @@ fn drive(members: &mut [Member], board: &Board, classic: bool) {
         let (expected, agreed, over) = {
             let said = board.said.lock().unwrap();
             // Waits while the group is stable and nothing changes.
-            let resting = |said: &mut Said| said.expected == known && said.agreed.is_some() && !said.over || said.expected == 0;
+            let resting =
+                |said: &mut Said| said.expected == known && said.agreed.is_some() && !said.over || said.expected == 0;
             let quiet = members.iter().all(|member| member.asked.is_none());
-            let said = if quiet { board.changed.wait_while(said, resting).unwrap() } else { said };
+            let said = if quiet {
+                board.changed.wait_while(said, resting).unwrap()
+            } else {
+                said
+            };
             (said.expected, said.agreed.is_some(), said.over)
         };
         if over {
             return members.iter_mut().for_each(|member| member.leave(classic));
         }
-        for member in members.iter_mut().filter(|member| member.number < expected && member.asked.is_none()) {
+        for member in members
+            .iter_mut()
+            .filter(|member| member.number < expected && member.asked.is_none())
+        {
             if member.number >= known && member.due.is_none() {
                 board.said.lock().unwrap().began.get_or_insert_with(Instant::now);
                 member.begin(classic);
@@ -209,7 +230,12 @@ impl Member<'_> {
                 Ok((generation, all)) => {
                     self.epoch = generation;
                     let shares = share(&all, board.partitions, self.topic);
-                    self.send(Asked::Sync, 14, 3, &sync_body(self.group, generation, &self.id, &shares));
+                    self.send(
+                        Asked::Sync,
+                        14,
+                        3,
+                        &sync_body(self.group, generation, &self.id, &shares),
+                    );
                 }
                 Err(MEMBER_ID_REQUIRED) => self.join(),
                 Err(error) if is_on_its_way(error) => self.join(),
@@ -234,7 +260,11 @@ impl Member<'_> {
                 if is_on_its_way(beat.error) {
                     return self.beat(false);
                 }
-                assert!(beat.error == 0 || board.said.lock().unwrap().over, "ConsumerGroupHeartbeat: error {}", beat.error);
+                assert!(
+                    beat.error == 0 || board.said.lock().unwrap().over,
+                    "ConsumerGroupHeartbeat: error {}",
+                    beat.error
+                );
                 let moved = beat.assigned.is_some() || beat.epoch != self.epoch;
                 self.epoch = beat.epoch;
                 self.owned = beat.assigned.unwrap_or(std::mem::take(&mut self.owned));
@@ -244,7 +274,11 @@ impl Member<'_> {
                         board.say(self.number, -1, 0);
                         self.beat(false);
                     }
-                    false => board.say(self.number, self.epoch, self.owned.iter().map(|(_, own)| own.len()).sum()),
+                    false => board.say(
+                        self.number,
+                        self.epoch,
+                        self.owned.iter().map(|(_, own)| own.len()).sum(),
+                    ),
                 }
             }
             None => {}
@@ -268,14 +302,21 @@ impl Member<'_> {
 
 fn join_body(group: &str, topic: &str, id: &str) -> Body {
     let topics = Body::default().i16(1).i32(1).text(topic).i32(-1).i32(0).0;
-    let body = Body::default().text(group).i32(SESSION_MS).i32(60_000).text(id).i16(-1).text("consumer");
+    let body = Body::default()
+        .text(group)
+        .i32(SESSION_MS)
+        .i32(60_000)
+        .text(id)
+        .i16(-1)
+        .text("consumer");
     body.i32(1).text("range").bytes(&topics)
 }
 
 /// Reads a JoinGroup v5 response: the generation, and for the leader all member ids.
 fn joined(answer: &mut Answer, id: &mut String) -> Result<(i32, Vec<String>), i16> {
     answer.i32();
-    let (error, generation) = (answer.i16(), answer.i32());
+    let error = answer.i16();
+    let generation = answer.i32();
     answer.text();
     answer.text();
     let given = answer.text();
@@ -311,7 +352,12 @@ fn share(members: &[String], partitions: usize, topic: &str) -> Vec<(String, Vec
 }
 
 fn sync_body(group: &str, generation: i32, id: &str, shares: &[(String, Vec<u8>)]) -> Body {
-    let body = Body::default().text(group).i32(generation).text(id).i16(-1).i32(shares.len() as i32);
+    let body = Body::default()
+        .text(group)
+        .i32(generation)
+        .text(id)
+        .i16(-1)
+        .i32(shares.len() as i32);
     shares.iter().fold(body, |body, (id, share)| body.text(id).bytes(share))
 }
 
@@ -347,7 +393,12 @@ const BEAT: i16 = 68;
 
 /// ConsumerGroupHeartbeat v1. Only the first one has the fields that do not change.
 fn beat_body(group: &str, id: &str, epoch: i32, topic: &str, owned: &Owned) -> Body {
-    let body = Body::default().compact_text(group).compact_text(id).i32(epoch).compact(0).compact(0);
+    let body = Body::default()
+        .compact_text(group)
+        .compact_text(id)
+        .i32(epoch)
+        .compact(0)
+        .compact(0);
     let body = match epoch {
         0 => body.i32(60_000).compact(2).compact_text(topic),
         _ => body.i32(-1).compact(0),
@@ -386,20 +437,27 @@ fn beaten(answer: &mut Answer) -> Beat {
 pub fn settle_alone(connection: &mut Connection, group: &str, topic: &str) {
     let mut id = String::new();
     loop {
-        match joined(&mut connection.ask(11, 5, false, &join_body(group, topic, &id)), &mut id) {
+        match joined(
+            &mut connection.ask(11, 5, false, &join_body(group, topic, &id)),
+            &mut id,
+        ) {
             Ok((generation, all)) => {
                 let body = sync_body(group, generation, &id, &share(&all, 4, topic));
                 let held = synced(&mut connection.ask(14, 3, false, &body));
                 return assert!(held.is_ok(), "SyncGroup: {held:?}");
             }
-            Err(error) => assert!(error == MEMBER_ID_REQUIRED || is_on_its_way(error), "JoinGroup: error {error}"),
+            Err(error) => assert!(
+                error == MEMBER_ID_REQUIRED || is_on_its_way(error),
+                "JoinGroup: error {error}"
+            ),
         }
     }
 }
 
 /// Creates a group of the consumer protocol with one member, which gets all partitions.
 pub fn join_alone(connection: &mut Connection, group: &str, topic: &str) {
-    let (mut epoch, mut owned) = (0, Vec::new());
+    let mut epoch = 0;
+    let mut owned = Vec::new();
     for _ in 0..2 {
         retried(|| {
             let beat = beaten(&mut connection.ask(BEAT, 1, true, &beat_body(group, &id_of(0), epoch, topic, &owned)));

@@ -14,7 +14,8 @@ fn commit(group: &str, topic: &str, partitions: impl ExactSizeIterator<Item = i3
 fn committed(connection: &mut Connection) -> i16 {
     let mut answer = connection.receive(false);
     answer.i32();
-    let (mut worst, topics) = (0, answer.i32());
+    let mut worst = 0;
+    let topics = answer.i32();
     for _ in 0..topics {
         answer.text();
         for _ in 0..answer.i32() {
@@ -37,13 +38,22 @@ fn commit_once(connection: &mut Connection, body: &Body) {
 /// The command `commits`: sends `n` OffsetCommits of `each` partitions for `groups` groups, each with its own
 /// connection and `depth` requests in flight. Few threads serve many connections, so the broker rarely has to wake one.
 pub fn commits(a: &Args) {
-    let (n, groups, depth, each) = (a.int("n", 100_000), a.int("groups", 50), a.int("depth", 4), a.int("each", 2));
+    let (n, groups, depth, each) = (
+        a.int("n", 100_000),
+        a.int("groups", 50),
+        a.int("depth", 4),
+        a.int("each", 2),
+    );
     let partitions = a.int("partitions", 100) as i32;
-    let mut connections: Vec<(String, Connection)> = (0..groups).map(|i| (format!("commits-{i}"), Connection::open(a))).collect();
+    let mut connections: Vec<(String, Connection)> = (0..groups)
+        .map(|i| (format!("commits-{i}"), Connection::open(a)))
+        .collect();
     for (group, connection) in &mut connections {
         commit_once(connection, &commit(group, a.topic(), 0..each as i32, 0));
     }
-    let (start, cpu0, rounds) = (Instant::now(), cpu(), n / groups / depth);
+    let start = Instant::now();
+    let cpu0 = cpu();
+    let rounds = n / groups / depth;
     std::thread::scope(|scope| {
         for mine in connections.chunks_mut(groups.div_ceil(a.int("threads", 2))) {
             scope.spawn(move || {
@@ -53,7 +63,12 @@ pub fn commits(a: &Args) {
                         for i in 0..depth {
                             let nth = (round * depth + i) as i32;
                             let chosen = (0..each as i32).map(|p| (nth + p) % partitions);
-                            frames.extend(connection.frame(8, 7, false, &commit(group, a.topic(), chosen, i64::from(nth))));
+                            frames.extend(connection.frame(
+                                8,
+                                7,
+                                false,
+                                &commit(group, a.topic(), chosen, i64::from(nth)),
+                            ));
                         }
                         connection.send(&frames);
                     }
@@ -65,17 +80,29 @@ pub fn commits(a: &Args) {
         }
     });
     let done = (rounds * groups * depth) as f64;
-    report(&[("commits", done), ("secs", start.elapsed().as_secs_f64()), ("client_cpu", cpu() - cpu0)]);
+    report(&[
+        ("commits", done),
+        ("secs", start.elapsed().as_secs_f64()),
+        ("client_cpu", cpu() - cpu0),
+    ]);
 }
 
 /// The command `offsets`: commits one offset for each of `groups` × `partitions` as fast as possible.
 pub fn offsets(a: &Args) {
-    let (groups, partitions) = (a.int("groups", 1000), a.int("partitions", 1000) as i32);
-    let (start, mut connection) = (Instant::now(), Connection::open(a));
+    let groups = a.int("groups", 1000);
+    let partitions = a.int("partitions", 1000) as i32;
+    let start = Instant::now();
+    let mut connection = Connection::open(a);
     for group in 0..groups {
-        commit_once(&mut connection, &commit(&format!("loaded-{group}"), a.topic(), 0..partitions, offset_of(group)));
+        commit_once(
+            &mut connection,
+            &commit(&format!("loaded-{group}"), a.topic(), 0..partitions, offset_of(group)),
+        );
     }
-    report(&[("offsets", groups as f64 * f64::from(partitions)), ("secs", start.elapsed().as_secs_f64())]);
+    report(&[
+        ("offsets", groups as f64 * f64::from(partitions)),
+        ("secs", start.elapsed().as_secs_f64()),
+    ]);
 }
 
 fn offset_of(group: usize) -> i64 {
@@ -85,12 +112,22 @@ fn offset_of(group: usize) -> i64 {
 /// The command `loaded`: waits until the broker returns the offsets that `offsets` has committed for each group.
 /// Compares `all` partitions of one group.
 pub fn loaded(a: &Args) {
-    let (groups, partitions) = (a.int("groups", 1000), a.int("partitions", 1000) as i32);
-    let (start, mut connection) = (Instant::now(), Connection::open(a));
+    let groups = a.int("groups", 1000);
+    let partitions = a.int("partitions", 1000) as i32;
+    let start = Instant::now();
+    let mut connection = Connection::open(a);
     let mut first = None;
     for group in 0..groups {
-        let asked = if group == 0 { 0..partitions } else { partitions - 1..partitions };
-        let body = Body::default().text(&format!("loaded-{group}")).i32(1).text(a.topic()).i32(asked.len() as i32);
+        let asked = if group == 0 {
+            0..partitions
+        } else {
+            partitions - 1..partitions
+        };
+        let body = Body::default()
+            .text(&format!("loaded-{group}"))
+            .i32(1)
+            .text(a.topic())
+            .i32(asked.len() as i32);
         let body = asked.clone().fold(body, Body::i32);
         retried(|| {
             let mut answer = connection.ask(9, 5, false, &body);
@@ -107,18 +144,26 @@ pub fn loaded(a: &Args) {
                 }
             }
             let error = answer.i16();
-            assert!(error != 0 || offsets == vec![offset_of(group); asked.len()], "other offsets than were committed");
+            assert!(
+                error != 0 || offsets == vec![offset_of(group); asked.len()],
+                "other offsets than were committed"
+            );
             error
         });
         first.get_or_insert(start.elapsed());
     }
-    report(&[("first_ms", first.unwrap_or_default().as_secs_f64() * 1e3), ("secs", start.elapsed().as_secs_f64())]);
+    report(&[
+        ("first_ms", first.unwrap_or_default().as_secs_f64() * 1e3),
+        ("secs", start.elapsed().as_secs_f64()),
+    ]);
 }
 
 /// The command `idle`: creates `n` idle groups. With the kind `offset` they have a committed offset, with `classic` or
 /// `consumer` a member.
 pub fn idle(a: &Args) {
-    let (n, kind, start) = (a.int("n", 10_000), a.text("kind", "offset"), Instant::now());
+    let n = a.int("n", 10_000);
+    let kind = a.text("kind", "offset");
+    let start = Instant::now();
     let mut connection = Connection::open(a);
     connection.find_coordinator("any");
     for i in 0..n {

@@ -20,13 +20,22 @@ pub fn metadata(connection: &mut Connection, topic: &str) -> io::Result<Metadata
     let mut found = Metadata::default();
     answer.i32();
     for _ in 0..answer.i32() {
-        let (id, host, port, _rack) = (answer.i32(), answer.text(), answer.i32(), answer.text());
+        let id = answer.i32();
+        let host = answer.text();
+        let port = answer.i32();
+        let _rack = answer.text();
         found.addresses.insert(id, format!("{host}:{port}"));
     }
-    let (_cluster, _controller, _topics) = (answer.text(), answer.i32(), answer.i32());
-    let (_error, _name, _internal) = (answer.i16(), answer.text(), answer.i8());
+    let _cluster = answer.text();
+    let _controller = answer.i32();
+    let _topics = answer.i32();
+    let _error = answer.i16();
+    let _name = answer.text();
+    let _internal = answer.i8();
     for _ in 0..answer.i32() {
-        let (_error, index, leader) = (answer.i16(), answer.i32(), answer.i32());
+        let _error = answer.i16();
+        let index = answer.i32();
+        let leader = answer.i32();
         let (replicas, isr) = (answer.skip_array(4), answer.skip_array(4));
         found.leaders.insert(index, leader);
         found.in_sync += usize::from(leader >= 0 && isr == replicas);
@@ -56,7 +65,9 @@ pub struct Produced {
 }
 
 pub fn produced(mut answer: Answer) -> Vec<Produced> {
-    let (_topics, _name, count) = (answer.i32(), answer.text(), answer.i32());
+    let _topics = answer.i32();
+    let _name = answer.text();
+    let count = answer.i32();
     let partition = |_| {
         let (index, error, offset, _) = (answer.i32(), answer.i16(), answer.i64(), answer.raw(16));
         Produced { index, error, offset }
@@ -115,13 +126,17 @@ impl Fetched {
 
 /// Returns the session id and the partitions.
 pub fn fetched(mut answer: Answer) -> (i32, Vec<Fetched>) {
-    let (_throttle, error, session) = (answer.i32(), answer.i16(), answer.i32());
+    let _throttle = answer.i32();
+    let error = answer.i16();
+    let session = answer.i32();
     assert_eq!(error, 0, "the error of a Fetch");
     let mut partitions = Vec::new();
     for _ in 0..answer.i32() {
         answer.text();
         for _ in 0..answer.i32() {
-            let (index, error, _offsets) = (answer.i32(), answer.i16(), answer.raw(24));
+            let index = answer.i32();
+            let error = answer.i16();
+            let _offsets = answer.raw(24);
             answer.skip_array(16); // Aborted transactions.
             partitions.push(Fetched {
                 index,

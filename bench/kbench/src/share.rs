@@ -12,11 +12,16 @@ type Acquired = (i32, Vec<(i64, i64)>);
 /// Reads `msgs` records of `size` bytes, or for `secs` seconds, with `consumers` consumers that take `records` at a time.
 pub fn share(a: &Args) {
     let (topic_id, partitions) = join(a);
-    let (done, began, before) = (AtomicI64::new(0), Instant::now(), cpu());
-    let goes_on = || done.load(Ordering::Relaxed) < a.int("msgs", 0) as i64 && began.elapsed().as_secs_f64() < a.num("secs", 4.0);
+    let done = AtomicI64::new(0);
+    let began = Instant::now();
+    let before = cpu();
+    let goes_on =
+        || done.load(Ordering::Relaxed) < a.int("msgs", 0) as i64 && began.elapsed().as_secs_f64() < a.num("secs", 4.0);
     std::thread::scope(|scope| {
         for number in 0..a.int("consumers", 4) {
-            let (done, goes_on, topic_id) = (&done, &goes_on, &topic_id);
+            let done = &done;
+            let goes_on = &goes_on;
+            let topic_id = &topic_id;
             let mut acquired: Vec<Acquired> = (0..partitions).map(|index| (index, Vec::new())).collect();
             scope.spawn(move || {
                 let mut connection = Connection::open(a);
@@ -30,7 +35,12 @@ pub fn share(a: &Args) {
         }
     });
     let msgs = done.into_inner() as f64;
-    report(&[("msgs", msgs), ("bytes", msgs * a.num("size", 1024.0)), ("secs", began.elapsed().as_secs_f64()), ("client_cpu", cpu() - before)]);
+    report(&[
+        ("msgs", msgs),
+        ("bytes", msgs * a.num("size", 1024.0)),
+        ("secs", began.elapsed().as_secs_f64()),
+        ("client_cpu", cpu() - before),
+    ]);
 }
 
 /// The only consumer of its share group.
@@ -46,7 +56,13 @@ impl ShareConsumer<'_> {
     pub fn join(args: &Args) -> ShareConsumer<'_> {
         let (topic_id, partitions) = join(args);
         let acquired = (0..partitions).map(|index| (index, Vec::new())).collect();
-        ShareConsumer { args, connection: Connection::open(args), topic_id, epoch: 0, acquired }
+        ShareConsumer {
+            args,
+            connection: Connection::open(args),
+            topic_id,
+            epoch: 0,
+            acquired,
+        }
     }
 }
 
@@ -61,17 +77,31 @@ impl Consumer for ShareConsumer<'_> {
     fn receive(&mut self) -> Option<i64> {
         self.acquired = read(self.connection.receive(true));
         self.acquired.retain(|(_, ranges)| !ranges.is_empty());
-        self.acquired.iter().flat_map(|(_, ranges)| ranges).map(|(_, last)| *last).max()
+        self.acquired
+            .iter()
+            .flat_map(|(_, ranges)| ranges)
+            .map(|(_, last)| *last)
+            .max()
     }
 }
 
 /// Lets a group with the name of the topic begin at its first record. Returns the topic id and the number of partitions.
 fn join(a: &Args) -> (Vec<u8>, i32) {
-    let (mut connection, group) = (Connection::open(a), a.topic());
+    let mut connection = Connection::open(a);
+    let group = a.topic();
     connection.find_coordinator(group);
-    let config = Body::default().i32(1).i8(32).text(group).i32(1).text("share.auto.offset.reset").i8(0).text("earliest").i8(0);
+    let config = Body::default()
+        .i32(1)
+        .i8(32)
+        .text(group)
+        .i32(1)
+        .text("share.auto.offset.reset")
+        .i8(0)
+        .text("earliest")
+        .i8(0);
     connection.ask(44, 0, false, &config);
-    let (until, mut epoch) = (Instant::now() + TIMEOUT, 0);
+    let until = Instant::now() + TIMEOUT;
+    let mut epoch = 0;
     loop {
         assert!(Instant::now() < until, "the group gets no partitions");
         std::thread::sleep(Duration::from_millis(100));
@@ -81,7 +111,8 @@ fn join(a: &Args) -> (Vec<u8>, i32) {
         epoch = answer.i32();
         answer.i32();
         if answer.i8() > 0 && answer.compact() > 1 {
-            let (topic_id, partitions) = (answer.raw(16).to_vec(), answer.compact() as i32 - 1);
+            let topic_id = answer.raw(16).to_vec();
+            let partitions = answer.compact() as i32 - 1;
             if partitions as usize == a.int("partitions", 6) {
                 return (topic_id, partitions);
             }
@@ -92,13 +123,27 @@ fn join(a: &Args) -> (Vec<u8>, i32) {
 /// A ShareFetch that accepts the records of the last one.
 fn fetch(a: &Args, member: usize, epoch: i32, topic_id: &[u8], acquired: &[Acquired]) -> Body {
     let records = a.int("records", 500) as i32;
-    let session = Body::default().compact_text(a.topic()).compact_text(&format!("m{member}")).i32(epoch);
-    let mut body = session.i32(100).i32(1).i32(50 << 20).i32(records).i32(records).compact(2);
+    let session = Body::default()
+        .compact_text(a.topic())
+        .compact_text(&format!("m{member}"))
+        .i32(epoch);
+    let mut body = session
+        .i32(100)
+        .i32(1)
+        .i32(50 << 20)
+        .i32(records)
+        .i32(records)
+        .compact(2);
     body.0.extend(topic_id);
     body = body.compact(acquired.len() as u32 + 1);
     for (index, ranges) in acquired {
         body = body.i32(*index).compact(ranges.len() as u32 + 1);
-        body = ranges.iter().fold(body, |body, (first, last)| body.i64(*first).i64(*last).compact(2).i8(1).i8(0)).i8(0);
+        body = ranges
+            .iter()
+            .fold(body, |body, (first, last)| {
+                body.i64(*first).i64(*last).compact(2).i8(1).i8(0)
+            })
+            .i8(0);
     }
     body.i8(0).compact(1).i8(0)
 }
@@ -111,7 +156,13 @@ fn read(mut answer: Answer) -> Vec<Acquired> {
     for _ in 1..answer.compact() {
         answer.raw(16);
         for _ in 1..answer.compact() {
-            let (index, error, _, refusal, _) = (answer.i32(), answer.i16(), answer.compact_text(), answer.i16(), answer.compact_text());
+            let (index, error, _, refusal, _) = (
+                answer.i32(),
+                answer.i16(),
+                answer.compact_text(),
+                answer.i16(),
+                answer.compact_text(),
+            );
             assert_eq!((error, refusal), (0, 0), "the errors of a partition");
             // The leader, with its tagged fields.
             answer.raw(9);

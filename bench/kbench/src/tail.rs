@@ -21,14 +21,13 @@ pub fn tail(a: &Args) {
         "share" => Box::new(ShareConsumer::join(a)),
         other => panic!("no such consumer: {other}"),
     };
-    let (mut producer, request) = (
-        Connection::open(a),
-        produce(a.topic(), -1, &[(0, &batch(1, 100, false))]),
-    );
+    let mut producer = Connection::open(a);
+    let request = produce(a.topic(), -1, &[(0, &batch(1, 100, false))]);
     let mut deliver = || {
         consumer.send();
         std::thread::sleep(Duration::from_secs_f64(1.0 / a.num("rate", 200.0)));
-        let (written, began) = (produced(producer.ask(0, 7, false, &request)).remove(0), Instant::now());
+        let written = produced(producer.ask(0, 7, false, &request)).remove(0);
+        let began = Instant::now();
         assert_eq!(written.error, 0, "the error of a Produce");
         while consumer.receive() < Some(written.offset) {
             assert!(began.elapsed() < TIMEOUT, "offset {} is not delivered", written.offset);
@@ -37,7 +36,9 @@ pub fn tail(a: &Args) {
     };
     // Not counted: opening the session, and reading the records of earlier runs.
     (0..20).for_each(|_| deliver());
-    let (began, before, mut records) = (Instant::now(), broker_cpu(a), 0.0);
+    let began = Instant::now();
+    let before = broker_cpu(a);
+    let mut records = 0.0;
     while began.elapsed().as_secs_f64() < a.num("secs", 1.0) {
         deliver();
         records += 1.0;

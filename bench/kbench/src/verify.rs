@@ -170,7 +170,9 @@ impl Exchange for Read<'_, '_> {
 
     fn response(&mut self, answer: Answer) -> Vec<(i32, Result<(), String>)> {
         let results = fetched(answer).1.into_iter().map(|partition| {
-            let (topic, index, error) = (self.0.topic, partition.index, partition.error);
+            let topic = self.0.topic;
+            let index = partition.index;
+            let error = partition.error;
             let unread = self.0.acknowledged.get_mut(&index).expect("a requested partition");
             for (offset, batch) in partition.batches() {
                 // Batches in between come from attempts that were not acknowledged.

@@ -241,7 +241,8 @@ pub fn apply(kind: ResourceType, stored: &Properties, changes: &[Change]) -> Res
 
 /// The list after APPEND or SUBTRACT. If the key is not set, the change starts from its default.
 fn controller_list(kind: ResourceType, old: Option<&String>, change: &Change) -> Result<String, ConfigError> {
-    let (name, operation) = (&change.name, change.operation);
+    let name = &change.name;
+    let operation = change.operation;
     match kind.key(name).filter(|key| key.kind == ValueType::List) {
         Some(key) => {
             let old = old.map(String::as_str).or(key.default_text());
@@ -417,14 +418,17 @@ pub fn client_match(pattern: &str) -> Option<(&str, &str)> {
         "client_source_port",
     ];
     let (name, expression) = pattern.split_once('=')?;
-    let (name, expression) = (name.trim(), expression.trim());
+    let name = name.trim();
+    let expression = expression.trim();
     let sound = KNOWN.contains(&name) && !expression.contains('=') && is_expression(expression);
     sound.then_some((name, expression))
 }
 
 /// Whether a regular expression has balanced brackets, and something to repeat before each quantifier.
 fn is_expression(text: &str) -> bool {
-    let (mut depth, mut in_class, mut repeatable) = (0usize, false, false);
+    let mut depth = 0usize;
+    let mut in_class = false;
+    let mut repeatable = false;
     let mut characters = text.chars();
     while let Some(character) = characters.next() {
         match character {

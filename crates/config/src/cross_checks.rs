@@ -289,10 +289,8 @@ fn connections(config: &BrokerConfig) -> Checked {
         || "queued.max.request.bytes must be larger or equal to socket.request.max.bytes".to_owned(),
     )?;
     per_ip(config)?;
-    let (delay, idle) = (
-        config.connection_failed_authentication_delay_ms(),
-        config.connections_max_idle_ms(),
-    );
+    let delay = config.connection_failed_authentication_delay_ms();
+    let idle = config.connections_max_idle_ms();
     require(idle < 0 || i64::from(delay) < idle, || {
         format!(
             "connection.failed.authentication.delay.ms={delay} should always be less than \
@@ -366,10 +364,8 @@ fn per_ip(config: &BrokerConfig) -> Checked {
 }
 
 fn warn(config: &mut BrokerConfig) {
-    let (heartbeat, session) = (
-        config.broker_heartbeat_interval_ms(),
-        config.broker_session_timeout_ms(),
-    );
+    let heartbeat = config.broker_heartbeat_interval_ms();
+    let session = config.broker_session_timeout_ms();
     if i64::from(heartbeat) * 2 > i64::from(session) {
         config.warnings.push(format!(
             "broker.heartbeat.interval.ms ({heartbeat} ms) must be less than or equal to half of the \

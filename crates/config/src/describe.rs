@@ -289,7 +289,8 @@ pub fn group(live: &LiveConfig, own: &Properties) -> Result<Vec<Entry>, ConfigEr
 pub fn client_metrics(own: &Properties) -> Result<Vec<Entry>, ConfigError> {
     let values = Values::parse(keys::dynamic::CLIENT_METRICS.iter(), own)?;
     let entry = |key: &'static Key| {
-        let (value, mut behind) = (values.get(key.name).plain(), Vec::new());
+        let value = values.get(key.name).plain();
+        let mut behind = Vec::new();
         add_own(&mut behind, key, own, &value, Source::ClientMetrics);
         Entry::new(key.name, Some(key), value, behind)
     };

@@ -94,7 +94,8 @@ pub fn check_broker(values: &Values) -> Result<(), ConfigError> {
             at_least(values, &key(name), &min)?;
             at_most(values, &key(name), &max)?;
             if name == "session.timeout.ms" {
-                let (heartbeat, session) = (key("heartbeat.interval.ms"), key(name));
+                let heartbeat = key("heartbeat.interval.ms");
+                let session = key(name);
                 require(values.int(&heartbeat) < values.int(&session), || {
                     format!("{heartbeat} must be less than {session}")
                 })?;
@@ -115,11 +116,9 @@ pub fn check_broker(values: &Values) -> Result<(), ConfigError> {
         "partition.max.record.locks",
         "record.lock.duration.ms",
     ] {
-        let (own, min, max) = (
-            format!("group.share.{name}"),
-            format!("group.share.min.{name}"),
-            format!("group.share.max.{name}"),
-        );
+        let own = format!("group.share.{name}");
+        let min = format!("group.share.min.{name}");
+        let max = format!("group.share.max.{name}");
         at_least(values, &max, &own)?;
         at_least(values, &own, &min)?;
     }
@@ -184,10 +183,8 @@ pub fn validate(broker: &BrokerConfig, given: &Properties) -> Result<(), ConfigE
         }
     }
     for family in FAMILIES {
-        let (session, heartbeat) = (
-            format!("{family}.session.timeout.ms"),
-            format!("{family}.heartbeat.interval.ms"),
-        );
+        let session = format!("{family}.session.timeout.ms");
+        let heartbeat = format!("{family}.heartbeat.interval.ms");
         if values.int(&session) <= values.int(&heartbeat) {
             return refuse(format!("{session} must be greater than {heartbeat}"));
         }

@@ -90,7 +90,8 @@ impl LiveConfig {
     /// Drops the values that do not fit the properties file or each other. The others must stay: without a dynamic
     /// `log.retention.ms`, for example, records would be deleted too early. This broker's own values are tried first.
     fn drop_conflicts(&mut self, warnings: &mut Vec<String>) {
-        let (own, defaults) = (take(&mut self.for_this), take(&mut self.for_all));
+        let own = take(&mut self.for_this);
+        let defaults = take(&mut self.for_all);
         let levels = [(true, &own), (false, &defaults)].into_iter();
         let settings =
             levels.flat_map(|(is_own, values)| values.iter().map(move |(name, text)| Setting { is_own, name, text }));

@@ -75,7 +75,8 @@ fn parameters(given: &Properties, provider: &str) -> Properties {
 
 /// Replaces the variables in one value. The inserted text is not searched for further variables.
 fn replace(text: &str, providers: &BTreeMap<&str, Box<dyn Provider>>) -> Result<String, ConfigError> {
-    let (mut replaced, mut rest) = (String::new(), text);
+    let mut replaced = String::new();
+    let mut rest = text;
     while let Some(AroundVariable {
         before,
         variable,

@@ -194,10 +194,8 @@ pub fn validate(broker: &BrokerConfig, before: &Properties, own: &Properties) ->
     let mut texts = broker_defaults(broker.values());
     texts.extend(own.clone());
     let values = Values::parse(keys::topic::TOPIC.iter(), &texts)?;
-    let (min, max) = (
-        values.long("min.compaction.lag.ms"),
-        values.long("max.compaction.lag.ms"),
-    );
+    let min = values.long("min.compaction.lag.ms");
+    let max = values.long("max.compaction.lag.ms");
     if min > max {
         return Err(ConfigError::Refused(format!(
             "conflict topic config setting min.compaction.lag.ms ({min}) > max.compaction.lag.ms ({max})"

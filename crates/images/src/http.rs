@@ -96,7 +96,9 @@ mod tests {
             certified_user: None,
         };
         let question = HttpRequest::of(&request);
-        let (method, path, body) = ("POST", "/v1/security/users", &b"{  }"[..]);
+        let method = "POST";
+        let path = "/v1/security/users";
+        let body = &b"{  }"[..];
         let login = Some(("a".to_owned(), "b:c".to_owned()));
         assert_eq!(
             question,

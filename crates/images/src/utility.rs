@@ -111,7 +111,9 @@ pub fn run_here<T>(work: impl Future<Output = T>) -> Result<T, Box<dyn Error>> {
 /// numbers, the brokers always come first.
 pub fn ready(words: &[&str]) -> Result<(), Box<dyn Error>> {
     let usage = "usage: kafka-ready -b HOST:PORT BROKERS SECONDS";
-    let (mut servers, mut numbers, mut given) = (None, Vec::new(), Properties::new());
+    let mut servers = None;
+    let mut numbers = Vec::new();
+    let mut given = Properties::new();
     let mut rest = words.iter();
     while let Some(word) = rest.next() {
         match word.parse::<u32>() {
@@ -128,7 +130,8 @@ pub fn ready(words: &[&str]) -> Result<(), Box<dyn Error>> {
     let (Some(servers), [brokers, seconds]) = (servers, &numbers[..]) else {
         return Err(usage.into());
     };
-    let (wanted, timeout) = (*brokers as usize, Duration::from_secs(u64::from(*seconds)));
+    let wanted = *brokers as usize;
+    let timeout = Duration::from_secs(u64::from(*seconds));
     given.insert("default.api.timeout.ms".to_owned(), timeout.as_millis().to_string());
     let client = Client::new(ClientSettings::new(servers, &given, "kafka-ready")?);
     let found = run_here(wait(client, wanted, timeout))?;

@@ -167,7 +167,9 @@ impl RunningNode {
         let process = process(&options)?;
         let tier = remote_storage::open(&options, &process.clock).map_err(NodeError::RemoteStorage)?;
         let registry = RegistrySockets::bind(&options)?;
-        let (config, open_files, startup_lines) = (options.config, options.open_files, options.startup_lines);
+        let config = options.config;
+        let open_files = options.open_files;
+        let startup_lines = options.startup_lines;
         let clock = process.clock.clone();
         let announce = |what: &Announcement| {
             progress.send_modify(|progress| progress.listening = Some(what.listening(clock.now())))
@@ -181,7 +183,8 @@ impl RunningNode {
         let folders = Folders::open(&config, open_files.logs, clock.now(), options.say)?;
         folders.dirs.set_advances(&clock.advances());
         let (opened, quorum) = start_quorum(config, folders, sockets, clock.clone()).await?;
-        let (config, folders) = (opened.config, opened.folders);
+        let config = opened.config;
+        let folders = opened.folders;
         let timing = timing(&config);
         let services = Arc::new(services(&config, authorizer, process, &folders, quorum.handle(), tier));
         let (of_controller, of_broker): (Vec<_>, Vec<_>) =
@@ -265,10 +268,8 @@ impl RunningNode {
         }
         let Some((epoch, while_serving)) = stopped else { return };
         drop(while_serving);
-        let (replica_manager, now) = (
-            self.services.partitions.replica_manager.clone(),
-            self.services.process.clock.now(),
-        );
+        let replica_manager = self.services.partitions.replica_manager.clone();
+        let now = self.services.process.clock.now();
         let closed = system::spawn_blocking(move || {
             // A large request may still be running on its own thread.
             replica_manager.replicas.drop_plans();
@@ -456,7 +457,8 @@ async fn follow_metadata(
     lacks_keys: bool,
     unopened: oneshot::Sender<NodeError>,
 ) -> Result<(MetadataPublisher, Arc<Fetchers>), NodeError> {
-    let (config, quorum) = (services.metadata.config(), &services.controller.quorum);
+    let config = services.metadata.config();
+    let quorum = &services.controller.quorum;
     let mut observer = Observer::new(services.metadata.log.clone());
     let catching_up = async {
         // The sender cannot be dropped, because the quorum's handle keeps it.

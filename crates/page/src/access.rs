@@ -156,7 +156,8 @@ impl<'a> Entry<'a> {
     pub fn viewer(&self, request: &Request) -> Result<Viewer, Response> {
         self.check_reach(request)?;
         let credentials = if self.needs_login {
-            let (sessions, now) = (&self.page.sessions, self.page.node.clock().uptime());
+            let sessions = &self.page.sessions;
+            let now = self.page.node.clock().uptime();
             let found = request.token.as_ref().and_then(|token| sessions.find(token, now));
             Some(found.ok_or_else(|| Response::text(401, "Log in first."))?)
         } else {

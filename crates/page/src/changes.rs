@@ -80,10 +80,8 @@ struct ProducedMessage {
 /// Produces one message with `acks=all`.
 pub async fn produce(cluster: &mut Cluster, form: &NewMessage, now: Timestamp) -> Answer {
     let name = required("topic", &form.topic)?;
-    let (key, value) = (
-        form.key.as_deref().map(str::as_bytes),
-        form.value.as_deref().map(str::as_bytes),
-    );
+    let key = form.key.as_deref().map(str::as_bytes);
+    let value = form.value.as_deref().map(str::as_bytes);
     let headers = form.headers.iter().flatten();
     let headers: Vec<_> = headers
         .map(|(name, value)| (name.as_bytes(), Some(value.as_bytes())))
@@ -214,10 +212,8 @@ async fn targets(cluster: &mut Cluster, topics: &BTreeSet<&str>, form: &OffsetRe
             ));
         }
     };
-    let (starts, ends) = (
-        cluster.offsets(&leaders, EARLIEST).await,
-        cluster.offsets(&leaders, LATEST).await,
-    );
+    let starts = cluster.offsets(&leaders, EARLIEST).await;
+    let ends = cluster.offsets(&leaders, LATEST).await;
     let targets = ends.into_iter().filter_map(|(partition, end)| {
         let wanted = found.get(&partition).copied().unwrap_or(end);
         let offset = wanted.max(*starts.get(&partition)?).min(end);

@@ -192,7 +192,8 @@ pub async fn read(cluster: &mut Cluster, request: &Request, schemas: Option<Sche
     let mut incomplete: BTreeSet<_> = all
         .filter(|index| query.partition.is_none_or(|only| only == *index))
         .collect();
-    let (mut page, mut covered) = (Vec::new(), BTreeMap::new());
+    let mut page = Vec::new();
+    let mut covered = BTreeMap::new();
     for (partition, leader, range) in &ranges {
         let mut source = Source {
             cluster,
@@ -273,16 +274,15 @@ async fn ranges(
 ) -> Result<Vec<(TopicPartition, NodeId, Range<Offset>)>, ClientError> {
     let mut leaders = leaders_of(std::slice::from_ref(topic));
     leaders.retain(|partition, _| query.partition.is_none_or(|index| index == partition.index));
-    let (log_starts, log_ends) = (
-        cluster.offsets(&leaders, EARLIEST).await,
-        cluster.offsets(&leaders, LATEST).await,
-    );
+    let log_starts = cluster.offsets(&leaders, EARLIEST).await;
+    let log_ends = cluster.offsets(&leaders, LATEST).await;
     let at_time = match query.time {
         Some(time) => Some(cluster.offsets(&leaders, time).await),
         None => None,
     };
     let ranges = leaders.into_iter().filter_map(|(partition, leader)| {
-        let (log_start, log_end) = (*log_starts.get(&partition)?, *log_ends.get(&partition)?);
+        let log_start = *log_starts.get(&partition)?;
+        let log_end = *log_ends.get(&partition)?;
         let by_time = at_time
             .as_ref()
             .map(|found| found.get(&partition).copied().unwrap_or(log_end));
@@ -300,7 +300,8 @@ async fn ranges(
 /// Merges two lists by timestamp. Each list keeps its own order even where its timestamps do not, so a page never has
 /// a gap within a partition.
 fn merge(one: Vec<Message>, other: Vec<Message>, newest_first: bool) -> Vec<Message> {
-    let (mut merged, mut other) = (Vec::new(), other.into_iter().peekable());
+    let mut merged = Vec::new();
+    let mut other = other.into_iter().peekable();
     for message in one {
         while let Some(earlier) = other.next_if(|candidate| candidate.comes_before(&message, newest_first)) {
             merged.push(earlier);
@@ -352,7 +353,9 @@ impl Source<'_> {
     /// Up to `count` messages from the end of the range, newest first. A log can only be read forwards, so this reads
     /// windows of offsets, each before the last one. Compaction and transaction markers leave fewer messages than offsets.
     async fn last(&mut self, range: Range<Offset>, count: usize) -> Result<(Vec<Message>, Range<Offset>), ClientError> {
-        let (mut newest, mut end, mut length) = (Vec::new(), range.end, count as Offset);
+        let mut newest = Vec::new();
+        let mut end = range.end;
+        let mut length = count as Offset;
         for _ in 0..WINDOWS {
             if end <= range.start || length == 0 || full_page(&newest, count).is_some() {
                 break;
@@ -378,7 +381,8 @@ impl Source<'_> {
         range: Range<Offset>,
         count: usize,
     ) -> Result<(Vec<Message>, Range<Offset>), ClientError> {
-        let (mut next, mut messages) = (range.start, Vec::new());
+        let mut next = range.start;
+        let mut messages = Vec::new();
         for _ in 0..ROUNDS {
             if next >= range.end || full_page(&messages, count).is_some() {
                 break;

@@ -40,10 +40,8 @@ pub async fn partitions(
     broker: NodeId,
     ids: Vec<CompactString>,
 ) -> BTreeMap<CompactString, SharePartitions> {
-    let (mut all, whole) = (BTreeMap::new(), |group_id| DescribeShareGroupOffsetsRequestGroup {
-        group_id,
-        topics: None,
-    });
+    let mut all = BTreeMap::new();
+    let whole = |group_id| DescribeShareGroupOffsetsRequestGroup { group_id, topics: None };
     if ids.is_empty() {
         return all;
     }

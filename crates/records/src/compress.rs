@@ -105,7 +105,8 @@ pub(crate) fn has_data_after_empty_block(lz4_frame: &[u8]) -> bool {
     let flags = lz4_frame.get(4).copied().unwrap_or_default();
     let header = if flags & HAS_CONTENT_SIZE == 0 { 7 } else { 15 };
     let checksum = if flags & HAS_BLOCK_CHECKSUMS == 0 { 0 } else { 4 };
-    let (mut blocks, mut was_empty) = (lz4_frame.get(header..).unwrap_or_default(), false);
+    let mut blocks = lz4_frame.get(header..).unwrap_or_default();
+    let mut was_empty = false;
     while let Some((size, rest)) = blocks.split_first_chunk::<4>()
         && let size @ 1.. = u32::from_le_bytes(*size)
     {
@@ -487,7 +488,8 @@ mod tests {
     fn window(frame: &[u8]) -> u64 {
         let descriptor = frame[4];
         if descriptor & 0x20 == 0 {
-            let (exponent, mantissa) = (frame[5] >> 3, u64::from(frame[5] & 7));
+            let exponent = frame[5] >> 3;
+            let mantissa = u64::from(frame[5] & 7);
             return (1 << (10 + exponent)) / 8 * (8 + mantissa);
         }
         match descriptor >> 6 {
@@ -521,7 +523,8 @@ mod tests {
 
     #[test]
     fn an_empty_lz4_block_is_allowed_only_at_the_end() {
-        let (header, end) = (&[4, 0x22, 0x4d, 0x18, 0x60, 0x40, 0x82][..], &[0; 4][..]);
+        let header = &[4, 0x22, 0x4d, 0x18, 0x60, 0x40, 0x82][..];
+        let end = &[0; 4][..];
         let data = &[2, 0, 0, 0x80, 7, 7][..];
         for empty in [&[0, 0, 0, 0x80][..], &[1, 0, 0, 0, 0]] {
             assert!(has_data_after_empty_block(&[header, data, empty, data, end].concat()));

@@ -179,7 +179,8 @@ mod tests {
     fn records(random: &mut SeededRandom) -> Vec<u8> {
         let (mut out, mut scratch) = (Vec::new(), Vec::new());
         for offset in 0..random.index(6) as i64 {
-            let (text, mut header_bytes) = ([7; 200], Vec::new());
+            let text = [7; 200];
+            let mut header_bytes = Vec::new();
             let header_count = random.index(3) as u32;
             for _ in 0..header_count {
                 put_nullable(&mut header_bytes, Some(&text[..random.index(5)]));
@@ -237,11 +238,13 @@ mod tests {
         for round in 0..20_000 {
             let mut bytes = records(&mut random);
             spoil(&mut random, &mut bytes);
-            let (window, fails) = (1 + random.index(300), random.index(2) == 1);
+            let window = 1 + random.index(300);
+            let fails = random.index(2) == 1;
             let stream = || Stream::new(BufReader::with_capacity(window, Decompressor(&bytes, fails)));
             let (mut quick, mut plain) = (stream(), stream());
             loop {
-                let (judged, expected) = (skim_stream(&mut quick), skim(&mut plain));
+                let judged = skim_stream(&mut quick);
+                let expected = skim(&mut plain);
                 assert_eq!(judged, expected, "round {round}, windows of {window}: {bytes:?}");
                 assert_eq!(
                     quick.taken(),

@@ -267,7 +267,8 @@ impl Check<'_> {
 
     /// Checks the magic number, the base offset, the size and the checksum.
     fn envelope(&self) -> Result<(), Rejection> {
-        let (header, partition) = (&self.batch.header, self.partition);
+        let header = &self.batch.header;
+        let partition = self.partition;
         if header.magic != MAGIC {
             let message = format!("Batches with magic {} cannot be written to {partition}", header.magic);
             return Err(Rejection::new(ErrorCode::UnsupportedForMessageFormat, message));
@@ -278,7 +279,8 @@ impl Check<'_> {
                 header.base_offset
             ));
         }
-        let (size, limit) = (self.batch.size(), self.rules.max_message_bytes);
+        let size = self.batch.size();
+        let limit = self.rules.max_message_bytes;
         if self.origin == Origin::Client && size > limit as usize {
             let message = format!(
                 "The record batch size in the append to {partition} is {size} bytes which exceeds the maximum configured value of {limit})."
@@ -297,7 +299,8 @@ impl Check<'_> {
 
     /// Checks the codec and, for clients, that offsets, record count, flags and sequence number are consistent.
     fn header(&self) -> Result<(), Rejection> {
-        let (header, partition) = (&self.batch.header, self.partition);
+        let header = &self.batch.header;
+        let partition = self.partition;
         if header.codec().is_none() {
             let message = format!("Unknown compression type id: {}", header.attributes & 7);
             return Err(Rejection::new(ErrorCode::UnknownServerError, message));
@@ -523,7 +526,9 @@ impl Check<'_> {
         if !self.is_too_large(body) {
             return Ok(());
         }
-        let (size, partition, limit) = (HEADER_SIZE + body, self.partition, self.rules.max_message_bytes);
+        let size = HEADER_SIZE + body;
+        let partition = self.partition;
+        let limit = self.rules.max_message_bytes;
         let message = format!(
             "Message batch size is at least {size} bytes in append to partition {partition} which exceeds the maximum configured size of {limit}."
         );
@@ -969,7 +974,8 @@ mod tests {
     fn batches_that_take_long_to_compress_are_postponed() {
         let mut builder = BatchBuilder::new(BatchSpec::default());
         builder.push(NOW, Some(b"key"), Some(&[7; 100_000]), &[]);
-        let (small, large) = (batch(Codec::None, &[NOW]), builder.finish(Compression::NONE));
+        let small = batch(Codec::None, &[NOW]);
+        let large = builder.finish(Compression::NONE);
         for (codec, level, is_quick) in [(Codec::Zstd, 3, true), (Codec::Zstd, 22, false), (Codec::Gzip, 9, true)] {
             let level = Some(level);
             let rules = BatchRules {

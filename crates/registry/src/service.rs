@@ -77,14 +77,12 @@ impl Registry for Service {
         max_bytes: usize,
         caller: Arc<dyn Caller>,
     ) -> BoxFuture<'_, Vec<Result<DecodedPart, DecodeError>>> {
-        let (count, decoding) = (
-            parts.len(),
-            Decoding {
-                parts,
-                max_bytes,
-                caller,
-            },
-        );
+        let count = parts.len();
+        let decoding = Decoding {
+            parts,
+            max_bytes,
+            caller,
+        };
         Box::pin(async move {
             if count == 0 {
                 return Vec::new();
@@ -216,7 +214,8 @@ impl Service {
 }
 
 fn decision(request: &Arc<RestRequest>, snapshot: &Arc<Snapshot>) -> Work<Result<Outcome>> {
-    let (request, snapshot) = (request.clone(), snapshot.clone());
+    let request = request.clone();
+    let snapshot = snapshot.clone();
     Arc::new(move |budget| request.decide(&snapshot.state, budget))
 }
 

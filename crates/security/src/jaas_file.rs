@@ -199,7 +199,8 @@ fn sections(text: &str) -> Result<Vec<(String, Vec<String>)>, SecurityError> {
 /// Reads the login modules up to the end of the section. Each is returned as written, with single spaces between its
 /// words.
 fn modules(words: &mut Words<'_>) -> Result<Vec<String>, SecurityError> {
-    let (mut modules, mut module) = (Vec::new(), String::new());
+    let mut modules = Vec::new();
+    let mut module = String::new();
     loop {
         let word = words.read_as_written()?;
         let (word, written) = word.ok_or("the last section is not closed")?;

@@ -78,7 +78,8 @@ impl<'a> Words<'a> {
     /// 3.
     fn octal(&mut self, first: char) -> char {
         let max = if first <= '3' { 3 } else { 2 };
-        let (mut code, mut digit) = (0, Some(first));
+        let mut code = 0;
+        let mut digit = Some(first);
         for left in (0..max).rev() {
             let Some(value) = digit.and_then(|digit| digit.to_digit(8)) else {
                 break;

@@ -103,10 +103,8 @@ impl SystemClock {
         if passed - looked <= SUSPENDED {
             return;
         }
-        let (counted, min) = (
-            looked - self.lost.load(Ordering::Acquire),
-            self.min.load(Ordering::Acquire),
-        );
+        let counted = looked - self.lost.load(Ordering::Acquire);
+        let min = self.min.load(Ordering::Acquire);
         let before = counted.max(min);
         // Even if the process is suspended again and again, the uptime advances for at least half of the time that it
         // runs.

@@ -27,7 +27,8 @@ pub fn check_threads(wanted: usize) -> io::Result<()> {
     };
     let (had, failed) = thread::scope(|scope| {
         let spawn = |_| thread::Builder::new().spawn_scoped(scope, wait);
-        let (mut threads, mut failed) = (Vec::with_capacity(wanted), None::<io::Error>);
+        let mut threads = Vec::with_capacity(wanted);
+        let mut failed = None::<io::Error>;
         for thread in (0..wanted).map(spawn) {
             match thread {
                 Ok(thread) => threads.push(thread),

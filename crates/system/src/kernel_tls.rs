@@ -82,7 +82,8 @@ mod linux {
 
     /// Tries each cipher on a connection of this process with itself, with dummy keys.
     pub fn try_all() -> io::Result<KernelSupport> {
-        let (listener, mut able) = (TcpListener::bind("127.0.0.1:0")?, KernelSupport { renews: true });
+        let listener = TcpListener::bind("127.0.0.1:0")?;
+        let mut able = KernelSupport { renews: true };
         for version in VERSIONS {
             for cipher in CIPHERS {
                 let socket = TcpStream::connect(listener.local_addr()?)?;
@@ -132,7 +133,8 @@ mod linux {
             version: version.into(),
             cipher_type,
         };
-        let (salt, rest) = (*iv.first_chunk()?, *iv.last_chunk::<8>()?);
+        let salt = *iv.first_chunk()?;
+        let rest = *iv.last_chunk::<8>()?;
         // With AES in TLS 1.2, the kernel counts the nonce up from this value, and rustls has already used the first
         // ones. A nonce must never be used twice.
         let rest = match version {
@@ -172,7 +174,8 @@ mod linux {
 
     /// Reads the next record. Returns its type, and the number of bytes that were read into the buffer.
     pub fn receive_record(socket: &impl AsRawFd, into: &mut [u8]) -> io::Result<(RecordType, usize)> {
-        let (mut parts, mut about) = ([IoSliceMut::new(into)], cmsg_space!(u8));
+        let mut parts = [IoSliceMut::new(into)];
+        let mut about = cmsg_space!(u8);
         let received = recvmsg::<()>(socket.as_raw_fd(), &mut parts, Some(&mut about), MsgFlags::empty())?;
         let kind = received.cmsgs()?.find_map(|about| match about {
             ControlMessageOwned::TlsGetRecordType(TlsGetRecordType::Alert) => Some(RecordType::Alert),

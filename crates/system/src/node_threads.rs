@@ -56,7 +56,8 @@ struct State {
 impl NodeThreads {
     /// Runs `main` on a new thread, and the tasks that it starts on this many others.
     pub fn start(workers: usize, main: impl Future<Output = ()> + Send + 'static) -> io::Result<NodeThreads> {
-        let (shared, (end, ended)) = (Arc::<Shared>::default(), watch::channel(()));
+        let shared = Arc::<Shared>::default();
+        let (end, ended) = watch::channel(());
         // The new thread builds the runtime, because the caller may be a task, which must not drop one.
         let (built, building) = std::sync::mpsc::channel();
         let own = shared.clone();
@@ -256,7 +257,8 @@ mod tests {
     #[cfg(not(simulation))]
     #[tokio::test]
     async fn a_task_that_has_blocked_can_still_use_a_timer_while_its_node_is_killed() {
-        let (node, (step, mut steps)) = (NodeThreads::start(1, pending()).unwrap(), mpsc::unbounded_channel());
+        let node = NodeThreads::start(1, pending()).unwrap();
+        let (step, mut steps) = mpsc::unbounded_channel();
         let task = async move {
             crate::may_take_long(|| {
                 step.send(()).unwrap();

@@ -54,7 +54,8 @@ fn in_memory(file: &File, position: u64, length: usize) -> usize {
     let mut states = [0; MAX_PAGES];
     // SAFETY: the mapping is never accessed, and ends in this block.
     unsafe {
-        let (shared, fd) = (libc::MAP_SHARED, file.as_raw_fd());
+        let shared = libc::MAP_SHARED;
+        let fd = file.as_raw_fd();
         let from = (position - before as u64) as libc::off_t;
         let shown = libc::mmap(std::ptr::null_mut(), pages * page, libc::PROT_READ, shared, fd, from);
         if shown == libc::MAP_FAILED {

@@ -35,7 +35,8 @@ pub fn date() -> i64 {
 pub fn mount_id(folder: &Path) -> Option<String> {
     let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
     let device = std::fs::metadata(folder).ok()?.dev();
-    let (major, minor) = (rustix::fs::major(device), rustix::fs::minor(device));
+    let major = rustix::fs::major(device);
+    let minor = rustix::fs::minor(device);
     let device = std::fs::canonicalize(format!("/sys/dev/block/{major}:{minor}")).ok()?;
     // The system shows each mounted file system as a directory in /sys/fs, and never uses an inode number there twice.
     let shown = |kind| std::fs::metadata(Path::new("/sys/fs").join(kind).join(device.file_name()?)).ok();
@@ -112,7 +113,8 @@ pub fn pause(time: Duration) {
 /// Runs a function that may block. On a runtime thread, the other tasks of that thread move to another thread first.
 pub fn may_take_long<T>(act: impl FnOnce() -> T) -> T {
     // Passing `dyn` saves a copy of `block_in_place` for each caller.
-    let (mut act, mut result) = (Some(act), None);
+    let mut act = Some(act);
+    let mut result = None;
     run_in_place(&mut || result = act.take().map(|act| act()));
     result.expect("the function has run once")
 }
@@ -323,7 +325,8 @@ mod tests {
     #[test]
     fn socket_memory_in_a_container_is_estimated_from_the_hosts_memory() {
         let memory = "MemTotal:       24683764 kB\nMemFree:        11693944 kB\n";
-        let (inside, outside) = (memory_for_sockets("", memory), 287_874 * 4_096);
+        let inside = memory_for_sockets("", memory);
+        let outside = 287_874 * 4_096;
         assert!(inside.abs_diff(outside) < outside / 50, "{inside}");
         let told = memory_for_sockets("10\t20\t30\n", memory);
         assert_eq!(told, 10 * rustix::param::page_size());

@@ -23,7 +23,8 @@ pub fn stop_signal() -> io::Result<impl Future<Output = u8>> {
 fn first_signal(hears_hangup: bool) -> io::Result<impl Future<Output = u8>> {
     let listen =
         |kind| signal(kind).map_err(|error| io::Error::other(format!("cannot install signal handlers: {error}")));
-    let (mut terminate, mut interrupt) = (listen(SignalKind::terminate())?, listen(SignalKind::interrupt())?);
+    let mut terminate = listen(SignalKind::terminate())?;
+    let mut interrupt = listen(SignalKind::interrupt())?;
     let mut hangup = hears_hangup.then(|| listen(SignalKind::hangup())).transpose()?;
     Ok(async move {
         tokio::select! {

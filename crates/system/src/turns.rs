@@ -69,7 +69,8 @@ mod tests {
         tokio::task::yield_now().await;
         rustix::io::write(&writing, &[7]).unwrap();
         let busy = [(); 3].map(|()| {
-            let (turns, reader) = (turns.clone(), reader.clone());
+            let turns = turns.clone();
+            let reader = reader.clone();
             tokio::spawn(async move {
                 for _ in 0..10 {
                     turns.yield_turn().await;

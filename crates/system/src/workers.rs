@@ -170,7 +170,8 @@ impl Drop for RestoreRole {
 
 impl Permits {
     fn take(self: &Arc<Self>, is_done: &mut dyn FnMut() -> bool) -> bool {
-        let (add_one, mut began) = (|used| (used < self.max).then_some(used + 1), None);
+        let add_one = |used| (used < self.max).then_some(used + 1);
+        let mut began = None;
         while self.used.fetch_update(Relaxed, Relaxed, add_one).is_err() {
             if began.get_or_insert_with(Instant::now).elapsed() > PERMIT_TIMEOUT {
                 self.are_stuck.store(true, Relaxed);
@@ -221,11 +222,13 @@ mod tests {
 
     #[test]
     fn timers_fire_however_many_tasks_wait_for_a_lock() {
-        let (runtime, lock) = (runtime("test", 4, &Arc::default()).unwrap(), Arc::new(Mutex::new(())));
+        let runtime = runtime("test", 4, &Arc::default()).unwrap();
+        let lock = Arc::new(Mutex::new(()));
         let held = lock.lock();
         let (fired, timers) = mpsc::channel();
         for task in 1..=10 {
-            let (lock, fired) = (lock.clone(), fired.clone());
+            let lock = lock.clone();
+            let fired = fired.clone();
             runtime.spawn(async move {
                 tokio::time::sleep(Duration::from_millis(20 * task)).await;
                 fired.send(()).unwrap();

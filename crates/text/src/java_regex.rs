@@ -26,7 +26,9 @@ fn read(pattern: &str) -> Result<Regex, String> {
 /// Finds `--` and `~~` in a character class, and `*` after another repetition. Such a pattern would match other names than in Java,
 /// and a tool might delete them.
 fn has_operator_that_java_lacks(pattern: &str) -> bool {
-    let (mut open_classes, mut previous, mut characters) = (0_usize, None, pattern.chars());
+    let mut open_classes = 0_usize;
+    let mut previous = None;
+    let mut characters = pattern.chars();
     while let Some(character) = characters.next() {
         match (previous.replace(character), character) {
             (_, '\\') => _ = characters.next(),
@@ -43,7 +45,8 @@ fn has_operator_that_java_lacks(pattern: &str) -> bool {
 /// Java's `\w`, `\d` and `\s` match only ASCII characters. Rules use `\W` to remove all others.
 /// Java has no classes like `[[:alpha:]]`, and takes that for a list of characters.
 fn with_classes_of_java(pattern: &str) -> String {
-    let (mut read, mut characters) = (String::new(), pattern.chars());
+    let mut read = String::new();
+    let mut characters = pattern.chars();
     while let Some(character) = characters.next() {
         let escaped = (character == '\\').then(|| characters.next()).flatten();
         match escaped {
@@ -95,7 +98,10 @@ impl Replacement {
     /// Replaces up to `max` matches. As in Java, an empty match directly after another match counts, so `.*` matches
     /// twice.
     fn replaced(&self, name: &str, max: usize) -> String {
-        let (mut replaced, mut copied, mut from, mut count) = (String::new(), 0, 0, 0);
+        let mut replaced = String::new();
+        let mut copied = 0;
+        let mut from = 0;
+        let mut count = 0;
         while let Some(found) = (from <= name.len() && count < max)
             .then(|| self.pattern.captures_at(name, from))
             .flatten()
@@ -126,7 +132,9 @@ impl Piece {
 /// Parses a replacement. `$1` stands for the first group of the pattern, and `${name}` for a named group. As in Java,
 /// a digit that would give the number of a missing group is literal text.
 fn pieces(replacement: &str, pattern: &Regex) -> Result<Vec<Piece>, String> {
-    let (groups, mut pieces, mut text) = (pattern.captures_len() - 1, Vec::new(), String::new());
+    let groups = pattern.captures_len() - 1;
+    let mut pieces = Vec::new();
+    let mut text = String::new();
     let mut characters = replacement.chars().peekable();
     while let Some(character) = characters.next() {
         let next = characters.peek().copied();

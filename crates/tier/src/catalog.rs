@@ -31,7 +31,9 @@ impl Catalog {
     pub fn apply(&mut self, event: Event) -> Option<PartitionKey> {
         match event {
             Event::Added(segment) => {
-                let (key, id, segment) = (segment.key(), segment.id, Arc::new(segment));
+                let key = segment.key();
+                let id = segment.id;
+                let segment = Arc::new(segment);
                 let state = State::CopyStarted;
                 self.partitions
                     .entry(key)

@@ -26,7 +26,9 @@ impl JobQueue {
 
     /// Runs until it is dropped, which ends the jobs, too.
     pub async fn run(&self, max_jobs: impl Fn() -> i32, start: impl Fn(PartitionKey) -> Job) {
-        let (mut tasks, mut running, mut last) = (Tasks::new(), BTreeSet::new(), PartitionKey::default());
+        let mut tasks = Tasks::new();
+        let mut running = BTreeSet::new();
+        let mut last = PartitionKey::default();
         loop {
             while running.len() < max_jobs().max(1) as usize
                 && let Some(key) = self.take_after(last, &running)

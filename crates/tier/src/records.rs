@@ -113,10 +113,8 @@ pub fn decode(value: &[u8]) -> Option<Event> {
         RemoteLogSegmentMetadataRecord::KEY => segment_of(Message::decode(&mut reader, 0).ok()?).map(Event::Added),
         RemoteLogSegmentMetadataUpdateRecord::KEY => {
             let record = RemoteLogSegmentMetadataUpdateRecord::decode(&mut reader, 0).ok()?;
-            let (name, mut states) = (
-                record.remote_log_segment_id,
-                [State::Copied, State::DeleteStarted, State::Deleted].into_iter(),
-            );
+            let name = record.remote_log_segment_id;
+            let mut states = [State::Copied, State::DeleteStarted, State::Deleted].into_iter();
             Some(Event::Changed {
                 key: (name.topic_id_partition.id, name.topic_id_partition.partition),
                 id: name.id,

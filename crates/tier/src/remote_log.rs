@@ -40,7 +40,8 @@ pub struct RemoteLog {
 impl RemoteLog {
     pub fn new(listed: &[Listed], log: &LogState) -> RemoteLog {
         let mut spans = Vec::from_iter(copied(listed).filter_map(|segment| {
-            let (offsets, segment) = (segment.start..log.common_end(segment)?, segment.clone());
+            let offsets = segment.start..log.common_end(segment)?;
+            let segment = segment.clone();
             Some(Span { offsets, segment })
         }));
         spans.sort_by_key(|span| (span.offsets.start, Reverse(span.offsets.end)));
@@ -78,10 +79,8 @@ impl RemoteLog {
 impl Span {
     /// An estimate if only a part of the segment is used.
     pub fn bytes(&self) -> u64 {
-        let (used, all) = (
-            self.offsets.end - self.offsets.start,
-            self.segment.end - self.segment.start,
-        );
+        let used = self.offsets.end - self.offsets.start;
+        let all = self.segment.end - self.segment.start;
         (u128::from(self.segment.size) * used as u128 / all as u128) as u64
     }
 }
@@ -116,9 +115,11 @@ impl LogState {
     /// The leader epochs, with those below the local start taken from the segments. If their file is lost, a start can rebuild
     /// only those of the local batches.
     pub fn epochs_from(&self, listed: &[Listed]) -> Vec<EpochEntry> {
-        let (mut earlier, mut candidates) = (Vec::from_iter(copied(listed)), Vec::new());
+        let mut earlier = Vec::from_iter(copied(listed));
+        let mut candidates = Vec::new();
         earlier.sort_by_key(|segment| segment.end);
-        let (mut from, mut found) = (self.local_start, Vec::new());
+        let mut from = self.local_start;
+        let mut found = Vec::new();
         prepend(&mut found, &self.epochs, from..Offset::MAX);
         while from > self.log_start {
             candidates.extend(earlier.drain(earlier.partition_point(|segment| segment.end < from)..));

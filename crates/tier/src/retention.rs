@@ -46,7 +46,8 @@ impl Retention {
         let first = remaining
             .map(|segment| segment.start)
             .fold(log.local_start, Offset::min);
-        let (mut log_start, mut next) = (first.max(log.log_start), NEVER);
+        let mut log_start = first.max(log.log_start);
+        let mut next = NEVER;
         let mut bytes = local_bytes + remote.spans.iter().map(Span::bytes).sum::<u64>();
         for span in &remote.spans {
             bytes -= span.bytes();
@@ -86,7 +87,8 @@ impl Retention {
         now: Timestamp,
         needed_until: impl Fn(&Listed) -> Timestamp,
     ) -> Expiry {
-        let (mut deletions, mut next) = (Vec::new(), NEVER);
+        let mut deletions = Vec::new();
+        let mut next = NEVER;
         for one in listed {
             let due = match one.state {
                 State::CopyStarted => needed_until(one).max(one.segment.copied_at.saturating_add(self.grace_ms)),

@@ -198,7 +198,8 @@ impl SegmentUpload<'_> {
         }
         storage.verify_size(&self.key, self.segment.size).await?;
         for (suffix, bytes) in storage.layout.index_objects(&self.segment, &indexes) {
-            let (key, size) = (storage.layout.key(&self.segment, suffix), bytes.len() as u64);
+            let key = storage.layout.key(&self.segment, suffix);
+            let size = bytes.len() as u64;
             // Such a copy could not be read again.
             if size
                 > if suffix == MANIFEST {

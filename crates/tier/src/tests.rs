@@ -233,13 +233,11 @@ fn a_new_leader_finishes_the_deletions_and_removes_the_failed_copies_of_the_old_
         (10, 25, Copied),
         (20, 30, CopyStarted),
     ]);
-    let (retention, log) = (
-        Retention {
-            grace_ms: 50,
-            ..Retention::default()
-        },
-        log(25, &[(0, 0)]),
-    );
+    let retention = Retention {
+        grace_ms: 50,
+        ..Retention::default()
+    };
+    let log = log(25, &[(0, 0)]);
     assert_eq!(expire(&retention, &listed, &log, 49), (10, vec![10], 50));
     assert_eq!(expire(&retention, &listed, &log, 50), (10, vec![10, 20], NEVER));
 }

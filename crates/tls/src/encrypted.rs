@@ -143,7 +143,8 @@ fn by_parameters(mut parameters: Der<'_>, password: &str) -> Result<Decryption, 
         Some(11) => pbkdf2::PBKDF2_HMAC_SHA512,
         _ => return Err(unsupported().into()),
     };
-    let (mut key, rounds) = (vec![0; length], NonZeroU32::new(rounds).ok_or_else(unsupported)?);
+    let mut key = vec![0; length];
+    let rounds = NonZeroU32::new(rounds).ok_or_else(unsupported)?;
     pbkdf2::derive(hash, rounds, salt, password.as_bytes(), &mut key);
     Ok(Decryption {
         cipher,

@@ -145,7 +145,8 @@ impl InKernel {
         if !kernel_tls::renews() || keys.changes > MAX_CHANGES {
             return Err(self.key_limit_error());
         }
-        let (version, next) = (keys.connection.protocol_version(), keys.connection.update_rx_secret());
+        let version = keys.connection.protocol_version();
+        let next = keys.connection.update_rx_secret();
         kernel_tls::use_keys(&self.socket, Direction::In, version, next.map_err(io::Error::other)?)
     }
 
@@ -350,7 +351,8 @@ mod tests {
         for piece in [1, 2, 3, 5, 700, usize::MAX] {
             let mut bounds = Bounds::default();
             for length in [1, 0, 5, 300, 16_640] {
-                let (record, mut passed) = (record(length), 0);
+                let record = record(length);
+                let mut passed = 0;
                 while passed < record.len() {
                     let next = bounds.left().min(piece);
                     bounds.pass(&record[passed..][..next]);

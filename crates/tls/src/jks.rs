@@ -27,7 +27,8 @@ pub fn read(file: &[u8], password: Option<&str>, key_password: &str) -> Result<E
     let (_, Some(version @ 1..=2), Some(count)) = head else {
         return Err(UNREADABLE.into());
     };
-    let (mut entries, with_kind) = (Entries::default(), version == 2);
+    let mut entries = Entries::default();
+    let with_kind = version == 2;
     for _ in 0..count {
         let kind = fields.number().ok_or(UNREADABLE)?;
         // The alias of the entry is not needed.

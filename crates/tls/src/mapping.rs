@@ -43,7 +43,8 @@ impl PartialEq for Rules {
 impl Rules {
     /// Parses a comma-separated list of rules. Commas within a pattern or replacement do not separate rules.
     pub fn parse(text: &str) -> Result<Rules, TlsError> {
-        let (mut rules, mut rest) = (Vec::new(), text.trim());
+        let mut rules = Vec::new();
+        let mut rest = text.trim();
         while !rest.is_empty() {
             let rule = match fields(rest) {
                 Some(RuleFields {

@@ -89,7 +89,8 @@ fn escaped(value: &str) -> String {
 /// Formats an object id, such as `1.2.840`.
 fn dotted(id: &[u8]) -> String {
     // Each number is stored in groups of seven bits. The highest bit of a byte is set if another one follows.
-    let (mut numbers, mut number) = (Vec::new(), 0u128);
+    let mut numbers = Vec::new();
+    let mut number = 0u128;
     for byte in id {
         number = number << 7 | u128::from(byte & 0x7f);
         if byte & 0x80 == 0 {

@@ -5,7 +5,8 @@ use ottla_text::from_base64;
 
 /// Returns the name and content of each section between `BEGIN` and `END`. Other text is ignored.
 pub fn sections(text: &str) -> Result<Vec<(&str, Vec<u8>)>, TlsError> {
-    let (mut found, mut rest) = (Vec::new(), text);
+    let mut found = Vec::new();
+    let mut rest = text;
     while let Some((_, after)) = rest.split_once("-----BEGIN ") {
         let unended = || "a PEM section has no END line".to_owned();
         let (name, after) = after.split_once("-----").ok_or_else(unended)?;

@@ -94,7 +94,8 @@ fn check(safe: &[u8], mut integrity: Der<'_>, password: &str) -> Result<(), TlsE
     let fields = || {
         let mut sum = integrity.enter(SEQUENCE)?;
         let algorithm = sum.enter(SEQUENCE)?.field(OBJECT_ID)?;
-        let (sum, salt) = (sum.field(OCTET_STRING)?, integrity.field(OCTET_STRING)?);
+        let sum = sum.field(OCTET_STRING)?;
+        let salt = integrity.field(OCTET_STRING)?;
         Some((algorithm, sum, salt, integrity.number().unwrap_or(1)))
     };
     let mut fields = fields;
@@ -174,7 +175,8 @@ impl Bags {
             .certificates
             .iter()
             .find(|bag| bag.id.is_some() && bag.id == key.id);
-        let (mut chain, mut next) = (Vec::new(), own.or(self.certificates.first()));
+        let mut chain = Vec::new();
+        let mut next = own.or(self.certificates.first());
         while let Some(bag) = next {
             chain.push(bag.content.clone());
             let Some(last) = Certificate::read(&bag.content) else {

@@ -109,7 +109,8 @@ impl Secured {
     /// A variant without a client certificate, and without resumption of sessions that had one.
     fn without_certificate(&self) -> Secured {
         let without_certificate = |checks_names| {
-            let (mut client, mut trust) = (ClientConfig::clone(&self.client), self.with_own_chain.clone());
+            let mut client = ClientConfig::clone(&self.client);
+            let mut trust = self.with_own_chain.clone();
             trust.checks_names = checks_names;
             client.dangerous().set_certificate_verifier(Arc::new(trust));
             client.client_auth_cert_resolver = Arc::new(NoClientCertificate);

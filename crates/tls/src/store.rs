@@ -56,7 +56,8 @@ pub fn identity(settings: &TlsSettings) -> Result<Option<Identity>, TlsError> {
 /// Refuses keystore settings that contradict each other, with Kafka's messages.
 fn check_identity(settings: &TlsSettings) -> Result<(), TlsError> {
     let store = &settings.keystore;
-    let (location, password) = (store.location.is_some(), store.password.is_some());
+    let location = store.location.is_some();
+    let password = store.password.is_some();
     let is_pem = store.kind == "PEM";
     let (key, reason) = match (settings.key.is_some(), settings.chain.is_some()) {
         (true, _) if !is_pem => (
@@ -288,7 +289,8 @@ mod tests {
 
     #[test]
     fn key_stores_of_keytool_and_openssl_can_be_read() {
-        let (key, chain) = (&contents("key.pem")[0], contents("chain.pem"));
+        let key = &contents("key.pem")[0];
+        let chain = contents("chain.pem");
         for (name, kind, key_password) in [
             ("openssl.p12", "PKCS12", None),
             ("openssl-old.p12", "PKCS12", None),
@@ -391,7 +393,8 @@ mod tests {
     #[test]
     fn a_certificate_without_extensions_is_accepted_from_a_trusted_issuer() {
         let with = |trust: &str| {
-            let (keys, trust) = (file("openssl.p12"), file(trust));
+            let keys = file("openssl.p12");
+            let trust = file(trust);
             Secured::new(settings(
                 store("PKCS12", keys, Some(PASSWORD)),
                 store("PKCS12", trust, Some(PASSWORD)),

@@ -60,10 +60,12 @@ impl Stores {
     /// Reads stores that have changed. A store keeps its content if it cannot be read, or if it must not change while
     /// the node `serves` clients. The reasons are returned.
     pub fn follow(&self, wanted: Vec<ListenerTls>, serves: bool) -> Vec<String> {
-        let (mut by_listener, mut refused) = (ByListener::new(), Vec::new());
+        let mut by_listener = ByListener::new();
+        let mut refused = Vec::new();
         for wanted in wanted {
             let listener = wanted.listener.clone();
-            let (held, next) = (self.of(&listener), self.next(wanted, serves));
+            let held = self.of(&listener);
+            let next = self.next(wanted, serves);
             let next = next
                 .map_err(|reason| refused.push(format!("{listener}: {reason}")))
                 .ok();

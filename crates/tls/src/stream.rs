@@ -244,7 +244,8 @@ impl Session {
         ARRIVED.with_borrow_mut(|arrived| {
             let max = wanted.min(PIECE);
             let read = read(&self.socket, &mut &mut arrived[..max], max)?;
-            let (mut arrived, mut taken) = (&arrived[..read], 0);
+            let mut arrived = &arrived[..read];
+            let mut taken = 0;
             // `read_tls` takes no more data after the end of the session.
             while connection.read_tls(&mut arrived)? > 0 {
                 process(connection, &self.socket)?;

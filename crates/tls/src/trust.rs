@@ -117,9 +117,11 @@ impl Trust {
     /// `Some` if the certificate was signed with this public key.
     fn signed(&self, shown: &Certificate<'_>, key: &[u8]) -> Option<()> {
         let mut key = Der(key).enter(SEQUENCE)?;
-        let (kind, key) = (key.field(SEQUENCE)?, key.field(BIT_STRING)?.strip_prefix(&[0])?);
+        let kind = key.field(SEQUENCE)?;
+        let key = key.field(BIT_STRING)?.strip_prefix(&[0])?;
         let mut fitting = self.algorithms.all.iter().filter(|algorithm| {
-            let (of_signature, of_key) = (algorithm.signature_alg_id(), algorithm.public_key_alg_id());
+            let of_signature = algorithm.signature_alg_id();
+            let of_key = algorithm.public_key_alg_id();
             of_signature.as_ref() == shown.algorithm && of_key.as_ref() == kind
         });
         let valid = |algorithm: &&dyn rustls::pki_types::SignatureVerificationAlgorithm| {

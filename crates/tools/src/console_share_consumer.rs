@@ -59,10 +59,8 @@ pub async fn run(words: Vec<String>) -> Result<(), ToolExit> {
 fn consumer_properties(options: &Options) -> Result<Properties, ToolExit> {
     let (words, file) = renamed_options(options, "consumer-config")?;
     let file = options.text(file)?.map(properties::in_file).transpose()?;
-    let (mut given, words) = (
-        file.unwrap_or_default(),
-        properties::from_arguments(&options.texts(words)),
-    );
+    let mut given = file.unwrap_or_default();
+    let words = properties::from_arguments(&options.texts(words));
     let group = group(options, [&given, &words], "consumer-config")?;
     given.extend(words);
     given.entry("client.id".to_owned()).or_insert_with(|| NAME.to_owned());

@@ -209,8 +209,10 @@ impl<'o> Test<'o> {
     /// Ends a reporting interval. Its line is printed only with `--show-detailed-stats`.
     fn report(&mut self, now: Timestamp) {
         if self.is_detailed {
-            let (read, then) = (self.read, self.read_then);
-            let (records, bytes) = (read.records - then.records, read.bytes - then.bytes);
+            let read = self.read;
+            let then = self.read_then;
+            let records = read.records - then.records;
+            let bytes = read.bytes - then.bytes;
             let seconds = (now - self.reported) as f64 / 1000.0;
             let fetching = now - self.reported - self.joining_lately;
             let fetched = |amount: f64| match fetching {
@@ -239,7 +241,8 @@ impl<'o> Test<'o> {
         let now = system::date();
         let fetching = now - self.began - self.joining;
         let per_second = |amount: f64, time: i64| fixed(amount / (time as f64 / 1000.0), 4);
-        let (read, records) = (megabytes(self.read.bytes), self.read.records as f64);
+        let read = megabytes(self.read.bytes);
+        let records = self.read.records as f64;
         say(format_args!(
             "{}, {}, {}, {}, {}, {}, {}, {fetching}, {}, {}",
             self.date(self.began),

@@ -83,7 +83,8 @@ fn read(text: &str) -> Result<Offsets, Box<dyn Error>> {
 /// Deletes records. Retries partitions whose leader is gone or has changed, until the client's time limit.
 async fn delete(client: &mut Client, wanted: &Offsets) -> Outcomes {
     let until = Instant::now() + client.timeout();
-    let (mut wanted, mut outcomes) = (wanted.clone(), Outcomes::new());
+    let mut wanted = wanted.clone();
+    let mut outcomes = Outcomes::new();
     loop {
         let (moving, done): (Outcomes, Outcomes) = delete_once(client, &wanted).await.into_iter().partition(is_moving);
         outcomes.extend(done);

@@ -220,7 +220,9 @@ async fn send_and_receive(
     failed: &Mutex<Option<ClientError>>,
 ) -> Result<(), ToolExit> {
     let field = |size: usize| vec![letter; size];
-    let (key, value, header_key) = (field(sizes.key), field(sizes.value), field(sizes.header_key));
+    let key = field(sizes.key);
+    let value = field(sizes.value);
+    let header_key = field(sizes.header_key);
     let header_value = sizes.header_value.map(field);
     let headers: Vec<RecordHeader<'_>> = vec![(&header_key, header_value.as_deref()); sizes.headers];
     let record = Outgoing {

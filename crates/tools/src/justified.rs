@@ -28,7 +28,8 @@ fn filled(line: &str) -> String {
         return line.to_owned();
     }
     let missing = WIDTH.saturating_sub(line.chars().count());
-    let (each, rest) = (missing / gaps, missing % gaps);
+    let each = missing / gaps;
+    let rest = missing % gaps;
     let middle = (gaps - rest).div_ceil(2);
     let mut filled = String::with_capacity(WIDTH);
     for (gap, word) in words.iter().enumerate() {

@@ -128,7 +128,8 @@ fn read(text: &str) -> Result<BTreeSet<TopicPartition>, Box<dyn Error>> {
     let json = Json::parse(text).ok_or("Replica election data is empty")?;
     let list = json.find("partitions").map_err(mapping)?;
     let list = list.ok_or("Replica election data is missing \"partitions\" field")?;
-    let (mut partitions, mut twice) = (BTreeSet::new(), Vec::new());
+    let mut partitions = BTreeSet::new();
+    let mut twice = Vec::new();
     for entry in list.list().map_err(mapping)? {
         let partition = partition(entry).map_err(mapping)?;
         if !partitions.insert(partition.clone()) && !twice.contains(&partition) {

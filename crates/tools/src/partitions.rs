@@ -74,7 +74,8 @@ pub fn run(arguments: &[OsString]) -> ExitCode {
 
 async fn accept_loss(options: &ArgMatches) -> Result<(), ToolExit> {
     let text = |name| options.get_one::<String>(name).map(String::as_str);
-    let (servers, config) = (text("bootstrap-server").unwrap_or_default(), text("command-config"));
+    let servers = text("bootstrap-server").unwrap_or_default();
+    let config = text("command-config");
     let index = options.get_one("partition").copied().unwrap_or_default();
     let partition = TopicPartition::new(text("topic").unwrap_or_default(), index);
     let mut client = connect(&Bootstrap::Brokers(servers), config)?;
@@ -145,7 +146,8 @@ fn show(partition: &TopicPartition, loss: &LossAtStake) {
         say(format!("  {offsets}: missing at the end of the log"));
     }
     for transaction in &loss.transactions {
-        let (producer, offset) = (transaction.producer_id, transaction.first_offset);
+        let producer = transaction.producer_id;
+        let offset = transaction.first_offset;
         say(format!(
             "  the outcome of the transaction that producer {producer} began at offset {offset}"
         ));
@@ -186,7 +188,8 @@ async fn wait(
     accepted: &LossAtStake,
     timeout: Duration,
 ) -> Result<LossAtStake, ToolExit> {
-    let (until, mut pause) = (Instant::now() + timeout, BACKOFF);
+    let until = Instant::now() + timeout;
+    let mut pause = BACKOFF;
     loop {
         sleep(pause).await;
         match ask(client, partition, &AcceptedLoss::default()).await {

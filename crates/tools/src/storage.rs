@@ -137,7 +137,8 @@ fn dependencies(text: &str) -> Result<String, String> {
         let expected = "Expected format: 'feature=version' (e.g. 'group.version=1')";
         return Err(format!("Invalid feature format: {text}. {expected}"));
     };
-    let (name, level) = (name.trim(), level.trim());
+    let name = name.trim();
+    let level = level.trim();
     let number = level
         .parse()
         .map_err(|_| format!("Invalid version format: {level} for feature {name}"))?;

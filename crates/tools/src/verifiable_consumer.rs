@@ -126,7 +126,8 @@ async fn consume(consumer: &mut Consumer, arguments: &Arguments) -> Result<(), C
     let topic = arguments.text("--topic").unwrap_or_default();
     let max: i64 = arguments.number("--max-messages").unwrap_or(-1);
     let max = u64::try_from(max).unwrap_or(u64::MAX);
-    let (is_verbose, commits) = (arguments.has("--verbose"), !arguments.has("--enable-autocommit"));
+    let is_verbose = arguments.has("--verbose");
+    let commits = !arguments.has("--enable-autocommit");
     consumer.subscribe(&[topic])?;
     consumer.time_to_prepare = TIME_TO_PREPARE;
     let mut consumed = 0;

@@ -38,7 +38,9 @@ fn run_scripts(folder: &str, variable: &str, start: fn() -> Server) {
     let home = Path::new(env!("CARGO_MANIFEST_DIR"));
     let server = env::var(variable).map_or_else(|_| start(), Server::external);
     let declarations = Declarations::load();
-    let (mut exchanges, mut wrong, mut saved) = (0, Vec::new(), Saved::new());
+    let mut exchanges = 0;
+    let mut wrong = Vec::new();
+    let mut saved = Saved::new();
     for path in scripts(&home.join(folder)) {
         let name = path.file_name().unwrap().to_str().unwrap().to_string();
         if env::var("SCRIPT").is_ok_and(|only| name != format!("{only}.txt")) {
@@ -93,10 +95,12 @@ fn differences(name: &str, expected: &str, said: &str) -> Vec<String> {
             index + 1,
             said.lines().next().unwrap_or_default()
         );
-        let (expected, said) = (pretty(expected), pretty(said));
+        let expected = pretty(expected);
+        let said = pretty(said);
         let (old, new): (Vec<&str>, Vec<&str>) = (expected.lines().collect(), said.lines().collect());
         let same = old.iter().zip(&new).take_while(|(old, new)| old == new).count();
-        let (old_rest, new_rest) = (&old[same..], &new[same..]);
+        let old_rest = &old[same..];
+        let new_rest = &new[same..];
         let tail = old_rest
             .iter()
             .rev()

@@ -19,7 +19,8 @@ fn no_id_or_version_is_given_twice_or_lost_while_leaders_die_or_stand_still() {
     let registries = Arc::new(Mutex::new([1, 2, 3].map(|node| Rest::of(nodes.node(node)))));
     let (report, reports) = mpsc::sync_channel(20);
     let writers = Vec::from_iter((0..6).map(|writer| {
-        let (registries, report) = (registries.clone(), report.clone());
+        let registries = registries.clone();
+        let report = report.clone();
         std::thread::spawn(move || {
             for number in 0.. {
                 let (status, body) = eventually(|| {

@@ -13,7 +13,8 @@ fn the_nodes_of_a_cluster_answer_in_turn_as_confluents_server_did() {
     // Pairs of a recorded id and ours. Each must always appear with the same partner.
     let mut pairs: Vec<(Value, Value)> = Vec::new();
     for line in include_str!("recorded.jsonl").lines() {
-        let (scenario, mut ids) = (serde_json::from_str::<Value>(line).unwrap(), Vec::new());
+        let scenario = serde_json::from_str::<Value>(line).unwrap();
+        let mut ids = Vec::new();
         for step in scenario["steps"].as_array().unwrap() {
             let request = step["request"].as_str().unwrap().to_owned();
             let request = (1..).zip(&ids).fold(request, |text, (n, id): (i32, &String)| {

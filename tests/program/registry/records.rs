@@ -17,7 +17,8 @@ pub fn batch(values: &[&[u8]], headers: &[(&[u8], Option<&[u8]>)]) -> bytes::Byt
 
 #[test]
 fn records_with_a_known_schema_are_shown_as_json_and_others_as_they_are() {
-    let (folder, browser) = (TestFolder::make(), page::Browser::on_free_port());
+    let folder = TestFolder::make();
+    let browser = page::Browser::on_free_port();
     let (broker, rest) = start(browser.served_by(Start::on(folder.path())).argument("--topic=t"));
     rest.register("a%2Fb", &schema("a"));
     let reference = json!({"name": "R", "subject": "a/b", "version": 1});

@@ -13,7 +13,8 @@ const WRITE: i8 = 4;
 
 #[test]
 fn users_get_the_subjects_of_their_topics_from_the_api_and_on_the_page() {
-    let (folder, browser) = (TestFolder::make(), page::Browser::on_free_port());
+    let folder = TestFolder::make();
+    let browser = page::Browser::on_free_port();
     let (broker, anonymous) = start(browser.served_by(users::broker(folder.path())));
     let [admin, alice, bob] =
         ["admin", "alice", "bob"].map(|user| anonymous.with_login(&format!("{user}:{user}-secret")));
@@ -62,7 +63,8 @@ fn users_get_the_subjects_of_their_topics_from_the_api_and_on_the_page() {
 
 #[test]
 fn a_changed_scram_password_counts_at_once_and_an_open_page_is_no_way_around_it() {
-    let (folder, browser) = (TestFolder::make(), page::Browser::on_free_port());
+    let folder = TestFolder::make();
+    let browser = page::Browser::on_free_port();
     let guarded = Start::on(folder.path()).set("ottla.schema.registry.authentication", "basic");
     let (broker, rest) = start(browser.served_by(guarded));
     for (password, expected) in [("one", [200, 401]), ("two", [401, 200])] {
@@ -81,7 +83,8 @@ fn a_changed_scram_password_counts_at_once_and_an_open_page_is_no_way_around_it(
 #[test]
 fn a_token_is_needed_if_one_listener_demands_it_and_another_is_open() {
     let folder = TestFolder::make();
-    let (key, keys) = (Key::new("k"), folder.join("keys.json"));
+    let key = Key::new("k");
+    let keys = folder.join("keys.json");
     std::fs::write(&keys, key.published()).unwrap();
     let (_broker, rest) =
         start(bearer::broker(&folder.join("data")).set(bearer::URL, &format!("file://{}", keys.display())));
@@ -101,7 +104,8 @@ fn a_token_is_needed_if_one_listener_demands_it_and_another_is_open() {
 
 #[test]
 fn with_tls_the_client_certificate_names_the_user() {
-    let (folder, authority) = (TestFolder::make(), Authority::new("authority"));
+    let folder = TestFolder::make();
+    let authority = Authority::new("authority");
     let keystore = authority
         .sign("broker", &["localhost", "127.0.0.1"])
         .save(&folder, "broker.pem");
@@ -137,10 +141,8 @@ fn with_tls_the_client_certificate_names_the_user() {
 fn hostile_requests_get_a_4xx_and_open_nothing() {
     let folder = TestFolder::make();
     let (_broker, rest) = start(Start::on(&folder.join("data")));
-    let (file, server) = (
-        folder.join("valid"),
-        std::net::TcpListener::bind("127.0.0.1:0").unwrap(),
-    );
+    let file = folder.join("valid");
+    let server = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     std::fs::write(&file, "{}").unwrap();
     std::fs::write(file.with_extension("proto"), "message M {}").unwrap();
     let nested = |open: &str, inner: &str, close: &str| open.repeat(20_000) + inner + &close.repeat(20_000);

@@ -108,17 +108,18 @@ fn join<Q: Request>(client: &mut Client, version: i16, request: Q) {
 
 /// Lets a member join the group `g`, which must not exist.
 pub fn join_group(client: &mut Client, kind: &str) {
-    let (group_id, member_id, topics) = ("g".into(), "m".into(), Some(vec!["t".into()]));
-    let (rebalance_timeout_ms, protocols) = (
-        600_000,
-        vec![JoinGroupRequestProtocol {
-            name: "p".into(),
-            ..Default::default()
-        }],
-    );
+    let group_id = "g".into();
+    let member_id = "m".into();
+    let topics = Some(vec!["t".into()]);
+    let rebalance_timeout_ms = 600_000;
+    let protocols = vec![JoinGroupRequestProtocol {
+        name: "p".into(),
+        ..Default::default()
+    }];
     match kind {
         "classic" => {
-            let (session_timeout_ms, protocol_type) = (600_000, "other".into());
+            let session_timeout_ms = 600_000;
+            let protocol_type = "other".into();
             join(
                 client,
                 3,
@@ -247,7 +248,8 @@ fn a_share_group_is_ready_only_when_its_partitions_are_assigned() {
 #[test]
 fn the_lag_of_a_streams_group_includes_its_repartition_topics() {
     let broker = Controlled::start(Cluster::builder().topic("t").topic("r"));
-    let (mut client, mut request) = (broker.client(1), streams_groups::join(Vec::new()));
+    let mut client = broker.client(1);
+    let mut request = streams_groups::join(Vec::new());
     let parts = &mut request.topology.as_mut().unwrap().subtopologies;
     parts[0].repartition_sink_topics.push("r".into());
     let repartition_source_topics = vec![TopicInfo {

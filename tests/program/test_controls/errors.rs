@@ -68,7 +68,8 @@ fn requests_of_producers_and_consumers_get_errors() {
             check(&broker, $conditions.clone(), request);
         }};
     }
-    let (mut produce, mut fetch) = (produce_request(-1, "t", 0, record("a=1")), fetch_request("t", 0, 0));
+    let mut produce = produce_request(-1, "t", 0, record("a=1"));
+    let mut fetch = fetch_request("t", 0, 0);
     (produce.topic_data[0].topic_id, fetch.topics[0].topic_id) = (id, id);
     check(&broker, t0.clone(), produce);
     check(&broker, t0.clone(), fetch);

@@ -107,7 +107,8 @@ fn the_data_in_a_directory_outlasts_a_kill_and_the_cluster() {
 /// Between `fork` and `exec`, the child has the node's sockets and locks, too.
 #[test]
 fn a_reset_works_while_the_test_starts_another_program() {
-    let (cluster, (mut forked, forking)) = (Cluster::start().unwrap(), std::io::pipe().unwrap());
+    let cluster = Cluster::start().unwrap();
+    let (mut forked, forking) = std::io::pipe().unwrap();
     let mut command = Command::new("true");
     let linger = move || {
         (&forking)

@@ -26,7 +26,8 @@ impl Program {
             .stderr(Stdio::inherit())
             .spawn()
             .unwrap();
-        let (mut output, mut lines) = (BufReader::new(process.stdout.take().unwrap()), String::new());
+        let mut output = BufReader::new(process.stdout.take().unwrap());
+        let mut lines = String::new();
         while !lines.contains("Ottla node") && !lines.contains("is ready") {
             assert_ne!(output.read_line(&mut lines).unwrap(), 0, "{lines}");
         }

@@ -47,7 +47,8 @@ fn a_held_request_and_those_behind_it_go_on_when_the_rule_is_removed() {
         (json!({"delay_ms": 600_000}), 0),
     ] {
         let broker = Controlled::single();
-        let (rule, mut client) = (broker.rule(json!({"api": "Produce"}), effects), broker.client(1));
+        let rule = broker.rule(json!({"api": "Produce"}), effects);
+        let mut client = broker.client(1);
         let ids = ["a=1", "b=2"].map(|text| client.ask(9, &produce_request(-1, "t", 0, record(text))).unwrap());
         broker.get(&format!("{rule}?hits=1&wait_ms=60000"));
         assert_eq!(read(&mut broker.client(1), "t", 0).len(), written);
@@ -81,7 +82,8 @@ fn the_seed_in_the_answer_repeats_a_rule_with_a_probability() {
     let broker = Controlled::single();
     let run = |seed: Value| {
         let rule = json!({"match": {"api": "Produce"}, "do": {"error": 6}, "times": "always", "probability": 0.5, "seed": seed});
-        let (seed, mut client) = (broker.call("POST /faults", rule)["seed"].clone(), broker.client(1));
+        let seed = broker.call("POST /faults", rule)["seed"].clone();
+        let mut client = broker.client(1);
         let errors = [(); 64].map(|()| produce(&mut client, 0));
         broker.call("DELETE /faults", Value::Null);
         (seed, errors)
@@ -171,7 +173,8 @@ fn a_partition_that_only_its_fetch_session_names_gets_an_error_and_then_its_reco
 #[test]
 fn a_fetch_that_is_waiting_already_meets_a_new_rule() {
     let broker = Controlled::single();
-    let (waiting, mut client) = (broker.rule(json!({"api": "Fetch"}), json!({})), broker.client(1));
+    let waiting = broker.rule(json!({"api": "Fetch"}), json!({}));
+    let mut client = broker.client(1);
     client
         .ask(
             12,
@@ -246,10 +249,8 @@ fn a_mistyped_rule_is_refused_with_the_name_of_the_field() {
 #[test]
 fn a_wait_that_times_out_shows_the_closest_request_and_where_it_differs() {
     let broker = Controlled::single();
-    let (rule, mut client) = (
-        broker.rule(json!({"api": "Produce", "topic": "tt"}), json!({"hold": true})),
-        broker.client(1),
-    );
+    let rule = broker.rule(json!({"api": "Produce", "topic": "tt"}), json!({"hold": true}));
+    let mut client = broker.client(1);
     produce(&mut client, 0);
     client.metadata().unwrap();
     let (status, refusal) = broker

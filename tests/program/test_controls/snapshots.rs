@@ -13,7 +13,8 @@ fn of_leader(cluster: &Controlled) -> crate::support::client::Client {
 fn a_reset_returns_to_the_first_start_on_the_same_ports() {
     for brokers in [1, 3] {
         let cluster = Controlled::start(Cluster::builder().brokers(brokers).topic("t:2"));
-        let (servers, mut old) = (cluster.0.bootstrap_servers(), of_leader(&cluster));
+        let servers = cluster.0.bootstrap_servers();
+        let mut old = of_leader(&cluster);
         let cluster_id = old.metadata().unwrap().cluster_id;
         write(&mut old, "t", &["a=1"]);
         old.create_topic("other", 1, &[]).unwrap();
@@ -65,7 +66,8 @@ fn a_snapshot_is_restored_again_and_again_with_its_offsets() {
 #[test]
 fn any_number_of_clusters_start_from_a_fixture_and_reset_to_it() {
     for brokers in [1, 3] {
-        let (folder, builder) = (TestFolder::make(), || Cluster::builder().brokers(brokers));
+        let folder = TestFolder::make();
+        let builder = || Cluster::builder().brokers(brokers);
         let original = Controlled::start(builder().topic("t"));
         write(&mut of_leader(&original), "t", &["a=1"]);
         original.call("PUT /snapshots/s", Value::Null);
@@ -89,13 +91,11 @@ fn any_number_of_clusters_start_from_a_fixture_and_reset_to_it() {
 #[test]
 fn no_time_passes_in_a_fixture() {
     use crate::support::log::{FIRST_TIMESTAMP, batch};
-    let (folder, original) = (
-        TestFolder::make(),
-        Controlled::start(
-            Cluster::builder()
-                .topic("t")
-                .set("log.initial.task.delay.ms", 3_600_000),
-        ),
+    let folder = TestFolder::make();
+    let original = Controlled::start(
+        Cluster::builder()
+            .topic("t")
+            .set("log.initial.task.delay.ms", 3_600_000),
     );
     original
         .client(1)

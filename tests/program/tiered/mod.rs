@@ -97,7 +97,8 @@ impl Site {
 
     /// A metric of the topic `t`.
     fn metric(&self, name: &str) -> u64 {
-        let (mut stream, mut text) = (TcpStream::connect(("127.0.0.1", self.http)).unwrap(), String::new());
+        let mut stream = TcpStream::connect(("127.0.0.1", self.http)).unwrap();
+        let mut text = String::new();
         stream
             .write_all(b"GET /metrics HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")
             .unwrap();

@@ -54,10 +54,8 @@ fn large_segments_are_searched_by_offset_and_time() {
         &[("segment.bytes", "7000000"), ("max.message.bytes", "4000000")],
     );
     for index in 0..200 {
-        let (mut builder, size) = (
-            BatchBuilder::new(BatchSpec::default()),
-            if index == 70 { MIB } else { 20_000 },
-        );
+        let mut builder = BatchBuilder::new(BatchSpec::default());
+        let size = if index == 70 { MIB } else { 20_000 };
         for offset in 3 * index..3 * index + 3 {
             builder.push(FIRST_TIMESTAMP + 10 * offset, None, Some(&vec![0; size]), &[]);
         }

@@ -27,7 +27,8 @@ impl Commits {
 
     /// Each means that a commit was lost, or that two members have owned the partition at once.
     pub fn violations(&self) -> Vec<String> {
-        let (mut last, mut violations) = (-1, Vec::new());
+        let mut last = -1;
+        let mut violations = Vec::new();
         for (offset, Commit { previous, .. }) in (0..).zip(&self.0).filter(|(_, commit)| commit.code == Some(0)) {
             if *previous < last && !self.may_be_late(*previous) && losses() == 0 {
                 violations.push(format!(

@@ -134,7 +134,8 @@ async fn flipped_bit_in_offsets(stage: &Stage) {
 async fn flipped_offset_in_offsets(stage: &Stage) {
     // Compaction leaves several batches in the first segment, one for each group.
     for group in ["a", "b", "c", "d"] {
-        let (group, history) = (group.into(), stage.history.clone());
+        let group = group.into();
+        let history = stage.history.clone();
         Committer { group, history }.commit_often(1).await;
     }
     // The next commit begins a new segment.
@@ -183,7 +184,8 @@ async fn damaged_coordinator_may_write_alone(stage: &Stage) {
 async fn damage_just_before_the_followers_end(stage: &Stage) {
     let commit_others = async || {
         for group in ["a", "b", "c", "d"] {
-            let (group, history) = (group.into(), stage.history.clone());
+            let group = group.into();
+            let history = stage.history.clone();
             Committer { group, history }.commit_often(1).await;
         }
     };
@@ -397,7 +399,8 @@ async fn marker_lost_everywhere(stage: &Stage, late: &str) {
             cluster.start(3);
         });
     };
-    let (name, history) = ("producer".into(), stage.history.clone());
+    let name = "producer".into();
+    let history = stage.history.clone();
     let whole = async {
         let producer = Transactional { name, history };
         let is_committed = producer
@@ -416,7 +419,8 @@ async fn marker_lost_everywhere(stage: &Stage, late: &str) {
 /// for that, and must still be empty after a power failure.
 async fn emptied_index_returns(stage: &Stage) {
     let partition = PARTS.partition(0);
-    let (name, history) = ("producer".into(), stage.history.clone());
+    let name = "producer".into();
+    let history = stage.history.clone();
     let producer = Transactional { name, history };
     stage.let_lead(1).await;
     // A consumer is told of the aborted transaction only if its response begins before the marker.
@@ -457,7 +461,8 @@ async fn emptied_index_returns(stage: &Stage) {
 /// The coordinator's broker is still removing the logs of a deleted topic when a transaction writes to the new topic of that name.
 async fn slow_coordinator_and_new_topic(stage: &Stage) {
     let partition = PARTS.partition(0);
-    let (name, history) = ("producer".into(), stage.history.clone());
+    let name = "producer".into();
+    let history = stage.history.clone();
     let producer = Transactional { name, history };
     // The topic of the coordinators is created when it is first asked for.
     Client::new("admin", "").coordinator("producer", TRANSACTION).await;
@@ -522,7 +527,8 @@ async fn replaced_coordinator_and_new_topic(stage: &Stage) {
     sleep(Duration::from_millis(200)).await;
     admin.elect().await;
     LONG.create().await;
-    let (mut client, mut request) = (Client::new("group", ""), commit_request("group", 3));
+    let mut client = Client::new("group", "");
+    let mut request = commit_request("group", 3);
     request.topics[0].name = LONG.name.into();
     let ends = || [0, 1].map(|index| replicas::end_of(1, &format!("{}-{index}", topics::INTERNAL[0])));
     let before = ends();
@@ -568,11 +574,11 @@ async fn create_parts_again() {
 /// A power failure takes the marker of a transaction that shares its epoch with the previous one. The node must not
 /// guess the outcome, but name the transaction, so that an administrator can end it.
 async fn marker_lost_in_a_shared_epoch(stage: &Stage) {
-    let (partition, name, history) = (PARTS.partition(0), "rolled".into(), stage.history.clone());
-    let (producer, folder) = (
-        Transactional { name, history },
-        stage.cluster.folder(1).join(partition.to_string()),
-    );
+    let partition = PARTS.partition(0);
+    let name = "rolled".into();
+    let history = stage.history.clone();
+    let producer = Transactional { name, history };
+    let folder = stage.cluster.folder(1).join(partition.to_string());
     // The marker gets a segment of its own.
     let roll = || async {
         stage.write_sized(partition, 2, PARTS.largest, TIMEOUT).await;
@@ -593,7 +599,8 @@ async fn marker_lost_in_a_shared_epoch(stage: &Stage) {
 
 /// A process with many share consumers ends while their fetches wait. These must not use up the deliveries of the next record.
 async fn share_consumers_leave(stage: &Stage) {
-    let (partition, share_group) = (NUMBERS.partition(0), ShareGroup::new(stage.history.clone()));
+    let partition = NUMBERS.partition(0);
+    let share_group = ShareGroup::new(stage.history.clone());
     share_groups::configure().await;
     let (stop, stopping) = watch::channel(false);
     tokio::spawn(share_group.clone().stay_member(stopping));

@@ -56,7 +56,8 @@ async fn copied_twice(stage: &Stage) {
 /// The first copy lists an aborted transaction whose marker is compacted away before the second one.
 async fn transaction_index_is_restored(stage: &Stage, is_killed: bool) {
     let partition = PARTS.partition(0);
-    let (name, history) = ("producer".into(), stage.history.clone());
+    let name = "producer".into();
+    let history = stage.history.clone();
     let copy = async {
         // The marker is written after the response.
         sleep(Duration::from_millis(200)).await;

@@ -159,8 +159,10 @@ impl Clients<'_> {
     }
 
     pub(super) async fn work(&mut self) {
-        let (stage, count) = (self.stage, self.transactions.len() + 4);
-        let (name, history) = ("t".into(), stage.history.clone());
+        let stage = self.stage;
+        let count = self.transactions.len() + 4;
+        let name = "t".into();
+        let history = stage.history.clone();
         let producer = Transactional { name, history };
         self.committed += 1;
         let [one, two, three] = self

@@ -218,7 +218,8 @@ async fn two_lose_different_records(stage: &Stage) {
     // With two batches in a segment, a log may end in the middle of another one's hole.
     let per_segment = 1 + random::below(2) as usize;
     set_config(TOPIC, partition.topic.name, "segment.ms", "600000").await;
-    let (all, before) = (9 * per_segment as i32, 1 + random::below(5 * per_segment as u64) as i32);
+    let all = 9 * per_segment as i32;
+    let before = 1 + random::below(5 * per_segment as u64) as i32;
     for (batches, broker) in [(before, early), (all - before, second), (0, last)] {
         let size = partition.topic.largest / per_segment;
         stage.write_sized(partition, batches, size, TIMEOUT).await;
@@ -229,7 +230,8 @@ async fn two_lose_different_records(stage: &Stage) {
     } else {
         (second, last)
     };
-    let (number, newest) = (random::below(3) as usize, 1 + random::below(5) as usize);
+    let number = random::below(3) as usize;
+    let newest = 1 + random::below(5) as usize;
     stage.history.fault(format_args!(
         "{partition}: {holed} loses segment {number}, and {short} its last {newest}; {last} has stopped last"
     ));
@@ -515,7 +517,8 @@ async fn repaired_log_stays_trusted(stage: &Stage) {
 
 /// A share group never returns to records that it has passed, so it must not pass those that only the leader has damaged.
 async fn share_group_meets_damage(stage: &Stage, how: fn(&Path) -> io::Result<()>) {
-    let (partition, share_group) = (NUMBERS.partition(0), ShareGroup::new(stage.history.clone()));
+    let partition = NUMBERS.partition(0);
+    let share_group = ShareGroup::new(stage.history.clone());
     share_groups::configure().await;
     let (stop, stopping) = watch::channel(false);
     tokio::spawn(share_group.clone().stay_member(stopping));
@@ -638,7 +641,8 @@ async fn hole_has_the_marker(stage: &Stage) {
         start_with_late_isr(stage).await;
         stage.let_lead(2).await;
     };
-    let (name, history) = ("producer".into(), stage.history.clone());
+    let name = "producer".into();
+    let history = stage.history.clone();
     let producer = Transactional { name, history };
     let is_committed = producer
         .abort_then_commit(partition, fill_segment, async {}, before_commit)

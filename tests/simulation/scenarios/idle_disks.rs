@@ -23,7 +23,8 @@ pub const ALL: &[Scenario] = &[
 
 /// A disk dies unnoticed, and a reassignment then keeps only the replica on that disk. The other replicas must not be deleted.
 async fn idle_disk_dies(stage: &Stage) {
-    let (partition, broker) = (NUMBERS.partition(0), 2);
+    let partition = NUMBERS.partition(0);
+    let broker = 2;
     let dir = log_dirs::all(broker).pop().expect("a log dir");
     stage.let_lead(1 + random::below(3) as u8).await;
     stage.write(partition, 10).await;

@@ -70,7 +70,8 @@ async fn kill_at_each_change(stage: &Stage) {
     for change in 1.. {
         let folder = PathBuf::from(format!("killed-{change}"));
         format(&folder);
-        let (life, path) = (hosts::boot(HOST), folder.clone());
+        let life = hosts::boot(HOST);
+        let path = folder.clone();
         let fatal = life.clone();
         let work = async move {
             let (dirs, _) = start(&path);

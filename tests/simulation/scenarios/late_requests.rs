@@ -241,7 +241,8 @@ async fn deletion_is_seen_at_once(stage: &Stage) {
 
 /// An administrator asks a suspended broker to delete a topic, and gives up. By the time it wakes up, the name may mean another topic.
 async fn deletion_outlasts_a_pause(stage: &Stage) {
-    let (partition, mut client) = (NUMBERS.partition(0), Client::new("admin", NUMBERS.name));
+    let partition = NUMBERS.partition(0);
+    let mut client = Client::new("admin", NUMBERS.name);
     stage.let_lead(1).await;
     let _ = client.metadata_of(3).await;
     let life = stage.cluster.life(3).expect("a running broker");

@@ -38,7 +38,8 @@ async fn lose_markers(stage: &Stage) {
         .into_iter()
         .enumerate()
     {
-        let (name, history) = (format!("t{number}"), stage.history.clone());
+        let name = format!("t{number}");
+        let history = stage.history.clone();
         producers.spawn(own.own(Transactional { name, history }.run(epochs, stopping.clone())));
     }
     sleep(Duration::from_secs(5)).await;
@@ -81,7 +82,8 @@ async fn commit_survives_in_one_partition(stage: &Stage) {
     let mut transactions = Vec::new();
     for (name, epochs) in [("shared", Epochs::Shared), ("own", Epochs::OnePerTransaction)] {
         let partitions = [PARTS.partition(0), PARTS.partition(1 + transactions.len() as i32)];
-        let (name, history) = (name.to_owned(), stage.history.clone());
+        let name = name.to_owned();
+        let history = stage.history.clone();
         let producer = Transactional { name, history };
         let written = producer.commit_in(&partitions, epochs).await;
         transactions.push((producer.name, vec![written]));

@@ -194,7 +194,8 @@ impl Stage {
 
     /// Lets a group commit the offsets from 1 to `last`.
     async fn commit(&self, last: i64) {
-        let (group, history) = ("group".into(), self.history.clone());
+        let group = "group".into();
+        let history = self.history.clone();
         Committer { group, history }.commit_often(last).await;
     }
 

@@ -29,8 +29,10 @@ const OUTAGES: usize = 3;
 async fn site_loses_power(stage: &Stage) {
     LONG.create().await;
     let partitions = [&NUMBERS, &LATEST, &BRIEF, &LONG].map(|topic| topic.partition(0));
-    let (name, history) = ("t".into(), stage.history.clone());
-    let (producer, mut written) = (Transactional { name, history }, Vec::new());
+    let name = "t".into();
+    let history = stage.history.clone();
+    let producer = Transactional { name, history };
+    let mut written = Vec::new();
     for _ in 0..OUTAGES {
         for _ in 0..=random::below(3) {
             work(stage, &partitions).await;

@@ -908,7 +908,8 @@ async fn expect_same_refusal(stage: &Stage, client: &mut Client, refused: i32, e
 /// A batch is refused because its segment cannot be created.
 async fn roll_short_of_files(stage: &Stage) {
     stage.write(NUMBERS.partition(0), 1).await;
-    let (mut client, mut next) = (Client::new("pipelined", NUMBERS.name), 0);
+    let mut client = Client::new("pipelined", NUMBERS.name);
+    let mut next = 0;
     while next < 200 && send_numbered(&mut client, next).await != Some(ErrorCode::KafkaStorageError) {
         disk::run_short_of_files(1, true);
         next += 1;

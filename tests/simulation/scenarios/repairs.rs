@@ -107,7 +107,8 @@ async fn damaged_marker_is_compacted_elsewhere(stage: &Stage) {
             }
         }
     };
-    let (name, history) = ("producer".into(), stage.history.clone());
+    let name = "producer".into();
+    let history = stage.history.clone();
     Transactional { name, history }
         .abort_then_commit(partition, async {}, flip_marker, async {})
         .await;
@@ -139,7 +140,8 @@ async fn cleaner_meets_damage(stage: &Stage) {
 
 /// Nothing but a move to another log dir reads the log of a follower.
 async fn move_meets_damage(stage: &Stage) {
-    let (partition, name) = (NUMBERS.partition(0), "numbers-0");
+    let partition = NUMBERS.partition(0);
+    let name = "numbers-0";
     stage.let_lead(1).await;
     stage.write_sized(partition, 4, NUMBERS.largest, TIMEOUT).await;
     let old = log_dirs::folders_of(3, name).remove(0);
@@ -147,7 +149,8 @@ async fn move_meets_damage(stage: &Stage) {
         .and_then(|file| flip_bit(&file))
         .expect("a segment");
     let target = log_dirs::all(3).into_iter().find(|dir| !old.starts_with(dir));
-    let (target, mut mover) = (target.expect("two log dirs"), DirMover::new(stage.history.clone()));
+    let target = target.expect("two log dirs");
+    let mut mover = DirMover::new(stage.history.clone());
     mover.move_to(3, &target, 1).await;
     let _ = timeout(TIMEOUT, mover.await_moves(3)).await;
     if !target.join(name).is_dir() {

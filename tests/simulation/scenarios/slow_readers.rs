@@ -73,7 +73,8 @@ async fn log_is_cut_under_a_response(stage: &Stage) {
 
 /// Runs `change` while a response of broker 1 waits for its consumer.
 async fn under_a_response(stage: &Stage, change: impl Future<Output = ()>) {
-    let (large, compacted) = (LONG.partition(0), LATEST.partition(0));
+    let large = LONG.partition(0);
+    let compacted = LATEST.partition(0);
     stage.write_sized(large, 150, LONG.largest, TIMEOUT).await;
     stage.write_sized(compacted, 5, BATCH_BYTES, TIMEOUT).await;
     let request = FetchRequest {

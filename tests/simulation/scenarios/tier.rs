@@ -125,7 +125,8 @@ async fn replica_loses_files(stage: &Stage) {
     for round in 0..4 {
         stage.let_lead(1).await;
         set_config(TOPIC, PARTS.name, "local.retention.ms", "600000").await;
-        let (name, history) = ("t".into(), stage.history.clone());
+        let name = "t".into();
+        let history = stage.history.clone();
         let roll = async {
             stage.write_sized(partition, 1, PARTS.largest, TIMEOUT).await;
         };
@@ -167,7 +168,8 @@ async fn replica_loses_files(stage: &Stage) {
 
 /// The first of two segments gets a flipped bit, and is then lost. Reads of it fail until it is restored.
 async fn object_is_damaged(stage: &Stage) {
-    let (partition, mut client) = (NUMBERS.partition(0), Client::new("reader", NUMBERS.name));
+    let partition = NUMBERS.partition(0);
+    let mut client = Client::new("reader", NUMBERS.name);
     stage.write_sized(partition, 2, NUMBERS.largest, TIMEOUT).await;
     await_rest(&stage.history).await;
     let key = OBJECTS.keys().into_iter().find(|key| key.ends_with(".log"));
@@ -206,7 +208,8 @@ async fn retry_of_a_tiered_batch(stage: &Stage) {
 
 /// The same, but the new replica is killed or loses power at some change of its files.
 async fn start_is_interrupted(stage: &Stage) {
-    let (partition, mut admin) = (PARTS.partition(0), Admin::new(stage.history.clone()));
+    let partition = PARTS.partition(0);
+    let mut admin = Admin::new(stage.history.clone());
     stage.let_lead(1).await;
     send_numbered(stage, 1, 0).await;
     stage.write(partition, 2).await;
@@ -256,7 +259,8 @@ async fn send_numbered(stage: &Stage, leader: i32, number: i32) {
         base_sequence: number,
         ..BatchSpec::default()
     };
-    let (batch, mut client) = (batch(spec, &["once".into()], None), Client::new("writer", PARTS.name));
+    let batch = batch(spec, &["once".into()], None);
+    let mut client = Client::new("writer", PARTS.name);
     let answer = produced(&mut client, leader, (PARTS.partition(0), &batch), None).await;
     let answer = answer.map(|answer| (answer.error_code, answer.base_offset));
     if answer != Some((0, number.into())) {

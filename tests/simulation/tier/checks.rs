@@ -53,7 +53,8 @@ pub async fn await_rest(history: &History) {
 async fn check() -> Result<(), String> {
     let partitions = Vec::from_iter(TOPICS.into_iter().flat_map(|topic| topic.all_partitions()));
     partitions.iter().copied().try_for_each(check_disks)?;
-    let (listed, mut ids) = (segments().await, BTreeMap::new());
+    let listed = segments().await;
+    let mut ids = BTreeMap::new();
     for name in BTreeSet::from_iter(listed.iter().map(|one| &one.segment.topic)) {
         let metadata = Client::new("judge", name).metadata().await;
         ids.insert(name, metadata.ok().and_then(|mut all| Some(all.topics.pop()?.topic_id)));
@@ -138,7 +139,8 @@ async fn check_copies(partition: Partition, listed: &[Listed]) -> Result<(), Str
 
 /// All segments that `__remote_log_metadata` lists.
 async fn segments() -> Vec<Listed> {
-    let (name, mut catalog) = (REMOTE_LOG_METADATA, Catalog::default());
+    let name = REMOTE_LOG_METADATA;
+    let mut catalog = Catalog::default();
     let mut client = Client::new("judge", name);
     for index in 0..2 {
         let (mut next, mut end) = (0, 1);

@@ -62,7 +62,8 @@ pub(super) async fn watch<T>(
     settings: &ClientSettings,
     work: impl Future<Output = io::Result<T>>,
 ) -> io::Result<T> {
-    let (began, mut work) = (Instant::now(), pin!(work));
+    let began = Instant::now();
+    let mut work = pin!(work);
     let result = match timeout(GRACE, &mut work).await {
         Ok(result) => result,
         Err(_) => {
@@ -140,7 +141,8 @@ mod tests {
 
     #[test]
     fn a_failure_is_reported_once_after_a_second_and_again_if_it_returns() {
-        let (start, mut failures) = (Instant::now(), BTreeMap::new());
+        let start = Instant::now();
+        let mut failures = BTreeMap::new();
         for (milliseconds, line, expected) in [
             (0, "refused", false),
             (999, "refused", false),

@@ -200,7 +200,8 @@ impl Connection {
 
     /// The second step of `send`. After a timeout, the caller may call this again to write the rest.
     pub async fn write(&mut self, request: &mut UnsentRequest, time_limit: Duration) -> io::Result<Prefix> {
-        let (length, bytes) = (&request.length[..], &request.bytes[..]);
+        let length = &request.length[..];
+        let bytes = &request.bytes[..];
         let of_length = request.written.min(length.len());
         let (mut first, mut second) = (&length[of_length..], &bytes[request.written - of_length..]);
         while within(time_limit, self.stream.send_some(&mut first, &mut second)).await? {

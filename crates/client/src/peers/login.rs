@@ -178,7 +178,9 @@ impl Login {
             }
             #[cfg(feature = "gssapi")]
             Login::Gssapi { credentials, service } => {
-                let (credentials, service, host) = (credentials.clone(), service.clone(), host.to_owned());
+                let credentials = credentials.clone();
+                let service = service.clone();
+                let host = host.to_owned();
                 let begun = async {
                     let turn = system::login_turns().acquire_owned().await.map_err(io::Error::other)?;
                     let begin = move || {

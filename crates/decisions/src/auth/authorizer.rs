@@ -227,7 +227,8 @@ mod tests {
 
     #[test]
     fn acl_hosts_match_an_ip_address_or_its_subnet_in_any_notation() {
-        let (allow, deny) = (Permission::Allow.code(), Permission::Deny.code());
+        let allow = Permission::Allow.code();
+        let deny = Permission::Deny.code();
         for (written, permission_type, host, expected) in [
             ("10.0.0.1", allow, "10.0.0.1", true),
             ("10.0.0.1", deny, "10.0.0.2", false),

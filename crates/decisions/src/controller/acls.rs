@@ -34,7 +34,8 @@ impl Controller {
                 ..CreateAclsResponse::default()
             });
         }
-        let (mut records, mut new) = (Vec::new(), HashSet::new());
+        let mut records = Vec::new();
+        let mut new = HashSet::new();
         let mut results: Vec<Result<(), Refusal>> = Vec::with_capacity(request.creations.len());
         for creation in &request.creations {
             let acl = match check(creation, self.level()) {
@@ -73,7 +74,8 @@ impl Controller {
     /// Deletes all ACLs that match any of the filters.
     pub fn delete_acls(&self, filters: &[Filter<'_>]) -> Outcome<DeleteAclsResponse> {
         let mut removed: BTreeSet<Uuid> = BTreeSet::new();
-        let (mut filter_results, mut left) = (Vec::with_capacity(filters.len()), MAX_SHOWN);
+        let mut filter_results = Vec::with_capacity(filters.len());
+        let mut left = MAX_SHOWN;
         for filter in filters {
             let matching = filter.among(self.image().acls()).map_while(|(id, acl)| {
                 let bytes = acl.resource_name.len() + acl.principal.len() + acl.host.len();

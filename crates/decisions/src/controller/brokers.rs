@@ -354,7 +354,8 @@ impl Controller {
 
     /// The records that put the broker into this state, with the elections and ISR changes that follow from it.
     fn enter(&self, broker: &Broker, next: BrokerControlState) -> Vec<MetadataRecord> {
-        let (broker_id, broker_epoch) = (broker.id, broker.epoch);
+        let broker_id = broker.id;
+        let broker_epoch = broker.epoch;
         let change = BrokerRegistrationChangeRecord {
             broker_id,
             broker_epoch,

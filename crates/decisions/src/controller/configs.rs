@@ -310,7 +310,8 @@ impl Controller {
         if !self.image().elr_enabled() {
             return;
         }
-        let (mut clear, mut names) = (Vec::new(), BTreeSet::new());
+        let mut clear = Vec::new();
+        let mut names = BTreeSet::new();
         let mut unchanged = BTreeSet::new();
         let new_default = new_default_min_isr(records);
         for record in records.iter() {

@@ -91,7 +91,8 @@ impl Controller {
             Some(assignments) => self.assigned_additions(topic, assignments)?,
             None => self.placed_additions(moment, topic, additional)?,
         };
-        let (level, elr) = (self.level(), self.image().elr_enabled());
+        let level = self.level();
+        let elr = self.image().elr_enabled();
         records.extend(
             partitions
                 .iter()
@@ -152,7 +153,8 @@ fn next_index(topic: &Topic) -> PartitionId {
 
 /// Returns the number of partitions to add.
 fn check_count(request: &CreatePartitionsTopic, topic: &Topic) -> Result<usize, Refusal> {
-    let (count, current) = (request.count, next_index(topic));
+    let count = request.count;
+    let current = next_index(topic);
     let refuse = |message: String| Err(Refusal::new(ErrorCode::InvalidPartitions, message));
     if count == current {
         return refuse(format!("Topic already has {current} partition(s)."));

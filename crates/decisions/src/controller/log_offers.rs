@@ -79,7 +79,8 @@ impl Controller {
             .filter(is_there)
             .map(current)
             .collect::<Option<_>>()?;
-        let (away, min_isr) = (partition.replicas.len() - offers.len(), self.min_isr(topic, partition));
+        let away = partition.replicas.len() - offers.len();
+        let min_isr = self.min_isr(topic, partition);
         // Before a reassignment has added replicas, fewer of them may have been enough for an acknowledgement.
         if away >= min_isr || offers.len() < min_isr || !partition.adding.is_empty() {
             return None;

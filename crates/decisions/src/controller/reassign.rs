@@ -90,10 +90,8 @@ impl Controller {
                 if !factor_may_change {
                     check_factor(partition, replicas.len())?;
                 }
-                let (removing, adding) = (
-                    without(&partition.replicas, replicas),
-                    without(replicas, &partition.replicas),
-                );
+                let removing = without(&partition.replicas, replicas);
+                let adding = without(replicas, &partition.replicas);
                 let mut change = self.change(topic, partition);
                 // The replicas that will be removed stay at the end of the list until the reassignment completes.
                 change.replicas = replicas.iter().chain(&removing).copied().collect();

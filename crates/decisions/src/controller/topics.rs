@@ -126,7 +126,8 @@ impl Controller {
             .into(),
         );
         records.extend(config_records);
-        let (level, elr) = (self.level(), self.image().elr_enabled());
+        let level = self.level();
+        let elr = self.image().elr_enabled();
         records.extend(
             partitions
                 .iter()

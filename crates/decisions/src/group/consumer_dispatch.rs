@@ -143,7 +143,8 @@ impl Groups {
         if changes.assigns
             && let Some(group) = self.consumer_mut(id)
         {
-            let (id, input) = (id.clone(), group.begin_assigning(context.world));
+            let id = id.clone();
+            let input = group.begin_assigning(context.world);
             let job = move || Command::Assigned(id, input.epoch, input.assign());
             context.decision.jobs.push(Box::new(job));
         }

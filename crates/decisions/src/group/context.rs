@@ -40,7 +40,8 @@ impl<'a> CommandContext<'a> {
     /// not consumed. As in Kafka, their size after compression counts. That takes long to find out, so it is done only for the
     /// first records of a command.
     pub fn record_all(&mut self, records: impl IntoIterator<Item = Record>) -> Result<(), ErrorCode> {
-        let (before, room) = (self.decision.records.len(), self.room);
+        let before = self.decision.records.len();
+        let room = self.room;
         let may_shrink = before == 0 && offsets_compression(&self.world.config).codec != Codec::None;
         let extra = if may_shrink {
             size::MAX_UNCOMPRESSED.saturating_sub(room)

@@ -434,12 +434,14 @@ mod tests {
 
     #[test]
     fn sorted_maps_behave_like_btree_maps() {
-        let (mut map, mut tree) = (SortedMap::new(), BTreeMap::new());
+        let mut map = SortedMap::new();
+        let mut tree = BTreeMap::new();
         let mut number = 1u32;
         for (context, bound) in [(0, 10), (1, 3), (2, 10), (3, 0)].into_iter().cycle().take(12) {
             for _ in 0..1000 {
                 number = number.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
-                let (key, is_new) = (number >> 8 & 1023, number >> 20 & 15 < bound);
+                let key = number >> 8 & 1023;
+                let is_new = number >> 20 & 15 < bound;
                 if is_new {
                     assert_eq!(map.insert(key, context), tree.insert(key, context))
                 } else {

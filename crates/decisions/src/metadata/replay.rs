@@ -612,7 +612,8 @@ mod tests {
     }
 
     fn with_partitions(indexes: impl Iterator<Item = i32>) -> Replay {
-        let (mut replay, topic_id) = (Replay::default(), Uuid::ONE);
+        let mut replay = Replay::default();
+        let topic_id = Uuid::ONE;
         let name = "t".into();
         replay.apply(0, 1, &TopicRecord { name, topic_id }.into()).unwrap();
         for (offset, partition_id) in (1..).zip(indexes) {

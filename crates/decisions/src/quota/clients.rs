@@ -73,10 +73,8 @@ pub struct Quota {
 pub fn quota(image: &Image, what: Use, user: &str, client_id: &str) -> Option<Quota> {
     // Most clusters have no quotas.
     image.quotas().next()?;
-    let (own_user, own_id) = (
-        Some(Some(CompactString::from(user))),
-        Some(Some(CompactString::from(client_id))),
-    );
+    let own_user = Some(Some(CompactString::from(user)));
+    let own_id = Some(Some(CompactString::from(client_id)));
     // Each level is a user and a client id, in Kafka's order of precedence. `default` is the default entity, and `None`
     // means that the quota does not have this part.
     let default = Some(None);
@@ -273,7 +271,8 @@ impl Meter<Bucket> {
     /// Takes the amount if the bucket is not overdrawn, or in any case if `must` is set. Returns how many milliseconds
     /// the bucket stays overdrawn.
     pub fn take(&mut self, quota: &Quota, amount: f64, must: bool, now: Uptime) -> i64 {
-        let (limit, windows) = (quota.limit, self.windows);
+        let limit = quota.limit;
+        let windows = self.windows;
         self.with(
             quota,
             |bucket| bucket.is_full(limit, windows, now),
@@ -311,7 +310,8 @@ mod tests {
             limit,
             sharers: QuotaScope::new(None, Some(id)),
         };
-        let (mut used, mut changed) = (Meter::<Used>::new(windows), Meter::<Bucket>::new(windows));
+        let mut used = Meter::<Used>::new(windows);
+        let mut changed = Meter::<Bucket>::new(windows);
         assert!(used.note(&of(1.0, "heavy"), 1_000.0, Uptime(0)) > 0);
         assert!(changed.take(&of(1.0, "heavy"), 1_000.0, true, Uptime(0)) > 0);
         for number in 0..3 * MAX_ENTRIES {

@@ -127,7 +127,9 @@ mod tests {
 
     #[test]
     fn a_client_that_obeys_its_throttle_time_uses_its_whole_quota() {
-        let (mut rate, mut now, mut used) = (Samples::default(), 0, 0.0);
+        let mut rate = Samples::default();
+        let mut now = 0;
+        let mut used = 0.0;
         while now < 600_000 {
             rate.note(50.0, WINDOWS, Uptime(now));
             used += 50.0;

@@ -140,7 +140,9 @@ impl SnapshotBuilder {
 /// caller must discard what it has received.
 pub fn read_snapshot(bytes: &[u8], mut hand: impl FnMut(Bytes)) -> Result<SnapshotHead, SnapshotError> {
     let mut head = SnapshotHead::default();
-    let (mut begun, mut ended, mut understood) = (false, false, true);
+    let mut begun = false;
+    let mut ended = false;
+    let mut understood = true;
     let walked = each_batch(bytes, |entries| {
         for entry in entries {
             understood &= entry.is_understood();

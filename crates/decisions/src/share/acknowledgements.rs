@@ -39,7 +39,8 @@ impl Acknowledgement {
             let kind = [Gap, Accept, Release, Reject, Renew].get(usize::try_from(code).ok()?)?;
             (may_renew || *kind != Renew).then_some(*kind)
         };
-        let (mut all, mut previous) = (Vec::new(), -1);
+        let mut all = Vec::new();
+        let mut previous = -1;
         for (first, last, codes) in batches {
             let length = last.checked_add(1).filter(|_| (previous..=last).contains(&first));
             let length = length
@@ -107,10 +108,8 @@ impl SharePartition {
         settings: &ShareSettings,
     ) -> Option<Range<Offset>> {
         let rejects = |one: &&Acknowledgement| one.kind == AcknowledgeType::Reject && one.offsets.end > self.start;
-        let (first, last) = (
-            acknowledgements.iter().find(rejects)?,
-            acknowledgements.iter().rfind(rejects)?,
-        );
+        let first = acknowledgements.iter().find(rejects)?;
+        let last = acknowledgements.iter().rfind(rejects)?;
         self.check_acknowledgements(member, acknowledgements, settings).ok()?;
         Some(first.offsets.start.max(self.start)..last.offsets.end)
     }

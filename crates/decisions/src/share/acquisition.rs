@@ -46,7 +46,8 @@ impl SharePartition {
         let available = self.runs.iter().filter(|(_, run)| run.delivery == Delivery::Available);
         let available = available.map(|(first, run)| *first..run.end);
         let new = self.end..self.start.saturating_add(settings.max_record_locks);
-        let (mut wanted, mut left) = (None::<Range<Offset>>, max_records);
+        let mut wanted = None::<Range<Offset>>;
+        let mut left = max_records;
         for offsets in available.chain([new]).filter(|offsets| !offsets.is_empty()) {
             if left <= 0 {
                 break;
@@ -137,7 +138,8 @@ impl SharePartition {
         limits: &AcquireLimits<'_>,
         settings: &ShareSettings,
     ) -> Vec<Acquired> {
-        let (mut chosen, mut left) = (Vec::<Acquired>::new(), limits.max_records);
+        let mut chosen = Vec::<Acquired>::new();
+        let mut left = limits.max_records;
         let mut previous: Option<&Run> = None;
         for (first, run) in self.runs.range(..read.end) {
             let offsets = read.start.max(*first)..run.end.min(read.end);

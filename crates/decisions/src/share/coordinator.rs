@@ -130,7 +130,8 @@ impl ShareStates {
     }
 
     fn snapshot_from(&self, world: &CoordinatorInputs, from: Option<ShareKey>) -> (Vec<Record>, Option<ShareKey>) {
-        let (mut records, mut room) = (Vec::new(), world.largest_batch(SHARE_GROUP_STATE));
+        let mut records = Vec::new();
+        let mut room = world.largest_batch(SHARE_GROUP_STATE);
         let from = from.map_or(Bound::Unbounded, Bound::Included);
         for (key, stored) in self.states.range((from, Bound::Unbounded)) {
             let size = record_size(key, stored.state.batches.len());

@@ -52,7 +52,8 @@ impl ShareKey {
     /// Reads the text that `Display` writes. The group id may contain colons.
     pub fn parse(text: &str) -> Option<ShareKey> {
         let mut parts = text.rsplitn(3, ':');
-        let (partition, topic_id) = (parts.next()?.parse().ok()?, Uuid::parse(parts.next()?)?);
+        let partition = parts.next()?.parse().ok()?;
+        let topic_id = Uuid::parse(parts.next()?)?;
         let group = parts.next().filter(|group| !group.trim().is_empty())?;
         Some(ShareKey::new(group, topic_id, partition))
     }

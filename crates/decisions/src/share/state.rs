@@ -75,10 +75,8 @@ pub(super) fn merge<'a>(batches: impl IntoIterator<Item = &'a StateBatch>, start
     // The offsets at which a batch begins (+1) and ends (-1), each with its rank.
     let mut edges = Vec::new();
     for batch in batches {
-        let (first, end) = (
-            batch.first_offset.max(start_offset),
-            batch.last_offset.saturating_add(1),
-        );
+        let first = batch.first_offset.max(start_offset);
+        let end = batch.last_offset.saturating_add(1);
         if first < end {
             let rank = (
                 batch.delivery_state >= ACKNOWLEDGED,
@@ -128,7 +126,8 @@ mod tests {
             delivery_state,
             delivery_count,
         };
-        let (released, accepted) = (batch(AVAILABLE, 2), batch(ACKNOWLEDGED, 1));
+        let released = batch(AVAILABLE, 2);
+        let accepted = batch(ACKNOWLEDGED, 1);
         assert_eq!(merge([&released, &accepted], 0), [accepted]);
     }
 }

@@ -166,8 +166,10 @@ impl Delivery {
         let (broker, line) = lines.find(|(_, line)| !line.has_request_in_flight && !line.waiting.is_empty())?;
         line.has_request_in_flight = true;
         // The response lists results by producer id, so a request may contain each producer only once.
-        let (mut producers, mut size) = (HashSet::new(), 0);
-        let (mut deliveries, mut left) = (Vec::new(), VecDeque::new());
+        let mut producers = HashSet::new();
+        let mut size = 0;
+        let mut deliveries = Vec::new();
+        let mut left = VecDeque::new();
         while size < MAX_PARTITIONS
             && let Some(marker_delivery) = line.waiting.pop_front()
         {

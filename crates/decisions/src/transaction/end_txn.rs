@@ -35,7 +35,8 @@ impl Transactions {
             // With a shared epoch, the request may be for a newer transaction that only a newer coordinator knows. So
             // write a record before answering: a coordinator that was replaced cannot commit it.
             Ok(EndTxnAction::Done) => {
-                let (producer, known) = (known.producer, known.clone());
+                let producer = known.producer;
+                let known = known.clone();
                 let written = context.write(&end.transactional_id, known, false);
                 return written.map_or_else(Reply::Refused, |()| Reply::Producer(producer));
             }
@@ -162,7 +163,8 @@ fn check_with_own_epoch(known: &Transaction, end: &End) -> Result<EndTxnAction, 
     if known.state.is_prepared() {
         return Err(ErrorCode::ConcurrentTransactions);
     }
-    let (now, asked) = (known.producer, end.producer);
+    let now = known.producer;
+    let asked = end.producer;
     if known.owes_next_id(asked) && !end.commit {
         return Ok(EndTxnAction::Prepare);
     }

@@ -51,7 +51,8 @@ fn will_end(current: &Transaction, unended: &OpenTransaction) -> bool {
 impl Transactions {
     /// Returns the `expected_outcome` of an open transaction, and remembers it if it stays open.
     pub(in crate::transaction) fn check(&mut self, unended: &OpenTransaction) -> ExpectedOutcome {
-        let (expected_outcome, Producer { id, epoch }) = (self.expected_outcome(unended), unended.producer);
+        let expected_outcome = self.expected_outcome(unended);
+        let Producer { id, epoch } = unended.producer;
         if expected_outcome == ExpectedOutcome::Unclear {
             let latest = self.left_open.entry(id).or_insert(epoch);
             *latest = epoch.max(*latest);

@@ -68,7 +68,8 @@ impl TxnOutcomes {
     /// Call this before `epoch` and `has_own_epoch` are those of the record.
     fn note_outcome(&mut self, record: &Transaction) {
         use TransactionStatus::{PrepareAbort, PrepareCommit};
-        let (epoch, is_own) = (record.producer.epoch, record.version >= OWN_EPOCHS);
+        let epoch = record.producer.epoch;
+        let is_own = record.version >= OWN_EPOCHS;
         match record.state {
             // The record has the epoch after that of its transaction.
             PrepareCommit if is_own => self.add_own_outcome(record, epoch.saturating_sub(1)),

@@ -173,7 +173,8 @@ impl Transaction {
     /// InitProducerId: the next epoch for this producer id. `held` is the epoch of a producer that recovers from an
     /// error. `None` if that producer was fenced.
     pub fn with_next_epoch(&self, held: Option<ProducerEpoch>, timeout_ms: i32, now: Timestamp) -> Option<Transaction> {
-        let (epoch, last) = (self.producer.epoch, self.last_epoch);
+        let epoch = self.producer.epoch;
+        let last = self.last_epoch;
         let (epoch, last) = match held {
             // The producer missed the response to an earlier request.
             Some(held) if epoch != NO_EPOCH && held != epoch => (held == last).then_some((epoch, last))?,

@@ -106,7 +106,8 @@ impl Log {
     ) -> Result<Attempt<Appended>, Rejection> {
         self.usable()?;
         let settings = self.settings();
-        let (max, rules) = (validate::QUICK, &settings.batches);
+        let max = validate::QUICK;
+        let rules = &settings.batches;
         let Some(accepted) =
             validate::validate_within(max, records, rules, options.origin, &self.name, now).transpose()?
         else {
@@ -378,7 +379,8 @@ impl Log {
         settings: &LogSettings,
         now: Timestamp,
     ) -> std::io::Result<()> {
-        let (header, _access) = (&batch.header, self.begin_access(Access::Write));
+        let header = &batch.header;
+        let _access = self.begin_access(Access::Write);
         self.note_epoch(header.leader_epoch, header.base_offset)?;
         self.roll_if_full(writer, header, settings, now)?;
         let segments = self.segments();

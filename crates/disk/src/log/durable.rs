@@ -90,7 +90,8 @@ impl Log {
             return Err(io::Error::other("an earlier write has failed"));
         }
         let mut writer = self.writer();
-        let (from, up_to) = (self.recovery_point(), up_to.min(self.end_offset()));
+        let from = self.recovery_point();
+        let up_to = up_to.min(self.end_offset());
         if up_to > from {
             let folder_changed = std::mem::take(&mut writer.folder_changed);
             writer.flushing_to = up_to;

@@ -425,7 +425,8 @@ fn duplicate(producer: &Producer, header: &BatchHeader) -> Option<BatchMetadata>
 
 /// Checks a data batch. The first transactional one after a marker opens a transaction.
 fn data(mut change: Change, header: &BatchHeader, rules: &ValidationRules<'_>) -> Result<Verdict, Rejection> {
-    let (epoch, offset) = (header.producer_epoch, header.base_offset);
+    let epoch = header.producer_epoch;
+    let offset = header.base_offset;
     check_epoch(&change, epoch, offset, -1, rules)?;
     if rules.origin == Some(Origin::Client) {
         check_sequence(&change, header, rules)?;
@@ -524,7 +525,9 @@ fn check_epoch(
 
 /// A batch must continue the producer's last sequence number, or begin at 0 in a new epoch.
 fn check_sequence(change: &Change, header: &BatchHeader, rules: &ValidationRules<'_>) -> Result<(), Rejection> {
-    let (id, first, offset) = (change.producer_id, header.base_sequence, header.base_offset);
+    let id = change.producer_id;
+    let first = header.base_sequence;
+    let offset = header.base_offset;
     let producer = &change.producer;
     let refuse = |message: String| Err(Rejection::new(ErrorCode::OutOfOrderSequenceNumber, message));
     // The state of this producer may have been lost to retention or expiry, so any sequence number is accepted.

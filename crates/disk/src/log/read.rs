@@ -56,7 +56,8 @@ impl LogSlice {
         let (Some(range), Some([segment, ..])) = (&self.range, self.segments_from_source()) else {
             return Ok(Vec::new());
         };
-        let (mut headers, limit) = (Vec::new(), range.position + u64::from(range.length));
+        let mut headers = Vec::new();
+        let limit = range.position + u64::from(range.length);
         let walked = segment.walk(range.position, limit, SMALL_WINDOW, |position, header| {
             if headers.is_empty() || header.base_offset < end {
                 headers.push((position, *header));
@@ -84,7 +85,8 @@ impl LogSlice {
 
     /// The segment that was read, and those after it.
     fn segments_from_source(&self) -> Option<&[Arc<Segment>]> {
-        let (range, segments) = (self.range.as_ref()?, self.segments.as_ref()?);
+        let range = self.range.as_ref()?;
+        let segments = self.segments.as_ref()?;
         let is_source = |segment: &Arc<Segment>| std::ptr::addr_eq(Arc::as_ptr(segment), Arc::as_ptr(&range.source));
         segments.get(segments.iter().rposition(is_source)?..)
     }

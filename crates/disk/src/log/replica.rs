@@ -422,7 +422,8 @@ impl Log {
     /// larger than those that they replace, because tombstones get a delete horizon. The caller holds the writer lock.
     pub(crate) fn expect_extent<'a>(&self, kept: impl Iterator<Item = &'a Arc<Segment>>, new: &[CleanedSegment]) {
         if let Some(own) = &self.extent {
-            let (kept, current) = (self.extent_of(kept), self.current_extent());
+            let kept = self.extent_of(kept);
+            let current = self.current_extent();
             let max = if is_switched_on(Rule::ExpectSmallerExtent) {
                 current.bytes
             } else {

@@ -93,7 +93,8 @@ impl Log {
     ) -> io::Result<Option<Offset>> {
         // The settings are read again under the lock. If a limit was just lifted, it must not delete records that were
         // written after that.
-        let (segments, settings) = (self.segments(), self.settings());
+        let segments = self.segments();
+        let settings = self.settings();
         let deletable = self.count_deletable(&segments, &settings, counted_below, now)?;
         if deletable == 0 {
             return Ok(None);
@@ -121,7 +122,8 @@ impl Log {
     /// Deletes the segments below `start`, and returns their number.
     pub(super) fn delete_below(&self, writer: &mut Writer, start: Offset, now: Timestamp) -> io::Result<usize> {
         // The log may have been truncated or closed while the lock was released.
-        let (segments, start) = (self.segments(), start.min(self.local_start()));
+        let segments = self.segments();
+        let start = start.min(self.local_start());
         let (gone, kept) = segments.split_at(segment_of(&segments, start));
         if gone.is_empty() || self.usable().is_err() {
             return Ok(0);
@@ -149,7 +151,8 @@ impl Log {
         now: Timestamp,
     ) -> io::Result<usize> {
         let (max_age_ms, max_bytes) = settings.local_limits();
-        let (start, high_watermark) = (self.local_start(), self.high_watermark());
+        let start = self.local_start();
+        let high_watermark = self.high_watermark();
         // Bytes above `retention.bytes`; negative if there are none, or if there is no limit.
         let mut surplus = if max_bytes >= 0 {
             // Uncommitted records do not count. They may be truncated, and the log would then be below its limit.
@@ -195,7 +198,9 @@ impl Log {
 
     /// The earliest time at which the first segment may become deletable, unless the log changes.
     pub(super) fn next_retention(&self) -> Timestamp {
-        let (settings, segments, start) = (self.settings(), self.segments(), self.local_start());
+        let settings = self.settings();
+        let segments = self.segments();
+        let start = self.local_start();
         let (first, end) = match &*segments {
             [_, second, ..] if second.base_offset <= start => return NEXT_RUN,
             [first, second, ..] => (first, second.base_offset),

@@ -31,7 +31,8 @@ impl StoredStart {
 
 /// Stores the offsets without a flush.
 pub(super) fn note(folder: &Folder, place: &LogLocation, start: StoredStart) -> io::Result<()> {
-    let (offset, epoch) = (start.offset, start.epoch.unwrap_or(-1));
+    let offset = start.offset;
+    let epoch = start.epoch.unwrap_or(-1);
     let local = start.local.map(|local| format!(" {local:020}")).unwrap_or_default();
     let text = format!("{}{offset:020} {epoch:010}{local}\n", place.identity_line());
     overwrite(&folder.named(START), &checksummed::encode(&text))

@@ -215,7 +215,8 @@ impl Log {
         self.flush(offsets.end, now).map_err(|_| has_changed())?;
         let segments = self.segments();
         let segment = &segments[segment_of(&segments, offsets.start)];
-        let (mut closed, mut aborted) = (self.index_batches(offsets.clone(), segment.size())?, Vec::new());
+        let mut closed = self.index_batches(offsets.clone(), segment.size())?;
+        let mut aborted = Vec::new();
         if closed.max_timestamp < 0 {
             closed.max_timestamp = segment.modified()?;
         }
@@ -240,7 +241,8 @@ impl Log {
         // DeleteRecords may have cut inside a batch.
         let base = self.header_at(next).map_or(next, |first| first.base_offset.min(next));
         let interval = DEFAULT_INTERVAL.max((size / MAX_INDEX_ENTRIES) as u32);
-        let (mut closed, mut builder) = (ClosedSegment::default(), IndexBuilder::new(base, interval));
+        let mut closed = ClosedSegment::default();
+        let mut builder = IndexBuilder::new(base, interval);
         let relative = |offset: Offset| ((offset - base) as u32).to_be_bytes();
         while next < end {
             let bytes = self.read_intact(std::mem::replace(&mut next, end)..end)?;
@@ -270,7 +272,8 @@ impl Log {
 
     /// What a replica needs that begins at the base offset of one of this log's segments.
     pub(super) fn boundary_at(&self, offset: Offset, now: Timestamp) -> Result<TierBoundary, Rejection> {
-        let (local_start, mut epochs) = (self.local_start(), self.leader_epochs());
+        let local_start = self.local_start();
+        let mut epochs = self.leader_epochs();
         epochs.retain(|entry| entry.start < offset);
         let producers = self.producers_at(offset, now).and_then(|(producers, is_hidden)| {
             let is_removed = (local_start..self.local_start()).contains(&offset);

@@ -60,7 +60,8 @@ impl Log {
             // No record has a timestamp, so all of them have the largest one.
             return self.offset_for_timestamp(NO_TIMESTAMP);
         };
-        let (largest, from) = (entry.timestamp, entry.offset);
+        let largest = entry.timestamp;
+        let from = entry.offset;
         let wanted = |header: &BatchHeader| header.max_timestamp == largest;
         self.first_record(segment, from, wanted, |timestamp, _| timestamp == largest)
     }

@@ -184,7 +184,9 @@ impl Producers {
     /// If a producer has sent several batches before the first one is appended, they must be appended in order, even if
     /// the partition has no state of this producer yet.
     fn check_first_sequence(&self, header: &BatchHeader, rules: &ValidationRules<'_>) -> Result<(), Rejection> {
-        let (id, first, offset) = (header.producer_id, header.base_sequence, header.base_offset);
+        let id = header.producer_id;
+        let first = header.base_sequence;
+        let offset = header.base_offset;
         let Some(verification) = self.verifications.of(id) else {
             return Ok(());
         };

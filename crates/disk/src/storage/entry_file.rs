@@ -180,7 +180,8 @@ impl<const N: usize> EntryFile<N> {
 
     /// Fills `entries` from index `first` on. Returns those that the file has.
     fn read_into<'a>(&self, first: u32, entries: &'a mut [[u8; N]]) -> io::Result<&'a [[u8; N]]> {
-        let (file, position) = (self.file.get(|| self.path())?, u64::from(first) * N as u64);
+        let file = self.file.get(|| self.path())?;
+        let position = u64::from(first) * N as u64;
         let read = read_on(Thread::MayServeClients, &file, entries.as_flattened_mut(), position)?;
         Ok(&entries[..read / N])
     }
@@ -255,7 +256,8 @@ impl<const N: usize> EntryFile<N> {
 
     /// Flushes the file, unless it never had entries or has not changed since the last flush.
     pub fn flush(&self) -> io::Result<()> {
-        let (count, flushed) = (self.count(), self.flushed.load(Ordering::Acquire));
+        let count = self.count();
+        let flushed = self.flushed.load(Ordering::Acquire);
         if flushed == count || (count == 0 && (flushed == UNKNOWN || !is_switched_on(Rule::FlushCutIndexes))) {
             return Ok(());
         }

@@ -46,7 +46,8 @@ pub fn read_at_most(file: &File, buffer: &mut [u8], position: u64) -> io::Result
 pub(crate) fn read_on(thread: Thread, file: &File, buffer: &mut [u8], position: u64) -> io::Result<usize> {
     let mut filled = 0;
     while filled < buffer.len() {
-        let (rest, at) = (&mut buffer[filled..], position + filled as u64);
+        let rest = &mut buffer[filled..];
+        let at = position + filled as u64;
         let read = if thread == Thread::MayServeClients {
             match read_cached(file, rest, at) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => may_take_long(|| file.read_at(rest, at)),
@@ -85,7 +86,8 @@ pub(crate) fn lacks_a_page(file: &File, from: u64, to: u64, offset: Offset, may_
     };
     let unit = if may_be_torn { SECTOR } else { PAGE };
     let mut page = vec![0; unit as usize];
-    let (mut at, size) = (from, file.metadata()?.len());
+    let mut at = from;
+    let size = file.metadata()?.len();
     while at < to {
         // The last page ends with the file.
         let end = ((at / unit + 1) * unit).min(size.max(to));

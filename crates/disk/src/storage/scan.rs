@@ -127,7 +127,9 @@ impl<'a> Scan<'a> {
             return Ok(whole && crc32c::crc32c(&self.slice(position, size)[CRC_START..]) == header.crc);
         }
         // The batch is larger than the window, so the checksum is computed piece by piece.
-        let (mut at, end, mut crc) = (position + CRC_START as u64, position + size as u64, 0);
+        let mut at = position + CRC_START as u64;
+        let end = position + size as u64;
+        let mut crc = 0;
         while at < end {
             let step = (end - at).min(self.window.len() as u64) as usize;
             if !self.have(at, step)? {
@@ -157,7 +159,8 @@ impl<'a> Scan<'a> {
     ///
     /// Batches from `complete_below` on may be torn. The length of an earlier one counts only if something confirms it.
     pub fn pass_bad_batch(&mut self, complete_below: Offset) -> io::Result<()> {
-        let (start, header) = (self.position, self.plausible_header()?);
+        let start = self.position;
+        let header = self.plausible_header()?;
         self.position += 1;
         let Some(header) = header else { return Ok(()) };
         if self.resynchronize()? && self.has_only_wrong_length(start, header)? {

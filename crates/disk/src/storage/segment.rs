@@ -342,7 +342,8 @@ impl Segment {
         window: usize,
         mut visit: impl FnMut(u64, &BatchHeader) -> bool,
     ) -> Result<(), SegmentError> {
-        let (file, damage) = (self.file()?, self.damage());
+        let file = self.file()?;
+        let damage = self.damage();
         let damage_at = |position| {
             damage
                 .iter()
@@ -385,7 +386,9 @@ impl Segment {
     /// Marks the damaged bytes at `offset`, so that readers get an error there. A damaged header shortly before it may be
     /// the cause, and is marked at its own offsets. Returns the offset of the next intact batch, or `until` if none follows in this segment.
     pub fn fence(&self, offset: Offset, until: Offset) -> io::Result<Offset> {
-        let (file, end, known) = (self.file()?, self.size(), self.damage());
+        let file = self.file()?;
+        let end = self.size();
+        let known = self.damage();
         let start = self.start_of_walk(&file, offset - 1)?;
         // The index has confirmed the offsets of the batch there.
         let indexed = self.header_at(&file, start)?.filter(|_| start > 0);
@@ -824,7 +827,8 @@ mod tests {
     #[test]
     fn a_slow_search_for_the_largest_timestamp_does_not_hide_newer_records() {
         let test = TempDir::new().unwrap();
-        let (folder, pool) = (Arc::new(Folder::new(test.path().into())), FilePool::new(10));
+        let folder = Arc::new(Folder::new(test.path().into()));
+        let pool = FilePool::new(10);
         let first = Segment::create(&folder, 0, &LAYOUT, &pool).unwrap();
         append(&first, 0, 1_000);
         first.seal().unwrap();

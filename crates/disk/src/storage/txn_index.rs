@@ -112,7 +112,8 @@ impl TxnIndex {
     /// Uses an existing file of `length` bytes. Returns `false` if one of its entries is incomplete or invalid.
     pub fn adopt(&self, length: u64) -> io::Result<bool> {
         let is_whole = self.file.adopt(length);
-        let (mut blocks, mut valid) = (Vec::new(), 0);
+        let mut blocks = Vec::new();
+        let mut valid = 0;
         for start in (0..self.file.count()).step_by(BLOCK as usize) {
             for entry in self.file.read(start, BLOCK)? {
                 summarize(&mut blocks, &entry);

@@ -351,10 +351,8 @@ async fn compact(nodes: &Nodes, request: Compact) -> Answer {
     let name = &*request.topic;
     let partitions = find_partitions(nodes, name, request.partition).await?;
     for broker in nodes.broker_ids() {
-        let (name, indexes) = (
-            name.to_owned(),
-            partitions.iter().map(|partition| partition.index).collect(),
-        );
+        let name = name.to_owned();
+        let indexes = partitions.iter().map(|partition| partition.index).collect();
         let compacted = nodes.run(broker, |node| node.compact(name, indexes)).await;
         compacted
             .unwrap_or(Ok(()))

@@ -178,7 +178,8 @@ pub async fn evict_members(nodes: &Nodes, request: EvictMembers) -> Answer {
     };
     let mut evicted = Vec::new();
     for member in group.members.iter().filter(is_selected) {
-        let (group, member_id) = (id.into(), member.id.clone());
+        let group = id.into();
+        let member_id = member.id.clone();
         if nodes
             .run(coordinator, |node| async move { node.evict(group, member_id).await })
             .await
@@ -194,7 +195,8 @@ pub async fn evict_members(nodes: &Nodes, request: EvictMembers) -> Answer {
 }
 
 async fn find(nodes: &Nodes, id: &str) -> Option<(NodeId, Group)> {
-    let (coordinator, id) = (coordinator(nodes, Key::Group(id)).await?, CompactString::from(id));
+    let coordinator = coordinator(nodes, Key::Group(id)).await?;
+    let id = CompactString::from(id);
     Some((coordinator, nodes.run(coordinator, |node| describe(node, id)).await??))
 }
 
@@ -211,10 +213,8 @@ async fn inspect(nodes: &Nodes, id: &str, only: Option<&str>, with_lag: bool) ->
         .filter_map(|name| image.topic(name))
         .filter(|_| with_lag)
     {
-        let (starts, ends) = (
-            list_offsets(nodes, topic, EARLIEST).await,
-            list_offsets(nodes, topic, LATEST).await,
-        );
+        let starts = list_offsets(nodes, topic, EARLIEST).await;
+        let ends = list_offsets(nodes, topic, LATEST).await;
         for index in topic.partitions().iter().map(|partition| partition.index) {
             let committed = group.offsets.get(&(topic.name.clone(), index)).copied().unwrap_or(0);
             let lag = match starts
@@ -438,7 +438,8 @@ async fn has_no_records(
         let Some(Records::Bytes(records)) = &data.records else {
             return None;
         };
-        let (mut aborted, from) = (data.aborted_transactions.clone().unwrap_or_default(), rest.start);
+        let mut aborted = data.aborted_transactions.clone().unwrap_or_default();
+        let from = rest.start;
         for header in batches(records).map(|batch| batch.header) {
             let has_begun = |producer, first| producer == header.producer_id && first <= header.base_offset;
             if header.is_control() {

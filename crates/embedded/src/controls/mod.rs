@@ -176,7 +176,8 @@ impl Api {
 
     /// Resolves when the wait has to make room. The oldest one does, because its client has most likely gone.
     fn add_wait(&self) -> oneshot::Receiver<()> {
-        let ((entry, displaced), mut waits) = (oneshot::channel(), self.waits.lock());
+        let (entry, displaced) = oneshot::channel();
+        let mut waits = self.waits.lock();
         waits.retain(|entry| !entry.is_closed());
         if waits.len() >= MAX_WAITS {
             waits.pop_front();

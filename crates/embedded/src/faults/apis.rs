@@ -278,7 +278,9 @@ macro_rules! by_resource {
 
             fn fail(&self, response: &mut Self::Answer, target: &Target, error: ErrorCode, _: i16) {
                 for item in &self.resources {
-                    let (kind, name, own) = (item.resource_type, &item.resource_name, resource(item.resource_type, &item.resource_name));
+                    let kind = item.resource_type;
+                    let name = &item.resource_name;
+                    let own = resource(item.resource_type, &item.resource_name);
                     if (&own.topic, &own.group) == (&target.topic, &target.group) {
                         let row = empty_row(&mut response.$rows, |row| (row.resource_type, &row.resource_name) == (kind, name));
                         (row.resource_type, row.resource_name) = (kind, name.clone());

@@ -145,7 +145,8 @@ impl Chaos {
 
 impl fmt::Display for Chaos {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (seed, count) = (self.seed, self.done.values().sum::<u64>());
+        let seed = self.seed;
+        let count = self.done.values().sum::<u64>();
         write!(f, "Chaos has injected {count} faults. To repeat it, use --chaos={seed}")?;
         self.done
             .iter()
@@ -159,13 +160,11 @@ mod tests {
     use crate::faults::APIS;
 
     fn faults(seed: u64, topic: &str, requests: usize) -> Vec<Option<Fault>> {
-        let (mut chaos, target) = (
-            Chaos::new(seed),
-            Target {
-                topic: Some(topic.into()),
-                ..Target::default()
-            },
-        );
+        let mut chaos = Chaos::new(seed);
+        let target = Target {
+            topic: Some(topic.into()),
+            ..Target::default()
+        };
         (0..requests).map(|_| chaos.choose("Produce", Some(&target))).collect()
     }
 

@@ -85,7 +85,8 @@ impl Faults {
             )));
         }
         state.last_id += 1;
-        let (counts, (hits, is_removed)) = (Counts::new(&rule), Default::default());
+        let counts = Counts::new(&rule);
+        let (hits, is_removed) = Default::default();
         let active = Arc::new(ActiveRule {
             id: state.last_id,
             rule,
@@ -173,7 +174,8 @@ impl Faults {
         }
         exchange.with_session();
         let is_elsewhere = (exchange.request.member()).is_some_and(|(group, _)| !exchange.to.node.coordinates(&group));
-        let (mut state, mut chosen) = (self.0.lock(), None);
+        let mut state = self.0.lock();
+        let mut chosen = None;
         for (active, counts) in state.rules.iter_mut().filter(|rule| may_apply(rule, &exchange.sender)) {
             let only_counts = active.rule.fault.action == Action::Count;
             // Only the coordinator can remove the member along with this error.

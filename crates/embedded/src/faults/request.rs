@@ -107,7 +107,8 @@ pub fn decode(frame: &Bytes, node: NodeId) -> Option<(Sender, Box<dyn ClientRequ
     let prefix = Prefix::read(frame)?;
     let api = APIS.iter().find(|api| api.key == prefix.key)?;
     let (request, client_id) = (api.decode)(frame, prefix)?;
-    let (version, client_id) = (prefix.version, client_id.unwrap_or_default());
+    let version = prefix.version;
+    let client_id = client_id.unwrap_or_default();
     Some((
         Sender {
             api,
@@ -228,10 +229,8 @@ impl<Q: Faultable> ClientRequest for Typed<Q> {
                 error.name()
             ));
         }
-        let (version, mut response) = (
-            self.prefix.version,
-            response.and_then(|frame| self.read(frame)).unwrap_or_default(),
-        );
+        let version = self.prefix.version;
+        let mut response = response.and_then(|frame| self.read(frame)).unwrap_or_default();
         hits.iter()
             .for_each(|target| self.request.fail(&mut response, target, error, version));
         let mut writer = header::answer(self.prefix, version >= Q::Answer::FIRST_FLEXIBLE, 256);

@@ -89,7 +89,8 @@ pub async fn retry<T, F>(time_limit: Duration, mut attempt: impl FnMut() -> F) -
 where
     F: Future<Output = Result<Option<T>, Error>>,
 {
-    let (deadline, mut pause) = (Instant::now() + time_limit, FIRST_PAUSE);
+    let deadline = Instant::now() + time_limit;
+    let mut pause = FIRST_PAUSE;
     loop {
         let result = attempt().await?;
         if result.is_some() || Instant::now() >= deadline {

@@ -39,7 +39,8 @@ impl Layout {
                 scratch: None,
             });
         }
-        let (brokers, controllers) = (builder.brokers.unwrap_or(1), builder.controllers.unwrap_or(1));
+        let brokers = builder.brokers.unwrap_or(1);
+        let controllers = builder.controllers.unwrap_or(1);
         if !(1..=MAX_BROKERS).contains(&brokers) || !(1..=MAX_CONTROLLERS).contains(&controllers) {
             return Err(Error::Option(format!(
                 "a cluster has 1 to {MAX_BROKERS} brokers, and 1 to {MAX_CONTROLLERS} controllers"
@@ -121,7 +122,8 @@ fn cluster(builder: &Builder, folder: &Path, links: &Links) -> Result<Vec<Member
     let ids = (CONTROLLER..).take(builder.controllers.unwrap_or(1).into());
     let controllers = ids.map(|id| Ok((id, proxy(id)?))).collect::<Result<Vec<_>, Error>>()?;
     let brokers = builder.brokers.unwrap_or(1);
-    let (common, has_one_controller) = (common(brokers, &controllers), controllers.len() == 1);
+    let common = common(brokers, &controllers);
+    let has_one_controller = controllers.len() == 1;
     let options = |id: NodeId, mut own: Properties| {
         own.insert("node.id".into(), id.to_string());
         own.extend(common.clone());
@@ -129,7 +131,8 @@ fn cluster(builder: &Builder, folder: &Path, links: &Links) -> Result<Vec<Member
     };
     let mut members = Vec::new();
     for (id, number) in (1..).zip(0..brokers) {
-        let (proxy, reserved) = (proxy(id)?, (builder.port == 0).then(reserve).transpose()?);
+        let proxy = proxy(id)?;
+        let reserved = (builder.port == 0).then(reserve).transpose()?;
         let port = reserved
             .as_ref()
             .map_or(builder.port + number, |reserved| reserved.port);
@@ -281,7 +284,8 @@ pub async fn format(members: &[Member]) -> Result<(), Error> {
     );
     let mut formatting = Tasks::new();
     for member in members {
-        let (config, cluster_id) = (member.config().clone(), cluster_id.clone());
+        let config = member.config().clone();
+        let cluster_id = cluster_id.clone();
         formatting.spawn_blocking(move || {
             let formatted: Result<_, FormatError> = World::with(|world| {
                 let plan = Plan::for_empty_dirs(&config, world)?;

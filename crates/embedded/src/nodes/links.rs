@@ -140,7 +140,8 @@ async fn carry(mut near: TcpStream, mut route: Route) -> io::Result<()> {
     let mut far = route.connect().await?;
     // The bytes that were read to identify the caller belong to its first request.
     far.write_all(&greeting).await?;
-    let ((near_in, near_out), (far_in, far_out)) = (split(near), split(far));
+    let (near_in, near_out) = split(near);
+    let (far_in, far_out) = split(far);
     tokio::select! {
         ended = pump(near_in, far_out, route.clone(), from) => ended,
         ended = pump(far_in, near_out, route, from) => ended,

@@ -108,7 +108,8 @@ impl Member {
 
     /// The previous run must have ended. The result resolves when the node listens, and need not be awaited.
     pub fn start(&self, start: Start<'_>) -> Result<impl Future<Output = Result<Listening, Error>> + use<>, Error> {
-        let (id, kind) = (self.id, self.spawn(&start)?);
+        let id = self.id;
+        let kind = self.spawn(&start)?;
         let (is_paused, is_ending) = Default::default();
         let run = Arc::new(Run {
             kind,
@@ -121,9 +122,13 @@ impl Member {
             |proxy| proxy.place.clone(),
         );
         place.send_replace(NodeAddress::Coming);
-        let (address, host) = (self.address.clone(), self.host_for_clients());
-        let (page, ending, (report, reported)) = (start.page, start.ending, oneshot::channel());
-        let (registry, registry_url) = (start.registry, self.registry_url.clone());
+        let address = self.address.clone();
+        let host = self.host_for_clients();
+        let page = start.page;
+        let ending = start.ending;
+        let (report, reported) = oneshot::channel();
+        let registry = start.registry;
+        let registry_url = self.registry_url.clone();
         system::spawn(async move {
             let listening = run.listening().await;
             let port = |address: Option<&std::net::SocketAddr>| address.map(|address| address.port());

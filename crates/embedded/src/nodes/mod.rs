@@ -179,7 +179,8 @@ impl Nodes {
     /// Does something to a node. A restart has only begun when this returns: a broker may wait for a dead controller, which
     /// must be restarted meanwhile.
     pub async fn act(&self, id: NodeId, action: NodeAction) -> Result<(), Error> {
-        let (member, _changing) = (self.member(id)?, self.change().await?);
+        let member = self.member(id)?;
+        let _changing = self.change().await?;
         if member.state() == NodeState::Dead
             && matches!(action, NodeAction::Kill | NodeAction::Pause | NodeAction::Resume)
         {

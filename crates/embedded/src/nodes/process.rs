@@ -53,7 +53,8 @@ impl Process {
         let mut child = Command::from(command).kill_on_drop(true).spawn()?;
         let pid = child.id().and_then(|id| Pid::from_raw(i32::try_from(id).ok()?));
         let (pid, output) = pid.zip(child.stdout.take()).ok_or(io::ErrorKind::BrokenPipe)?;
-        let ((report, listening), mut waiting) = (watch::channel(None), Tasks::new());
+        let (report, listening) = watch::channel(None);
+        let mut waiting = Tasks::new();
         let has_page = config.roles.broker && config.http_listener().is_some();
         waiting.spawn(async move {
             read_output(output, has_page, &report).await;
@@ -123,7 +124,8 @@ impl Process {
 
 /// Reads the output to its end, and reports the addresses in it.
 async fn read_output(output: ChildStdout, has_page: bool, report: &watch::Sender<Option<Listening>>) {
-    let (mut lines, mut addresses) = (BufReader::new(output).split(b'\n'), Vec::new());
+    let mut lines = BufReader::new(output).split(b'\n');
+    let mut addresses = Vec::new();
     let mut registry_url = None;
     while let Ok(Some(line)) = lines.next_segment().await {
         let line = String::from_utf8_lossy(&line);
@@ -131,7 +133,8 @@ async fn read_output(output: ChildStdout, has_page: bool, report: &watch::Sender
         registry_url = registry_url.or(line.strip_prefix("The schema registry is at ").map(str::to_owned));
         let http = page_in(&line);
         if !addresses.is_empty() && http.is_some() == has_page {
-            let (addresses, lines) = (std::mem::take(&mut addresses), Vec::new());
+            let addresses = std::mem::take(&mut addresses);
+            let lines = Vec::new();
             report.send_replace(Some(Listening {
                 addresses,
                 http,

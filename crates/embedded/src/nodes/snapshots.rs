@@ -76,7 +76,8 @@ impl Nodes {
 
     async fn load(&self, snapshot: Option<Description>) -> Result<(), Error> {
         *self.advances.lock() = snapshot.as_ref().map(|it| it.advances.clone()).unwrap_or_default();
-        let (dirs, snapshot) = (self.log_dirs(), snapshot.map(|it| (it.path, Some(it.time))));
+        let dirs = self.log_dirs();
+        let snapshot = snapshot.map(|it| (it.path, Some(it.time)));
         let load = move || {
             dirs.iter().try_for_each(|(dir, name)| {
                 fs::create_dir_all(dir)?;
@@ -111,7 +112,9 @@ impl Nodes {
         }
         let snapshot = Arc::new(Scratch::make().map_err(Error::io("no directory for the snapshot"))?);
         self.stop_all(STOP_TIMEOUT).await;
-        let (dirs, path, description) = (self.log_dirs(), snapshot.path().to_owned(), self.description().await);
+        let dirs = self.log_dirs();
+        let path = snapshot.path().to_owned();
+        let description = self.description().await;
         let copied = blocking(move || {
             dirs.iter()
                 .try_for_each(|(dir, name)| copy(dir, &path.join(name), None))?;
@@ -186,7 +189,8 @@ impl Nodes {
     /// The data of one node must not be replaced while others rely on it.
     async fn check_is_whole_cluster(&self) -> Result<(), Error> {
         let [only] = &self.members[..] else { return Ok(()) };
-        let (config, image) = (only.config(), self.image().await.ok());
+        let config = only.config();
+        let image = self.image().await.ok();
         let has_others = image.is_some_and(|(_, image)| image.brokers().count() > 1 || image.controllers().count() > 1);
         if has_others || !(config.roles.broker && config.roles.controller) || config.quorum_addresses().len() > 1 {
             return Err(Error::Conflict(
@@ -200,7 +204,8 @@ impl Nodes {
     fn log_dirs(&self) -> Vec<(PathBuf, String)> {
         let mut all = Vec::new();
         for member in &self.members {
-            let (config, id) = (member.config(), member.id);
+            let config = member.config();
+            let id = member.id;
             let others = config.log_dirs().iter().filter(|dir| *dir != config.metadata_log_dir());
             let dirs = [config.metadata_log_dir()]
                 .into_iter()
@@ -218,7 +223,8 @@ impl Nodes {
     }
 
     async fn description(&self) -> String {
-        let (time, dirs) = (last_millisecond().await, self.names_of_log_dirs());
+        let time = last_millisecond().await;
+        let dirs = self.names_of_log_dirs();
         let advances = Vec::from_iter(self.advances.lock().iter().map(|(at, by_ms)| format!("{at}/{by_ms}"))).join(",");
         let start = match (self.brokers().len(), self.members.len() - self.brokers().len()) {
             (_, 0) => "ottla".to_owned(),
@@ -275,7 +281,8 @@ fn copy(from: &Path, to: &Path, latest: Option<SystemTime>) -> io::Result<()> {
     fs::create_dir_all(to)?;
     for entry in fs::read_dir(from)? {
         let entry = entry?;
-        let (metadata, target) = (fs::metadata(entry.path())?, to.join(entry.file_name()));
+        let metadata = fs::metadata(entry.path())?;
+        let target = to.join(entry.file_name());
         if metadata.is_dir() {
             copy(&entry.path(), &target, latest)?;
         } else {

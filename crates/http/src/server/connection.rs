@@ -181,7 +181,8 @@ impl Connection<'_> {
         if incoming.size_hint().lower() > max_read as u64 {
             return Err(TOO_LARGE);
         }
-        let (mut body, mut length) = (Ok(Vec::new()), 0);
+        let mut body = Ok(Vec::new());
+        let mut length = 0;
         while length <= max_read
             && let Some(frame) = poll_fn(|cx| Pin::new(&mut incoming).poll_frame(cx)).await
         {

@@ -17,7 +17,8 @@ impl Handler for Echo {
             let Request {
                 method, path, query, ..
             } = &request;
-            let (login, body) = (request.header("authorization"), String::from_utf8_lossy(&request.body));
+            let login = request.header("authorization");
+            let body = String::from_utf8_lossy(&request.body);
             let mut response = Response::text(200, format!("{method}|{path}|{query}|{}|{body}", login.unwrap_or("")));
             match path.as_str() {
                 "/zeros" => response.body = vec![0; query.parse().unwrap()],
@@ -105,7 +106,8 @@ async fn a_request_is_handled_only_if_it_is_valid_and_within_the_limits() {
 
 #[tokio::test]
 async fn a_client_that_closes_its_side_is_served_only_if_its_request_is_complete() {
-    let (port, request) = (start(None), "POST / HTTP/1.1\r\nContent-Length: 2\r\n\r\n{}");
+    let port = start(None);
+    let request = "POST / HTTP/1.1\r\nContent-Length: 2\r\n\r\n{}";
     for length in 0..=request.len() {
         let mut stream = send(port, &request[..length]).await;
         stream.shutdown().await.unwrap();
@@ -126,7 +128,8 @@ async fn clients_that_stall_at_any_step_make_room_for_others() {
         "GET /queue HTTP/1.1\r\n\r\n",
         &format!("GET /zeros?{LARGE} HTTP/1.1\r\n\r\n"),
     ] {
-        let (port, mut stalled) = (start(None), Vec::new());
+        let port = start(None);
+        let mut stalled = Vec::new();
         for _ in 0..MAX_CONNECTIONS + 4 {
             stalled.push(send(port, stalling).await);
         }

@@ -65,8 +65,11 @@ impl Administration {
         if scheme == "https" && matches!(self.security, Security::None) {
             return Err(io::Error::other("to use TLS, add -X admin.tls.enabled=true"));
         }
-        let (security, login) = (self.security.clone(), self.login.clone());
-        let (method, target, body) = (method.to_owned(), format!("{host}{path}"), body.to_owned());
+        let security = self.security.clone();
+        let login = self.login.clone();
+        let method = method.to_owned();
+        let target = format!("{host}{path}");
+        let body = body.to_owned();
         system::spawn_blocking(move || http_client::send(&security, &method, &target, login.as_deref(), &body)).await?
     }
 }

@@ -97,7 +97,8 @@ async fn partitions(client: &mut Client, topic: &MetadataResponseTopic) -> Resul
         let indexes = topic.partitions.iter().map(|partition| partition.partition_index);
         client.offsets(&indexes.map(|index| (of(index), time)).collect()).await
     };
-    let (starts, ends) = (offsets(EARLIEST).await?, offsets(LATEST).await?);
+    let starts = offsets(EARLIEST).await?;
+    let ends = offsets(LATEST).await?;
     let header = [
         "PARTITION",
         "LEADER",

@@ -54,7 +54,8 @@ impl<R: BufRead> Input<R> {
         }
         let pieces = self.pieces.clone();
         // `lengths` collects the lengths that the input gives for later fields of this record.
-        let (mut parsed, mut lengths) = (Parsed::default(), Vec::new());
+        let mut parsed = Parsed::default();
+        let mut lengths = Vec::new();
         let mut rest = pieces.iter().peekable();
         while let Some(piece) = rest.next() {
             match piece {

@@ -138,7 +138,8 @@ fn modifier(rest: &mut std::str::Chars<'_>) -> Result<String, String> {
     let Some(mut inside) = rest.as_str().strip_prefix('{').map(str::chars) else {
         return Ok(String::new());
     };
-    let (mut text, mut depth) = (String::new(), 0);
+    let mut text = String::new();
+    let mut depth = 0;
     loop {
         match inside.next() {
             Some('}') if depth == 0 => break,

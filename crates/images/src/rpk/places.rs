@@ -114,7 +114,8 @@ fn milliseconds(text: &str) -> Option<i64> {
     if text.is_empty() {
         return None;
     }
-    let (mut rest, mut sum) = (text, Duration::ZERO);
+    let mut rest = text;
+    let mut sum = Duration::ZERO;
     while !rest.is_empty() {
         let (number, unit) = rest.split_at(rest.find(|letter: char| !letter.is_ascii_digit())?);
         let end = unit.find(|letter: char| letter.is_ascii_digit()).unwrap_or(unit.len());

@@ -92,12 +92,10 @@ impl Completing<'_> {
     pub fn security(&mut self) -> Result<Vec<String>, String> {
         let mut told = Vec::new();
         let listeners = value(self.environment, "KAFKA_ADVERTISED_LISTENERS").unwrap_or_default();
-        let (has_ssl, has_sasl) = (
-            listeners.contains("SSL://"),
-            listeners
-                .split_once("SASL_")
-                .is_some_and(|(_, rest)| rest.contains("://")),
-        );
+        let has_ssl = listeners.contains("SSL://");
+        let has_sasl = listeners
+            .split_once("SASL_")
+            .is_some_and(|(_, rest)| rest.contains("://"));
         if has_ssl {
             told.push("SSL is enabled.".to_owned());
             self.location("KAFKA_SSL_KEYSTORE")?;

@@ -89,10 +89,8 @@ fn address(given: &mut Properties, key: &str, parts: [&str; 2]) {
         return;
     }
     let default = if key == "listeners" { "" } else { "localhost" };
-    let (host, port) = (
-        host.unwrap_or_else(|| default.into()),
-        port.unwrap_or_else(|| "9092".into()),
-    );
+    let host = host.unwrap_or_else(|| default.into());
+    let port = port.unwrap_or_else(|| "9092".into());
     given.insert(key.to_owned(), format!("PLAINTEXT://{host}:{port}"));
 }
 

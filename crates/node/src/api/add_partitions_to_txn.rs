@@ -61,7 +61,8 @@ pub async fn handle(
     };
     // Clients may not write to internal topics. If one topic is forbidden, none is added.
     let is_forbidden = |topic: &AddPartitionsToTxnTopic| {
-        let (name, parts) = (&topic.name, topic.partitions.len());
+        let name = &topic.name;
+        let parts = topic.partitions.len();
         topics::is_internal(name) || !cx.allows_parts(Operation::Write, Resource::Topic(name), parts)
     };
     let id = Resource::TransactionalId(&transaction.transactional_id);
@@ -96,9 +97,11 @@ async fn add_all(
     image: &Arc<Image>,
     transactions: Vec<AddPartitionsToTxnTransaction>,
 ) -> Vec<AddPartitionsToTxnResult> {
-    let (mut adding, mut results) = (Tasks::new(), Vec::with_capacity(transactions.len()));
+    let mut adding = Tasks::new();
+    let mut results = Vec::with_capacity(transactions.len());
     for transaction in transactions {
-        let (coordinators, image) = (coordinators.transactions.clone(), image.clone());
+        let coordinators = coordinators.transactions.clone();
+        let image = image.clone();
         adding.spawn(async move { coordinators.add_partitions(&image, transaction).await });
         if adding.len() >= MAX_AT_ONCE {
             results.extend(adding.join_next().await.and_then(Result::ok));

@@ -74,7 +74,8 @@ pub async fn handle(
 }
 
 fn checked(cx: &Context, metadata: &Metadata, request: &AlterShareGroupOffsetsRequest) -> Offsets {
-    let (image, mut offsets) = (metadata.image(), Offsets::new());
+    let image = metadata.image();
+    let mut offsets = Offsets::new();
     for topic in &request.topics {
         let may_read = cx.allows(Operation::Read, Resource::Topic(&topic.topic_name));
         let known = image.topic(&topic.topic_name).filter(|_| may_read);
@@ -122,7 +123,8 @@ async fn reset(coordinators: &Coordination, group: &CompactString, offsets: &mut
             let mut running = Vec::new();
             for (index, offset) in some {
                 let Ok(start_offset) = **offset else { continue };
-                let (sharing, key) = (coordinators.sharing.clone(), ShareKey::new(group, *topic_id, **index));
+                let sharing = coordinators.sharing.clone();
+                let key = ShareKey::new(group, *topic_id, **index);
                 let operation = StateOperation::Initialize {
                     state_epoch,
                     start_offset,

@@ -36,7 +36,8 @@ pub async fn handle(
         };
     }
     if version >= 3 {
-        let (name, version) = (&request.client_software_name, &request.client_software_version);
+        let name = &request.client_software_name;
+        let version = &request.client_software_version;
         cx.peer.reporter.name_software(name, version);
     }
     let image = metadata.image();

@@ -18,7 +18,8 @@ pub async fn handle(
     request: BrokerRegistrationRequest,
 ) -> Result<BrokerRegistrationResponse, Stopped> {
     let quorum = &controller.quorum;
-    let (broker, incarnation) = (request.broker_id, request.incarnation_id);
+    let broker = request.broker_id;
+    let incarnation = request.incarnation_id;
     let version = cx.prefix.version;
     let register = quorum
         .submit_for_broker(move |controller, moment| controller.register_broker(moment, version, &request, false));

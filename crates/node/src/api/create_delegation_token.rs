@@ -22,7 +22,8 @@ pub async fn handle(
 ) -> Result<CreateDelegationTokenResponse, Stopped> {
     let requester = &cx.peer.principal;
     let owner = named_owner(&request).unwrap_or_else(|| requester.clone());
-    let (own, owned) = (requester.to_string(), owner.to_string());
+    let own = requester.to_string();
+    let owned = owner.to_string();
     let error = if !may_ask(cx) {
         ErrorCode::DelegationTokenRequestNotAllowed
     } else if own != owned && !cx.allows(Operation::CreateTokens, Resource::User(&owned)) {

@@ -78,7 +78,8 @@ fn check_all(
     partitions: &Partitions,
     request: DeleteRecordsRequest,
 ) -> (DeleteRecordsResponse, Vec<(ResponseIndex, Arc<Partition>, Offset)>) {
-    let (mut response, mut deletions) = (DeleteRecordsResponse::default(), Vec::new());
+    let mut response = DeleteRecordsResponse::default();
+    let mut deletions = Vec::new();
     for (place, (name, offsets)) in offsets_by_topic(request).into_iter().enumerate() {
         let is_allowed = cx.allows(Operation::Delete, Resource::Topic(&name));
         let mut results = Vec::new();

@@ -66,7 +66,8 @@ fn refuse(version: i16, here: i8, wanted: i8) -> Option<DescribeClusterResponse>
     let (error, message) = match wanted {
         wanted if wanted == here => return None,
         BROKERS | CONTROLLERS => {
-            let (here, wanted) = (name(here), name(wanted));
+            let here = name(here);
+            let wanted = name(wanted);
             let text = format!(
                 "The request was sent to an endpoint of type {here}, but we wanted an endpoint of type {wanted}"
             );

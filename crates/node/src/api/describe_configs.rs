@@ -52,7 +52,8 @@ pub async fn handle(
     } else {
         MAX_CONFIGS
     };
-    let (mut told, mut room_for_any) = (HashSet::new(), MAX_ARBITRARY_NAMES);
+    let mut told = HashSet::new();
+    let mut room_for_any = MAX_ARBITRARY_NAMES;
     let resources = request.resources.iter();
     let resources = resources.filter(|resource| told.insert((resource.resource_type, spelled(resource))));
     let (mut results, mut denied) = (Vec::new(), Vec::new());

@@ -30,8 +30,10 @@ pub async fn handle(
     if !cx.allows(Operation::Describe, Resource::Cluster) {
         return DescribeLogDirsResponse::failed(ErrorCode::ClusterAuthorizationFailed.code());
     }
-    let (replica_manager, image) = (partitions.replica_manager.clone(), metadata.image());
-    let (named, include_integrity) = (request.topics.clone(), request.ottla_include_integrity);
+    let replica_manager = partitions.replica_manager.clone();
+    let image = metadata.image();
+    let named = request.topics.clone();
+    let include_integrity = request.ottla_include_integrity;
     // Runs on a blocking thread, because it asks the file systems for their free space. Before that, it creates logs
     // that are only planned so far, so that the response can say in which log dir they are.
     let described = spawn_blocking(move || {

@@ -31,7 +31,8 @@ pub async fn handle(
     let image = metadata.image();
     // A partition that is named several times is described once, because the description may be far longer than the
     // name.
-    let (mut seen, mut count) = (HashSet::new(), 0);
+    let mut seen = HashSet::new();
+    let mut count = 0;
     let topics = request.topics.into_iter().map(|mut topic| {
         let name = &topic.name;
         topic

@@ -27,7 +27,9 @@ pub async fn handle(
     coordinators: &Coordination,
     request: DescribeShareGroupOffsetsRequest,
 ) -> DescribeShareGroupOffsetsResponse {
-    let (mut groups, mut seen, began) = (Vec::new(), HashSet::new(), Instant::now());
+    let mut groups = Vec::new();
+    let mut seen = HashSet::new();
+    let began = Instant::now();
     let topics = request.groups.iter().flat_map(|group| group.topics.iter().flatten());
     let is_too_large = topics.map(|topic| topic.partitions.len()).sum::<usize>() > MAX_PARTITIONS;
     for group in request
@@ -65,7 +67,8 @@ async fn describe(
     if !cx.allows(Operation::Describe, Resource::Group(&group.group_id)) {
         return Err(ErrorCode::GroupAuthorizationFailed);
     }
-    let (image, id) = (metadata.image(), &group.group_id);
+    let image = metadata.image();
+    let id = &group.group_id;
     let may_see = |topic: &str| cx.allows(Operation::Describe, Resource::Topic(topic));
     let wanted: Vec<(CompactString, Vec<PartitionId>)> = match group.topics {
         Some(topics) => topics
@@ -82,9 +85,11 @@ async fn describe(
             named.filter(|(name, _)| may_see(name)).collect()
         }
     };
-    let (mut topics, mut seen) = (Vec::new(), HashSet::new());
+    let mut topics = Vec::new();
+    let mut seen = HashSet::new();
     for (topic_name, indexes) in wanted.into_iter().filter(|(name, _)| seen.insert(name.clone())) {
-        let (is_visible, mut partitions) = (may_see(&topic_name), Vec::new());
+        let is_visible = may_see(&topic_name);
+        let mut partitions = Vec::new();
         let topic = image.topic(&topic_name).filter(|_| is_visible);
         for index in each_once(indexes) {
             partitions.push(match topic.filter(|topic| topic.partition(index).is_some()) {

@@ -46,7 +46,8 @@ pub async fn handle(cx: &Context, metadata: &Metadata, request: DescribeTopicPar
     }
     let max = metadata.config().max_request_partition_size_limit();
     let mut left = request.response_partition_limit.min(max).max(1) as usize;
-    let (mut answer, mut denied) = (Response::default(), Vec::new());
+    let mut answer = Response::default();
+    let mut denied = Vec::new();
     for name in names {
         let topic = Resource::Topic(&name);
         let is_seen = if all {

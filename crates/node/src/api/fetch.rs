@@ -54,7 +54,8 @@ pub async fn handle(
         return response;
     }
     let mut client = Client::new(cx, metadata, follower(&request));
-    let (is_node, opening) = (client.is_node, opening(cx, &mut request, client.is_node));
+    let is_node = client.is_node;
+    let opening = opening(cx, &mut request, client.is_node);
     if is_node {
         cx.peer.exempt();
         cx.peer.note_follower_fetch();
@@ -144,7 +145,8 @@ async fn read_within_quotas(
     request: &FetchRequest,
     fetch: &mut Fetch,
 ) -> Result<Answers, i32> {
-    let (config, brokers) = (client.metadata.config(), &partitions.replica_manager.brokers);
+    let config = client.metadata.config();
+    let brokers = &partitions.replica_manager.brokers;
     let is_consumer = client.follower.is_none();
     let quota = is_consumer.then(|| cx.of_consumer()).flatten();
     // A response above what the quota ever allows at once would be throttled forever, so the request is limited to
@@ -372,7 +374,8 @@ fn topic_of<'a>(cx: &Context, image: &'a Image, key: &Key) -> Result<&'a Arc<Top
 
 /// Replaces errors that old clients do not know, and tells new clients the current leader (KIP-951).
 fn adapt_to_version(cx: &Context, image: &Image, key: &Key, answer: &mut PartitionData, leaders: &mut Leaders<'_>) {
-    let (version, error) = (cx.prefix.version, ErrorCode::from_code(answer.error_code));
+    let version = cx.prefix.version;
+    let error = ErrorCode::from_code(answer.error_code);
     if error == ErrorCode::KafkaStorageError && version <= 5 {
         answer.error_code = ErrorCode::NotLeaderOrFollower.code();
     }

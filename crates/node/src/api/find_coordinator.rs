@@ -49,7 +49,8 @@ pub async fn handle(
     coordinators: &Coordination,
     request: FindCoordinatorRequest,
 ) -> FindCoordinatorResponse {
-    let (kind, image) = (request.key_type, &OnceCell::new());
+    let kind = request.key_type;
+    let image = &OnceCell::new();
     if cx.prefix.version < FIRST_VERSION_WITH_LIST {
         let name = &request.key;
         return match find(cx, metadata, controller, coordinators, Key { kind, name, image }).await {
@@ -114,7 +115,8 @@ async fn find(
     coordinators: &Coordination,
     Key { kind, name, image }: Key<'_>,
 ) -> Result<CoordinatorAddress, ErrorCode> {
-    let (groups, transactions) = (&coordinators.groups, &coordinators.transactions);
+    let groups = &coordinators.groups;
+    let transactions = &coordinators.transactions;
     let describes = |resource| cx.allows(Operation::Describe, resource);
     let topic = match kind {
         GROUP if !describes(Resource::Group(name)) => return Err(ErrorCode::GroupAuthorizationFailed),

@@ -132,7 +132,8 @@ fn route(
             if !cx.allows(needed, resource::Resource::Cluster) {
                 return Verdict::Settled(Err(ConfigError::Denied));
             }
-            let (loggers, node) = (&*process.loggers, metadata.node_id);
+            let loggers = &*process.loggers;
+            let node = metadata.node_id;
             Verdict::Settled(if validate_only {
                 loggers::check_altered(loggers, node, name, &changes)
             } else {

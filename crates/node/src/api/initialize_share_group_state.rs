@@ -17,7 +17,8 @@ pub async fn handle(
     let states = StateRequest::new(cx, coordinators, &request.group_id);
     let mut results = Vec::new();
     for topic in states.topics(request.topics, |topic| topic.partitions.is_empty()) {
-        let (topic_id, mut partitions) = (topic.topic_id, Vec::new());
+        let topic_id = topic.topic_id;
+        let mut partitions = Vec::new();
         for wanted in topic.partitions {
             let operation = StateOperation::Initialize {
                 state_epoch: wanted.state_epoch,

@@ -17,7 +17,8 @@ pub async fn handle(cx: &Context, coordinators: &Coordination, request: ListGrou
         let names = filter.iter().map(|name| name.trim().to_lowercase());
         Arc::new(names.collect())
     };
-    let (states, types) = (lower(&request.states_filter), lower(&request.types_filter));
+    let states = lower(&request.states_filter);
+    let types = lower(&request.types_filter);
     let _collecting = coordinators.limits.listings.acquire().await;
     let mut response = ListGroupsResponse::default();
     match coordinators.list_groups(states, types).await {

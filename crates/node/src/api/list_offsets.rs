@@ -50,7 +50,8 @@ pub async fn handle(
         },
         any_replica: request.replica_id == DEBUGGING,
     };
-    let (mut response, mut denied) = (ListOffsetsResponse::default(), Vec::new());
+    let mut response = ListOffsetsResponse::default();
+    let mut denied = Vec::new();
     let mut remote = Vec::new();
     for topic in &request.topics {
         if !cx.allows(Operation::Describe, Resource::Topic(&topic.name)) {
@@ -124,7 +125,8 @@ impl RemoteSearch {
         let partition = partitions
             .replicas
             .get(image.topic_id(topic)?, wanted.partition_index)?;
-        let (log, timestamp) = (partition.log(), wanted.timestamp);
+        let log = partition.log();
+        let timestamp = wanted.timestamp;
         (log.log_start() < log.local_start()).then_some(RemoteSearch {
             partition,
             timestamp,
@@ -140,7 +142,8 @@ async fn search_remote(
     version: i16,
     response: &mut ListOffsetsResponse,
 ) {
-    let (began, mut running) = (Instant::now(), Tasks::new());
+    let began = Instant::now();
+    let mut running = Tasks::new();
     loop {
         while running.len() < MAX_REMOTE_SEARCHES
             && let Some(search) = searches.pop()

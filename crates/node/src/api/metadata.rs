@@ -236,13 +236,15 @@ fn describe(cx: &Context, image: &Image, topic: &Topic) -> MetadataResponseTopic
 /// One partition as this client sees it. A leader that is fenced, or has no endpoint for the client's listener, is
 /// reported as -1 with an error.
 fn describe_partition(cx: &Context, image: &Image, partition: &Partition) -> MetadataResponsePartition {
-    let (version, listener) = (cx.prefix.version, &cx.peer.listener);
+    let version = cx.prefix.version;
+    let listener = &cx.peer.listener;
     // v0 lists only replicas that are alive, and reports an error if some are not.
     let shown = |ids: &[i32]| -> Vec<i32> {
         let alive = |id: &&i32| version > 0 || image.reachable(**id, listener).is_some();
         ids.iter().filter(alive).copied().collect()
     };
-    let (replica_nodes, isr_nodes) = (shown(&partition.replicas), shown(&partition.isr));
+    let replica_nodes = shown(&partition.replicas);
+    let isr_nodes = shown(&partition.isr);
     let some_missing = replica_nodes.len() < partition.replicas.len() || isr_nodes.len() < partition.isr.len();
     let leader = image.reachable(partition.leader, listener).map(|(broker, _)| broker.id);
     let error = match leader {

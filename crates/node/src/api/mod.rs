@@ -475,7 +475,8 @@ pub(crate) async fn dispatch(
         }
     }
     // Other large requests are handled on threads of their own, so that they do not delay small ones.
-    let (services, peer) = (services.clone(), peer.clone());
+    let services = services.clone();
+    let peer = peer.clone();
     let lane = if frame.len() > HUGE_FRAME {
         Lane::HugeRequests
     } else {
@@ -575,7 +576,8 @@ fn begin_within<'a>(
 ) -> Result<Answering<'a>, Refused> {
     let close = |reason: String| Refused::Outcome(Outcome::Close(reason));
     let prefix = Prefix::read(&frame).ok_or_else(|| close("a request without a whole header".into()))?;
-    let (key, version) = (prefix.key, prefix.version);
+    let key = prefix.key;
+    let version = prefix.version;
     let api = find(key, peer.controller).ok_or_else(|| close(format!("API key {key} is not served here")))?;
     if !api.serves(version, &services.metadata) {
         return Err(match key {
@@ -631,11 +633,14 @@ const MAX_LOGGED_ID: usize = 100;
 fn warn_of_version(services: &Services, peer: &Peer, api: &Api, version: i16, frame: &Bytes) {
     let client_id = header::client_id(&mut Reader::new(frame.clone()), false).ok().flatten();
     let client_id: String = client_id.unwrap_or_default().chars().take(MAX_LOGGED_ID).collect();
-    let (warnings, address) = (&services.process.warnings, peer.address);
+    let warnings = &services.process.warnings;
+    let address = peer.address;
     if !warnings.admit(Instant::now(), (address.ip(), api.key), (&client_id, version)) {
         return;
     }
-    let (name, first, last) = (name_of(api.key), api.first_served, api.versions(&services.metadata).1);
+    let name = name_of(api.key);
+    let first = api.first_served;
+    let last = api.versions(&services.metadata).1;
     let remedy = if version < first {
         "Kafka 4.0 removed the older ones. Upgrade the client, or set the Kafka version in its configuration to 2.1.0 \
          or later (kafka_version in Telegraf's consumer, Version in Sarama)."

@@ -57,7 +57,8 @@ pub async fn handle(
     }
     let mut asked = RequestedOffsets::default();
     let mut groups = Vec::with_capacity(request.groups.len());
-    let (mut bytes, mut turn) = (0, None);
+    let mut bytes = 0;
+    let mut turn = None;
     for mut group in request.groups {
         if bytes > LARGE_RESPONSE && turn.is_none() {
             turn = coordinators.limits.large_responses.acquire().await.ok();
@@ -126,7 +127,8 @@ async fn fetch(
     mut asked: OffsetFetchRequestGroup,
     stability: Stability,
 ) -> OffsetFetchResponseGroup {
-    let (image, by_id) = (metadata.image(), cx.prefix.version >= FIRST_VERSION_WITH_IDS);
+    let image = metadata.image();
+    let by_id = cx.prefix.version >= FIRST_VERSION_WITH_IDS;
     // Only the oldest version needs the topics for an error response.
     let topics = if cx.prefix.version < FIRST_VERSION_WITH_ERROR {
         asked.topics.clone()
@@ -137,7 +139,8 @@ async fn fetch(
     if !cx.allows(Operation::Describe, Resource::Group(&group_id)) {
         return group_error(group_id, topics, ErrorCode::GroupAuthorizationFailed);
     }
-    let (mut unknown, wants_all) = (Vec::new(), asked.topics.is_none());
+    let mut unknown = Vec::new();
+    let wants_all = asked.topics.is_none();
     if let Some(topics) = &mut asked.topics {
         if by_id {
             unknown = without_unknown(&image, topics);

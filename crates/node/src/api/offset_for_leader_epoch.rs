@@ -23,7 +23,8 @@ pub async fn handle(
     request: OffsetForLeaderEpochRequest,
 ) -> OffsetForLeaderEpochResponse {
     let image = metadata.image();
-    let (mut topics, mut denied) = (Vec::with_capacity(request.topics.len()), Vec::new());
+    let mut topics = Vec::with_capacity(request.topics.len());
+    let mut denied = Vec::new();
     // Followers send this request, too. They need ClusterAction on the cluster instead of Describe on each topic.
     let is_broker = cx.would_allow(Operation::ClusterAction, Resource::Cluster);
     if is_broker && request.replica_id >= 0 {

@@ -214,8 +214,10 @@ async fn validate_aside(
 ) -> Result<Accepted, Rejection> {
     for (turns, max) in &limits.validations {
         // The semaphores are never closed, so this always returns a permit.
-        let (turn, max) = (turns.clone().acquire_owned().await, *max);
-        let (partition, records) = (partition.clone(), records.clone());
+        let turn = turns.clone().acquire_owned().await;
+        let max = *max;
+        let partition = partition.clone();
+        let records = records.clone();
         let validating = spawn_blocking(move || {
             // The permit is held until the validation ends, even if the connection closes earlier.
             let _turn = turn;

@@ -36,7 +36,8 @@ async fn push(
 ) -> Result<(), ErrorCode> {
     let subscription = Subscription::of(cx, &metadata.image(), request.client_instance_id);
     let max_bytes = usize::try_from(metadata.config().telemetry_max_bytes()).unwrap_or(0);
-    let (reporter, now) = (&cx.peer.reporter, process.clock.uptime());
+    let reporter = &cx.peer.reporter;
+    let now = process.clock.uptime();
     let connection = reporter.push(now, request, &subscription, max_bytes)?;
     if request.metrics.is_empty() || !process.client_metrics.is_on() {
         return Ok(());

@@ -19,7 +19,9 @@ pub async fn handle(
     coordinators: &Coordination,
     request: ShareAcknowledgeRequest,
 ) -> ShareAcknowledgeResponse {
-    let (sharing, image, epoch) = (&coordinators.sharing, metadata.image(), request.share_session_epoch);
+    let sharing = &coordinators.sharing;
+    let image = metadata.image();
+    let epoch = request.share_session_epoch;
     let key = check_member(cx, metadata, request.group_id.as_deref(), request.member_id.as_deref());
     let checked = key.and_then(|key| {
         let acknowledgements = acknowledgements!(request)?;

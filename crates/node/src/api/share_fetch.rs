@@ -47,7 +47,8 @@ async fn answer(
     coordinators: &Coordination,
     request: &ShareFetchRequest,
 ) -> Result<ShareFetchResponse, ErrorCode> {
-    let (sharing, image) = (&coordinators.sharing, metadata.image());
+    let sharing = &coordinators.sharing;
+    let image = metadata.image();
     let key = check_member(cx, metadata, request.group_id.as_deref(), request.member_id.as_deref())?;
     let mut acknowledgements = acknowledgements!(request)?;
     let forgotten = request.forgotten_topics_data.iter().map(|topic| topic.partitions.len());
@@ -109,7 +110,8 @@ async fn fetch(
     request: &ShareFetchRequest,
     due: DuePartitions,
 ) -> (Vec<Source>, i32) {
-    let (sharing, key) = (&coordinators.sharing, consumer.key.clone());
+    let sharing = &coordinators.sharing;
+    let key = consumer.key.clone();
     let quota = cx.of_consumer();
     let allowed = quota.as_ref().map_or(u32::MAX, |quota| cx.max_fetch_bytes(quota));
     let max_bytes = allowed.min(

@@ -18,7 +18,8 @@ pub async fn handle(
     coordinators: &Coordination,
     request: StreamsGroupDescribeRequest,
 ) -> StreamsGroupDescribeResponse {
-    let (mut groups, is_served) = (Vec::new(), metadata.has_streams_protocol());
+    let mut groups = Vec::new();
+    let is_served = metadata.has_streams_protocol();
     for group_id in each_once(request.group_ids) {
         let described = if is_served {
             describe(cx, coordinators, &group_id).await

@@ -88,7 +88,8 @@ async fn delete_topics(
     topics: Option<BTreeSet<Uuid>>,
 ) -> Result<BTreeMap<Uuid, Result<(), ShareError>>, ShareError> {
     let found = change_partitions(coordinators, group, PartitionsChange::BeginDelete(topics)).await?;
-    let (mut results, mut deleted) = (BTreeMap::new(), BTreeSet::new());
+    let mut results = BTreeMap::new();
+    let mut deleted = BTreeSet::new();
     for (topic_id, partitions) in found.partitions {
         let result = delete_topic(coordinators, group, topic_id, partitions).await;
         if result

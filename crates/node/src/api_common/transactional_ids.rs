@@ -12,7 +12,8 @@ pub async fn producer_after(
     transactional_id: &str,
     command: impl Fn(Option<ProducerId>) -> Command,
 ) -> Result<Producer, ErrorCode> {
-    let (image, transactions) = (metadata.image(), &coordinators.transactions);
+    let image = metadata.image();
+    let transactions = &coordinators.transactions;
     let mut fresh = None;
     loop {
         match transactions.run(&image, transactional_id, command(fresh)).await? {

@@ -55,7 +55,8 @@ pub async fn run(
             () = replica_manager.brokers.damage_found.notified() => may_take_long(|| replica_manager.note_damage()),
             _ = stop.wait_for(|stopping| *stopping) => break,
         }
-        let (replicas, stopping) = (replica_manager.replicas.clone(), stop.clone());
+        let replicas = replica_manager.replicas.clone();
+        let stopping = stop.clone();
         let mut turns = 0..CREATED_AT_ONCE;
         let make = spawn_blocking(move || replicas.make_planned(|| turns.next().is_some() && !*stopping.borrow()));
         let made = make.await;

@@ -29,7 +29,8 @@ pub async fn run(
         }
         if dir.is_online() {
             let writes = is_switched_on(Rule::ProbeIdleDisks);
-            let (dirs, dir) = (replica_manager.dirs.clone(), dir.clone());
+            let dirs = replica_manager.dirs.clone();
+            let dir = dir.clone();
             let probe = move || {
                 dirs.check_identity(&dir);
                 if writes && dir.is_online() && dir.has_replicated_log() {

@@ -27,9 +27,12 @@ pub async fn run(
     reserve: Option<u64>,
     mut stop: watch::Receiver<bool>,
 ) {
-    let (mut was_full, mut refused_at, mut handed_over) = (false, None, BTreeMap::new());
+    let mut was_full = false;
+    let mut refused_at = None;
+    let mut handed_over = BTreeMap::new();
     while dir.is_online() {
-        let (measured, was_low) = (dir.clone(), dir.space.is_low());
+        let measured = dir.clone();
+        let was_low = dir.space.is_low();
         let measuring = async {
             tokio::select! {
                 biased;
@@ -52,7 +55,8 @@ pub async fn run(
         }
         hand_over(&replica_manager, &dir, is_full, &mut handed_over);
         if is_full {
-            let (manager, dir) = (replica_manager.clone(), dir.clone());
+            let manager = replica_manager.clone();
+            let dir = dir.clone();
             let reclaim = move || {
                 let moved = manager.dirs.reclaim_space(&dir, manager.brokers.date());
                 moved.iter().for_each(|log| wake_readers(&manager, log));
@@ -91,7 +95,9 @@ fn hand_over(
 }
 
 fn report(dir: &Dir, is_full: bool) {
-    let (path, free, reserve) = (dir.path().display(), dir.space.free().max(0), dir.space.reserve());
+    let path = dir.path().display();
+    let free = dir.space.free().max(0);
+    let reserve = dir.space.reserve();
     if is_full {
         warn!(
             "The disk of log dir {path} is full: {free} bytes are free, and ottla.log.dir.reserved.bytes is {reserve}. \

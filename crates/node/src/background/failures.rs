@@ -36,7 +36,8 @@ pub async fn run(
             if let Some(reason) = reason_to_end(&replica_manager.dirs, &metadata) {
                 return system::fail(reason.into());
             }
-            let (cut_off, dir) = (cut_off.clone(), failed.dir.clone());
+            let cut_off = cut_off.clone();
+            let dir = failed.dir.clone();
             telling.spawn(async move {
                 if timeout(time_limit, told).await.is_err() {
                     let dir = dir.path().display();

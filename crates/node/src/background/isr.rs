@@ -168,7 +168,8 @@ fn topics(asked: &SentProposals) -> Vec<TopicData> {
 
 /// Processes the response. Returns the partitions whose request should be repeated.
 fn take_in(asked: &SentProposals, response: AlterPartitionResponse) -> Vec<(Uuid, PartitionId)> {
-    let (mut again, mut updated) = (Vec::new(), 0);
+    let mut again = Vec::new();
+    let mut updated = 0;
     for topic in response.topics {
         for answer in topic.partitions {
             let key = (topic.topic_id, answer.partition_index);

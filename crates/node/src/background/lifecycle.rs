@@ -244,7 +244,8 @@ impl Drop for FenceRequest<'_> {
 /// Registers until the controller accepts, and returns the broker epoch. Only UNSUPPORTED_VERSION ends the attempts, so
 /// the caller has to limit the time.
 async fn register(channel: &dyn ControllerChannel, request: &BrokerRegistrationRequest) -> Result<i64, NotRegistered> {
-    let (mut backoff, mut told) = (FIRST_BACKOFF, ErrorCode::None);
+    let mut backoff = FIRST_BACKOFF;
+    let mut told = ErrorCode::None;
     loop {
         if let Ok(response) = channel.register(request.clone()).await {
             match ErrorCode::from_code(response.error_code) {
@@ -253,7 +254,8 @@ async fn register(channel: &dyn ControllerChannel, request: &BrokerRegistrationR
                 // Most errors disappear by themselves, for example when the session of the previous incarnation ends.
                 // So each is logged once.
                 error if error != told => {
-                    let (id, name) = (request.broker_id, error.name());
+                    let id = request.broker_id;
+                    let name = error.name();
                     warn!("Unable to register broker {id} because the controller returned error {name}");
                     told = error;
                 }

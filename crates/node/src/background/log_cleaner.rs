@@ -59,7 +59,8 @@ pub async fn run<C: Fn() -> Arc<BrokerConfig> + Send + Sync + 'static>(
         began: Instant::now(),
         stop: stop.clone(),
     });
-    let (mut busy, mut cleanable) = (Tasks::new(), Arc::default());
+    let mut busy = Tasks::new();
+    let mut cleanable = Arc::default();
     let mut next_round = pin!(cleaners.confirm(&metadata, Duration::ZERO));
     loop {
         let config = (cleaners.config)();
@@ -97,7 +98,8 @@ impl<C: Fn() -> Arc<BrokerConfig> + Send + Sync + 'static> Cleaners<C> {
     /// but would not learn that compaction was turned off. So it has to know all configs that are older than these records.
     async fn confirm(&self, metadata: &CurrentMetadata, pause: Duration) -> Cleanable {
         sleep(pause).await;
-        let (dirs, now) = (self.replica_manager.dirs.clone(), self.clock.now());
+        let dirs = self.replica_manager.dirs.clone();
+        let now = self.clock.now();
         let cleanable = spawn_blocking(move || dirs.cleanable(now)).await.unwrap_or_default();
         if is_switched_on(Rule::PauseCompaction) {
             metadata.catch_up_with(self.clock.uptime()).await;
@@ -113,7 +115,8 @@ impl<C: Fn() -> Arc<BrokerConfig> + Send + Sync + 'static> Cleaners<C> {
 
     /// Compacts one log. This blocks the thread until it is done or the broker stops. Returns `false` after an error.
     fn clean(&self, dirty: &Dirty) -> bool {
-        let (name, began) = (dirty.name(), self.clock.now());
+        let name = dirty.name();
+        let began = self.clock.now();
         if name.starts_with(TRANSACTIONS) {
             // Compaction removes the outcome of earlier transactions. If a power failure destroyed one of their markers
             // after that, it could not be written again. So all markers are flushed first.

@@ -24,7 +24,8 @@ pub async fn full_segments(replica_manager: Arc<ReplicaManager>, clock: SharedCl
             () = replica_manager.dirs.sealed().notified() => {}
             _ = stop.wait_for(|stopping| *stopping) => return,
         };
-        let (dirs, now) = (replica_manager.dirs.clone(), clock.now());
+        let dirs = replica_manager.dirs.clone();
+        let now = clock.now();
         let flush = move || {
             dirs.flush(now);
             dirs.checkpoint_flushed_segments();
@@ -47,7 +48,9 @@ pub async fn by_time(
     loop {
         sleep(clock.uptime().until(due)).await;
         due = clock.uptime() + config.log_flush_scheduler_interval_ms().max(1);
-        let (dirs, dir, now) = (replica_manager.dirs.clone(), dir.clone(), clock.now());
+        let dirs = replica_manager.dirs.clone();
+        let dir = dir.clone();
+        let now = clock.now();
         // If this panics, the next round tries again.
         let _ = spawn_blocking(move || dirs.flush_by_time(&dir, now)).await;
     }

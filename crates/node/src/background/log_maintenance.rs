@@ -118,7 +118,8 @@ pub async fn run(
             // If this panics, the tasks below fail at the same log and report it.
             let _ = spawn_blocking(move || dirs.clock_was_set(step)).await;
         }
-        let (now, uptime) = (clock.now(), clock.uptime());
+        let now = clock.now();
+        let uptime = clock.uptime();
         let current = config();
         moves.set_limit(limit_of_moves(&current));
         if moving && moves.free_at(uptime) == uptime && moves_rest_until <= uptime {
@@ -175,7 +176,8 @@ mod tests {
         // The partition has no role, so the copy waits although no report to the controller is due.
         let clock = Arc::new(ManualClock::at(0));
         let replica_manager = Arc::new(ReplicaManager::new(1, Arc::new(dirs), clock.clone()));
-        let (rounds, config) = (AtomicUsize::new(0), Arc::new(crate::quorum::testing::config(&[])));
+        let rounds = AtomicUsize::new(0);
+        let config = Arc::new(crate::quorum::testing::config(&[]));
         let (stop, stopping) = watch::channel(false);
         // Each round reads the config once.
         let config = || {

@@ -82,7 +82,8 @@ pub async fn run(
     config: impl Fn() -> Arc<BrokerConfig> + Sync,
     mut stop: watch::Receiver<bool>,
 ) {
-    let (brokers, mut retries) = (&replica_manager.brokers, BTreeMap::new());
+    let brokers = &replica_manager.brokers;
+    let mut retries = BTreeMap::new();
     let repair = async {
         while is_switched_on(Rule::RepairDamage) {
             repair_due(&replica_manager, &published, config(), &mut retries).await;
@@ -105,7 +106,8 @@ async fn repair_due(
     config: Arc<BrokerConfig>,
     retries: &mut BTreeMap<(Uuid, PartitionId), Retry>,
 ) {
-    let (brokers, replicas) = (&replica_manager.brokers, &replica_manager.replicas);
+    let brokers = &replica_manager.brokers;
+    let replicas = &replica_manager.replicas;
     let timeout = milliseconds(MAX_READ_MS.min(brokers.max_lag_ms() / 4));
     let mut peers = Peers {
         config,
@@ -122,7 +124,8 @@ async fn repair_due(
             .is_none_or(|known| known.leader != brokers.own)
     });
     for key in damaged {
-        let (now, partition) = (brokers.now(), replicas.get(key.0, key.1));
+        let now = brokers.now();
+        let partition = replicas.get(key.0, key.1);
         let retry = retries.entry(key).or_insert(Retry {
             since: now,
             due: now,
@@ -141,10 +144,8 @@ async fn repair_due(
                 Ok(()) => partition.end_repair(),
                 Err(error) => {
                     may_take_long(|| attempt.failed(&error, brokers.now() - retry.since > brokers.max_lag_ms()));
-                    let (wasted_ms, shift) = (
-                        (attempt.wasted_bytes / WASTED_BYTES_PER_MS) as i64,
-                        retry.failures.min(8),
-                    );
+                    let wasted_ms = (attempt.wasted_bytes / WASTED_BYTES_PER_MS) as i64;
+                    let shift = retry.failures.min(8);
                     retry.due = brokers.now() + ((FIRST_PAUSE_MS << shift).min(MAX_PAUSE_MS) + (wasted_ms << shift));
                     retry.failures = shift + 1;
                     continue;
@@ -166,7 +167,8 @@ async fn repair_due(
 
 impl<'a> Attempt<'a> {
     fn new(partition: &'a Arc<Partition>, image: Arc<Image>, peers: &'a mut Peers, now: Timestamp) -> Attempt<'a> {
-        let (log, state) = (partition.log(), &partition.repair);
+        let log = partition.log();
+        let state = &partition.repair;
         let accepted_loss = if !partition.is_elected() {
             state.accepted_loss.lock().clear();
             Vec::new()
@@ -209,7 +211,8 @@ impl<'a> Attempt<'a> {
                 self.mend_segments(&others).await?;
             }
         }
-        let (log, now) = (self.log.clone(), self.now);
+        let log = self.log.clone();
+        let now = self.now;
         spawn_blocking(move || log.replay_producers(now))
             .await
             .map_err(|_| io::ErrorKind::Interrupted)??;
@@ -219,7 +222,8 @@ impl<'a> Attempt<'a> {
 
     /// A segment without a source does not hold up the others.
     async fn mend_segments(&mut self, others: &[NodeId]) -> io::Result<()> {
-        let (mut result, mut from) = (Ok(()), 0);
+        let mut result = Ok(());
+        let mut from = 0;
         while let Some(range) = self.log.damage_in(from..Offset::MAX) {
             let offset = range.start.max(from);
             from = self.log.segment_end(offset).max(offset + 1);
@@ -337,16 +341,16 @@ impl<'a> Attempt<'a> {
             (offset < self.log.copied_end()).then_some(())?;
             return Some((self.partition.remote_batches(offset).await?, source));
         }
-        let (peers, topic_id, index) = (&mut *self.peers, self.partition.topic_id, self.partition.index);
+        let peers = &mut *self.peers;
+        let topic_id = self.partition.topic_id;
+        let index = self.partition.index;
         self.errors.insert(other, ErrorCode::NetworkException);
         if !peers.unreachable.insert(other) {
             return None;
         }
         let connect = || RemoteBroker::new(other, format!("broker-{}-repair", peers.config.node_id));
-        let (peer, request) = (
-            peers.connections.entry(other).or_insert_with(connect),
-            repair_request(topic_id, index, offset),
-        );
+        let peer = peers.connections.entry(other).or_insert_with(connect);
+        let request = repair_request(topic_id, index, offset);
         let asking = peer.ask(
             &self.image,
             &peers.config,
@@ -390,7 +394,9 @@ impl<'a> Attempt<'a> {
     }
 
     fn failed(&self, error: &io::Error, is_overdue: bool) {
-        let (partition, log, state) = (self.partition, &self.log, &self.partition.repair);
+        let partition = self.partition;
+        let log = &self.log;
+        let state = &self.partition.repair;
         let out_of_reach = [ErrorCode::NetworkException, ErrorCode::TopicAuthorizationFailed];
         let awaited = self.errors.iter().find(|(_, error)| out_of_reach.contains(error));
         state.awaited.store(awaited.map_or(-1, |(id, _)| *id), Relaxed);

@@ -120,7 +120,8 @@ impl NodeAccess {
 
     /// Does the work that becomes due. The markers of aborted transactions may still be on their way afterwards.
     pub async fn advance_clock(self, advance: ClockAdvance) {
-        let (coordinators, config) = (&self.0.coordinators, self.0.metadata.config());
+        let coordinators = &self.0.coordinators;
+        let config = self.0.metadata.config();
         self.0.process.clock.set_advances(advance.all.clone());
         let interval = config
             .values()
@@ -130,7 +131,8 @@ impl NodeAccess {
             .advance(advance.by_ms, i64::from(interval) / 2);
         tokio::join!(coordinators.groups.expire_offsets(), transactions);
         let work = move || {
-            let (manager, now) = (&self.0.partitions.replica_manager, self.0.process.clock.now());
+            let manager = &self.0.partitions.replica_manager;
+            let now = self.0.process.clock.now();
             manager.dirs.set_advances(&advance.all);
             for hosted in manager
                 .dirs
@@ -155,7 +157,8 @@ impl NodeAccess {
 
     /// Whether this broker leads the group's partition of `__consumer_offsets`.
     pub fn coordinates(&self, group: &str) -> bool {
-        let (image, groups) = (self.image(), &self.0.coordinators.groups);
+        let image = self.image();
+        let groups = &self.0.coordinators.groups;
         let partition = groups
             .partition_of(&image, group)
             .and_then(|index| image.topic(groups.topic())?.partition(index));
@@ -165,7 +168,8 @@ impl NodeAccess {
     /// Compacts this broker's replicas of these partitions, including their active segments.
     pub async fn compact(self, topic: String, partitions: Vec<PartitionId>) -> Result<(), CompactionError> {
         let work = move || {
-            let (dirs, now) = (&self.0.partitions.replica_manager.dirs, self.0.process.clock.now());
+            let dirs = &self.0.partitions.replica_manager.dirs;
+            let now = self.0.process.clock.now();
             for log in partitions.iter().filter_map(|index| dirs.get(&topic, *index)) {
                 if !log.settings().batches.compacted {
                     return Err(CompactionError::NotCompacted(topic));
@@ -183,7 +187,8 @@ impl NodeAccess {
 
     /// Runs one round on this thread, if the log is dirty enough or with `always`.
     fn compact_log(&self, log: &Arc<Log>, always: bool) -> Result<(), String> {
-        let (limits, clock) = (log_cleaner::limits(&self.0.metadata.config()), &self.0.process.clock);
+        let limits = log_cleaner::limits(&self.0.metadata.config());
+        let clock = &self.0.process.clock;
         for _ in 0..CLEANER_ATTEMPTS {
             match log.grab(Offset::MAX, clock.now()) {
                 Some(dirty) if always || dirty.is_enough() => {

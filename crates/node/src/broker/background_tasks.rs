@@ -40,7 +40,8 @@ pub fn start(
     cut_off: Arc<Notify>,
     hanging: OpenTransactions,
 ) -> BackgroundTasks {
-    let (replica_manager, mut background) = (&services.partitions.replica_manager, Tasks::new());
+    let replica_manager = &services.partitions.replica_manager;
+    let mut background = Tasks::new();
     let while_serving = while_serving(services, fetchers, lifecycle);
     maintain_logs(&mut background, replica_manager, services, &stop);
     report_replicas(&mut background, replica_manager, services, lifecycle, &stop);
@@ -91,7 +92,8 @@ fn report_replicas(
     lifecycle: &Lifecycle,
     stop: &watch::Receiver<bool>,
 ) {
-    let (published, channel) = (services.metadata.published.clone(), services.controller.channel.clone());
+    let published = services.metadata.published.clone();
+    let channel = services.controller.channel.clone();
     let epoch = lifecycle.shared_epoch();
     let placing = dir_assignments::run(
         replica_manager.clone(),
@@ -114,7 +116,8 @@ fn report_replicas(
 }
 
 fn while_serving(services: &Arc<Services>, fetchers: &Arc<Fetchers>, lifecycle: &Lifecycle) -> Tasks<()> {
-    let (replica_manager, metadata) = (&services.partitions.replica_manager, &services.metadata);
+    let replica_manager = &services.partitions.replica_manager;
+    let metadata = &services.metadata;
     let mut tasks = Tasks::new();
     let shrinking = isr::shrink_early(
         replica_manager.clone(),
@@ -123,7 +126,8 @@ fn while_serving(services: &Arc<Services>, fetchers: &Arc<Fetchers>, lifecycle: 
     );
     tasks.spawn(critical_task::watch("shrinking ISRs early", shrinking));
     for dir in replica_manager.dirs.dirs() {
-        let (config, clock) = (services.metadata.config(), services.process.clock.clone());
+        let config = services.metadata.config();
+        let clock = services.process.clock.clone();
         let timer = log_flusher::by_time(replica_manager.clone(), dir.clone(), config, clock);
         tasks.spawn(critical_task::watch("flushing logs by time", timer));
         let monitor = StallMonitor {

@@ -38,7 +38,8 @@ impl Changed {
     /// Called once the logs are open. From the next change on, which must cover the whole image, partitions follow the
     /// metadata.
     pub fn host(&self) {
-        let (image, now) = (self.services.metadata.image(), self.services.process.clock.now());
+        let image = self.services.metadata.image();
+        let now = self.services.process.clock.now();
         self.services
             .partitions
             .replica_manager

@@ -66,7 +66,8 @@ pub fn join(
 
 /// Opens the metadata log. A broker fetches a damaged one again, but for a controller it is an error.
 fn open(config: &BrokerConfig, folders: &Folders, now: Timestamp) -> Result<Opened, StoreError> {
-    let (place, settings) = (folders.metadata_place(), StoreSettings::new(config));
+    let place = folders.metadata_place();
+    let settings = StoreSettings::new(config);
     if config.roles.controller {
         let opened = MetadataStore::open(place, settings, now)?;
         // A wrong epoch does no harm if there is no other voter.

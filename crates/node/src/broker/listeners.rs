@@ -186,7 +186,8 @@ impl Listeners {
         };
         listener.quotas.add_listener(listener.name.clone());
         let (stop, stopping) = watch::channel(false);
-        let (services, buffers) = (self.services.clone(), self.buffers.clone());
+        let services = self.services.clone();
+        let buffers = self.buffers.clone();
         let serving = listener::serve(bound.socket, Arc::new(listener), services, buffers, stopping);
         let open = Open {
             stop,

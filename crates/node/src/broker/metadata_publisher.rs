@@ -133,7 +133,8 @@ async fn prepare(
         .await
         .ok()
         .and_then(|offset| *offset);
-    let (published, node_id) = (&services.metadata.published, services.metadata.config().node_id);
+    let published = &services.metadata.published;
+    let node_id = services.metadata.config().node_id;
     // A registration that changes very many partitions takes several batches, and its own record comes last.
     let is_complete = |image: &Image| {
         image
@@ -151,9 +152,11 @@ async fn prepare(
 
 /// Opens all existing logs of this broker, and logs the progress.
 async fn open_logs(services: &Arc<Services>, image: &Arc<Image>) -> Result<(), NodeError> {
-    let (loading, image) = (services.clone(), image.clone());
+    let loading = services.clone();
+    let image = image.clone();
     let load = move || {
-        let (config, now) = (loading.metadata.config(), loading.process.clock.now());
+        let config = loading.metadata.config();
+        let now = loading.process.clock.now();
         loading.partitions.replica_manager.load(&image, &config, now)
     };
     let mut loaded = system::spawn_blocking(load);

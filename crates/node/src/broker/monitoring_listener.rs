@@ -65,7 +65,8 @@ pub fn bind(config: &BrokerConfig, ports: &sockets::Ports) -> Result<Option<Http
     let bound = socket
         .local_addr()
         .map_err(|error| NodeError::System(format!("{HTTP_LISTENER}: {error}")))?;
-    let (socket, (starting, started)) = (Arc::new(socket), watch::channel(false));
+    let socket = Arc::new(socket);
+    let (starting, started) = watch::channel(false);
     system::spawn(monitoring::serve_while_starting(socket.clone(), started));
     Ok(Some(HttpSocket {
         socket,

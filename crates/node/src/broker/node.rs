@@ -99,7 +99,8 @@ impl Node {
     pub fn spawn(options: NodeOptions) -> Result<Node, NodeError> {
         let workers = options.workers;
         system::check_threads(workers + OTHER_THREADS).map_err(|error| NodeError::System(error.to_string()))?;
-        let ((report, progress), stop) = (watch::channel(Progress::default()), Arc::new(Notify::new()));
+        let (report, progress) = watch::channel(Progress::default());
+        let stop = Arc::new(Notify::new());
         let stopping = stop.clone();
         let main = async move {
             let deadline = Instant::now() + options.busy_timeout;

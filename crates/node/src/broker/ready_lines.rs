@@ -46,8 +46,10 @@ impl Announcement {
     ) -> Announcement {
         let addresses = Vec::from_iter(sockets.iter().filter_map(|bound| bound.socket.local_addr().ok()));
         let told: Vec<String> = addresses.iter().map(|address| address.to_string()).collect();
-        let (id, listeners) = (config.node_id, told.join(", "));
-        let (data, metadata) = (config.log_dirs().join(", "), config.metadata_log_dir());
+        let id = config.node_id;
+        let listeners = told.join(", ");
+        let data = config.log_dirs().join(", ");
+        let metadata = config.metadata_log_dir();
         let line = if config.roles.broker {
             format!(
                 "Ottla node {id} listens on {listeners}, data in {data}, acknowledged from the page cache, as Kafka does"

@@ -23,7 +23,8 @@ pub struct RegistrySockets {
 
 impl RegistrySockets {
     pub fn bind(options: &NodeOptions) -> Result<RegistrySockets, NodeError> {
-        let (config, factory) = (&options.config, options.registry);
+        let config = &options.config;
+        let factory = options.registry;
         let mut endpoints = config.registry_endpoints()?;
         let Some(first) = endpoints.first_mut() else {
             if !config.roles.broker && config.given().contains_key(LISTENERS) {

@@ -58,7 +58,9 @@ impl StallMonitor {
             while !detector.check(&self.dir.activity) {
                 sleep(timeout / CHECKS_PER_TIMEOUT).await;
             }
-            let (began, path, suspended) = (Instant::now(), self.dir.path().display(), self.suspend());
+            let began = Instant::now();
+            let path = self.dir.path().display();
+            let suspended = self.suspend();
             let count = suspended.len();
             warn!("Log dir {path} has stalled. Other brokers take over its {count} replicated partitions if they can.");
             let recovery = async {
@@ -78,10 +80,8 @@ impl StallMonitor {
 
     fn suspend(&self) -> Vec<Suspended> {
         self.dir.activity.set_stalled(true);
-        let (manager, image) = (
-            &self.services.partitions.replica_manager,
-            self.services.metadata.image(),
-        );
+        let manager = &self.services.partitions.replica_manager;
+        let image = self.services.metadata.image();
         let suspend = |partition: Arc<Partition>| {
             let hosted = manager.dirs.hosted(&partition.topic, partition.index)?;
             let known = image.partition(partition.topic_id, partition.index)?;
@@ -130,10 +130,8 @@ impl StallMonitor {
 
     /// Never ends, because an ISR may grow later. The usual task for these reports may itself wait for the disk.
     async fn keep_reporting(&self, suspended: &[Suspended]) {
-        let (manager, channel) = (
-            &self.services.partitions.replica_manager,
-            &*self.services.controller.channel,
-        );
+        let manager = &self.services.partitions.replica_manager;
+        let channel = &*self.services.controller.channel;
         let mut reported_at = None;
         loop {
             let image = self.services.metadata.log.image();
@@ -179,7 +177,8 @@ struct StallDetector {
 impl StallDetector {
     /// Returns whether the disk has stalled.
     fn check(&mut self, activity: &Activity) -> bool {
-        let (progress, pending) = (activity.progress(), activity.pending());
+        let progress = activity.progress();
+        let pending = activity.pending();
         let is_stuck = pending.is_some() && (progress, pending) == (self.progress, self.pending);
         let unchanged_checks = if is_stuck { self.unchanged_checks + 1 } else { 0 };
         *self = StallDetector {
@@ -209,7 +208,8 @@ mod tests {
             (Some(Access::Flush), 12, false),
             (Some(Access::Flush), 13, true),
         ] {
-            let (activity, mut detector) = (Activity::default(), StallDetector::default());
+            let activity = Activity::default();
+            let mut detector = StallDetector::default();
             let has_stalled = (0..10).any(|_| {
                 let _pending = access.map(|access| activity.begin(access));
                 (0..checks).any(|_| detector.check(&activity))

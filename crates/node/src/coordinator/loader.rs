@@ -39,7 +39,8 @@ enum Event<'a, R> {
 pub(crate) fn load<M: Machine<Record: Written>>(partition: &Partition, make: impl Fn() -> M) -> Result<M, String> {
     let mut left_out = BTreeSet::new();
     loop {
-        let (mut machine, mut last) = (make(), None::<Offset>);
+        let mut machine = make();
+        let mut last = None::<Offset>;
         let apply = |offset, event: Event<'_, M::Record>| {
             if left_out.contains(&offset) {
                 return;
@@ -75,7 +76,8 @@ fn replay<R: Written>(partition: &Partition, mut apply: impl FnMut(Offset, Event
     partition
         .settle_flush()
         .map_err(|rejection| rejection.message.to_string())?;
-    let (role, end) = (partition.role(), log.end_offset());
+    let role = partition.role();
+    let end = log.end_offset();
     let mut next = log.log_start();
     // The producers with pending records, and the offset of the first one.
     let mut open: BTreeMap<ProducerId, Offset> = BTreeMap::new();
@@ -342,7 +344,8 @@ mod tests {
         let folder = Scratch::make().unwrap();
         let log = empty_log(&folder);
         (0..4).for_each(|offset| append_record(&log, offset, 7));
-        let (path, size) = (log.path().join(FIRST_SEGMENT), log.size() as usize / 4);
+        let path = log.path().join(FIRST_SEGMENT);
+        let size = log.size() as usize / 4;
         let log = Arc::new(reopen(&log, true, 4));
         let mut bytes = std::fs::read(&path).unwrap();
         bytes[2 * size - 5..2 * size + 30].fill(0);

@@ -37,7 +37,8 @@ impl MarkerWriter {
     pub async fn write(&self, request: WriteTxnMarkersRequest, proof: Proof) -> WriteTxnMarkersResponse {
         let image = self.host.published.image();
         let timeout = milliseconds((self.host.config)().request_timeout_ms());
-        let (began, mut is_first) = (Instant::now(), true);
+        let began = Instant::now();
+        let mut is_first = true;
         let mut is_late = || !std::mem::take(&mut is_first) && began.elapsed() >= HELD_UP.min(timeout);
         let append = |marker| self.append_all(&image, marker, proof, &mut is_late);
         let written: Vec<_> = request.markers.into_iter().map(append).collect();

@@ -76,7 +76,8 @@ impl Markers {
         let mut delivery = Delivery::default();
         // The connections that no request is using at the moment.
         let mut brokers: HashMap<NodeId, RemoteBroker> = HashMap::new();
-        let (mut silent, mut next_try) = (HashSet::new(), Instant::now());
+        let mut silent = HashSet::new();
+        let mut next_try = Instant::now();
         loop {
             for (partition, written) in delivery.take_results() {
                 tasks.spawn(this.clone().report_written(partition, written.into()));
@@ -134,7 +135,8 @@ impl Markers {
         };
         // A round lasts as long as one coordinator of this partition. Its number tells outdated markers from current
         // ones.
-        let (mut round, mut anew) = (0, true);
+        let mut round = 0;
+        let mut anew = true;
         loop {
             round += u64::from(anew);
             let asked = self
@@ -195,7 +197,8 @@ impl Markers {
         let client_id = || format!("broker-{}-txn-marker-sender", self.node_id);
         let mut connection = connection.unwrap_or_else(|| RemoteBroker::new(broker, client_id()));
         let version = MetadataVersion::write_txn_markers_version;
-        let (image, config) = (self.published.image(), (self.config)());
+        let image = self.published.image();
+        let config = (self.config)();
         let asking = connection.ask(&image, &config, version, &request);
         let answer = self.published.unless_fenced(broker, asking).await;
         Done::Asked(broker, deliveries, answer, Some(connection))
@@ -203,7 +206,8 @@ impl Markers {
 
     /// Writes in a task of its own, which can be given up like the connection to another broker.
     async fn write_here(&self, request: WriteTxnMarkersRequest) -> io::Result<WriteTxnMarkersResponse> {
-        let (here, mut writing) = (self.here.clone(), Tasks::new());
+        let here = self.here.clone();
+        let mut writing = Tasks::new();
         writing.spawn(async move { here.write(request, Proof::Missing).await });
         match self
             .here

@@ -174,7 +174,8 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
     /// Like `run_all`, without waiting for the replies. A coordinator that waits for its followers does not delay the others.
     pub(crate) fn submit_to_all(self: &Arc<Self>, mut command: impl FnMut() -> M::Command) {
         for partition in self.partitions() {
-            let (this, command) = (self.clone(), command());
+            let this = self.clone();
+            let command = command();
             self.runtime.spawn(async move { this.run(partition, command).await });
         }
     }
@@ -215,7 +216,8 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
 
     /// Starts the two tasks of a coordinator: one loads it and runs its timers, and the other closes its batches.
     fn begin(self: &Arc<Self>, shard: Arc<Shard<M>>) {
-        let (this, served) = (self.clone(), shard.clone());
+        let this = self.clone();
+        let served = shard.clone();
         self.runtime.spawn(async move { this.serve(served).await });
         let this = self.clone();
         self.runtime.spawn(async move { this.close_batches(shard).await });
@@ -223,7 +225,9 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
 
     /// Replaces a coordinator whose state cannot be trusted any more.
     fn start_over(self: &Arc<Self>, shard: &Arc<Shard<M>>, successor: Shard<M>) {
-        let (this, shard, successor) = (self.clone(), shard.clone(), Arc::new(successor));
+        let this = self.clone();
+        let shard = shard.clone();
+        let successor = Arc::new(successor);
         // This needs a task of its own, because the caller holds the coordinator's lock.
         self.runtime.spawn(async move {
             match this.shards.write().get_mut(&shard.partition.index) {
@@ -320,7 +324,8 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
         if shard.lock().is_gone() {
             return false;
         }
-        let (this, partition) = (self.clone(), shard.partition.clone());
+        let this = self.clone();
+        let partition = shard.partition.clone();
         let loaded = system::spawn_blocking(move || loader::load(&partition, &this.maker.machine));
         let loaded = loaded.await;
         let mut state = shard.lock();
@@ -411,7 +416,8 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
 
     /// Runs expensive work on a blocking thread, without the coordinator's lock. The result comes back as a command.
     fn run_job(self: &Arc<Self>, shard: &Arc<Shard<M>>, job: BackgroundJob<M>) {
-        let (this, shard) = (self.clone(), shard.clone());
+        let this = self.clone();
+        let shard = shard.clone();
         self.runtime.spawn(async move {
             let Ok(permit) = this.jobs.acquire().await else {
                 return;
@@ -495,7 +501,8 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
         let Some(batch) = state.take_batch() else {
             return true;
         };
-        let (partition, bytes) = (&shard.partition, batch.builder.finish(self.maker.compression));
+        let partition = &shard.partition;
+        let bytes = batch.builder.finish(self.maker.compression);
         let still_leads = || partition.check_leadership(shard.epoch()).is_ok();
         match partition.append_own(&bytes, &AppendOptions::coordinator(shard.epoch()), self.clock.now()) {
             Ok(None) => {
@@ -541,7 +548,8 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
         replies: Vec<(Ticket, M::Reply)>,
     ) {
         if state.answer_once_committed(end, replies) {
-            let (this, shard) = (self.clone(), shard.clone());
+            let this = self.clone();
+            let shard = shard.clone();
             self.runtime.spawn(async move { this.watch_commits(&shard).await });
         }
     }

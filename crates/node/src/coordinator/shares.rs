@@ -107,7 +107,8 @@ impl ShareCoordinators {
     async fn prune(&self, index: PartitionId) -> Result<Offset, ErrorCode> {
         let coordinators = &self.topic.coordinators;
         let shard = coordinators.shard(index).ok_or(ErrorCode::NotCoordinator)?;
-        let (obsolete, mut from) = (shard.partition.log().end_offset(), None);
+        let obsolete = shard.partition.log().end_offset();
+        let mut from = None;
         let mut end = obsolete;
         while let Reply::Snapshots(written, next) = coordinators.run(index, Command::Snapshot(from)).await? {
             (end, from) = (end + written as Offset, next);

@@ -137,7 +137,8 @@ impl<M: Machine<Record: Written>> Topic<M> {
     /// Flushes a partition whose coordinator runs on this broker.
     pub async fn flush(&self, index: PartitionId) -> Result<(), ErrorCode> {
         let shard = self.coordinators.shard(index).ok_or(ErrorCode::NotCoordinator)?;
-        let (partition, now) = (shard.partition.clone(), self.clock.now());
+        let partition = shard.partition.clone();
+        let now = self.clock.now();
         let flushing = system::spawn_blocking(move || partition.flush(now).map_err(|rejection| rejection.code));
         flushing.await.unwrap_or(Err(ErrorCode::UnknownServerError))
     }
@@ -200,8 +201,10 @@ impl<M: Machine<Record: Written>> Topic<M> {
 
     /// Starts a coordinator whose log cannot be created yet, if this broker still leads when that succeeds.
     fn start_once_created(&self, topic_id: Uuid, index: PartitionId, epoch: LeaderEpoch) {
-        let (replicas, coordinators) = (self.replicas.clone(), self.coordinators.clone());
-        let (published, electing) = (self.published.clone(), self.electing.clone());
+        let replicas = self.replicas.clone();
+        let coordinators = self.coordinators.clone();
+        let published = self.published.clone();
+        let electing = self.electing.clone();
         let leads = move || {
             published
                 .newest()

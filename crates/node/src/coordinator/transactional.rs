@@ -39,7 +39,8 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
             if !self.close(&shard, &mut state) {
                 return Err(ErrorCode::NotCoordinator);
             }
-            let (mut replies, mut written) = (Vec::new(), Ok(None));
+            let mut replies = Vec::new();
+            let mut written = Ok(None);
             self.execute(&shard, &mut state, |machine, world| {
                 let mut decision = machine.decide(world, ticket, command);
                 let records = std::mem::take(&mut decision.records);

@@ -134,7 +134,8 @@ impl TransactionCoordinators {
         transaction: AddPartitionsToTxnTransaction,
         version: i16,
     ) -> AddPartitionsToTxnResult {
-        let (id, topics) = (transaction.transactional_id.clone(), transaction.topics.clone());
+        let id = transaction.transactional_id.clone();
+        let topics = transaction.topics.clone();
         let errors = if id.is_empty() {
             Err(ErrorCode::InvalidRequest)
         } else {
@@ -273,7 +274,8 @@ fn objections(
 ) -> Option<Vec<ErrorCode>> {
     let mut errors = Vec::new();
     for topic in topics {
-        let (known, is_forbidden) = (image.topic(&topic.name), is_forbidden(topic));
+        let known = image.topic(&topic.name);
+        let is_forbidden = is_forbidden(topic);
         errors.extend(topic.partitions.iter().map(|index| {
             let exists = known.is_some_and(|known| known.partition(*index).is_some());
             if is_forbidden {

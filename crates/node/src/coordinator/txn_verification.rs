@@ -142,7 +142,8 @@ impl BrokerAccess {
                 transactions: transactions.collect(),
                 ..AddPartitionsToTxnRequest::default()
             };
-            let (image, config) = (self.published.image(), (self.config)());
+            let image = self.published.image();
+            let config = (self.config)();
             let asking = connection.ask(&image, &config, |_| VERSION, &request);
             let answer = self.published.unless_fenced(broker, asking).await;
             if let Err(error) = &answer {

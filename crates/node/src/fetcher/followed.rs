@@ -296,7 +296,8 @@ impl Followed {
         let Some(one) = self.of(key, leader_epoch) else { return };
         one.failures = 0;
         let before = one.progress.replace(progress);
-        let (due, is_in_sync) = (one.due, one.is_in_sync());
+        let due = one.due;
+        let is_in_sync = one.is_in_sync();
         if before.is_some_and(|before| before.end < progress.end) {
             one.served = responses_with_records;
             self.responses_with_records = responses_with_records;

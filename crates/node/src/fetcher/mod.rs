@@ -184,8 +184,10 @@ impl Fetchers {
 
     /// Starts the task of a fetcher. It waits until this broker is registered, and begins again after a panic.
     fn spawn(&self, place: FetcherKey) -> (Arc<Assignment>, JoinHandle<()>) {
-        let (around, post) = (self.around.clone(), Arc::new(Assignment::default()));
-        let (given, alive) = (post.clone(), self.alive.subscribe());
+        let around = self.around.clone();
+        let post = Arc::new(Assignment::default());
+        let given = post.clone();
+        let alive = self.alive.subscribe();
         let task = system::spawn(async move {
             let _alive = alive;
             let mut registered = around.broker_epoch.subscribe();

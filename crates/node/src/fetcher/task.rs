@@ -155,7 +155,8 @@ impl Fetcher {
 
     /// Sends one request and processes the response. An error means that the request has failed as a whole.
     async fn fetch(&mut self, questions: FetchContent, now: Uptime, until: Option<Uptime>) -> io::Result<()> {
-        let (image, config) = (self.around.image(), (self.around.config)());
+        let image = self.around.image();
+        let config = (self.around.config)();
         let request = self.requester().fetch(&config, questions, now, until);
         let version = MetadataVersion::replica_fetch_version;
         let answer: FetchResponse = self.leader.ask(&image, &config, version, &request).await?;
@@ -200,7 +201,8 @@ impl Fetcher {
                 }
             }
         }
-        let (mut lost, mut outdated) = (Vec::new(), false);
+        let mut lost = Vec::new();
+        let mut outdated = false;
         let mut first_creation = None;
         let mut may_create = || self.now() - *first_creation.get_or_insert(self.now()) <= MAX_SETUP_MS;
         let act = || {
@@ -248,7 +250,8 @@ impl Fetcher {
     /// not counts as a failure, because the same request would otherwise be repeated without a pause. Returns `false` if the
     /// response came too late for its leader epoch.
     fn apply_response(&self, key: &Key, asked: &RequestedPartition, meaning: NextAction) -> bool {
-        let (epoch, now) = (asked.leader_epoch, self.around.clock.now());
+        let epoch = asked.leader_epoch;
+        let now = self.around.clock.now();
         let throttle = &self.around.brokers.throttles.follower;
         let done = self.act(key, |partition| match meaning {
             NextAction::Append(ref fetched) => {
@@ -338,7 +341,8 @@ impl Fetcher {
         let told_at = if passes(rejection.code) { PASSING } else { 1 };
         // A stalled disk is logged once for all its partitions.
         if failures == told_at && !self.around.replicas.is_suspended(*key) {
-            let (name, leader) = (self.name(key), self.leader.id);
+            let name = self.name(key);
+            let leader = self.leader.id;
             warn!("{name} does not follow broker {leader}: {}", rejection.message);
         }
     }
@@ -384,7 +388,8 @@ impl Fetcher {
                     end: found(&ends)?,
                 })
             });
-            let (epoch, now) = (asked.leader_epoch, self.around.clock.now());
+            let epoch = asked.leader_epoch;
+            let now = self.around.clock.now();
             let done = self.act(&key, |partition| {
                 let range = range?;
                 if asked.progress.is_start_unchecked {

@@ -51,12 +51,14 @@ impl FolderContents {
     /// Checks that all formatted folders belong to this cluster and this node. If an id is not given, the folders only
     /// have to agree on one. Directory ids must be unique and not reserved.
     pub fn verify(&self, cluster_id: Option<&str>, node_id: Option<NodeId>) -> Result<(), FormatError> {
-        let (mut cluster_id, mut node_id) = (cluster_id, node_id);
+        let mut cluster_id = cluster_id;
+        let mut node_id = node_id;
         let mut seen: BTreeMap<Uuid, &str> = BTreeMap::new();
         for (folder, properties) in &self.formatted {
             let path = Path::new(folder).join(meta_properties::NAME);
             let path = path.display();
-            let (cluster, node) = (properties.cluster_id.as_str(), properties.node_id);
+            let cluster = properties.cluster_id.as_str();
+            let node = properties.node_id;
             let expected = *cluster_id.get_or_insert(cluster);
             if cluster != expected {
                 let text = format!("Invalid cluster.id in: {path}. Expected {expected}, but read {cluster}");

@@ -104,7 +104,8 @@ fn list_of_dirs(config: &BrokerConfig) -> PathBuf {
 
 /// Stores the paths of all log dirs, so that the next start can tell a new one from a disk that is not mounted.
 fn remember_dirs(config: &BrokerConfig, folders: &[String]) {
-    let (file, text) = (list_of_dirs(config), folders.join("\n"));
+    let file = list_of_dirs(config);
+    let text = folders.join("\n");
     let is_news = match fs::read_to_string(&file) {
         Ok(known) => known != text,
         // Any other error means that the metadata dir has failed, which ends the start with a message of its own.
@@ -363,10 +364,8 @@ mod tests {
     #[test]
     fn a_log_dir_of_kafka_with_zookeeper_is_refused_and_not_changed() {
         let folder = Scratch::make().unwrap();
-        let (file, text) = (
-            folder.path().join("meta.properties"),
-            "version=0\ncluster.id=c\nbroker.id=1\n",
-        );
+        let file = folder.path().join("meta.properties");
+        let text = "version=0\ncluster.id=c\nbroker.id=1\n";
         fs::write(&file, text).unwrap();
         fs::write(folder.path().join("recovery-point-offset-checkpoint"), "0\n0\n").unwrap();
         assert!(run(&[], &[folder.path()]).is_err_and(|line| line.contains("ZooKeeper")));

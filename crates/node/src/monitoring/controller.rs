@@ -84,7 +84,9 @@ fn write_quorum(node: &MonitoredNode, image: &Image, exposition: &mut Exposition
         RoleName::Observer => "observer",
         RoleName::Resigned => "resigned",
     };
-    let (leader, epoch, log_end) = (status.leader.unwrap_or(-1), status.epoch, status.log_end.offset);
+    let leader = status.leader.unwrap_or(-1);
+    let epoch = status.epoch;
+    let log_end = status.log_end.offset;
     let voted = status.voted.map_or(-1, |(id, _)| id);
     let commit_ms = quorum.is_active().then(|| quorum.flush_ms());
     let mut family = exposition.family(

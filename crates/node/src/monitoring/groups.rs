@@ -28,7 +28,8 @@ pub async fn collect(node: &MonitoredNode) -> Vec<Progress> {
     }
     let coordinators = &node.services.coordinators;
     let listed = coordinators.list_groups(Filter::default(), Filter::default()).await;
-    let (mut progress, mut seen) = (Vec::new(), HashSet::new());
+    let mut progress = Vec::new();
+    let mut seen = HashSet::new();
     for group_id in listed.into_iter().flatten().map(|group| group.group_id) {
         if !seen.insert(group_id.clone()) {
             continue;

@@ -125,7 +125,8 @@ async fn answer(node: Arc<MonitoredNode>, request: Request) -> Response {
 
 /// A broker is healthy while it serves clients and is not fenced.
 fn health(node: &MonitoredNode) -> Response {
-    let (image, own) = (node.services.metadata.image(), node.services.metadata.node_id);
+    let image = node.services.metadata.image();
+    let own = node.services.metadata.node_id;
     let is_fenced = || image.broker(own).is_none_or(|broker| broker.fenced);
     if !node.is_open.load(Ordering::Relaxed) {
         Response::text(503, "this node is starting or stopping\n")

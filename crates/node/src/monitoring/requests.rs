@@ -102,7 +102,8 @@ mod tests {
 
     #[test]
     fn a_request_leaves_the_percentiles_after_two_periods() {
-        let (times, mut window) = (RequestTimes::new(|_| "Produce"), Window::default());
+        let times = RequestTimes::new(|_| "Produce");
+        let mut window = Window::default();
         window.recent(&ByRequest::new(), Uptime(0));
         times.record(&Timing::start(&[0, 0]).unwrap(), Instant::now(), Instant::now());
         let all: ByRequest = times.counts().into_iter().collect();

@@ -20,7 +20,8 @@ struct Reported<'a> {
 }
 
 pub fn write(node: &MonitoredNode, exposition: &mut Exposition) {
-    let (image, own) = (node.services.metadata.image(), node.services.metadata.node_id);
+    let image = node.services.metadata.image();
+    let own = node.services.metadata.node_id;
     let serving = image.brokers().filter(|broker| !broker.fenced);
     let reports_cluster = serving.map(|broker| broker.id).min() == Some(own);
     if reports_cluster {

@@ -145,7 +145,8 @@ impl From<io::Error> for CloseReason {
 impl Connection {
     /// Serves until either side closes.
     pub async fn serve(mut self, quotas: &Arc<Quotas>) {
-        let (mut incoming, mut session) = (Incoming::default(), None);
+        let mut incoming = Incoming::default();
+        let mut session = None;
         if self.authenticates {
             let entering = tokio::select! {
                 entering = self.authenticate(None, None, &mut incoming) => entering,
@@ -201,10 +202,8 @@ impl Connection {
     }
 
     fn may_be_broker(&self) -> bool {
-        let (authorizer, image) = (
-            self.services.security.authorizer.as_ref(),
-            self.services.metadata.image(),
-        );
+        let authorizer = self.services.security.authorizer.as_ref();
+        let image = self.services.metadata.image();
         authorizer.is_none_or(|authorizer| Access::of(authorizer, image, &self.peer, "").may_act_as_broker())
     }
 
@@ -268,7 +267,8 @@ impl Connection {
             match authentication.handle_frame(frame, dispatch).await {
                 LoginStep::Answer(parts) => self.send_until(deadline, parts).await?,
                 LoginStep::Enters(parts, session) => {
-                    let (address, now) = (self.peer.address.ip(), self.services.process.clock.uptime());
+                    let address = self.peer.address.ip();
+                    let now = self.services.process.clock.uptime();
                     let delay = self
                         .services
                         .security
@@ -286,14 +286,16 @@ impl Connection {
                     return Ok(None);
                 }
                 LoginStep::Refused(parts, reason) => {
-                    let (peer, listener) = (self.peer.address, &self.peer.listener);
+                    let peer = self.peer.address;
+                    let listener = &self.peer.listener;
                     if self.refused.should_log(peer.ip(), reason.clone()) {
                         warn!(%peer, %listener, "Failed authentication ({reason})")
                     } else {
                         info!(%peer, %listener, "Failed authentication ({reason})")
                     }
                     self.count(failure);
-                    let (address, now) = (self.peer.address.ip(), self.services.process.clock.uptime());
+                    let address = self.peer.address.ip();
+                    let now = self.services.process.clock.uptime();
                     let penalty_ms = self.limits.penalty.as_millis() as i64;
                     let logins = &self.services.security.logins;
                     sleep(logins.wrong(address, &authentication.claimed, penalty_ms, now)).await;
@@ -554,7 +556,8 @@ impl Connection {
 
     /// Lets the threads for large requests check whether the client has left. That does not keep the connection open.
     fn departure_check(&self, departure: Departure) -> api::IsAbandoned {
-        let (stream, clock) = (Arc::downgrade(&self.stream), self.services.process.clock.clone());
+        let stream = Arc::downgrade(&self.stream);
+        let clock = self.services.process.clock.clone();
         Box::new(move || {
             let stream = stream.upgrade();
             stream.is_none_or(|stream| departure.is_abandoned_in_queue(stream.socket(), &*clock))
@@ -585,7 +588,8 @@ impl Connection {
     /// The next request without its length prefix, or `None` if the client has closed the connection.
     async fn next_frame(&self, incoming: &mut Incoming, largest: usize) -> Result<Option<Bytes>, CloseReason> {
         let mut buffer = incoming.buffer.take().unwrap_or_else(|| self.buffers.take());
-        let (mut share, mut has_waited) = (None, false);
+        let mut share = None;
+        let mut has_waited = false;
         loop {
             if let Some(size) = frame_size(&buffer, largest)? {
                 // The memory is reserved as soon as the size is known, before the rest of the frame is read.

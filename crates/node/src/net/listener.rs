@@ -116,7 +116,8 @@ async fn serve_connection(
         refused: listener.refused.clone(),
         turns: listener.turns.clone(),
     };
-    let (open, stream) = (&services.process.connections, Arc::downgrade(&connection.stream));
+    let open = &services.process.connections;
+    let stream = Arc::downgrade(&connection.stream);
     open.track(stream, !listener.controller, pin!(connection.serve(&listener.quotas)))
         .await;
 }
@@ -131,7 +132,9 @@ pub async fn serve(
 ) {
     // `told` is when a failed accept was last logged. `at_once` counts the connections that are still accepted without
     // yielding.
-    let (mut connections, mut told, mut at_once) = (Tasks::new(), None, 0);
+    let mut connections = Tasks::new();
+    let mut told = None;
+    let mut at_once = 0;
     let may_be_broker = || serves_brokers(&listener, &services);
     loop {
         let accepted = tokio::select! {
@@ -177,7 +180,9 @@ pub async fn serve(
         if let Some((host, port)) = services.metadata.config().dynamic_advertised_address(&listener.name) {
             peer.advertise(host, port);
         }
-        let (listener, services, buffers) = (listener.clone(), services.clone(), buffers.clone());
+        let listener = listener.clone();
+        let services = services.clone();
+        let buffers = buffers.clone();
         let accepted = AcceptedClient { stream, peer, place };
         connections.spawn(serve_connection(accepted, listener, services, buffers));
         // The connection starts on this thread. If many clients connect at once, waking another thread for each costs

@@ -45,12 +45,14 @@ impl Overflow {
     /// Adds a connection. Returns `None` if there are `capacity` already, and none of them may be replaced yet.
     pub async fn enter(self: &Arc<Self>, capacity: usize) -> Option<OverflowSlot> {
         loop {
-            let (left, now) = (self.left.notified(), Instant::now());
+            let left = self.left.notified();
+            let now = Instant::now();
             {
                 let mut entries = self.entries.lock();
                 if entries.len() < capacity {
                     let key = entries.last_key_value().map_or(0, |(last, _)| last + 1);
-                    let (safe_until, leave) = (Some(now + FIRST_BYTE), Arc::new(Notify::new()));
+                    let safe_until = Some(now + FIRST_BYTE);
+                    let leave = Arc::new(Notify::new());
                     let slot = OverflowSlot {
                         overflow: self.clone(),
                         key,

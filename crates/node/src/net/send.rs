@@ -204,7 +204,8 @@ async fn write_both(client: &Client<'_>, mut first: Bytes, mut second: Bytes) ->
 
 /// Reads a file range and sends it piece by piece, for connections whose data the kernel cannot send by itself.
 async fn send_read(client: &Client<'_>, range: FileRange) -> io::Result<()> {
-    let (mut staged, mut sent) = (BytesMut::new(), 0);
+    let mut staged = BytesMut::new();
+    let mut sent = 0;
     while sent < range.length {
         let length = (range.length - sent).min(PIECE);
         let piece = FileRange {
@@ -245,7 +246,8 @@ fn read_now(file: &File, into: &mut [u8], position: u64) -> io::Result<bool> {
 
 /// Whether the first and the last byte of a range are in the page cache. Then the rest most likely is, too.
 fn has_ends_cached(range: &FileRange) -> io::Result<bool> {
-    let (file, last) = (range.open()?, range.position + u64::from(range.length) - 1);
+    let file = range.open()?;
+    let last = range.position + u64::from(range.length) - 1;
     Ok(read_now(&file, &mut [0], range.position)? && read_now(&file, &mut [0], last)?)
 }
 
@@ -259,7 +261,8 @@ async fn warm(range: &FileRange) -> io::Result<()> {
     let read = spawn_blocking(move || {
         let file = range.open()?;
         let mut scratch = vec![0; 128 * 1024];
-        let (mut at, end) = (range.position, range.position + u64::from(range.length));
+        let mut at = range.position;
+        let end = range.position + u64::from(range.length);
         while at < end {
             let want = scratch.len().min((end - at) as usize);
             match file.read_at(&mut scratch[..want], at)? {

@@ -111,7 +111,8 @@ impl Term {
     /// must be applied to the store.
     pub async fn begin(shared: &Arc<Shared>, epoch: LeaderEpoch) -> Result<Term, StoreError> {
         let (committed, watching) = watch::channel(*shared.committed.borrow());
-        let (mut permit, own) = (shared.controller_slot.permit().await, shared.clone());
+        let mut permit = shared.controller_slot.permit().await;
+        let own = shared.clone();
         let activate = move || -> Result<(), StoreError> {
             let replay = own.store.committed();
             // A new cluster gets its bootstrap records here.

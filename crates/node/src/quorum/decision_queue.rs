@@ -52,7 +52,8 @@ impl QuorumHandle {
         &self,
         decide: impl FnOnce(&Controller, &mut Moment<'_>) -> Outcome<R> + Send + 'static,
     ) -> Result<Decided<R>, Undecided> {
-        let (permit, shared) = (self.0.controller_slot.permit().await, self.0.clone());
+        let permit = self.0.controller_slot.permit().await;
+        let shared = self.0.clone();
         if permit.is_none() {
             return Err(shared.why_not_active());
         }

@@ -37,7 +37,8 @@ pub fn draft(
     max_bytes: usize,
 ) -> Result<Vec<Draft>, Unwritable> {
     let mut drafts = Vec::new();
-    let (mut open, mut size) = (Draft::default(), HEADER_SIZE);
+    let mut open = Draft::default();
+    let mut size = HEADER_SIZE;
     for record in records {
         let value = record.encode(level)?;
         let more = value.len() + FRAME;

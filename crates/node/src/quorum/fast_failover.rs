@@ -53,7 +53,9 @@ impl QuorumHandle {
 
 /// Watches all unfenced brokers in other processes, until the task is aborted.
 pub(super) async fn run(quorum: QuorumHandle) {
-    let (mut commits, mut tasks, mut watched) = (quorum.commit_watch(), Tasks::new(), BTreeSet::new());
+    let mut commits = quorum.commit_watch();
+    let mut tasks = Tasks::new();
+    let mut watched = BTreeSet::new();
     while commits.changed().await.is_ok() {
         while let Some(Ok(ended)) = tasks.try_join_next() {
             watched.remove(&ended);
@@ -61,7 +63,8 @@ pub(super) async fn run(quorum: QuorumHandle) {
         for broker in quorum.image().brokers() {
             let key = (broker.id, broker.epoch);
             if !broker.fenced && broker.id != quorum.0.config.node_id && watched.insert(key) {
-                let (quorum, broker) = (quorum.clone(), broker.clone());
+                let quorum = quorum.clone();
+                let broker = broker.clone();
                 tasks.spawn(async move {
                     tokio::select! {
                         biased;
@@ -81,7 +84,8 @@ async fn until_fenced(quorum: &QuorumHandle, broker: &Broker) {
 }
 
 async fn watch(quorum: &QuorumHandle, broker: &Broker) {
-    let (mut disconnects, mut leader) = (quorum.0.disconnects.subscribe(), quorum.leader());
+    let mut disconnects = quorum.0.disconnects.subscribe();
+    let mut leader = quorum.leader();
     let address = find_address(broker, &quorum.0.config.inter_broker_listener).await;
     loop {
         let has_disconnected = tokio::select! {

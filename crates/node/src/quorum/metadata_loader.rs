@@ -34,7 +34,8 @@ impl Cluster {
     /// Reads a snapshot.
     pub fn from_snapshot(bytes: &[u8], id: SnapshotId) -> Result<Cluster, StoreError> {
         let mut cluster = Cluster::default();
-        let (mut count, mut wrong) = (0, None);
+        let mut count = 0;
+        let mut wrong = None;
         let head = read_snapshot(bytes, |value| {
             // The records of this snapshot were never committed: see `bootstrap_records`.
             if id == SnapshotId::FORMATTED {
@@ -147,7 +148,8 @@ impl Loaded {
             let begun = LogOutline::starting_at(id).with_snapshot(self.files.stored(id), self.cluster.voters.as_ref());
             outline = begun.map_err(damaged)?;
         }
-        let (mut previous, mut impossible) = (outline.end().epoch, None);
+        let mut previous = outline.end().epoch;
+        let mut impossible = None;
         self.files.each_piece(self.from, self.files.log.end_offset(), |piece| {
             for Batch { header, .. } in batches(piece) {
                 let epoch = header.leader_epoch;
@@ -176,7 +178,8 @@ impl DamagedLog {
             latest_snapshot(&place.folder, &snapshots::find(&place.folder)?, &mut Vec::new());
         let from = latest.map_or(0, |id| id.end_offset);
         let (log, report) = Log::open(place, Arc::new(settings.for_log()), &open_options(0, from, now))?;
-        let (end, from) = (log.end_offset(), from.max(log.log_start()));
+        let end = log.end_offset();
+        let from = from.max(log.log_start());
         let after_damage = report.damaged.iter().map(|damaged| damaged.next_offset);
         for mut next in std::iter::once(from).chain(after_damage.filter(|next| *next > from)) {
             while let Some(piece) = log
@@ -269,7 +272,8 @@ fn open_log(
         warnings.extend(report.warnings);
     }
     if let Some(damaged) = report.damaged.iter().find(|damaged| damaged.next_offset > from) {
-        let (file, from) = (damaged.file.display(), damaged.from);
+        let file = damaged.file.display();
+        let from = damaged.from;
         let at = format_args!("{file} at byte {from}");
         return Err(StoreError::damage("the metadata log is damaged", at));
     }

@@ -306,7 +306,9 @@ impl MetadataStore {
         let (Some(first), Some(last)) = (entries.first(), entries.last()) else {
             return Ok(());
         };
-        let (base_offset, last_offset, next) = (first.offset, last.offset, progress.next);
+        let base_offset = first.offset;
+        let last_offset = last.offset;
+        let next = progress.next;
         if base_offset != next || last_offset - base_offset + 1 != entries.len() as Offset {
             let at = format_args!("offset {base_offset} where {next} was expected");
             return Err(StoreError::damage("the metadata log has gaps", at));
@@ -315,7 +317,8 @@ impl MetadataStore {
             let at = format_args!("a control record at offset {} is not known", unknown.offset);
             return Err(StoreError::new("the metadata log cannot be followed", at));
         }
-        let (epoch, timestamp) = (last.epoch, last.timestamp);
+        let epoch = last.epoch;
+        let timestamp = last.timestamp;
         let cluster = &mut progress.cluster;
         let records = cluster.apply(entries)?;
         let closed = cluster.replay.transaction_start().is_none();

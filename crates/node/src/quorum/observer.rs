@@ -145,7 +145,8 @@ impl Observer {
         published: &Published,
         over: impl Future<Output = ()>,
     ) -> bool {
-        let (mut commits, mut over) = (self.log.commit_watch(), pin!(over));
+        let mut commits = self.log.commit_watch();
+        let mut over = pin!(over);
         let image = self.replay.publish().0;
         let changes = Changes::between(&Image::default(), &image);
         act(&listener, published, image, changes).await;
@@ -194,7 +195,8 @@ async fn act(listener: &Arc<dyn ImageListener>, published: &Published, image: Ar
     published.newest.store(image.clone());
     let touches_disk = !changes.partitions.is_empty() || !changes.topics_deleted.is_empty();
     if touches_disk {
-        let (listener, seen) = (listener.clone(), image.clone());
+        let listener = listener.clone();
+        let seen = image.clone();
         let acted = system::spawn_blocking(move || listener.on_change(&seen, &changes)).await;
         if let Err(error) = acted
             && let Ok(panic) = error.try_into_panic()

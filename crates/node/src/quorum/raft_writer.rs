@@ -148,7 +148,8 @@ impl RaftWriter {
 
     /// Starts a flush of everything that was written. Later actions do not wait for it.
     fn flush(&mut self) {
-        let (shared, end) = (self.shared.clone(), self.shared.store.end_offset());
+        let shared = self.shared.clone();
+        let end = self.shared.store.end_offset();
         if shared.store.flushed_end() >= end {
             return shared.step(Event::Flushed);
         }

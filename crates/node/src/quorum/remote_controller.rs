@@ -106,7 +106,8 @@ impl RemoteController {
         leader: watch::Receiver<Option<Leader>>,
         forwarding_timeout: Duration,
     ) -> RemoteController {
-        let (served, deaths) = (Arc::default(), Arc::new(watch::Sender::new(0)));
+        let served = Arc::default();
+        let deaths = Arc::new(watch::Sender::new(0));
         let time_limit = milliseconds(config.controller_socket_timeout_ms());
         let session = milliseconds(config.broker_session_timeout_ms());
         let lane = |time_limit| Lane {

@@ -104,10 +104,8 @@ pub struct Quorum {
 
 /// The settings of the state machine.
 fn settings(config: &BrokerConfig, identity: &Identity) -> Settings {
-    let (fetch_timeout, request_timeout) = (
-        config.controller_quorum_fetch_timeout_ms(),
-        config.controller_quorum_request_timeout_ms(),
-    );
+    let fetch_timeout = config.controller_quorum_fetch_timeout_ms();
+    let request_timeout = config.controller_quorum_request_timeout_ms();
     // A fetch must return well before these timeouts. A broker waits longer, so that an idle cluster sends few requests.
     let share = if identity.endpoints.is_empty() { 2 } else { 4 };
     let endpoints = identity.endpoints.iter().map(|endpoint| voters_record::Endpoint {
@@ -150,7 +148,8 @@ impl Quorum {
     pub fn start(opened: Opened, identity: Identity, config: &BrokerConfig, clock: SharedClock) -> Quorum {
         opened.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
         let seed = identity.seed.first_chunk().copied().map_or(0, u64::from_be_bytes);
-        let (settings, state) = (settings(config, &identity), opened.state.as_ref());
+        let settings = settings(config, &identity);
+        let state = opened.state.as_ref();
         let core = Core {
             replica: Replica::new(settings, state, opened.outline, now(&clock), seed),
             waiting: BTreeMap::new(),

@@ -36,7 +36,8 @@ impl Brokers {
 
     async fn ask_other(&self, broker: NodeId, version: i16, request: &dyn AnyRequest) -> io::Result<AnyAnswer> {
         let metadata = &self.services.metadata;
-        let (image, config) = (metadata.image(), metadata.config());
+        let image = metadata.image();
+        let config = metadata.config();
         let idle = self.idle.lock().extract_if(.., |idle| idle.id == broker).next();
         let mut peer = idle.unwrap_or_else(|| RemoteBroker::new(broker, CLIENT_ID.into()));
         let asking = peer.ask_in(&image, &config, version, request);

@@ -110,15 +110,18 @@ impl Authenticator {
                 is_correct.then(|| user.clone())
             }
             Credentials::Token(token) if mechanisms.contains(&Mechanism::Bearer) => {
-                let (users, token) = (self.users(listener, Mechanism::Bearer), token.clone());
+                let users = self.users(listener, Mechanism::Bearer);
+                let token = token.clone();
                 // This may have to fetch the provider's keys.
                 let proven = system::spawn_blocking(move || users.has_token(&token)).await;
                 proven.ok().flatten().map(|proven| proven.user.to_string())
             }
             Credentials::Token(_) => None,
         };
-        let (logins, now) = (&self.services.security.logins, self.services.process.clock.uptime());
-        let (peer, claimed) = (request.peer, credentials.claimed_user());
+        let logins = &self.services.security.logins;
+        let now = self.services.process.clock.uptime();
+        let peer = request.peer;
+        let claimed = credentials.claimed_user();
         let delay = if user.is_some() {
             logins.correct(peer, claimed, now)
         } else {
@@ -155,7 +158,8 @@ impl Authenticator {
         {
             return true;
         }
-        let (password, _permit) = (password.to_owned(), self.deriving.acquire().await);
+        let password = password.to_owned();
+        let _permit = self.deriving.acquire().await;
         let fitting = system::spawn_blocking(move || {
             stored.into_iter().find(|(hash, _, credential)| {
                 let salted = hash.salted_password(&password, &credential.salt, credential.iterations);

@@ -120,7 +120,8 @@ impl Handler for RestApi {
             }
             Ok(match self.0.authenticator.user_of(&request).await {
                 Ok(user) => {
-                    let (principal, host) = (format!("User:{user}"), request.peer);
+                    let principal = format!("User:{user}");
+                    let host = request.peer;
                     let caller = self.0.caller(Requester { principal, host });
                     self.0.registry.answer(request, caller).await
                 }

@@ -139,7 +139,8 @@ impl Brokers {
 
     /// Whether a fetch may check this many bytes for damage now.
     pub(crate) fn may_check(&self, bytes: u32) -> bool {
-        let (now, mebibytes) = (self.now().0, i64::from(bytes.div_ceil(1 << 20)));
+        let now = self.now().0;
+        let mebibytes = i64::from(bytes.div_ceil(1 << 20));
         let take_turn = |next| (next <= now).then_some(now + CHECK_PAUSE_MS * mebibytes);
         self.next_check
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, take_turn)

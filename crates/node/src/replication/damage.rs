@@ -51,7 +51,8 @@ impl Partition {
                 is_damaged: false,
             });
         }
-        let (log, checks_epochs) = (self.log(), self.has_others_in_sync());
+        let log = self.log();
+        let checks_epochs = self.has_others_in_sync();
         let verified = may_take_long(|| log.verify(offsets, max_bytes.min(MAX_CHECKED) as usize, checks_epochs));
         self.request_repair(&log);
         verified
@@ -198,7 +199,8 @@ impl Partition {
     /// all records that it can ever get.
     pub(crate) fn step_aside_if_stuck(&self) {
         let held = self.held();
-        let (log, end) = (&held.log, held.log.end_offset());
+        let log = &held.log;
+        let end = held.log.end_offset();
         let takes_no_writes = log.needs_replay() && self.repair.is_overdue.load(Ordering::Relaxed);
         let is_stuck_at =
             |offset: Offset| log.damage_in(offset..offset + 1).is_some() || (takes_no_writes && offset == end);
@@ -312,7 +314,8 @@ mod tests {
             offset,
             log_start: 0,
         };
-        let (held, brokers) = (partition.held(), &partition.brokers);
+        let held = partition.held();
+        let brokers = &partition.brokers;
         held.leader
             .as_ref()
             .unwrap()

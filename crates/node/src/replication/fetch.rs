@@ -85,8 +85,10 @@ pub struct Read {
 impl FetchReader<'_> {
     /// Reads until there are at least `min_bytes`, an urgent result, or the maximum wait time has passed.
     pub async fn read_or_wait(&mut self, set: &mut FetchSet) -> Read {
-        let (arrived, mut began) = (self.brokers.now(), Instant::now());
-        let (mut deadline, mut is_first) = (began + self.max_wait, true);
+        let arrived = self.brokers.now();
+        let mut began = Instant::now();
+        let mut deadline = began + self.max_wait;
+        let mut is_first = true;
         let mut is_over = self.max_wait.is_zero() || self.min_bytes == 0;
         let remote_deadline = began + self.remote_max_wait;
         loop {
@@ -103,7 +105,8 @@ impl FetchReader<'_> {
             if !is_first {
                 rest(began.elapsed(), deadline).await;
             }
-            let (awaited, follower) = (&self.brokers.awaited_followers, self.mode.follower);
+            let awaited = &self.brokers.awaited_followers;
+            let follower = self.mode.follower;
             let _subscription = follower.map(|_| set.inbox.subscribe(NO_SLOT, &[&awaited.waiters]));
             if let Some(max_wait) = follower.and_then(|follower| awaited.max_wait(follower.id, self.brokers.now())) {
                 deadline = deadline.min(began + max_wait);
@@ -174,7 +177,8 @@ impl FetchReader<'_> {
     /// Adds the news of one partition to `read`. Returns whether the partition is idle.
     fn read_entry(&self, set: &mut FetchSet, slot: usize, topic_id: Uuid, read: &mut Read) -> bool {
         let entry = &mut set.entries[slot];
-        let (index, wanted) = (entry.key.partition, &entry.wanted);
+        let index = entry.key.partition;
+        let wanted = &entry.wanted;
         let left = self.max_bytes.saturating_sub(read.bytes.try_into().unwrap_or(u32::MAX));
         let request = ReadRequest {
             wanted: wanted.clone(),

@@ -130,7 +130,8 @@ impl Question {
 
 /// The facts about a leader's log that this follower may need. Call this after the read.
 pub(super) fn describe_log(log: &Log, wanted: &FetchPartition, start: Offset) -> Option<Box<LeaderLog>> {
-    let (offset, epoch) = (wanted.offset, wanted.last_fetched_epoch);
+    let offset = wanted.offset;
+    let epoch = wanted.last_fetched_epoch;
     let may_meet_gaps = offset < log.high_watermark() && log.was_compacted();
     let last_deleted_epoch = last_deleted_epoch(log, wanted, start);
     let has_last_batch = || log.header_at(offset - 1).is_some_and(|last| last.leader_epoch == epoch);

@@ -197,7 +197,8 @@ impl Partition {
     /// or if a flush that is due fails.
     pub fn follower_progress(&self, epoch: LeaderEpoch) -> Result<FollowerProgress, Rejection> {
         self.follow(epoch, |held| {
-            let (log, now) = (&held.log, self.brokers.date());
+            let log = &held.log;
+            let now = self.brokers.date();
             if !is_switched_on(Rule::FlushBeforeConfirming) {
                 return Ok(());
             }
@@ -284,7 +285,8 @@ impl Partition {
             let fetched = batches(records).map(|batch| batch.header.leader_epoch);
             !own.into_iter().chain(fetched).is_sorted()
         };
-        let (log, last) = (&held.log, held.log.end_offset() - 1);
+        let log = &held.log;
+        let last = held.log.end_offset() - 1;
         if !records.is_empty()
             && go_back(log.epoch_at(last))
             // This replica's own list may be damaged instead.
@@ -301,7 +303,8 @@ impl Partition {
     /// flush, a power failure could take records that were flushed there or here long ago.
     fn flush_once_caught_up(&self, epoch: LeaderEpoch, committed: Offset, now: Timestamp) -> Result<(), Rejection> {
         let log = self.log();
-        let (end, flushed_in) = (log.end_offset(), &self.as_follower.flushed_in);
+        let end = log.end_offset();
+        let flushed_in = &self.as_follower.flushed_in;
         let is_due =
             flushed_in.load(Ordering::Relaxed) != epoch || (end > log.recovery_point() && log.has_unflushed_copy());
         if end >= committed && end > log.log_start() && is_due {
@@ -314,7 +317,8 @@ impl Partition {
     /// Removes records that may differ from the leader's, although the leader epochs agree. Returns `true` if the fetched
     /// records no longer continue the log.
     fn drop_outdated(&self, held: &PartitionState, fetched: &Fetched, now: Timestamp) -> Result<bool, Rejection> {
-        let (log, epoch) = (&held.log, held.role.leader_epoch);
+        let log = &held.log;
+        let epoch = held.role.leader_epoch;
         let is_unconfirmed = !held.is_in_isr && log.latest_epoch() < Some(epoch);
         let start = fetched.log_start;
         // The leader sees no divergence if this log ends exactly where its own begins.
@@ -347,7 +351,8 @@ impl Partition {
     /// The leader must not be adding this replica to the ISR meanwhile. A high watermark beyond the end of this log proves
     /// that, and so does a gap at its end, because compaction removes only committed records.
     fn may_have_diverged_unseen(&self, held: &PartitionState, fetched: &Fetched) -> bool {
-        let (log, end) = (&held.log, held.log.end_offset());
+        let log = &held.log;
+        let end = held.log.end_offset();
         let is_behind = end < fetched.high_watermark && log.settings().batches.compacted;
         // Later gaps lie between records of this leader.
         let epoch = held.role.leader_epoch;

@@ -133,7 +133,8 @@ impl Partition {
     /// Whether repeating a read would give the same `answer` and change nothing, until its waiters are woken. If so, a
     /// follower counts as caught up for as long as its session goes on.
     pub(super) fn try_idle(&self, request: &ReadRequest, answer: &PartitionData, session: &SessionActivity) -> bool {
-        let (held, offset) = (self.held(), request.wanted.offset);
+        let held = self.held();
+        let offset = request.wanted.offset;
         if offset < request.upto.offset_in(&held.log) || held.log.doubtful_from().is_some() {
             return false;
         }

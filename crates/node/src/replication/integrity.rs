@@ -69,7 +69,9 @@ impl ReplicaManager {
 impl Partition {
     /// `None` if the replica is healthy.
     fn describe_integrity(&self, log: &Log) -> Option<UnhealthyReplica> {
-        let (health, end, damaged) = (log.health(), log.end_offset(), log.damaged_ranges());
+        let health = log.health();
+        let end = log.end_offset();
+        let damaged = log.damaged_ranges();
         let lacks = log.doubtful_from().is_some() || self.brokers.placements.lacks(&(self.topic_id, self.index));
         let is_leader = self.as_follower.leader.load(Relaxed) == self.brokers.own;
         let is_stuck = self.repair.is_overdue.load(Relaxed);

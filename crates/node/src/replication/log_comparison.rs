@@ -61,10 +61,8 @@ impl Partition {
     /// Begins or drops the comparison when the metadata changes. `lacks` tells whether the replica is known to lack
     /// records.
     pub(super) fn update_comparison(&self, held: &mut PartitionState, known: &metadata::Partition, lacks: bool) {
-        let (own, is_unclean) = (
-            self.brokers.own,
-            known.leader_recovery == metadata::LeaderRecovery::Recovering,
-        );
+        let own = self.brokers.own;
+        let is_unclean = known.leader_recovery == metadata::LeaderRecovery::Recovering;
         let is_last_resort = is_unclean || (known.last_known_leaders.contains(&own) && !known.may_be_elected(own));
         let was_last_resort = std::mem::replace(&mut held.is_last_resort, is_last_resort);
         let eligible = known
@@ -141,7 +139,8 @@ impl Partition {
     /// Notes where a follower's log ends, and returns the response to it. `None` unless this broker compares logs in the
     /// leader epoch that the fetch names.
     pub(super) fn compare_with(&self, follower: Follower, wanted: &FetchPartition) -> Option<Question> {
-        let (fetch, report) = (follower.fetching(wanted), wanted.report.as_deref().copied());
+        let fetch = follower.fetching(wanted);
+        let report = wanted.report.as_deref().copied();
         let mut question = None;
         self.continue_comparison(|held| {
             let is_follower =

@@ -264,7 +264,8 @@ impl Partition {
             leads: is_elected && held.comparison.is_none(),
             leader_epoch: known.leader_epoch,
         };
-        let (is_new, now) = (role != held.role, self.brokers.now());
+        let is_new = role != held.role;
+        let now = self.brokers.now();
         if role.leads && is_new {
             self.begin_epoch(&held.log, role.leader_epoch);
         }
@@ -455,7 +456,8 @@ impl Partition {
         batch: Bytes,
         time_limit: Duration,
     ) -> Result<(), ErrorCode> {
-        let (writer, now) = (self.clone(), self.brokers.date());
+        let writer = self.clone();
+        let now = self.brokers.date();
         let appending = system::spawn_blocking(move || {
             let accepted = writer.validate_within(u64::MAX, &batch, now);
             let accepted = accepted.ok_or(ErrorCode::UnknownServerError)?;
@@ -553,7 +555,8 @@ impl Partition {
             let held = self.held();
             (held.log.clone(), held.role.leader_epoch)
         };
-        let (end, _access) = (log.end_offset(), log.begin_access(Access::Flush));
+        let end = log.end_offset();
+        let _access = log.begin_access(Access::Flush);
         log.flush(end, now)?;
         self.commit_flushed(epoch, end);
         Ok(())

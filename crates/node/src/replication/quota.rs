@@ -135,7 +135,8 @@ mod tests {
             (1_000_000, 1 << 20),
         ] {
             let mut quota = quota(rate);
-            let (mut now, mut copied) = (Uptime(7_000), 0);
+            let mut now = Uptime(7_000);
+            let mut copied = 0;
             while now < Uptime(107_000) {
                 quota.copied(piece, now);
                 copied += piece as i64;

@@ -224,14 +224,16 @@ impl ReplicaManager {
         lost: &[(Uuid, PartitionId)],
         now: Timestamp,
     ) -> Vec<(Uuid, PartitionId)> {
-        let (lost, mut not_created) = (BTreeSet::from_iter(lost), Vec::new());
+        let lost = BTreeSet::from_iter(lost);
+        let mut not_created = Vec::new();
         for topic in topics.image.topics() {
             for known in topic.partitions().iter().filter(|known| known.replicas.len() > 1) {
                 let is_here = self.may_lead(known) && known.replicas.contains(&self.node_id);
                 if !is_here || self.is_there(&topic.name, known.index) || lost.contains(&(topic.id, known.index)) {
                     continue;
                 }
-                let (name, settings) = ((topic.name.as_str(), known.index), topics.settings(&topic.name));
+                let name = (topic.name.as_str(), known.index);
+                let settings = topics.settings(&topic.name);
                 match self
                     .dirs
                     .get_or_create(name, topic.id, self.choice(known), settings, now)

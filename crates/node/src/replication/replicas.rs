@@ -244,7 +244,8 @@ impl Replicas {
             match found {
                 Some(ReplicaState::Here(partition)) => partition.follow_metadata(known),
                 Some(ReplicaState::Planned(planned)) => {
-                    let (plan, known) = (planned.plan.clone(), known.clone());
+                    let plan = planned.plan.clone();
+                    let known = known.clone();
                     self.plan(Plan { known, ..plan });
                 }
                 // It stays offline until the broker restarts.

@@ -110,7 +110,8 @@ impl Throttles {
             windows: broker.replication_quota_window_num(),
             window_seconds: broker.replication_quota_window_size_seconds(),
         };
-        let (leader, follower) = (&self.leader, &self.follower);
+        let leader = &self.leader;
+        let follower = &self.follower;
         leader.quota.lock().set_limit(limit(broker.leader_throttled_rate()));
         follower.quota.lock().set_limit(limit(broker.follower_throttled_rate()));
         let created = changes.topics_created.iter().filter_map(|id| image.topic_by_id(*id));
@@ -179,10 +180,8 @@ mod tests {
             );
         }
         let (image, changes) = replay.publish();
-        let (throttles, config) = (
-            Throttles::default(),
-            BrokerConfig::from_properties(&Properties::new()).unwrap(),
-        );
+        let throttles = Throttles::default();
+        let config = BrokerConfig::from_properties(&Properties::new()).unwrap();
         let began = std::time::Instant::now();
         throttles.follow(7, &image, &changes, &config);
         let took = began.elapsed();

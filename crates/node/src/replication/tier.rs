@@ -178,10 +178,8 @@ impl RemoteQuota {
             .iter()
             .take_while(|(at, _)| now - *at < RECENT_MS)
             .map(|(_, ms)| *ms);
-        let (count, sum) = (
-            recent.clone().count() as i64,
-            recent.clone().fold(0, i64::saturating_add),
-        );
+        let count = recent.clone().count() as i64;
+        let sum = recent.clone().fold(0, i64::saturating_add);
         [sum / count.max(1), recent.max().unwrap_or(0)]
     }
 }
@@ -196,7 +194,8 @@ impl Wake for Partition {
 impl Partition {
     /// `None` if the remote segments are not known yet. The waiters are woken once they are.
     fn remote_log(&self, log: &Log) -> Option<(&Tier, Arc<RemoteLog>)> {
-        let (tier, local_start) = (self.brokers.tier()?, log.local_start());
+        let tier = self.brokers.tier()?;
+        let local_start = log.local_start();
         let remote = self
             .tier
             .remote
@@ -269,7 +268,8 @@ impl Partition {
 
     /// Waits for the batches at this offset, if remote storage has them.
     pub(crate) async fn remote_batches(self: &Arc<Self>, offset: Offset) -> Option<Bytes> {
-        let (log, time_limit) = (self.log(), self.brokers.tier()?.settings.timeout);
+        let log = self.log();
+        let time_limit = self.brokers.tier()?.settings.timeout;
         let wanted = RemoteRead {
             offset,
             until: Offset::MAX,
@@ -325,8 +325,10 @@ impl Partition {
 
     /// `None` unless the partition is tiered, and this broker leads it.
     pub(crate) fn tier_usage(&self) -> Option<TierUsage> {
-        let (tier, log) = (self.brokers.tier()?, self.tiered_log().filter(|_| self.role().leads)?);
-        let (mut usage, settings) = (TierUsage::default(), log.settings());
+        let tier = self.brokers.tier()?;
+        let log = self.tiered_log().filter(|_| self.role().leads)?;
+        let mut usage = TierUsage::default();
+        let settings = log.settings();
         for Listed { segment, state } in tier.catalog.lock().segments((self.topic_id, self.index)) {
             usage.remote_segments += 1;
             if *state != State::CopyStarted {

@@ -130,7 +130,9 @@ mod tests {
 
     #[test]
     fn a_subscription_delivers_its_key_once_and_only_while_it_lives() {
-        let (inbox, one, other) = (Arc::new(Inbox::default()), Waiters::default(), Waiters::default());
+        let inbox = Arc::new(Inbox::default());
+        let one = Waiters::default();
+        let other = Waiters::default();
         let kept = inbox.subscribe(1, &[&one, &other]);
         drop(inbox.subscribe(2, &[&one]));
         assert!(inbox.expects(&kept));

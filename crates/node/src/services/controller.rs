@@ -221,7 +221,8 @@ impl ControllerAccess {
         // A request that came in on a broker's listener counts as forwarded, although the controller is in the same
         // process.
         let forwarded = cx.peer.forwarded || !cx.peer.controller;
-        let (asked, access) = (request.clone(), cx.access.clone());
+        let asked = request.clone();
+        let access = cx.access.clone();
         let principal = cx.peer.principal.to_string();
         let quota = Arc::new(cx.permits(request.strict_since()));
         let permits = quota.clone();

@@ -58,7 +58,8 @@ impl Coordination {
         let transactions = Arc::new(TransactionCoordinators::new(&host));
         let shares = Arc::new(ShareCoordinators::new(&host));
         let sharing = Arc::new(SharePartitionManager::new(&host, shares.clone(), channel.clone()));
-        let (published, config) = (host.published.clone(), metadata.config_source());
+        let published = host.published.clone();
+        let config = metadata.config_source();
         let markers = MarkerWriter {
             host,
             groups: groups.clone(),
@@ -106,7 +107,8 @@ impl Coordination {
             .groups
             .run_all(|| Command::List(states.clone(), types.clone()))
             .await;
-        let (mut listed, mut failure) = (Vec::new(), None);
+        let mut listed = Vec::new();
+        let mut failure = None;
         for reply in replies {
             match reply {
                 Ok(Reply::List(groups)) => listed.extend(groups),

@@ -29,7 +29,8 @@ impl RecentWarnings {
     /// Whether the caller should log this warning now. `detail` tells the warnings of one source apart.
     pub fn admit(&self, now: Instant, source: impl Hash, detail: impl Hash) -> bool {
         let hasher = BuildHasherDefault::<DefaultHasher>::default();
-        let (source, detail) = (hasher.hash_one(source), hasher.hash_one(detail));
+        let source = hasher.hash_one(source);
+        let detail = hasher.hash_one(detail);
         let mut logged = self.0.lock();
         while logged
             .front()
@@ -63,7 +64,8 @@ mod tests {
 
     #[test]
     fn suppressed_warnings_get_their_turn_before_others_are_repeated() {
-        let (warnings, start) = (RecentWarnings::default(), Instant::now());
+        let warnings = RecentWarnings::default();
+        let start = Instant::now();
         let admitted = |after| Vec::from_iter((0..70).filter(|source| warnings.admit(start + after, source, ())));
         assert_eq!(admitted(Duration::ZERO), Vec::from_iter(0..50));
         assert_eq!(admitted(WINDOW), Vec::from_iter(50..70));

@@ -56,7 +56,8 @@ enum AccessKind {
 
 impl Access {
     pub fn of(authorizer: &Arc<Authorizer>, image: Arc<Image>, peer: &Peer, api: &'static str) -> Access {
-        let (principal, host) = (peer.principal.to_string(), peer.address.ip());
+        let principal = peer.principal.to_string();
+        let host = peer.address.ip();
         Access::of_requester(authorizer, image, Requester { principal, host }, api)
     }
 
@@ -111,7 +112,9 @@ impl Drop for Access {
     fn drop(&mut self) {
         let unreported = self.denied.get_mut().saturating_sub(MAX_LOGGED);
         if unreported > 0 {
-            let (principal, host, api) = (&self.requester.principal, self.requester.host, self.api);
+            let principal = &self.requester.principal;
+            let host = self.requester.host;
+            let api = self.api;
             let shown = shortened(principal);
             caused_by(principal, || {
                 info!(
@@ -125,7 +128,8 @@ impl Drop for Access {
 impl Context {
     /// The same request with the current ACLs, or `None` if they have not changed since it was authorized.
     pub fn with_current_acls(&self, published: &Published) -> Option<Context> {
-        let (access, image) = (self.access.as_ref()?, published.image());
+        let access = self.access.as_ref()?;
+        let image = published.image();
         if image.acls().is_same(access.image.acls()) {
             return None;
         }

@@ -280,7 +280,8 @@ impl<'a> Authentication<'a> {
         let before = self.before.as_ref().map(|before| &before.peer.principal);
         if let Some(before) = before.filter(|before| before.to_string() != principal.to_string()) {
             let audit_name = |principal: &Principal| format!("{}.{}", principal.kind, principal.name);
-            let (before, wanted) = (audit_name(before), audit_name(&principal));
+            let before = audit_name(before);
+            let wanted = audit_name(&principal);
             let reason = format!("Cannot change principals during re-authentication from {before}: {wanted}");
             return Err(LoginError::visible_to_client(reason));
         }
@@ -298,7 +299,8 @@ impl<'a> Authentication<'a> {
     /// How long the session is valid: limited by the credentials and by `connections.max.reauth.ms`.
     fn lifetime(&self, mechanism: Mechanism, proven: &Proven) -> Option<Duration> {
         let config = self.users.config();
-        let (listener, key) = (&self.peer.listener, "connections.max.reauth.ms");
+        let listener = &self.peer.listener;
+        let key = "connections.max.reauth.ms";
         let max = config.mechanism_value(listener, mechanism.name(), key);
         let max = match max.or_else(|_| config.listener_value(listener, key)) {
             Ok(Value::Long(max)) => max,

@@ -142,7 +142,8 @@ mod tests {
 
     #[test]
     fn failed_logins_delay_later_logins_from_the_same_network_for_a_limited_time() {
-        let (logins, now) = (Logins::default(), Uptime(9_000));
+        let logins = Logins::default();
+        let now = Uptime(9_000);
         let [guesser, neighbour, other] =
             ["2001:db8::1", "2001:db8::ffff:1", "2001:db8:0:1::1"].map(|text| text.parse().expect(text));
         assert_eq!(logins.correct(guesser, "0", now), Duration::ZERO);
@@ -163,7 +164,8 @@ mod tests {
 
     #[test]
     fn failed_logins_do_not_delay_users_who_logged_in_from_that_address_before() {
-        let (logins, now) = (Logins::default(), Uptime(9_000));
+        let logins = Logins::default();
+        let now = Uptime(9_000);
         let address = Ipv4Addr::LOCALHOST.into();
         logins.correct(address, "known", now);
         logins.wrong(address, "new", PENALTY_MS, now);
@@ -178,7 +180,8 @@ mod tests {
 
     #[test]
     fn failed_logins_of_many_users_delay_all_new_users_from_that_address() {
-        let (logins, now) = (Logins::default(), Uptime(9_000));
+        let logins = Logins::default();
+        let now = Uptime(9_000);
         let address = Ipv4Addr::LOCALHOST.into();
         for user in 0..MANY_USERS {
             logins.wrong(address, &user.to_string(), PENALTY_MS, now);

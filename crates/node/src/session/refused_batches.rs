@@ -54,7 +54,8 @@ impl Numbered {
         if !header.has_producer_id() {
             return None;
         }
-        let (producer_id, epoch) = (header.producer_id, header.producer_epoch);
+        let producer_id = header.producer_id;
+        let epoch = header.producer_epoch;
         // A longer name belongs to no topic, and would be hashed again for each partition of the request.
         let name = Some(name).filter(|name| topic_id == Uuid::ZERO && name.len() <= MAX_TOPIC_LENGTH);
         let identity = (name, topic_id, index, producer_id, epoch);
@@ -172,7 +173,8 @@ mod tests {
 
     #[test]
     fn old_refusals_do_not_push_out_the_latest_ones() {
-        let (refused, count) = (RefusedBatches::default(), LATEST as u64);
+        let refused = RefusedBatches::default();
+        let count = LATEST as u64;
         (0..=3 * count).for_each(|key| refused.note(&batch(key, 0), ERROR));
         assert!(passes(&refused, batch(0, 1)) && !passes(&refused, batch(2 * count + 1, 1)));
     }

@@ -147,7 +147,8 @@ impl RequestTimes {
     /// A copy of the histograms, with Kafka's name of each kind of request. As in Kafka, each fetch is counted as
     /// Fetch, and also as FetchConsumer or FetchFollower.
     pub fn counts(&self) -> Vec<(&'static str, Counts)> {
-        let (mut all, mut fetches) = (Vec::new(), None::<Counts>);
+        let mut all = Vec::new();
+        let mut fetches = None::<Counts>;
         for (kind, histograms) in self.kinds.iter().enumerate() {
             let Some(histograms) = histograms.get() else { continue };
             let counts = Counts::of(histograms);

@@ -38,7 +38,8 @@ pub struct Subscription {
 impl Subscription {
     /// Combines all subscriptions whose `match` patterns fit this client: all their metrics, at the shortest interval.
     pub fn of(cx: &Context, image: &Image, instance: Uuid) -> Subscription {
-        let (mut metrics, mut interval_ms) = (BTreeSet::new(), INTERVAL_MS);
+        let mut metrics = BTreeSet::new();
+        let mut interval_ms = INTERVAL_MS;
         for (_, values) in image.configs().filter(|(of, _)| of.kind == ResourceKind::ClientMetrics) {
             let list = |name: &str| {
                 let entries = values.get(name).into_iter().flat_map(|text| text.split(','));

@@ -124,7 +124,8 @@ impl Usage {
     /// is closed.
     pub fn too_often(&self, address: IpAddr) -> Option<Duration> {
         let quota = of_address(&self.published.image(), address.to_canonical())?;
-        let (usage, now) = (&self.connected, self.clock.uptime());
+        let usage = &self.connected;
+        let now = self.clock.uptime();
         let pause = usage.lock().note(&quota, 1.0, now);
         if pause == 0 {
             return None;
@@ -188,7 +189,8 @@ impl Context {
         // The entries must not make a response so large that it is throttled forever.
         let room = (self.max_fetch_bytes(quota) as usize).saturating_sub(records);
         let bytes = records + room.min(WITHOUT_RECORDS * partitions);
-        let (usage, now) = (&self.usage.fetched, self.usage.clock.uptime());
+        let usage = &self.usage.fetched;
+        let now = self.usage.clock.uptime();
         let pause = usage.lock().note(quota, bytes as f64, now);
         if pause > 0 || for_time_ms > 0 {
             usage.lock().note(quota, -(bytes as f64), now);
@@ -237,7 +239,8 @@ impl Context {
     /// Counts the time that a request took, and returns the throttle time for it in milliseconds.
     fn worked(&self, quota: &Quota, took: Duration) -> i32 {
         if self.peer.was_exempt() {
-            let (usage, now) = (&self.usage, self.usage.clock.uptime());
+            let usage = &self.usage;
+            let now = self.usage.clock.uptime();
             usage.exempt.lock().note(percent(took), usage.metric_windows, now);
             return 0;
         }
@@ -246,7 +249,8 @@ impl Context {
 
     /// Adds request time to the quota, or takes it back if it is negative. Returns the throttle time in milliseconds.
     fn note_time(&self, quota: &Quota, percent: f64) -> i32 {
-        let (usage, now) = (&self.usage, self.usage.clock.uptime());
+        let usage = &self.usage;
+        let now = self.usage.clock.uptime();
         usage.worked.lock().note(quota, percent, now).min(usage.max_ms) as i32
     }
 
@@ -293,7 +297,8 @@ fn percent(took: Duration) -> f64 {
 
 /// Runs a future, and measures the time that it worked, without the time that it waited.
 async fn measured<T>(working: impl Future<Output = T>) -> (T, Duration) {
-    let (mut working, mut took) = (pin!(working), Duration::ZERO);
+    let mut working = pin!(working);
+    let mut took = Duration::ZERO;
     let done = std::future::poll_fn(|task| {
         let began = Instant::now();
         let polled = working.as_mut().poll(task);
@@ -317,7 +322,8 @@ pub struct MutationQuota {
 impl Permits for MutationQuota {
     fn take(&self, partitions: usize) -> Result<(), Refusal> {
         let Some(quota) = &self.quota else { return Ok(()) };
-        let (usage, now) = (&self.usage.changed, self.usage.clock.uptime());
+        let usage = &self.usage.changed;
+        let now = self.usage.clock.uptime();
         let pause = usage.lock().take(quota, partitions as f64, !self.strict, now);
         self.pause_ms.fetch_max(pause, Ordering::Relaxed);
         if self.strict && pause > 0 {

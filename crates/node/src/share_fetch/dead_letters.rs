@@ -73,8 +73,11 @@ async fn send(
     partition: &Arc<LedPartition>,
     mut letters: &[DeadLetter],
 ) -> Result<usize, (usize, String)> {
-    let (key, host, until) = (&partition.key, &sharing.host, Instant::now() + RETRY_FOR);
-    let (all, mut may_copy) = (letters.len(), true);
+    let key = &partition.key;
+    let host = &sharing.host;
+    let until = Instant::now() + RETRY_FOR;
+    let all = letters.len();
+    let mut may_copy = true;
     let all_fail = |why: String| (all, why);
     loop {
         let image = host.published.image();
@@ -139,7 +142,8 @@ struct LetterWriter {
 impl LetterWriter {
     /// Returns how many letters the batch has, and the batch.
     fn build(&self, letters: &[DeadLetter]) -> (usize, Bytes) {
-        let (mut batch, mut contents) = (BatchBuilder::new(BatchSpec::default()), BTreeMap::new());
+        let mut batch = BatchBuilder::new(BatchSpec::default());
+        let mut contents = BTreeMap::new();
         for (index, letter) in letters.iter().enumerate() {
             if self.target.copies_records && !contents.contains_key(&letter.offset) {
                 contents = self.read(letters.get(index..).unwrap_or_default()).unwrap_or_default();
@@ -156,7 +160,8 @@ impl LetterWriter {
             let bare = bare + 64;
             let size =
                 |(key, value): &Content| bare + [key, value].into_iter().flatten().map(Bytes::len).sum::<usize>();
-            let (content, room) = (contents.remove(&letter.offset).unwrap_or_default(), self.room(&batch));
+            let content = contents.remove(&letter.offset).unwrap_or_default();
+            let room = self.room(&batch);
             if size(&content) > room && !batch.is_empty() {
                 break;
             }
@@ -189,7 +194,8 @@ impl LetterWriter {
 
     /// The contents of those letters whose records are in one batch with the first. `None` if it cannot be read any more.
     fn read(&self, letters: &[DeadLetter]) -> Option<BTreeMap<Offset, Content>> {
-        let (log, first) = (self.partition.replica.log(), letters.first()?.offset);
+        let log = self.partition.replica.log();
+        let first = letters.first()?.offset;
         let slice = log.read(first, 1, true, FetchIsolation::HighWatermark.offset_in(&log));
         let bytes = slice.map_or_else(|_| self.remote.clone(), |slice| slice.bytes().ok())?;
         let mut contents = BTreeMap::new();

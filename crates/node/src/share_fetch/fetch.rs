@@ -118,7 +118,8 @@ pub async fn fetch(
     mut open: impl FnMut(TopicPartition) -> Result<Lease, ErrorCode>,
     mut limits: FetchLimits<'_>,
 ) -> Vec<Source> {
-    let (deadline, all) = (Instant::now() + limits.max_wait, due.len() + idle);
+    let deadline = Instant::now() + limits.max_wait;
+    let all = due.len() + idle;
     let mut visited = BTreeSet::from_iter(due.iter().map(|(at, _)| *at));
     let mut sources = Vec::from_iter(due.into_iter().map(|(at, is_new)| Source::new(at, open(at), is_new)));
     loop {
@@ -161,7 +162,8 @@ fn is_drained(lease: &Lease, limits: &FetchLimits<'_>) -> bool {
 
 /// Looks at each partition once. Returns whether another look may find records at once.
 fn acquire_all(sources: &mut [Source], mut limits: FetchLimits<'_>) -> bool {
-    let (mut has_more, mut is_first) = (false, true);
+    let mut has_more = false;
+    let mut is_first = true;
     for source in sources {
         let Some(lease) = source.readable() else { continue };
         match acquire(lease, &limits, is_first) {
@@ -272,7 +274,8 @@ fn acquire_remote(
         Poll::Ready(Err(ErrorCode::OffsetOutOfRange)) => return Ok(Some(Attempt::Again)),
         Poll::Ready(Err(error)) => return Err(error.into()),
     };
-    let (mut headers, mut position) = (Vec::new(), 0);
+    let mut headers = Vec::new();
+    let mut position = 0;
     for batch in batches(&records.batches) {
         headers.push((position, batch.header));
         position += batch.size() as u64;
@@ -375,7 +378,8 @@ fn spans(headers: &[(u64, BatchHeader)], aborted: &[AbortedTxn]) -> Vec<BatchSpa
             .map(|aborted| ((aborted.producer_id, aborted.first_offset), aborted.last_offset)),
     );
     let is_aborted = |header: &BatchHeader| {
-        let (producer, offset) = (header.producer_id, header.base_offset);
+        let producer = header.producer_id;
+        let offset = header.base_offset;
         let latest = ends.range((producer, Offset::MIN)..=(producer, offset)).next_back();
         latest.is_some_and(|(_, end)| offset < *end)
     };

@@ -74,7 +74,8 @@ impl SharePartitionManager {
         wanted: &SharePartitions,
         known: &PartitionSet,
     ) -> (PartitionSet, Option<ShareError>) {
-        let (mut done, mut failure) = (PartitionSet::new(), None);
+        let mut done = PartitionSet::new();
+        let mut failure = None;
         for (topic_id, partitions) in &wanted.partitions {
             for partition in partitions {
                 let key = ShareKey::new(group, *topic_id, *partition);

@@ -204,7 +204,8 @@ impl SharePartitionManager {
 
     /// The partitions that were woken while a fetch waited. They stay due even if that fetch is dropped.
     pub(super) fn take_woken(&self, key: &MemberKey, inbox: &Inbox<TopicPartition>) -> Vec<TopicPartition> {
-        let (woken, mut sessions) = (inbox.take(), self.sessions.lock());
+        let woken = inbox.take();
+        let mut sessions = self.sessions.lock();
         let session = sessions.by_member.get_mut(key);
         session.map_or_else(Vec::new, |session| session.make_due(woken))
     }

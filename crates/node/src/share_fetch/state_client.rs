@@ -233,7 +233,8 @@ impl StateClient {
         request: &Q,
     ) -> Result<Q::Answer, ErrorCode> {
         let new_pool = || {
-            let (permits, idle) = (Semaphore::new(CONNECTIONS), Mutex::default());
+            let permits = Semaphore::new(CONNECTIONS);
+            let idle = Mutex::default();
             Arc::new(Pool { permits, idle })
         };
         let key = (broker, Q::KEY);
@@ -243,7 +244,8 @@ impl StateClient {
             let idle = pool.idle.lock().pop();
             let client_id = || format!("broker-{}-share-state", self.host.node_id);
             let mut connection = idle.unwrap_or_else(|| RemoteBroker::new(broker, client_id()));
-            let (image, config) = (self.host.published.image(), (self.host.config)());
+            let image = self.host.published.image();
+            let config = (self.host.config)();
             let asking = connection.ask(&image, &config, |_| version, request);
             let answer = self.host.published.unless_fenced(broker, asking).await;
             pool.idle.lock().push(connection);

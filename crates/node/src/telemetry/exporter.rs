@@ -52,7 +52,8 @@ impl Outbox {
         let mut is_failing = false;
         loop {
             self.has_more.notified().await;
-            let (url, body) = (self.url.clone(), std::mem::take(&mut *self.waiting.lock()));
+            let url = self.url.clone();
+            let body = std::mem::take(&mut *self.waiting.lock());
             if body.is_empty() {
                 continue;
             }

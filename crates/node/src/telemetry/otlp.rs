@@ -134,9 +134,12 @@ pub(super) fn points(data: &[u8], is_wanted: impl Fn(&str) -> bool) -> Option<Ve
 
 /// A gauge is read as a sum without temporality.
 fn add_points<'a>(name: &'a str, sum: &'a [u8], is_sum: bool, points: &mut Vec<Point<'a>>) -> Option<()> {
-    let (is_delta, is_counter) = (last(sum, 2)?.0 == u64::from(DELTA), last(sum, 3)?.0 != 0);
+    let is_delta = last(sum, 2)?.0 == u64::from(DELTA);
+    let is_counter = last(sum, 3)?.0 != 0;
     each(sum, 1, |point| {
-        let (mut value, mut times, mut attributes) = (0.0, [0; 2], Vec::new());
+        let mut value = 0.0;
+        let mut times = [0; 2];
+        let mut attributes = Vec::new();
         each_field(point, |field| {
             match field.number {
                 2 => times[0] = field.bits,
@@ -220,7 +223,8 @@ pub(super) fn encode(points: &[Point<'_>], resource: &[Attribute<'_>], labels: &
 
 /// A gauge or a sum with one encoded point.
 fn metric(point: &Point<'_>, fields: &[u8]) -> Vec<u8> {
-    let (mut metric, mut data) = (within(1, point.name.as_bytes()), within(1, fields));
+    let mut metric = within(1, point.name.as_bytes());
+    let mut data = within(1, fields);
     if point.is_sum {
         let temporality = if point.is_delta { DELTA } else { CUMULATIVE };
         data.extend([2 << 3, temporality, 3 << 3, point.is_counter.into()]);

@@ -132,7 +132,8 @@ impl Table {
             connection: sender.connection.clone(),
             stays_until: now + MIN_STAY_MS.max(3 * sender.interval_ms),
         };
-        let (room, common) = (MAX_BYTES_OF_CLIENT.min(MAX_BYTES - self.bytes), size(&client.labels));
+        let room = MAX_BYTES_OF_CLIENT.min(MAX_BYTES - self.bytes);
+        let common = size(&client.labels);
         for (series, mut value) in updates {
             let bytes = series.0.len() + common + size(&series.1) + OVERHEAD * (1 + series.1.len());
             if client.bytes + bytes > room {

@@ -45,7 +45,9 @@ fn lines(metrics: &ClientMetrics, now: Uptime) -> Vec<String> {
 
 #[test]
 fn deltas_add_up_and_a_silent_client_is_forgotten() {
-    let (metrics, subscribed, connection) = (exporter(), ["org.apache.kafka.".into()], Arc::default());
+    let metrics = exporter();
+    let subscribed = ["org.apache.kafka.".into()];
+    let connection = Arc::default();
     let wanted = push("org.apache.kafka.a.total", &[("node.id", "1")], 3);
     let both = [wanted, push("unwanted", &[], 1)].concat();
     for now in [0, 1_000] {
@@ -59,9 +61,12 @@ fn deltas_add_up_and_a_silent_client_is_forgotten() {
 
 #[test]
 fn a_client_can_forge_neither_metrics_of_the_broker_nor_its_own_identity() {
-    let (metrics, all, connection) = (exporter(), ["*".into()], Arc::default());
+    let metrics = exporter();
+    let all = ["*".into()];
+    let connection = Arc::default();
     let attributes = [("principal", "User:b"), ("__name__", "x"), ("a b", "1"), ("a.b", "2")];
-    let (forged, sender) = (push("kafka_brokers\n", &attributes, 1), sender(7, &all, &connection));
+    let forged = push("kafka_brokers\n", &attributes, 1);
+    let sender = sender(7, &all, &connection);
     assert_eq!(metrics.export(&sender, &forged, Uptime(0)), Ok(()));
     assert_eq!(
         lines(&metrics, Uptime(0)),
@@ -82,7 +87,9 @@ fn a_client_can_forge_neither_metrics_of_the_broker_nor_its_own_identity() {
 
 #[test]
 fn clients_that_have_left_make_room_for_those_that_are_connected() {
-    let (metrics, all, connection) = (exporter(), ["*".into()], Arc::default());
+    let metrics = exporter();
+    let all = ["*".into()];
+    let connection = Arc::default();
     let small = push("small", &[], 1);
     assert_eq!(metrics.export(&sender(1, &all, &connection), &small, Uptime(0)), Ok(()));
     let large = (0..3_000).flat_map(|number| push(&format!("{number:0300}"), &[("a", &"b".repeat(300))], 1));
@@ -99,7 +106,9 @@ fn clients_that_have_left_make_room_for_those_that_are_connected() {
 
 #[test]
 fn one_user_cannot_take_all_the_room() {
-    let (metrics, all, connection) = (exporter(), ["*".into()], Arc::default());
+    let metrics = exporter();
+    let all = ["*".into()];
+    let connection = Arc::default();
     let large = (0..3_000).flat_map(|number| push(&format!("{number:0300}"), &[("a", &"b".repeat(300))], 1));
     let large = Vec::from_iter(large);
     for number in 10..31 {

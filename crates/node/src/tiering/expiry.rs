@@ -65,7 +65,8 @@ impl RemoteLogManager {
     /// The segments of a deleted topic, once it is this broker's turn. All brokers take turns, because the former replicas
     /// may be down, or be Kafka's, which try only once.
     fn segments_of_deleted(&self, key: PartitionKey) -> Option<Vec<Listed>> {
-        let (image, now) = (self.services.metadata.published.newest(), self.clock.uptime());
+        let image = self.services.metadata.published.newest();
+        let now = self.clock.uptime();
         let listed = image
             .topic_by_id(key.0)
             .map_or_else(|| self.topic.segments(key), |_| Vec::new());
@@ -111,7 +112,8 @@ impl RemoteLogManager {
             .map(|replica| replica.partition.traffic.clone())
             .unwrap_or_default();
         if let Some(replica) = replica.filter(|replica| replica.state.log_start < log_start) {
-            let (partition, before) = (&replica.partition, replica.state.log_start);
+            let partition = &replica.partition;
+            let before = replica.state.log_start;
             if !replica.remote.covers(before..log_start) {
                 let (topic, index) = (&partition.topic, partition.index);
                 warn!(
@@ -128,7 +130,8 @@ impl RemoteLogManager {
         let new = deletions.iter().filter(|one| one.state != State::DeleteStarted);
         let new = Vec::from_iter(new.map(|one| &*one.segment));
         self.topic.record(&new, State::DeleteStarted).await?;
-        let (mut deleted, mut result) = (Vec::new(), Ok(()));
+        let mut deleted = Vec::new();
+        let mut result = Ok(());
         for Listed { segment, .. } in &deletions {
             result = self
                 .tier

@@ -44,7 +44,8 @@ impl RemoteLogManager {
     }
 
     async fn find_boundary(&self, partition: &Partition, leader: Leader) -> Result<TierBoundary, JobError> {
-        let (metadata, log) = (&self.services.metadata, partition.log());
+        let metadata = &self.services.metadata;
+        let log = partition.log();
         let version = metadata
             .image()
             .metadata_version()

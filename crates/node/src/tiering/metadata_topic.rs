@@ -78,10 +78,8 @@ impl MetadataTopic {
     /// Records a new state for segments of one partition, and reads it back.
     pub async fn record(&self, segments: &[&RemoteSegment], state: State) -> Result<(), ErrorCode> {
         let Some(first) = segments.first() else { return Ok(()) };
-        let (mut batch, now) = (
-            BatchBuilder::new(BatchSpec::default()),
-            self.services.process.clock.now(),
-        );
+        let mut batch = BatchBuilder::new(BatchSpec::default());
+        let now = self.services.process.clock.now();
         for segment in segments {
             let value = records::encode(segment, state, self.services.metadata.node_id, now);
             batch.push(now, None, Some(&value), &[]);
@@ -147,7 +145,8 @@ impl MetadataTopic {
             }
             Some(_) => {}
         }
-        let (mut leaders, mut result) = (Vec::new(), Ok(()));
+        let mut leaders = Vec::new();
+        let mut result = Ok(());
         for index in 0..wanted {
             result = result.and(self.leader(index).map(|leader| leaders.push(leader)));
         }
@@ -278,10 +277,8 @@ impl MetadataTopic {
 
     /// Fails if the topic has another number of partitions than configured, because the records would not be found.
     fn leader(&self, index: PartitionId) -> Result<Leader, ErrorCode> {
-        let (image, wanted) = (
-            self.services.metadata.image(),
-            self.tier.settings.metadata_topic.partitions,
-        );
+        let image = self.services.metadata.image();
+        let wanted = self.tier.settings.metadata_topic.partitions;
         let topic = image
             .topic(REMOTE_LOG_METADATA)
             .filter(|topic| topic.partitions().len() == wanted as usize);

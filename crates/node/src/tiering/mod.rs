@@ -212,7 +212,8 @@ impl RemoteLogManager {
     }
 
     fn update_replica(&self, partition: Arc<Partition>, is_off: bool) -> Result<TieredReplica, ErrorCode> {
-        let (updating, log) = (partition.tier.updating.lock(), partition.log());
+        let updating = partition.tier.updating.lock();
+        let log = partition.log();
         if is_off && log.log_start() < log.local_start() {
             partition.delete_records(log.local_start())?;
         }

@@ -190,7 +190,8 @@ impl TopicClient {
         version: fn(MetadataVersion) -> i16,
         request: &Q,
     ) -> Result<Q::Answer, ErrorCode> {
-        let (image, config) = (self.services.metadata.image(), self.services.metadata.config());
+        let image = self.services.metadata.image();
+        let config = self.services.metadata.config();
         let idle = self.idle.lock().extract_if(.., |idle| idle.id == broker).next();
         let mut peer = idle.unwrap_or_else(|| RemoteBroker::new(broker, format!("broker-{}-tiering", config.node_id)));
         let answer = timeout(milliseconds(TIMEOUT_MS), peer.ask(&image, &config, version, request)).await;

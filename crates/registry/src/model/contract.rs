@@ -105,7 +105,9 @@ impl Contract {
 }
 
 fn merge_metadata(layers: &[&Object]) -> Result<Option<PackedObject>> {
-    let (mut tags, mut properties, mut sensitive) = (BTreeMap::new(), BTreeMap::new(), BTreeSet::new());
+    let mut tags = BTreeMap::new();
+    let mut properties = BTreeMap::new();
+    let mut sensitive = BTreeSet::new();
     for layer in layers {
         if let Some(given) = layer.object("tags")? {
             for path in given.keys() {

@@ -74,7 +74,8 @@ impl Search<'_> {
             let own = self.root.references.iter().find(|own| own.name == reference.name);
             let found = (self.find)(own.unwrap_or(reference))?;
             if found.format != content.format {
-                let (name, format) = (&reference.name, found.format.name());
+                let name = &reference.name;
+                let format = found.format.name();
                 return Err(Code::InvalidSchema.because(format!("The reference '{name}' is a schema of type {format}")));
             }
             self.visit(&found, depth + 1)?;

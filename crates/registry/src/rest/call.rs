@@ -91,7 +91,8 @@ impl<'a> Call<'a> {
     }
 
     pub fn version(&self, name: &str, number: &str) -> Result<&'a Version> {
-        let (subject, wanted) = (self.subject(name, Operation::Describe)?, version_number(number)?);
+        let subject = self.subject(name, Operation::Describe)?;
+        let wanted = version_number(number)?;
         self.check_exists(&subject)?;
         self.find(&subject, wanted, self.query.filter())
             .ok_or_else(|| no_version(number))

@@ -102,7 +102,8 @@ impl Candidate {
         versions: &mut dyn Iterator<Item = &'a Version>,
         fits: &dyn Fn(&Contract, i32) -> bool,
     ) -> Result<Option<&'a Version>> {
-        let (own, mut searched) = (&self.content, 0);
+        let own = &self.content;
+        let mut searched = 0;
         while searched < MAX_SEARCHED_BYTES
             && let Some(version) = versions.next()
         {

@@ -9,7 +9,8 @@ use crate::rest::call::{Call, no_subject, no_version, version_number};
 use ottla_decisions::auth::resource::Operation;
 
 pub fn subject(call: &Call, name: &str) -> Result<Outcome> {
-    let (subject, is_permanent) = (call.subject(name, Operation::Delete)?, call.query.flag("permanent"));
+    let subject = call.subject(name, Operation::Delete)?;
+    let is_permanent = call.query.flag("permanent");
     let last = call
         .state
         .versions(&subject)
@@ -49,7 +50,8 @@ pub fn subject(call: &Call, name: &str) -> Result<Outcome> {
 }
 
 pub fn version(call: &Call, name: &str, number: &str) -> Result<Outcome> {
-    let (subject, wanted) = (call.subject(name, Operation::Delete)?, version_number(number)?);
+    let subject = call.subject(name, Operation::Delete)?;
+    let wanted = version_number(number)?;
     let is_permanent = call.query.flag("permanent");
     call.state
         .versions(&subject)
@@ -88,7 +90,9 @@ pub fn check_unreferenced(
     let Some(referrer) = referrers.find(|it| (is_permanent || !it.is_deleted) && !goes_too(it)) else {
         return Ok(());
     };
-    let (subject, number, id) = (&version.subject, version.number, referrer.id);
+    let subject = &version.subject;
+    let number = version.number;
+    let id = referrer.id;
     let kind = if referrer.is_deleted {
         "soft-deleted schema"
     } else {
@@ -101,7 +105,8 @@ pub fn check_unreferenced(
 
 /// Tombstones for what remains of a subject without versions.
 fn leftovers(call: &Call, subject: &str) -> Vec<Record> {
-    let (own, subject) = (call.state.settings(Some(subject)), subject.to_owned());
+    let own = call.state.settings(Some(subject));
+    let subject = subject.to_owned();
     let config = own.config.map(|_| Record::Config {
         subject: Some(subject.clone()),
         value: None,

@@ -13,7 +13,8 @@ pub fn schemas(call: &Call) -> Result<Outcome> {
     if call.query.flag("aliases") || call.query.value("ruleType").is_some() {
         return Err(ApiError::unsupported("The parameters aliases and ruleType"));
     }
-    let (only_latest, filter) = (call.query.flag("latestOnly"), call.query.filter());
+    let only_latest = call.query.flag("latestOnly");
+    let filter = call.query.filter();
     let all = call.state.with_prefix(prefix(call)?);
     let mut is_latest = latest_of_each_subject(call);
     let keep = |version| {
@@ -46,7 +47,8 @@ pub fn overview(call: &Call) -> Result<Outcome> {
 pub fn versions(call: &Call, name: &str) -> Result<Outcome> {
     let subject = call.subject(name, Operation::Describe)?;
     call.check_exists(&subject)?;
-    let (filter, marks_deleted) = (call.query.filter(), call.query.flag("deletedAsNegative"));
+    let filter = call.query.filter();
+    let marks_deleted = call.query.flag("deletedAsNegative");
     page(
         call,
         call.state.versions(&subject),
@@ -71,12 +73,14 @@ pub fn versions_of_id(call: &Call, id: &str) -> Result<Outcome> {
 
 /// The ids of the live schemas that refer to a version, which may itself be soft-deleted.
 pub fn referrers(call: &Call, name: &str, number: &str) -> Result<Outcome> {
-    let (subject, wanted) = (call.subject(name, Operation::Describe)?, version_number(number)?);
+    let subject = call.subject(name, Operation::Describe)?;
+    let wanted = version_number(number)?;
     let live = call.find(&subject, wanted, |version| !version.is_deleted);
     let Some(version) = live.or_else(|| call.find(&subject, wanted, |_| true)) else {
         return call.check_exists(&subject).and(Err(no_version(number)));
     };
-    let (mut all, mut seen) = (Vec::from_iter(call.state.referrers(version)), BTreeSet::new());
+    let mut all = Vec::from_iter(call.state.referrers(version));
+    let mut seen = BTreeSet::new();
     all.sort_unstable_by_key(|referrer| referrer.id);
     page(
         call,
@@ -98,7 +102,8 @@ fn prefix<'a>(call: &Call<'a>) -> Result<&'a str> {
 }
 
 fn latest_of_each_subject<'a>(call: &Call<'a>) -> impl FnMut(&'a Version) -> bool {
-    let (mut is_first, mut latest) = (first_of_each_subject(call), None);
+    let mut is_first = first_of_each_subject(call);
+    let mut latest = None;
     move |version| {
         if is_first(version) {
             latest = call.find(&version.subject, None, call.query.filter());
@@ -108,7 +113,8 @@ fn latest_of_each_subject<'a>(call: &Call<'a>) -> impl FnMut(&'a Version) -> boo
 }
 
 fn first_of_each_subject<'a>(call: &Call) -> impl FnMut(&'a Version) -> bool + use<'a> {
-    let (filter, mut last) = (call.query.filter(), None);
+    let filter = call.query.filter();
+    let mut last = None;
     move |version| filter(&version) && last.replace(&version.subject) != Some(&version.subject)
 }
 

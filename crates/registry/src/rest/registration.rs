@@ -21,10 +21,8 @@ const NOT_IN_RESPONSE: &[&str] = &["subject", "ts", "deleted"];
 
 pub fn register(call: &Call, memo: &Memo, name: &str) -> Result<Outcome> {
     let request = Submission::read(call, memo, name, Operation::Write)?;
-    let (subject, is_import) = (
-        &request.subject,
-        call.state.mode(Some(&request.subject)) == Mode::Import,
-    );
+    let subject = &request.subject;
+    let is_import = call.state.mode(Some(&request.subject)) == Mode::Import;
     // Most registrations repeat an earlier one. Those are not validated, because an older registry was more lenient.
     let strictest = if is_import { Origin::Stored } else { Origin::New };
     for origin in [Origin::Stored, strictest] {
@@ -59,7 +57,8 @@ pub fn register(call: &Call, memo: &Memo, name: &str) -> Result<Outcome> {
 pub fn look_up(call: &Call, memo: &Memo, name: &str) -> Result<Outcome> {
     let request = Submission::read(call, memo, name, Operation::Describe)?;
     call.check_exists(&request.subject)?;
-    let (candidate, filter) = (request.candidate(Origin::Stored)?, call.query.filter());
+    let candidate = request.candidate(Origin::Stored)?;
+    let filter = call.query.filter();
     let identical = call.state.with_content_in(&candidate.content, &request.subject);
     if let Some(version) = identical.into_iter().rfind(filter) {
         return Ok(Outcome::of(describe(call, version, &["ts", "deleted"])?).stable(true));
@@ -115,11 +114,13 @@ struct Submission<'a> {
 
 impl<'a> Submission<'a> {
     fn read(call: &'a Call<'a>, memo: &'a Memo, name: &str, operation: Operation) -> Result<Submission<'a>> {
-        let (subject, body) = (call.subject(name, operation)?, call.body()?);
+        let subject = call.subject(name, operation)?;
+        let body = call.body()?;
         if !body.objects("schemaTagsToAdd")?.is_empty() || !body.objects("schemaTagsToRemove")?.is_empty() {
             return Err(ApiError::unsupported("Changes of tags"));
         }
-        let (config, mut given) = (Config::read(&call.state.config(Some(&subject)))?, Content::read(&body)?);
+        let config = Config::read(&call.state.config(Some(&subject)))?;
+        let mut given = Content::read(&body)?;
         let mut contract = given.contract.clone();
         if let Some(latest) = call.state.live_versions(&subject).next_back() {
             contract = contract.or(&latest.content.contract);
@@ -184,7 +185,9 @@ impl<'a> Submission<'a> {
 
     /// The subject's next version.
     fn appended(&self, candidate: &Candidate) -> Result<Version> {
-        let (state, subject, number) = (self.call.state, &self.subject, self.next_number()?);
+        let state = self.call.state;
+        let subject = &self.subject;
+        let number = self.next_number()?;
         if self.number.is_some_and(|wanted| wanted != number) {
             return Err(Code::InvalidSchema.because(format!("The next version of subject '{subject}' is {number}")));
         }
@@ -217,7 +220,8 @@ impl<'a> Submission<'a> {
     fn imported(&self, candidate: &Candidate, id: i32) -> Result<Version> {
         // Ids are shared by all subjects.
         self.call.authorize(Operation::Alter, None)?;
-        let (state, number) = (self.call.state, self.number.map_or_else(|| self.next_number(), Ok)?);
+        let state = self.call.state;
+        let number = self.number.map_or_else(|| self.next_number(), Ok)?;
         if state
             .with_id(id)
             .next()
@@ -241,10 +245,8 @@ impl<'a> Submission<'a> {
             );
         }
         // Only an import has an id, and may bring its GUID along.
-        let (state, usual) = (
-            self.call.state,
-            self.id.and(self.guid).unwrap_or_else(|| content.guid()),
-        );
+        let state = self.call.state;
+        let usual = self.id.and(self.guid).unwrap_or_else(|| content.guid());
         let guid = match state.with_id(id).next() {
             Some(same) => same.guid,
             // Otherwise any user could change what the GUID of another user's schema stands for.
@@ -280,7 +282,8 @@ impl<'a> Submission<'a> {
     /// Those of these versions, from new to old, that the schema must be compatible with.
     fn predecessors(&self, versions: &mut dyn Iterator<Item = &'a Version>) -> Result<Vec<&'a Version>> {
         let group_of = |contract: &Contract| contract.property(self.config.compatibility_group.as_ref()?);
-        let (group, mut earlier) = (group_of(&self.contract), Vec::new());
+        let group = group_of(&self.contract);
+        let mut earlier = Vec::new();
         for version in versions {
             self.call
                 .budget

@@ -29,7 +29,8 @@ pub fn config(call: &Call, name: Option<&str>) -> Result<Outcome> {
 
 /// Changes the fields in the request, and keeps the others.
 pub fn set_config(call: &Call, name: Option<&str>) -> Result<Outcome> {
-    let (subject, body) = (scope(call, name, Operation::AlterConfigs)?, call.body()?);
+    let subject = scope(call, name, Operation::AlterConfigs)?;
+    let body = call.body()?;
     let mut changes = config_changes(&body)?;
     let mut config = call
         .state
@@ -48,7 +49,8 @@ pub fn set_config(call: &Call, name: Option<&str>) -> Result<Outcome> {
     if let Some(level) = changes.shift_remove(LEVEL) {
         changes.insert("compatibility".into(), level);
     }
-    let (subject, value) = (subject.map(str::to_owned), Some(config));
+    let subject = subject.map(str::to_owned);
+    let value = Some(config);
     Ok(Outcome::of(changes).after(vec![Record::Config { subject, value }]))
 }
 

@@ -68,7 +68,8 @@ impl Reader {
     }
 
     pub async fn run(&self, topic: &Topic) {
-        let (mut snapshot, mut last_success) = (Snapshot::default(), Instant::now());
+        let mut snapshot = Snapshot::default();
+        let mut last_success = Instant::now();
         loop {
             let mut view = self.view.borrow().clone();
             view.requests = self.requests.load(Ordering::SeqCst);

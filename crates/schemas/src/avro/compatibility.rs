@@ -79,7 +79,8 @@ impl<'a> Comparison<'a> {
             }
             (Type::Union(branches), _) => self.any_branch(branches, writer),
             _ if !self.kinds_match(reader, writer) => self.report("TYPE_MISMATCH", &|this| {
-                let (read, written) = (describe(this.reader, reader), describe(this.writer, writer));
+                let read = describe(this.reader, reader);
+                let written = describe(this.writer, writer);
                 format!("has the type {read}, which cannot read {written}")
             }),
             (Type::Array(reader, _), Type::Array(writer, _)) => self.enter(Segment::Element("items"), reader, writer),
@@ -179,7 +180,8 @@ impl<'a> Comparison<'a> {
         match self.pairs.get(&pair) {
             Some(None) => Ok(None),
             Some(Some(kind)) => self.report(kind, &|_| {
-                let (read, written) = (excerpt(&reader.name.full), excerpt(&writer.name.full));
+                let read = excerpt(&reader.name.full);
+                let written = excerpt(&writer.name.full);
                 format!("uses the type '{read}', which cannot read '{written}'")
             }),
             None => {
@@ -201,7 +203,8 @@ impl<'a> Comparison<'a> {
             return Ok(None);
         }
         self.report("NAME_MISMATCH", &|_| {
-            let (read, written) = (excerpt(&reader.name.full), excerpt(&writer.name.full));
+            let read = excerpt(&reader.name.full);
+            let written = excerpt(&writer.name.full);
             format!("has the type name '{read}' and no alias for the name '{written}'")
         })
     }
@@ -292,7 +295,8 @@ impl<'a> Comparison<'a> {
     fn report(&mut self, kind: &'static str, problem: &dyn Fn(&Self) -> String) -> Result<FirstMismatch, Error> {
         if self.reasons.len() < MAX_INCOMPATIBILITIES {
             self.budget.spend(STEPS_PER_REASON)?;
-            let (place, problem) = (self.place(), problem(self));
+            let place = self.place();
+            let problem = problem(self);
             let (reader, writer) = (self.direction.reader(), self.direction.writer());
             let description = format!("{place} in the {reader} schema {problem} in the {writer} schema");
             self.reasons.push(Incompatibility { kind, description });

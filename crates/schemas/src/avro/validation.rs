@@ -46,7 +46,8 @@ struct Validator<'a> {
 impl Validator<'_> {
     fn definition(&self, definition: &Definition) -> Result<(), Error> {
         if let Err(error) = apache_avro::Schema::parse(self.flattened(definition)?) {
-            let (kind, name) = (definition.body.kind(), excerpt(&definition.name.full));
+            let kind = definition.body.kind();
+            let name = excerpt(&definition.name.full);
             return Err(invalid(&format!("Invalid {kind} {name}"), &error.to_string()));
         }
         for alias in &definition.aliases {

@@ -284,7 +284,8 @@ impl<'a> Comparison<'a> {
     pub fn with_writers(self, goal: &Goal, added: &[NodeId]) -> Result<Goal, Error> {
         self.budget.spend(STEPS_PER_OPTION + goal.writers.len())?;
         let mut writers: BTreeSet<_> = goal.writers.iter().copied().collect();
-        let (mut types, mut pending) = (goal.types, added.to_vec());
+        let mut types = goal.types;
+        let mut pending = added.to_vec();
         while let Some(id) = pending.pop() {
             self.budget.spend(2)?;
             match &self.writer.nodes[id].shape {

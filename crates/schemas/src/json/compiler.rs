@@ -93,7 +93,8 @@ impl<'a> Compiler<'a> {
         let strict = self.is_strict();
         let only_reference = json.get("$ref").is_some() && !self.resolver.applies_siblings(self.current);
         for member in json.members() {
-            let (keyword, value) = (&*member.name, &member.value);
+            let keyword = &*member.name;
+            let value = &member.value;
             let (outcome, problem) = match keyword {
                 _ if REFERENCES.contains(&keyword) => (
                     self.reference(value)?,
@@ -192,10 +193,8 @@ impl<'a> Compiler<'a> {
     fn contains(&mut self, value: &'a Json) -> Option<Condition> {
         let item = self.child(value)?;
         let one = Json::Number(Decimal::of(1));
-        let (min, max) = (
-            self.current.json.get("minContains"),
-            self.current.json.get("maxContains"),
-        );
+        let min = self.current.json.get("minContains");
+        let max = self.current.json.get("maxContains");
         // The matching items are compared like an array of their own.
         let mut count = Rules::default();
         count
@@ -380,7 +379,9 @@ impl<'a> Compiler<'a> {
 
     /// The rules that may apply to the same value as `owner`. Every branch counts, whether it would match or not.
     fn evaluating(&self, owner: NodeId) -> Result<Vec<&Rules>, Error> {
-        let (mut pending, mut seen, mut found) = (vec![owner], BTreeSet::new(), Vec::new());
+        let mut pending = vec![owner];
+        let mut seen = BTreeSet::new();
+        let mut found = Vec::new();
         while let Some(id) = pending.pop() {
             self.budget.spend(STEPS_PER_NODE)?;
             match &self.nodes[id].shape {

@@ -61,7 +61,8 @@ impl<'a> RuleCheck<'a> {
 
     /// Checks the names that neither side declares: those that match `pattern`, or else none of the reader's patterns.
     fn undeclared_properties(&mut self, pattern: Option<&'a str>, schema: NodeId) -> Result<(), Error> {
-        let (mut certain, mut alternatives) = (Vec::new(), vec![ANYTHING]);
+        let mut certain = Vec::new();
+        let mut alternatives = vec![ANYTHING];
         self.pay_for(pattern.unwrap_or_default())?;
         for rules in &self.writers {
             let possible = self.undeclared_schemas(rules, pattern)?;

@@ -97,7 +97,8 @@ impl fmt::Display for Decimal {
     fn fmt(&self, out: &mut fmt::Formatter) -> fmt::Result {
         let sign = if self.negative { "-" } else { "" };
         let digits = format!("{:0>1}{}", self.digits, "0".repeat(self.zeros.into()));
-        let (scale, magnitude) = (i64::from(self.zeros) - self.exponent, self.magnitude());
+        let scale = i64::from(self.zeros) - self.exponent;
+        let magnitude = self.magnitude();
         if scale == 0 {
             write!(out, "{sign}{digits}")
         } else if scale > 0 && magnitude >= -6 {

@@ -68,7 +68,8 @@ impl<'a> Patterns<'a> {
 
 /// Whether a name might match both patterns. Only different beginnings, as in `^s_` and `^i_`, rule that out.
 pub(super) fn may_overlap(a: &str, b: &str) -> bool {
-    let (a, b) = (literal_prefix(a), literal_prefix(b));
+    let a = literal_prefix(a);
+    let b = literal_prefix(b);
     a.starts_with(b) || b.starts_with(a)
 }
 

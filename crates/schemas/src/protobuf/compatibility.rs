@@ -24,7 +24,8 @@ pub fn check(
         seen: HashSet::new(),
         found: Vec::new(),
     };
-    let (read, written) = (&reader.file.package.name, &writer.file.package.name);
+    let read = &reader.file.package.name;
+    let written = &writer.file.package.name;
     if read != written {
         // All type names differ now, which would only repeat this reason.
         comparison.report(
@@ -40,7 +41,8 @@ pub fn check(
     while let Some((read, written)) = comparison.pending.pop_front()
         && comparison.found.len() < MAX_INCOMPATIBILITIES
     {
-        let (read, written) = (&reader.types.definitions[read], &writer.types.definitions[written]);
+        let read = &reader.types.definitions[read];
+        let written = &writer.types.definitions[written];
         budget.spend(steps(read) + steps(written))?;
         comparison.compare_fields(read, written);
         comparison.compare_oneofs(read, written);
@@ -140,7 +142,8 @@ impl Comparison<'_> {
             });
         }
         let pair = read.type_id.zip(written.type_id).filter(|_| read.is_message())?;
-        let (read, written) = (&self.reader.definitions[pair.0], &self.writer.definitions[pair.1]);
+        let read = &self.reader.definitions[pair.0];
+        let written = &self.writer.definitions[pair.1];
         // A map's entry is named after its field, and fields may be renamed.
         if read.name != written.name && !(read.map_entry && written.map_entry) {
             return Some("FIELD_NAMED_TYPE_CHANGED");

@@ -235,7 +235,8 @@ impl<'a> JsonWriter<'a> {
         if items.0.is_empty() {
             return self.put("{}");
         }
-        let (url, content) = (items.string(1).unwrap_or_default(), items.bytes(2));
+        let url = items.string(1).unwrap_or_default();
+        let content = items.bytes(2);
         self.put("{\"@type\":")?;
         self.string(&url)?;
         match self.types.message(url.rsplit('/').next().unwrap_or_default()) {

@@ -98,12 +98,15 @@ fn acquire(principal: Option<&str>, usage: u32, store: &[(&CStr, String)]) -> Re
         length: bytes.len() as u32,
         elements: bytes.as_ptr().cast_mut().cast(),
     };
-    let (mut kerberos, mut kind) = (oid(KERBEROS), oid(PRINCIPAL));
+    let mut kerberos = oid(KERBEROS);
+    let mut kind = oid(PRINCIPAL);
     let mut mechanisms = gss_OID_set_desc {
         count: 1,
         elements: &raw mut kerberos,
     };
-    let (mut minor, mut name, mut credentials) = (0, null_mut(), null_mut());
+    let mut minor = 0;
+    let mut name = null_mut();
+    let mut credentials = null_mut();
     // SAFETY: all pointers are valid until the end of this function. The library only writes to `minor`, `name` and
     // `credentials`. The name is released once, and the credentials have one owner from here on.
     unsafe {

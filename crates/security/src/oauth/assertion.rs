@@ -61,7 +61,8 @@ fn read(path: &Path) -> Result<String, SecurityError> {
 impl Signing {
     /// Builds the JWT. The template overrides the configured claims; algorithm, type and times override the template.
     fn make(&self, now: Timestamp) -> Result<String, SecurityError> {
-        let (mut header, mut claims) = (Vec::new(), self.claims.clone());
+        let mut header = Vec::new();
+        let mut claims = self.claims.clone();
         if let Some(path) = &self.template {
             let malformed = || format!("{}: it is not a valid assertion template", path.display());
             let template = Json::parse(&read(path)?).ok_or_else(malformed)?;
@@ -97,7 +98,8 @@ impl Signing {
     fn sign(&self, signed: &[u8]) -> Result<Vec<u8>, SecurityError> {
         let text = text_in(&self.key)?;
         let key = ottla_tls::private_key(&text, self.passphrase.as_deref())?;
-        let (key, random) = (key.secret_der(), SystemRandom::new());
+        let key = key.secret_der();
+        let random = SystemRandom::new();
         let unfit = |_| format!("it has no key for {}", self.algorithm);
         if self.algorithm.eq_ignore_ascii_case("ES256") {
             let pair = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, key, &random).map_err(unfit)?;

@@ -158,10 +158,8 @@ impl Given<'_> {
 
     /// The client's credentials. If both an assertion and a secret are configured, the assertion is used.
     fn credentials(&self) -> Result<Grant, SecurityError> {
-        let (id_key, secret_key) = (
-            "sasl.oauthbearer.client.credentials.client.id",
-            "sasl.oauthbearer.client.credentials.client.secret",
-        );
+        let id_key = "sasl.oauthbearer.client.credentials.client.id";
+        let secret_key = "sasl.oauthbearer.client.credentials.client.secret";
         let id = self.key_or_option(id_key, "clientId")?;
         let has_file = self.text("sasl.oauthbearer.assertion.file")?.is_some();
         if has_file || self.text("sasl.oauthbearer.assertion.claim.iss")?.is_some() {

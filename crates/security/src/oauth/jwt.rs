@@ -309,14 +309,16 @@ mod tests {
 
     impl Provider {
         fn new() -> Provider {
-            let (verifier, random) = (&signature::ECDSA_P256_SHA256_FIXED_SIGNING, SystemRandom::new());
+            let verifier = &signature::ECDSA_P256_SHA256_FIXED_SIGNING;
+            let random = SystemRandom::new();
             let pair = EcdsaKeyPair::generate_pkcs8(verifier, &random).unwrap();
             Provider(EcdsaKeyPair::from_pkcs8(verifier, pair.as_ref(), &random).unwrap())
         }
 
         fn published(&self, more: &str) -> Keys {
             let point = self.0.public_key().as_ref();
-            let (x, y) = (encode(&point[1..33]), encode(&point[33..]));
+            let x = encode(&point[1..33]);
+            let y = encode(&point[33..]);
             let key = format!("{{\"kty\":\"EC\",\"crv\":\"P-256\",\"kid\":\"a\",\"x\":\"{x}\",\"y\":\"{y}\"{more}}}");
             Keys::parse(&format!("{{\"keys\":[{{\"kty\":\"new\"}},{key}]}}")).unwrap()
         }

@@ -55,7 +55,9 @@ impl Reader {
             (span.segment.id, Some((offsets.start, offsets.end))),
             Some(waker),
             || {
-                let (reader, log, remote) = (self.clone(), log.clone(), remote.clone());
+                let reader = self.clone();
+                let log = log.clone();
+                let remote = remote.clone();
                 Box::pin(async move {
                     let transactions = reader.find_aborted(log, &remote, offsets).await?;
                     let _memory = reader.aborted.reserve(size_of_val(&*transactions) as u64).await?;
@@ -71,7 +73,8 @@ impl Reader {
         remote: &RemoteLog,
         offsets: Range<Offset>,
     ) -> Result<Vec<AbortedTxn>, LoadError> {
-        let (mut found, mut next) = (Vec::new(), offsets.start);
+        let mut found = Vec::new();
+        let mut next = offsets.start;
         for Span { segment, offsets: used } in remote.spans_from(next) {
             if segment.may_have_aborted {
                 let index = poll_fn(|task| self.txn_index(segment, Some(task.waker()))).await?;
@@ -100,7 +103,8 @@ impl Reader {
         waker: Option<&Waker>,
     ) -> Polled<Arc<AbortedList>> {
         self.aborted.get((segment.id, None), waker, || {
-            let (reader, segment) = (self.clone(), segment.clone());
+            let reader = self.clone();
+            let segment = segment.clone();
             Box::pin(async move {
                 let (index, _memory) = reader
                     .load_index(&segment, IndexKind::Transactions, &reader.aborted)

@@ -84,15 +84,14 @@ impl BlockTable {
 
     /// Notes where a block has really ended. The index names only the last offset of a batch, and may be very sparse.
     pub fn learn(&self, block: &Block) {
-        let (position, offset) = (block.position + block.bytes.len() as u64, block.offsets.end);
-        let (learned, mut boundaries) = (
-            Boundary {
-                position,
-                offset,
-                is_from_index: false,
-            },
-            self.boundaries.lock(),
-        );
+        let position = block.position + block.bytes.len() as u64;
+        let offset = block.offsets.end;
+        let learned = Boundary {
+            position,
+            offset,
+            is_from_index: false,
+        };
+        let mut boundaries = self.boundaries.lock();
         match boundaries.binary_search_by_key(&position, |boundary| boundary.position) {
             Ok(index) => boundaries[index] = learned,
             Err(index) => boundaries.insert(index, learned),
@@ -116,7 +115,10 @@ impl Block {
         bytes: Bytes,
         memory: Reservation,
     ) -> Result<Block, StoreError> {
-        let (mut first, mut next, mut length, mut has_transactions) = (None, segment.start, 0, false);
+        let mut first = None;
+        let mut next = segment.start;
+        let mut length = 0;
+        let mut has_transactions = false;
         for batch in batches(&bytes) {
             let header = &batch.header;
             let is_in_order = (next..segment.end).contains(&header.base_offset)
@@ -139,7 +141,8 @@ impl Block {
 
     /// The batches with these offsets, as far as they fit, and the offsets that they have.
     pub fn slice(&self, wanted: RemoteRead, offsets: Range<Offset>) -> (Bytes, Range<Offset>) {
-        let (mut bytes, mut taken) = (0..0usize, offsets.start..offsets.start);
+        let mut bytes = 0..0usize;
+        let mut taken = offsets.start..offsets.start;
         for batch in batches(&self.bytes).take_while(|batch| batch.header.base_offset < offsets.end) {
             let fits = bytes.len() + batch.size() <= wanted.max_bytes as usize;
             if batch.header.next_offset() <= offsets.start {

@@ -142,7 +142,8 @@ impl<K: Copy + Ord + Send + 'static, V: Send + Sync + 'static> Cache<K, V> {
     }
 
     fn start(self: &Arc<Self>, key: K, load: Load<V>, ahead: Option<ReadAhead>) -> Entry<V> {
-        let (cache, mut loads) = (self.clone(), self.loads.lock());
+        let cache = self.clone();
+        let mut loads = self.loads.lock();
         while loads.try_join_next().is_some() {}
         loads.spawn(async move {
             let loaded = aside(Lane::RemoteStorage, load).await;
@@ -195,7 +196,8 @@ impl<K: Copy + Ord + Send + 'static, V: Send + Sync + 'static> Cache<K, V> {
     }
 
     fn evict(&self) -> Option<Entry<V>> {
-        let (mut entries, now) = (self.entries.lock(), Instant::now());
+        let mut entries = self.entries.lock();
+        let now = Instant::now();
         let may_go = |entry: &Entry<V>| {
             matches!(entry.result, Some(Ok(_)))
                 && (entry.progress != Progress::Unread || entry.used + PROTECTION <= now)

@@ -99,7 +99,8 @@ impl Reader {
         wanted: RemoteRead,
         waker: &Waker,
     ) -> Polled<Option<RemoteRecords>> {
-        let (mut offset, sending) = (wanted.offset, self.sending.try_reserve(BLOCK_BYTES));
+        let mut offset = wanted.offset;
+        let sending = self.sending.try_reserve(BLOCK_BYTES);
         if !wanted.at_least_one && (wanted.max_bytes == 0 || sending.is_none()) {
             return Poll::Ready(Ok(Some(RemoteRecords::default())));
         }
@@ -240,7 +241,8 @@ impl Reader {
         window: usize,
         lists_aborted: bool,
     ) {
-        let (mut position, mut distance) = (Some(position), 0);
+        let mut position = Some(position);
+        let mut distance = 0;
         for Span { segment, offsets } in spans {
             let from = position.take();
             if lists_aborted && segment.may_have_aborted {
@@ -279,7 +281,8 @@ impl Reader {
     /// This one remembers where short blocks have ended.
     fn cached_table(self: &Arc<Self>, segment: &Arc<RemoteSegment>, waker: Option<&Waker>) -> Polled<Arc<BlockTable>> {
         self.tables.get(segment.id, waker, || {
-            let (reader, segment) = (self.clone(), segment.clone());
+            let reader = self.clone();
+            let segment = segment.clone();
             Box::pin(async move {
                 let (index, memory) = reader.load_index(&segment, IndexKind::Offset, &reader.tables).await?;
                 Ok(BlockTable::new(&segment, &index, Some(memory)))
@@ -293,7 +296,8 @@ impl Reader {
         Range { start, end }: Range<u64>,
         max_bytes: u64,
     ) -> Load<Block> {
-        let (reader, segment) = (self.clone(), segment.clone());
+        let reader = self.clone();
+        let segment = segment.clone();
         Box::pin(async move {
             let mut length = (end - start).min(max_bytes);
             loop {

@@ -80,7 +80,9 @@ impl<'a> BatchReader<'a> {
 
     /// Reads at least one batch, and moves on to the first that is incomplete.
     async fn chunk(&mut self) -> Result<Bytes, StoreError> {
-        let (storage, segment, position) = (self.storage, self.segment, self.position);
+        let storage = self.storage;
+        let segment = self.segment;
+        let position = self.position;
         let read = |length: usize| storage.read(segment, position..segment.size.min(position + length as u64));
         let mut chunk = read(CHUNK_BYTES).await?;
         if let Some(size @ CHUNK_BYTES..=MAX_BATCH_BYTES) = BatchHeader::parse(&chunk).and_then(|first| first.size()) {
@@ -94,7 +96,8 @@ impl<'a> BatchReader<'a> {
     }
 
     fn verify(&self, batch: &Batch<'_>) -> Result<(), StoreError> {
-        let (header, offset) = (&batch.header, self.wanted.start);
+        let header = &batch.header;
+        let offset = self.wanted.start;
         if !header.is_plausible(self.segment.start) || !batch.is_intact() {
             Err(self.damaged(&format!("has a corrupt batch at offset {offset}")))
         } else if header.base_offset > offset || header.count <= header.last_offset_delta {

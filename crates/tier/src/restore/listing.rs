@@ -92,7 +92,8 @@ impl StoredTopic {
             broker: -1,
             copied_at: NO_TIMESTAMP,
         };
-        let (storage, key) = (&self.storage, self.storage.layout.key(&segment, LOG));
+        let storage = &self.storage;
+        let key = self.storage.layout.key(&segment, LOG);
         let epochs = epoch_checkpoint::decode(&storage.whole_index(&segment, IndexKind::LeaderEpochs).await?);
         segment.epochs = epochs.ok_or_else(|| damaged(&key, "has invalid leader epochs"))?;
         segment.size = storage.size(&key).await?;

@@ -57,7 +57,9 @@ async fn copy(
 async fn a_copy_is_read_back_and_deleted() {
     for (store, storage) in both_layouts() {
         for (size, transactions) in [(5, ""), (PART_BYTES, "aborted"), (PART_BYTES + 1, "")] {
-            let (segment, indexes, end) = (segment(size), indexes(transactions), size as u64);
+            let segment = segment(size);
+            let indexes = indexes(transactions);
+            let end = size as u64;
             copy(&storage, &segment, size, indexes.clone()).await.unwrap();
             assert_eq!(storage.read(&segment, end - 2..end).await.unwrap(), "xx");
             assert!(matches!(

@@ -51,7 +51,8 @@ impl FolderStore {
             if !key.is_empty() && !is_valid_key(key) {
                 return Err(failed(ErrorKind::InvalidFilename.into()));
             }
-            let (root, path) = (self.root.clone(), self.root.join(key));
+            let root = self.root.clone();
+            let path = self.root.join(key);
             let permit = threads.clone().acquire_owned().await;
             let task = system::spawn_blocking(move || {
                 // The thread holds the permit, because it goes on when the caller gives up.
@@ -163,12 +164,14 @@ struct FolderUpload {
 
 impl Upload for FolderUpload {
     fn write(&mut self, part: Bytes) -> Call<'_, ()> {
-        let (store, temporary) = (&self.store, self.temporary.clone());
+        let store = &self.store;
+        let temporary = self.temporary.clone();
         store.run(&store.writers, &self.key, move |_, _| temporary.append(&part))
     }
 
     fn finish(&mut self) -> Call<'_, ()> {
-        let (store, temporary) = (&self.store, self.temporary.clone());
+        let store = &self.store;
+        let temporary = self.temporary.clone();
         store.run(&store.writers, &self.key, move |root, path| {
             temporary.publish(root, path)
         })

@@ -30,7 +30,8 @@ pub struct Changes {
 /// which guarantees a type and a name.
 pub async fn run(client: &mut Client, options: &Options, entities: &Entities) -> Result<(), ConfigsError> {
     let changes = Changes::read(options)?;
-    let (kind, name) = (entities.types[0].as_str(), entities.names[0].as_str());
+    let kind = entities.types[0].as_str();
+    let name = entities.names[0].as_str();
     match kind {
         USERS | CLIENTS => users::alter(client, entities, &changes).await?,
         IPS => quotas::alter_ip(client, entities, &changes).await?,

@@ -96,7 +96,8 @@ pub async fn selected(
 
 /// The message for an entity that does not exist.
 pub fn missing(kind: &str, name: Option<&String>) -> String {
-    let (kind, name) = (singular(kind), name.map_or("", String::as_str));
+    let kind = singular(kind);
+    let name = name.map_or("", String::as_str);
     format!("The {kind} '{name}' doesn't exist and doesn't have dynamic config.")
 }
 

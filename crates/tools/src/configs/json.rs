@@ -30,7 +30,8 @@ pub async fn describe(client: &mut Client, options: &Options, entities: &Entitie
             add_credentials(client, entities, &mut described).await?;
         }
         kind => {
-            let (name, all) = (entities.names.first(), options.has("all"));
+            let name = entities.names.first();
+            let all = options.has("all");
             let names = selected(client, kind, name, all).await?;
             for name in names.ok_or_else(|| usage_error(missing(kind, name)))? {
                 let configs = configs(client, kind, &name, all).await?;

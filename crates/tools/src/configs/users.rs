@@ -91,7 +91,8 @@ fn check(entities: &Entities, changes: &Changes) -> Result<(), ConfigsError> {
             .map(|key| (*key).to_owned())
             .collect()
     };
-    let (wrong_added, wrong_deleted) = (unexpected(&added), unexpected(&deleted));
+    let wrong_added = unexpected(&added);
+    let wrong_deleted = unexpected(&deleted);
     if !wrong_added.is_empty() {
         return Err(refused(
             "added",

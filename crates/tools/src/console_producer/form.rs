@@ -58,7 +58,8 @@ impl LineFormat {
 
     /// Checks that the separators and the null marker differ from each other.
     fn check(&self, headers_separator: &str) -> Result<(), ToolExit> {
-        let (delimiter, key) = (&self.headers_delimiter[..], &self.header_key_separator[..]);
+        let delimiter = &self.headers_delimiter[..];
+        let key = &self.header_key_separator[..];
         let differ = |one: &str, name: &str, other: &str, other_name: &str| {
             if one == other {
                 Err(ToolExit::failed(format!("{name} and {other_name} may not be equal")))

@@ -22,7 +22,8 @@ pub async fn run(client: &mut Client, options: &Options, format: Output) -> Resu
     groups.sort_unstable();
     groups.dedup();
     java_order::sort(&mut groups, java_order::DEFAULT_CAPACITY, |id| id);
-    let (count, mut errors) = (groups.len(), Vec::new());
+    let count = groups.len();
+    let mut errors = Vec::new();
     for (id, number) in groups.into_iter().zip(1..) {
         let step = |what: &str, partitions: usize| {
             progress::show(format_args!("Group {number} of {count}: {what} {partitions} offsets"));

@@ -60,7 +60,8 @@ impl Cluster {
                         let (host, port) = (broker.host.to_string(), broker.port);
                         (broker.node_id, Address { host, port })
                     });
-                    let (brokers, config_file) = (brokers.collect(), config_file.map(shell_word));
+                    let brokers = brokers.collect();
+                    let config_file = config_file.map(shell_word);
                     return Ok(Cluster {
                         metadata,
                         brokers,
@@ -78,11 +79,9 @@ impl Cluster {
     /// The first line of the report.
     pub fn summary(&self) -> String {
         let id = self.metadata.cluster_id.as_deref().unwrap_or_default().escape_debug();
-        let (brokers, topics, partitions) = (
-            self.brokers.len(),
-            self.metadata.topics.len(),
-            self.partitions().count(),
-        );
+        let brokers = self.brokers.len();
+        let topics = self.metadata.topics.len();
+        let partitions = self.partitions().count();
         format!("Cluster {id}  active brokers: {brokers}  topics: {topics}  partitions: {partitions}")
     }
 
@@ -125,7 +124,9 @@ impl Cluster {
         request: impl Fn(NodeId) -> Q,
     ) -> Vec<(NodeId, Result<Q::Answer, ClientError>)> {
         let asking = Vec::from_iter(brokers.iter().map(|(id, address)| {
-            let (address, settings, request) = (address.clone(), self.settings.clone(), request(*id));
+            let address = address.clone();
+            let settings = self.settings.clone();
+            let request = request(*id);
             (
                 *id,
                 system::spawn(async move { ask_once(&address, &settings, &request).await }),

@@ -44,7 +44,8 @@ pub async fn check(cluster: &Cluster, brokers: &Brokers, min_free_percent: u32) 
         let reserve = reserve.unwrap_or(None);
         for dir in dirs.unwrap_or_default() {
             // Both are -1 if the broker does not know them.
-            let (free, total) = (dir.usable_bytes, dir.total_bytes);
+            let free = dir.usable_bytes;
+            let total = dir.total_bytes;
             let reserve = reserve.unwrap_or(default_reserve(total.unsigned_abs()) as i64);
             let name = format!("{} on broker {id}", dir.log_dir);
             let with_space = format!("{name} ({} of {} MiB free)", free >> 20, total >> 20);

@@ -139,11 +139,9 @@ pub fn print(findings: &[Finding]) {
     }
     for finding in findings {
         let Finding { problem, advice, .. } = finding;
-        let (label, count, examples) = (
-            finding.label().to_uppercase(),
-            finding.affected.len(),
-            finding.examples(),
-        );
+        let label = finding.label().to_uppercase();
+        let count = finding.affected.len();
+        let examples = finding.examples();
         if let Some(command) = &finding.command {
             line(format!("{label:9}{problem} ({count}): {examples}"));
             line(format!("         {advice}"));

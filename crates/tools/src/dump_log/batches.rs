@@ -58,7 +58,8 @@ pub(super) fn dump(path: &Path, name: &str, wanted: &DumpOptions, output: &mut O
     let size = file.metadata()?.len();
     let end = size.min(wanted.max);
     // Kafka's tool also begins at -1, and so reports a gap before the first record unless that has the offset 0.
-    let (mut position, mut last_offset) = (0, -1);
+    let mut position = 0;
+    let mut last_offset = -1;
     while let Some(header) = header_at(&file, path, position, end)? {
         let batch_size = header.length as u64 + LOG_OVERHEAD as u64;
         print_header(&file, &header, position, output)?;

@@ -190,7 +190,8 @@ fn metadata(record: &Record<'_>) -> String {
             ));
         }
         let (kind, version) = (number("type")?, number("version")?);
-        let (kind, version) = (kind as i16, version as i16);
+        let kind = kind as i16;
+        let version = version as i16;
         let declared = MessageDeclaration::find(declarations::METADATA, |_, key| key == Some(kind));
         let declared = declared.ok_or_else(|| format!("Unknown metadata id {kind}"))?;
         let data = declared.json(reader.rest(), version);

@@ -161,11 +161,14 @@ pub(super) fn dump_times(path: &Path, check: IndexCheck, output: &mut Output) ->
     let mut offsets: Entries<OFFSET_ENTRY> = Entries::open(&index)?;
     let mut entries: Entries<TIME_ENTRY> = Entries::open(path)?;
     // The number of entries read, and the timestamp and offset of the last one.
-    let (mut number, mut before, mut last) = (0, -1, base);
+    let mut number = 0;
+    let mut before = -1;
+    let mut last = base;
     // The times of the first and the last entry.
     let mut times = (0, 0);
     // Offsets increase in both indexes, so it is enough to read each of them once.
-    let (mut position, mut next) = (0, offsets.next()?.map(|entry| offset_entry(base, &entry)));
+    let mut position = 0;
+    let mut next = offsets.next()?.map(|entry| offset_entry(base, &entry));
     while let Some(entry) = entries.next()? {
         let timestamp = i64::from_be_bytes(part(&entry, 0));
         let offset = base + i64::from(i32::from_be_bytes(part(&entry, 8)));

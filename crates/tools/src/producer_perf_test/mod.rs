@@ -130,7 +130,8 @@ fn record(measured: &Mutex<Measured>, began: i64, delivery: &Delivery<'_>) {
     let now = system::date();
     let mut measured = measured.lock();
     for mark in delivery.marks {
-        let (sent, bytes) = (mark >> 32, (mark & (STEADY - 1)) as u32);
+        let sent = mark >> 32;
+        let bytes = (mark & (STEADY - 1)) as u32;
         let latency = (now - began).unsigned_abs().saturating_sub(sent) as u32;
         measured.all.record(latency, bytes, now);
         if let Some(steady) = measured.steady.as_mut().filter(|_| mark & STEADY != 0) {

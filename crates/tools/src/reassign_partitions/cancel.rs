@@ -26,7 +26,8 @@ pub async fn run(client: &mut Client, options: &Options, text: &str) -> Result<(
     } else {
         let refused = moves::alter(client, &ended, true).await?;
         if !refused.is_empty() {
-            let (count, lines) = (plural(refused.len()), moves::lines(&refused));
+            let count = plural(refused.len());
+            let lines = moves::lines(&refused);
             return Err(ReassignmentError::Told(format!(
                 "Error cancelling partition reassignment{count} for:{lines}"
             )));

@@ -37,13 +37,15 @@ impl Copied {
 
 impl fmt::Display for Copied {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (bytes, total) = (self.bytes as f64 / 1e6, self.total_bytes as f64 / 1e6);
+        let bytes = self.bytes as f64 / 1e6;
+        let total = self.total_bytes as f64 / 1e6;
         let percent = self
             .bytes
             .saturating_mul(100)
             .checked_div(self.total_bytes)
             .unwrap_or(100);
-        let (moves, plural) = (self.moves, plural(self.moves));
+        let moves = self.moves;
+        let plural = plural(self.moves);
         write!(
             f,
             "{moves} move{plural} under way: {bytes:.1} of {total:.1} MB copied ({percent} %)"

@@ -70,7 +70,8 @@ impl PartitionRestore<'_> {
             return Ok(());
         };
         let (start, end) = (first.offsets.start, last.offsets.end);
-        let (mut megabytes, mut reported) = (0.0, Instant::now());
+        let mut megabytes = 0.0;
+        let mut reported = Instant::now();
         for Piece { segment, offsets } in &self.pieces[self.pieces.partition_point(|piece| piece.offsets.end <= next)..]
         {
             let mut reader = BatchReader::open(self.storage, segment, next.max(offsets.start)..offsets.end).await?;

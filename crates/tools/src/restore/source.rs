@@ -17,7 +17,8 @@ pub async fn find(options: &ArgMatches, target: Option<Uuid>) -> Result<StoredTo
     let location = Location::parse(text(options, "from").unwrap_or_default());
     let location = location.map_err(|problem| ToolExit::failed(format!("Invalid --from: {problem}.")))?;
     let topics = listing::topics(&location.open().map_err(ToolExit::failed)?).await?;
-    let (name, id) = (text(options, "topic").unwrap_or_default(), text(options, "topic-id"));
+    let name = text(options, "topic").unwrap_or_default();
+    let id = text(options, "topic-id");
     let is_selected = |topic: &StoredTopic| topic.name == name && id.is_none_or(|id| topic.id.to_string() == id);
     let (mut selected, others): (Vec<_>, Vec<_>) = topics.into_iter().partition(is_selected);
     if selected.len() > 1 {
@@ -51,7 +52,8 @@ pub async fn histories(
 ) -> Result<BTreeMap<PartitionId, Vec<Piece>>, ToolExit> {
     let limits = options.get_many::<(PartitionId, Range<Offset>)>("offsets");
     let limits: BTreeMap<_, _> = limits.into_iter().flatten().cloned().collect();
-    let (mut histories, mut problems) = (BTreeMap::new(), Vec::new());
+    let mut histories = BTreeMap::new();
+    let mut problems = Vec::new();
     for partition in topic.partitions().await? {
         let pieces = pieces(topic, partition, limits.get(&partition)).await?;
         let holes = history::holes(&pieces);
@@ -86,7 +88,8 @@ async fn pieces(
     partition: PartitionId,
     limit: Option<&Range<Offset>>,
 ) -> Result<Vec<Piece>, StoreError> {
-    let (copies, mut segments) = (topic.copies(partition).await?, Vec::new());
+    let copies = topic.copies(partition).await?;
+    let mut segments = Vec::new();
     for (done, copy) in copies.iter().enumerate() {
         progress::show(format!(
             "Partition {partition}: examined {done} of {} segments",

@@ -52,10 +52,8 @@ async fn show_offsets(client: &mut Client, id: &str, verbose: bool) -> Result<()
         say(format_args!("\nShare group '{id}' has no offset information."));
         return Ok(());
     }
-    let (ids, topics) = (
-        widest([id]),
-        widest(offsets.keys().map(|partition| partition.topic.as_str())),
-    );
+    let ids = widest([id]);
+    let topics = widest(offsets.keys().map(|partition| partition.topic.as_str()));
     let line = |[id, topic, index, epoch, start, lag]: [&str; 6]| {
         let epoch = only_if(verbose, format!(" {epoch:<13}"));
         format!("\n{id:<ids$} {topic:<topics$} {index:<10}{epoch} {start:<13} {lag}")
@@ -82,7 +80,8 @@ async fn show_state(client: &mut Client, group: &DescribedGroup, verbose: bool) 
     let address = brokers.iter().find(|(broker, _)| *broker == node);
     let address = address.map(|(_, address)| format!("{}:{}", address.host, address.port));
     let coordinator = format!("{}  ({node})", address.unwrap_or_default());
-    let (ids, coordinators) = (widest([id]), coordinator.chars().count().max(25));
+    let ids = widest([id]);
+    let coordinators = coordinator.chars().count().max(25);
     let line = |[id, coordinator, state, epoch, target, members]: [&str; 6]| {
         let epochs = only_if(verbose, format!(" {epoch:<12} {target:<17}"));
         format!("\n{id:<ids$} {coordinator:<coordinators$} {state:<15}{epochs} {members}")
@@ -103,8 +102,10 @@ async fn show_state(client: &mut Client, group: &DescribedGroup, verbose: bool) 
 
 fn show_members(group: &DescribedGroup, verbose: bool) {
     let column = |value: fn(&Member) -> &str| widest(group.members.iter().map(value));
-    let (ids, members) = (widest([group.group_id.as_str()]), column(|member| &member.member_id));
-    let (hosts, clients) = (column(|member| &member.client_host), column(|member| &member.client_id));
+    let ids = widest([group.group_id.as_str()]);
+    let members = column(|member| &member.member_id);
+    let hosts = column(|member| &member.client_host);
+    let clients = column(|member| &member.client_id);
     let line = |[id, member, host, client, count, epoch, assignment]: [&str; 7]| {
         let epoch = only_if(verbose, format!(" {epoch:<13}"));
         format!("\n{id:<ids$} {member:<members$} {host:<hosts$} {client:<clients$} {count:<12}{epoch} {assignment}")

@@ -62,7 +62,8 @@ async fn described(client: &mut Client, id: &str) -> Result<DescribedGroup, Clie
         ..Default::default()
     };
     let code = |answer: &ShareGroupDescribeResponse| answer.groups.first().map_or(0, |group| group.error_code);
-    let (last, of) = (ShareGroupDescribeRequest::LAST_VERSION, CoordinatorKey::Group(id));
+    let last = ShareGroupDescribeRequest::LAST_VERSION;
+    let of = CoordinatorKey::Group(id);
     let answer = client.ask_coordinator(last, DESCRIBE_CALL, of, &request, code).await?;
     let group = answer.groups.into_iter().next().unwrap_or_default();
     ClientError::check(group.error_code, group.error_message.as_deref())?;
@@ -81,10 +82,8 @@ async fn start_offsets(
         }],
     };
     let code = |answer: &DescribeShareGroupOffsetsResponse| answer.groups.first().map_or(0, |group| group.error_code);
-    let (last, of) = (
-        DescribeShareGroupOffsetsRequest::LAST_VERSION,
-        CoordinatorKey::Group(id),
-    );
+    let last = DescribeShareGroupOffsetsRequest::LAST_VERSION;
+    let of = CoordinatorKey::Group(id);
     let answer = client.ask_coordinator(last, "describeShareGroupOffsets", of, &request, code);
     let group = answer.await?.groups.into_iter().next().unwrap_or_default();
     ClientError::check(group.error_code, group.error_message.as_deref())?;

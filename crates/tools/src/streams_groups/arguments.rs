@@ -32,10 +32,8 @@ pub fn check(options: &Options) -> Result<(), ToolExit> {
 
 /// Checks `--delete` and `--delete-offsets`.
 fn check_delete(options: &Options) -> Result<(), ToolExit> {
-    let (has_topics, groups) = (
-        count(options, &["input-topic", "all-input-topics"]) > 0,
-        options.texts("group"),
-    );
+    let has_topics = count(options, &["input-topic", "all-input-topics"]) > 0;
+    let groups = options.texts("group");
     check_scope(options, "delete")?;
     refuse_if(
         options,

@@ -43,7 +43,8 @@ async fn show_state(client: &mut Client, group: &DescribedGroup, verbose: bool) 
         "Empty" => say(error(format_args!("Streams group '{id}' has no active members."))),
         _ => {}
     }
-    let (ids, coordinators) = (widest([id]), coordinator.chars().count().max(25));
+    let ids = widest([id]);
+    let coordinators = coordinator.chars().count().max(25);
     let line = |[id, coordinator, state, epoch, target, members]: [&str; 6]| {
         let epochs = if verbose {
             format!(" {epoch:<15} {target:<25}")
@@ -62,7 +63,8 @@ async fn show_state(client: &mut Client, group: &DescribedGroup, verbose: bool) 
         "TARGET-ASSIGNMENT-EPOCH",
         "#MEMBERS",
     ]);
-    let (epoch, target) = (group.group_epoch.to_string(), group.assignment_epoch.to_string());
+    let epoch = group.group_epoch.to_string();
+    let target = group.assignment_epoch.to_string();
     line([
         id,
         &coordinator,
@@ -77,8 +79,10 @@ async fn show_state(client: &mut Client, group: &DescribedGroup, verbose: bool) 
 /// `--verbose` adds the epochs, the protocol and the target assignment.
 fn show_members(group: &DescribedGroup, verbose: bool) {
     let column = |value: fn(&Member) -> &str| widest(group.members.iter().map(value));
-    let (ids, members) = (widest([group.group_id.as_str()]), column(|member| &member.member_id));
-    let (processes, clients) = (column(|member| &member.process_id), column(|member| &member.client_id));
+    let ids = widest([group.group_id.as_str()]);
+    let members = column(|member| &member.member_id);
+    let processes = column(|member| &member.process_id);
+    let clients = column(|member| &member.client_id);
     let line = |[id, target, topology, member, protocol, epoch, process, client, tasks]: [&str; 9]| {
         let member = if verbose {
             // Kafka's tool has no blank after the topology epoch.
@@ -147,10 +151,8 @@ async fn show_offsets(client: &mut Client, group: &DescribedGroup, verbose: bool
     let ends = look_up(client, &partitions, LATEST).await?;
     let committed = offsets::committed(client, &group.group_id).await.map_err(wrapped)?;
     let id = group.group_id.as_str();
-    let (ids, topics) = (
-        widest([id]),
-        widest(partitions.iter().map(|partition| partition.topic.as_str())),
-    );
+    let ids = widest([id]);
+    let topics = widest(partitions.iter().map(|partition| partition.topic.as_str()));
     let line = |[id, topic, index, offset, epoch, end, lag]: [&str; 7]| {
         let rest = if verbose {
             format!("{offset:<15} {epoch:<15} {end:<15} {lag:<15}")

@@ -19,7 +19,8 @@ const ENDINGS: &str = "-(changelog|repartition|subscription-(registration|respon
 /// The internal topics that are safe to delete. A source topic may serve as a changelog, and is left out. So is a topic
 /// whose name does not show that it belongs to the application; that is printed as an error.
 pub fn of(group: &DescribedGroup) -> BTreeSet<String> {
-    let (id, endings) = (&group.group_id, Regex::new(ENDINGS));
+    let id = &group.group_id;
+    let endings = Regex::new(ENDINGS);
     let topics = subtopologies(group).flat_map(|subtopology| {
         let repartitioned = subtopology.repartition_source_topics.iter();
         repartitioned.chain(&subtopology.state_changelog_topics)

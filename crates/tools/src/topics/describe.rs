@@ -238,7 +238,8 @@ fn line_of_partition(topic: &str, partition: &Partition, moving: Option<&Ongoing
         leader => leader.to_string(),
     };
     let moving = moving.map(|moving| {
-        let (adding, removing) = (list(&moving.adding_replicas), list(&moving.removing_replicas));
+        let adding = list(&moving.adding_replicas);
+        let removing = list(&moving.removing_replicas);
         format!("\tAdding Replicas: {adding}\tRemoving Replicas: {removing}")
     });
     let told = |ids: &Option<Vec<NodeId>>| ids.as_deref().map_or_else(|| "N/A".to_owned(), list);

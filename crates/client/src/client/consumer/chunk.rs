@@ -99,7 +99,9 @@ impl Chunk {
         visit: &mut dyn FnMut(&FetchedRecord<'_>) -> bool,
     ) -> Result<ReadProgress, ClientError> {
         let records = self.records.clone();
-        let (mut seen, mut at, mut epoch) = (0, 0, None);
+        let mut seen = 0;
+        let mut at = 0;
+        let mut epoch = None;
         for batch in batches(&records) {
             let start = at;
             at += batch.size();
@@ -179,7 +181,9 @@ impl Chunk {
     }
 
     fn broken(&self, batch: &Batch<'_>, cause: &str) -> ClientError {
-        let (topic, partition, offset) = (&self.topic, self.partition, batch.header.base_offset);
+        let topic = &self.topic;
+        let partition = self.partition;
+        let offset = batch.header.base_offset;
         let message =
             format!("Record batch for partition {topic}-{partition} at offset {offset} is invalid, cause: {cause}");
         ClientError::new(ErrorCode::CorruptMessage, message)

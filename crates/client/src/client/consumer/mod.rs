@@ -415,10 +415,8 @@ impl Consumer {
         (self.learned, self.has_stale_leader) = (Some(Instant::now()), false);
         self.stale = response.topics.iter().any(|topic| topic.error_code != 0);
         for topic in &response.topics {
-            let (code, name) = (
-                ErrorCode::from_code(topic.error_code),
-                topic.name.as_deref().unwrap_or_default(),
-            );
+            let code = ErrorCode::from_code(topic.error_code);
+            let name = topic.name.as_deref().unwrap_or_default();
             let message = match code {
                 ErrorCode::InvalidTopicException => format!("Invalid topics: [{name}]"),
                 ErrorCode::TopicAuthorizationFailed => format!("Not authorized to access topics: [{name}]"),
@@ -549,7 +547,9 @@ impl Consumer {
 
     /// Handles the fetched data of a partition, unless the consumer's position or the leader has changed in the meantime.
     fn take(&mut self, broker: NodeId, asked: &FetchFrom, response: PartitionData) -> Result<(), ClientError> {
-        let (topic, index, offset) = (&asked.topic, asked.partition, asked.offset);
+        let topic = &asked.topic;
+        let index = asked.partition;
+        let offset = asked.offset;
         let mut partitions = self.partitions.iter_mut();
         let found = partitions.find(|partition| partition.index == index && partition.topic == *topic);
         let Some(partition) = found.filter(|partition| partition.next == offset && partition.position.is_some()) else {

@@ -124,7 +124,9 @@ impl Consumer {
     /// Sets the start position of a partition from the group's committed offset.
     /// A negative offset means that the group has none, so `auto.offset.reset` decides.
     fn begin(&mut self, topic: &CompactString, stored: &OffsetFetchResponsePartitions) -> Result<(), ClientError> {
-        let (index, committed, reset) = (stored.partition_index, stored.committed_offset, self.settings.reset);
+        let index = stored.partition_index;
+        let committed = stored.committed_offset;
+        let reset = self.settings.reset;
         let mut partitions = self.partitions.iter_mut();
         let Some(partition) = partitions.find(|known| known.index == index && known.topic == *topic) else {
             return Ok(());

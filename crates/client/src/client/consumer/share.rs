@@ -114,7 +114,8 @@ impl ShareConsumer {
             } else {
                 wait / leaders.len().max(1) as u32
             };
-            let (mut count, mut goes_on) = (0, true);
+            let mut count = 0;
+            let mut goes_on = true;
             let mut counting = |arrived: &FetchedRecord<'_>| {
                 let (outcome, more) = visit(arrived);
                 (count, goes_on) = (count + 1, more);
@@ -163,10 +164,8 @@ impl ShareConsumer {
             rack_id: self.settings.rack.as_deref().map(Into::into),
             subscribed_topic_names: Some(vec![self.topic.clone()]),
         };
-        let (last, of) = (
-            ShareGroupHeartbeatRequest::LAST_VERSION,
-            CoordinatorKey::Group(&self.group),
-        );
+        let last = ShareGroupHeartbeatRequest::LAST_VERSION;
+        let of = CoordinatorKey::Group(&self.group);
         let code = |answer: &ShareGroupHeartbeatResponse| answer.error_code;
         let answer = match self.client.ask_coordinator(last, "heartbeat", of, &request, code).await {
             Err(failure) if failure.code == ErrorCode::RequestTimedOut => return Ok(()),
@@ -194,7 +193,8 @@ impl ShareConsumer {
     }
 
     async fn find_leaders(&mut self) -> Result<BTreeMap<NodeId, BTreeSet<PartitionId>>, ClientError> {
-        let (names, creates) = (Some(vec![self.topic.clone()]), self.settings.create_topics);
+        let names = Some(vec![self.topic.clone()]);
+        let creates = self.settings.create_topics;
         let topic = match self.client.metadata("metadata", names, creates).await {
             Err(failure) if failure.code == ErrorCode::RequestTimedOut => Default::default(),
             metadata => metadata?.topics.into_iter().next().unwrap_or_default(),
@@ -289,7 +289,8 @@ impl ShareConsumer {
 impl Session {
     /// Adds the outcomes and the changes of the partitions to a request, and sends it.
     async fn send(&mut self, request: ShareFetchRequest, wanted: &BTreeSet<PartitionId>) -> Option<ShareFetchResponse> {
-        let (mut named, topic_id) = (std::mem::take(&mut self.unsent), self.topic_id);
+        let mut named = std::mem::take(&mut self.unsent);
+        let topic_id = self.topic_id;
         for index in wanted.difference(&self.partitions) {
             named.entry(*index).or_default();
         }
@@ -336,12 +337,11 @@ fn read(
     let Some(Records::Bytes(bytes)) = data.records else {
         return Ok(true);
     };
-    let (mut chunk, mut goes_on) = (
-        Chunk::new(broker, (topic.clone(), data.partition_index), bytes, Vec::new()),
-        true,
-    );
+    let mut chunk = Chunk::new(broker, (topic.clone(), data.partition_index), bytes, Vec::new());
+    let mut goes_on = true;
     for acquired in data.acquired_records {
-        let (mut next, end) = (acquired.first_offset, acquired.last_offset.saturating_add(1));
+        let mut next = acquired.first_offset;
+        let end = acquired.last_offset.saturating_add(1);
         // A read also ends before a corrupt batch, whose records are no gap. The next read then fails.
         let mut is_done = false;
         while goes_on && !is_done && next < end {

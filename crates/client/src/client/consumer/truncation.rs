@@ -25,7 +25,9 @@ impl Partition {
         let is_truncated = |position| (0..position).contains(&end.end_offset);
         if self.position.is_some_and(is_truncated) {
             if matches!(reset, Reset::Refuse) {
-                let (topic, index, offset) = (&self.topic, self.index, end.end_offset);
+                let topic = &self.topic;
+                let index = self.index;
+                let offset = end.end_offset;
                 let message = format!("Truncated partition {topic}-{index} detected with divergent offset {offset}");
                 return Err(ClientError::new(ErrorCode::OffsetOutOfRange, message));
             }

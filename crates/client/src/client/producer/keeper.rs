@@ -167,7 +167,8 @@ fn give_up_expired(shared: &Shared) -> bool {
     };
     give_up(shared, before, |queue, batch| {
         let (topic, partition) = (&queue.topic, queue.partition);
-        let (count, waited) = (batch.marks.len(), time_limit.as_millis());
+        let count = batch.marks.len();
+        let waited = time_limit.as_millis();
         let message =
             format!("Expiring {count} record(s) for {topic}-{partition}:{waited} ms has passed since batch creation");
         ClientError::new(ErrorCode::RequestTimedOut, message)

@@ -75,7 +75,8 @@ impl Batch {
         let bytes = self.bytes(None, Compression::NONE, false);
         let middle = self.marks.len() / 2;
         [0..middle, middle..self.marks.len()].map(|half| {
-            let (mut builder, mut place) = (BatchBuilder::new(BatchSpec::default()), 0);
+            let mut builder = BatchBuilder::new(BatchSpec::default());
+            let mut place = 0;
             // This client has built the batch, so it is valid.
             let _ = Batch::read(&bytes, |record| {
                 if half.contains(&place) {

@@ -317,7 +317,8 @@ mod tests {
 
     #[test]
     fn the_example_login_in_rfc_7677_succeeds() {
-        let (users, mut server) = (users(4096), server());
+        let users = users(4096);
+        let mut server = server();
         let asked = "r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096";
         assert_eq!(server.step(&users, FIRST.as_bytes()), Ok(Step::Ask(asked.into())));
         let proven = Proven {
@@ -331,7 +332,8 @@ mod tests {
 
     #[test]
     fn the_final_scram_message_may_omit_the_authorization_id() {
-        let (users, mut server) = (users(4096), server());
+        let users = users(4096);
+        let mut server = server();
         let first = FIRST.replace("n,,", "n,a=user,");
         assert!(server.step(&users, first.as_bytes()).is_ok());
         assert!(matches!(server.step(&users, LAST.as_bytes()), Ok(Step::Done(..))));
@@ -361,7 +363,8 @@ mod tests {
 
     #[test]
     fn delegation_tokens_authenticate_as_their_owner_until_they_expire() {
-        let (users, mut server) = (users(4096), server());
+        let users = users(4096);
+        let mut server = server();
         let mut client = Client::new(Mechanism::Sha256, "token", "pencil", "abc".to_owned()).of_token();
         let Ok(Step::Ask(asked)) = server.step(&users, &client.begin()) else {
             panic!("the first token is refused")

@@ -256,7 +256,8 @@ fn unregistering_a_broker_removes_it_and_elects_new_leaders() {
 fn partitions_in_an_offline_log_directory_get_other_leaders() {
     let mut world = World::with_brokers(2);
     let topic = world.assigned_topic("a", &[&[0, 1]]);
-    let (broker_epoch, read) = (world.epoch(0), world.image().offset);
+    let broker_epoch = world.epoch(0);
+    let read = world.image().offset;
     let second = World::directory(50);
     let two = BrokerRegistrationChangeRecord {
         broker_id: 0,

@@ -324,8 +324,11 @@ impl ClassicGroup {
 /// A member id as Kafka makes it: the client id or instance id, a dash, and a UUID in its usual hexadecimal form.
 fn new_id(prefix: &str, fresh: Uuid) -> CompactString {
     let bits = u128::from_be_bytes(fresh.0);
-    let (a, b, c) = (bits >> 96, (bits >> 80) & 0xffff, (bits >> 64) & 0xffff);
-    let (d, e) = ((bits >> 48) & 0xffff, bits & 0xffff_ffff_ffff);
+    let a = bits >> 96;
+    let b = (bits >> 80) & 0xffff;
+    let c = (bits >> 64) & 0xffff;
+    let d = (bits >> 48) & 0xffff;
+    let e = bits & 0xffff_ffff_ffff;
     format_compact!("{prefix}-{a:08x}-{b:04x}-{c:04x}-{d:04x}-{e:012x}")
 }
 

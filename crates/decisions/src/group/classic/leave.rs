@@ -77,7 +77,8 @@ impl ClassicGroup {
 
     /// Removes one member, or a client that has only been given a member id. This starts no rebalance.
     fn leave_one(&mut self, context: &mut CommandContext<'_>, member: &MemberIdentity) -> Result<(), ErrorCode> {
-        let (id, instance) = (&member.member_id, member.group_instance_id.as_deref());
+        let id = &member.member_id;
+        let instance = member.group_instance_id.as_deref();
         if id.is_empty() {
             // An administrator who removes a static member names only its instance id.
             let known = instance.and_then(|instance| self.instances.get(instance)).cloned();

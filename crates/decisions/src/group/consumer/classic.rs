@@ -201,7 +201,8 @@ impl ConsumerGroup {
         }
         // A member that has to revoke partitions joins again anyway once it has done so.
         if self.membership.target_epoch > member.epoch() && member.standing.state != MemberState::Unrevoked {
-            let (id, timeout) = (member.id.clone(), member.about.rebalance_timeout_ms);
+            let id = member.id.clone();
+            let timeout = member.about.rebalance_timeout_ms;
             self.await_join(world, id, timeout, &mut changes);
             return (Err(ErrorCode::RebalanceInProgress), changes);
         }
@@ -249,7 +250,8 @@ impl ConsumerGroup {
         if !joins {
             return (Ok(()), changes);
         }
-        let (id, timeout) = (member.id.clone(), member.about.rebalance_timeout_ms);
+        let id = member.id.clone();
+        let timeout = member.about.rebalance_timeout_ms;
         self.await_join(world, id, timeout, &mut changes);
         (Err(ErrorCode::RebalanceInProgress), changes)
     }

@@ -156,7 +156,8 @@ impl ConsumerGroup {
 
     /// Returns the member before this heartbeat, and the id of the static member that it replaces.
     fn sender(&self, request: &ConsumerGroupHeartbeatRequest) -> Result<(Member, Option<CompactString>), Refusal> {
-        let (id, joins) = (&request.member_id, request.member_epoch == JOIN);
+        let id = &request.member_id;
+        let joins = request.member_epoch == JOIN;
         let Some(instance) = &request.instance_id else {
             let member = match self.membership.members.get(id) {
                 None if joins => Member::new(id.clone()),

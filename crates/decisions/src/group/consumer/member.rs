@@ -330,7 +330,8 @@ mod tests {
 
     #[test]
     fn current_assignments_can_be_read_from_records_with_and_without_epochs() {
-        let (topic, held) = (Uuid::ONE, SortedMap::from([(0, 3), (4, 7)]));
+        let topic = Uuid::ONE;
+        let held = SortedMap::from([(0, 3), (4, 7)]);
         let standing = CurrentAssignment {
             epoch: 7,
             previous_epoch: 6,

@@ -51,7 +51,8 @@ impl RegexResolution {
     /// Empty when everything is written.
     pub fn next_piece(&mut self, group: &str, room: usize) -> Vec<ResolvedRegex> {
         let around_record = AROUND_RECORD + group.len();
-        let (mut left, mut is_first) = (room.saturating_sub(around_record), true);
+        let mut left = room.saturating_sub(around_record);
+        let mut is_first = true;
         let fits = |(pattern, topics): &&ResolvedRegex| {
             let names: usize = topics.iter().map(|topic| topic.len() + AROUND_NAME).sum();
             let size = around_record + pattern.len() + names;

@@ -122,7 +122,8 @@ impl ConsumerGroup {
 
     /// Stores the matches of some patterns. `version` is the offset of the image that they were matched against.
     pub fn learn(&self, world: &CoordinatorInputs, piece: Vec<ResolvedRegex>, version: Offset) -> Changes {
-        let (mut changes, mut changed) = (Changes::default(), false);
+        let mut changes = Changes::default();
+        let mut changed = false;
         for (regex, topics) in piece {
             // The last member with this pattern may have left in the meantime.
             if self.index.members_with(&regex) == 0 {
@@ -166,7 +167,8 @@ impl ConsumerGroup {
 
     /// The group's topics after the change of this member's subscription.
     pub(super) fn topics_with(&self, sender: &HeartbeatSender<'_>) -> SortedMap<CompactString, usize> {
-        let (before, now) = (&sender.member.about, sender.about);
+        let before = &sender.member.about;
+        let now = sender.about;
         let mut topics = self.index.topics.clone();
         before.topics.iter().for_each(|topic| decrease(&mut topics, topic));
         let last = before

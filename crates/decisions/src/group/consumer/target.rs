@@ -101,7 +101,8 @@ impl ConsumerGroup {
     /// Whether computing the assignment would delay other groups. If so, a background task computes it and members
     /// learn of it with a later heartbeat.
     fn takes_long_to_assign(&self, assignor: Assignor) -> bool {
-        let (members, topics) = (self.membership.members.len(), &self.index.topics);
+        let members = self.membership.members.len();
+        let topics = &self.index.topics;
         if members > MAX_IN_A_BATCH || members * topics.len() <= MAX_AT_ONCE {
             return members > MAX_IN_A_BATCH;
         }

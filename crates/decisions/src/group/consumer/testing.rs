@@ -136,7 +136,8 @@ impl GroupHarness {
         if self.timers.remove(&Timer::Assign).is_some() {
             let world = self.world();
             let input = self.group.begin_assigning(&world);
-            let (targets, mut is_done) = (input.assign(), false);
+            let targets = input.assign();
+            let mut is_done = false;
             while !is_done {
                 let (changes, done) = self.group.finish_assigning(&world, input.epoch, &targets, 100_000);
                 is_done = done;

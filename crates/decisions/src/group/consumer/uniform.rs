@@ -22,7 +22,8 @@ pub fn assign(group: &Group) -> Vec<Arc<Partitions>> {
         .collect();
     let total: usize = counts.iter().map(|(_, count)| count).sum();
     // Every member gets `min` partitions, and `extra` members get one more.
-    let (min, mut extra) = (total / group.members.len(), total % group.members.len());
+    let min = total / group.members.len();
+    let mut extra = total % group.members.len();
 
     let mut taken: BTreeMap<Uuid, Vec<bool>> = counts
         .iter()
@@ -63,7 +64,8 @@ fn keep(
     extra: bool,
 ) -> (Arc<Partitions>, bool) {
     // Most members keep everything, so the old target is shared instead of copied.
-    let (mut kept, mut count) = (old.clone(), 0);
+    let mut kept = old.clone();
+    let mut count = 0;
     let max = min + usize::from(extra);
     for (topic, partitions) in old.iter() {
         let mut taken = taken.get_mut(topic);

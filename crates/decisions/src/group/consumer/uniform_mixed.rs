@@ -170,7 +170,8 @@ impl Balance {
         let Some(topic) = self.topics.get_mut(place) else {
             return;
         };
-        let (id, partition) = (topic.id, index as PartitionId);
+        let id = topic.id;
+        let partition = index as PartitionId;
         let Some(owner) = topic.owners.get_mut(index) else {
             return;
         };
@@ -198,10 +199,8 @@ impl Topic {
     /// Topics with the most partitions per subscribed member come first, then those with fewer subscribed members.
     fn before(&self, other: &Topic) -> Ordering {
         // Compares the two quotients by cross-multiplying, so that nothing is rounded.
-        let (ours, theirs) = (
-            self.owners.len() * other.wanted_by.len(),
-            other.owners.len() * self.wanted_by.len(),
-        );
+        let ours = self.owners.len() * other.wanted_by.len();
+        let theirs = other.owners.len() * self.wanted_by.len();
         let fewer = self.wanted_by.len().cmp(&other.wanted_by.len());
         theirs.cmp(&ours).then(fewer).then(self.id.cmp(&other.id))
     }

@@ -160,7 +160,8 @@ mod tests {
         let mut cluster = Cluster::default();
         cluster.broker(1, Some("a"));
         cluster.topic("t", 3);
-        let (mut hashes, names) = (TopicHashes::default(), [CompactString::from("t")]);
+        let mut hashes = TopicHashes::default();
+        let names = [CompactString::from("t")];
         let before = hashes.group_hash(&cluster.image(), names.iter());
         assert_eq!(hashes.group_hash(&cluster.image(), names.iter()), before);
         cluster.broker(1, Some("b"));

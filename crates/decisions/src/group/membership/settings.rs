@@ -26,7 +26,8 @@ impl SettingsSource {
     pub fn integers(&self) -> impl Fn(&str) -> i32 + use<> {
         let own = self.own.iter().flat_map(|own| own.iter());
         let given: Properties = own.map(|(key, text)| (key.to_string(), text.to_string())).collect();
-        let (values, broker) = (group::effective(&self.broker, &given).ok(), self.broker.clone());
+        let values = group::effective(&self.broker, &given).ok();
+        let broker = self.broker.clone();
         move |name: &str| match &values {
             Some(values) => values.int(name),
             None => broker.values().int(&format!("group.{name}")),

@@ -92,7 +92,8 @@ impl Groups {
             Some(Group::Share(_)) | None => return refuse(ErrorCode::GroupIdNotFound),
             Some(group) => group,
         };
-        let (mut topics, mut deleted) = (Vec::with_capacity(request.topics.len()), BTreeSet::new());
+        let mut topics = Vec::with_capacity(request.topics.len());
+        let mut deleted = BTreeSet::new();
         for OffsetDeleteRequestTopic { name, partitions } in request.topics {
             let error = if group.is_subscribed_to(&name) {
                 ErrorCode::GroupSubscribedToTopic
@@ -175,7 +176,8 @@ pub(in crate::group::offsets) fn is_too_long(config: &BrokerConfig, metadata: Op
 
 /// Adds a record for each offset of the request. `outcome` reports the error for those that are skipped here.
 fn write(context: &mut CommandContext<'_>, request: &OffsetCommitRequest) -> Result<(), ErrorCode> {
-    let (world, now) = (context.world, context.now());
+    let world = context.world;
+    let now = context.now();
     // Only versions 2 to 4 of the request can choose a retention time.
     let expire_timestamp = match request.retention_time_ms {
         -1 => -1,

@@ -40,7 +40,8 @@ impl Groups {
         if from.is_empty() && !self.forget_pending(context, &search) {
             return self.go_on_later(context, later(""));
         }
-        let (mut seen, mut waits) = (0, false);
+        let mut seen = 0;
+        let mut waits = false;
         for (group, known) in (self.offsets.by_group).range::<str, _>((Bound::Included(from), Bound::Unbounded)) {
             if seen > MAX_AT_ONCE {
                 return context.set_timer(later(group), 1);

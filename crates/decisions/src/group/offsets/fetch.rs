@@ -20,7 +20,8 @@ impl Groups {
         stability: Stability,
     ) -> OffsetFetchResponseGroup {
         let known = self.groups.get(&request.group_id);
-        let (member, epoch) = (request.member_id.as_deref(), request.member_epoch);
+        let member = request.member_id.as_deref();
+        let epoch = request.member_epoch;
         let allowed = match known {
             Some(Group::Consumer(group)) => group.may_fetch(member, epoch).map_err(|refusal| refusal.error),
             Some(Group::Streams(group)) => group.check_fetch(member, epoch),

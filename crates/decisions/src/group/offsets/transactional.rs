@@ -30,7 +30,8 @@ impl Groups {
         if request.group_id.len() > MAX_TEXT_LENGTH {
             return Err(ErrorCode::InvalidGroupId);
         }
-        let (member, generation) = (&*request.member_id, request.generation_id_or_member_epoch);
+        let member = &*request.member_id;
+        let generation = request.generation_id_or_member_epoch;
         let instance = request.group_instance_id.as_deref();
         match self.groups.get(&request.group_id) {
             Some(Group::Classic(group)) => group.check_transactional_commit(member, instance, generation)?,
@@ -66,7 +67,8 @@ fn check_partitions(permit: &Permit<'_>, request: &TxnOffsetCommitRequest) -> Re
 
 /// Adds a record for each offset of the request, except those with too much metadata.
 fn write(context: &mut CommandContext<'_>, request: &TxnOffsetCommitRequest) -> Result<(), ErrorCode> {
-    let (world, now) = (context.world, context.now());
+    let world = context.world;
+    let now = context.now();
     check_topics(&world.image, request.topics.iter().map(|topic| topic.topic_id))?;
     let records = request.topics.iter().flat_map(|topic| {
         let partitions = topic.partitions.iter();

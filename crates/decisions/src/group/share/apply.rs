@@ -33,7 +33,8 @@ impl ShareGroup {
     }
 
     pub(super) fn member_record(&self, id: &CompactString, member: Option<&Member>) -> Record {
-        let (group_id, member_id) = (self.id.clone(), id.clone());
+        let group_id = self.id.clone();
+        let member_id = id.clone();
         Record::ShareMember(
             MemberKey { group_id, member_id },
             member.map(|member| member.metadata.clone()),
@@ -56,7 +57,8 @@ impl ShareGroup {
                 assigned_partitions: topics.collect(),
             }
         });
-        let (group_id, member_id) = (self.id.clone(), id.clone());
+        let group_id = self.id.clone();
+        let member_id = id.clone();
         Record::ShareCurrent(CurrentKey { group_id, member_id }, value)
     }
 
@@ -70,7 +72,8 @@ impl ShareGroup {
                 topic_partitions: topics.collect(),
             }
         });
-        let (group_id, member_id) = (self.id.clone(), id.clone());
+        let group_id = self.id.clone();
+        let member_id = id.clone();
         Record::ShareTargetMember(TargetMemberKey { group_id, member_id }, value)
     }
 

@@ -127,10 +127,8 @@ impl ShareGroup {
         client: &Client,
         request: &Request,
     ) -> Result<ShareHeartbeat, ShareError> {
-        let (id, settings) = (
-            &request.member_id,
-            ShareSettings::of(&self.id, &context.world.image, &context.world.config),
-        );
+        let id = &request.member_id;
+        let settings = ShareSettings::of(&self.id, &context.world.image, &context.world.config);
         let before = self.admit(context, request)?;
         // The member is alive, even if nothing can be written now.
         if self.membership.members.contains_key(id) {
@@ -252,7 +250,8 @@ impl ShareGroup {
         let is_new_subscription = members.insert(id, subscribed) != Some(subscribed);
         let topics: BTreeSet<&CompactString> = members.values().copied().flatten().collect();
         let metadata_hash = self.hashes.group_hash(image, topics.iter().copied());
-        let (mut revision, mut epoch) = (Revision::default(), self.membership.epoch);
+        let mut revision = Revision::default();
+        let mut epoch = self.membership.epoch;
         let has_unassigned =
             self.membership.target_epoch >= self.membership.epoch && self.has_unassigned(&topics, image);
         if is_new_subscription || has_unassigned || metadata_hash != self.membership.metadata_hash {

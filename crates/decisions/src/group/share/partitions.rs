@@ -147,7 +147,8 @@ impl ShareGroup {
         if needs_empty_group && !self.is_empty() {
             return Err(ErrorCode::NonEmptyGroup.into());
         }
-        let (mut changed, mut partitions) = (self.partitions.clone(), PartitionSet::new());
+        let mut changed = self.partitions.clone();
+        let mut partitions = PartitionSet::new();
         let mut records = Vec::new();
         match change {
             PartitionsChange::List => partitions.clone_from(&changed.initialized),

@@ -7,10 +7,8 @@ use std::sync::Arc;
 
 /// A coordinator in a cluster whose topic `t` has this many partitions.
 fn coordinator(partitions: usize) -> Driver {
-    let (mut driver, mut cluster) = (
-        Driver::with(&[("group.share.assignment.interval.ms", "0")]),
-        Cluster::default(),
-    );
+    let mut driver = Driver::with(&[("group.share.assignment.interval.ms", "0")]);
+    let mut cluster = Cluster::default();
     cluster.topic("t", partitions);
     driver.world.image = Arc::new(cluster.image());
     driver

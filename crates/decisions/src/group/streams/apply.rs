@@ -80,7 +80,8 @@ impl StreamsGroup {
                 }
             }
             Record::StreamsCurrent(key, Some(value)) => {
-                let (mut member, standing) = (self.member_or_new(&key.member_id), read_current(value));
+                let mut member = self.member_or_new(&key.member_id);
+                let standing = read_current(value);
                 self.holders.moved(&member.id, &member.standing, &standing);
                 member.standing = Arc::new(standing);
                 self.membership.members.insert(member.id.clone(), member);

@@ -130,7 +130,8 @@ impl Process {
 
 impl Loads {
     fn new(candidates: &[Candidate]) -> Loads {
-        let (mut places, mut processes) = (BTreeMap::new(), Vec::new());
+        let mut places = BTreeMap::new();
+        let mut processes = Vec::new();
         let mut members = Vec::with_capacity(candidates.len());
         for (member, candidate) in candidates.iter().enumerate() {
             let place = *places.entry(&candidate.process).or_insert_with(|| {
@@ -149,7 +150,8 @@ impl Loads {
 
     /// The even share once `more` tasks have been added.
     fn quota(&self, more: usize) -> Quota {
-        let (loads, count) = (self.members.iter().map(|(_, load)| *load), self.members.len().max(1));
+        let loads = self.members.iter().map(|(_, load)| *load);
+        let count = self.members.len().max(1);
         let total = loads.clone().sum::<usize>() + more;
         let min = total / count;
         let extras = (total % count).saturating_sub(loads.filter(|load| *load > min).count());

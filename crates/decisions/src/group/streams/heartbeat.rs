@@ -261,7 +261,8 @@ impl StreamsGroup {
         member: &Member,
         has_news: bool,
     ) -> bool {
-        let (out_of_step, now) = (&mut self.soft.out_of_step, context.world.uptime);
+        let out_of_step = &mut self.soft.out_of_step;
+        let now = context.world.uptime;
         let assigned = member.standing.assigned.keys();
         let is_in_step = request
             .owned()
@@ -331,7 +332,8 @@ impl StreamsGroup {
 }
 
 fn stale_topology(member: &Member, topology: &Topology) -> Option<Status> {
-    let (own, known) = (member.about.topology_epoch, topology.epoch);
+    let own = member.about.topology_epoch;
+    let known = topology.epoch;
     let detail = || format!("The member's topology epoch {own} is behind the group's topology epoch {known}.");
     (own < known).then(|| StreamsStatus::StaleTopology.with(detail()))
 }

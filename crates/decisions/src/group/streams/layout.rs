@@ -200,7 +200,8 @@ impl<'a> PartitionCounter<'a> {
             let topics = self.repartition_topics().filter(is_wanted);
             topics.map(|topic| topic.name.as_str()).collect()
         };
-        let (repartitioned, fixed) = (names(|_| true), names(|topic| topic.partitions != 0));
+        let repartitioned = names(|_| true);
+        let fixed = names(|topic| topic.partitions != 0);
         // Like Kafka, this looks at the fixed counts of the whole topology, and not only at those of one group.
         let fixed_counts: BTreeSet<i32> = fixed.iter().map(|topic| self.count(topic)).collect();
         for subtopology in self.subtopologies.clone() {
@@ -228,9 +229,11 @@ impl<'a> PartitionCounter<'a> {
 
     /// Counts the tasks, and with them the partitions of the changelogs.
     fn count_tasks(&mut self) -> Result<BTreeMap<Arc<str>, TaskRange>, LayoutError> {
-        let (mut tasks, mut changelogs) = (BTreeMap::new(), Vec::new());
+        let mut tasks = BTreeMap::new();
+        let mut changelogs = Vec::new();
         for &subtopology in &self.subtopologies {
-            let (id, stores) = (&subtopology.subtopology_id, &subtopology.state_changelog_topics);
+            let id = &subtopology.subtopology_id;
+            let stores = &subtopology.state_changelog_topics;
             let count = inputs(subtopology).map(|topic| self.count(topic)).max();
             let count = count
                 .ok_or_else(|| LayoutError::Invalid(invalid(format!("No source topics found for subtopology {id}"))))?;
@@ -246,7 +249,8 @@ impl<'a> PartitionCounter<'a> {
     fn compare_internal_topics(&self) -> Result<Layout, LayoutError> {
         let topics = self.subtopologies.iter().copied().flat_map(internal_topics);
         let topics: BTreeMap<&str, &TopicInfo> = topics.map(|topic| (topic.name.as_str(), topic)).collect();
-        let (mut layout, mut missing) = (Layout::default(), Vec::new());
+        let mut layout = Layout::default();
+        let mut missing = Vec::new();
         for (name, topic) in &topics {
             let expected = match topic.partitions {
                 0 => self.decided.get(name).copied().unwrap_or(0),

@@ -72,7 +72,8 @@ impl StreamsRequest {
         client: &Client,
         before: &StreamsGroupMemberMetadataValue,
     ) -> StreamsGroupMemberMetadataValue {
-        let (fields, mut about) = (&self.fields, before.clone());
+        let fields = &self.fields;
+        let mut about = before.clone();
         (about.client_id, about.client_host) = (client.id.clone(), client.host.clone());
         about.rack_id = fields.rack_id.clone().or(about.rack_id);
         about.process_id = fields.process_id.clone().unwrap_or(about.process_id);
@@ -124,7 +125,8 @@ fn check_supported(request: &Request) -> Result<(), Refusal> {
 }
 
 fn check_fields(request: &Request) -> Result<(), Refusal> {
-    let (epoch, joins) = (request.member_epoch, request.member_epoch == JOIN);
+    let epoch = request.member_epoch;
+    let joins = request.member_epoch == JOIN;
     let lists = [&request.active_tasks, &request.standby_tasks, &request.warmup_tasks];
     let [active, standby, warmup] = lists.map(|list| joins && !list.as_ref().is_some_and(Vec::is_empty));
     let is_incomplete = lists.iter().any(|list| list.is_some()) && lists.iter().any(|list| list.is_none());
@@ -191,10 +193,8 @@ fn check_topology(topology: &StreamsGroupTopologyValue) -> Result<(), Refusal> {
 }
 
 fn check_subtopology(subtopology: &Subtopology) -> Result<(), Refusal> {
-    let (changelogs, repartitioned) = (
-        &subtopology.state_changelog_topics,
-        &subtopology.repartition_source_topics,
-    );
+    let changelogs = &subtopology.state_changelog_topics;
+    let repartitioned = &subtopology.repartition_source_topics;
     if let Some(TopicInfo { name, partitions, .. }) = changelogs.iter().find(|topic| topic.partitions != 0) {
         return Err(invalid(format!(
             "Changelog topic {name} must have an undefined partition count, but it is set to {partitions}."

@@ -141,7 +141,8 @@ impl StreamsGroup {
     /// Computes the first target assignment, so that the next heartbeat of each member gets its tasks.
     pub(super) fn end_initial_delay(&mut self, context: &mut CommandContext<'_>) {
         self.soft.is_delayed = false;
-        let (settings, epoch) = (self.settings(context.world), self.membership.epoch);
+        let settings = self.settings(context.world);
+        let epoch = self.membership.epoch;
         let is_due = (self.membership).is_assignment_due(epoch, context.now(), settings.assignment_interval_ms);
         // If the topics have changed, the next heartbeat increases the epoch and computes the assignment for that.
         let Some(layout) = self

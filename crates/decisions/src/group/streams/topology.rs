@@ -29,7 +29,8 @@ impl Topology {
         let subtopologies: BTreeMap<Arc<str>, Subtopology> = subtopologies
             .map(|subtopology| (subtopology.subtopology_id.as_str().into(), subtopology.clone()))
             .collect();
-        let (mut readers, mut required) = (BTreeMap::new(), BTreeSet::new());
+        let mut readers = BTreeMap::new();
+        let mut required = BTreeSet::new();
         for (id, subtopology) in &subtopologies {
             readers.extend(inputs(subtopology).map(|topic| (topic.clone(), id.clone())));
             let changelogs = subtopology.state_changelog_topics.iter().map(|topic| &topic.name);

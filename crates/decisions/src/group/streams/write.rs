@@ -32,13 +32,15 @@ impl StreamsGroup {
 
     /// The record with what a member has reported about itself.
     pub(super) fn member_record(&self, id: &CompactString, about: Option<&StreamsGroupMemberMetadataValue>) -> Record {
-        let (group_id, member_id) = (self.id.clone(), id.clone());
+        let group_id = self.id.clone();
+        let member_id = id.clone();
         Record::StreamsMember(MemberKey { group_id, member_id }, about.cloned())
     }
 
     /// The record with a member's epoch and the tasks that it has now.
     pub(super) fn current_record(&self, id: &CompactString, standing: Option<&CurrentTasks>) -> Record {
-        let (group_id, member_id) = (self.id.clone(), id.clone());
+        let group_id = self.id.clone();
+        let member_id = id.clone();
         Record::StreamsCurrent(CurrentKey { group_id, member_id }, standing.map(current_value))
     }
 
@@ -56,7 +58,8 @@ impl StreamsGroup {
                 warmup_tasks,
             }
         });
-        let (group_id, member_id) = (self.id.clone(), id.clone());
+        let group_id = self.id.clone();
+        let member_id = id.clone();
         Record::StreamsTargetMember(TargetMemberKey { group_id, member_id }, value)
     }
 

@@ -100,7 +100,8 @@ impl Scenario {
             31 => self.driver.sleep(40_000),
             32..=34 => {
                 // Another client removes this member, as an administrator would.
-                let (id, instance) = (self.peers[index].id.clone(), self.peers[index].instance.clone());
+                let id = self.peers[index].id.clone();
+                let instance = self.peers[index].instance.clone();
                 let id = if instance.is_some() { "" } else { id.as_str() };
                 self.driver.leave(5, &[(id, instance.as_deref())]);
             }
@@ -260,7 +261,8 @@ impl Scenario {
     }
 
     fn heartbeat(&mut self, index: usize) {
-        let (id, instance) = (self.peers[index].id.clone(), self.peers[index].instance.clone());
+        let id = self.peers[index].id.clone();
+        let instance = self.peers[index].instance.clone();
         let generation = self.peers[index].generation;
         match self.driver.heartbeat_of(&id, generation, instance.as_deref()) {
             ErrorCode::None => {
@@ -273,7 +275,8 @@ impl Scenario {
 
     fn commit(&mut self, index: usize) {
         let offset = self.random.below(1_000_000) as i64;
-        let (id, generation) = (self.peers[index].id.clone(), self.peers[index].generation);
+        let id = self.peers[index].id.clone();
+        let generation = self.peers[index].generation;
         match self.driver.commit(&id, generation, offset) {
             ErrorCode::None => self.committed = Some(offset),
             // The member does not know yet that it was removed.

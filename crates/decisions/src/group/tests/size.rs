@@ -115,7 +115,8 @@ fn large_groups_compute_their_target_assignment_in_the_background() {
     }
     driver.world.image = Arc::new(cluster.image());
     let members: Vec<String> = (0..150).map(|number| format!("m{number:03}")).collect();
-    let (mut epochs, mut sizes) = (Vec::new(), vec![0; members.len()]);
+    let mut epochs = Vec::new();
+    let mut sizes = vec![0; members.len()];
     for (place, member) in members.iter().enumerate() {
         let wanted: Vec<&str> = names.iter().skip(place % 3).map(String::as_str).collect();
         let answer = send(&mut driver, join(member, &wanted));

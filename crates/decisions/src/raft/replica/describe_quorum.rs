@@ -25,7 +25,8 @@ impl Replica {
 
     /// Whether this node leads, and an observer that is alive has not fetched up to `end` yet.
     pub fn has_observer_behind(&mut self, end: Offset) -> bool {
-        let (now, timeout) = (self.now(), self.settings.check_quorum_ms());
+        let now = self.now();
+        let timeout = self.settings.check_quorum_ms();
         let Role::Leader(leading) = &mut self.role else {
             return false;
         };
@@ -35,8 +36,11 @@ impl Replica {
 
     /// `None` if this node does not lead.
     fn description(&mut self) -> Option<DescribeQuorumResponse> {
-        let (voters, now, high_watermark) = (self.voters().clone(), self.timer.now, self.high_watermark());
-        let (own_key, end) = (self.settings.key(), self.log.end().offset);
+        let voters = self.voters().clone();
+        let now = self.timer.now;
+        let high_watermark = self.high_watermark();
+        let own_key = self.settings.key();
+        let end = self.log.end().offset;
         let Role::Leader(leading) = &mut self.role else {
             return None;
         };

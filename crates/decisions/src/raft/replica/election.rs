@@ -104,7 +104,8 @@ impl Replica {
     }
 
     fn vote_request(&self, voter: &Voter, pre_vote: bool) -> Request {
-        let (end, (replica_id, replica_directory_id)) = (self.log.end(), self.settings.key());
+        let end = self.log.end();
+        let (replica_id, replica_directory_id) = self.settings.key();
         let candidacy = PartitionData {
             partition_index: 0,
             replica_epoch: self.election.epoch,
@@ -146,7 +147,8 @@ impl Replica {
         self.settings.check_cluster(request.cluster_id.as_ref())?;
         let candidacy = only_partition!(request).ok_or(ErrorCode::InvalidRequest)?;
         let decided = self.decide_vote(request.voter_id, candidacy);
-        let (hint, granted) = (self.hint(listener), decided == Ok(true));
+        let hint = self.hint(listener);
+        let granted = decided == Ok(true);
         Ok(Response::Vote(
             name_leader!(vote_response::VoteResponse, hint, decided.err(), vote_granted: granted),
         ))
@@ -154,7 +156,8 @@ impl Replica {
 
     /// Neither node has to be in the local voter set, which may be older than the candidate's.
     fn decide_vote(&mut self, addressee: NodeId, candidacy: &PartitionData) -> Result<bool, ErrorCode> {
-        let (epoch, last_epoch) = (candidacy.replica_epoch, candidacy.last_offset_epoch);
+        let epoch = candidacy.replica_epoch;
+        let last_epoch = candidacy.last_offset_epoch;
         // A pre-vote keeps the sender's current epoch, which may have records. The epoch of a real candidate is new.
         let is_possible = last_epoch < epoch || (candidacy.pre_vote && last_epoch == epoch);
         if candidacy.last_offset < 0 || last_epoch < 0 || !is_possible {

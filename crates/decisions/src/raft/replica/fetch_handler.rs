@@ -46,7 +46,8 @@ impl Replica {
             request.replica_state.replica_id.max(request.replica_id),
             asked.replica_directory_id,
         );
-        let (offset, epoch) = (asked.fetch_offset, asked.last_fetched_epoch);
+        let offset = asked.fetch_offset;
+        let epoch = asked.last_fetched_epoch;
         let is_valid = request.max_wait_ms >= 0 && offset >= 0 && (0..=asked.current_leader_epoch).contains(&epoch);
         let checked = match self.check_leader(asked.current_leader_epoch) {
             _ if !is_valid => Err(ErrorCode::InvalidRequest),
@@ -108,7 +109,8 @@ impl Replica {
 
     /// Answers the fetches for which there is something new, or whose time is over.
     pub(super) fn answer_waiting_fetches(&mut self) {
-        let (end, high_watermark) = (self.durable_end(), self.high_watermark());
+        let end = self.durable_end();
+        let high_watermark = self.high_watermark();
         let Role::Leader(leading) = &mut self.role else { return };
         let is_ready = |fetch: &mut WaitingFetch| {
             fetch.offset < end || fetch.known_high_watermark < high_watermark || self.timer.is_due(fetch.until)
@@ -119,7 +121,9 @@ impl Replica {
 
     fn answer_fetch(&mut self, fetch: &WaitingFetch) {
         let response = self.fetch_response(&fetch.listener, self.served_partition());
-        let (from, to, max_bytes) = (fetch.offset, self.durable_end(), fetch.max_bytes);
+        let from = fetch.offset;
+        let to = self.durable_end();
+        let max_bytes = fetch.max_bytes;
         self.outbox.push_ordered(if from < to {
             let source = Source::Log { from, to, max_bytes };
             Action::ReplyWithBytes(fetch.ticket, Unfilled { source, response })

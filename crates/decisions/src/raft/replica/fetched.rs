@@ -30,7 +30,8 @@ pub enum Fetched {
 
 impl Fetched {
     pub fn of(answer: &PartitionData) -> Fetched {
-        let (diverging, snapshot) = (&answer.diverging_epoch, &answer.snapshot_id);
+        let diverging = &answer.diverging_epoch;
+        let snapshot = &answer.snapshot_id;
         if diverging.epoch >= 0 {
             Fetched::Diverging(LogEnd {
                 offset: diverging.end_offset,
@@ -76,16 +77,19 @@ pub fn validate(records: &Bytes, end: LogEnd, leader_epoch: LeaderEpoch) -> Resu
             return Err(Fault::Damaged(end.offset));
         }
         if header.base_offset != end.offset || !header.is_plausible(end.offset) {
-            let (expected, found) = (end.offset, header.base_offset);
+            let expected = end.offset;
+            let found = header.base_offset;
             return Err(Fault::Offsets { expected, found });
         }
         // The metadata log is never compacted, so a batch must have a record for each of its offsets.
         if i64::from(header.count) != i64::from(header.last_offset_delta) + 1 {
-            let (expected, found) = (end.offset + i64::from(header.count), header.next_offset());
+            let expected = end.offset + i64::from(header.count);
+            let found = header.next_offset();
             return Err(Fault::Offsets { expected, found });
         }
         if header.leader_epoch < end.epoch || header.leader_epoch > leader_epoch {
-            let (offset, epoch) = (header.base_offset, header.leader_epoch);
+            let offset = header.base_offset;
+            let epoch = header.leader_epoch;
             return Err(Fault::Epoch { offset, epoch });
         }
         end = LogEnd {

@@ -63,7 +63,8 @@ impl Replica {
             _ => None,
         };
         let leader = following.and_then(|_| self.leader_address());
-        let (requester, end) = (&self.settings.requester, self.log.end());
+        let requester = &self.settings.requester;
+        let end = self.log.end();
         let request = match following.and_then(|following| following.download.as_ref()) {
             Some((id, bytes)) if leader.is_some() => {
                 Request::FetchSnapshot(requester.snapshot(self.election.epoch, *id, bytes.len() as i64))
@@ -166,7 +167,8 @@ impl Replica {
             self.warn_of_response(call, complaint);
             return self.fetch_failed(call, CallError::NoResponse);
         }
-        let (until, turn_delay_ms) = (self.now() + self.settings.fetch_timeout_ms.max(1), self.turn_delay_ms());
+        let until = self.now() + self.settings.fetch_timeout_ms.max(1);
+        let turn_delay_ms = self.turn_delay_ms();
         if let Role::Follower(following) = &mut self.role {
             following.trusted_until = Some(until);
             following.ask_elsewhere = false;
@@ -216,7 +218,8 @@ impl Replica {
     }
 
     fn begin_download(&mut self, id: SnapshotId) -> Result<Result<(), BadResponse>, Fatal> {
-        let (end, committed) = (id.end_offset, self.committed);
+        let end = id.end_offset;
+        let committed = self.committed;
         // No real log comes near the upper limit, which keeps later offsets from overflowing.
         if !(1..Offset::MAX / 2).contains(&end) || !(0..=self.election.epoch).contains(&id.epoch) {
             return Ok(Err(format!("a snapshot at {end} of epoch {}", id.epoch)));

@@ -92,7 +92,8 @@ impl Replica {
     }
 
     pub(super) fn become_leader(&mut self, granting: &[NodeId]) {
-        let (epoch, epoch_start) = (self.election.epoch, self.log.end().offset);
+        let epoch = self.election.epoch;
+        let epoch_start = self.log.end().offset;
         self.store(Election {
             leader: Some(self.id()),
             ..Election::undecided(epoch)
@@ -135,7 +136,9 @@ impl Replica {
 
     /// Makes the list of followers match the voter set. A replica keeps its progress when it is added or removed.
     fn track_voters(&mut self) {
-        let (voters, now, id) = (self.voters().clone(), self.now(), self.id());
+        let voters = self.voters().clone();
+        let now = self.now();
+        let id = self.id();
         let Role::Leader(leading) = &mut self.role else { return };
         let mut before = std::mem::take(&mut leading.followers);
         for key in voters.except(id).map(key_of) {
@@ -158,7 +161,8 @@ impl Replica {
 
     /// Notes that a replica follows this leader.
     pub(super) fn note_contact(&mut self, replica: ReplicaKey) {
-        let (now, announce_at) = (self.now(), self.next_announcement());
+        let now = self.now();
+        let announce_at = self.next_announcement();
         if let Role::Leader(leading) = &mut self.role
             && let Some(follower) = leading.follower(replica)
         {
@@ -174,7 +178,8 @@ impl Replica {
 
     /// Notes that a replica has the same records as the leader below `offset`. A voter has flushed them.
     pub(super) fn note_progress(&mut self, replica: ReplicaKey, offset: Offset) {
-        let (now, end) = (self.now(), self.durable_end());
+        let now = self.now();
+        let end = self.durable_end();
         let Role::Leader(leading) = &mut self.role else { return };
         match leading.follower(replica) {
             Some(follower) => follower.progress = Some(Progress::after_fetch(follower.progress, offset, end, now)),
@@ -213,7 +218,9 @@ impl Replica {
     }
 
     fn advance_high_watermark(&mut self) {
-        let (voters, own_end, id) = (self.voters().clone(), self.durable_end(), self.id());
+        let voters = self.voters().clone();
+        let own_end = self.durable_end();
+        let id = self.id();
         let Role::Leader(leading) = &mut self.role else { return };
         // A leader that has removed itself is not asked here, so its own log does not count.
         let reached = voters.reached_by_majority(|voter| match leading.followers.get(&voter.voter_id) {
@@ -253,7 +260,8 @@ impl Replica {
         if leading.followers.is_empty() {
             return None;
         }
-        let (now, timeout) = (self.now(), self.settings.check_quorum_ms().max(1));
+        let now = self.now();
+        let timeout = self.settings.check_quorum_ms().max(1);
         let last_majority = self.last_majority(leading, now)?;
         if self.timer.is_due(last_majority + timeout) {
             return Some("a majority of the voters has stopped fetching");

@@ -51,7 +51,8 @@ enum Stage {
 impl Kind {
     fn response(self, result: Result<(), ChangeRefused>) -> Response {
         let ChangeRefused { code, message } = result.err().unwrap_or(ErrorCode::None.into());
-        let (error_code, error_message) = (code.code(), message.map(CompactString::from));
+        let error_code = code.code();
+        let error_message = message.map(CompactString::from);
         match self {
             Kind::Add => Response::AddRaftVoter(AddRaftVoterResponse {
                 throttle_time_ms: 0,

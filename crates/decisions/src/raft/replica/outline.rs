@@ -82,7 +82,8 @@ impl LogOutline {
         voter_sets.retain(|(offset, _)| Some(*offset) > known);
         self.voter_sets.extend(voter_sets);
         for batch in batches(&whole) {
-            let (offset, epoch) = (batch.header.next_offset(), batch.header.leader_epoch);
+            let offset = batch.header.next_offset();
+            let epoch = batch.header.leader_epoch;
             self.epoch_ends.pop_if(|last| last.epoch == epoch);
             self.epoch_ends.push(LogEnd { offset, epoch });
         }
@@ -166,13 +167,15 @@ impl LogOutline {
 
     /// Whether the log has lost committed records, and has not fetched them again yet.
     pub fn lacks_committed(&self) -> bool {
-        let (end, earlier) = (self.end(), self.committed_earlier);
+        let end = self.end();
+        let earlier = self.committed_earlier;
         (end.epoch, end.offset) < (earlier.epoch, earlier.offset)
     }
 
     /// Whether the log was set aside, and is not as far as it was yet. Its voter set may be an old one then.
     pub fn is_fetched_again(&self) -> bool {
-        let (end, earlier) = (self.end(), self.held_earlier);
+        let end = self.end();
+        let earlier = self.held_earlier;
         (end.epoch, end.offset) < (earlier.epoch, earlier.offset)
     }
 

@@ -111,7 +111,8 @@ pub(super) fn key_of(voter: &Voter) -> ReplicaKey {
 
 /// Whether `named` means this replica. A key without a directory id means every replica with that node id.
 pub(super) fn stands_for(named: ReplicaKey, replica: ReplicaKey) -> bool {
-    let ((named_id, named_directory), (id, directory)) = (named, replica);
+    let (named_id, named_directory) = named;
+    let (id, directory) = replica;
     named_id == id
         && (named_directory == Uuid::ZERO || named_directory == directory || !is_switched_on(Rule::CheckDirectoryIds))
 }

@@ -10,7 +10,9 @@ fn fresh() -> SharePartition {
 
 #[test]
 fn consumers_get_whole_batches_unless_their_limit_is_strict() {
-    let (mut partition, log, settings) = (fresh(), log(100), settings());
+    let mut partition = fresh();
+    let log = log(100);
+    let settings = settings();
     assert_eq!(fetch(&mut partition, &log, limits("a", 15), &settings), [(0..20, 1)]);
     let strict = AcquireLimits {
         is_strict: true,
@@ -29,7 +31,9 @@ fn consumers_get_whole_batches_unless_their_limit_is_strict() {
 
 #[test]
 fn only_released_and_expired_records_are_delivered_again() {
-    let (mut partition, log, settings) = (fresh(), log(10), settings());
+    let mut partition = fresh();
+    let log = log(10);
+    let settings = settings();
     fetch(&mut partition, &log, limits("a", 10), &settings);
     for (offsets, kind) in [(0..2, Accept), (2..4, Release), (4..6, Reject), (6..8, Renew)] {
         assert_eq!(report(&mut partition, "a", offsets, kind), Ok(()));
@@ -45,7 +49,9 @@ fn only_released_and_expired_records_are_delivered_again() {
 
 #[test]
 fn a_wrong_acknowledgement_changes_nothing() {
-    let (mut partition, log, settings) = (fresh(), log(20), settings());
+    let mut partition = fresh();
+    let log = log(20);
+    let settings = settings();
     fetch(&mut partition, &log, limits("a", 10), &settings);
     fetch(&mut partition, &log, limits("b", 10), &settings);
     partition.take_changes();
@@ -82,7 +88,9 @@ fn malformed_acknowledgements_are_refused() {
 
 #[test]
 fn one_unfinished_record_limits_how_far_the_group_reads_ahead() {
-    let (mut partition, log, settings) = (fresh(), log(5_000), settings());
+    let mut partition = fresh();
+    let log = log(5_000);
+    let settings = settings();
     assert_eq!(
         fetch(&mut partition, &log, limits("a", 9_000), &settings).last(),
         Some(&(1_500..2_000, 1))
@@ -98,7 +106,9 @@ fn one_unfinished_record_limits_how_far_the_group_reads_ahead() {
 
 #[test]
 fn records_that_keep_failing_come_in_smaller_portions_and_are_given_up_at_the_limit() {
-    let (mut partition, log, settings) = (fresh(), log(10), settings());
+    let mut partition = fresh();
+    let log = log(10);
+    let settings = settings();
     let mut deliveries = Vec::new();
     for _ in 0..6 {
         deliveries.extend(fetch(&mut partition, &log, limits("a", 10), &settings));
@@ -112,7 +122,9 @@ fn records_that_keep_failing_come_in_smaller_portions_and_are_given_up_at_the_li
 
 #[test]
 fn aborted_compacted_and_deleted_records_are_passed_over() {
-    let (mut partition, mut log, settings) = (fresh(), log(9_000), settings());
+    let mut partition = fresh();
+    let mut log = log(9_000);
+    let settings = settings();
     log.drain(..800);
     log[1].is_hidden = true;
     assert_eq!(
@@ -140,7 +152,8 @@ fn given_up_records_hold_the_start_offset_until_their_dead_letters_are_written()
         delivery_count_limit: 2,
         ..settings()
     };
-    let (mut partition, log) = (fresh(), log(10));
+    let mut partition = fresh();
+    let log = log(10);
     let mut deliver = |reports: &[(Range<Offset>, AcknowledgeType)]| {
         fetch(&mut partition, &log, limits("a", 10), &settings);
         let reports = reports.iter().cloned();

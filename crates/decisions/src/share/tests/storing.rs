@@ -141,12 +141,17 @@ fn the_next_snapshot_removes_the_states_of_deleted_topics() {
 #[test]
 fn through_all_failures_no_accepted_record_returns_and_no_other_is_forgotten() {
     const END: Offset = 300;
-    let (log, settings) = (log(END), settings());
+    let log = log(END);
+    let settings = settings();
     for seed in 1..=100 {
-        let (mut random, mut store, mut epoch) = (SeededRandom(seed), Store::new(), 0);
+        let mut random = SeededRandom(seed);
+        let mut store = Store::new();
+        let mut epoch = 0;
         let mut partition = store.load(epoch);
         // Records whose acceptance is stored, those for which it is not yet, and those that have had their last chance.
-        let (mut accepted, mut unstored, mut exhausted) = (BTreeSet::new(), Vec::new(), BTreeSet::new());
+        let mut accepted = BTreeSet::new();
+        let mut unstored = Vec::new();
+        let mut exhausted = BTreeSet::new();
         for step in 0..1_500 {
             let is_calm = step > 300;
             if is_calm && store.start_offset() == END {

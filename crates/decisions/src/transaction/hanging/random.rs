@@ -19,7 +19,8 @@ struct Model {
 
 impl Model {
     fn new(seed: u64) -> Model {
-        let (mut random, mut driver) = (SeededRandom(SplitMix(seed).draw()), Driver::new());
+        let mut random = SeededRandom(SplitMix(seed).draw());
+        let mut driver = Driver::new();
         let of_cluster = [SHARED_EPOCH, OWN_EPOCHS][random.index(2)];
         driver.world.image = with_transaction_version(of_cluster);
         Model {

@@ -402,7 +402,9 @@ fn list_transactions_returns_filtered_results_in_parts() {
     }
     driver.sleep(50);
     let mut list = |filter: Filter| {
-        let (filter, mut from, mut ids) = (Arc::new(filter), Some(CompactString::default()), Vec::new());
+        let filter = Arc::new(filter);
+        let mut from = Some(CompactString::default());
+        let mut ids = Vec::new();
         while let Some(next) = from.take() {
             let Reply::Listed(listed) = driver.run(Command::List(filter.clone(), next)) else {
                 panic!("no list");

@@ -199,7 +199,8 @@ fn the_error_code_determines_whether_a_marker_is_sent_again() {
 #[test]
 fn a_producer_continues_only_after_all_markers_of_its_last_transaction() {
     let cluster = cluster(&[1]);
-    let (mut driver, mut delivery) = (Driver::new(), Delivery::default());
+    let mut driver = Driver::new();
+    let mut delivery = Delivery::default();
     let producer = driver.begin("x", None).unwrap();
     driver.add("x", producer, &[0], SHARED_EPOCH);
     driver.end("x", producer, true, SHARED_EPOCH).unwrap();

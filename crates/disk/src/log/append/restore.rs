@@ -28,9 +28,11 @@ impl Log {
         if self.end_offset() == 0 && offsets.start > 0 {
             self.guarded(self.start_over(writer, offsets.start, now).map_err(half_done))?;
         }
-        let (settings, duplicate) = (self.settings(), offsets.end <= self.end_offset());
+        let settings = self.settings();
+        let duplicate = offsets.end <= self.end_offset();
         for mut batch in batches(records) {
-            let (offset, end) = (batch.header.base_offset, self.end_offset());
+            let offset = batch.header.base_offset;
+            let end = self.end_offset();
             if offset == end {
                 batch.header.leader_epoch = leader_epoch;
                 self.append_replicated(writer, &batch, &settings, now)?;
@@ -59,7 +61,8 @@ impl Log {
     /// Returns the offsets of the batches. None may be missing, because followers in the ISR refuse gaps.
     fn check_restored(&self, records: &[u8]) -> Result<Range<Offset>, Rejection> {
         let invalid = |message| Rejection::new(ErrorCode::InvalidRecord, message);
-        let (mut all, mut offsets) = (batches(records), None);
+        let mut all = batches(records);
+        let mut offsets = None;
         for batch in &mut all {
             self.check_replicated(&batch)?;
             let header = &batch.header;

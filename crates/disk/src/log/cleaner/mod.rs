@@ -161,11 +161,14 @@ impl Work<'_> {
         self.report.keys = map.len();
         let cleanable = &cleanable[..below(end).min(cleanable.len())];
         let sizes: Vec<Sizes> = cleanable.iter().map(|segment| sizes(segment)).collect();
-        let (max_log, max_index) = (self.settings.segment_bytes, self.settings.index_bytes);
+        let max_log = self.settings.segment_bytes;
+        let max_index = self.settings.index_bytes;
         let counts = groups(&sizes, max_log.into(), max_index.into(), dirt.first_uncleanable);
         // Producers can write during the round, but only after the part that is being compacted.
         let producers = self.log.last_of_producers();
-        let (advances, delay_ms, now) = (self.log.advances(), self.settings.delete_retention_ms, self.now);
+        let advances = self.log.advances();
+        let delay_ms = self.settings.delete_retention_ms;
+        let now = self.now;
         let round = Round {
             map: &map,
             producers: &producers,

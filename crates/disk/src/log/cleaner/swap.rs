@@ -45,9 +45,11 @@ impl Log {
     /// Does everything that needs a new file descriptor, and returns the open folder. If there is none left, the log stays
     /// online, so the swap must not have begun: the next start would finish it, although later rounds have overtaken it.
     fn prepare_swap(&self, place: &Range<usize>, cleaned: &CleanedSegment) -> io::Result<File> {
-        let (folder, segments) = (replace::open(&self.path())?, self.segments());
+        let folder = replace::open(&self.path())?;
+        let segments = self.segments();
         let [base, end] = [place.start, place.end].map(|index| segments[index].base_offset);
-        let (size, txn_checksum) = (cleaned.size(), cleaned.txn_checksum());
+        let size = cleaned.size();
+        let txn_checksum = cleaned.txn_checksum();
         self.update_manifest(|manifest| {
             // The cleaner has flushed the old segments.
             manifest.list(&segments, manifest.listed_end().max(end));

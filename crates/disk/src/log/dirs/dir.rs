@@ -308,7 +308,8 @@ impl Dir {
             None => offsets.remove(&log),
         };
         let mut checkpoints = self.checkpoints.lock();
-        let (offsets, file) = (checkpoints.entry(name).or_default(), self.path.join(name));
+        let offsets = checkpoints.entry(name).or_default();
+        let file = self.path.join(name);
         let mut previous = Vec::new();
         for (log, offset) in changes {
             if offsets.get(&log) != offset.as_ref() {

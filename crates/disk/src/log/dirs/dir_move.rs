@@ -176,7 +176,8 @@ impl LogDirs {
     /// Copies the next `max_bytes`, up to the high watermark. The copy is flushed only at the end of the move: during a
     /// flush, more records would arrive than may be missing for `take_place`.
     pub fn copy_some(&self, moving: &Move, max_bytes: u32, now: Timestamp) -> Result<Copied, Rejection> {
-        let (log, copy) = (&moving.log.log, &moving.copy.log);
+        let log = &moving.log.log;
+        let copy = &moving.copy.log;
         follow_cut(log, copy, now)?;
         let copied = copy_piece(log, copy, max_bytes, log.high_watermark(), now)?;
         if copied > 0 {
@@ -194,7 +195,8 @@ impl LogDirs {
     /// Replaces the log with its copy, if little is missing and the move is still wanted. The caller must block appends
     /// to the partition meanwhile, and call `finish_move` afterwards.
     pub fn take_place(&self, moving: &Move, now: Timestamp) -> Result<bool, Rejection> {
-        let (log, copy) = (&moving.log.log, &moving.copy.log);
+        let log = &moving.log.log;
+        let copy = &moving.copy.log;
         // After a failed write, the producers that the copy would inherit may not match the files.
         if log.is_failed() {
             return Ok(false);

@@ -93,7 +93,8 @@ struct FoundFolder {
 impl FoundFolder {
     /// If the folder was moved here by hand after a clean shutdown, the checkpoints of its former log dir tell what it should contain.
     fn follow_manual_move(&mut self, of_dirs: &[(&Arc<Dir>, Arc<Checkpoints>)]) {
-        let (key, own) = ((self.topic.clone(), self.partition), &self.dir.last_stop);
+        let key = (self.topic.clone(), self.partition);
+        let own = &self.dir.last_stop;
         let mut closed_in = of_dirs
             .iter()
             .filter(|(_, checkpoints)| checkpoints.closed(&key).is_some());
@@ -114,9 +115,11 @@ impl FoundFolder {
         replication: Replication,
         now: Timestamp,
     ) -> LogOpenOptions {
-        let (key, checkpoints) = ((self.topic.clone(), self.partition), &self.checkpoints);
+        let key = (self.topic.clone(), self.partition);
+        let checkpoints = &self.checkpoints;
         let offset = |offsets: &Offsets| offsets.get(&key).copied().filter(|_| !self.is_future);
-        let (entry, closed) = (checkpoints.roster.replicas.get(&key), checkpoints.closed(&key));
+        let entry = checkpoints.roster.replicas.get(&key);
+        let closed = checkpoints.closed(&key);
         // The clean shutdown proves nothing about a folder that was put here afterwards, or that it had not opened.
         let is_added = replication == Replication::Replicated && entry.is_none() && checkpoints.is_own_stop;
         let was_broken = entry.is_some() && closed.is_none() && checkpoints.is_own_stop;
@@ -221,7 +224,8 @@ struct Checkpoints {
 impl Checkpoints {
     fn read(dir: &Dir, warnings: &mut Vec<String>) -> io::Result<Checkpoints> {
         let roster = dir.roster.lock().clone();
-        let (stop, is_current) = (&dir.last_stop, roster.is_current(&dir.last_stop));
+        let stop = &dir.last_stop;
+        let is_current = roster.is_current(&dir.last_stop);
         let cleaned = dir.checkpoint(checkpoint::CLEANER_OFFSETS, warnings)?;
         // If both Ottla and then Kafka were killed, the only sign is that all manifests are gone. A power failure may
         // take them, too, but not those of compacted logs.

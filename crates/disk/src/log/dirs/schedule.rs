@@ -112,7 +112,8 @@ impl Schedule {
 
     /// The logs that are due at `now`. Each that the iterator returns is no longer due for this task.
     pub fn take_due(&self, task: Task, now: Timestamp) -> impl Iterator<Item = Arc<Log>> {
-        let (mut next, now) = (0, now.min(NEVER - 1));
+        let mut next = 0;
+        let now = now.min(NEVER - 1);
         std::iter::from_fn(move || {
             let mut rows = self.0.lock();
             let times = &mut rows.due[task as usize];

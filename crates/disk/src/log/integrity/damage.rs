@@ -79,13 +79,16 @@ impl Log {
         };
         let end = offsets.end.min(self.end_offset());
         let limit = slice.next_segment().unwrap_or_else(|| self.end_offset());
-        let (mut rest, mut next, mut length) = (batches(&bytes), offsets.start, 0);
+        let mut rest = batches(&bytes);
+        let mut next = offsets.start;
+        let mut length = 0;
         while let Some(batch) = rest
             .next()
             .filter(|batch| batch.header.magic == MAGIC && batch.is_intact())
         {
             // No checksum covers the base offset.
-            let (base, is_first) = (batch.header.base_offset, length == 0);
+            let base = batch.header.base_offset;
+            let is_first = length == 0;
             let is_in_order = if is_first {
                 base == slice.first_offset
             } else {
@@ -107,7 +110,9 @@ impl Log {
     /// Reads about `max_bytes` at these offsets, and marks the first damage. No checksum covers the leader epoch of a batch.
     /// With `checks_epochs` it has to match the list of epochs; only another replica can tell which of the two is wrong.
     pub fn verify(&self, offsets: Range<Offset>, max_bytes: usize, checks_epochs: bool) -> Result<Verified, ReadError> {
-        let (cuts, mut next, mut bytes) = (self.cleaning.cuts(), offsets.start, 0);
+        let cuts = self.cleaning.cuts();
+        let mut next = offsets.start;
+        let mut bytes = 0;
         let end = offsets.end.min(self.doubtful_from().unwrap_or(Offset::MAX));
         let mut damaged = self.damage_in(next..next.saturating_add(1));
         while damaged.is_none() && next < offsets.end && bytes < max_bytes {
@@ -224,7 +229,8 @@ impl Log {
     pub(crate) fn as_damage_if_deleted(&self, error: io::Error) -> io::Error {
         let is_deleted = || {
             // Files are renamed and removed only under this lock.
-            let (_writer, segments) = (self.writer(), self.segments());
+            let _writer = self.writer();
+            let segments = self.segments();
             let mut indexes = segments.iter().map(|segment| &segment.txn_index.file);
             self.usable().is_ok() && indexes.any(|index| index.count() > 0 && !index.path().exists())
         };

@@ -139,7 +139,8 @@ impl Log {
 
     /// `doubtful_from`, if no records are left after it. A last batch with a wrong base offset does not count.
     pub fn lost_end(&self) -> Option<Offset> {
-        let (from, segments) = (self.doubtful_from()?, self.segments());
+        let from = self.doubtful_from()?;
+        let segments = self.segments();
         let mut rest = segments.iter().skip(segment_of(&segments, from));
         let is_empty = rest.all(|segment| match segment.locate(from, segment.size()) {
             Ok(Some((_, last))) => {

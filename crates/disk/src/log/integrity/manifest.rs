@@ -151,7 +151,8 @@ impl Manifest {
             .iter()
             .zip(segments.iter().skip(1).map(|next| next.base_offset));
         let flushed = closed.filter(|(_, end)| *end <= flushed_to).map(|(segment, end)| {
-            let (size, txn_checksum) = (segment.size(), segment.txn_index.checksum());
+            let size = segment.size();
+            let txn_checksum = segment.txn_index.checksum();
             (
                 segment.base_offset,
                 ListedSegment {
@@ -227,7 +228,8 @@ impl Log {
 
     /// Lists the segments that the running flush has covered. Appends need not wait for the file.
     pub(crate) fn list_flushed(&self, writer: WriterGuard<'_>) -> io::Result<()> {
-        let (segments, flushed_to) = (self.segments(), writer.flushing_to);
+        let segments = self.segments();
+        let flushed_to = writer.flushing_to;
         let last = segments.iter().skip(1).rfind(|next| next.base_offset <= flushed_to);
         if last.is_none_or(|next| next.base_offset == self.manifest.lock().listed_end()) {
             return Ok(());
@@ -260,7 +262,8 @@ impl Log {
     /// Call this after the segments below `start` were deleted.
     pub(crate) fn unlist_below(&self, start: Offset) -> io::Result<()> {
         replace::sync_folder(&self.path())?;
-        let (writer, segments) = (self.writer(), self.segments());
+        let writer = self.writer();
+        let segments = self.segments();
         self.update_manifest(move |manifest| {
             manifest.list(&segments, manifest.listed_end());
             manifest.local_start = segments.first().map_or(0, |first| first.base_offset.min(start));

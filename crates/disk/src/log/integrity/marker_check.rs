@@ -49,7 +49,8 @@ impl Log {
             .store(other.held_below.load(Ordering::Acquire), Ordering::Release);
         self.has_lost_records
             .fetch_or(other.has_lost_records(), Ordering::AcqRel);
-        let (power_failed_at, may_lack_markers) = (other.power_failed_at(), other.may_lack_markers());
+        let power_failed_at = other.power_failed_at();
+        let may_lack_markers = other.may_lack_markers();
         self.guarded(self.update_manifest(|manifest| {
             (manifest.power_failed_at, manifest.may_lack_markers) = (power_failed_at, may_lack_markers);
         }))?;

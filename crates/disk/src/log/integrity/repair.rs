@@ -102,7 +102,8 @@ impl Log {
     pub fn begin_repair(self: &Arc<Log>, offsets: Range<Offset>, now: Timestamp) -> io::Result<Repair> {
         let mut writer = self.writer();
         self.usable().map_err(failed)?;
-        let (cuts, end) = (self.cleaning.cuts(), self.end_offset());
+        let cuts = self.cleaning.cuts();
+        let end = self.end_offset();
         if offsets.is_empty() || offsets.end > end || self.end_as_leader() < end {
             return Err(has_changed());
         }
@@ -119,7 +120,8 @@ impl Log {
         let rest = self.segment_start(offsets.start)..next.base_offset;
         drop(writer);
         self.flush_and_checkpoint(rest.end, now).map_err(failed)?;
-        let (old, mut aborted) = (segments[place].to_vec(), Vec::new());
+        let old = segments[place].to_vec();
+        let mut aborted = Vec::new();
         self.check_room_for_repair(bytes_of(&old))?;
         let needs_replay = old
             .iter()
@@ -155,7 +157,8 @@ impl Repair {
 
     /// Continues with the log's own batches. Returns `false` if the next one is damaged.
     pub fn take_own(&mut self, checks_epochs: bool) -> io::Result<bool> {
-        let (log, from) = (self.log.clone(), self.rest.start);
+        let log = self.log.clone();
+        let from = self.rest.start;
         let records = match log.read_intact(self.rest()) {
             Ok(records) => records,
             Err(error) if error.is_damage() => return Ok(false),
@@ -174,13 +177,16 @@ impl Repair {
     /// Continues with batches that another replica has returned for `rest().start`. Returns `false` if the first one
     /// cannot be proven to belong to this log.
     pub fn take(&mut self, records: &[u8], source: RepairSource) -> io::Result<bool> {
-        let (log, from) = (self.log.clone(), self.rest.start);
-        let (mut rest, was_compacted) = (batches(records), log.was_compacted());
+        let log = self.log.clone();
+        let from = self.rest.start;
+        let mut rest = batches(records);
+        let was_compacted = log.was_compacted();
         while let Some(batch) = rest
             .next()
             .filter(|batch| batch.header.is_plausible(0) && batch.is_intact())
         {
-            let (header, next) = (&batch.header, self.rest.start);
+            let header = &batch.header;
+            let next = self.rest.start;
             let continues = if header.base_offset > next {
                 (source.detects_holes || was_compacted) && rest.confirms_gap(next, header, next == from)
             } else {
@@ -205,7 +211,8 @@ impl Repair {
     /// Whether a fetched batch has the leader epoch that this log expects at its offset, which proves that it is the
     /// same batch. This log's epochs may be damaged, too, so for committed records an in-sync replica corrects them.
     fn accept_epoch(&mut self, header: &BatchHeader, source: RepairSource, is_first: bool) -> bool {
-        let (epoch, offsets) = (header.leader_epoch, header.base_offset..header.next_offset());
+        let epoch = header.leader_epoch;
+        let offsets = header.base_offset..header.next_offset();
         if self.log.epoch_at(header.last_offset()).unwrap_or(-1) == epoch {
             return true;
         }
@@ -224,7 +231,8 @@ impl Repair {
     /// Accepts the loss of the next records. The gap ends at the next batch that this log still has, at `offered_from`
     /// where another replica continues, or at `limit`, whichever comes first.
     pub fn give_up(&mut self, limit: Offset, offered_from: Offset) -> io::Result<()> {
-        let (log, from) = (self.log.clone(), self.rest.start);
+        let log = self.log.clone();
+        let from = self.rest.start;
         let writer = log.writer();
         self.check_current()?;
         let damaged = from..log.end_of_damage(from)?.min(limit).min(self.rest.end);
@@ -329,7 +337,8 @@ impl Repair {
     }
 
     fn push(&mut self, batch: &Batch<'_>) -> io::Result<()> {
-        let (header, size) = (&batch.header, batch.size() as u64);
+        let header = &batch.header;
+        let size = batch.size() as u64;
         self.check_current()?;
         self.log.check_room_for_repair(size)?;
         self.log.count_written(size);
@@ -380,7 +389,8 @@ impl Repair {
 
     /// Flushes the new segments, and puts them in the place of the old ones. Call this when `rest` is empty.
     pub fn finish(mut self) -> io::Result<()> {
-        let (log, offsets) = (self.log.clone(), self.old[0].base_offset..self.rest.end);
+        let log = self.log.clone();
+        let offsets = self.old[0].base_offset..self.rest.end;
         self.begin_segments_up_to(offsets.end)?;
         for new in self.new.iter_mut().rev() {
             let first = self.aborted.partition_point(|txn| txn.last_offset < new.base_offset());
@@ -388,7 +398,8 @@ impl Repair {
             let old = &self.old[segment_of(&self.old, new.base_offset())];
             new.finish(old.file()?.metadata()?.modified()?, &log.place.pool)?;
         }
-        let (_flushing, mut writer) = (log.flushing.lock(), log.writer());
+        let _flushing = log.flushing.lock();
+        let mut writer = log.writer();
         self.check_current()?;
         let place = log.place_of(&self.old).ok_or_else(has_changed)?;
         let folder = replace::open(&log.path())?;
@@ -409,7 +420,8 @@ impl Repair {
     /// Updates checkpoints, snapshots and the manifest so that they are valid for both the old segments and the new
     /// ones, because a crash may leave either.
     fn prepare_swap(&self, offsets: &Range<Offset>) -> io::Result<()> {
-        let (log, segments) = (&self.log, self.log.segments());
+        let log = &self.log;
+        let segments = self.log.segments();
         log.forget_cleaned(offsets.start)?;
         log.note_purged(self.gaps_below);
         if offsets.start < log.local_start() {

@@ -105,7 +105,8 @@ impl Roster {
     }
 
     fn decode(text: &str) -> Option<Roster> {
-        let (mut roster, mut words) = (Roster::default(), Vec::new());
+        let mut roster = Roster::default();
+        let mut words = Vec::new();
         for line in text.lines() {
             words.clear();
             words.extend(line.split(' '));
@@ -134,7 +135,8 @@ impl Roster {
                         }),
                         _ => None,
                     };
-                    let (topic_id, flushed_to) = (Uuid::parse(id)?, flushed_to.parse().ok()?);
+                    let topic_id = Uuid::parse(id)?;
+                    let flushed_to = flushed_to.parse().ok()?;
                     let entry = RosterEntry {
                         topic_id,
                         flushed_to,

@@ -147,7 +147,8 @@ impl VoterMark {
 
     fn overwrite(&mut self, committed: Committed) -> io::Result<()> {
         self.committed = Some(committed);
-        let (line, at) = (committed_line(committed), self.owner.len() as u64);
+        let line = committed_line(committed);
+        let at = self.owner.len() as u64;
         self.file
             .iter()
             .try_for_each(|file| file.write_all_at(line.as_bytes(), at))

@@ -119,7 +119,9 @@ impl Log {
     /// Rebuilds the state of the producers, their snapshots and the transaction indexes, once no damage is left that has
     /// hidden them. This can take long.
     pub fn replay_producers(&self, now: Timestamp) -> io::Result<()> {
-        let (cuts, segments, start) = (self.cleaning.cuts(), self.segments(), self.local_start());
+        let cuts = self.cleaning.cuts();
+        let segments = self.segments();
+        let start = self.local_start();
         let Some(from) = self.manifest.lock().integrity.replay_from else {
             return Ok(());
         };
@@ -138,8 +140,10 @@ impl Log {
             (producers, _) = self.producers_at(segments[first].base_offset, now)?;
             producers.forget_open_transactions();
         }
-        let (mut replay, mut snapshots) = (Replay::new(producers, Epochs::default(), now), self.snapshots()?);
-        let (mut writer, mut size) = (lock()?, 0);
+        let mut replay = Replay::new(producers, Epochs::default(), now);
+        let mut snapshots = self.snapshots()?;
+        let mut writer = lock()?;
+        let mut size = 0;
         snapshots
             .split_off(&(segments[first].base_offset + 1))
             .values()

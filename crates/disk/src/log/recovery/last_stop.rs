@@ -240,7 +240,8 @@ mod tests {
     #[test]
     fn a_copy_of_the_folder_of_a_running_broker_does_not_count_as_intact() {
         let (folder, copy) = (TempDir::new().unwrap(), TempDir::new().unwrap());
-        let (folder, copy) = (folder.path(), copy.path());
+        let folder = folder.path();
+        let copy = copy.path();
         let copy_files = |from: &Path, to: &Path| {
             for name in [LOCK, RUNNING, "meta.properties"] {
                 std::fs::copy(from.join(name), to.join(name)).unwrap();

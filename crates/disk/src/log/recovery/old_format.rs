@@ -27,7 +27,10 @@ fn entries(folder: &Path) -> impl Iterator<Item = PathBuf> {
 /// Such a message has an offset, a length, a CRC-32 of the rest, and the magic byte 0 or 1.
 fn begins_with_old_message(path: &Path) -> io::Result<bool> {
     let mut file = File::open(path)?;
-    let (mut offset, mut length, mut crc, mut magic) = ([0; 8], [0; 4], [0; 4], [0]);
+    let mut offset = [0; 8];
+    let mut length = [0; 4];
+    let mut crc = [0; 4];
+    let mut magic = [0];
     for field in [&mut offset[..], &mut length, &mut crc, &mut magic] {
         file.read_exact(field)?;
     }

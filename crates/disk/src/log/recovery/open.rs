@@ -380,7 +380,8 @@ impl<'a> LogOpener<'a> {
 
     /// Brings the manifest up to date with the recovered log.
     fn update_manifest(&mut self, segments: &[Arc<Segment>], producers: &Producers) -> io::Result<()> {
-        let (was_compacted, manifest) = (self.was_compacted(), &mut self.manifest);
+        let was_compacted = self.was_compacted();
+        let manifest = &mut self.manifest;
         manifest.list(segments, self.flushed_to);
         manifest.local_start = manifest
             .local_start
@@ -428,10 +429,8 @@ impl<'a> LogOpener<'a> {
         } else {
             self.local_start
         };
-        let (stored, start) = (
-            self.start_file.content(),
-            StoredStart::new(self.log_start_for(deleted_below), None, deleted_below),
-        );
+        let stored = self.start_file.content();
+        let start = StoredStart::new(self.log_start_for(deleted_below), None, deleted_below);
         // In the metadata log, a higher stored offset is kept, because it shows how far a lost snapshot reached.
         let shows_lost_snapshot = self.settings.is_metadata_log && stored.offset > start.offset;
         if (stored.offset, stored.local) != (start.offset, start.local) && !shows_lost_snapshot {

@@ -90,7 +90,8 @@ fn ends_before(segment: &Segment, damage: &Damage, flushed: Flushed) -> io::Resu
     if !flushed.excludes(damage) {
         return Ok(false);
     }
-    let (file, Damage { from, to, .. }) = (segment.file()?, damage);
+    let file = segment.file()?;
+    let Damage { from, to, .. } = damage;
     Ok(
         lacks_a_page(&file, *from, *to, damage.first_offset, flushed.lost_power)?
             || (flushed.suspects_any_zero && may_have_torn_sector(&file, *from, *to)?),
@@ -171,7 +172,8 @@ impl Replay {
     /// Call this for a batch of a producer in `may_have_ended`. A marker or a new transaction ends the open one, and only the old
     /// index tells what was aborted.
     fn end_before(&mut self, header: &BatchHeader) {
-        let (id, offset) = (header.producer_id, header.base_offset);
+        let id = header.producer_id;
+        let offset = header.base_offset;
         let mut listed = self.listed.iter().flatten();
         let aborted = listed.find(|listed| listed.first_offset == offset || listed.last_offset == offset);
         let known = self.producers.get(id);
@@ -584,7 +586,8 @@ fn describe(segment: &Segment, damage: &Damage) -> Damaged {
 
 /// Rebuilds the leader epochs from the batches of these segments.
 pub fn epochs_of(segments: &[Arc<Segment>]) -> io::Result<(Epochs, EpochOrder)> {
-    let (mut epochs, mut order) = (Epochs::default(), EpochOrder::default());
+    let mut epochs = Epochs::default();
+    let mut order = EpochOrder::default();
     for segment in segments {
         let walked = segment.walk(0, segment.size(), LARGE_WINDOW, |_, header| {
             if order.accepts(header) {

@@ -100,7 +100,8 @@ pub(crate) fn compare(manifest: &mut Manifest, sizes: &BTreeMap<Offset, u64>) ->
 /// The only place that decides what a start has lost. Its verdict is never better than `Evidence::known`.
 pub(crate) fn assess(evidence: &Evidence) -> Verdict {
     let (mut holes, mut suspect) = evidence.holes();
-    let (log_start, end) = (evidence.log_start, evidence.end);
+    let log_start = evidence.log_start;
+    let end = evidence.end;
     let former_end = evidence.flushed_to.max(evidence.stop.extent().map_or(0, |had| had.end));
     if end.max(log_start) < former_end {
         holes.push(end..former_end);

@@ -107,7 +107,8 @@ fn batches_in_the_value_of_a_torn_or_damaged_batch_do_not_count() {
         let mut outer = BatchBuilder::new(BatchSpec::default());
         outer.push(NOW, None, Some(&[&made_up[..], &[7; 100]].concat()), &[]);
         world.append(&outer.finish(Compression::NONE)).unwrap();
-        let (path, size) = (world.path(&format!("{FIRST}.log")), world.log.size());
+        let path = world.path(&format!("{FIRST}.log"));
+        let size = world.log.size();
         if is_torn {
             let file = OpenOptions::new().write(true).open(&path).unwrap();
             file.set_len(size - 50).unwrap();
@@ -124,7 +125,8 @@ fn batches_in_the_value_of_a_torn_or_damaged_batch_do_not_count() {
 fn a_wrong_length_before_another_damaged_batch_does_not_end_a_flushed_log() {
     let mut world = World::new();
     world.fill(12);
-    let (path, batch) = (world.path(&format!("{FIRST}.log")), world.log.size() / 12);
+    let path = world.path(&format!("{FIRST}.log"));
+    let batch = world.log.size() / 12;
     flip(&path, batch + 9, 1);
     flip(&path, 2 * batch + 100, 1);
     world.reopen(false, Known::flushed_to(12, 12));
@@ -537,7 +539,8 @@ fn a_changed_transaction_index_of_a_flushed_segment_is_rebuilt_after_a_power_fai
         }
         world.log.roll(NOW).unwrap();
         world.log.flush(4, NOW).unwrap();
-        let (aborted, known) = (world.log.aborted_transactions(0, 4).unwrap(), world.known());
+        let aborted = world.log.aborted_transactions(0, 4).unwrap();
+        let known = world.known();
         harm(&world.path(&format!("{FIRST}.txnindex")), damage_kind);
         world.reopen(false, known);
         assert_eq!(world.log.aborted_transactions(0, 4).unwrap(), aborted, "{damage_kind}");
@@ -771,13 +774,11 @@ fn three_segments_in_one_epoch() -> (World, Known, u64) {
             .append(&batch(&[NOW], 10), &AppendOptions::client(3), NOW)
             .unwrap();
     }
-    let (known, size) = (
-        Known {
-            replicated: true,
-            ..world.known()
-        },
-        world.log.size() / 6,
-    );
+    let known = Known {
+        replicated: true,
+        ..world.known()
+    };
+    let size = world.log.size() / 6;
     (world, known, size)
 }
 

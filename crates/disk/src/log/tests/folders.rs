@@ -226,9 +226,11 @@ fn a_gap_does_not_end_a_log_that_kafka_may_have_compacted() {
         broker.create(0);
         let log = broker.dirs.get("t", 0).unwrap();
         log.append(&transactional(7, 0, 0), &unverified(), NOW).unwrap();
-        let (gap, size) = (log.end_offset(), log.size());
+        let gap = log.end_offset();
+        let size = log.size();
         broker.fill(0, 20);
-        let (end, first) = (log.end_offset(), log.segments()[0].log_path());
+        let end = log.end_offset();
+        let first = log.segments()[0].log_path();
         assert!(broker.dirs.close_clean(20, 2, NOW).is_empty());
         std::fs::File::options()
             .write(true)

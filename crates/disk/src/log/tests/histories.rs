@@ -58,7 +58,8 @@ fn compaction_of_random_logs_keeps_the_latest_values_offsets_and_order() {
 
 /// A read begins with the batch that holds the offset. In a gap, it begins with the next batch.
 fn read_at_every_offset(world: &World) {
-    let (all, end) = (world.all_batches(), world.log.end_offset());
+    let all = world.all_batches();
+    let end = world.log.end_offset();
     let headers = Vec::from_iter(all.iter().flat_map(|bytes| batches(bytes)).map(|batch| batch.header));
     for offset in 0..end {
         let wanted = headers.iter().find(|header| header.last_offset() >= offset).unwrap();

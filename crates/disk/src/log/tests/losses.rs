@@ -55,7 +55,8 @@ impl Stopped {
             ..self.world.stop()
         };
         self.world.reopen(true, known);
-        let (world, intact) = (&self.world, self.world.replica_with(&self.whole));
+        let world = &self.world;
+        let intact = self.world.replica_with(&self.whole);
         let claimed = world.log.doubtful_from().unwrap_or(world.log.end_offset());
         assert!(
             claimed < COUNT || world.log.is_damaged(),

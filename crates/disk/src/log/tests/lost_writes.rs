@@ -211,7 +211,8 @@ fn an_unreplicated_log_ends_at_the_unflushed_end_of_a_closed_segment() {
         let path = world.path("00000000000000000000.log");
         let mut bytes = std::fs::read(&path).unwrap();
         let last = batches(&bytes).last().unwrap();
-        let (offset, size) = (last.header.base_offset, last.size());
+        let offset = last.header.base_offset;
+        let size = last.size();
         let kept = bytes.len() - size + halves_left * size / 2;
         if is_shorter {
             bytes.truncate(kept);

@@ -112,7 +112,8 @@ fn a_flipped_bit_in_the_recovery_point_does_not_turn_a_torn_end_into_damage() {
     let broker = with_records(3);
     broker.dirs.checkpoint_recovery_points();
     fs::write(broker.path("one").join(RECOVERY_POINTS), "0\n1\nt 0 8\n").unwrap();
-    let (path, size) = (broker.path("one/t-0").join(FIRST), log_of(&broker).size());
+    let path = broker.path("one/t-0").join(FIRST);
+    let size = log_of(&broker).size();
     fs::File::options()
         .write(true)
         .open(path)

@@ -146,7 +146,8 @@ fn two_replicas_with_different_damage_in_one_segment_repair_each_other() {
 #[test]
 fn a_hole_of_several_segments_is_filled_with_segments_of_the_usual_size() {
     let mut world = with_epochs(&[0, 1, 2, 2, 3]);
-    let (intact, size) = (world.replica(), world.log.segments()[0].size());
+    let intact = world.replica();
+    let size = world.log.segments()[0].size();
     world.settings.segment_bytes = size as u32;
     lose_files(&mut world, &["03.", "06.", "09."]);
     world.expect_damage(3..12);
@@ -177,7 +178,8 @@ fn a_missing_beginning_is_repaired_even_if_the_log_starts_inside_a_batch() {
 fn batches_of_another_leader_epoch_are_refused_unless_they_are_committed_and_from_the_isr() {
     for (epoch, source, high_watermark) in [(1, OUT_OF_SYNC, 9), (1, IN_SYNC, 3), (5, IN_SYNC, 9)] {
         let mut world = with_epochs(&[0, 2, 4]);
-        let (intact, mut known) = (world.replica(), world.stop_replica());
+        let intact = world.replica();
+        let mut known = world.stop_replica();
         known.high_watermark = high_watermark;
         world.log.segments()[1].remove().unwrap();
         world.reopen(true, known);
@@ -192,7 +194,8 @@ fn batches_of_another_leader_epoch_are_refused_unless_they_are_committed_and_fro
 fn a_hole_in_a_replica_of_kafka_is_not_copied() {
     for hole in [3..6, 4..5, 5..7] {
         let mut world = with_epochs(&[0, 0, 0]);
-        let (intact, mut batches) = (world.replica(), world.all_batches());
+        let intact = world.replica();
+        let mut batches = world.all_batches();
         batches.drain(hole.clone());
         lose_files(&mut world, &["03."]);
         expect_refusal(&world, &world.replica_with(&batches), KAFKA, hole.start as Offset);

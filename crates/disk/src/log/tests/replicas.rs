@@ -120,7 +120,8 @@ impl World {
 
     pub fn expect_same_as(&mut self, intact: &World, case: &str) {
         let state = |world: &World| {
-            let (log, mut producers) = (&world.log, world.log.producers());
+            let log = &world.log;
+            let mut producers = world.log.producers();
             producers.sort_by_key(|producer| producer.producer_id);
             let all = world.all_batches().concat();
             let epochs = Vec::from_iter(

@@ -16,7 +16,8 @@ fn a_crash_between_the_file_renames_of_a_compaction_loses_no_records() {
     let mut steps = 0;
     loop {
         let mut world = with_history();
-        let (before, known) = (world.records(), world.known());
+        let before = world.records();
+        let known = world.known();
         world.clean();
         let after = world.records();
         assert!(after.len() < before.len());
@@ -63,7 +64,8 @@ fn with_history() -> World {
 fn a_power_failure_between_the_file_renames_of_a_compaction_loses_no_records() {
     for seed in 0..200_u64 {
         let mut world = with_history();
-        let (before, known) = (world.records(), world.known());
+        let before = world.records();
+        let known = world.known();
         world.clean();
         let after = world.records();
         let mut steps = undo(&world).into_iter();

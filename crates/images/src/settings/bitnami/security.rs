@@ -44,10 +44,8 @@ impl Users<'_> {
             let entries = text.split([',', ';', ' ']).filter(|entry| !entry.is_empty());
             entries.map(str::to_owned).collect()
         };
-        let (names, passwords) = (
-            list("KAFKA_CLIENT_USERS", "user"),
-            list("KAFKA_CLIENT_PASSWORDS", DEFAULT_PASSWORD),
-        );
+        let names = list("KAFKA_CLIENT_USERS", "user");
+        let passwords = list("KAFKA_CLIENT_PASSWORDS", DEFAULT_PASSWORD);
         if names.len() != passwords.len() {
             return Err(
                 "Specify the same number of passwords on KAFKA_CLIENT_PASSWORDS as the number of users on KAFKA_CLIENT_USERS!"

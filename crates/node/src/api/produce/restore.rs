@@ -58,7 +58,8 @@ async fn append(
     partitions: &Partitions,
     topic: &TopicProduceData,
 ) -> Result<Option<Appended>, Refusal> {
-    let (found, data) = (find_topic(image, topic), &topic.partition_data[0]);
+    let found = find_topic(image, topic);
+    let data = &topic.partition_data[0];
     let name = found.map_or(&topic.name, |found| &found.name);
     if !cx.allows(Operation::ClusterAction, Resource::Cluster) {
         return Err(ErrorCode::ClusterAuthorizationFailed.into());

@@ -90,9 +90,11 @@ struct Node {
 impl Node {
     async fn start(folder: &Folder) -> Node {
         let quorum = folder.start(&[]).await;
-        let (published, heard) = (Arc::new(Published::default()), Arc::new(RecordingListener::default()));
+        let published = Arc::new(Published::default());
+        let heard = Arc::new(RecordingListener::default());
         let observer = Observer::new(Arc::new(quorum.handle()));
-        let (listener, publishing) = (heard.clone(), published.clone());
+        let listener = heard.clone();
+        let publishing = published.clone();
         let following = ottla_system::spawn(async move { observer.run(listener, publishing).await });
         Node {
             quorum,

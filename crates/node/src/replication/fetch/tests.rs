@@ -34,7 +34,8 @@ struct World {
 
 impl World {
     async fn idle(isr: &[NodeId]) -> World {
-        let (folder, clock) = (Scratch::make().unwrap(), Arc::new(ManualClock::at(0)));
+        let folder = Scratch::make().unwrap();
+        let clock = Arc::new(ManualClock::at(0));
         let location = LogLocation::alone(folder.path().join("t-0"), "t", 0, Uuid::ONE);
         let log = Arc::new(Log::create(location, Arc::default(), 0).unwrap());
         let brokers = Arc::new(Brokers::new(1, clock.clone()));
@@ -161,7 +162,8 @@ async fn a_follower_that_stopped_fetching_long_ago_leaves_the_isr_after_the_next
 
 #[tokio::test]
 async fn an_idle_follower_is_proposed_when_its_broker_is_unfenced_and_again_after_a_refusal() {
-    let (mut world, mut replay) = (World::idle(&[1]).await, Replay::default());
+    let mut world = World::idle(&[1]).await;
+    let mut replay = Replay::default();
     let unfenced = RegisterBrokerRecord {
         broker_id: 2,
         fenced: false,

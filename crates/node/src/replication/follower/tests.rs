@@ -431,7 +431,8 @@ fn a_follower_that_begins_anew_flushes_the_snapshots_of_share_groups_before_it_j
 #[test]
 fn a_leader_with_holes_still_passes_on_what_was_deleted() {
     let (own, theirs) = (Scratch::make().unwrap(), Scratch::make().unwrap());
-    let (partition, leader) = (returning(&own, false), damaged(&theirs, 5, 65));
+    let partition = returning(&own, false);
+    let leader = damaged(&theirs, 5, 65);
     assert!(leader.finds_damage(5, 1));
     let sent = describe_log(&leader.log(), &FIRST_FETCH, 2).unwrap();
     assert!(sent.is_damaged);
@@ -716,7 +717,8 @@ fn a_request_that_waits_for_a_change_of_the_role_does_not_hold_up_other_tasks() 
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     let runtime = builder.worker_threads(1).build().unwrap();
     let (sender, steps) = std::sync::mpsc::channel();
-    let (waiting, began) = (partition.clone(), sender.clone());
+    let waiting = partition.clone();
+    let began = sender.clone();
     let _change = partition.held.write();
     runtime.spawn(async move { began.send(()).map(|()| waiting.role()) });
     steps.recv().unwrap();

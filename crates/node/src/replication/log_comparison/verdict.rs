@@ -227,7 +227,8 @@ impl Comparison {
         max_ms: i64,
         may_join: impl Fn(&FollowerFetch) -> bool,
     ) -> Verdict {
-        let (reports, waited) = (|| self.followers.values(), now - self.began);
+        let reports = || self.followers.values();
+        let waited = now - self.began;
         if reports().filter(|report| report.is_complete()).count() < followers && waited < max_ms {
             return Verdict::Wait;
         }

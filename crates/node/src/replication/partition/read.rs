@@ -98,10 +98,8 @@ impl Partition {
         }
         // A follower that has reached damage has made progress, too.
         if reading.reports && read.as_ref().err().is_none_or(ReadError::is_damage) {
-            let (fetch, range) = (
-                follower.fetching(&reading.wanted),
-                read.as_ref().ok().and_then(Option::as_ref),
-            );
+            let fetch = follower.fetching(&reading.wanted);
+            let range = read.as_ref().ok().and_then(Option::as_ref);
             let is_repeated = self.follower_fetched(role.leader_epoch, &fetch, end, range.is_some())?;
             if is_repeated && range.is_some_and(|range| self.finds_damage(offset, range.length)) {
                 return Err(self.read_failed(ReadError::Corrupt, offset));
@@ -117,7 +115,8 @@ impl Partition {
         role: Role,
         answer: &mut PartitionData,
     ) -> Result<Option<FileRange>, ErrorCode> {
-        let (offset, upto) = (reading.wanted.offset, reading.upto.offset_in(log));
+        let offset = reading.wanted.offset;
+        let upto = reading.upto.offset_in(log);
         let read = || {
             let slice = log.read(offset, reading.max_bytes, reading.at_least_one, upto);
             slice.or_else(|error| {

@@ -54,7 +54,8 @@ impl ReplicaManager {
     /// One step of a move (KIP-113): copies a piece, or lets the complete copy replace the log. Returns the number of
     /// copied bytes.
     fn move_one(&self, moving: &Move, now: Timestamp) -> Result<u32, Rejection> {
-        let (log, copy) = (&moving.log.log, &moving.copy.log);
+        let log = &moving.log.log;
+        let copy = &moving.copy.log;
         let partition = self.replicas.get(log.topic_id(), log.partition());
         if partition
             .as_ref()
@@ -82,7 +83,8 @@ impl ReplicaManager {
         let Some(partition) = partition else {
             return Ok(0);
         };
-        let (replica, directory) = ((partition.topic_id, partition.index), moving.copy.dir.id());
+        let replica = (partition.topic_id, partition.index);
+        let directory = moving.copy.dir.id();
         if let Some(directory) = directory.filter(|directory| partition.is_expected_elsewhere(*directory)) {
             // The controller must know the new log dir first. Otherwise, if that dir is lost after the replacement,
             // this replica would begin anew in the old one and could be elected without its records. The other replicas

@@ -336,7 +336,8 @@ async fn if_either_log_dir_fails_just_before_a_log_moves_the_controller_learns_w
         let broker = about_to_move(&folder).await;
         assert_eq!(after(&broker, on_record, vec![NODE, OTHER]).await, [TWO]);
         let dir = broker.replica_manager.dirs.dirs()[failing].clone();
-        let (lost, reason) = (broker.replica_manager.dirs.fail(&dir), String::new());
+        let lost = broker.replica_manager.dirs.fail(&dir);
+        let reason = String::new();
         broker.replica_manager.lose(&FailedDir { dir, reason, lost });
         assert_eq!(broker.placed().await, [ONE], "{failing}");
     }

@@ -11,7 +11,8 @@ fn each_request_needs_exactly_its_permissions() {
     world.register("u-key", referrer("common"));
     world.call("PUT /config/short", json!({"alias": "t-value"}));
     world.call("PUT /mode/i", json!({"mode": "IMPORT"}));
-    let (none, by_guid) = (|| json!({}), format!("GET /schemas/guids/{}", guid.as_str().unwrap()));
+    let none = || json!({});
+    let by_guid = format!("GET /schemas/guids/{}", guid.as_str().unwrap());
     let reads = [
         "GET /schemas/ids/1",
         "GET /schemas/ids/1/schema?subject=u-key",

@@ -32,10 +32,12 @@ fn lists_follow_their_parameters() {
 
 #[test]
 fn after_random_changes_the_lists_agree_with_each_other_and_with_the_compacted_topic() {
-    let (mut world, mut random) = (World::default(), SplitMix(1));
+    let mut world = World::default();
+    let mut random = SplitMix(1);
     let mut below = |end| random.below(end);
     for _ in 0..6_000 {
-        let (subject, permanent) = (format!("/subjects/s{}", below(150)), below(2) == 0);
+        let subject = format!("/subjects/s{}", below(150));
+        let permanent = below(2) == 0;
         let request = match below(8) {
             0 => format!("DELETE {subject}?permanent={permanent}"),
             1..4 => format!("DELETE {subject}/versions/{}?permanent={permanent}", 1 + below(8)),

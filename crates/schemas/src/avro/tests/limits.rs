@@ -84,6 +84,7 @@ fn items_without_bytes_cannot_make_endless_output() {
 
 #[test]
 fn a_record_that_ends_too_early_pays_for_what_it_has_written() {
-    let (nulls, budget) = (schema("{'type':'array','items':'null'}"), crate::Budget::of(1_000));
+    let nulls = schema("{'type':'array','items':'null'}");
+    let budget = crate::Budget::of(1_000);
     assert!(nulls.decode_within(b"\xfe\x7f", &budget).is_err() && budget.is_used_up());
 }

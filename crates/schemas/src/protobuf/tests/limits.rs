@@ -75,10 +75,8 @@ fn a_long_cycle_of_imports_is_read_once() {
 
 #[test]
 fn a_comparison_is_limited() {
-    let (old, new) = (
-        schema(&numbered(99, |n| format!("message M{n} {{}}"))),
-        schema("message N {}"),
-    );
+    let old = schema(&numbered(99, |n| format!("message M{n} {{}}")));
+    let new = schema("message N {}");
     assert_eq!(
         new.compare(&old, Direction::Backward, &Budget::default())
             .unwrap()

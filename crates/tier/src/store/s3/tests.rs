@@ -30,7 +30,8 @@ async fn refusing_store(status: u16, code: &'static str) -> S3Store {
     let url = format!("http://{}", listener.local_addr().unwrap());
     ottla_system::spawn(async move {
         while let Ok((socket, _)) = listener.accept().await {
-            let (mut socket, mut request) = (BufReader::new(socket), String::new());
+            let mut socket = BufReader::new(socket);
+            let mut request = String::new();
             while socket.read_line(&mut request).await.unwrap() > 2 {}
             let response = format!("HTTP/1.0 {status} No\r\n\r\n<Error><Code>{code}</Code>{request}</Error>");
             socket.write_all(response.as_bytes()).await.unwrap();

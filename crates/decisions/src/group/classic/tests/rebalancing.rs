@@ -15,7 +15,8 @@ fn members_can_join_a_group_sync_and_leave() {
     let (second, second_ticket) = driver.arrive();
     assert_eq!(driver.state(), "PreparingRebalance");
     driver.sleep(INITIAL_DELAY_MS * 2);
-    let (one, two) = (driver.joined(first_ticket), driver.joined(second_ticket));
+    let one = driver.joined(first_ticket);
+    let two = driver.joined(second_ticket);
     assert_eq!((one.generation_id, two.generation_id), (1, 1));
     assert_eq!((&one.leader, one.members.len()), (&first, 2));
     assert_eq!((&two.leader, two.members.len()), (&first, 0));
@@ -409,12 +410,14 @@ fn the_join_timer_does_not_loop_with_a_rebalance_timeout_of_zero() {
     let id = driver.joined(id).member_id;
     let leaves = driver.join_with(5, short_timeouts(&id, None));
     driver.sleep(INITIAL_DELAY_MS);
-    let (stays, leaves) = (driver.joined(stays), driver.joined(leaves));
+    let stays = driver.joined(stays);
+    let leaves = driver.joined(leaves);
     for member in [&leaves, &stays] {
         driver.sync(&member.member_id, 1, &[]);
     }
     driver.leave(3, &[(&leaves.member_id, None)]);
-    let (until, mut timers) = (driver.world.uptime + SESSION_MS, 0);
+    let until = driver.world.uptime + SESSION_MS;
+    let mut timers = 0;
     while driver.run_next_timer(until) {
         timers += 1;
         assert!(timers < SESSION_MS, "{:?}", driver.timers);

@@ -126,7 +126,8 @@ fn a_regex_is_deleted_when_all_its_members_are_removed_at_once() {
     harness.send(&pattern("a", 0, "foo")).unwrap();
     harness.send(&pattern("b", 0, "foo")).unwrap();
     harness.send(&join("c", &["foo"])).unwrap();
-    let (world, before) = (harness.world(), harness.log.len());
+    let world = harness.world();
+    let before = harness.log.len();
     let changes = harness
         .group
         .fence_all(&world, &["a".into(), "nobody".into(), "b".into(), "a".into()]);

@@ -91,7 +91,8 @@ fn deleting_old_offsets_keeps_pending_transactional_offsets() {
 #[test]
 fn a_commit_that_was_looked_up_before_the_deletion_is_refused() {
     let mut test = Recreated::new();
-    let (mut plain, mut transactional) = (commit("", -1, 3), request("", -1, 8));
+    let mut plain = commit("", -1, 3);
+    let mut transactional = request("", -1, 8);
     (plain.topics[0].topic_id, transactional.topics[0].topic_id) = (test.id, test.id);
     let deleted = test.recreate();
     test.driver.run(deleted);

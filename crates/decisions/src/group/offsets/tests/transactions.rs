@@ -15,7 +15,8 @@ use std::sync::Arc;
 
 /// Appends and applies the records separately, as the coordinator runtime does for transactional commits.
 pub fn commit_as(driver: &mut Driver, producer: ProducerId, request: TxnOffsetCommitRequest) -> ErrorCode {
-    let (command, ticket) = (Command::CommitInTransaction(Arc::new(request)), Ticket(u64::MAX));
+    let command = Command::CommitInTransaction(Arc::new(request));
+    let ticket = Ticket(u64::MAX);
     let decision = driver.machine.decide(&driver.world, ticket, command);
     for record in &decision.records {
         driver.machine.apply_pending(producer, record);

@@ -8,7 +8,8 @@ use std::sync::Arc;
 /// Subtopologies with these numbers of tasks. All except the first one are stateful.
 fn layout(counts: &[i32]) -> Layout {
     let ranges = counts.iter().zip(0..).map(|(count, id): (_, i32)| {
-        let (count, is_stateful) = (*count, id > 0);
+        let count = *count;
+        let is_stateful = id > 0;
         (id.to_string().into(), TaskRange { count, is_stateful })
     });
     Layout {
@@ -66,8 +67,10 @@ fn assignments_are_complete_even_and_sticky() {
     let mut random = SplitMix(7);
     for _ in 0..300 {
         let counts = [0; 3].map(|_| random.below(12) as i32);
-        let (layout, replicas) = (layout(&counts), random.below(3));
-        let (mut processes, mut before) = (Vec::new(), Vec::<Tasks>::new());
+        let layout = layout(&counts);
+        let replicas = random.below(3);
+        let mut processes = Vec::new();
+        let mut before = Vec::<Tasks>::new();
         for _ in 0..8 {
             processes.push(random.below(4));
             let after = assign(&layout, &members(&processes, &before), replicas);

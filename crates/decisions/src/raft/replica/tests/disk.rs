@@ -106,7 +106,8 @@ impl Files {
     fn append(&mut self, bytes: &Bytes) {
         let mut position = 0;
         for batch in batches(bytes) {
-            let (header, mut point) = (&batch.header, self.last().clone());
+            let header = &batch.header;
+            let mut point = self.last().clone();
             assert_eq!(header.base_offset, point.end.offset, "a batch continues the log");
             point.end = LogEnd {
                 offset: header.next_offset(),
@@ -133,7 +134,8 @@ impl Files {
     pub fn outline(&self) -> LogOutline {
         let mut outline = LogOutline::starting_at(self.start.id());
         if let Some((point, bytes)) = self.snapshots.last() {
-            let (id, size) = (point.id(), bytes.len() as i64);
+            let id = point.id();
+            let size = bytes.len() as i64;
             let voters = point.voters.as_ref().map(Voters::encode);
             outline = outline
                 .with_snapshot(StoredSnapshot { id, size }, voters.as_ref())
@@ -240,7 +242,8 @@ impl Disk {
         for files in [&mut self.written, &mut self.durable] {
             files.snapshots.push((point.clone(), bytes.clone()));
         }
-        let (id, size) = (point.id(), bytes.len() as i64);
+        let id = point.id();
+        let size = bytes.len() as i64;
         Some(StoredSnapshot { id, size })
     }
 

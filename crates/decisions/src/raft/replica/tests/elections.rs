@@ -36,7 +36,8 @@ fn the_only_voter_ends_if_another_leader_knows_it_with_another_disk_or_has_a_lat
         if let Request::BeginQuorumEpoch(begin) = &mut request {
             begin.topics[0].partitions[0].voter_directory_id = directory;
         }
-        let (ticket, listener) = (Ticket(1), LISTENER.into());
+        let ticket = Ticket(1);
+        let listener = LISTENER.into();
         let stepped = node.replica.step(
             node.time(),
             Event::Request {

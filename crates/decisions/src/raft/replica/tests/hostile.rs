@@ -16,14 +16,16 @@ use ottla_types::seeded::SplitMix;
 fn garbled<M: Message>(message: M, random: &mut SplitMix) -> M {
     let mut bytes = message.to_bytes(M::LAST_VERSION).to_vec();
     let (first, rest) = [(0, 0), (0x7f, 0xff), (0xff, 0xff), (0x80, 0), (random.draw() as u8, 0)][random.below(5)];
-    let (at, length) = (random.below(bytes.len()), [1, 4, 8][random.below(3)]);
+    let at = random.below(bytes.len());
+    let length = [1, 4, 8][random.below(3)];
     bytes.iter_mut().skip(at).take(length).for_each(|byte| *byte = rest);
     bytes[at] = first;
     M::decode(&mut Reader::new(bytes.into()), M::LAST_VERSION).unwrap_or(message)
 }
 
 fn any_request(node: &Node, random: &mut SplitMix) -> Request {
-    let (epoch, log_end) = (node.status().epoch, node.end());
+    let epoch = node.status().epoch;
+    let log_end = node.end();
     let requests = [
         vote(1, epoch.saturating_add(1), log_end),
         begin(1, epoch),

@@ -203,7 +203,8 @@ impl Node {
     /// Returns the response, unless it has to wait.
     pub fn ask(&mut self, request: Request) -> Option<Response> {
         self.ticket.0 += 1;
-        let (ticket, listener) = (self.ticket, LISTENER.into());
+        let ticket = self.ticket;
+        let listener = LISTENER.into();
         self.step(Event::Request {
             ticket,
             listener,

@@ -178,7 +178,9 @@ impl LogOpener<'_> {
             return Ok(None);
         };
         let since = active.modified()?.saturating_sub(RECENT_MS);
-        let (deleted, mut bytes, mut damaged) = (segment_of(segments, self.local_start), 0, None);
+        let deleted = segment_of(segments, self.local_start);
+        let mut bytes = 0;
+        let mut damaged = None;
         for (index, segment) in segments.iter().enumerate().take(flushed).skip(deleted).rev() {
             bytes += segment.size();
             if bytes > MAX_RECENT_BYTES || segment.modified()? < since {

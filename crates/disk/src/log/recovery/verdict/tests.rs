@@ -53,8 +53,10 @@ impl Case {
             choice
         };
         let fates = [Fate::Intact, Fate::Gone, Fate::Halved, Fate::BadBatch];
-        let (fates, listed) = (Vec::from_iter((0..count).map(|_| fates[choose(4)])), choose(count));
-        let (mut manifest, mut scans) = (Manifest::default(), BTreeMap::new());
+        let fates = Vec::from_iter((0..count).map(|_| fates[choose(4)]));
+        let listed = choose(count);
+        let mut manifest = Manifest::default();
+        let mut scans = BTreeMap::new();
         for (base, _) in with_bases(&fates).take(listed) {
             manifest
                 .segments

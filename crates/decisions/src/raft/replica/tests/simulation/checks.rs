@@ -57,7 +57,8 @@ impl World {
                 let (Some(Request::Vote(request)), Some(topic)) = (asked, response.topics.first()) else {
                     return Ok(());
                 };
-                let (candidacy, answer) = (&request.topics[0].partitions[0], &topic.partitions[0]);
+                let candidacy = &request.topics[0].partitions[0];
+                let answer = &topic.partitions[0];
                 if answer.vote_granted && !candidacy.pre_vote {
                     self.check_vote(node, candidacy.replica_epoch, candidacy.replica_id)?;
                 }
@@ -130,7 +131,8 @@ impl World {
 
     /// All nodes commit the same log, and controllers have it on disk.
     fn check_commit(&mut self, node: usize, offset: Offset) -> Checked {
-        let (host, committed) = (&self.hosts[node], &mut self.history.committed);
+        let host = &self.hosts[node];
+        let committed = &mut self.history.committed;
         let files = &host.disk.written;
         let point = files
             .at(offset)

@@ -263,7 +263,8 @@ impl World {
     }
 
     fn tidy_log(&mut self, node: usize) -> Checked {
-        let (deletes, host) = (self.rng(50), &mut self.hosts[node]);
+        let deletes = self.rng(50);
+        let host = &mut self.hosts[node];
         let Some(process) = host.process.as_ref().filter(|_| host.paused_until <= self.now) else {
             return Ok(());
         };
@@ -283,7 +284,8 @@ impl World {
         let Some(process) = self.hosts[leader].process.as_ref().filter(|_| self.plan.changes_voters) else {
             return Ok(());
         };
-        let (status, voters) = (process.replica.status(), process.replica.voters().clone());
+        let status = process.replica.status();
+        let voters = process.replica.voters().clone();
         if status.kraft_version == 0 {
             return self.with_replica(leader, |replica, now| {
                 Ok(replica.upgrade(now, status.epoch, 1).unwrap_or_default())

@@ -68,8 +68,11 @@ pub fn action_text(action: &Action) -> String {
 fn request_text(request: &Request) -> String {
     match request {
         Request::Fetch(fetch) => {
-            let (id, at) = (fetch.replica_state.replica_id, &fetch.topics[0].partitions[0]);
-            let (epoch, offset, last) = (at.current_leader_epoch, at.fetch_offset, at.last_fetched_epoch);
+            let id = fetch.replica_state.replica_id;
+            let at = &fetch.topics[0].partitions[0];
+            let epoch = at.current_leader_epoch;
+            let offset = at.fetch_offset;
+            let last = at.last_fetched_epoch;
             format!("Fetch of {id} in epoch {epoch} from {offset} after epoch {last}")
         }
         other => format!("{other:?}"),
@@ -80,7 +83,9 @@ fn response_text(response: &Response) -> String {
     match response {
         Response::Fetch(fetched) if fetched.error_code == 0 => {
             let data = &fetched.responses[0].partitions[0];
-            let (error, leader, diverging) = (data.error_code, &data.current_leader, &data.diverging_epoch);
+            let error = data.error_code;
+            let leader = &data.current_leader;
+            let diverging = &data.diverging_epoch;
             format!(
                 "Fetched with error {error}, {leader:?}, {diverging:?}, {:?}",
                 data.snapshot_id

@@ -150,7 +150,8 @@ impl World {
     }
 
     fn happen(&mut self, node: usize, happening: SimulationEvent) -> Checked {
-        let (now, host) = (self.now, &mut self.hosts[node]);
+        let now = self.now;
+        let host = &mut self.hosts[node];
         match (happening, &mut host.process) {
             (SimulationEvent::Start, None) => self.start(node),
             (SimulationEvent::Ambush, Some(_)) => self.strike(node),
@@ -183,7 +184,9 @@ impl World {
 
     fn start(&mut self, node: usize) -> Checked {
         self.trace(node, || "starts".to_owned());
-        let (now, seed, host) = (self.time(), self.random.draw(), &mut self.hosts[node]);
+        let now = self.time();
+        let seed = self.random.draw();
+        let host = &mut self.hosts[node];
         let files = &host.disk.written;
         host.starts += 1;
         host.process = Some(Process {
@@ -252,14 +255,16 @@ impl World {
         node: usize,
         call: impl FnOnce(&mut Replica, Now) -> Result<Vec<Action>, String>,
     ) -> Checked {
-        let (now, host) = (self.time(), &mut self.hosts[node]);
+        let now = self.time();
+        let host = &mut self.hosts[node];
         let Some(process) = host.process.as_mut().filter(|_| host.paused_until <= self.now) else {
             return Ok(());
         };
         self.steps += 1;
         let before = process.replica.status();
         let actions = call(&mut process.replica, now)?;
-        let (after, deadline) = (process.replica.status(), process.replica.deadline());
+        let after = process.replica.status();
+        let deadline = process.replica.deadline();
         if let Some(Uptime(at)) = deadline.filter(|at| process.timer_at.is_none_or(|set| at.0 < set)) {
             assert!(at > self.now, "a step leaves nothing due");
             process.timer_at = Some(at);
