@@ -103,7 +103,8 @@ public class Script {
         run("subtract", () -> alter(admin, topic, "plain", "cleanup.policy", "delete", AlterConfigOp.OpType.SUBTRACT));
         run("delete", () -> alter(admin, topic, "plain", "cleanup.policy", "", AlterConfigOp.OpType.DELETE));
         run("append to no list", () -> alter(admin, topic, "plain", "segment.bytes", "1", AlterConfigOp.OpType.APPEND));
-        run("min isr", () -> alter(admin, topic, "plain", "min.insync.replicas", "1", set));
+        // The value must really change. Otherwise only Kafka clears the eligible leader replicas.
+        run("min isr", () -> alter(admin, topic, "plain", "min.insync.replicas", "2", set));
         run("unknown topic", () -> alter(admin, topic, "none", "segment.bytes", "2000000", set));
         run("wrong value", () -> alter(admin, topic, "plain", "segment.bytes", "-1", set));
         run("all brokers", () -> alter(admin, broker, "", "log.retention.ms", "7000000", set));
@@ -111,6 +112,7 @@ public class Script {
         run("one broker again", () -> alter(admin, broker, "1", "log.cleaner.threads", "2", set));
         run("broker min isr", () -> alter(admin, broker, "1", "min.insync.replicas", "1", set));
         run("cluster min isr gone", () -> alter(admin, broker, "", "min.insync.replicas", "", AlterConfigOp.OpType.DELETE));
+        run("higher cluster min isr", () -> alter(admin, broker, "", "min.insync.replicas", "2", set));
         run("cluster min isr", () -> alter(admin, broker, "", "min.insync.replicas", "1", set));
         run("read-only", () -> alter(admin, broker, "1", "node.id", "2", set));
         run("group", () -> alter(admin, ConfigResource.Type.GROUP, "g", "consumer.session.timeout.ms", "50000", set));
