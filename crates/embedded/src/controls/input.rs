@@ -88,6 +88,11 @@ fn explain(error: serde_path_to_error::Error<impl Display>) -> Refusal {
     }
 }
 
+/// Serde reports a missing field through the type of its value, and only that error has the field's name.
+fn is_missing(error: &impl Error) -> bool {
+    error.to_string().starts_with("missing field ")
+}
+
 /// A text that is not empty.
 pub struct Name(pub String);
 
@@ -95,6 +100,7 @@ impl<'de> Deserialize<'de> for Name {
     fn deserialize<D: Deserializer<'de>>(parser: D) -> Result<Name, D::Error> {
         match String::deserialize(parser) {
             Ok(text) if !text.is_empty() => Ok(Name(text)),
+            Err(error) if is_missing(&error) => Err(error),
             _ => Err(Error::custom("a text that is not empty")),
         }
     }
@@ -139,6 +145,7 @@ impl<'de, const MIN: u64, const MAX: u64> Deserialize<'de> for Number<MIN, MAX> 
             Ok(number) if number.fract() == 0.0 && (MIN as f64..=MAX as f64).contains(&number) => {
                 Ok(Number(number as u64))
             }
+            Err(error) if is_missing(&error) => Err(error),
             _ => Err(Error::custom(format!("a number from {MIN} to {MAX}"))),
         }
     }
