@@ -1,8 +1,9 @@
-"""A real client and three brokers. This is the example in README.md."""
+"""A real client and three brokers. The first test is the example in README.md."""
 
 from contextlib import closing
 
-from confluent_kafka import Consumer, Producer
+from confluent_kafka import Consumer, Producer, TopicPartition
+from confluent_kafka.admin import AdminClient
 
 
 def test_acknowledged_record_survives_the_death_of_its_leader(cluster):
@@ -16,3 +17,20 @@ def test_acknowledged_record_survives_the_death_of_its_leader(cluster):
     with closing(Consumer(cluster.client_config({"group.id": "billing", "auto.offset.reset": "earliest"}))) as consumer:
         consumer.subscribe(["orders"])
         assert consumer.poll(60).value() == b"first"
+
+
+def test_deleted_records_do_not_return_with_a_new_leader(cluster):
+    cluster.create_topic("orders")
+    producer = Producer(cluster.client_config({"acks": "all"}))
+    for value in (b"deleted", b"kept"):
+        producer.produce("orders", value)
+    assert producer.flush(60) == 0
+    admin = AdminClient(cluster.client_config())
+    [deletion] = admin.delete_records([TopicPartition("orders", 0, 1)]).values()
+    assert deletion.result(60).low_watermark == 1
+
+    cluster.leader("orders").kill()
+
+    with closing(Consumer(cluster.client_config({"group.id": "billing", "auto.offset.reset": "earliest"}))) as consumer:
+        consumer.subscribe(["orders"])
+        assert consumer.poll(60).value() == b"kept"
