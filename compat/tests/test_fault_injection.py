@@ -89,7 +89,7 @@ def test_held_request_is_answered_when_its_rule_is_removed(app, when):
     consumer.reads("a", "b", "c", *["held"] * (when == "after"))
     assert producer.answers.empty(), "the producer has an answer to a held request"
     app.remove(rule)
-    assert producer.answer() == "2" if when == "before" else "1"
+    assert producer.answer() == ("2" if when == "before" else "1")
     consumer.reads("a", "b", "c", "held")
 
 

@@ -30,7 +30,10 @@ def test_sendfile_serves_fast_and_slow_readers(stores, tmp_path):
 
 
 def test_replication(stores):
-    with tls_cluster(stores, 3, 1) as cluster:
+    cluster = tls_cluster(stores, 3, 1)
+    for node in cluster.nodes:
+        node.settings["min.insync.replicas"] = 3
+    with cluster:
         cluster.node(1).produce("t", RECORDS, "-X acks=all")
         for broker in cluster.brokers:
             assert broker.consume("t") == RECORDS

@@ -6,7 +6,7 @@ import struct
 
 import google_crc32c
 
-from harness.batches import COMPRESSION, CONTROL, decode_batches
+from harness.batches import COMPRESSION, CONTROL, HEADER, decode_batches
 
 CONTROL_RECORD_TYPES = range(7)
 
@@ -48,6 +48,7 @@ def valid_batches(file):
     batches = list(decode_batches(data))
     rest = data[sum(len(batch.bytes) for batch in batches) :]
     assert not any(rest), f"{file} ends with more than preallocated zeros"
+    assert not 0 < len(rest) < HEADER.size, f"{file} ends within a batch header"
     for batch in batches:
         assert batch.is_intact(), file
         for _, key, value in [] if batch.attributes & COMPRESSION else batch.records():
