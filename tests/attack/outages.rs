@@ -305,7 +305,7 @@ fn a_killed_broker_keeps_its_session_if_fast_failover_is_off() {
     let is_gone = |metadata: &MetadataResponse| metadata.brokers.iter().all(|broker| broker.node_id != 1);
     cluster.client(2).metadata_when(is_gone).unwrap();
     let (_, log) = cluster.controller.stop();
-    assert!(log.contains("Broker 1 is fenced: it was silent"), "{log}");
+    assert!(log.contains("Broker 1 is fenced: it sent no heartbeat"), "{log}");
 }
 
 #[test]

@@ -44,7 +44,7 @@ fn a_broker_that_cannot_register_exits_after_the_timeout_and_logs_the_reason() {
             3,
             CLUSTER,
             1,
-            "The controller at 127.0.0.1:1 cannot be asked",
+            "The controller at 127.0.0.1:1 cannot be reached",
         ),
     ];
     // In parallel, because each case waits for the whole registration timeout.

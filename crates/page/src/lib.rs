@@ -142,7 +142,7 @@ async fn data(page: &Page, request: &Request) -> Answer {
 /// Warns if a change has failed for lack of an answer, because repeating it could apply it twice.
 fn with_unknown_outcome(mut failure: Response) -> Response {
     if failure.status == 503 {
-        let warning = " The change may have been made all the same. Check before you try again.";
+        let warning = " The change may have been made anyway. Check before you try again.";
         failure.body.extend_from_slice(warning.as_bytes());
     }
     failure

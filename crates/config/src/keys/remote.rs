@@ -14,9 +14,9 @@ keys! { REMOTE:
     "remote.log.metadata.manager.class.name" String = "org.apache.kafka.server.log.remote.metadata.storage.TopicBasedRemoteLogMetadataManager", NonEmpty, Medium, ReadOnly,
         "Class that stores the metadata of remote segments; Ottla cannot run Java classes.";
     "remote.log.metadata.manager.class.path" String = null, Any, Medium, ReadOnly,
-        "Class path of the remote storage plug-in.";
+        "Class path of the remote log metadata manager.";
     "remote.log.metadata.manager.impl.prefix" String = "rlmm.config.", NonEmpty, Medium, ReadOnly,
-        "Prefix of the properties for the remote storage plug-in.";
+        "Prefix of the properties for the remote log metadata manager.";
     "remote.log.metadata.manager.listener.name" String = null, NonEmpty, Medium, ReadOnly,
         "Listener that the remote metadata manager connects to.";
     "remote.log.metadata.custom.metadata.max.bytes" Int = "128", AtLeast(0), Low, ReadOnly,

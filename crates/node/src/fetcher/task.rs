@@ -412,7 +412,7 @@ impl Fetcher {
                     Reset::AskAgain => {
                         return Err(Rejection::new(
                             ErrorCode::OffsetOutOfRange,
-                            "the leadership has changed",
+                            "the leader has that offset by now",
                         ));
                     }
                 };

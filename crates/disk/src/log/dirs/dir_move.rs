@@ -49,7 +49,7 @@ impl LogDirs {
         if !FolderName::has_room_for_copy(topic, partition) {
             return Err(refuse(
                 ErrorCode::InvalidTopicException,
-                "cannot create the folder of the copy",
+                "the name for the folder of the copy is too long",
             ));
         }
         let dir = self.dirs.iter().find(|dir| dir.path() == target);
