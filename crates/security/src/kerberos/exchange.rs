@@ -32,6 +32,12 @@ impl From<SecurityError> for TicketRefusal {
     }
 }
 
+impl From<&str> for TicketRefusal {
+    fn from(reason: &str) -> TicketRefusal {
+        TicketRefusal::ForGood(reason.to_owned())
+    }
+}
+
 impl From<Error> for TicketRefusal {
     fn from(error: Error) -> TicketRefusal {
         if FOR_NOW.contains(&error.minor) {
@@ -99,23 +105,19 @@ impl Acceptor {
                 Ok(ExchangeStep::Answer(answer))
             }
             Stage::Offer if token.is_empty() => self.offer(),
-            Stage::Offer => Err("the client sent data where an empty token was expected"
-                .to_owned()
-                .into()),
+            Stage::Offer => Err("the client sent data where an empty token was expected".into()),
             Stage::Choice => {
                 self.stage = Stage::Over;
                 let choice = self.context.unwrap(token)?;
                 // The authorization id follows. As in Kafka, it must be the client's own name.
                 if choice.len() < CHOICE.len() || choice.first() != Some(&NO_LAYER) {
-                    return Err("the client asks for a SASL security layer, which is not supported"
-                        .to_owned()
-                        .into());
+                    return Err("the client asks for a SASL security layer, which is not supported".into());
                 }
                 let name = self.context.source_name()?.display_name()?.to_vec();
-                let name = String::from_utf8(name).map_err(|_| "its name is not valid UTF-8".to_owned())?;
+                let name = String::from_utf8(name).map_err(|_| "its name is not valid UTF-8")?;
                 Ok(ExchangeStep::Principal(name))
             }
-            Stage::Over => Err("the exchange is over".to_owned().into()),
+            Stage::Over => Err("the exchange is over".into()),
         }
     }
 
