@@ -132,12 +132,11 @@ impl FoundFolder {
                 Stop::crash(extent)
             },
             dir_history: self.dir_history(),
-            origin: if is_added {
-                FolderOrigin::AddedByHand
-            } else if self.dir.is_backup() {
-                FolderOrigin::Backup
-            } else {
-                FolderOrigin::LastProcess
+            origin: match (is_added, self.dir.is_backup()) {
+                (true, true) => FolderOrigin::AddedToBackup,
+                (true, false) => FolderOrigin::AddedByHand,
+                (false, true) => FolderOrigin::Backup,
+                (false, false) => FolderOrigin::LastProcess,
             },
             replication,
             topic_id_check,

@@ -17,7 +17,7 @@ use crate::log::producers::Producers;
 use crate::log::recovery::history::{Load, oldest_snapshot};
 use crate::log::recovery::inventory::{Files, Inventory};
 use crate::log::recovery::log_start::{self, StartEvidence};
-use crate::log::recovery::options::{DirHistory, FolderOrigin, LogOpenOptions};
+use crate::log::recovery::options::{DirHistory, LogOpenOptions};
 use crate::log::recovery::recover;
 use crate::log::recovery::recover::{Recovered, Replay};
 use crate::log::recovery::verdict::Evidence;
@@ -185,7 +185,7 @@ impl<'a> LogOpener<'a> {
         };
         let (stored_manifest, written_by) = if inventory.has_manifest {
             (Manifest::read(folder, place)?.unwrap_or_default(), WrittenBy::Ottla)
-        } else if options.dir_history == DirHistory::OttlaLast && options.origin != FolderOrigin::AddedByHand {
+        } else if options.dir_history == DirHistory::OttlaLast && !options.origin.is_added() {
             (Manifest::default(), WrittenBy::Ottla)
         } else {
             (Manifest::default(), WrittenBy::MaybeKafka)
@@ -299,12 +299,12 @@ impl<'a> LogOpener<'a> {
             self.epoch_source = EpochSource::Batches;
         }
         let mut epochs = Epochs::new(stored_epochs);
-        if self.options.origin == FolderOrigin::AddedByHand {
+        if self.options.origin.is_added() {
             self.keep_at_least_below(inventory.segments.keys().next_back().copied().unwrap_or(0));
         }
         let mut evidence = self.evidence_of(&mut inventory, &epochs)?;
         let mut segments = self.segments(&inventory)?;
-        if self.options.origin == FolderOrigin::AddedByHand {
+        if self.options.origin.is_added() {
             let end = self.clean_end(&segments)?;
             self.keep_at_least_below(end.map_or(0, |(end, _)| end));
         }
@@ -627,7 +627,7 @@ impl<'a> LogOpener<'a> {
             uncompacted_from: self.uncompacted_from(),
             is_replicated: self.options.is_replicated(),
             lost_power: self.options.stop.lost_power(),
-            is_backup: self.options.origin == FolderOrigin::Backup,
+            is_backup: self.options.origin.is_backup(),
             suspects_any_zero: self.options.stop.lost_power() && !self.settings.is_metadata_log,
             ignores_epochs: !self.options.is_replicated() && !self.settings.is_metadata_log,
         }

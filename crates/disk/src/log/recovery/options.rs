@@ -111,6 +111,18 @@ pub enum FolderOrigin {
     Backup,
     /// It was put there after a clean stop, so its recovery point is unknown. All its records count as flushed.
     AddedByHand,
+    /// It was added by hand to a log dir that was restored from a copy.
+    AddedToBackup,
+}
+
+impl FolderOrigin {
+    pub(crate) fn is_added(self) -> bool {
+        matches!(self, FolderOrigin::AddedByHand | FolderOrigin::AddedToBackup)
+    }
+
+    pub(crate) fn is_backup(self) -> bool {
+        matches!(self, FolderOrigin::Backup | FolderOrigin::AddedToBackup)
+    }
 }
 
 /// Whether the partition has other replicas.
