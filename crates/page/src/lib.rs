@@ -221,12 +221,17 @@ fn to_json(data: &impl Serialize) -> Answer {
 
 /// Reads the JSON object in the body of a POST request. Errors do not quote the value, which may be a password.
 fn parse_form<T: DeserializeOwned>(request: &Request) -> Result<T, Response> {
+    let malformed = || invalid("The request is not a valid JSON object.");
+    // Serde would also read a struct from an array.
+    if !request.body.trim_ascii_start().starts_with(b"{") {
+        return Err(malformed());
+    }
     serde_path_to_error::deserialize(&mut serde_json::Deserializer::from_slice(&request.body)).map_err(|error| {
         match error.path().iter().next() {
             Some(field) if error.inner().is_data() => {
                 invalid(format!("The value of {field} has the wrong type, or is out of range."))
             }
-            _ => invalid("The request is not a valid JSON object."),
+            _ => malformed(),
         }
     })
 }
