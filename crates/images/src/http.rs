@@ -57,6 +57,10 @@ struct AdminApi {
 impl Handler for AdminApi {
     fn handle<'a>(&'a self, request: Request, server: &'a Server) -> ResponseFuture<'a> {
         Box::pin(async move {
+            // Browsers name the origin of each change. Any web page could otherwise create users on localhost.
+            if request.header("origin").is_some() {
+                return Ok(Response::text(403, "Web pages may not use the admin API\n"));
+            }
             let _permit = if request.path.starts_with(users::PATH) {
                 Some(server.acquire(&self.user_requests).await?)
             } else {
