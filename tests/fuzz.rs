@@ -27,7 +27,8 @@ fn run(name: &str, target: fn(&[u8]), more: Vec<Vec<u8>>, inputs: usize) {
         .ok()
         .and_then(|rounds| rounds.parse().ok());
     let mut random = Random::seeded(inputs as u64);
-    for _ in 0..inputs * rounds.unwrap_or(1_usize) {
+    let default = if support::is_long_run() { inputs } else { inputs / 10 };
+    for _ in 0..rounds.map_or(default, |rounds: usize| inputs * rounds) {
         let mut input = seeds[random.below(seeds.len())].clone();
         if random.below(8) == 0 {
             let other = &seeds[random.below(seeds.len())];

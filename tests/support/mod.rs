@@ -341,3 +341,8 @@ impl Drop for Broker {
         self.said();
     }
 }
+
+/// Whether repetitive tests run at full length. `scripts/test` asks for that, and a plain `cargo test` runs a sample.
+pub fn is_long_run() -> bool {
+    std::env::var_os("OTTLA_LONG_TESTS").is_some()
+}
