@@ -94,6 +94,8 @@ def test_image_serves_clients_when_started_like(name, monkeypatch):
         url = "https://localhost:9644" if start.admin_tls else "http://localhost:9644"
         paths = "/", "/v1/status/ready", "/v1/brokers", "/v1/cluster/health_overview"
         assert [http("GET", url + path).status_code for path in paths] == [404, 200, 200, 200]
+        from_web_page = requests.post(f"{url}/v1/security/users", headers={"Origin": "http://evil.test"}, timeout=30)
+        assert (from_web_page.status_code, from_web_page.text) == (403, "Web pages may not use the admin API\n")
 
 
 def test_health_checks_succeed():

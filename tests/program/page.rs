@@ -328,6 +328,14 @@ fn changes_can_be_switched_off() {
 }
 
 #[test]
+fn a_form_must_be_a_json_object() {
+    let folder = TestFolder::make();
+    let (_broker, browser) = open(Start::on(folder.path()));
+    assert_eq!(browser.post("/api/create-topic", r#"{"topic":"t"}"#).0, 200);
+    assert_eq!(browser.post("/api/produce", r#"["t",0,"k","v",null]"#).0, 400);
+}
+
+#[test]
 fn pages_of_messages_have_no_gaps_or_repeats_even_if_timestamps_go_back() {
     let folder = TestFolder::make();
     let (broker, browser) = open(Start::on(folder.path()));
