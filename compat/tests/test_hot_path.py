@@ -16,7 +16,8 @@ pytestmark = [pytest.mark.background, pytest.mark.needs("valgrind")]
 EXPECTED = ROOT / "bench/hot-path/expected"
 # Only the measured crates are optimized, so that the dependencies of debug builds are reused. The checks of lock order
 # and invariants are left out, as in a release. They would take most instructions, and vary with unrelated changes.
-OPTIMIZED = ["hot-path", "ottla-disk", "ottla-messages", "ottla-records", "ottla-system", "ottla-types"]
+OPTIMIZED = ["bytes", "compact_str", "hot-path"]
+OPTIMIZED += [f"ottla-{crate}" for crate in ("disk", "messages", "records", "system", "types")]
 PROFILE = [f"{crate}.opt-level=3" for crate in OPTIMIZED]
 PROFILE += ["tracing-mutex.debug-assertions=false", "ottla-disk.debug-assertions=false"]
 STEPS = ["append", "append-lz4", "replicate", "fetch", "request"]
@@ -25,7 +26,9 @@ STEPS = ["append", "append-lz4", "replicate", "fetch", "request"]
 @pytest.fixture(scope="module")
 def counts(pytestconfig):
     profile = [f"--config=profile.dev.package.{setting}" for setting in PROFILE]
-    run("cargo build -q --workspace --features ottla/s3 --bin hot-path", profile, cwd=ROOT)
+    # An incremental build inlines less, and takes a tenth more instructions for an append.
+    environment = {"CARGO_INCREMENTAL": 0}
+    run("cargo build -q --workspace --features ottla/s3 --bin hot-path", profile, cwd=ROOT, env=environment)
     counts = {step: count_instructions("hot-path", step) for step in STEPS}
     if pytestconfig.option.record:
         EXPECTED.write_text(compiler() + "".join(f"{step} {count}\n" for step, count in counts.items()))
