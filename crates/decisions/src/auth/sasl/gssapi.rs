@@ -4,10 +4,10 @@
 use crate::auth::sasl::{Denied, ServerTokenError, Step, Users};
 
 /// Answers each message of a client.
-pub type Acceptor = Box<dyn FnMut(&[u8]) -> Result<Step, Denied> + Send + Sync>;
+pub type Acceptor = Box<dyn FnMut(&[u8]) -> Result<Step, Denied> + Send>;
 
 /// Answers each message of a server. Returns `None` when the exchange is complete.
-pub type Initiator = Box<dyn FnMut(&[u8]) -> Result<Option<Vec<u8>>, ServerTokenError> + Send + Sync>;
+pub type Initiator = Box<dyn FnMut(&[u8]) -> Result<Option<Vec<u8>>, ServerTokenError> + Send>;
 
 /// The server's side of a GSSAPI login. It holds the Kerberos context from the client's first message on, because the
 /// exchange takes several.
