@@ -3,6 +3,7 @@
 //! The program is called under the names of those images' commands. Begin reading at `answer`, which maps each name to
 //! the file that implements it. The rules for the configuration are in `settings`; the commands pass variables and
 //! files to them, and print their messages.
+#![cfg(not(schedules))]
 #![cfg_attr(test, allow(clippy::too_many_lines))]
 #![warn(clippy::unwrap_used)]
 

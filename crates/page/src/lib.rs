@@ -6,6 +6,7 @@
 //!
 //! `topics`, `messages`, `groups`, `brokers` and `schemas` read. `changes` has the three actions that write.
 //! `http` checks and limits all requests to the listener, and `Node` is all that the page knows of its node.
+#![cfg(not(schedules))]
 #![cfg_attr(test, allow(clippy::too_many_lines))]
 #![warn(clippy::unwrap_used)]
 

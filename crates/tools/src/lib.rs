@@ -19,6 +19,7 @@
 //!
 //! Calls like `client.ask("createTopics", …)` pass the name that Kafka's admin client has for the call. It only appears
 //! in error messages.
+#![cfg(not(schedules))]
 #![cfg_attr(test, allow(clippy::too_many_lines))]
 #![warn(clippy::unwrap_used)]
 
