@@ -54,7 +54,7 @@ pub fn node(options: StartOptions) -> Result<(), Box<dyn Error>> {
     limits::raise_open_files();
     let id = config.node_id;
     let mut node = NodeOptions::new(config, logging.into());
-    (node.startup_lines, node.say, node.topics.brokers) =
+    (node.startup_lines, node.print_line, node.topics.brokers) =
         (image_logging.startup_lines, announce, tests.brokers_for_topics);
     // In Redpanda's image the registry is on without being asked for.
     node.is_registry_optional = matches!(node.startup_lines, StartupLines::Redpanda);

@@ -229,12 +229,12 @@ fn in_memory(given: &mut Properties) -> Result<Scratch, Box<dyn Error>> {
     let scratch = Scratch::make().map_err(|error| format!("--memory: {error}"))?;
     let place = scratch.path().display();
     if !scratch.is_in_memory {
-        system::complain(format!(
+        system::print_error(format!(
             "ottla: no memory file system is available, so the data is in {place} until the broker stops"
         ));
     } else if scratch.free_bytes() < LITTLE {
         let free = scratch.free_bytes() >> 20;
-        system::complain(format!(
+        system::print_error(format!(
             "ottla: warning: only {free} MiB fit into {place}; in a container --shm-size or --tmpfs /tmp gives more"
         ));
     }

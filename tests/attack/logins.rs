@@ -46,7 +46,7 @@ impl Drop for End<'_> {
 /// Whether the broker accepts this token. It must answer in either case.
 fn shows(broker: &Broker, token: &str) -> bool {
     let mut client = users::name_mechanism(broker.address(), "OAUTHBEARER");
-    let answer = client.say(&format!("n,,\x01auth=Bearer {token}\x01\x01"));
+    let answer = client.print_line(&format!("n,,\x01auth=Bearer {token}\x01\x01"));
     answer.error_code == 0 && answer.auth_bytes.is_empty()
 }
 
@@ -69,7 +69,7 @@ fn two_thousand_simultaneous_logins_are_all_checked_correctly() {
             2 => drop(users::come(broker.address(), "alice")),
             _ => {
                 let mut guessing = users::name_mechanism(broker.address(), "PLAIN");
-                assert_eq!(guessing.say("\0alice\0guessed").error_code, 58);
+                assert_eq!(guessing.print_line("\0alice\0guessed").error_code, 58);
             }
         }
     };

@@ -72,7 +72,7 @@ fn beat(client: &mut Client) {
 fn attack(broker: &Broker, controller: bool) -> Vec<String> {
     let declarations = Declarations::load();
     let (size, max) = limits();
-    let mut dear = Vec::new();
+    let mut too_expensive = Vec::new();
     for api in APIS.iter().filter(|api| api.is_on(controller) && api.key != PRODUCE) {
         let message = declarations.request(api.key);
         for (what, request) in requests(message, api.advertised.1, size) {
@@ -86,13 +86,13 @@ fn attack(broker: &Broker, controller: bool) -> Vec<String> {
             });
             let cost = broker.processor_time() - before;
             if cost > max || waited > stranger::TOO_LONG {
-                dear.push(format!(
+                too_expensive.push(format!(
                     "{what}: {cost:?} of the processor, a stranger waited {waited:?}"
                 ));
             }
         }
     }
-    dear
+    too_expensive
 }
 
 #[test]
@@ -104,8 +104,8 @@ fn no_single_request_can_overload_a_broker() {
         assert_eq!(client.create_topic(topic, 1, &[]).unwrap(), 0);
     }
     client.await_leaders().unwrap();
-    let dear = attack(&broker, false);
-    assert!(dear.is_empty(), "\n{}", dear.join("\n"));
+    let too_expensive = attack(&broker, false);
+    assert!(too_expensive.is_empty(), "\n{}", too_expensive.join("\n"));
     assert!(
         broker.memory().is_none_or(|memory| memory.peak < MEMORY),
         "{:?}",
@@ -120,8 +120,8 @@ fn no_single_request_can_overload_a_controller() {
     let folder = TestFolder::make();
     roles::format(folder.path(), 100, roles::CLUSTER, &["controller"]);
     let controller = roles::controller(folder.path()).start();
-    let dear = attack(&controller, true);
-    assert!(dear.is_empty(), "\n{}", dear.join("\n"));
+    let too_expensive = attack(&controller, true);
+    assert!(too_expensive.is_empty(), "\n{}", too_expensive.join("\n"));
     let (clean, said) = controller.stop();
     assert!(clean, "{said}");
 }

@@ -307,7 +307,7 @@ fn successful_and_failed_logins_are_counted_per_listener() {
     // The count before includes the node's own logins.
     let [before, _] = counts();
     users::come(watched.broker.address(), "alice");
-    let wrong = users::name_mechanism(watched.broker.address(), "PLAIN").say("\0alice\0wrong");
+    let wrong = users::name_mechanism(watched.broker.address(), "PLAIN").print_line("\0alice\0wrong");
     assert_eq!(wrong.error_code, 58);
     let [successful, failed] = counts();
     assert!(successful > before, "{successful}, {before} before");

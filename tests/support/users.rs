@@ -33,7 +33,7 @@ pub fn broker(folder: &Path) -> Start {
 /// Connects and logs in as `user`.
 pub fn come(address: (&str, u16), user: &str) -> Client {
     let mut client = name_mechanism(address, "PLAIN");
-    let answer = client.say(&format!("\0{user}\0{user}-secret"));
+    let answer = client.print_line(&format!("\0{user}\0{user}-secret"));
     assert_eq!(answer.error_code, 0, "{user}");
     client
 }
@@ -49,7 +49,7 @@ pub fn name_mechanism(address: (&str, u16), name: &str) -> Client {
 
 impl Client {
     /// Sends the next SASL token of the login.
-    pub fn say(&mut self, token: &str) -> SaslAuthenticateResponse {
+    pub fn print_line(&mut self, token: &str) -> SaslAuthenticateResponse {
         let auth_bytes = token.as_bytes().to_vec().into();
         self.call(2, &SaslAuthenticateRequest { auth_bytes }).unwrap()
     }

@@ -4,7 +4,7 @@
 use crate::settings::zookeeper_config;
 use crate::{Action, port};
 use ottla_config::listener::SecurityProtocol;
-use ottla_system::complain;
+use ottla_system::print_error;
 use ottla_tools::{Tool, server_properties};
 use std::error::Error;
 use std::path::Path;
@@ -50,7 +50,7 @@ pub fn configs(words: &[String]) -> Option<Action> {
         open.host = Some("localhost".to_owned());
     }
     let address = open.to_string().split_once("://")?.1.to_owned();
-    complain(format!(
+    print_error(format!(
         "ottla: warning: {OPTION} is ignored: the broker at {address} is asked"
     ));
     let mut words = words.to_vec();

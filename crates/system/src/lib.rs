@@ -50,7 +50,7 @@ pub use enough_threads::check_threads;
 pub use heap::{give_back_memory, held_memory};
 pub use names::look_up_without_modules;
 pub use node_threads::{NodeThreads, is_killed, login_turns};
-pub use output::{announce, complain, finish, say};
+pub use output::{announce, finish, print_error, print_line};
 pub use page_cache::read_cached;
 pub use port_reservation::PortReservation;
 pub use portable::portable_io;

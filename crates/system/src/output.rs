@@ -10,10 +10,10 @@ use std::time::Duration;
 static OUTPUT: LineWriter = LineWriter::new("standard-output", rustix::stdio::stdout);
 
 /// Maximum time for which an ending process waits for a slow reader.
-const LAST_WORDS: Duration = Duration::from_secs(5);
+const FINISH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Writes a line and waits for the reader. Unlike `println!`, it does not panic if the reader has gone.
-pub fn say(line: impl Display) {
+pub fn print_line(line: impl Display) {
     let _ = writeln!(io::stdout(), "{line}");
 }
 
@@ -23,12 +23,12 @@ pub fn announce(line: impl Display) {
 }
 
 /// Writes a line to standard error.
-pub fn complain(line: impl Display) {
+pub fn print_error(line: impl Display) {
     let _ = writeln!(io::stderr(), "{line}");
 }
 
 /// Called before the process ends. Waits until all lines are written, as long as they are being read.
 pub fn finish() {
-    OUTPUT.finish(LAST_WORDS);
-    standard_error::finish(LAST_WORDS);
+    OUTPUT.finish(FINISH_TIMEOUT);
+    standard_error::finish(FINISH_TIMEOUT);
 }

@@ -6,7 +6,7 @@
 
 use crate::exit::ToolExit;
 use crate::options::Options;
-use crate::{admin, say};
+use crate::{admin, print_line};
 use ottla_client::client::Client;
 use ottla_messages::api_versions_response::ApiVersion;
 use std::collections::BTreeMap;
@@ -24,7 +24,7 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
     for broker in &cluster.brokers {
         let rack = broker.rack.as_deref().unwrap_or("null");
         let api_list = api_list(&mut client, broker.node_id).await;
-        say(format_args!(
+        print_line(format_args!(
             "{}:{} (id: {} rack: {rack} isFenced: false) -> {api_list}",
             broker.host, broker.port, broker.node_id
         ));

@@ -2,7 +2,7 @@
 
 use crate::commands::{Arguments, NotRun};
 use crate::exit::ToolExit;
-use crate::{Bootstrap, connect, java_exceptions, say};
+use crate::{Bootstrap, connect, java_exceptions, print_line};
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::{Client, To};
 use ottla_messages::unregister_broker_request::UnregisterBrokerRequest;
@@ -26,7 +26,7 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
             ));
         }
         (Some(old), None) => {
-            say(OLD_CONFIG);
+            print_line(OLD_CONFIG);
             Some(old)
         }
         (None, config) => config,
@@ -51,7 +51,7 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
 }
 
 async fn id(client: &mut Client) -> Result<(), ClientError> {
-    say(format_args!("Cluster ID: {}", client.cluster(false).await?.cluster_id));
+    print_line(format_args!("Cluster ID: {}", client.cluster(false).await?.cluster_id));
     Ok(())
 }
 
@@ -63,9 +63,9 @@ async fn unregister(client: &mut Client, broker_id: i32) -> Result<(), ClientErr
         ClientError::check(answer.error_code, answer.error_message.as_deref())
     });
     match answer {
-        Ok(()) => say(format_args!("Broker {broker_id} is no longer registered.")),
+        Ok(()) => print_line(format_args!("Broker {broker_id} is no longer registered.")),
         Err(failure) if failure.code == ErrorCode::UnsupportedVersion => {
-            say("The target cluster does not support the broker unregistration API.");
+            print_line("The target cluster does not support the broker unregistration API.");
         }
         Err(failure) => return Err(failure),
     }
@@ -90,7 +90,7 @@ async fn endpoints(client: &mut Client, controllers: bool, fenced: bool) -> Resu
         } else {
             format!("{state:<10} ")
         };
-        say(format_args!(
+        print_line(format_args!(
             "{id:<10} {host:<hosts$} {port:<10} {rack:<racks$} {state}{kind:<15}"
         ));
     };

@@ -5,7 +5,7 @@
 
 use ottla_config::providers::{Provider, ProviderKind};
 use ottla_config::{ConfigError, Properties, properties};
-use ottla_system::complain;
+use ottla_system::print_error;
 use ottla_text::java_regex;
 use regex::Regex;
 use std::path::{Component, Path, PathBuf};
@@ -51,7 +51,7 @@ impl Allowed {
             None => Some(PathBuf::from(given)),
             Some(allowed) if within(allowed) => Some(path),
             Some(_) => {
-                complain(format!(
+                print_error(format!(
                     "ottla: warning: the path {given} is not allowed to be accessed"
                 ));
                 None

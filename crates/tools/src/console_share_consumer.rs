@@ -6,7 +6,7 @@ use crate::console_consumer::arguments::{formatter, group, renamed_options};
 use crate::console_consumer::{Printer, Source, processed};
 use crate::exit::ToolExit;
 use crate::options::Options;
-use crate::{complain, log_error, properties};
+use crate::{log_error, print_error, properties};
 use ottla_client::client::consumer::chunk::FetchedRecord;
 use ottla_client::client::consumer::settings::ConsumerSettings;
 use ottla_client::client::consumer::share::{Outcome, ShareConsumer};
@@ -51,7 +51,7 @@ pub async fn run(words: Vec<String>) -> Result<(), ToolExit> {
         source.consumer.forget_outcomes();
     }
     source.consumer.close().await;
-    complain(processed(printing.count));
+    print_error(processed(printing.count));
     printing.finish(signal)
 }
 

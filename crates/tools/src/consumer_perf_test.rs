@@ -6,7 +6,7 @@
 use crate::exit::ToolExit;
 use crate::numbers::{fixed, megabytes};
 use crate::options::Options;
-use crate::{date, properties, say};
+use crate::{date, print_line, properties};
 use ottla_client::client::consumer::chunk::FetchedRecord;
 use ottla_client::client::consumer::settings::ConsumerSettings;
 use ottla_client::client::consumer::{AssignmentChange, Consumer};
@@ -33,7 +33,7 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
     options.exclude("consumer.config", &["command-config"])?;
     for (old, new) in [("messages", "num-records"), ("consumer.config", "command-config")] {
         if options.has(old) {
-            say(format_args!("Warning: --{old} is deprecated. Use --{new} instead."));
+            print_line(format_args!("Warning: --{old} is deprecated. Use --{new} instead."));
         }
     }
     let is_detailed = options.has("show-detailed-stats");
@@ -43,7 +43,7 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
         } else {
             "start.time, end.time"
         };
-        say(format_args!(
+        print_line(format_args!(
             "{times}, data.consumed.in.MB, MB.sec, data.consumed.in.nMsg, nMsg.sec, rebalance.time.ms, fetch.time.ms, fetch.MB.sec, fetch.nMsg.sec"
         ));
     }
@@ -177,7 +177,7 @@ impl<'o> Test<'o> {
             }
         }
         if self.read.records < wanted {
-            say(format_args!(
+            print_line(format_args!(
                 "WARNING: Exiting before consuming the expected number of records: timeout ({timeout} ms) exceeded. You can use the --timeout option to increase the timeout."
             ));
         }
@@ -219,7 +219,7 @@ impl<'o> Test<'o> {
                 ..=0 => 0.0,
                 _ => amount / (fetching as f64 / 1000.0),
             };
-            say(format_args!(
+            print_line(format_args!(
                 "{}, 0, {}, {}, {}, {}, {}, {fetching}, {}, {}",
                 self.date(now),
                 fixed(megabytes(read.bytes), 4),
@@ -243,7 +243,7 @@ impl<'o> Test<'o> {
         let per_second = |amount: f64, time: i64| fixed(amount / (time as f64 / 1000.0), 4);
         let read = megabytes(self.read.bytes);
         let records = self.read.records as f64;
-        say(format_args!(
+        print_line(format_args!(
             "{}, {}, {}, {}, {}, {}, {}, {fetching}, {}, {}",
             self.date(self.began),
             self.date(now),

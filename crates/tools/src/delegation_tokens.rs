@@ -5,7 +5,7 @@
 
 use crate::exit::ToolExit;
 use crate::options::Options;
-use crate::{admin, date, java_exceptions, print_without_newline, say};
+use crate::{admin, date, java_exceptions, print_line, print_without_newline};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
@@ -92,7 +92,7 @@ fn minute(time: Timestamp) -> String {
 
 fn row(cells: [&str; 8]) {
     let [id, hmac, owner, requester, renewers, issue, expiry, max] = cells;
-    say(format_args!(
+    print_line(format_args!(
         "\n{id:<15} {hmac:<30} {owner:<15} {requester:<15} {renewers:<25} {issue:<15} {expiry:<15} {max:<15}"
     ));
 }
@@ -139,7 +139,7 @@ async fn create(client: &mut Client, options: &Options) -> Result<(), ToolExit> 
     let renewers = options.principals("renewer-principal")?;
     // -1 asks for the broker's maximum lifetime.
     let max_lifetime_ms = options.parsed("max-life-time-period")?.unwrap_or(-1);
-    say(format_args!(
+    print_line(format_args!(
         "Calling create token operation with renewers :{} , max-life-time-period :{max_lifetime_ms}",
         listed(&renewers)
     ));
@@ -162,7 +162,7 @@ async fn create(client: &mut Client, options: &Options) -> Result<(), ToolExit> 
     };
     let made: CreateDelegationTokenResponse = ask(client, "createDelegationToken", &request).await?;
     ClientError::check(made.error_code, None).map_err(refused)?;
-    say(format_args!(
+    print_line(format_args!(
         "Created delegation token with tokenId : {}",
         made.token_id
     ));
@@ -192,7 +192,7 @@ fn hmac(options: &Options) -> Result<(&str, Bytes), ToolExit> {
 async fn renew(client: &mut Client, options: &Options) -> Result<(), ToolExit> {
     let (text, hmac) = hmac(options)?;
     let renew_period_ms = options.parsed("renew-time-period")?.unwrap_or(-1);
-    say(format_args!(
+    print_line(format_args!(
         "Calling renew token operation with hmac :{text} , renew-time-period :{renew_period_ms}"
     ));
     let request = RenewDelegationTokenRequest { hmac, renew_period_ms };
@@ -207,7 +207,7 @@ async fn renew(client: &mut Client, options: &Options) -> Result<(), ToolExit> {
 async fn expire(client: &mut Client, options: &Options) -> Result<(), ToolExit> {
     let (text, hmac) = hmac(options)?;
     let expiry_time_period_ms = options.parsed("expiry-time-period")?.unwrap_or(-1);
-    say(format_args!(
+    print_line(format_args!(
         "Calling expire token operation with hmac :{text} , expire-time-period :{expiry_time_period_ms}"
     ));
     let request = ExpireDelegationTokenRequest {
@@ -226,9 +226,9 @@ async fn expire(client: &mut Client, options: &Options) -> Result<(), ToolExit> 
 async fn describe(client: &mut Client, options: &Options) -> Result<(), ToolExit> {
     let owners = options.principals("owner-principal")?;
     if owners.is_empty() {
-        say("Calling describe token operation for current user.")
+        print_line("Calling describe token operation for current user.")
     } else {
-        say(format_args!(
+        print_line(format_args!(
             "Calling describe token operation for owners: {}",
             listed(&owners)
         ))

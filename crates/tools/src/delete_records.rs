@@ -5,7 +5,7 @@
 
 use crate::exit::ToolExit;
 use crate::options::Options;
-use crate::{admin, java_exceptions, java_order, say, text_of};
+use crate::{admin, java_exceptions, java_order, print_line, text_of};
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::{Leaders, TopicPartition, by_topic};
 use ottla_client::client::{BACKOFF, Client};
@@ -33,12 +33,12 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
     let mut client = admin(&options)?;
     let text = text_of(options.text("offset-json-file")?.unwrap_or_default())?;
     let wanted = read(&text).map_err(ToolExit::failed)?;
-    say("Executing records delete operation");
+    print_line("Executing records delete operation");
     let mut outcomes = delete(&mut client, &wanted).await;
-    say("Records delete operation completed:");
+    print_line("Records delete operation completed:");
     outcomes.sort_by(|(one, _), (other, _)| one.cmp(other));
     for (partition, outcome) in outcomes {
-        say(match outcome {
+        print_line(match outcome {
             Ok(start) => format!("partition: {partition}\tlow_watermark: {start}"),
             Err(failure) => format!(
                 "partition: {partition}\terror: {}",

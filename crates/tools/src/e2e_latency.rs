@@ -6,7 +6,7 @@
 use crate::exit::ToolExit;
 use crate::numbers::fixed;
 use crate::options::Options;
-use crate::{properties, say};
+use crate::{print_line, properties};
 use ottla_client::client::consumer::chunk::FetchedRecord;
 use ottla_client::client::consumer::settings::ConsumerSettings;
 use ottla_client::client::consumer::{Consumer, Start};
@@ -109,7 +109,7 @@ pub async fn run(words: Vec<String>) -> Result<(), ToolExit> {
         send_and_receive(&producer, &mut consumer, topic, &sizes, letter, &failed).await?;
         let elapsed = began.elapsed();
         if number % 1000 == 0 {
-            say(format_args!(
+            print_line(format_args!(
                 "{number}\t{}",
                 java_double(elapsed.as_nanos() as f64 / 1000.0 / 1000.0)
             ));
@@ -135,7 +135,7 @@ fn named(words: Vec<String>) -> Result<Vec<String>, ToolExit> {
             "Invalid number of arguments. Expected 5 or 6 positional arguments, but got {count}. Usage: bootstrap-server topic num-records producer-acks record-size [optional] command-config"
         )));
     }
-    say(
+    print_line(
         "WARNING: Positional argument usage is deprecated and will be removed in Apache Kafka 5.0. Please use named arguments instead: --bootstrap-server, --topic, --num-records, --producer-acks, --record-size, --command-config",
     );
     let pairs = POSITIONS.iter().zip(words);
@@ -189,7 +189,7 @@ async fn partitions(mut client: Client, topic: &str) -> Result<i32, ClientError>
     if let Some(found) = found {
         return Ok(found.partitions.len() as i32);
     }
-    say(format_args!(
+    print_line(format_args!(
         "Topic \"{topic}\" does not exist. Will create topic with 1 partition(s) and replication factor = 1"
     ));
     let request = CreateTopicsRequest {
@@ -204,7 +204,7 @@ async fn partitions(mut client: Client, topic: &str) -> Result<i32, ClientError>
     let answer: CreateTopicsResponse = client.ask("createTopics", To::Anyone, &request).await?;
     for topic in &answer.topics {
         let created = ClientError::check(topic.error_code, topic.error_message.as_deref());
-        created.inspect_err(|_| say(format_args!("Creation of topic {} failed", topic.name)))?;
+        created.inspect_err(|_| print_line(format_args!("Creation of topic {} failed", topic.name)))?;
     }
     Ok(1)
 }
@@ -271,13 +271,13 @@ async fn send_and_receive(
 fn print(latencies: &mut [Duration]) {
     let total: Duration = latencies.iter().sum();
     let average = total.as_nanos() as f64 / latencies.len() as f64 / 1000.0 / 1000.0;
-    say(format_args!("Avg latency: {} ms", fixed(average, 4)));
+    print_line(format_args!("Avg latency: {} ms", fixed(average, 4)));
     latencies.sort_unstable();
     let percentile = |part: f64| {
         let place = (part * latencies.len() as f64) as usize;
         latencies.get(place).map_or(0, Duration::as_millis)
     };
-    say(format_args!(
+    print_line(format_args!(
         "Percentiles: 50th = {}, 99th = {}, 99.9th = {}",
         percentile(0.5),
         percentile(0.99),

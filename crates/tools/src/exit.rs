@@ -67,10 +67,10 @@ impl ToolExit {
     /// Prints the message and returns the exit code.
     pub fn report(self) -> ExitCode {
         if let Some(output) = self.output {
-            crate::say(output);
+            crate::print_line(output);
         }
         if let Some(error) = self.error {
-            crate::complain(error);
+            crate::print_error(error);
         }
         ExitCode::from(self.code)
     }

@@ -5,7 +5,7 @@
 
 use crate::commands::{Arguments, NotRun};
 use crate::exit::ToolExit;
-use crate::{Bootstrap, connect, feature_levels, java_exceptions, say};
+use crate::{Bootstrap, connect, feature_levels, java_exceptions, print_line};
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::{Client, To};
 use ottla_decisions::metadata::feature::METADATA_VERSION;
@@ -31,7 +31,7 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
     })?;
     match arguments.command {
         "version-mapping" => {
-            say(feature_levels::mapping(arguments.text("--release-version")).map_err(ToolExit::failed)?);
+            print_line(feature_levels::mapping(arguments.text("--release-version")).map_err(ToolExit::failed)?);
             return Ok(());
         }
         "feature-dependencies" => return dependencies(&arguments.texts("--feature")).map_err(ToolExit::failed),
@@ -54,7 +54,7 @@ fn dependencies(wanted: &[&str]) -> Result<(), String> {
     for text in wanted {
         let (name, level) = feature_levels::name_and_level(text)?;
         let unsupported = format!("No feature:{name} with feature level {level}");
-        say(feature_levels::dependencies(&name, level, &unsupported)?);
+        print_line(feature_levels::dependencies(&name, level, &unsupported)?);
     }
     Ok(())
 }
@@ -89,7 +89,7 @@ async fn describe(client: &mut Client, node: Option<i32>) -> Result<(), String> 
         let name = feature.name.as_str();
         let current = finalized.get(name).copied().unwrap_or(0);
         let [min, max, current] = [feature.min_version, feature.max_version, current].map(|level| shown(name, level));
-        say(format_args!(
+        print_line(format_args!(
             "Feature: {name:<40}  SupportedMinVersion: {min:<15}  SupportedMaxVersion: {max:<15}  \
              FinalizedVersionLevel: {current:<15}  Epoch: {epoch}"
         ));
@@ -155,7 +155,7 @@ async fn change(client: &mut Client, arguments: &Arguments) -> Result<(), String
         levels.extend(all.filter(|(_, level)| !upgrade || *level > 0));
     }
     if let Some(name) = arguments.text("--metadata") {
-        say(" `metadata` flag is deprecated and may be removed in a future release.");
+        print_line(" `metadata` flag is deprecated and may be removed in a future release.");
         levels.insert(METADATA_VERSION.to_owned(), level_of(name)?.0);
     }
     for text in arguments.texts("--feature") {
@@ -203,12 +203,12 @@ async fn update(client: &mut Client, arguments: &Arguments, levels: &Levels, kin
         match outcome(name) {
             Ok(()) => {
                 let verb = if dry { "can be" } else { "was" };
-                say(format_args!("{name} {verb} {action}d{to}."));
+                print_line(format_args!("{name} {verb} {action}d{to}."));
             }
             Err(failure) => {
                 failures += 1;
                 let verb = if dry { "Can not" } else { "Could not" };
-                say(format_args!("{verb} {action} {name}{to}. {failure}"));
+                print_line(format_args!("{verb} {action} {name}{to}. {failure}"));
             }
         }
     }

@@ -7,7 +7,7 @@ use crate::exit::ToolExit;
 use crate::options::Options;
 use crate::output::Output;
 use crate::topics::{all_topics, pattern};
-use crate::{admin, complain, java_exceptions, output, say};
+use crate::{admin, java_exceptions, output, print_error, print_line};
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
 use ottla_text::json::Json;
@@ -30,7 +30,7 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
     let done = show(&arguments).await;
     done.map_err(|wrong| match wrong {
         GetOffsetsError::Ended(ended) => ended,
-        GetOffsetsError::Said(reason) => ToolExit::failed(format!("Error occurred: {reason}")),
+        GetOffsetsError::Plain(reason) => ToolExit::failed(format!("Error occurred: {reason}")),
     })
 }
 
@@ -38,28 +38,28 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
 enum GetOffsetsError {
     Ended(ToolExit),
     /// A reason that is printed after `Error occurred:`.
-    Said(String),
+    Plain(String),
 }
 
-fn said(ended: ToolExit) -> GetOffsetsError {
-    GetOffsetsError::Said(ended.into_text())
+fn plain_error(ended: ToolExit) -> GetOffsetsError {
+    GetOffsetsError::Plain(ended.into_text())
 }
 
 async fn show(arguments: &[String]) -> Result<(), GetOffsetsError> {
     let options =
-        Options::parse_with(include_str!("help/get-offsets.txt"), &[output::OPTION], arguments).map_err(said)?;
+        Options::parse_with(include_str!("help/get-offsets.txt"), &[output::OPTION], arguments).map_err(plain_error)?;
     let format = Output::read(&options, &[]).map_err(GetOffsetsError::Ended)?;
     options.help_or_version(PURPOSE).map_err(GetOffsetsError::Ended)?;
     options.require(&["bootstrap-server"]).map_err(GetOffsetsError::Ended)?;
     check_servers(&options).map_err(GetOffsetsError::Ended)?;
     if options.has("topic-partitions") && (options.has("topic") || options.has("partitions")) {
         let reason = "--topic-partitions cannot be used with --topic or --partitions";
-        return Err(GetOffsetsError::Said(reason.to_owned()));
+        return Err(GetOffsetsError::Plain(reason.to_owned()));
     }
-    let time = time(options.text("time").map_err(said)?.unwrap_or("latest"))?;
+    let time = time(options.text("time").map_err(plain_error)?.unwrap_or("latest"))?;
     let rules = rules(&options)?;
-    let mut client = admin(&options).map_err(said)?;
-    let exception_of = |failure| GetOffsetsError::Said(java_exceptions::exception(&failure));
+    let mut client = admin(&options).map_err(plain_error)?;
+    let exception_of = |failure| GetOffsetsError::Plain(java_exceptions::exception(&failure));
     let topics = all_topics(&mut client).await.map_err(exception_of)?.topics;
     let shown = |topic: &str| !(options.has("exclude-internal-topics") && is_internal(topic));
     let named = topics
@@ -73,7 +73,7 @@ async fn show(arguments: &[String]) -> Result<(), GetOffsetsError> {
     let wanted: BTreeMap<TopicPartition, i64> = wanted.map(|partition| (partition, time)).collect();
     if wanted.is_empty() {
         let reason = "Could not match any topic-partitions with the specified filters";
-        return Err(GetOffsetsError::Said(reason.to_owned()));
+        return Err(GetOffsetsError::Plain(reason.to_owned()));
     }
     let offsets = client.offsets(&wanted).await.map_err(exception_of)?;
     let is_complete = offsets.values().all(Result::is_ok);
@@ -92,7 +92,7 @@ fn print(offsets: BTreeMap<TopicPartition, Result<i64, ClientError>>, format: Ou
             // The partition has no such offset, for example no record since that time. Nothing is printed for it.
             Ok(-1) => {}
             Ok(offset) => found.push((partition, offset)),
-            Err(failure) => complain(format_args!(
+            Err(failure) => print_error(format_args!(
                 "Skip getting offsets for topic-partition {partition} due to error: {}",
                 java_exceptions::exception(&failure)
             )),
@@ -110,7 +110,7 @@ fn print(offsets: BTreeMap<TopicPartition, Result<i64, ClientError>>, format: Ou
     // Sort by topic and number as one text, as Kafka's tool does: 10 comes before 2.
     found.sort_by_cached_key(|(partition, _)| partition.to_string());
     for (TopicPartition { topic, index }, offset) in found {
-        say(format_args!("{topic}:{index}:{offset}"));
+        print_line(format_args!("{topic}:{index}:{offset}"));
     }
 }
 
@@ -140,7 +140,7 @@ fn time(text: &str) -> Result<i64, GetOffsetsError> {
             .zip(1..)
             .map(|(name, number)| format!("-{number} or {name}"));
         let names = names.collect::<Vec<_>>().join(" / ");
-        GetOffsetsError::Said(format!(
+        GetOffsetsError::Plain(format!(
             "Malformed time argument {text}. Please use {names}, or a specified long format timestamp"
         ))
     })
@@ -173,21 +173,21 @@ impl PartitionFilter {
 /// Reads the filters from `--topic-partitions`, or else one filter from `--topic` and `--partitions`. A partition is
 /// printed if any filter includes it.
 fn rules(options: &Options) -> Result<Vec<PartitionFilter>, GetOffsetsError> {
-    if let Some(list) = options.text("topic-partitions").map_err(said)? {
+    if let Some(list) = options.text("topic-partitions").map_err(plain_error)? {
         return list.trim_end_matches(',').split(',').map(rule).collect();
     }
-    let these = options.text("partitions").map_err(said)?.unwrap_or_default();
+    let these = options.text("partitions").map_err(plain_error)?.unwrap_or_default();
     let numbers: Result<Vec<i32>, _> = match these {
         "" => Ok(Vec::new()),
         these => these.split(',').map(str::parse).collect(),
     };
     let numbers = numbers.map_err(|_| {
-        GetOffsetsError::Said(format!(
+        GetOffsetsError::Plain(format!(
             "--partitions expects a comma separated list of numeric partition ids, but received: {these}"
         ))
     })?;
     Ok(vec![PartitionFilter {
-        topic: pattern(options.text("topic").map_err(said)?.unwrap_or(".*")).map_err(said)?,
+        topic: pattern(options.text("topic").map_err(plain_error)?.unwrap_or(".*")).map_err(plain_error)?,
         partitions: Partitions::These(numbers),
     }])
 }
@@ -196,7 +196,7 @@ fn rules(options: &Options) -> Result<Vec<PartitionFilter>, GetOffsetsError> {
 /// is a regular expression, and a range does not include its end: `topic:1-3` means partitions 1 and 2.
 fn rule(text: &str) -> Result<PartitionFilter, GetOffsetsError> {
     let invalid = || {
-        GetOffsetsError::Said(format!(
+        GetOffsetsError::Plain(format!(
             "org.apache.kafka.tools.TerseException: Invalid rule specification: {text}"
         ))
     };
@@ -205,7 +205,7 @@ fn rule(text: &str) -> Result<PartitionFilter, GetOffsetsError> {
         "" => Ok(default),
         text if text.chars().all(|letter| letter.is_ascii_digit()) => text
             .parse()
-            .map_err(|_| GetOffsetsError::Said(format!("For input string: \"{text}\""))),
+            .map_err(|_| GetOffsetsError::Plain(format!("For input string: \"{text}\""))),
         _ => Err(invalid()),
     };
     let partitions = match partitions.split_once('-') {
@@ -214,7 +214,7 @@ fn rule(text: &str) -> Result<PartitionFilter, GetOffsetsError> {
         None => Partitions::These(vec![number(partitions, 0)?]),
     };
     Ok(PartitionFilter {
-        topic: pattern(if topic.is_empty() { ".*" } else { topic }).map_err(said)?,
+        topic: pattern(if topic.is_empty() { ".*" } else { topic }).map_err(plain_error)?,
         partitions,
     })
 }

@@ -4,7 +4,7 @@
 use crate::exit::ToolExit;
 use crate::options::Options;
 use crate::table::widest;
-use crate::{admin, complain, java_exceptions, java_order, missing_config, say};
+use crate::{admin, java_exceptions, java_order, missing_config, print_error, print_line};
 use ottla_client::client::Client;
 use ottla_client::client::failure::ClientError;
 use ottla_messages::list_groups_response::ListedGroup;
@@ -30,7 +30,7 @@ impl GroupTool {
         let mut client = admin(options).map_err(|ended| {
             let text = ended.into_text();
             let (text, reason) = text.split_once('\n').unwrap_or((&text, ""));
-            complain(reason);
+            print_error(reason);
             (self.failed)(text.to_owned())
         })?;
         let timeout = options.parsed("timeout");
@@ -42,7 +42,10 @@ impl GroupTool {
     /// Prints the ids of the groups. `--state` adds a column, and also filters if it has a value.
     pub async fn list(&self, client: &mut Client, options: &Options) -> Result<(), ToolExit> {
         if !options.has("state") {
-            self.groups(client).await?.iter().for_each(|group| say(&group.group_id));
+            self.groups(client)
+                .await?
+                .iter()
+                .for_each(|group| print_line(&group.group_id));
             return Ok(());
         }
         let list = options.text("state")?.unwrap_or_default();
@@ -60,9 +63,9 @@ impl GroupTool {
         let groups = self.groups_in(client, &states).await;
         let groups = groups.map_err(|failure| (self.failed)(java_exceptions::exception(&failure)))?;
         let width = widest(groups.iter().map(|group| group.group_id.as_str()));
-        say(format_args!("{:<width$} STATE", "GROUP"));
+        print_line(format_args!("{:<width$} STATE", "GROUP"));
         for group in &groups {
-            say(format_args!(
+            print_line(format_args!(
                 "{:<width$} {}",
                 group.group_id.as_str(),
                 group.group_state

@@ -5,7 +5,7 @@
 
 use crate::exit::ToolExit;
 use crate::options::Options;
-use crate::{admin, java_order, missing_config, say};
+use crate::{admin, java_order, missing_config, print_line};
 use ottla_messages::list_groups_response::ListedGroup;
 
 const PURPOSE: &str = "This tool helps to list groups of all types.";
@@ -48,7 +48,7 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
         .unwrap_or(0)
         .max(20);
     for [id, kind, protocol] in std::iter::once(["GROUP", "TYPE", "PROTOCOL"]).chain(lines) {
-        say(format_args!("{id:<width$} {kind:<width$} {protocol:<width$}"));
+        print_line(format_args!("{id:<width$} {kind:<width$} {protocol:<width$}"));
     }
     Ok(())
 }

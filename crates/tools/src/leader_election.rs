@@ -6,7 +6,7 @@
 use crate::exit::ToolExit;
 use crate::options::Options;
 use crate::properties::in_file;
-use crate::{Bootstrap, connect, java_exceptions, java_order, say, text_of};
+use crate::{Bootstrap, connect, java_exceptions, java_order, print_line, text_of};
 use ottla_client::client::To;
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::{TopicPartition, by_topic};
@@ -62,7 +62,7 @@ Value [{kind}] is not one of [[{}]]",
     };
     let config = match options.text("admin.config")? {
         Some(old) => {
-            say(OLD_CONFIG);
+            print_line(OLD_CONFIG);
             Some(old)
         }
         None => options.text("command-config")?,
@@ -89,7 +89,7 @@ fn refused(failure: ClientError) -> ToolExit {
         ErrorCode::ClusterAuthorizationFailed => "Not authorized to perform leader election",
         _ => return ToolExit::failed(java_exceptions::wrapped(&failure)),
     };
-    say(text);
+    print_line(text);
     ToolExit::failed(format!("{text}\n{failure}"))
 }
 
@@ -204,19 +204,19 @@ fn print_results(kind: &str, outcomes: Outcomes) -> Result<(), ToolExit> {
     }
     if !elected.is_empty() {
         let elected = listed(&elected);
-        say(format_args!(
+        print_line(format_args!(
             "Successfully completed leader election ({kind}) for partitions {elected}"
         ));
     }
     if !unneeded.is_empty() {
-        say(format_args!(
+        print_line(format_args!(
             "Valid replica already elected for partitions {}",
             listed(&unneeded)
         ));
     }
     for (partition, failure) in &failed {
         let reason = java_exceptions::exception(failure);
-        say(format_args!(
+        print_line(format_args!(
             "Error completing leader election ({kind}) for partition: {partition}: {reason}"
         ));
     }

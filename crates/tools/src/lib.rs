@@ -80,8 +80,8 @@ mod verifiable_producer;
 
 use crate::exit::ToolExit;
 use crate::options::Options;
-use crate::progress::complain;
-pub use crate::progress::say;
+use crate::progress::print_error;
+pub use crate::progress::print_line;
 use ottla_client::client::settings::ClientSettings;
 use ottla_client::client::{Client, diagnostics};
 use ottla_config::voters::Address;
@@ -173,7 +173,7 @@ impl Tool {
 
     /// Runs the tool. All output is written when this returns.
     pub fn run(&self, arguments: Vec<String>) -> ExitCode {
-        diagnostics::report_to(|line| complain(format_args!("ottla: warning: {line}")));
+        diagnostics::report_to(|line| print_error(format_args!("ottla: warning: {line}")));
         run_to_end((self.run)(arguments))
     }
 
@@ -281,5 +281,5 @@ fn text_of(file: &str) -> Result<String, ToolExit> {
 /// names as its source.
 fn log_error(logger: &str, text: impl Display) {
     let time = date::format(system::date(), date::LOG).unwrap_or_default();
-    complain(format_args!("[{time}] ERROR {text} ({logger})"));
+    print_error(format_args!("[{time}] ERROR {text} ({logger})"));
 }

@@ -5,7 +5,7 @@
 
 use crate::exit::ToolExit;
 use crate::options::Options;
-use crate::{admin, java_exceptions, java_order, say};
+use crate::{admin, java_exceptions, java_order, print_line};
 use ottla_client::client::To;
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
@@ -51,7 +51,7 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
         )));
     }
     let brokers = if asked.is_empty() { known } else { asked };
-    say("Querying brokers for log directories information");
+    print_line("Querying brokers for log directories information");
     let mut described = Vec::with_capacity(brokers.len());
     for broker in &brokers {
         let all = DescribeLogDirsRequest {
@@ -67,11 +67,11 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
             ("logDirs".to_owned(), dirs(answer.results, &topics)),
         ]));
     }
-    say(format_args!(
+    print_line(format_args!(
         "Received log directory information from brokers {}",
         listed(&brokers)
     ));
-    say(Json::Object(vec![
+    print_line(Json::Object(vec![
         ("brokers".to_owned(), Json::List(described)),
         ("version".to_owned(), Json::number(1)),
     ]));

@@ -6,7 +6,7 @@
 use crate::commands::Arguments;
 use crate::exit::ToolExit;
 use crate::properties::in_file;
-use crate::{Bootstrap, connect, java_exceptions, say, table};
+use crate::{Bootstrap, connect, java_exceptions, print_line, table};
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::{Client, To};
 use ottla_config::Properties;
@@ -125,7 +125,7 @@ fn show_status(cluster_id: &str, quorum: &DescribeQuorumResponse, partition: &Pa
         let nodes: Vec<String> = replicas.iter().map(|replica| node(quorum, replica)).collect();
         format!("[{}]", nodes.join(", "))
     };
-    say(format_args!(
+    print_line(format_args!(
         "ClusterId:              {cluster_id}
 LeaderId:               {}
 LeaderEpoch:            {}
@@ -240,7 +240,7 @@ async fn add(client: &mut Client, config: &Properties, dry: bool) -> Result<(), 
         .listeners
         .iter()
         .map(|listener| endpoint(&listener.name, &listener.host, listener.port));
-    say(format_args!(
+    print_line(format_args!(
         "{} controller {} with directory id {} and endpoints: {}",
         if dry { "DRY RUN of adding" } else { "Added" },
         controller.id,
@@ -365,7 +365,7 @@ async fn remove(client: &mut Client, arguments: &Arguments, dry: bool) -> Result
         ClientError::check(answer.error_code, answer.error_message.as_deref()).map_err(exception_of)?;
     }
     let done = if dry { "DRY RUN of removing " } else { "Removed " };
-    say(format_args!(
+    print_line(format_args!(
         "{done} KRaft controller {id} with directory id {directory}"
     ));
     Ok(())

@@ -5,7 +5,7 @@
 
 use crate::exit::ToolExit;
 use crate::options::{Options, OwnOption};
-use crate::say;
+use crate::print_line;
 use ottla_text::json::Json;
 use std::fmt::Display;
 
@@ -51,7 +51,7 @@ impl Output {
 
 /// Prints the result.
 pub fn print(entries: impl IntoIterator<Item = Json>) {
-    say(list(entries));
+    print_line(list(entries));
 }
 
 pub fn list(entries: impl IntoIterator<Item = Json>) -> Json {

@@ -4,7 +4,7 @@
 
 use crate::delete_records::leader_of;
 use crate::exit::ToolExit;
-use crate::{Bootstrap, connect, run_to_end, say, shell_word};
+use crate::{Bootstrap, connect, print_line, run_to_end, shell_word};
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
@@ -106,7 +106,7 @@ async fn accept_loss(options: &ArgMatches) -> Result<(), ToolExit> {
             "This further loss has shown up meanwhile. To give it up, run the command again.",
         ));
     }
-    say(format!(
+    print_line(format!(
         "The loss was accepted. Nothing is at stake in {partition} any more."
     ));
     Ok(())
@@ -137,29 +137,29 @@ fn show(partition: &TopicPartition, loss: &LossAtStake) {
             format!("offsets {start}-{}", end - 1)
         }
     };
-    say(format!("At stake in {partition}:"));
+    print_line(format!("At stake in {partition}:"));
     for range in &loss.damaged {
-        say(format!("  {}: damaged or missing", offsets(range.start, range.end)));
+        print_line(format!("  {}: damaged or missing", offsets(range.start, range.end)));
     }
     if loss.lost_end_from >= 0 {
         let offsets = offsets(loss.lost_end_from, loss.lost_end_until);
-        say(format!("  {offsets}: missing at the end of the log"));
+        print_line(format!("  {offsets}: missing at the end of the log"));
     }
     for transaction in &loss.transactions {
         let producer = transaction.producer_id;
         let offset = transaction.first_offset;
-        say(format!(
+        print_line(format!(
             "  the outcome of the transaction that producer {producer} began at offset {offset}"
         ));
     }
     if !loss.transactions.is_empty() {
-        say(
+        print_line(
             "A transaction whose marker is lost may be aborted, or stay open. End open ones with `ottla transactions \
              abort`, or their producer's next transaction decides them.",
         );
     }
     if let broker @ 0.. = loss.awaited_broker {
-        say(format!(
+        print_line(format!(
             "Broker {broker} may have these records. If you can, bring it back instead. If it runs, see the leader's log."
         ));
     }
@@ -167,7 +167,7 @@ fn show(partition: &TopicPartition, loss: &LossAtStake) {
 
 /// The end of the input counts as no.
 fn confirms() -> bool {
-    say("Give up these records for good? (y/n)");
+    print_line("Give up these records for good? (y/n)");
     let mut answer = String::new();
     io::stdin().read_line(&mut answer).is_ok() && ["y", "yes"].contains(&answer.trim().to_lowercase().as_str())
 }

@@ -1,6 +1,6 @@
 //! A line on the terminal that shows how far long work is. Pipes and files never get it.
 //!
-//! Tools print through `say` and `complain` of this module, which erase the line first.
+//! Tools print through `print_line` and `print_error` of this module, which erase the line first.
 
 use ottla_system as system;
 use std::fmt::Display;
@@ -34,13 +34,13 @@ pub fn erase() {
 }
 
 /// Writes a line to standard output.
-pub fn say(line: impl Display) {
+pub fn print_line(line: impl Display) {
     erase();
-    system::say(line);
+    system::print_line(line);
 }
 
 /// Writes a line to standard error.
-pub fn complain(line: impl Display) {
+pub fn print_error(line: impl Display) {
     erase();
-    system::complain(line);
+    system::print_error(line);
 }

@@ -18,14 +18,14 @@ pub fn valid(given: &Properties) -> Result<BrokerConfig, ConfigError> {
     let unknown = config.unknown_keys();
     if !unknown.is_empty() {
         let names = unknown.join(", ");
-        system::complain(format!(
+        system::print_error(format!(
             "ottla: warning: unknown configuration keys are ignored: {names}"
         ));
     }
     config
         .warnings
         .iter()
-        .for_each(|line| system::complain(format!("ottla: warning: {line}")));
+        .for_each(|line| system::print_error(format!("ottla: warning: {line}")));
     Ok(config)
 }
 

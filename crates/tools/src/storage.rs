@@ -5,7 +5,7 @@
 
 use crate::commands::Arguments;
 use crate::exit::ToolExit;
-use crate::{feature_levels, say, server_properties};
+use crate::{feature_levels, print_line, server_properties};
 use ottla_config::BrokerConfig;
 use ottla_disk::storage::meta_properties;
 use ottla_disk::storage::meta_properties::MetaProperties;
@@ -49,17 +49,17 @@ fn execute(arguments: &Arguments, world: &mut World<'_>) -> Result<ExitCode, Str
     match arguments.command {
         "info" => {
             let (lines, code) = info(&configuration(arguments)?);
-            lines.iter().for_each(say);
+            lines.iter().for_each(print_line);
             return Ok(code);
         }
         "format" => format(arguments, &configuration(arguments)?, world).map_err(|error| error.0)?,
-        "version-mapping" => say(feature_levels::mapping(arguments.text("--release-version"))?),
+        "version-mapping" => print_line(feature_levels::mapping(arguments.text("--release-version"))?),
         "feature-dependencies" => {
             for text in arguments.texts("--feature") {
-                say(dependencies(text)?);
+                print_line(dependencies(text)?);
             }
         }
-        _ => say(world.fresh_id()),
+        _ => print_line(world.fresh_id()),
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -111,7 +111,7 @@ fn format(arguments: &Arguments, config: &BrokerConfig, world: &mut World<'_>) -
     plan.add_credentials(credentials?)?;
     plan.voters = voters;
     plan.ignore_formatted = arguments.has("--ignore-formatted");
-    format::format_folders(&plan, world, &mut |line| say(line))
+    format::format_folders(&plan, world, &mut |line| print_line(line))
 }
 
 /// Reads the release and the feature levels with which a new cluster begins.

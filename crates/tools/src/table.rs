@@ -1,6 +1,6 @@
 //! Prints tables like some of Kafka's tools.
 
-use crate::say;
+use crate::print_line;
 
 /// Prints a table whose first row contains the titles. Each cell is padded to the width of its column and followed by a
 /// tab.
@@ -9,7 +9,7 @@ pub fn show<const COLUMNS: usize>(rows: &[[String; COLUMNS]]) {
     let widths: Vec<usize> = (0..COLUMNS).map(longest).collect();
     for row in rows {
         let cells = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:<width$}\t"));
-        say(cells.collect::<String>());
+        print_line(cells.collect::<String>());
     }
 }
 

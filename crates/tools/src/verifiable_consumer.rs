@@ -6,7 +6,7 @@
 use crate::commands::Arguments;
 use crate::exit::ToolExit;
 use crate::verifiable_producer::{config, event};
-use crate::{exit, log_error, say};
+use crate::{exit, log_error, print_line};
 use compact_str::CompactString;
 use ottla_client::client::consumer::chunk::FetchedRecord;
 use ottla_client::client::consumer::settings::ConsumerSettings;
@@ -56,13 +56,13 @@ pub async fn run(words: Vec<String>) -> Result<(), ToolExit> {
     let arguments = Arguments::parse_alone(HELP, &words, NUMBERS)?;
     let mut consumer = Consumer::new(settings(&arguments)?);
     let signal = system::stop_signal().map_err(ToolExit::failed)?;
-    say(event("startup_complete", []));
+    print_line(event("startup_complete", []));
     let consumed = tokio::select! {
         consumed = consume(&mut consumer, &arguments) => Ok(consumed),
         number = signal => Err(number),
     };
     if consumed.is_err() {
-        say(event("shutdown_requested", []));
+        print_line(event("shutdown_requested", []));
     }
     if let Ok(Err(failure)) = &consumed {
         log_error(
@@ -74,10 +74,10 @@ pub async fn run(words: Vec<String>) -> Result<(), ToolExit> {
     if !revoked.is_empty() {
         print_assignment(AssignmentChange::Revoked(revoked));
     }
-    say(event("shutdown_complete", []));
+    print_line(event("shutdown_complete", []));
     if consumed.is_ok() {
         // Kafka's tool prints this event whenever its JVM ends, even without a signal.
-        say(event("shutdown_requested", []));
+        print_line(event("shutdown_requested", []));
     }
     consumed
         .map(drop)
@@ -143,7 +143,7 @@ async fn consume(consumer: &mut Consumer, arguments: &Arguments) -> Result<(), C
             continue;
         }
         consumed += received.count;
-        received.shown.iter().for_each(say);
+        received.shown.iter().for_each(print_line);
         received.print_event();
         // Continue after the last counted record, so that other consumers can read those beyond the limit.
         consumer.seek(
@@ -191,7 +191,7 @@ impl PolledRecords {
             ("maxOffset", Json::number(self.last)),
         ]);
         let partitions = Json::List(vec![partition]);
-        say(event(
+        print_line(event(
             "records_consumed",
             [("count", Json::number(self.all)), ("partitions", partitions)],
         ));
@@ -226,7 +226,7 @@ fn print_assignment(change: AssignmentChange) {
             ("partition", Json::number(partition)),
         ])
     });
-    say(event(name, [("partitions", Json::List(partitions.collect()))]));
+    print_line(event(name, [("partitions", Json::List(partitions.collect()))]));
 }
 
 /// Prints the event `offsets_committed`, also for a failed commit. The offset is that of the next record to read.
@@ -237,7 +237,7 @@ fn print_commit(committed: Result<Vec<Position>, ClientError>, received: &Polled
         ("offset", Json::number(received.last + 1)),
     ]);
     let offsets = ("offsets", Json::List(vec![offset]));
-    say(match committed {
+    print_line(match committed {
         Ok(_) => event("offsets_committed", [offsets, ("success", Json::Bool(true))]),
         Err(failure) => {
             let error = ("error", Json::text(failure.to_string()));

@@ -7,7 +7,7 @@ use crate::commands::Arguments;
 use crate::exit::ToolExit;
 use crate::java_exceptions::exception;
 use crate::throttle::Throttle;
-use crate::{exit, properties, say};
+use crate::{exit, print_line, properties};
 use ottla_client::client::producer::settings::ProducerSettings;
 use ottla_client::client::producer::{Delivery, Outgoing, Producer};
 use ottla_config::Properties;
@@ -84,16 +84,16 @@ pub async fn run(words: Vec<String>) -> Result<(), ToolExit> {
     let per_second = arguments.number("--throughput").unwrap_or(-1);
     let began = system::date();
     let signal = system::stop_signal().map_err(ToolExit::failed)?;
-    say(event("startup_complete", []));
+    print_line(event("startup_complete", []));
     let number = tokio::select! {
         () = send_all(&producer, &arguments, form, &counted) => None,
         number = signal => Some(number),
     };
     producer.flush().await;
-    say(event("shutdown_complete", []));
+    print_line(event("shutdown_complete", []));
     let acked = counted.acked.load(Ordering::Relaxed);
     let average = 1000.0 * (acked as f64 / (system::date() - began) as f64);
-    say(event(
+    print_line(event(
         "tool_data",
         [
             ("sent", Json::number(counted.sent.load(Ordering::Relaxed))),
@@ -151,7 +151,7 @@ fn print_events(form: RecordFormat, counted: &Counted, delivery: &Delivery<'_>) 
             Ok(offset) => {
                 counted.acked.fetch_add(1, Ordering::Relaxed);
                 let offset = if *offset < 0 { -1 } else { offset + place };
-                say(event(
+                print_line(event(
                     "producer_send_success",
                     [
                         ("key", key),
@@ -165,7 +165,7 @@ fn print_events(form: RecordFormat, counted: &Counted, delivery: &Delivery<'_>) 
             Err(failure) => {
                 let exception_of = exception(failure);
                 let class = exception_of.split(": ").next().unwrap_or_default();
-                say(event(
+                print_line(event(
                     "producer_send_error",
                     [
                         ("topic", topic),
@@ -204,7 +204,7 @@ pub fn config(help: &'static str, arguments: &Arguments, old: &str) -> Result<Pr
         return Err(Arguments::refuse(help, wrong));
     }
     if arguments.has(old) {
-        say(format_args!(
+        print_line(format_args!(
             "Option {old} has been deprecated and will be removed in a future version. Use {new} instead."
         ));
     }

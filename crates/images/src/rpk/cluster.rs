@@ -7,7 +7,7 @@ use crate::settings::redpanda::Keys;
 use ottla_system as system;
 use ottla_text::json::Json;
 use ottla_tools::exit::ToolExit;
-use ottla_tools::say;
+use ottla_tools::print_line;
 use std::fs;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -40,11 +40,11 @@ pub async fn health(flags: &Flags, keys: &Keys) -> Result<(), ToolExit> {
         };
         let is_healthy = match seen {
             Ok((text, is_healthy)) => {
-                say(text);
+                print_line(text);
                 is_healthy
             }
             Err(reason) if flags.has("watch") || flags.has("exit-when-healthy") => {
-                system::complain(reason);
+                system::print_error(reason);
                 false
             }
             Err(reason) => return Err(ToolExit::failed(reason)),
@@ -124,6 +124,6 @@ pub async fn info(flags: &Flags, keys: &Keys) -> Result<(), ToolExit> {
     if is_wanted("print-topics") && !topics.is_empty() {
         parts.push(format!("TOPICS\n======\n{}\n", topics::listed(&topics)));
     }
-    say(parts.join("\n").trim_end());
+    print_line(parts.join("\n").trim_end());
     Ok(())
 }

@@ -9,7 +9,7 @@ use ottla_client::client::partitions::{EARLIEST, LATEST, TopicPartition};
 use ottla_messages::describe_configs_response::DescribeConfigsResult;
 use ottla_messages::metadata_response::MetadataResponseTopic;
 use ottla_tools::exit::ToolExit;
-use ottla_tools::{say, topic_configs};
+use ottla_tools::{print_line, topic_configs};
 use ottla_types::ErrorCode;
 use std::collections::BTreeMap;
 
@@ -59,7 +59,7 @@ pub async fn run(flags: &Flags, keys: &Keys) -> Result<(), ToolExit> {
             parts.push(format!("PARTITIONS\n==========\n{}", table(&rows)));
         }
         let before = if place > 0 { "\n" } else { "" };
-        say(format_args!("{before}{}", parts.join("\n\n")));
+        print_line(format_args!("{before}{}", parts.join("\n\n")));
     }
     Ok(())
 }

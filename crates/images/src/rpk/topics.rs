@@ -12,7 +12,7 @@ use ottla_messages::delete_topics_request::{DeleteTopicState, DeleteTopicsReques
 use ottla_messages::delete_topics_response::DeleteTopicsResponse;
 use ottla_messages::metadata_response::MetadataResponseTopic;
 use ottla_tools::exit::ToolExit;
-use ottla_tools::say;
+use ottla_tools::print_line;
 use ottla_types::ErrorCode;
 use regex::Regex;
 
@@ -109,7 +109,7 @@ pub async fn delete(flags: &Flags, keys: &Keys) -> Result<(), ToolExit> {
 pub async fn list(flags: &Flags, keys: &Keys) -> Result<(), ToolExit> {
     let known = client(keys)?.topics("metadata", None).await;
     let known = known.map_err(cannot("request metadata"))?;
-    say(listed(&chosen(known.topics, flags)?));
+    print_line(listed(&chosen(known.topics, flags)?));
     Ok(())
 }
 
@@ -175,6 +175,6 @@ fn show<'a>(outcomes: impl Iterator<Item = (String, ErrorCode, Option<&'a str>)>
         };
         rows.push(vec![name, status]);
     }
-    say(table(&rows));
+    print_line(table(&rows));
     if has_failed { Err(ToolExit::with(1)) } else { Ok(()) }
 }

@@ -7,7 +7,7 @@ use crate::settings::redpanda::Keys;
 use ottla_text::json::Json;
 use ottla_text::percent;
 use ottla_tools::exit::ToolExit;
-use ottla_tools::say;
+use ottla_tools::print_line;
 use std::fs;
 
 /// Flags of `rpk security user`, in the notation of `flags.rs`.
@@ -55,7 +55,7 @@ pub async fn run(flags: &Flags, keys: &Keys) -> Result<(), ToolExit> {
             arguments[0], arguments[1]
         ))
     })?;
-    say(done);
+    print_line(done);
     Ok(())
 }
 
@@ -69,7 +69,7 @@ async fn list(administration: &Administration) -> Result<(), ToolExit> {
             name.as_text().map_err(|error| failed(error.to_string()))?.to_owned(),
         ]);
     }
-    say(table(&rows));
+    print_line(table(&rows));
     Ok(())
 }
 

@@ -39,7 +39,7 @@ impl Folders {
         config: &BrokerConfig,
         open_files: usize,
         now: Timestamp,
-        say: fn(String),
+        print_line: fn(String),
     ) -> Result<Folders, NodeError> {
         let paths: Vec<PathBuf> = config.log_dirs().iter().map(|path| absolute(path)).collect();
         let metadata = absolute(config.metadata_log_dir());
@@ -58,7 +58,7 @@ impl Folders {
         if metadata.exists() {
             drop(lock_separate()?);
         }
-        prepare(config, now)?.into_iter().for_each(say);
+        prepare(config, now)?.into_iter().for_each(print_line);
         check_metadata_place(&paths, &metadata)?;
         // The log dirs are opened again, because formatting may have created their `meta.properties`.
         let dirs = lock(&paths)?;

@@ -32,7 +32,7 @@ pub struct NodeOptions {
     /// The program whose start-up lines `Listening` has, besides Ottla's own.
     pub startup_lines: StartupLines,
     /// Gets a line for the user if the node formats its log dirs.
-    pub say: fn(String),
+    pub print_line: fn(String),
     /// Ports to use instead of 0, by the name of the listener. That of the web page is `HTTP`.
     pub ports: BTreeMap<String, u16>,
     /// How long the start waits for a port or a log dir that is in use. If the process starts other programs, each of them keeps
@@ -57,7 +57,7 @@ impl NodeOptions {
             open_files: OpenFiles::share(max_open_files()),
             workers: default_workers(&config),
             startup_lines: StartupLines::Ottla,
-            say: drop,
+            print_line: drop,
             ports: BTreeMap::new(),
             busy_timeout: Duration::ZERO,
             topics: InitialTopics::default(),

@@ -87,8 +87,8 @@ impl FolderContents {
     }
 }
 
-/// Formats the folders that are not formatted yet. `say` receives the lines that Kafka's storage tool prints.
-pub fn format_folders(plan: &Plan, world: &mut World<'_>, say: &mut dyn FnMut(&str)) -> Result<(), FormatError> {
+/// Formats the folders that are not formatted yet. `print_line` receives the lines that Kafka's storage tool prints.
+pub fn format_folders(plan: &Plan, world: &mut World<'_>, print_line: &mut dyn FnMut(&str)) -> Result<(), FormatError> {
     let found = look(plan.folders.iter());
     found.verify(Some(&plan.cluster_id), Some(plan.node_id))?;
     if let Some(first) = found.formatted.keys().next().filter(|_| !plan.ignore_formatted) {
@@ -98,18 +98,18 @@ pub fn format_folders(plan: &Plan, world: &mut World<'_>, say: &mut dyn FnMut(&s
         )));
     }
     found.broken.iter().for_each(|folder| {
-        say(&format!("I/O error trying to read log directory {folder}. Ignoring..."));
+        print_line(&format!("I/O error trying to read log directory {folder}. Ignoring..."));
     });
     match (
         found.empty.is_empty(),
         found.formatted.is_empty() && !found.broken.is_empty(),
     ) {
         (true, true) => return Err(FormatError::new("No available log directories to format.")),
-        (true, false) => say("All of the log directories are already formatted."),
+        (true, false) => print_line("All of the log directories are already formatted."),
         (false, _) => {}
     }
     if !found.empty.is_empty() {
-        say(&bootstrap_line(plan));
+        print_line(&bootstrap_line(plan));
     }
     let taken: Vec<Uuid> = found
         .formatted
@@ -122,7 +122,7 @@ pub fn format_folders(plan: &Plan, world: &mut World<'_>, say: &mut dyn FnMut(&s
     metadata
         .into_iter()
         .chain(others)
-        .try_for_each(|folder| format_one(plan, folder, &taken, world, say))
+        .try_for_each(|folder| format_one(plan, folder, &taken, world, print_line))
 }
 
 /// Whether this file or folder may come from a formatting that was interrupted before the log dir counted as formatted.
@@ -157,7 +157,7 @@ fn format_one(
     folder: &str,
     taken: &[Uuid],
     world: &mut World<'_>,
-    say: &mut dyn FnMut(&str),
+    print_line: &mut dyn FnMut(&str),
 ) -> Result<(), FormatError> {
     let voters = plan.voters.as_deref().filter(|_| folder == plan.metadata_folder);
     let own = voters.and_then(|voters| voters.iter().find(|voter| voter.id == plan.node_id));
@@ -167,7 +167,7 @@ fn format_one(
         (true, Some(_), None) => "dynamic metadata directory",
         (true, Some(_), Some(_)) => "dynamic metadata voter directory",
     };
-    say(&format!(
+    print_line(&format!(
         "Formatting {kind} {folder} with metadata.version {}.",
         plan.release.name()
     ));

@@ -60,7 +60,7 @@ impl Partition {
 
     /// A coordinator without other replicas goes on with the records that it has.
     fn skips_damage(&self) -> bool {
-        is_internal(&self.topic) && self.held().directory.is_none()
+        is_internal(&self.topic) && self.state().directory.is_none()
     }
 
     /// Call this if the log may have met damage.
@@ -106,7 +106,7 @@ impl Partition {
             let _ = may_take_long(|| log.request_replay(offset));
             self.request_repair(&log);
         }
-        let is_hopeless = self.held().directory.is_none() || self.repair.is_overdue.load(Ordering::Relaxed);
+        let is_hopeless = self.state().directory.is_none() || self.repair.is_overdue.load(Ordering::Relaxed);
         if log.needs_repair() && !is_hopeless {
             ErrorCode::KafkaStorageError
         } else {
@@ -136,7 +136,7 @@ impl Partition {
             return Ok(false);
         }
         let error = self.read_failed(ReadError::Corrupt, last.last_offset());
-        match (error, follower, &self.held().leader) {
+        match (error, follower, &self.state().leader) {
             // No other replica can take over. A follower that has copied this very batch has the right records, so it may join the ISR.
             (ErrorCode::CorruptMessage, Some(id), Some(leader)) if leader.lock().has_served(id) => Ok(false),
             _ => Err(error),
@@ -198,16 +198,16 @@ impl Partition {
     /// Call this after a repair has failed. Lets a follower lead if this leader can commit nothing any more, and the ISR has
     /// all records that it can ever get.
     pub(crate) fn step_aside_if_stuck(&self) {
-        let held = self.held();
-        let log = &held.log;
-        let end = held.log.end_offset();
+        let state = self.state();
+        let log = &state.log;
+        let end = state.log.end_offset();
         let takes_no_writes = log.needs_replay() && self.repair.is_overdue.load(Ordering::Relaxed);
         let is_stuck_at =
             |offset: Offset| log.damage_in(offset..offset + 1).is_some() || (takes_no_writes && offset == end);
-        let leader = held
+        let leader = state
             .leader
             .as_ref()
-            .filter(|_| held.role.leads && self.brokers.can_report_log_dirs());
+            .filter(|_| state.role.leads && self.brokers.can_report_log_dirs());
         let reached = leader.and_then(|leader| leader.lock().common_end_of_isr());
         if reached.is_some_and(is_stuck_at) && log.doubtful_from().is_none() && log.doubt_end() {
             warn!(
@@ -220,20 +220,20 @@ impl Partition {
 
     /// The log, for every reader that is not a follower.
     pub(crate) fn log_for_clients(&self) -> Result<Arc<Log>, ErrorCode> {
-        let held = self.held();
-        let is_doubtful_follower = !held.role.leads && held.log.doubtful_from().is_some();
-        if is_doubtful_follower || held.awaits_replay() {
+        let state = self.state();
+        let is_doubtful_follower = !state.role.leads && state.log.doubtful_from().is_some();
+        if is_doubtful_follower || state.awaits_replay() {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
-        Ok(held.log.clone())
+        Ok(state.log.clone())
     }
 
     /// Whether the leader is another replica, or has followers in the ISR.
     pub(crate) fn has_others_in_sync(&self) -> bool {
-        let held = self.held();
-        held.leader
-            .as_ref()
-            .map_or(held.directory.is_some(), |leader| leader.lock().has_followers_in_sync())
+        let state = self.state();
+        state.leader.as_ref().map_or(state.directory.is_some(), |leader| {
+            leader.lock().has_followers_in_sync()
+        })
     }
 }
 
@@ -314,15 +314,16 @@ mod tests {
             offset,
             log_start: 0,
         };
-        let held = partition.held();
+        let state = partition.state();
         let brokers = &partition.brokers;
-        held.leader
+        state
+            .leader
             .as_ref()
             .unwrap()
             .lock()
             .fetched(&fetch, 3, &brokers.active(), brokers.now())
             .unwrap();
-        drop(held);
+        drop(state);
         partition.step_aside_if_stuck();
     }
 
@@ -407,7 +408,7 @@ mod tests {
             lead(&partition, vec![1, 2]);
             fail_repair(&partition, &file, 1);
             assert_eq!(partition.log().doubtful_from().is_some(), lacks_records);
-            assert_eq!(partition.held().accepts_writes(), !lacks_records);
+            assert_eq!(partition.state().accepts_writes(), !lacks_records);
         }
     }
 

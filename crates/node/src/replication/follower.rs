@@ -196,14 +196,14 @@ impl Partition {
     /// The state of the log, without changing it. Fails if this broker does not follow in this leader epoch, if the log has failed,
     /// or if a flush that is due fails.
     pub fn follower_progress(&self, epoch: LeaderEpoch) -> Result<FollowerProgress, Rejection> {
-        self.follow(epoch, |held| {
-            let log = &held.log;
+        self.follow(epoch, |state| {
+            let log = &state.log;
             let now = self.brokers.date();
             if !is_switched_on(Rule::FlushBeforeConfirming) {
                 return Ok(());
             }
             // The next fetch confirms all records, even those whose append was followed by an error or a crash.
-            if is_unflushed_copy(held) && log.end_offset() > log.recovery_point() {
+            if is_unflushed_copy(state) && log.end_offset() > log.recovery_point() {
                 may_take_long(|| log.flush(log.end_offset(), now))?;
             }
             obey_flush_messages(log, now)?;
@@ -239,10 +239,10 @@ impl Partition {
             .leaders_high_watermark
             .store(fetched.high_watermark, Ordering::Relaxed);
         let mut must_flush = false;
-        let progress = self.change(epoch, now, |held| {
-            let log = &held.log;
+        let progress = self.change(epoch, now, |state| {
+            let log = &state.log;
             check_replayed(log)?;
-            if self.drop_outdated(held, fetched, now)? {
+            if self.drop_outdated(state, fetched, now)? {
                 return Ok(());
             }
             // Markers may use the whole reserve.
@@ -254,15 +254,15 @@ impl Partition {
                 log.advance_log_start(fetched.log_start)?;
                 return Err(full);
             }
-            self.check_epochs(held, &fetched.records)?;
+            self.check_epochs(state, &fetched.records)?;
             if !fetched.records.is_empty() && log.append_as_follower(&fetched.records, epoch, now)?.is_some() {
                 self.as_follower.note_progress(log, now);
                 obey_flush_messages(log, now)?;
             }
-            must_flush = is_unflushed_copy(held);
+            must_flush = is_unflushed_copy(state);
             let committed = log.advance_high_watermark(fetched.high_watermark);
             // Reaching the high watermark is not enough, because that of a leader that has just started may be far behind.
-            if held.is_in_isr && committed >= fetched.high_watermark {
+            if state.is_in_isr && committed >= fetched.high_watermark {
                 self.as_follower.copies_begun.store(0, Ordering::Relaxed);
             }
             let start = fetched.log_start;
@@ -280,18 +280,18 @@ impl Partition {
 
     /// No checksum covers the leader epoch of a batch, and one that goes back would wipe the list of epochs. The repeated fetch makes
     /// the leader repair it. If it cannot, a replica that is not electable accepts the batch in the end.
-    fn check_epochs(&self, held: &PartitionState, records: &[u8]) -> Result<(), Rejection> {
+    fn check_epochs(&self, state: &PartitionState, records: &[u8]) -> Result<(), Rejection> {
         let go_back = |own: Option<LeaderEpoch>| {
             let fetched = batches(records).map(|batch| batch.header.leader_epoch);
             !own.into_iter().chain(fetched).is_sorted()
         };
-        let log = &held.log;
-        let last = held.log.end_offset() - 1;
+        let log = &state.log;
+        let last = state.log.end_offset() - 1;
         if !records.is_empty()
             && go_back(log.epoch_at(last))
             // This replica's own list may be damaged instead.
             && go_back(log.header_at(last).map(|header| header.leader_epoch))
-            && (held.may_be_elected || self.as_follower.may_refuse())
+            && (state.may_be_elected || self.as_follower.may_refuse())
         {
             let message = "the leader epochs of the fetched batches go back";
             return Err(Rejection::new(ErrorCode::ReplicaNotAvailable, message));
@@ -316,10 +316,10 @@ impl Partition {
 
     /// Removes records that may differ from the leader's, although the leader epochs agree. Returns `true` if the fetched
     /// records no longer continue the log.
-    fn drop_outdated(&self, held: &PartitionState, fetched: &Fetched, now: Timestamp) -> Result<bool, Rejection> {
-        let log = &held.log;
-        let epoch = held.role.leader_epoch;
-        let is_unconfirmed = !held.is_in_isr && log.latest_epoch() < Some(epoch);
+    fn drop_outdated(&self, state: &PartitionState, fetched: &Fetched, now: Timestamp) -> Result<bool, Rejection> {
+        let log = &state.log;
+        let epoch = state.role.leader_epoch;
+        let is_unconfirmed = !state.is_in_isr && log.latest_epoch() < Some(epoch);
         let start = fetched.log_start;
         // The leader sees no divergence if this log ends exactly where its own begins.
         if is_unconfirmed && is_beyond_comparison(log, log.end_offset(), start) {
@@ -328,12 +328,12 @@ impl Partition {
         if fetched.is_leader_damaged {
             return Ok(false);
         }
-        if is_unconfirmed && self.may_have_diverged_unseen(held, fetched) {
+        if is_unconfirmed && self.may_have_diverged_unseen(state, fetched) {
             may_take_long(|| log.truncate_to(log.high_watermark(), now))?;
             self.as_follower.uncommitted_cut_in.store(epoch, Ordering::Relaxed);
             return Ok(true);
         }
-        if self.must_copy_again(held, fetched, now)? {
+        if self.must_copy_again(state, fetched, now)? {
             warn!(
                 "{}-{}: the leader has compacted records that this replica never got; it is copied again",
                 self.topic, self.index
@@ -350,24 +350,24 @@ impl Partition {
     ///
     /// The leader must not be adding this replica to the ISR meanwhile. A high watermark beyond the end of this log proves
     /// that, and so does a gap at its end, because compaction removes only committed records.
-    fn may_have_diverged_unseen(&self, held: &PartitionState, fetched: &Fetched) -> bool {
-        let log = &held.log;
-        let end = held.log.end_offset();
+    fn may_have_diverged_unseen(&self, state: &PartitionState, fetched: &Fetched) -> bool {
+        let log = &state.log;
+        let end = state.log.end_offset();
         let is_behind = end < fetched.high_watermark && log.settings().batches.compacted;
         // Later gaps lie between records of this leader.
-        let epoch = held.role.leader_epoch;
+        let epoch = state.role.leader_epoch;
         let is_first =
             !fetched.records.is_empty() && self.as_follower.end_checked_in.swap(epoch, Ordering::Relaxed) != epoch;
         log.high_watermark() < end
             && !fetched.has_last_batch
-            && !held.may_be_elected
+            && !state.may_be_elected
             && self.as_follower.uncommitted_cut_in.load(Ordering::Relaxed) != epoch
             && (is_behind || (is_first && fetched.gap_after(end).is_some()))
     }
 
     /// Whether the log must begin anew, because it has records whose tombstones or markers the leader has removed.
-    fn must_copy_again(&self, held: &PartitionState, fetched: &Fetched, now: Timestamp) -> Result<bool, Rejection> {
-        let log = &held.log;
+    fn must_copy_again(&self, state: &PartitionState, fetched: &Fetched, now: Timestamp) -> Result<bool, Rejection> {
+        let log = &state.log;
         // The topic's config does not matter: it may have been compacted until recently, or be so without this broker knowing.
         if fetched.records.is_empty() || !is_switched_on(Rule::CopyCompacted) {
             return Ok(false);
@@ -389,15 +389,15 @@ impl Partition {
             Missed::Perhaps => copies == 0 || (copies < MAX_COPIES && self.as_follower.has_stalled(log, now)),
             Missed::Outcome => copies < MAX_COPIES,
         };
-        let is_unexpected = held.may_be_elected && (has_missed || (missed == Missed::Recent && copies == 0));
-        if is_unexpected && (held.is_in_isr || self.as_follower.may_refuse()) {
+        let is_unexpected = state.may_be_elected && (has_missed || (missed == Missed::Recent && copies == 0));
+        if is_unexpected && (state.is_in_isr || self.as_follower.may_refuse()) {
             // Compaction removes only records that all electable replicas have. So this broker's metadata is outdated, for
             // example because its process was suspended. That includes the configs by which it would judge the gap.
             let message = "it is too far behind, and copies the log again once it cannot be elected";
             return Err(Rejection::new(ErrorCode::ReplicaNotAvailable, message));
         }
         // An eligible replica stays eligible until it is in sync, so it can neither wait for good nor give up its records.
-        Ok(has_missed && !held.may_be_elected)
+        Ok(has_missed && !state.may_be_elected)
     }
 
     /// Truncates what the leader does not have, as far as its response shows (KIP-279). The next response may require
@@ -408,12 +408,12 @@ impl Partition {
         theirs: Diverging,
         now: Timestamp,
     ) -> Result<FollowerProgress, Rejection> {
-        self.change(epoch, now, |held| {
-            let log = &held.log;
+        self.change(epoch, now, |state| {
+            let log = &state.log;
             let own = log.epoch_end_offset(theirs.epoch);
             // The end of the log is the upper limit, because a truncation cannot add records.
             let at = divergence_offset(own, theirs).min(log.end_offset());
-            check_cut(held, at)?;
+            check_cut(state, at)?;
             log.check_room(SpaceUse::Truncation)?;
             if is_beyond_comparison(log, at, theirs.log_start) {
                 return self.clear_log(log, epoch, at, now);
@@ -429,7 +429,7 @@ impl Partition {
             let was_compacted = at < log.end_offset() && log.may_have_replaced_earlier(at);
             log.truncate_to(at, now)?;
             // After an unclean election, the removed records may have replaced earlier ones that the leader still has.
-            if was_compacted && !held.may_be_elected && !theirs.is_leader_damaged {
+            if was_compacted && !state.may_be_elected && !theirs.is_leader_damaged {
                 log.truncate_fully_and_start_at(log.log_start(), now)?;
             }
             Ok(())
@@ -438,8 +438,8 @@ impl Partition {
 
     /// The leader has answered, so a lost or doubtful end can be truncated and copied again.
     pub(crate) fn copy_again(&self, epoch: LeaderEpoch, now: Timestamp) -> Result<FollowerProgress, Rejection> {
-        self.follow(epoch, |held| {
-            self.cut_doubtful(held, now).and_then(|()| check_replayed(&held.log))
+        self.follow(epoch, |state| {
+            self.cut_doubtful(state, now).and_then(|()| check_replayed(&state.log))
         })
     }
 
@@ -456,9 +456,9 @@ impl Partition {
 
     /// Truncates the log to `offset`.
     pub fn cut(&self, epoch: LeaderEpoch, offset: Offset, now: Timestamp) -> Result<FollowerProgress, Rejection> {
-        self.change(epoch, now, |held| {
-            check_cut(held, offset)?;
-            held.log.truncate_to(offset, now)
+        self.change(epoch, now, |state| {
+            check_cut(state, offset)?;
+            state.log.truncate_to(offset, now)
         })
     }
 
@@ -493,9 +493,9 @@ impl Partition {
         start: Offset,
         now: Timestamp,
     ) -> Result<FollowerProgress, Rejection> {
-        self.change(epoch, now, |held| {
-            if self.is_start_unchecked(held) && held.log.log_start() != start {
-                held.log.truncate_fully_and_start_at(start, now)?;
+        self.change(epoch, now, |state| {
+            if self.is_start_unchecked(state) && state.log.log_start() != start {
+                state.log.truncate_fully_and_start_at(start, now)?;
             }
             self.as_follower.start_checked_in.store(epoch, Ordering::Relaxed);
             Ok(())
@@ -504,12 +504,12 @@ impl Partition {
 
     /// An empty log has no leader epochs, so the leader cannot tell whether it diverges. After a loss or an unclean
     /// election, the leader may have new records at offsets that were deleted here.
-    fn is_start_unchecked(&self, held: &PartitionState) -> bool {
-        let start = held.log.log_start();
-        !held.may_be_elected
+    fn is_start_unchecked(&self, state: &PartitionState) -> bool {
+        let start = state.log.log_start();
+        !state.may_be_elected
             && start > 0
-            && start == held.log.end_offset()
-            && self.as_follower.start_checked_in.load(Ordering::Relaxed) != held.role.leader_epoch
+            && start == state.log.end_offset()
+            && self.as_follower.start_checked_in.load(Ordering::Relaxed) != state.role.leader_epoch
             && is_switched_on(Rule::CheckEmptyLogs)
     }
 
@@ -521,24 +521,24 @@ impl Partition {
         now: Timestamp,
         act: impl FnOnce(&PartitionState) -> Result<(), Rejection>,
     ) -> Result<FollowerProgress, Rejection> {
-        self.follow(epoch, |held| {
-            let end = held.log.end_offset();
-            self.cut_doubtful(held, now)?;
-            if held.log.end_offset() != end {
+        self.follow(epoch, |state| {
+            let end = state.log.end_offset();
+            self.cut_doubtful(state, now)?;
+            if state.log.end_offset() != end {
                 let message = "its log was truncated after the request";
                 return Err(Rejection::new(ErrorCode::OffsetOutOfRange, message));
             }
-            act(held)
+            act(state)
         })
     }
 
-    fn cut_doubtful(&self, held: &PartitionState, now: Timestamp) -> Result<(), Rejection> {
+    fn cut_doubtful(&self, state: &PartitionState, now: Timestamp) -> Result<(), Rejection> {
         self.leader_serves();
-        if must_wait(held) {
+        if must_wait(state) {
             let message = "it has lost records, and copies them again once the controller does not elect it any more";
             return Err(Rejection::new(ErrorCode::ReplicaNotAvailable, message));
         }
-        held.log.follow(now)
+        state.log.follow(now)
     }
 
     /// Runs `act` under the lock on the role if this broker still follows in `epoch`, and returns the state of the log
@@ -548,20 +548,20 @@ impl Partition {
         epoch: LeaderEpoch,
         act: impl FnOnce(&PartitionState) -> Result<(), Rejection>,
     ) -> Result<FollowerProgress, Rejection> {
-        let held = self.held();
-        if held.leader.is_some() || held.role.leads || held.role.leader_epoch != epoch {
+        let state = self.state();
+        if state.leader.is_some() || state.role.leads || state.role.leader_epoch != epoch {
             return Err(Rejection::new(
                 ErrorCode::FencedLeaderEpoch,
                 "this broker does not follow in that epoch any more",
             ));
         }
-        let done = act(&held);
+        let done = act(&state);
         // A truncation may have met damage.
-        self.request_repair(&held.log);
+        self.request_repair(&state.log);
         // Consumers may read from this follower.
         self.waiters.wake();
         done?;
-        let log = &held.log;
+        let log = &state.log;
         let doubtful_from = log.doubtful_from();
         let (end, last_epoch) = match doubtful_from {
             None => (log.end_offset(), log.latest_epoch()),
@@ -570,8 +570,8 @@ impl Partition {
         };
         Ok(FollowerProgress {
             end,
-            is_to_be_cut: doubtful_from.is_some() && !must_wait(&held),
-            is_start_unchecked: self.is_start_unchecked(&held),
+            is_to_be_cut: doubtful_from.is_some() && !must_wait(&state),
+            is_start_unchecked: self.is_start_unchecked(&state),
             awaits_replay: log.needs_replay(),
             last_epoch: last_epoch.unwrap_or(-1),
             log_start: log.log_start(),
@@ -587,8 +587,8 @@ fn storage_error(error: io::Error) -> Rejection {
 
 /// A replica in the ISR keeps its committed records, because it may be elected at any moment. A leader that asks for such a cut is
 /// damaged. If it is not repaired, it will remove this replica from the ISR.
-fn check_cut(held: &PartitionState, at: Offset) -> Result<(), Rejection> {
-    if held.is_in_isr && at < held.log.high_watermark() {
+fn check_cut(state: &PartitionState, at: Offset) -> Result<(), Rejection> {
+    if state.is_in_isr && at < state.log.high_watermark() {
         let message = format!("the leader demands a truncation of committed records from offset {at} on");
         return Err(Rejection::new(ErrorCode::ReplicaNotAvailable, message));
     }
@@ -603,12 +603,12 @@ fn is_beyond_comparison(log: &Log, end: Offset, start: Offset) -> bool {
 
 /// Whether a follower must not truncate its doubtful records yet. The controller could still elect it, and a replica
 /// with a truncated log must never be elected.
-fn must_wait(held: &PartitionState) -> bool {
-    held.may_be_elected
-        && held
+fn must_wait(state: &PartitionState) -> bool {
+    state.may_be_elected
+        && state
             .log
             .cut_as_follower()
-            .is_some_and(|from| from < held.log.end_offset())
+            .is_some_and(|from| from < state.log.end_offset())
 }
 
 fn check_replayed(log: &Log) -> Result<(), Rejection> {
@@ -622,8 +622,9 @@ fn check_replayed(log: &Log) -> Result<(), Rejection> {
 }
 
 /// Whether the log must be flushed before it joins the ISR, because it then replaces records that were flushed long ago.
-fn is_unflushed_copy(held: &PartitionState) -> bool {
-    held.is_being_added || (!held.is_in_isr && (held.log.has_unflushed_copy() || replaces_deleted_records(&held.log)))
+fn is_unflushed_copy(state: &PartitionState) -> bool {
+    state.is_being_added
+        || (!state.is_in_isr && (state.log.has_unflushed_copy() || replaces_deleted_records(&state.log)))
 }
 
 /// Whether records are deleted from this log because later ones replace them.

@@ -53,11 +53,11 @@ impl Partition {
 
     /// Refuses an append with acks=all if the ISR is smaller than `min.insync.replicas`. The message is worded as in
     /// Kafka.
-    pub(super) fn check_enough_in_sync(&self, held: &PartitionState) -> Result<(), Rejection> {
-        let Some(leader) = &held.leader else { return Ok(()) };
+    pub(super) fn check_enough_in_sync(&self, state: &PartitionState) -> Result<(), Rejection> {
+        let Some(leader) = &state.leader else { return Ok(()) };
         let checked = leader
             .lock()
-            .check_enough_in_sync(self.isr_settings(&held.log.settings()));
+            .check_enough_in_sync(self.isr_settings(&state.log.settings()));
         checked.map_err(|few| {
             let isr: Vec<String> = few.isr.iter().map(NodeId::to_string).collect();
             let message = format!(
@@ -75,52 +75,52 @@ impl Partition {
 
     /// Whether the partition has enough in-sync replicas for an append with acks=all.
     pub(crate) fn has_enough_in_sync(&self) -> bool {
-        self.check_enough_in_sync(&self.held()).is_ok()
+        self.check_enough_in_sync(&self.state()).is_ok()
     }
 
     /// Whether this broker leads, and the ISR would be large enough without it.
     pub(crate) fn is_replaceable(&self) -> bool {
-        let held = self.held();
-        held.role.leads
-            && held.leader.as_ref().map(Mutex::lock).is_some_and(|leader| {
+        let state = self.state();
+        state.role.leads
+            && state.leader.as_ref().map(Mutex::lock).is_some_and(|leader| {
                 let in_sync = leader.follower_ids().filter(|id| leader.is_in_sync(*id));
-                in_sync.count() >= held.log.settings().min_insync_replicas.max(1)
+                in_sync.count() >= state.log.settings().min_insync_replicas.max(1)
             })
     }
 
     /// Marks records up to `end` as written on this broker. Returns whether the high watermark may have moved.
-    pub(super) fn commit(&self, held: &PartitionState, end: Offset) -> bool {
-        match &held.leader {
+    pub(super) fn commit(&self, state: &PartitionState, end: Offset) -> bool {
+        match &state.leader {
             // A partition with one replica commits its records immediately.
             None => {
-                held.log.advance_high_watermark(end);
+                state.log.advance_high_watermark(end);
                 true
             }
             Some(leader) => {
                 let mut leader = leader.lock();
                 leader.appended(end);
-                self.advance(held, &leader)
+                self.advance(state, &leader)
             }
         }
     }
 
     /// Moves the high watermark forward if all in-sync replicas have the records. The leader's state stays locked, so
     /// that no replica with fewer records can join the ISR in between.
-    pub(super) fn advance(&self, held: &PartitionState, leader: &Leader) -> bool {
-        let before = held.log.high_watermark();
-        if !held.role.leads || !leader.is_at_rest(before) {
+    pub(super) fn advance(&self, state: &PartitionState, leader: &Leader) -> bool {
+        let before = state.log.high_watermark();
+        if !state.role.leads || !leader.is_at_rest(before) {
             self.check_later();
         }
-        if !held.role.leads {
+        if !state.role.leads {
             return false;
         }
-        let limits = self.isr_settings(&held.log.settings());
+        let limits = self.isr_settings(&state.log.settings());
         let committed = leader.committed(limits, &self.brokers.active(), self.brokers.now());
         let Some(to) = committed.filter(|to| *to > before) else {
             return false;
         };
         leader.check_committed(to);
-        held.log.advance_high_watermark(to) > before
+        state.log.advance_high_watermark(to) > before
     }
 
     /// Includes this partition in the next check for followers that lag.
@@ -133,21 +133,21 @@ impl Partition {
     /// Whether repeating a read would give the same `answer` and change nothing, until its waiters are woken. If so, a
     /// follower counts as caught up for as long as its session goes on.
     pub(super) fn try_idle(&self, request: &ReadRequest, answer: &PartitionData, session: &SessionActivity) -> bool {
-        let held = self.held();
+        let state = self.state();
         let offset = request.wanted.offset;
-        if offset < request.upto.offset_in(&held.log) || held.log.doubtful_from().is_some() {
+        if offset < request.upto.offset_in(&state.log) || state.log.doubtful_from().is_some() {
             return false;
         }
         let Some(follower) = request.follower else { return true };
         let fetch = follower.fetching(&request.wanted);
         // A commit does not wake followers, because it would not end their wait.
-        let leader = held.leader.as_ref().filter(|_| answer.high_watermark >= offset);
+        let leader = state.leader.as_ref().filter(|_| answer.high_watermark >= offset);
         leader.is_some_and(|leader| leader.lock().try_idle(&fetch, &self.brokers.active(), session))
     }
 
     /// Call this when a follower removes this partition from a session. It may be idle in another one by now.
     pub(crate) fn end_idle(&self, follower: NodeId) {
-        if let Some(leader) = &self.held().leader {
+        if let Some(leader) = &self.state().leader {
             leader.lock().end_idle(follower);
         }
         self.followers_waiting.wake();
@@ -159,13 +159,13 @@ impl Partition {
         &self,
         learn: impl FnOnce(&PartitionState, &mut Leader) -> Result<Notifications, ErrorCode>,
     ) -> Result<(), ErrorCode> {
-        let held = self.held();
-        let leader = held.leader.as_ref().ok_or(ErrorCode::NotLeaderOrFollower)?;
+        let state = self.state();
+        let leader = state.leader.as_ref().ok_or(ErrorCode::NotLeaderOrFollower)?;
         let mut leader = leader.lock();
-        let notifications = learn(&held, &mut leader)?;
-        let committed = self.advance(&held, &leader);
+        let notifications = learn(&state, &mut leader)?;
+        let committed = self.advance(&state, &leader);
         drop(leader);
-        drop(held);
+        drop(state);
         if notifications.isr_wanted {
             self.brokers.want_isr(self.topic_id, self.index);
         }
@@ -181,8 +181,8 @@ impl Partition {
     /// Refuses a fetch by a broker that has no replica of this partition, with Kafka's errors. If the request names a
     /// leader epoch, this broker's metadata may be outdated.
     pub(super) fn check_follower(&self, id: NodeId, named: LeaderEpoch) -> Result<(), ErrorCode> {
-        let held = self.held();
-        match held.leader.as_ref().map(Mutex::lock) {
+        let state = self.state();
+        match state.leader.as_ref().map(Mutex::lock) {
             Some(leader) if leader.has_follower(id) => Ok(()),
             _ if named >= 0 => Err(ErrorCode::UnknownLeaderEpoch),
             _ => Err(ErrorCode::NotLeaderOrFollower),
@@ -198,8 +198,8 @@ impl Partition {
     pub(super) fn is_held_back(&self, follower: NodeId) -> bool {
         let now = self.brokers.now();
         self.is_throttled() && self.brokers.throttles.leader.free_at(now) > now && {
-            let held = self.held();
-            let leader = held.leader.as_ref();
+            let state = self.state();
+            let leader = state.leader.as_ref();
             leader.is_some_and(|leader| !leader.lock().is_in_sync(follower))
         }
     }
@@ -215,8 +215,8 @@ impl Partition {
         gets_records: bool,
     ) -> Result<bool, ErrorCode> {
         let mut is_repeated = false;
-        self.learn(|held, leader| {
-            if held.role.leader_epoch != epoch {
+        self.learn(|state, leader| {
+            if state.role.leader_epoch != epoch {
                 return Err(ErrorCode::NotLeaderOrFollower);
             }
             is_repeated = gets_records && leader.serves_again(fetch.id, fetch.offset);
@@ -229,17 +229,17 @@ impl Partition {
             // This may be a late request from an old connection. The present session then has to report its offset again.
             let ends_idle = !leader.knows_position(fetch) && leader.end_idle(fetch.id);
             let cut = leader.fetched(fetch, end, &self.brokers.active(), self.brokers.now())?;
-            let high_watermark = held.log.high_watermark();
+            let high_watermark = state.log.high_watermark();
             // If it were elected before the response has moved its log start offset, deleted records would return.
-            let has_deleted_records = || (0..held.log.log_start()).contains(&fetch.log_start);
+            let has_deleted_records = || (0..state.log.log_start()).contains(&fetch.log_start);
             let is_too_new =
-                || leader.is_too_new(fetch.id, self.isr_settings(&held.log.settings()), self.brokers.now());
+                || leader.is_too_new(fetch.id, self.isr_settings(&state.log.settings()), self.brokers.now());
             let may_join = !leader.is_in_sync(fetch.id) && !has_deleted_records() && !is_too_new();
             // If this log is damaged, the follower is not to blame.
-            let may_be_stuck = is_repeated && !held.log.is_damaged();
+            let may_be_stuck = is_repeated && !state.log.is_damaged();
             let isr_wanted = (is_first && leader.expel(fetch, high_watermark))
                 || (may_be_stuck
-                    && leader.expel_stuck(fetch, self.isr_settings(&held.log.settings()), self.brokers.now()))
+                    && leader.expel_stuck(fetch, self.isr_settings(&state.log.settings()), self.brokers.now()))
                 || (may_join && leader.expand(fetch.id, high_watermark, &self.brokers.active()));
             Ok(Notifications {
                 isr_wanted,
@@ -264,28 +264,28 @@ impl Partition {
 
     /// The lowest log start offset of all replicas on live brokers.
     pub fn low_watermark(&self) -> Result<Offset, ErrorCode> {
-        let held = self.held();
-        if !held.role.leads {
+        let state = self.state();
+        if !state.role.leads {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
-        let own = held.log.log_start();
-        let leader = held.leader.as_ref();
+        let own = state.log.log_start();
+        let leader = state.leader.as_ref();
         Ok(leader.map_or(own, |leader| leader.lock().low_watermark(own, &self.brokers.active())))
     }
 
     /// Whether ListOffsets may return the latest offset. After an election the high watermark can be far behind, so the
     /// offset is unknown until the high watermark has reached the start of the new leader epoch.
     pub(super) fn knows_latest(&self) -> bool {
-        let held = self.held();
-        let leader = held.leader.as_ref();
-        leader.is_none_or(|leader| leader.lock().epoch_start() <= held.log.high_watermark())
+        let state = self.state();
+        let leader = state.leader.as_ref();
+        leader.is_none_or(|leader| leader.lock().epoch_start() <= state.log.high_watermark())
     }
 
     /// The follower from which a consumer should fetch (KIP-392), if this broker leads and is not close to the
     /// consumer.
     pub(crate) fn preferred_replica(&self, offset: Offset, is_close: impl Fn(NodeId) -> bool) -> Option<NodeId> {
-        let held = self.held();
-        let leader = held.leader.as_ref().filter(|_| !is_close(self.brokers.own))?;
+        let state = self.state();
+        let leader = state.leader.as_ref().filter(|_| !is_close(self.brokers.own))?;
         leader.lock().most_caught_up(offset, is_close)
     }
 
@@ -296,8 +296,8 @@ impl Partition {
             return self.check_later();
         }
         // The call fails if the partition has no followers. Then there is nothing to do.
-        let _ = self.learn(|held, leader| {
-            let isr_wanted = leader.shrink(self.isr_settings(&held.log.settings()), self.brokers.now());
+        let _ = self.learn(|state, leader| {
+            let isr_wanted = leader.shrink(self.isr_settings(&state.log.settings()), self.brokers.now());
             Ok(Notifications {
                 isr_wanted,
                 ..Notifications::default()
@@ -307,7 +307,7 @@ impl Partition {
 
     /// The ISR change that this leader wants, if there is one.
     pub(crate) fn isr_proposal(&self, own_broker_epoch: i64) -> Option<IsrProposal> {
-        self.held().leader.as_ref()?.lock().proposal(own_broker_epoch)
+        self.state().leader.as_ref()?.lock().proposal(own_broker_epoch)
     }
 
     /// The controller has accepted the proposal.
@@ -324,10 +324,10 @@ impl Partition {
     /// unless they are still eligible, because of a `min.insync.replicas` that this leader may not know yet.
     pub(crate) fn take_smaller_isr(&self, known: &metadata::Partition) {
         // The call fails if this broker does not lead the partition.
-        let _ = self.learn(|held, leader| {
+        let _ = self.learn(|state, leader| {
             let has_left = |id| leader.is_in_sync(id) && !known.isr.contains(&id);
-            let shrinks = held.role.leads
-                && held.role.leader_epoch == known.leader_epoch
+            let shrinks = state.role.leads
+                && state.role.leader_epoch == known.leader_epoch
                 && known.eligible_leaders.is_empty()
                 && leader.follower_ids().any(has_left);
             if shrinks {
@@ -342,8 +342,8 @@ impl Partition {
 
     /// The controller has refused the proposal. Returns whether to ask again.
     pub(crate) fn isr_refused(&self, asked: &IsrProposal, why: ErrorCode) -> bool {
-        let held = self.held();
-        let leader = held.leader.as_ref();
+        let state = self.state();
+        let leader = state.leader.as_ref();
         let asks_again = leader.is_some_and(|leader| leader.lock().refused(asked, why));
         // The next fetch of a follower may lead to another proposal.
         self.followers_waiting.wake();
@@ -352,9 +352,9 @@ impl Partition {
 
     /// The log end offset, if records below it are not committed yet.
     pub(crate) fn uncommitted_end(&self) -> Option<Uncommitted> {
-        let held = self.held();
-        let end = held.log.end_offset();
-        held.uncommitted(end).filter(|_| held.log.high_watermark() < end)
+        let state = self.state();
+        let end = state.log.end_offset();
+        state.uncommitted(end).filter(|_| state.log.high_watermark() < end)
     }
 
     /// Whether the records are committed. Returns an error if they can no longer be.
@@ -362,17 +362,17 @@ impl Partition {
         if self.is_suspended() {
             return Err(ErrorCode::KafkaStorageError);
         }
-        let held = self.held();
+        let state = self.state();
         // If another broker has led meanwhile, other records may have taken these offsets.
-        if !held.role.leads || held.leads_since != uncommitted.leads_since {
+        if !state.role.leads || state.leads_since != uncommitted.leads_since {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
-        if held.log.high_watermark() < uncommitted.end {
+        if state.log.high_watermark() < uncommitted.end {
             return Ok(false);
         }
-        let limits = self.isr_settings(&held.log.settings());
+        let limits = self.isr_settings(&state.log.settings());
         let enough = |leader: &Mutex<Leader>| leader.lock().still_enough_in_sync(limits);
-        if held.leader.as_ref().is_none_or(enough) {
+        if state.leader.as_ref().is_none_or(enough) {
             Ok(true)
         } else {
             Err(ErrorCode::NotEnoughReplicasAfterAppend)

@@ -76,9 +76,9 @@ impl Partition {
         let is_leader = self.as_follower.leader.load(Relaxed) == self.brokers.own;
         let is_stuck = self.repair.is_overdue.load(Relaxed);
         let awaited = self
-            .held
+            .state
             .try_read()
-            .and_then(|held| held.comparison.as_ref()?.awaited)
+            .and_then(|state| state.comparison.as_ref()?.awaited)
             .or(self.repair.awaited().filter(|_| is_leader && is_stuck));
         if health == Health::Whole && !log.needs_repair() && !lacks && awaited.is_none() {
             return None;

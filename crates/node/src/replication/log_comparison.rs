@@ -60,30 +60,30 @@ fn own_log(log: &Log, accepts_loss: bool) -> OwnLog {
 impl Partition {
     /// Begins or drops the comparison when the metadata changes. `lacks` tells whether the replica is known to lack
     /// records.
-    pub(super) fn update_comparison(&self, held: &mut PartitionState, known: &metadata::Partition, lacks: bool) {
+    pub(super) fn update_comparison(&self, state: &mut PartitionState, known: &metadata::Partition, lacks: bool) {
         let own = self.brokers.own;
         let is_unclean = known.leader_recovery == metadata::LeaderRecovery::Recovering;
         let is_last_resort = is_unclean || (known.last_known_leaders.contains(&own) && !known.may_be_elected(own));
-        let was_last_resort = std::mem::replace(&mut held.is_last_resort, is_last_resort);
+        let was_last_resort = std::mem::replace(&mut state.is_last_resort, is_last_resort);
         let eligible = known
             .eligible_leaders
             .iter()
             .filter(|id| **id != own && !known.is_lost(**id));
         let eligible = eligible.filter_map(|id| Some((*id, self.brokers.epoch_of(*id)?)));
-        let were_eligible = std::mem::replace(&mut held.eligible, eligible.collect());
+        let were_eligible = std::mem::replace(&mut state.eligible, eligible.collect());
         if known.leader != own || known.replicas.len() == 1 || !is_switched_on(Rule::CompareLogEnds) {
-            held.comparison = None;
+            state.comparison = None;
             return;
         }
-        if held.role.leads || held.role.leader_epoch >= known.leader_epoch {
+        if state.role.leads || state.role.leader_epoch >= known.leader_epoch {
             return;
         }
         if lacks {
-            held.log.doubt_end();
+            state.log.doubt_end();
         }
         // Any other unclean election was asked for, so the missing replicas are not waited for.
-        let is_unproven = (was_last_resort || (held.log.is_end_unproven() && !is_unclean)) && known.isr.len() == 1;
-        let is_needed = is_unproven || lacks || held.log.doubtful_from().is_some() || held.comparison.is_some();
+        let is_unproven = (was_last_resort || (state.log.is_end_unproven() && !is_unclean)) && known.isr.len() == 1;
+        let is_needed = is_unproven || lacks || state.log.doubtful_from().is_some() || state.comparison.is_some();
         if is_needed && known.isr.len() > 1 {
             self.ask_for_restart_if_stuck();
         }
@@ -93,15 +93,15 @@ impl Partition {
         let accepts_loss =
             is_unclean && (!was_last_resort || known.is_lost(own) || were_eligible.iter().any(is_passed_over));
         // The controller has compared the offers, and the time for the other replicas is over.
-        let is_best = accepts_loss && held.offered_in == Some(known.leader_epoch - 1);
+        let is_best = accepts_loss && state.offered_in == Some(known.leader_epoch - 1);
         if is_best {
             warn!(
                 "{}-{} goes on without its absent replicas; unflushed records that only they have are lost",
                 self.topic, self.index
             );
         }
-        held.comparison = (is_needed && !is_best).then(|| {
-            let own = own_log(&held.log, accepts_loss);
+        state.comparison = (is_needed && !is_best).then(|| {
+            let own = own_log(&state.log, accepts_loss);
             Box::new(Comparison::new(own, known.leader_epoch, self.comparison_start()))
         });
     }
@@ -125,7 +125,7 @@ impl Partition {
         if has_doubtful_records || log.missing_until().is_some() || log.needs_replay() {
             return None;
         }
-        self.held_mut().offered_in = Some(leader_epoch);
+        self.state_mut().offered_in = Some(leader_epoch);
         let end = log.end_as_leader();
         Some(alter_partition_request::PartitionData {
             partition_index: self.index,
@@ -142,12 +142,12 @@ impl Partition {
         let fetch = follower.fetching(wanted);
         let report = wanted.report.as_deref().copied();
         let mut question = None;
-        self.continue_comparison(|held| {
+        self.continue_comparison(|state| {
             let is_follower =
-                |held: &PartitionState| held.leader.iter().any(|leader| leader.lock().has_follower(fetch.id));
-            if wanted.current_leader_epoch == held.role.leader_epoch
-                && is_follower(held)
-                && let Some(comparison) = &mut held.comparison
+                |state: &PartitionState| state.leader.iter().any(|leader| leader.lock().has_follower(fetch.id));
+            if wanted.current_leader_epoch == state.role.leader_epoch
+                && is_follower(state)
+                && let Some(comparison) = &mut state.comparison
             {
                 comparison.note(fetch, wanted.last_fetched_epoch, report, self.brokers.now());
                 question = Some(comparison.question());
@@ -177,7 +177,7 @@ impl Partition {
         let has_all = is_prefix || is_overruled;
         // Deleted records must not return if this replica takes over.
         let start = if has_all { theirs.start } else { 0 };
-        let progress = self.follow(epoch, |held| held.log.advance_log_start(start))?;
+        let progress = self.follow(epoch, |state| state.log.advance_log_start(start))?;
         let reporting = |report| Ok(FollowerProgress { report, ..progress });
         // An empty log has no epoch, so the leader could not tell it from one that is new or was lost.
         let are_both_empty = [theirs.start, progress.log_start, progress.end] == [theirs.end; 3];
@@ -212,7 +212,7 @@ impl Partition {
     /// Whether this replica is neither new nor in the middle of a repair.
     fn is_established(&self, log: &Log) -> bool {
         let was_lost = self.brokers.placements.lacks(&(self.topic_id, self.index));
-        !was_lost && log.doubtful_from().is_none() && !self.held().is_being_added
+        !was_lost && log.doubtful_from().is_none() && !self.state().is_being_added
     }
 
     /// Call this when the leader has served a fetch. It will not make way for this follower any more.
@@ -238,7 +238,7 @@ impl Partition {
     pub(crate) async fn compared(&self) {
         loop {
             let waiting = self.waiters.wait();
-            if !self.is_suspended() && self.held().comparison.is_none() {
+            if !self.is_suspended() && self.state().comparison.is_none() {
                 return;
             }
             waiting.woken().await;
@@ -247,18 +247,18 @@ impl Partition {
 
     /// Runs `learn`, and then takes the step that is due. Returns `false` if there is no comparison.
     fn continue_comparison(&self, learn: impl FnOnce(&mut PartitionState)) -> bool {
-        if self.held().comparison.is_none() {
+        if self.state().comparison.is_none() {
             return false;
         }
-        let mut held = self.held_mut();
-        learn(&mut held);
-        match self.verdict(&mut held) {
+        let mut state = self.state_mut();
+        learn(&mut state);
+        match self.verdict(&mut state) {
             Verdict::Wait => {}
-            Verdict::WaitFor(awaited) => self.wait_for(&mut held, awaited),
-            Verdict::HandOver(fetch) => self.hand_over(&held, &fetch),
+            Verdict::WaitFor(awaited) => self.wait_for(&mut state, awaited),
+            Verdict::HandOver(fetch) => self.hand_over(&state, &fetch),
             Verdict::Serve => {
-                self.begin_to_serve(&mut held);
-                drop(held);
+                self.begin_to_serve(&mut state);
+                drop(state);
                 self.wake_all();
                 // The log may count as complete now.
                 self.brokers.damage_found.notify_one();
@@ -267,11 +267,11 @@ impl Partition {
         true
     }
 
-    fn verdict(&self, held: &mut PartitionState) -> Verdict {
-        let (Some(comparison), Some(leader)) = (&mut held.comparison, &held.leader) else {
+    fn verdict(&self, state: &mut PartitionState) -> Verdict {
+        let (Some(comparison), Some(leader)) = (&mut state.comparison, &state.leader) else {
             return Verdict::Wait;
         };
-        let settings = held.log.settings();
+        let settings = state.log.settings();
         let leader = leader.lock();
         // A follower in the ISR could be elected, and would lack the records that this broker accepted meanwhile.
         if !leader.is_alone() {
@@ -282,7 +282,7 @@ impl Partition {
             comparison.note_running(running);
         }
         // A leader that is known to lack records needs at least one. Its time may have run out while it was too busy for fetches.
-        let min = usize::from(held.log.doubtful_from().is_some());
+        let min = usize::from(state.log.doubtful_from().is_some());
         let may_return = |id: &NodeId| !settings.unclean_leader_election && self.brokers.is_registered(*id);
         let given = Circumstances {
             now: self.brokers.now(),
@@ -294,8 +294,8 @@ impl Partition {
         comparison.verdict(&given, |fetch| fetch.may_join(&active))
     }
 
-    fn wait_for(&self, held: &mut PartitionState, awaited: NodeId) {
-        if let Some(comparison) = &mut held.comparison
+    fn wait_for(&self, state: &mut PartitionState, awaited: NodeId) {
+        if let Some(comparison) = &mut state.comparison
             && comparison.prolong(awaited, self.brokers.now())
         {
             error!(
@@ -307,8 +307,8 @@ impl Partition {
     }
 
     /// Proposes the follower for the ISR. Once it is in, this replica steps aside because its log is doubtful.
-    fn hand_over(&self, held: &PartitionState, fetch: &FollowerFetch) {
-        let (Some(leader), true) = (&held.leader, held.log.doubt_end()) else {
+    fn hand_over(&self, state: &PartitionState, fetch: &FollowerFetch) {
+        let (Some(leader), true) = (&state.leader, state.log.doubt_end()) else {
             return;
         };
         warn!(
@@ -331,14 +331,14 @@ impl Partition {
         }
     }
 
-    fn begin_to_serve(&self, held: &mut PartitionState) {
-        held.comparison = None;
-        held.role.leads = true;
-        self.begin_epoch(&held.log, held.role.leader_epoch);
-        if let Some(leader) = &held.leader {
+    fn begin_to_serve(&self, state: &mut PartitionState) {
+        state.comparison = None;
+        state.role.leads = true;
+        self.begin_epoch(&state.log, state.role.leader_epoch);
+        if let Some(leader) = &state.leader {
             let mut leader = leader.lock();
-            leader.begin_at(held.log.end_offset());
-            self.advance(held, &leader);
+            leader.begin_at(state.log.end_offset());
+            self.advance(state, &leader);
         }
     }
 }

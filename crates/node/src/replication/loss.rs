@@ -27,7 +27,7 @@ impl Partition {
             .then(|| self.log())
             .ok_or(ErrorCode::NotLeaderOrFollower)?;
         let for_end = self
-            .held()
+            .state()
             .comparison
             .as_ref()
             .and_then(|comparison| comparison.awaited);
@@ -59,7 +59,7 @@ impl Partition {
             .is_elected()
             .then(|| self.log())
             .ok_or(ErrorCode::NotLeaderOrFollower)?;
-        if lost_end && let Some(comparison) = &mut self.held_mut().comparison {
+        if lost_end && let Some(comparison) = &mut self.state_mut().comparison {
             comparison.accept_loss();
         }
         self.check_comparison();

@@ -51,7 +51,7 @@ pub struct Partition {
     /// The counters for metrics, shared by all partitions of the topic on this broker.
     pub traffic: Arc<Traffic>,
     pub(super) brokers: Arc<Brokers>,
-    pub(super) held: RwLock<PartitionState>,
+    pub(super) state: RwLock<PartitionState>,
     /// Requests that wait until more records are committed.
     pub(super) waiters: Waiters,
     /// Fetches of followers that wait for new records.
@@ -176,7 +176,7 @@ impl Partition {
             leads: false,
             leader_epoch: -1,
         };
-        let held = PartitionState {
+        let state = PartitionState {
             log,
             role,
             leads_since: -1,
@@ -196,7 +196,7 @@ impl Partition {
             topic_id,
             index,
             brokers,
-            held: RwLock::new(held),
+            state: RwLock::new(state),
             waiters: Waiters::default(),
             followers_waiting: Waiters::default(),
             awaits_check: AtomicBool::new(false),
@@ -212,7 +212,7 @@ impl Partition {
 
     /// The current log. A move to another log dir replaces it, so callers should not keep it for long.
     pub fn log(&self) -> Arc<Log> {
-        self.held().log.clone()
+        self.state().log.clone()
     }
 
     /// Where to wait for more records below the limit `upto`.
@@ -240,17 +240,17 @@ impl Partition {
     }
 
     pub fn log_start(&self) -> Offset {
-        self.held().log.log_start()
+        self.state().log.log_start()
     }
 
     /// The role at this moment. It may change right after the call, so appends check it again under the lock.
     pub fn role(&self) -> Role {
-        self.held().role
+        self.state().role
     }
 
     /// Whether this broker leads, or will do so once it has compared the logs.
     pub fn is_elected(&self) -> bool {
-        self.held().is_elected()
+        self.state().is_elected()
     }
 
     /// Applies the metadata of this partition. All waiters are woken, because their clients may have to ask another
@@ -258,32 +258,32 @@ impl Partition {
     pub(super) fn apply_metadata(&self, known: &metadata::Partition) {
         let is_elected = known.leader == self.brokers.own;
         let lacks = is_elected && self.brokers.placements.still_lacks(self.topic_id, known);
-        let mut held = self.held_mut();
-        self.update_comparison(&mut held, known, lacks);
+        let mut state = self.state_mut();
+        self.update_comparison(&mut state, known, lacks);
         let role = Role {
-            leads: is_elected && held.comparison.is_none(),
+            leads: is_elected && state.comparison.is_none(),
             leader_epoch: known.leader_epoch,
         };
-        let is_new = role != held.role;
+        let is_new = role != state.role;
         let now = self.brokers.now();
         if role.leads && is_new {
-            self.begin_epoch(&held.log, role.leader_epoch);
+            self.begin_epoch(&state.log, role.leader_epoch);
         }
-        if !held.role.leads {
-            held.leads_since = role.leader_epoch;
+        if !state.role.leads {
+            state.leads_since = role.leader_epoch;
         }
-        held.role = role;
-        held.log.set_follower(!is_elected);
-        held.may_be_elected = known.may_be_elected(self.brokers.own);
+        state.role = role;
+        state.log.set_follower(!is_elected);
+        state.may_be_elected = known.may_be_elected(self.brokers.own);
         self.as_follower.note_leader(known.leader);
-        held.is_being_added = known.adding.contains(&self.brokers.own);
-        self.follow_isr(&mut held, known);
+        state.is_being_added = known.adding.contains(&self.brokers.own);
+        self.follow_isr(&mut state, known);
         // Only other replicas could remove their records because of a wrong log dir.
-        held.directory = known
+        state.directory = known
             .directory_of(self.brokers.own)
             .filter(|_| known.replicas.len() > 1);
-        held.log.set_replicated(held.directory.is_some());
-        held.leader = match held.leader.take() {
+        state.log.set_replicated(state.directory.is_some());
+        state.leader = match state.leader.take() {
             _ if !is_elected || known.replicas.len() == 1 => None,
             Some(leader) if !is_new => {
                 leader.lock().update(known, now);
@@ -293,37 +293,37 @@ impl Partition {
                 // An only replica acknowledges records once they are flushed. Those that still wait for that are committed
                 // now, so that no follower joins the ISR and takes over without them.
                 if !is_new && role.leads && is_switched_on(Rule::CommitUnflushed) {
-                    held.log.advance_high_watermark(held.log.end_offset());
+                    state.log.advance_high_watermark(state.log.end_offset());
                 }
                 let begins = if is_new {
-                    held.log.end_offset()
+                    state.log.end_offset()
                 } else {
-                    held.log.high_watermark()
+                    state.log.high_watermark()
                 };
                 Some(Mutex::new(Leader::begin(self.brokers.own, known, begins, now)))
             }
         };
-        if let Some(leader) = &held.leader {
+        if let Some(leader) = &state.leader {
             let leader = leader.lock();
-            self.advance(&held, &leader);
+            self.advance(&state, &leader);
             for id in leader.follower_ids().filter(|id| leader.is_first_of(*id)) {
                 self.brokers.awaited_followers.add(id, (self.topic_id, self.index), now);
             }
         } else if is_new && role.leads {
-            self.commit(&held, held.log.end_offset());
+            self.commit(&state, state.log.end_offset());
         }
-        self.request_repair(&held.log);
-        drop(held);
+        self.request_repair(&state.log);
+        drop(state);
         if is_switched_on(Rule::WakeAfterMetadata) {
             self.wake_all();
         }
     }
 
     /// Notes whether this replica is in the ISR.
-    fn follow_isr(&self, held: &mut PartitionState, known: &metadata::Partition) {
-        let was_in_isr = held.is_in_isr;
-        held.is_in_isr = known.isr.contains(&self.brokers.own);
-        if held.is_in_isr != was_in_isr {
+    fn follow_isr(&self, state: &mut PartitionState, known: &metadata::Partition) {
+        let was_in_isr = state.is_in_isr;
+        state.is_in_isr = known.isr.contains(&self.brokers.own);
+        if state.is_in_isr != was_in_isr {
             // The copy is complete once the replica is in the ISR. An idle partition gets no fetch response to show that.
             self.as_follower.copies_begun.store(0, Ordering::Relaxed);
             self.as_follower.refusals.store(0, Ordering::Relaxed);
@@ -339,35 +339,35 @@ impl Partition {
 
     /// The log dir of this replica according to the controller.
     pub(crate) fn directory_on_record(&self) -> Option<Uuid> {
-        self.held().directory
+        self.state().directory
     }
 
     /// Whether the controller has another log dir on record for this replica.
     pub(crate) fn is_expected_elsewhere(&self, directory: Uuid) -> bool {
-        let expected = self.held().directory;
+        let expected = self.state().directory;
         expected.is_some_and(|expected| directory::is_real(expected) && expected != directory)
     }
 
     /// The replica was removed from this broker.
     pub fn leave(&self) {
-        let mut held = self.held_mut();
-        held.role.leads = false;
-        held.leader = None;
-        held.comparison = None;
-        drop(held);
+        let mut state = self.state_mut();
+        state.role.leads = false;
+        state.leader = None;
+        state.comparison = None;
+        drop(state);
         self.close();
     }
 
     /// Replaces the log if `replace` returns a new one. Appends wait meanwhile. Returns whether the log was replaced.
     pub(crate) fn replace_log<E>(&self, replace: impl FnOnce() -> Result<Option<Arc<Log>>, E>) -> Result<bool, E> {
-        let mut held = self.held_mut();
+        let mut state = self.state_mut();
         // A repair may have begun since the caller has looked.
-        let log = if held.is_being_repaired() { None } else { replace()? };
+        let log = if state.is_being_repaired() { None } else { replace()? };
         let replaced = log.is_some();
         if let Some(log) = log {
-            log.set_follower(!held.is_elected());
-            log.set_replicated(held.directory.is_some());
-            held.log = log;
+            log.set_follower(!state.is_elected());
+            log.set_replicated(state.directory.is_some());
+            state.log = log;
             self.wake_all();
         }
         Ok(replaced)
@@ -375,20 +375,20 @@ impl Partition {
 
     /// Changes the log's settings. If a copy replaces the log later, it takes them over.
     pub(crate) fn set_settings(&self, settings: Arc<LogSettings>) {
-        self.held().log.set_settings(settings);
+        self.state().log.set_settings(settings);
     }
 
     /// Locks the role and the log for reading. They cannot change while the guard lives.
-    pub(super) fn held(&self) -> RwLockReadGuard<'_, PartitionState> {
+    pub(super) fn state(&self) -> RwLockReadGuard<'_, PartitionState> {
         // A change of the role may be waiting for a follower's flush. Its readers must not occupy the threads of all other clients.
-        let read = || may_take_long(|| self.held.read());
-        self.held.try_read().unwrap_or_else(read)
+        let read = || may_take_long(|| self.state.read());
+        self.state.try_read().unwrap_or_else(read)
     }
 
     /// Locks the role and the log for a change.
-    pub(super) fn held_mut(&self) -> WriteGuard<'_> {
-        let held = self.held.write();
-        WriteGuard { partition: self, held }
+    pub(super) fn state_mut(&self) -> WriteGuard<'_> {
+        let state = self.state.write();
+        WriteGuard { partition: self, state }
     }
 
     /// Appends a client's batch. `wants_all` is set for acks=all. A batch that takes long to validate is not appended:
@@ -400,11 +400,11 @@ impl Partition {
         proof: Proof,
         now: Timestamp,
     ) -> Result<Attempt<(Appended, Option<Uncommitted>)>, Rejection> {
-        let (held, options) = self.admit(wants_all, proof)?;
-        let Attempt::Done(appended) = held.log.append_if_quick(records, &options, now)? else {
+        let (state, options) = self.admit(wants_all, proof)?;
+        let Attempt::Done(appended) = state.log.append_if_quick(records, &options, now)? else {
             return Ok(Attempt::TakesLong);
         };
-        Ok(Attempt::Done((appended, self.appended(held, &appended))))
+        Ok(Attempt::Done((appended, self.appended(state, &appended))))
     }
 
     /// Validates a client's batch for `append_validated`. Returns `None` once that turns out to need more work than
@@ -415,7 +415,7 @@ impl Partition {
         records: &Bytes,
         now: Timestamp,
     ) -> Option<Result<Accepted, Rejection>> {
-        let log = self.held().log.clone();
+        let log = self.state().log.clone();
         log.validate_within(max, records, now)
     }
 
@@ -427,9 +427,9 @@ impl Partition {
         proof: Proof,
         now: Timestamp,
     ) -> Result<(Appended, Option<Uncommitted>), Rejection> {
-        let (held, options) = self.admit(wants_all, proof)?;
-        let appended = held.log.append_validated(accepted, &options, now)?;
-        Ok((appended, self.appended(held, &appended)))
+        let (state, options) = self.admit(wants_all, proof)?;
+        let appended = state.log.append_validated(accepted, &options, now)?;
+        Ok((appended, self.appended(state, &appended)))
     }
 
     /// Appends batches at their own offsets, for `ottla restore`.
@@ -438,14 +438,14 @@ impl Partition {
         records: &[u8],
         now: Timestamp,
     ) -> Result<(Appended, Option<Uncommitted>), Rejection> {
-        let (held, options) = self.admit(true, Proof::Missing)?;
-        let before = held.log.end_offset();
-        let appended = held.log.append_restored(records, options.leader_epoch, now);
+        let (state, options) = self.admit(true, Proof::Missing)?;
+        let before = state.log.end_offset();
+        let appended = state.log.append_restored(records, options.leader_epoch, now);
         // The log may have a new start, and even after an error some new batches.
-        if appended.is_err() && held.log.end_offset() > before && !held.log.has_reached_flush_messages() {
-            self.commit(&held, held.log.end_offset());
+        if appended.is_err() && state.log.end_offset() > before && !state.log.has_reached_flush_messages() {
+            self.commit(&state, state.log.end_offset());
         }
-        let result = appended.map(|appended| (appended, self.appended(held, &appended)));
+        let result = appended.map(|appended| (appended, self.appended(state, &appended)));
         self.wake_all();
         result
     }
@@ -482,21 +482,21 @@ impl Partition {
         proof: Proof,
     ) -> Result<(RwLockReadGuard<'_, PartitionState>, AppendOptions), Rejection> {
         // Held until the batch is written, so that the leadership cannot change during an append.
-        let held = self.held();
-        if self.is_suspended() || !held.accepts_writes() {
+        let state = self.state();
+        if self.is_suspended() || !state.accepts_writes() {
             return Err(Rejection::new(
                 ErrorCode::NotLeaderOrFollower,
                 "this broker does not lead the partition",
             ));
         }
         if wants_all {
-            self.check_enough_in_sync(&held)?;
+            self.check_enough_in_sync(&state)?;
         }
         let options = AppendOptions {
             proof,
-            ..AppendOptions::client(held.role.leader_epoch)
+            ..AppendOptions::client(state.role.leader_epoch)
         };
-        Ok((held, options))
+        Ok((state, options))
     }
 
     /// Appends records of this broker itself, such as transaction markers. Fails if it no longer leads in the epoch
@@ -507,16 +507,16 @@ impl Partition {
         options: &AppendOptions,
         now: Timestamp,
     ) -> Result<Option<Uncommitted>, Rejection> {
-        let held = self.held();
-        if !held.accepts_writes() || held.role.leader_epoch != options.leader_epoch {
+        let state = self.state();
+        if !state.accepts_writes() || state.role.leader_epoch != options.leader_epoch {
             return Err(Rejection::new(
                 ErrorCode::NotLeaderOrFollower,
                 "this broker does not lead the partition any more",
             ));
         }
-        self.check_enough_in_sync(&held)?;
-        let appended = held.log.append(records, options, now)?;
-        let uncommitted = self.appended(held, &appended);
+        self.check_enough_in_sync(&state)?;
+        let appended = state.log.append(records, options, now)?;
+        let uncommitted = self.appended(state, &appended);
         if appended.flush_due {
             may_take_long(|| self.flush(now))?;
         }
@@ -525,11 +525,11 @@ impl Partition {
 
     /// Makes the batch visible to consumers if it is committed. With other replicas, returns what the caller has to
     /// wait for.
-    fn appended(&self, held: RwLockReadGuard<'_, PartitionState>, appended: &Appended) -> Option<Uncommitted> {
+    fn appended(&self, state: RwLockReadGuard<'_, PartitionState>, appended: &Appended) -> Option<Uncommitted> {
         // With `flush.messages`, consumers see records only after the flush.
-        let committed = !appended.flush_due && self.commit(&held, appended.last_offset + 1);
-        let uncommitted = held.uncommitted(appended.last_offset + 1);
-        drop(held);
+        let committed = !appended.flush_due && self.commit(&state, appended.last_offset + 1);
+        let uncommitted = state.uncommitted(appended.last_offset + 1);
+        drop(state);
         if committed {
             self.waiters.wake();
         }
@@ -552,8 +552,8 @@ impl Partition {
     /// Flushes all appended records, and then makes them visible to readers. An error takes the log offline.
     pub fn flush(&self, now: Timestamp) -> Result<(), Rejection> {
         let (log, epoch) = {
-            let held = self.held();
-            (held.log.clone(), held.role.leader_epoch)
+            let state = self.state();
+            (state.log.clone(), state.role.leader_epoch)
         };
         let end = log.end_offset();
         let _access = log.begin_access(Access::Flush);
@@ -564,10 +564,10 @@ impl Partition {
 
     /// Makes the flushed records below `end` visible to readers.
     pub(super) fn commit_flushed(&self, epoch: LeaderEpoch, end: Offset) {
-        let held = self.held();
+        let state = self.state();
         // In a newer leader epoch, other records may have these offsets, and they are not flushed yet.
-        let committed = held.role.leads && held.role.leader_epoch == epoch && self.commit(&held, end);
-        drop(held);
+        let committed = state.role.leads && state.role.leader_epoch == epoch && self.commit(&state, end);
+        drop(state);
         if committed {
             self.waiters.wake();
         }

@@ -94,12 +94,12 @@ impl Table {
         self.all.get(key)
     }
 
-    fn insert(&mut self, key: Key, held: ReplicaState) -> Option<ReplicaState> {
+    fn insert(&mut self, key: Key, table: ReplicaState) -> Option<ReplicaState> {
         let previous = self.remove(&key);
-        if let ReplicaState::Planned(_) = held {
+        if let ReplicaState::Planned(_) = table {
             self.planned.insert(key);
         }
-        self.all.insert(key, held);
+        self.all.insert(key, table);
         previous
     }
 
@@ -111,7 +111,7 @@ impl Table {
 
 /// The partitions on this broker, with their logs or plans.
 pub struct Replicas {
-    held: RwLock<Table>,
+    table: RwLock<Table>,
     make: CreateLog,
     /// How many partitions were taken offline so far.
     failures: AtomicUsize,
@@ -121,7 +121,7 @@ pub struct Replicas {
 impl Replicas {
     pub fn new(make: CreateLog) -> Replicas {
         Replicas {
-            held: RwLock::default(),
+            table: RwLock::default(),
             make,
             failures: AtomicUsize::new(0),
             stall: Notify::new(),
@@ -153,7 +153,7 @@ impl Replicas {
 
     /// Whether the disk of this replica has stalled. This does not create its log.
     pub(crate) fn is_suspended(&self, key: Key) -> bool {
-        matches!(self.held().get(&key), Some(ReplicaState::Here(partition)) if partition.is_suspended())
+        matches!(self.table().get(&key), Some(ReplicaState::Here(partition)) if partition.is_suspended())
     }
 
     /// Waits for other tasks that append, but returns `None` once a disk turns out to have stalled. They may be
@@ -174,7 +174,7 @@ impl Replicas {
 
     /// The plan of a partition whose log does not exist yet.
     pub(crate) fn get_planned(&self, topic_id: Uuid, index: PartitionId) -> Option<Arc<Planned>> {
-        match self.held().get(&(topic_id, index))? {
+        match self.table().get(&(topic_id, index))? {
             ReplicaState::Planned(planned) => Some(planned.clone()),
             ReplicaState::Here(_) | ReplicaState::Offline => None,
         }
@@ -182,21 +182,21 @@ impl Replicas {
 
     /// Whether this broker has a replica that is not offline. This does not create its log.
     pub fn has(&self, topic_id: Uuid, index: PartitionId) -> bool {
-        let held = self.held();
+        let table = self.table();
         matches!(
-            held.get(&(topic_id, index)),
+            table.get(&(topic_id, index)),
             Some(ReplicaState::Here(_) | ReplicaState::Planned(_))
         )
     }
 
     /// Like `has`, but an offline replica counts, too.
     pub fn knows(&self, topic_id: Uuid, index: PartitionId) -> bool {
-        self.held().all.contains_key(&(topic_id, index))
+        self.table().all.contains_key(&(topic_id, index))
     }
 
     /// Looks up a partition, and creates its log if it is only planned. `Ok(None)` means that it is not on this broker.
     fn made(&self, key: Key) -> Result<Option<Arc<Partition>>, ErrorCode> {
-        match self.held().get(&key) {
+        match self.table().get(&key) {
             None => return Ok(None),
             Some(ReplicaState::Here(partition)) => return Ok(Some(partition.clone())),
             Some(ReplicaState::Offline) => return Err(ErrorCode::KafkaStorageError),
@@ -223,7 +223,7 @@ impl Replicas {
     /// Runs `act` on the entry of a partition while no other thread creates its log.
     fn settled<T>(&self, key: Key, act: impl FnOnce(Option<ReplicaState>) -> T) -> T {
         loop {
-            let found = self.held().get(&key).cloned();
+            let found = self.table().get(&key).cloned();
             let Some(ReplicaState::Planned(planned)) = &found else {
                 return act(found);
             };
@@ -231,7 +231,7 @@ impl Replicas {
             let _making = planned.making.lock();
             // While this thread waited for the lock, another one may have created the log or replaced the plan.
             let is_selected =
-                matches!(self.held().get(&key), Some(ReplicaState::Planned(now)) if Arc::ptr_eq(now, &planned));
+                matches!(self.table().get(&key), Some(ReplicaState::Planned(now)) if Arc::ptr_eq(now, &planned));
             if is_selected {
                 return act(found);
             }
@@ -280,18 +280,22 @@ impl Replicas {
     /// that the caller can delete the files afterwards.
     pub fn remove(&self, topic_id: Uuid, index: PartitionId) -> Option<Arc<Partition>> {
         let key = (topic_id, index);
-        here(self.settled(key, |_| self.held_mut().remove(&key)))
+        here(self.settled(key, |_| self.table_mut().remove(&key)))
     }
 
     /// All partitions whose logs exist.
     pub fn all(&self) -> Vec<Arc<Partition>> {
-        let held = self.held();
-        held.all.values().filter_map(|held| here(Some(held.clone()))).collect()
+        let table = self.table();
+        table
+            .all
+            .values()
+            .filter_map(|table| here(Some(table.clone())))
+            .collect()
     }
 
     /// Number of replicas, including planned and offline ones.
     pub fn count(&self) -> usize {
-        self.held().all.len()
+        self.table().all.len()
     }
 
     /// Creates planned logs, as long as `go_on` returns `true`. If the broker runs out of file descriptors or disk
@@ -299,7 +303,7 @@ impl Replicas {
     pub fn make_planned(&self, mut go_on: impl FnMut() -> bool) -> usize {
         while let Some(key) = self.next_planned().filter(|_| go_on()) {
             if self.made(key).is_err() && self.has(key.0, key.1) {
-                return self.held().planned.len();
+                return self.table().planned.len();
             }
         }
         0
@@ -311,7 +315,7 @@ impl Replicas {
         while let Some(key) = self.next_planned() {
             self.settled(key, |found| {
                 if let Some(ReplicaState::Planned(_)) = found {
-                    self.held_mut().remove(&key);
+                    self.table_mut().remove(&key);
                 }
             });
         }
@@ -319,12 +323,12 @@ impl Replicas {
 
     /// All partitions whose logs must still be created.
     pub fn all_planned(&self) -> Vec<(Uuid, PartitionId)> {
-        self.held().planned.iter().copied().collect()
+        self.table().planned.iter().copied().collect()
     }
 
     /// The partition whose log should be created next.
     pub fn next_planned(&self) -> Option<(Uuid, PartitionId)> {
-        self.held().planned.last().copied()
+        self.table().planned.last().copied()
     }
 
     /// Changes the settings of a log or a plan. `choose` gets the old ones, and returns `None` to keep them.
@@ -351,21 +355,21 @@ impl Replicas {
     }
 
     /// Sets the entry of a partition, and returns the previous one.
-    fn put(&self, key: Key, held: ReplicaState) -> Option<ReplicaState> {
-        self.held_mut().insert(key, held)
+    fn put(&self, key: Key, table: ReplicaState) -> Option<ReplicaState> {
+        self.table_mut().insert(key, table)
     }
 
-    fn held(&self) -> RwLockReadGuard<'_, Table> {
-        self.held.read()
+    fn table(&self) -> RwLockReadGuard<'_, Table> {
+        self.table.read()
     }
 
-    fn held_mut(&self) -> RwLockWriteGuard<'_, Table> {
-        self.held.write()
+    fn table_mut(&self) -> RwLockWriteGuard<'_, Table> {
+        self.table.write()
     }
 }
 
-fn here(held: Option<ReplicaState>) -> Option<Arc<Partition>> {
-    match held {
+fn here(table: Option<ReplicaState>) -> Option<Arc<Partition>> {
+    match table {
         Some(ReplicaState::Here(partition)) => Some(partition),
         _ => None,
     }

@@ -10,8 +10,8 @@ impl Partition {
     /// also flushes those of all callers behind it.
     pub(crate) async fn flush_together(self: &Arc<Self>, now: Timestamp) -> Result<(), ErrorCode> {
         let (log, epoch) = {
-            let held = self.held();
-            (held.log.clone(), held.role.leader_epoch)
+            let state = self.state();
+            (state.log.clone(), state.role.leader_epoch)
         };
         let end = log.end_offset();
         let turn = self.flush_queue.lock().await;

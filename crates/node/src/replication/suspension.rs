@@ -40,7 +40,7 @@ impl Partition {
     /// that lock could not give up, and would hold up all later metadata.
     fn wait_for_stalled_append(&self) {
         // Under a chosen schedule, the append might never get its turn.
-        let is_locked = || !cfg!(schedules) && !self.is_suspended() && self.held.is_locked();
+        let is_locked = || !cfg!(schedules) && !self.is_suspended() && self.state.is_locked();
         if is_locked()
             && let Some(activity) = self.log().disk_activity()
         {

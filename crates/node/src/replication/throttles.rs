@@ -84,14 +84,14 @@ impl Throttle {
 
     /// Sets the throttled replicas of these topics. The map is copied once for all of them.
     fn put(&self, changed: impl Iterator<Item = (Uuid, Option<Replicas>)>) {
-        let held = self.replicas.load();
+        let current = self.replicas.load();
         let changed: Vec<_> = changed
-            .filter(|(id, replicas)| held.get(id) != replicas.as_ref())
+            .filter(|(id, replicas)| current.get(id) != replicas.as_ref())
             .collect();
         if changed.is_empty() {
             return;
         }
-        let mut next = HashMap::clone(&held);
+        let mut next = HashMap::clone(&current);
         for (topic_id, replicas) in changed {
             match replicas {
                 Some(replicas) => next.insert(topic_id, replicas),

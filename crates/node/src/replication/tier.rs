@@ -378,7 +378,7 @@ impl Partition {
         let prepared = self.tier.boundary.lock().take();
         match prepared.as_deref() {
             Some((found_in, boundary)) if *found_in == epoch && boundary.offsets.end > self.log().end_offset() => {
-                self.change(epoch, now, |held| held.log.start_after_tier(boundary, now))
+                self.change(epoch, now, |state| state.log.start_after_tier(boundary, now))
             }
             _ => {
                 tier.starts.push((self.topic_id, self.index));

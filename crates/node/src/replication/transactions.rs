@@ -35,22 +35,22 @@ impl Partition {
         beginner: &TxnProducer,
         now: Timestamp,
     ) -> Result<Option<Proof>, ErrorCode> {
-        let held = self.held();
-        if !held.role.leads {
+        let state = self.state();
+        if !state.role.leads {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
-        let begun = held.log.begin_verification(beginner, now);
+        let begun = state.log.begin_verification(beginner, now);
         begun.map_err(|rejection| rejection.code)
     }
 
     /// See `Log::hold_transactions`. The lock keeps a move from replacing the log meanwhile.
     pub(crate) fn hold_transactions(&self, holds: bool) {
-        self.held().log.hold_transactions(holds);
+        self.state().log.hold_transactions(holds);
     }
 
     /// Notes that all transactions that were open at the start have ended.
     pub(crate) fn markers_are_complete(&self) {
-        self.held().log.markers_are_complete();
+        self.state().log.markers_are_complete();
     }
 
     /// Appends the marker, if this broker leads in this epoch. A second marker for the same transaction does no harm.

@@ -9,7 +9,7 @@ mod wanted;
 use crate::acls::binding::{Entry, Lists, Pattern, lines};
 use crate::exit::ToolExit;
 use crate::options::Options;
-use crate::{Bootstrap, connect, java_exceptions, java_order, say};
+use crate::{Bootstrap, connect, java_exceptions, java_order, print_line};
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::{Client, To};
 use ottla_decisions::auth::resource::{Operation, PatternType, Permission, ResourceType};
@@ -46,7 +46,7 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
 fn open(options: &Options) -> Result<Client, ToolExit> {
     let config = options.text("command-config")?;
     if config.is_none() && options.has("command-config") {
-        say("Did not load any properties since the property file is not specified");
+        print_line("Did not load any properties since the property file is not specified");
     }
     match options.text("bootstrap-server")? {
         Some(brokers) => connect(&Bootstrap::Brokers(brokers), config),
@@ -87,11 +87,11 @@ async fn add(client: &mut Client, options: &Options) -> Result<(), ToolExit> {
             .iter()
             .partition(|entry| there.is_some_and(|there| there.contains(entry)));
         for entry in known {
-            say(format_args!("Acl (pattern={pattern}, entry={entry}) already exists."));
+            print_line(format_args!("Acl (pattern={pattern}, entry={entry}) already exists."));
         }
         if !new.is_empty() {
             let new = new.into_iter().cloned().collect();
-            say(format_args!(
+            print_line(format_args!(
                 "Adding ACLs for resource `{pattern}`: \n {}\n",
                 lines(&new)
             ));
@@ -141,7 +141,7 @@ async fn remove(client: &mut Client, options: &Options) -> Result<(), ToolExit> 
 /// Asks the user, and returns whether the answer is `y`. Fails without a terminal, as Kafka's tool does, so scripts
 /// need `--force`.
 fn confirms(question: &str) -> Result<bool, ToolExit> {
-    say(question);
+    print_line(question);
     if !io::stdin().is_terminal() || !io::stdout().is_terminal() {
         return Err(executing(ToolExit::failed(NOBODY_THERE)));
     }
@@ -203,7 +203,7 @@ async fn list(client: &mut Client, options: &Options) -> Result<(), ToolExit> {
     }
     java_order::sort_principals(&mut principals);
     for principal in principals {
-        say(format_args!("ACLs for principal `{principal}`"));
+        print_line(format_args!("ACLs for principal `{principal}`"));
         let own = lists.iter().filter_map(|(pattern, entries)| {
             let own = entries.iter().filter(|entry| entry.principal == principal);
             let own: BTreeSet<Entry> = own.cloned().collect();
@@ -216,7 +216,7 @@ async fn list(client: &mut Client, options: &Options) -> Result<(), ToolExit> {
 
 fn show(lists: &Lists) {
     for (pattern, entries) in lists {
-        say(format_args!(
+        print_line(format_args!(
             "Current ACLs for resource `{pattern}`:\n{}\n",
             lines(entries)
         ));

@@ -4,8 +4,8 @@ use crate::configs::describe::{configs, node_to_ask, number_of, singular};
 use crate::configs::entities::{CLIENTS, Entities, IPS, LOGGERS, USERS};
 use crate::configs::{ConfigsError, quotas, usage_error, users};
 use crate::options::Options;
+use crate::print_line;
 use crate::properties::in_file;
-use crate::say;
 use ottla_client::client::Client;
 use ottla_client::client::failure::ClientError;
 use ottla_config::Properties;
@@ -43,10 +43,10 @@ pub async fn run(client: &mut Client, options: &Options, entities: &Entities) ->
         }
     }
     match name {
-        "" => say(format_args!(
+        "" => print_line(format_args!(
             "Completed updating default config for {kind} in the cluster."
         )),
-        name => say(format_args!("Completed updating config for {} {name}.", singular(kind))),
+        name => print_line(format_args!("Completed updating config for {} {name}.", singular(kind))),
     }
     Ok(())
 }

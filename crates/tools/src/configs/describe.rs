@@ -5,7 +5,7 @@ use crate::configs::{ConfigsError, quotas, usage_error, users};
 use crate::options::Options;
 use crate::topic_configs::source;
 use crate::topics::all_topics;
-use crate::{java_order, say};
+use crate::{java_order, print_line};
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::{Client, To};
 use ottla_decisions::controller::check_topic_name;
@@ -48,15 +48,15 @@ pub fn singular(kind: &str) -> &str {
 /// Prints the configs of one entity, or of all entities of the type. Without `all`, prints only their dynamic configs.
 async fn resources(client: &mut Client, kind: &str, name: Option<&String>, all: bool) -> Result<(), ConfigsError> {
     let Some(names) = selected(client, kind, name, all).await? else {
-        say(missing(kind, name));
+        print_line(missing(kind, name));
         return Ok(());
     };
     for name in names {
         match name.as_str() {
-            "" => say(format_args!("Default configs for {kind} in the cluster are:")),
+            "" => print_line(format_args!("Default configs for {kind} in the cluster are:")),
             name => {
                 let which = if all { "All" } else { "Dynamic" };
-                say(format_args!("{which} configs for {} {name} are:", singular(kind)));
+                print_line(format_args!("{which} configs for {} {name} are:", singular(kind)));
             }
         }
         for entry in configs(client, kind, &name, all).await? {
@@ -64,7 +64,7 @@ async fn resources(client: &mut Client, kind: &str, name: Option<&String>, all: 
             let synonyms = entry.synonyms.iter();
             let synonyms =
                 synonyms.map(|other| format!("{}:{}={}", source(other.source), other.name, value(&other.value)));
-            say(format_args!(
+            print_line(format_args!(
                 "  {}={} sensitive={} synonyms={{{}}}",
                 entry.name,
                 value(&entry.value),

@@ -6,7 +6,7 @@
 use crate::configs::alter::Changes;
 use crate::configs::entities::{CLIENTS, Entities, IPS, USERS};
 use crate::configs::{ConfigsError, usage_error};
-use crate::{java_order, say};
+use crate::{java_order, print_line};
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::{Client, To};
 use ottla_config::value::java_double;
@@ -55,7 +55,7 @@ pub async fn describe(client: &mut Client, entities: &Entities) -> Result<(), Co
             .iter()
             .map(|value| format!("{}={}", value.key, java_double(value.value)))
             .collect();
-        say(format_args!("Quota configs for {whose} are {}", values.join(", ")));
+        print_line(format_args!("Quota configs for {whose} are {}", values.join(", ")));
     }
     Ok(())
 }

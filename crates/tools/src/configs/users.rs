@@ -4,7 +4,7 @@ use crate::configs::alter::Changes;
 use crate::configs::entities::{CLIENTS, Entities, USERS};
 use crate::configs::{ConfigsError, quotas, usage_error};
 use crate::scram_users::DEFAULT_ITERATIONS;
-use crate::{java_exceptions, say, scram_users};
+use crate::{java_exceptions, print_line, scram_users};
 use ottla_client::client::Client;
 use ottla_client::client::failure::ClientError;
 use ottla_decisions::auth::scram::Mechanism;
@@ -37,7 +37,7 @@ pub async fn describe(client: &mut Client, entities: &Entities) -> Result<(), Co
         }
         if let Err(failure) = ClientError::check(user.error_code, user.error_message.as_deref()) {
             let reason = java_exceptions::exception(&failure);
-            say(format_args!(
+            print_line(format_args!(
                 "Error retrieving SCRAM credential configs for user-principal '{name}': ExecutionException: {reason}"
             ));
             continue;
@@ -47,7 +47,7 @@ pub async fn describe(client: &mut Client, entities: &Entities) -> Result<(), Co
             format!("{mechanism}=iterations={}", info.iterations)
         });
         let known = known.collect::<Vec<_>>().join(", ");
-        say(format_args!(
+        print_line(format_args!(
             "SCRAM credential configs for user-principal '{name}' are {known}"
         ));
     }

@@ -5,7 +5,7 @@ use crate::console_consumer::formatter::Formatter;
 use crate::console_consumer::schemas;
 use crate::exit::ToolExit;
 use crate::options::{Options, OwnOption};
-use crate::{java_order, properties, say};
+use crate::{java_order, print_line, properties};
 use ottla_client::client::consumer::Start;
 use ottla_client::client::consumer::settings::ConsumerSettings;
 use ottla_config::{ConfigError, Properties};
@@ -100,7 +100,7 @@ fn renamed<'n>(options: &Options, old: &'n str, new: &'n str) -> &'n str {
     if !options.has(old) {
         return new;
     }
-    say(format_args!(
+    print_line(format_args!(
         "Option --{old} is deprecated and will be removed in a future version. Use --{new} instead."
     ));
     old

@@ -11,7 +11,7 @@ use crate::console_consumer::arguments::ConsumerOptions;
 use crate::console_consumer::formatter::Formatter;
 use crate::exit::ToolExit;
 use crate::options::{Options, explained};
-use crate::{complain, exit, log_error, say};
+use crate::{exit, log_error, print_error, print_line};
 use ottla_client::client::consumer::Consumer;
 use ottla_client::client::consumer::chunk::FetchedRecord;
 use ottla_client::client::failure::ClientError;
@@ -48,11 +48,11 @@ pub async fn run(words: Vec<String>) -> Result<(), ToolExit> {
     let is_classic = settings.classic;
     let mut consumer = Consumer::new(settings);
     if wanted.partition.is_none() && is_classic {
-        complain(NEW_PROTOCOL);
+        print_error(NEW_PROTOCOL);
     }
     let Ok(mut printing) = Printer::new(&options, &wanted.formatter, LOGGER) else {
         // Kafka's tool parses `--max-messages` only now, after it has created the consumer.
-        complain(processed(0));
+        print_error(processed(0));
         return Err(ToolExit::with(1));
     };
     let begun = match (&wanted.topic, wanted.partition, &wanted.include) {
@@ -70,7 +70,7 @@ pub async fn run(words: Vec<String>) -> Result<(), ToolExit> {
         consumer.undo_poll();
     }
     consumer.close().await;
-    complain(processed(printing.count));
+    print_error(processed(printing.count));
     printing.finish(signal)
 }
 
@@ -138,7 +138,7 @@ impl<'f> Printer<'f> {
     /// The result of the tool. The exit code of a signal wins over any other.
     pub fn finish(self, signal: Option<u8>) -> Result<(), ToolExit> {
         if self.prints_events {
-            say("shutdown_complete");
+            print_line("shutdown_complete");
         }
         match signal.map(exit::by_signal).or(self.ended) {
             None | Some(0) => Ok(()),
@@ -152,7 +152,7 @@ impl<'f> Printer<'f> {
         let signal = match system::stop_signal() {
             Ok(signal) => signal,
             Err(reason) => {
-                complain(reason);
+                print_error(reason);
                 return None;
             }
         };
@@ -193,7 +193,7 @@ impl<'f> Printer<'f> {
     fn output_is_closed(&mut self) {
         // Report this only once, although writing the rest of the buffer fails, too.
         if self.ended.is_none() {
-            complain("Unable to write to standard out, closing consumer.");
+            print_error("Unable to write to standard out, closing consumer.");
         }
         (self.ended, self.is_output_closed) = (Some(0), true);
     }

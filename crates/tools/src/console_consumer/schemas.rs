@@ -4,7 +4,7 @@ use ottla_client::hosting::EncodedPart;
 use ottla_config::Properties;
 #[cfg(feature = "schema-registry")]
 use {
-    crate::complain,
+    crate::print_error,
     ottla_registry::remote::{DecodeError, Decoder},
     std::sync::Once,
 };
@@ -36,7 +36,7 @@ impl Schemas {
                 let warning = format!(
                     "ottla: warning: records that match no schema are printed unchanged. The first error: {reason}"
                 );
-                self.warning.call_once(|| complain(warning));
+                self.warning.call_once(|| print_error(warning));
                 Ok(None)
             }
         }

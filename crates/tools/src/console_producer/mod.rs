@@ -11,7 +11,7 @@ use crate::console_producer::lines::Lines;
 use crate::exit::ToolExit;
 use crate::java_exceptions::exception;
 use crate::options::Options;
-use crate::{complain, exit, log_error, properties, say};
+use crate::{exit, log_error, print_error, print_line, properties};
 use ottla_client::client::Client;
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::producer::settings::ProducerSettings;
@@ -105,7 +105,7 @@ async fn check_connection(mut client: Client) {
     match client.brokers("listNodes").await {
         // The client has already said why it gets no answer.
         Err(failure) if failure.code != ErrorCode::RequestTimedOut => {
-            complain(format_args!("ottla: warning: {failure}"))
+            print_error(format_args!("ottla: warning: {failure}"))
         }
         _ => {}
     }
@@ -188,13 +188,13 @@ fn check(options: &Options) -> Result<(), ToolExit> {
     }
     for (old, new) in RENAMED {
         if options.has(old) {
-            say(format_args!(
+            print_line(format_args!(
                 "Warning: --{old} is deprecated and will be removed in a future version. Use --{new} instead."
             ));
         }
     }
     if options.has("max-partition-memory-bytes") {
-        say(
+        print_line(
             "Warning: --max-partition-memory-bytes is deprecated and will be removed in Apache Kafka 5.0. Use --batch-size instead.",
         );
     }

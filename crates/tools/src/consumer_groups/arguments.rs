@@ -1,9 +1,9 @@
 //! Checks that the options of `kafka-consumer-groups` can be combined.
 
-use crate::complain;
 use crate::exit::ToolExit;
 use crate::group_offsets::reset::check_scenarios;
 use crate::options::Options;
+use crate::print_error;
 
 const ACTIONS: [&str; 6] = [
     "list",
@@ -106,7 +106,7 @@ fn check_reset(options: &Options, scoped: bool) -> Result<(), ToolExit> {
         (true, true) => {
             return Err(options.usage("Option [reset-offsets] only accepts one of [execute] and [dry-run]"));
         }
-        (false, false) => complain(NO_ACTION),
+        (false, false) => print_error(NO_ACTION),
         _ => {}
     }
     if !scoped {

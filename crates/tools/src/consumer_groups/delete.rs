@@ -5,7 +5,7 @@ use crate::exit::ToolExit;
 use crate::group_offsets::delete::Outcomes;
 use crate::group_offsets::{delete, error};
 use crate::options::Options;
-use crate::{java_exceptions, java_order, say};
+use crate::{java_exceptions, java_order, print_line};
 use ottla_client::client::Client;
 use std::collections::BTreeSet;
 
@@ -25,18 +25,18 @@ pub async fn groups(client: &mut Client, options: &Options) -> Result<(), ToolEx
     let deleted: Vec<String> = deleted.iter().map(|id| format!("'{id}'")).collect();
     let deleted = deleted.join(", ");
     if failed.is_empty() {
-        say(format_args!(
+        print_line(format_args!(
             "Deletion of requested consumer groups ({deleted}) was successful."
         ));
         return Ok(());
     }
-    say(error("Deletion of some consumer groups failed:"));
+    print_line(error("Deletion of some consumer groups failed:"));
     for (id, failure) in &failed {
         let reason = java_exceptions::exception(failure);
-        say(format_args!("* Group '{id}' could not be deleted due to: {reason}"));
+        print_line(format_args!("* Group '{id}' could not be deleted due to: {reason}"));
     }
     if !deleted.is_empty() {
-        say(format_args!(
+        print_line(format_args!(
             "\nThese consumer groups were deleted successfully: {deleted}"
         ));
     }

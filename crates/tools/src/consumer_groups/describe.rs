@@ -6,7 +6,7 @@ use crate::exit::ToolExit;
 use crate::group_offsets::error;
 use crate::options::Options;
 use crate::output::Output;
-use crate::{complain, output, say};
+use crate::{output, print_error, print_line};
 use ottla_client::client::Client;
 use ottla_client::client::coordinators::CoordinatorKey;
 use ottla_client::client::offsets::{Committed, committed};
@@ -62,10 +62,10 @@ pub async fn run(client: &mut Client, options: &Options, format: Output) -> Resu
 fn is_alive(group: &Group) -> bool {
     let id = &group.id;
     match group.state.as_str() {
-        "Dead" => say(error(format_args!("Consumer group '{id}' does not exist."))),
-        "Empty" => complain(format_args!("\nConsumer group '{id}' has no active members.")),
+        "Dead" => print_line(error(format_args!("Consumer group '{id}' does not exist."))),
+        "Empty" => print_error(format_args!("\nConsumer group '{id}' has no active members.")),
         "Stable" => {}
-        _ => complain(format_args!("\nWarning: Consumer group '{id}' is rebalancing.")),
+        _ => print_error(format_args!("\nWarning: Consumer group '{id}' is rebalancing.")),
     }
     group.state != "Dead"
 }
@@ -178,7 +178,7 @@ fn show_offsets(group: &Group, rows: &[[String; 10]], verbose: bool) {
         format!("\n{}", cells.join(" "))
     };
     let lines: String = std::iter::once(&titles).chain(rows).map(line).collect();
-    say(lines);
+    print_line(lines);
 }
 
 fn width(text: &str) -> usize {
@@ -264,9 +264,9 @@ fn show_members(group: &Group, verbose: bool) {
         let cells: Vec<String> = cells.map(|(_, (cell, width))| format!("{cell:<width$}")).collect();
         // Without `--verbose`, Kafka's lines end with a blank.
         let end = if verbose { "" } else { " " };
-        say(format_args!("{}{end}", cells.join(" ")));
+        print_line(format_args!("{}{end}", cells.join(" ")));
     };
-    say("");
+    print_line("");
     line(OF_MEMBERS.map(str::to_owned));
     for member in members {
         line([
@@ -337,6 +337,6 @@ async fn show_state(client: &mut Client, group: &Group, verbose: bool) -> Result
             &group.members.len().to_string(),
         ]),
     ];
-    say(lines.concat());
+    print_line(lines.concat());
     Ok(())
 }

@@ -15,7 +15,7 @@ use crate::group_offsets::{OffsetsError, error};
 use crate::groups::type_of;
 use crate::options::Options;
 use crate::output::Output;
-use crate::{admin, complain, java_exceptions, java_order, missing_config, output, say};
+use crate::{admin, java_exceptions, java_order, missing_config, output, print_error, print_line};
 use ottla_client::client::Client;
 use ottla_client::client::failure::ClientError;
 use ottla_decisions::group::consumer::Pattern;
@@ -51,7 +51,7 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
 async fn act(options: &Options, format: Output) -> Result<(), ToolExit> {
     // `--validate-regex` needs no cluster. The pattern is compiled here.
     if let Some(regex) = options.text("validate-regex")? {
-        say(match Pattern::compile(regex) {
+        print_line(match Pattern::compile(regex) {
             Ok(_) => format!("The regular expression `{regex}` is valid."),
             Err(fault) => format!("The regular expression `{regex}` is invalid: {fault}."),
         });
@@ -63,7 +63,7 @@ async fn act(options: &Options, format: Output) -> Result<(), ToolExit> {
     let mut client = admin(options).map_err(|ended| {
         let text = ended.into_text();
         let (text, reason) = text.split_once('\n').unwrap_or((&text, ""));
-        complain(reason);
+        print_error(reason);
         failed(text)
     })?;
     let timeout = options.parsed("timeout").map_err(|ended| failed(ended.into_text()))?;
@@ -126,7 +126,7 @@ async fn list(client: &mut Client, options: &Options, format: Output) -> Result<
         return Ok(());
     }
     if !with_type && !with_state {
-        groups.iter().for_each(|group| say(&group.group_id));
+        groups.iter().for_each(|group| print_line(&group.group_id));
         return Ok(());
     }
     let width = groups
@@ -147,7 +147,7 @@ async fn list(client: &mut Client, options: &Options, format: Output) -> Result<
         } else {
             String::new()
         };
-        say(format_args!("{id:<width$}{kind}{state}"));
+        print_line(format_args!("{id:<width$}{kind}{state}"));
     };
     line("GROUP", "TYPE", "STATE");
     for group in &groups {

@@ -10,7 +10,7 @@ use crate::group_offsets::error;
 use crate::group_offsets::reset::{NumberOptions, Offsets, check, exported, partitions_of, show, target};
 use crate::options::Options;
 use crate::output::Output;
-use crate::{java_order, output, progress, say};
+use crate::{java_order, output, print_line, progress};
 use ottla_client::client::partitions::TopicPartition;
 use ottla_client::client::{Client, offsets};
 use ottla_types::ErrorCode;
@@ -41,7 +41,7 @@ pub async fn run(client: &mut Client, options: &Options, format: Output) -> Resu
                     "Assignments can only be reset if the group '{id}' is inactive, but the current state is {state}."
                 ));
                 match format {
-                    Output::Text => say(refusal),
+                    Output::Text => print_line(refusal),
                     Output::Json => errors.push(refusal),
                 }
                 Offsets::new()
@@ -57,7 +57,7 @@ pub async fn run(client: &mut Client, options: &Options, format: Output) -> Resu
             .flat_map(|(id, offsets)| offsets.iter().map(move |new| (id, new)));
         output::print(offsets.map(|(id, (partition, offset))| json::new_offset(id, partition, *offset)));
     } else if options.has("export") {
-        say(exported(&reset, options.texts("group").len() == 1))
+        print_line(exported(&reset, options.texts("group").len() == 1))
     } else {
         show(&reset)
     }

@@ -17,7 +17,7 @@ mod transactions;
 use crate::doctor::cluster::Cluster;
 use crate::doctor::report::{Finding, Severity};
 use crate::exit::ToolExit;
-use crate::{complain, output, properties, run_to_end, say};
+use crate::{output, print_error, print_line, properties, run_to_end};
 use clap::{Arg, ArgMatches, Command, value_parser};
 use ottla_client::client::settings::ClientSettings;
 use std::ffi::OsString;
@@ -67,7 +67,7 @@ pub fn run(arguments: &[OsString]) -> ExitCode {
     let options = command().get_matches_from(arguments);
     run_to_end(async {
         let settings = settings(&options).map_err(|reason| {
-            complain(format_args!("ottla: {reason}"));
+            print_error(format_args!("ottla: {reason}"));
             ToolExit::with(NOT_EXAMINED)
         })?;
         let cluster = Cluster::find(settings, text(&options, "command-config")).await;
@@ -78,7 +78,7 @@ pub fn run(arguments: &[OsString]) -> ExitCode {
         if text(&options, "output") == Some("json") {
             output::print(findings.iter().map(Finding::json));
         } else {
-            cluster.iter().for_each(|cluster| say(cluster.summary()));
+            cluster.iter().for_each(|cluster| print_line(cluster.summary()));
             report::print(&findings);
         }
         match findings.first().map(|worst| worst.severity) {

@@ -1,6 +1,6 @@
 //! The findings of the checks, as text and as JSON.
 
-use crate::{output, say};
+use crate::{output, print_line};
 use ottla_client::client::failure::ClientError;
 use ottla_text::json::Json;
 use ottla_types::ErrorCode;
@@ -133,9 +133,9 @@ pub fn require_rights(error_code: i16) -> Result<(), ClientError> {
 
 pub fn print(findings: &[Finding]) {
     // Names come from the network, and must not control the terminal.
-    let line = |text: String| say(text.replace(char::is_control, "?"));
+    let line = |text: String| print_line(text.replace(char::is_control, "?"));
     if findings.iter().all(|finding| finding.severity == Severity::Info) {
-        say("OK       No problems found in brokers, quorum, partitions, disks and transactions.");
+        print_line("OK       No problems found in brokers, quorum, partitions, disks and transactions.");
     }
     for finding in findings {
         let Finding { problem, advice, .. } = finding;

@@ -303,7 +303,7 @@ pub(super) fn dump_producers(path: &Path, output: &mut Output) -> Result<(), Pro
         .read_to_end(&mut bytes)?;
     let Some(entries) = producer_snapshot::decode(&bytes) else {
         let _ = std::io::Write::flush(&mut output.lines);
-        crate::complain(format_args!("Snapshot {} is corrupt", path.display()));
+        crate::print_error(format_args!("Snapshot {} is corrupt", path.display()));
         return Ok(());
     };
     for entry in entries {

@@ -75,8 +75,8 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
     let _ = output.lines.flush();
     done?;
     for (headline, lines) in &output.mismatches {
-        crate::complain(headline);
-        lines.iter().for_each(crate::complain);
+        crate::print_error(headline);
+        lines.iter().for_each(crate::print_error);
     }
     Ok(())
 }
@@ -110,7 +110,7 @@ fn dump(file: &Path, options: &Options, output: &mut Output) -> Result<(), ToolE
         _ => {
             // Flush first, so that standard output and standard error appear in the right order.
             let _ = output.lines.flush();
-            crate::complain(format_args!("Ignoring unknown file {}", file.display()));
+            crate::print_error(format_args!("Ignoring unknown file {}", file.display()));
             Ok(())
         }
     };

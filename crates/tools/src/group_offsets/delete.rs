@@ -5,7 +5,7 @@ use crate::group_offsets::error;
 use crate::group_offsets::reset::named_partitions;
 use crate::options::Options;
 use crate::table::widest;
-use crate::{java_exceptions, say};
+use crate::{java_exceptions, print_line};
 use ottla_client::client::Client;
 use ottla_client::client::coordinators::CoordinatorKey;
 use ottla_client::client::failure::ClientError;
@@ -41,7 +41,7 @@ pub type Outcomes = BTreeMap<(String, Option<i32>), Result<(), ClientError>>;
 pub async fn offsets(client: &mut Client, group: &str, partitions: &BTreeSet<TopicPartition>, mut outcomes: Outcomes) {
     let refused = delete_offsets(client, group, partitions, &mut outcomes).await;
     // The first line sums up the first error. The table below it has the result for each partition.
-    say(match refused.map(|failure| failure.code) {
+    print_line(match refused.map(|failure| failure.code) {
         None => format!("Request succeeded for deleting offsets from group {group}."),
         Some(
             code @ (ErrorCode::InvalidGroupId
@@ -77,7 +77,7 @@ fn show(outcomes: &Outcomes) {
             ),
         };
     }
-    say(lines);
+    print_line(lines);
 }
 
 /// Returns the partitions that the arguments name. A topic without partition numbers stands for all of its partitions.

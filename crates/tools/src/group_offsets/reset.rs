@@ -5,7 +5,7 @@ use crate::group_offsets::{OffsetsError, error, failed, time, wrapped};
 use crate::options::Options;
 use crate::output::Output;
 use crate::table::widest;
-use crate::{complain, java_order, output, say, text_of};
+use crate::{java_order, output, print_error, print_line, text_of};
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::{EARLIEST, LATEST, Leaders, TopicPartition};
 use ottla_client::client::{Client, offsets};
@@ -178,7 +178,7 @@ async fn within_logs(client: &mut Client, wanted: Offsets) -> Result<Offsets, Of
         } else {
             return (partition, offset);
         };
-        complain(format_args!(
+        print_error(format_args!(
             "New offset ({offset}) is {relation} offset for topic partition {partition}. Value will be set to {limit}"
         ));
         (partition, limit)
@@ -243,7 +243,7 @@ async fn from_file(client: &mut Client, options: &Options, id: &str, file: &str)
         Some(planned) => within_logs(client, planned).await,
         None if is_json(options) => Err(failed(format_args!("No reset plan for group {id} found"))),
         None => {
-            say(error(format_args!("No reset plan for group {id} found")));
+            print_line(error(format_args!("No reset plan for group {id} found")));
             Ok(Offsets::new())
         }
     }
@@ -295,7 +295,7 @@ pub fn show(reset: &[(String, Vec<(TopicPartition, i64)>)]) {
             lines += &format!("\n{id:<groups$} {topic:<topics$} {index:<10} {offset}");
         }
     }
-    say(lines);
+    print_line(lines);
 }
 
 /// Formats the new offsets as CSV for `--from-file`. With `alone`, there is only one group, and its column is left out.
@@ -334,7 +334,11 @@ fn unquoted(field: &str) -> Option<String> {
 
 /// Prints a warning. Kafka's tool uses standard output for it, where it would break the JSON.
 fn warn(options: &Options, text: impl std::fmt::Display) {
-    if is_json(options) { complain(text) } else { say(text) }
+    if is_json(options) {
+        print_error(text)
+    } else {
+        print_line(text)
+    }
 }
 
 fn is_json(options: &Options) -> bool {

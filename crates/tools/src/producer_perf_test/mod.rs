@@ -12,7 +12,7 @@ use crate::java_exceptions::exception;
 use crate::producer_perf_test::payload::Payload;
 use crate::producer_perf_test::stats::Stats;
 use crate::throttle::Throttle;
-use crate::{complain, properties, say};
+use crate::{print_error, print_line, properties};
 use ottla_client::client::producer::settings::ProducerSettings;
 use ottla_client::client::producer::{Delivery, Outgoing, Producer};
 use ottla_config::Properties;
@@ -54,7 +54,7 @@ pub async fn run(words: Vec<String>) -> Result<(), ToolExit> {
     let warmup: i64 = arguments.number("--warmup-records").unwrap_or(0);
     let warmup = warmup.max(0).unsigned_abs();
     if warmup > 0 {
-        say(format_args!(
+        print_line(format_args!(
             "Warmup first {warmup} records. Steady state results will print after the complete test summary."
         ));
     }
@@ -90,7 +90,7 @@ pub async fn run(words: Vec<String>) -> Result<(), ToolExit> {
             mark: mark(now - began, value.len(), warmup > 0 && number >= warmup),
         };
         if let Err(failure) = producer.send(&record).await {
-            complain(exception(&failure));
+            print_error(exception(&failure));
         }
         if is_transactional && now - *transaction.get_or_insert(now) >= duration {
             producer.commit().await?;
@@ -124,7 +124,7 @@ fn mark(time: i64, bytes: usize, is_steady: bool) -> u64 {
 /// Adds the records of a delivered batch to the statistics. Records that failed are printed and not counted.
 fn record(measured: &Mutex<Measured>, began: i64, delivery: &Delivery<'_>) {
     if let Err(failure) = &delivery.outcome {
-        delivery.marks.iter().for_each(|_| complain(exception(failure)));
+        delivery.marks.iter().for_each(|_| print_error(exception(failure)));
         return;
     }
     let now = system::date();
@@ -186,7 +186,7 @@ fn at_random() -> Uuid {
 fn settings(arguments: &Arguments) -> Result<ProducerSettings, ToolExit> {
     let either = |old, new| {
         if arguments.has(old) {
-            say(format_args!(
+            print_line(format_args!(
                 "Option {old} has been deprecated and will be removed in a future version. Use {new} instead."
             ));
             old

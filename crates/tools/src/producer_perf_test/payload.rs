@@ -2,7 +2,7 @@
 
 use crate::commands::Arguments;
 use crate::exit::ToolExit;
-use crate::say;
+use crate::print_line;
 use ottla_types::seeded::SeededRandom;
 use regex::Regex;
 use std::path::Path;
@@ -63,7 +63,7 @@ impl Payload {
 /// Reads the payload file and splits it at `delimiter`, which is a regular expression.
 fn read(file: &Path, delimiter: &str) -> Result<Vec<String>, ToolExit> {
     let shown = std::path::absolute(file).unwrap_or_else(|_| file.to_owned());
-    say(format_args!("Reading payloads from: {}", shown.display()));
+    print_line(format_args!("Reading payloads from: {}", shown.display()));
     let bytes = std::fs::read(file).unwrap_or_default();
     if bytes.is_empty() {
         return Err(ToolExit::failed("File does not exist or empty file provided."));
@@ -73,6 +73,6 @@ fn read(file: &Path, delimiter: &str) -> Result<Vec<String>, ToolExit> {
     let mut lines: Vec<String> = delimiter.split(&text).map(str::to_owned).collect();
     // A delimiter at the end does not start another line.
     lines.pop_if(|last| last.is_empty());
-    say(format_args!("Number of records read: {}", lines.len()));
+    print_line(format_args!("Number of records read: {}", lines.len()));
     Ok(lines)
 }

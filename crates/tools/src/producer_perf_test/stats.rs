@@ -4,7 +4,7 @@
 //! percentiles come from a sample.
 
 use crate::numbers::{fixed, megabytes};
-use crate::say;
+use crate::print_line;
 use ottla_system as system;
 use ottla_types::Timestamp;
 
@@ -98,7 +98,7 @@ impl Stats {
         }
         // This is the first report after the warmup.
         if self.is_steady && self.all.count == self.window.count {
-            say("In steady state.");
+            print_line("In steady state.");
         }
         if !self.is_quiet {
             self.print_window();
@@ -113,7 +113,7 @@ impl Stats {
             megabytes,
             latency,
         } = self.window.rates(self.window_began);
-        say(format_args!(
+        print_line(format_args!(
             "{} records sent, {} records/sec ({} MB/sec), {} ms avg latency, {} ms max latency.",
             self.window.count,
             fixed(records, 1),
@@ -136,7 +136,7 @@ impl Stats {
             let place = (part * kept as f64) as usize;
             self.latencies.get(place).copied().unwrap_or_default()
         };
-        say(format_args!(
+        print_line(format_args!(
             "{}{} records sent, {} records/sec ({} MB/sec), {} ms avg latency, {} ms max latency, {} ms 50th, {} ms 95th, {} ms 99th, {} ms 99.9th.",
             self.all.count,
             if self.is_steady { " steady state" } else { "" },

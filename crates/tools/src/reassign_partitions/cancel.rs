@@ -4,7 +4,7 @@ use crate::options::Options;
 use crate::reassign_partitions::execute::timeout;
 use crate::reassign_partitions::plan::{Dirs, ReassignmentPlan};
 use crate::reassign_partitions::{ReassignmentError, dirs, joined, moves, plural, throttles};
-use crate::{print_without_newline, say};
+use crate::{print_line, print_without_newline};
 use ottla_client::client::Client;
 use std::collections::BTreeMap;
 
@@ -22,7 +22,7 @@ pub async fn run(client: &mut Client, options: &Options, text: &str) -> Result<(
         }
     }
     if ended.is_empty() {
-        say("None of the specified partition reassignments are active.");
+        print_line("None of the specified partition reassignments are active.");
     } else {
         let refused = moves::alter(client, &ended, true).await?;
         if !refused.is_empty() {
@@ -33,7 +33,7 @@ pub async fn run(client: &mut Client, options: &Options, text: &str) -> Result<(
             )));
         }
         let count = plural(ended.len());
-        say(format_args!(
+        print_line(format_args!(
             "Successfully cancelled partition reassignment{count} for: {}",
             joined(ended.keys())
         ));

@@ -5,7 +5,7 @@
 use crate::reassign_partitions::moves::Moves;
 use crate::reassign_partitions::plan::ReassignmentPlan;
 use crate::reassign_partitions::{Replica, dirs, moves, plural};
-use crate::{complain, progress};
+use crate::{print_error, progress};
 use ottla_client::client::Client;
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
@@ -59,7 +59,7 @@ pub async fn show_once(client: &mut Client, plan: Option<&ReassignmentPlan>) {
         && let Ok(Ok(copied)) = timeout(UNASKED, measure(client, plan)).await
         && copied.moves > 0
     {
-        complain(format_args!("{copied}. To follow them, use --verify --wait."));
+        print_error(format_args!("{copied}. To follow them, use --verify --wait."));
     }
 }
 

@@ -3,9 +3,9 @@
 //! While a replica moves within a broker, it exists twice: the current log serves requests, and a future log in the
 //! other log dir catches up and then replaces it.
 
+use crate::print_line;
 use crate::reassign_partitions::plan::{Assignment, Dirs};
 use crate::reassign_partitions::{ReassignmentError, Replica, joined, plural};
-use crate::say;
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::{TopicPartition, by_topic};
 use ottla_client::client::{Client, To};
@@ -107,7 +107,7 @@ pub async fn move_replicas(client: &mut Client, mut pending: Dirs, timeout: Dura
                 continue;
             };
             let Replica { broker, partition } = replica;
-            say(format_args!(
+            print_line(format_args!(
                 "Successfully started moving log directory to {dir} for replica {partition} with broker {broker} "
             ));
         }

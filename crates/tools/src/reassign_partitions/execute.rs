@@ -3,7 +3,7 @@
 use crate::options::Options;
 use crate::reassign_partitions::plan::{Assignment, ReassignmentPlan};
 use crate::reassign_partitions::{ReassignmentError, dirs, joined, moves, plan, plural, throttles};
-use crate::{java_order, say};
+use crate::{java_order, print_line};
 use ottla_client::client::Client;
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
@@ -36,12 +36,12 @@ pub async fn run(client: &mut Client, options: &Options, text: &str) -> Result<(
     check_brokers(client, &wanted).await?;
     let current = current(client, &wanted).await?;
     let dirs = dirs::current(client, &current).await?;
-    say(format_args!(
+    print_line(format_args!(
         "Current partition replica assignment\n\n{}\n\nSave this to use as the --reassignment-json-file option during rollback",
         plan::written(&current, &dirs)
     ));
     if rate.is_some() || dirs_rate.is_some() {
-        say(VERIFY);
+        print_line(VERIFY);
     }
     if let Some(rate) = rate {
         throttles::limit(client, &moving, &wanted, &current, rate).await?;
@@ -62,7 +62,7 @@ pub async fn run(client: &mut Client, options: &Options, text: &str) -> Result<(
         )));
     }
     let count = plural(wanted.len());
-    say(format_args!(
+    print_line(format_args!(
         "Successfully started partition reassignment{count} for {}",
         joined(wanted.keys())
     ));

@@ -1,9 +1,9 @@
 //! `kafka-reassign-partitions --generate`: proposes a reassignment.
 
 use crate::options::Options;
+use crate::print_line;
 use crate::reassign_partitions::plan::{Assignment, Dirs};
 use crate::reassign_partitions::{ReassignmentError, dirs, moves, plan};
-use crate::say;
 use ottla_client::client::Client;
 use ottla_client::client::partitions::TopicPartition;
 use ottla_decisions::controller::{Random, UsableBroker, place};
@@ -40,12 +40,12 @@ pub async fn run(client: &mut Client, options: &Options, text: &str) -> Result<(
     let dirs = dirs::current(client, &current).await?;
     let brokers = usable(client, &wanted, !options.has("disable-rack-aware")).await?;
     let proposed = propose(&current, &brokers)?;
-    say(format_args!(
+    print_line(format_args!(
         "Current partition replica assignment\n{}\n",
         plan::written(&current, &dirs)
     ));
     let proposed = plan::written(&proposed, &Dirs::new());
-    say(format_args!(
+    print_line(format_args!(
         "Proposed partition reassignment configuration\n{proposed}"
     ));
     Ok(())

@@ -19,7 +19,7 @@ mod verify;
 use crate::exit::ToolExit;
 use crate::options::{Options, OwnOption};
 use crate::reassign_partitions::plan::ReassignmentPlan;
-use crate::{Bootstrap, connect, java_exceptions, say, text_of};
+use crate::{Bootstrap, connect, java_exceptions, print_line, text_of};
 use ottla_client::client::Client;
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
@@ -82,7 +82,7 @@ async fn act(options: &Options) -> Result<(), ReassignmentError> {
     };
     let mut client = connect(&bootstrap, options.text("command-config")?)?;
     if options.has("list") {
-        say(moves::listed(&mut client).await?);
+        print_line(moves::listed(&mut client).await?);
         copied::show_once(&mut client, None).await;
         return Ok(());
     }

@@ -7,7 +7,7 @@ use crate::configs::entities::{BROKERS, TOPICS};
 use crate::reassign_partitions::moves::Moves;
 use crate::reassign_partitions::plan::Assignment;
 use crate::reassign_partitions::{joined, plural};
-use crate::{java_order, say};
+use crate::{java_order, print_line};
 use ottla_client::client::Client;
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
@@ -96,7 +96,7 @@ pub async fn limit(
         let rates = RATES.into_iter().map(|key| (key, rate.to_string()));
         alter(client, BROKERS, &broker.to_string(), &set(rates)).await?;
     }
-    say(format_args!("The inter-broker throttle limit was set to {rate} B/s"));
+    print_line(format_args!("The inter-broker throttle limit was set to {rate} B/s"));
     Ok(())
 }
 
@@ -111,7 +111,7 @@ pub async fn limit_dirs(client: &mut Client, brokers: &BTreeSet<NodeId>, rate: i
         )
         .await?;
     }
-    say(format_args!(
+    print_line(format_args!(
         "The replica-alter-dir throttle limit was set to {rate} B/s"
     ));
     Ok(())
@@ -125,7 +125,7 @@ pub async fn clear(client: &mut Client, partitions: &[(TopicPartition, Vec<NodeI
     let brokers: BTreeSet<NodeId> = known
         .chain(partitions.iter().flat_map(|(_, replicas)| replicas).copied())
         .collect();
-    say(format_args!(
+    print_line(format_args!(
         "Clearing broker-level throttles on broker{} {}",
         plural(brokers.len()),
         joined(&brokers)
@@ -140,7 +140,7 @@ pub async fn clear(client: &mut Client, partitions: &[(TopicPartition, Vec<NodeI
         .collect();
     let mut topics: Vec<&str> = topics.into_iter().collect();
     java_order::sort(&mut topics, java_order::DEFAULT_CAPACITY, |topic| topic);
-    say(format_args!(
+    print_line(format_args!(
         "Clearing topic-level throttles on topic{} {}",
         plural(topics.len()),
         joined(&topics)

@@ -1,9 +1,9 @@
 //! `kafka-reassign-partitions --verify`: prints how far reassignments are, and removes the throttles once all are done.
 
+use crate::print_line;
 use crate::reassign_partitions::dirs::ReplicaDirs;
 use crate::reassign_partitions::plan::ReassignmentPlan;
 use crate::reassign_partitions::{ReassignmentError, Replica, dirs, joined, moves, throttles};
-use crate::say;
 use ottla_client::client::Client;
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
@@ -35,7 +35,7 @@ pub async fn run(
             settled(partition, target, &current)
         };
     }
-    say(lines);
+    print_line(lines);
     let places = dirs::places(client, plan.dirs.keys()).await?;
     let states = plan
         .dirs
@@ -45,7 +45,7 @@ pub async fn run(
         .map(|(replica, place, target)| state(replica, place, target))
         .collect();
     let lines: Vec<&str> = states.iter().map(|(_, line)| line.as_str()).collect();
-    say(lines.join("\n"));
+    print_line(lines.join("\n"));
     // Any reassignment in the cluster keeps the throttles, even one of another plan, because the brokers' rates are
     // shared.
     let done = moving.is_empty() && states.iter().all(|(done, _)| *done);

@@ -9,7 +9,7 @@ mod source;
 mod topic;
 
 use crate::exit::ToolExit;
-use crate::{Bootstrap, connect, run_to_end, say};
+use crate::{Bootstrap, connect, print_line, run_to_end};
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use ottla_client::client::partitions::TopicPartition;
 use ottla_tier::store::StoreError;
@@ -110,7 +110,7 @@ async fn restore(options: &ArgMatches) -> Result<(), ToolExit> {
     for (from, restore) in restores {
         restore.run(client, from).await?;
     }
-    say(format!("Restored topic {name}."));
+    print_line(format!("Restored topic {name}."));
     Ok(())
 }
 

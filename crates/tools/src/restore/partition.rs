@@ -2,7 +2,7 @@
 
 use super::requests;
 use crate::exit::ToolExit;
-use crate::{progress, say};
+use crate::{print_line, progress};
 use ottla_client::client::Client;
 use ottla_client::client::partitions::{EARLIEST, LATEST, TopicPartition};
 use ottla_records::BatchSpec;
@@ -66,7 +66,7 @@ impl PartitionRestore<'_> {
     pub async fn run(&self, client: &mut Client, mut next: Offset) -> Result<(), ToolExit> {
         let target = &self.target;
         let Some((first, last)) = self.pieces.first().zip(self.pieces.last()) else {
-            say(format!("{target}: the store has no records"));
+            print_line(format!("{target}: the store has no records"));
             return Ok(());
         };
         let (start, end) = (first.offsets.start, last.offsets.end);
@@ -86,12 +86,12 @@ impl PartitionRestore<'_> {
                 let line = format!("Partition {}: {percent:.0} %, {megabytes:.1} MB sent", target.index);
                 progress::show(&line);
                 if !progress::is_watched() && reported.elapsed() >= REPORT_INTERVAL {
-                    say(line);
+                    print_line(line);
                     reported = Instant::now();
                 }
             }
         }
-        say(format!(
+        print_line(format!(
             "{target}: restored offsets {start}-{} ({megabytes:.1} MB sent)",
             end - 1
         ));
@@ -117,7 +117,7 @@ impl PartitionRestore<'_> {
                 ..BatchSpec::default()
             };
             requests::append(client, &self.target, marker.batch(spec)).await?;
-            say(format!(
+            print_line(format!(
                 "{}: aborted the transaction that began at offset {}, because its end was not restored. It may be \
                  committed in other partitions.",
                 self.target, producer.current_txn_start_offset

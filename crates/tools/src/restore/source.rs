@@ -97,7 +97,7 @@ async fn pieces(
         ));
         match topic.describe(partition, *copy).await {
             Err(error @ (StoreError::Damaged(_) | StoreError::NotFound(_))) if limit.is_some() => {
-                progress::complain(format!("Skipped a segment: {error}."));
+                progress::print_error(format!("Skipped a segment: {error}."));
             }
             segment => segments.push(segment?),
         }

@@ -1,7 +1,7 @@
 //! Creates the topic, or checks that an existing one would keep the records.
 
 use crate::exit::ToolExit;
-use crate::{say, topic_configs};
+use crate::{print_line, topic_configs};
 use clap::ArgMatches;
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::{Client, To};
@@ -53,19 +53,21 @@ pub async fn create(client: &mut Client, name: &str, partitions: i32, options: &
         Err(failure) if failure.code == ErrorCode::InvalidConfig => {
             configs = plain;
             create_with(client, topic, &configs).await?;
-            say(format!(
+            print_line(format!(
                 "The topic is not tiered, so it must fit on the brokers' disks. {failure}"
             ));
         }
         created => created?,
     }
     let listed = Vec::from_iter(configs.iter().map(|(key, value)| format!("{key}={value}")));
-    say(format!(
+    print_line(format!(
         "Created topic {name} with {partitions} partition(s) and {}.",
         listed.join(", ")
     ));
     if configs["retention.ms"] == "-1" {
-        say("Retention by time is off, because the records keep their timestamps. Set it later with `ottla configs`.");
+        print_line(
+            "Retention by time is off, because the records keep their timestamps. Set it later with `ottla configs`.",
+        );
     }
     Ok(())
 }
@@ -106,7 +108,7 @@ pub async fn check_configs(client: &mut Client, name: &str, options: &ArgMatches
             )));
         }
     }
-    say(format!(
+    print_line(format!(
         "The topic {name} exists, and keeps its partitions, replicas and configs."
     ));
     Ok(())

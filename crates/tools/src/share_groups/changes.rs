@@ -7,7 +7,7 @@ use crate::group_tool::quoted;
 use crate::options::Options;
 use crate::share_groups::{TOOL, described, failed, start_offsets};
 use crate::table::widest;
-use crate::{java_exceptions, java_order, say};
+use crate::{java_exceptions, java_order, print_line};
 use ottla_client::client::Client;
 use ottla_client::client::coordinators::CoordinatorKey;
 use ottla_client::client::failure::ClientError;
@@ -37,15 +37,15 @@ pub async fn delete_groups(client: &mut Client, options: &Options) -> Result<(),
     }
     let names = quoted(deleted.iter());
     if failures.is_empty() {
-        say(format_args!(
+        print_line(format_args!(
             "Deletion of requested share groups ({names}) was successful."
         ));
         return Ok(());
     }
-    say(error("Deletion of some share groups failed:"));
-    failures.iter().for_each(say);
+    print_line(error("Deletion of some share groups failed:"));
+    failures.iter().for_each(print_line);
     if !deleted.is_empty() {
-        say(format_args!("\nThese share groups were deleted successfully: {names}"));
+        print_line(format_args!("\nThese share groups were deleted successfully: {names}"));
     }
     Ok(())
 }
@@ -149,10 +149,10 @@ pub async fn delete_offsets(client: &mut Client, options: &Options) -> Result<()
             ErrorCode::InvalidGroupId
             | ErrorCode::GroupIdNotFound
             | ErrorCode::GroupAuthorizationFailed
-            | ErrorCode::NonEmptyGroup => say(error(&failure)),
+            | ErrorCode::NonEmptyGroup => print_line(error(&failure)),
             // The table shows these.
             ErrorCode::TopicAuthorizationFailed | ErrorCode::UnknownTopicOrPartition => {}
-            _ => say(error(format_args!(
+            _ => print_line(error(format_args!(
                 "Encounter some unknown error: {}",
                 java_exceptions::exception(&failure)
             ))),
@@ -164,7 +164,7 @@ pub async fn delete_offsets(client: &mut Client, options: &Options) -> Result<()
         let status = outcome(topic).map_or_else(|failure| format!("Error: {failure}"), |()| "Successful".to_owned());
         lines += &format!("\n{topic:<width$} {status}");
     }
-    say(lines);
+    print_line(lines);
     Ok(())
 }
 

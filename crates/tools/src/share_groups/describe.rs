@@ -4,7 +4,7 @@ use crate::exit::ToolExit;
 use crate::options::Options;
 use crate::share_groups::{DESCRIBE_CALL, TOOL, described, failed, start_offsets};
 use crate::table::widest;
-use crate::{complain, java_exceptions, say};
+use crate::{java_exceptions, print_error, print_line};
 use ottla_client::client::Client;
 use ottla_client::client::coordinators::CoordinatorKey;
 use ottla_client::client::failure::ClientError;
@@ -26,7 +26,7 @@ pub async fn run(client: &mut Client, options: &Options) -> Result<(), ToolExit>
             continue;
         }
         if group.group_state == "Empty" {
-            complain(format_args!("\nShare group '{id}' has no active members."));
+            print_error(format_args!("\nShare group '{id}' has no active members."));
         }
         if options.has("state") {
             show_state(client, group, verbose).await.map_err(exception_of)?;
@@ -49,7 +49,7 @@ fn only_if(verbose: bool, text: String) -> String {
 async fn show_offsets(client: &mut Client, id: &str, verbose: bool) -> Result<(), ClientError> {
     let offsets = start_offsets(client, id).await?;
     if offsets.is_empty() {
-        say(format_args!("\nShare group '{id}' has no offset information."));
+        print_line(format_args!("\nShare group '{id}' has no offset information."));
         return Ok(());
     }
     let ids = widest([id]);
@@ -69,7 +69,7 @@ async fn show_offsets(client: &mut Client, id: &str, verbose: bool) -> Result<()
         let [epoch, start, lag] = [found.leader_epoch.into(), found.start_offset, found.lag].map(shown);
         lines += &line([id, &partition.topic, &partition.index.to_string(), &epoch, &start, &lag]);
     }
-    say(lines);
+    print_line(lines);
     Ok(())
 }
 
@@ -96,7 +96,7 @@ async fn show_state(client: &mut Client, group: &DescribedGroup, verbose: bool) 
     ]);
     let [epoch, target] = [group.group_epoch, group.assignment_epoch].map(|epoch| epoch.to_string());
     let members = group.members.len().to_string();
-    say(titles + &line([id, &coordinator, &group.group_state, &epoch, &target, &members]));
+    print_line(titles + &line([id, &coordinator, &group.group_state, &epoch, &target, &members]));
     Ok(())
 }
 
@@ -134,7 +134,7 @@ fn show_members(group: &DescribedGroup, verbose: bool) {
             &assignment(member),
         ]);
     }
-    say(lines);
+    print_line(lines);
 }
 
 /// Formats the partitions of a member like `a:0,1;b:0`.

@@ -7,7 +7,7 @@ use crate::group_offsets::{delete, error};
 use crate::group_tool::quoted;
 use crate::options::Options;
 use crate::streams_groups::{TOOL, described, input_partitions, internal_topics};
-use crate::{java_exceptions, java_order, say};
+use crate::{java_exceptions, java_order, print_line};
 use ottla_client::client::Client;
 use ottla_messages::list_groups_response::ListedGroup;
 use ottla_types::ErrorCode;
@@ -29,7 +29,7 @@ pub async fn groups(client: &mut Client, options: &Options) -> Result<(), ToolEx
         let mut failures = internal_topics::delete(client, topics).await;
         java_order::sort(&mut failures, topics.len(), |(topic, _)| topic);
         for (topic, _) in &failures {
-            say(format_args!("Failed to delete internal topic: {topic}"));
+            print_line(format_args!("Failed to delete internal topic: {topic}"));
         }
         kept.extend(
             failures
@@ -39,16 +39,16 @@ pub async fn groups(client: &mut Client, options: &Options) -> Result<(), ToolEx
     }
     let names = quoted(deleted.iter().map(|(id, _)| id));
     if failed.is_empty() {
-        say(format_args!(
+        print_line(format_args!(
             "Deletion of requested streams groups ({names}) was successful."
         ));
     } else {
-        say(error("Deletion of some streams groups failed:"));
+        print_line(error("Deletion of some streams groups failed:"));
         for (id, reason) in &failed {
-            say(format_args!("* Group '{id}' could not be deleted due to: {reason}"));
+            print_line(format_args!("* Group '{id}' could not be deleted due to: {reason}"));
         }
         if !deleted.is_empty() {
-            say(format_args!(
+            print_line(format_args!(
                 "\nThese streams groups were deleted successfully: {names}."
             ));
         }
@@ -59,15 +59,15 @@ pub async fn groups(client: &mut Client, options: &Options) -> Result<(), ToolEx
         .map(|(id, _)| id)
         .collect();
     if !kept.is_empty() {
-        say("Deletion of some associated internal topics failed:");
+        print_line("Deletion of some associated internal topics failed:");
         for (id, reason) in kept {
-            say(format_args!(
+            print_line(format_args!(
                 "* Internal topics of the streams group '{id}' could not be deleted due to: {reason}"
             ));
         }
     } else if !with_topics.is_empty() {
         let names = quoted(with_topics.into_iter());
-        say(format_args!(
+        print_line(format_args!(
             "Deletion of associated internal topics of the streams groups ({names}) was successful."
         ));
     }
@@ -96,7 +96,7 @@ async fn group(
     if options.has("delete-all-internal-topics") {
         match described(client, id).await {
             Ok(group) => topics = internal_topics::of(&group),
-            Err(failure) => say(error(format_args!(
+            Err(failure) => print_line(error(format_args!(
                 "Retrieving internal topics failed due to {}",
                 java_exceptions::exception(&failure)
             ))),

@@ -5,7 +5,7 @@ use crate::group_offsets::error;
 use crate::options::Options;
 use crate::streams_groups::{DESCRIBE_CALL, TOOL, described, exception_of, subtopologies, wrapped};
 use crate::table::widest;
-use crate::{java_order, say};
+use crate::{java_order, print_line};
 use ottla_client::client::coordinators::CoordinatorKey;
 use ottla_client::client::partitions::{EARLIEST, LATEST, TopicPartition};
 use ottla_client::client::{Client, offsets};
@@ -39,8 +39,8 @@ async fn show_state(client: &mut Client, group: &DescribedGroup, verbose: bool) 
     let address = address.map(|(_, address)| format!("{}:{}", address.host, address.port));
     let coordinator = format!("{} ({node})", address.unwrap_or_default());
     match group.group_state.as_str() {
-        "Dead" => say(error(format_args!("Streams group '{id}' does not exist."))),
-        "Empty" => say(error(format_args!("Streams group '{id}' has no active members."))),
+        "Dead" => print_line(error(format_args!("Streams group '{id}' does not exist."))),
+        "Empty" => print_line(error(format_args!("Streams group '{id}' has no active members."))),
         _ => {}
     }
     let ids = widest([id]);
@@ -51,7 +51,7 @@ async fn show_state(client: &mut Client, group: &DescribedGroup, verbose: bool) 
         } else {
             String::new()
         };
-        say(format_args!(
+        print_line(format_args!(
             "{id:<ids$} {coordinator:<coordinators$} {state:<25}{epochs} {members}"
         ));
     };
@@ -90,7 +90,7 @@ fn show_members(group: &DescribedGroup, verbose: bool) {
         } else {
             format!("{member:<members$}")
         };
-        say(format_args!(
+        print_line(format_args!(
             "{id:<ids$} {member} {process:<processes$} {client:<clients$} {tasks}"
         ));
     };
@@ -159,7 +159,7 @@ async fn show_offsets(client: &mut Client, group: &DescribedGroup, verbose: bool
         } else {
             lag.to_owned()
         };
-        say(format_args!("{id:<ids$} {topic:<topics$} {index:<10} {rest}"));
+        print_line(format_args!("{id:<ids$} {topic:<topics$} {index:<10} {rest}"));
     };
     line([
         "GROUP",

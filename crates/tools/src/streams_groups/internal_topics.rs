@@ -1,7 +1,7 @@
 //! Finds and deletes the repartition topics and changelog topics of a streams group.
 
 use crate::group_offsets::error;
-use crate::say;
+use crate::print_line;
 use crate::streams_groups::{is_source, subtopologies};
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::{Client, To};
@@ -30,7 +30,7 @@ pub fn of(group: &DescribedGroup) -> BTreeSet<String> {
         if name.starts_with(&format!("{id}-")) && endings.as_ref().is_ok_and(|endings| endings.is_match(name)) {
             internal.insert(name.to_string());
         } else {
-            say(error(format_args!(
+            print_line(error(format_args!(
                 "The internal topic '{name}' is not inferred as internal and thus will not be deleted with the group '{id}'."
             )));
         }

@@ -6,7 +6,7 @@ use crate::group_offsets::reset::{NumberOptions, Offsets, check, exported, parti
 use crate::group_offsets::{OffsetsError, error};
 use crate::options::Options;
 use crate::streams_groups::{TOOL, described, ended, failed, input_partitions, internal_topics, wrapped};
-use crate::{java_exceptions, java_order, say};
+use crate::{java_exceptions, java_order, print_line};
 use ottla_client::client::partitions::TopicPartition;
 use ottla_client::client::{Client, offsets};
 use ottla_messages::streams_group_describe_response::DescribedGroup;
@@ -26,7 +26,7 @@ pub async fn run(client: &mut Client, options: &Options) -> Result<(), ToolExit>
                 offsets
             }
             Ok(DescribedGroup { group_state, .. }) => {
-                say(error(format_args!(
+                print_line(error(format_args!(
                     "Assignments can only be reset if the group '{id}' is inactive, but the current state is {group_state}."
                 )));
                 Offsets::new()
@@ -42,7 +42,7 @@ pub async fn run(client: &mut Client, options: &Options) -> Result<(), ToolExit>
         reset.push((id, offsets));
     }
     if options.has("export") {
-        say(exported(&reset, options.texts("group").len() == 1));
+        print_line(exported(&reset, options.texts("group").len() == 1));
     } else {
         show(&reset);
     }
@@ -82,7 +82,7 @@ async fn scope(client: &mut Client, options: &Options, id: &str) -> Result<Vec<T
     if partitions.iter().all(|partition| committed.contains_key(partition)) {
         return Ok(partitions);
     }
-    say(error(format_args!(
+    print_line(error(format_args!(
         "One or more topics are not part of the group '{id}'."
     )));
     Ok(Vec::new())
@@ -106,7 +106,7 @@ async fn delete_topics(client: &mut Client, options: &Options, group: &Described
         }
         Some((_, failure)) => format!("due to {}", java_exceptions::exception(failure)),
     };
-    say(error(format_args!(
+    print_line(error(format_args!(
         "Deleting internal topics for group '{}' failed {why}",
         group.group_id
     )));
@@ -123,5 +123,5 @@ fn show(reset: &[(String, Vec<(TopicPartition, i64)>)]) {
             lines += &line([id, topic, &index.to_string(), &offset.to_string()]);
         }
     }
-    say(lines);
+    print_line(lines);
 }

@@ -3,7 +3,7 @@
 use crate::exit::ToolExit;
 use crate::options::Options;
 use crate::output::Output;
-use crate::{complain, say};
+use crate::{print_error, print_line};
 use ottla_config::{BrokerConfig, Properties, topic};
 use ottla_types::NodeId;
 use std::collections::BTreeSet;
@@ -31,7 +31,7 @@ pub fn check(options: &Options, format: Output) -> Result<(), ToolExit> {
         );
     }
     if options.has("delete-config") {
-        complain(
+        print_error(
             "delete-config option is no longer supported and deprecated since version 4.0. The config will be fully removed in \
              future releases.",
         );
@@ -48,7 +48,7 @@ fn check_missing(options: &Options, format: Output) -> Result<(), ToolExit> {
     if options.has("describe") && options.has("if-exists") {
         match (options.has("topic"), options.has("topic-id")) {
             (false, false) => return Err(options.usage("--topic or --topic-id is required to describe a topic")),
-            (true, true) if format == Output::Text => say(
+            (true, true) if format == Output::Text => print_line(
                 "Only topic id will be used when both --topic and --topic-id are specified and topicId is not Uuid.ZERO_UUID",
             ),
             _ => {}

@@ -8,7 +8,7 @@ use crate::options::Options;
 use crate::output::{Output, number_or_null, numbers, text_or_null};
 use crate::topic_configs::configs;
 use crate::topics::{all_topics, existing};
-use crate::{java_order, output, say};
+use crate::{java_order, output, print_line};
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::{Client, To};
 use ottla_messages::describe_configs_response::DescribeConfigsResult;
@@ -93,9 +93,9 @@ pub async fn run(client: &mut Client, options: &Options, format: Output) -> Resu
             continue;
         }
         if with_topic {
-            say(line_of_topic(topic, configs, &moves));
+            print_line(line_of_topic(topic, configs, &moves));
         }
-        partitions.for_each(|partition| say(line_of_partition(&topic.name, partition, moving(partition))));
+        partitions.for_each(|partition| print_line(line_of_partition(&topic.name, partition, moving(partition))));
     }
     if format == Output::Json {
         output::print(entries);

@@ -9,7 +9,7 @@ use crate::exit::ToolExit;
 use crate::options::Options;
 use crate::output::Output;
 use crate::topics::arguments::TopicSpec;
-use crate::{admin, output, say};
+use crate::{admin, output, print_line};
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::{Client, To};
 use ottla_messages::create_partitions_request::{
@@ -53,7 +53,7 @@ async fn act(mut client: Client, options: &Options, format: Output) -> Result<()
         let topics = matching(&mut client, options).await?;
         let names: Vec<&str> = topics.iter().map(|(name, _)| name.as_str()).collect();
         match format {
-            Output::Text => say(names.join("\n")),
+            Output::Text => print_line(names.join("\n")),
             Output::Json => output::print(names.into_iter().map(Json::text)),
         }
         Ok(())
@@ -68,7 +68,7 @@ async fn act(mut client: Client, options: &Options, format: Output) -> Result<()
 async fn create(client: &mut Client, options: &Options) -> Result<(), ToolExit> {
     let wanted = TopicSpec::read(options)?;
     if wanted.name.contains(['.', '_']) {
-        say(COLLIDE);
+        print_line(COLLIDE);
     }
     wanted.check()?;
     let assignments = wanted.assignment.iter().zip(0..);
@@ -97,7 +97,7 @@ async fn create(client: &mut Client, options: &Options) -> Result<(), ToolExit> 
     let answer: CreateTopicsResponse = client.ask("createTopics", To::Anyone, &request).await?;
     for topic in &answer.topics {
         match ClientError::check(topic.error_code, topic.error_message.as_deref()) {
-            Ok(()) => say(format_args!("Created topic {}.", topic.name)),
+            Ok(()) => print_line(format_args!("Created topic {}.", topic.name)),
             Err(failure) if failure.code == ErrorCode::TopicAlreadyExists && options.has("if-not-exists") => {}
             Err(failure) => return Err(failure.into()),
         }

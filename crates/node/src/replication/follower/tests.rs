@@ -719,7 +719,7 @@ fn a_request_that_waits_for_a_change_of_the_role_does_not_hold_up_other_tasks() 
     let (sender, steps) = std::sync::mpsc::channel();
     let waiting = partition.clone();
     let began = sender.clone();
-    let _change = partition.held.write();
+    let _change = partition.state.write();
     runtime.spawn(async move { began.send(()).map(|()| waiting.role()) });
     steps.recv().unwrap();
     runtime.spawn(async move { sender.send(()) });

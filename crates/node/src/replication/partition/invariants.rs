@@ -10,12 +10,12 @@ use std::ops::{Deref, DerefMut};
 /// Holds the lock of a partition for writing, and checks the invariants before it releases it.
 pub(in crate::replication) struct WriteGuard<'a> {
     pub(super) partition: &'a Partition,
-    pub(super) held: RwLockWriteGuard<'a, PartitionState>,
+    pub(super) state: RwLockWriteGuard<'a, PartitionState>,
 }
 
 impl WriteGuard<'_> {
     fn check_invariants(&self) {
-        let PartitionState { log, role, .. } = &*self.held;
+        let PartitionState { log, role, .. } = &*self.state;
         let Partition { topic, index, .. } = self.partition;
         let check = |is_met: bool, problem: &str| assert!(is_met, "{topic}-{index} {problem}: {role:?}");
         if !self.is_elected() {
@@ -56,13 +56,13 @@ impl Deref for WriteGuard<'_> {
     type Target = PartitionState;
 
     fn deref(&self) -> &PartitionState {
-        &self.held
+        &self.state
     }
 }
 
 impl DerefMut for WriteGuard<'_> {
     fn deref_mut(&mut self) -> &mut PartitionState {
-        &mut self.held
+        &mut self.state
     }
 }
 
@@ -89,42 +89,42 @@ mod tests {
             leader: 1,
             ..metadata::Partition::new(0, vec![1, 2], vec![Uuid::ONE; 2], vec![1, 2])
         });
-        change(&mut partition.held_mut());
+        change(&mut partition.state_mut());
     }
 
     #[test]
     #[should_panic = "although it is not elected"]
     fn a_former_leader_must_forget_its_followers() {
-        change_leader(|held| held.role.leads = false);
+        change_leader(|state| state.role.leads = false);
     }
 
     #[test]
     #[should_panic = "would commit without its other replicas"]
     fn a_leader_must_track_its_followers() {
-        change_leader(|held| held.leader = None);
+        change_leader(|state| state.leader = None);
     }
 
     #[test]
     #[should_panic = "of another leader epoch"]
     fn a_new_epoch_must_forget_the_progress_of_followers() {
-        change_leader(|held| held.role.leader_epoch += 1);
+        change_leader(|state| state.role.leader_epoch += 1);
     }
 
     #[test]
     #[should_panic = "waits for a leader's deletions"]
     fn the_log_must_know_its_role() {
-        change_leader(|held| held.log.set_follower(true));
+        change_leader(|state| state.log.set_follower(true));
     }
 
     #[test]
     #[should_panic = "has lost records"]
     fn the_epoch_must_begin_within_the_log() {
-        change_leader(|held| held.leader.as_ref().unwrap().lock().begin_at(1));
+        change_leader(|state| state.leader.as_ref().unwrap().lock().begin_at(1));
     }
 
     #[test]
     #[should_panic = "replica 2 is in sync, but lacks"]
     fn a_commit_must_wait_for_the_isr() {
-        change_leader(|held| held.leader.as_ref().unwrap().lock().check_committed(0));
+        change_leader(|state| state.leader.as_ref().unwrap().lock().check_committed(0));
     }
 }

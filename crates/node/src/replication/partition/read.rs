@@ -153,9 +153,9 @@ impl Partition {
         // During a comparison or a copy, an offset that is missing here must not make a consumer reset its position.
         // Neither must the high watermark go back because a damaged replica is copied again.
         let lacks_records = self.brokers.placements.lacks(&(self.topic_id, self.index));
-        let held = self.held();
-        let is_behind = !held.is_in_isr && (lacks_records || reading.wanted.offset > held.log.end_offset());
-        if !reading.any_replica || held.comparison.is_some() || is_behind {
+        let state = self.state();
+        let is_behind = !state.is_in_isr && (lacks_records || reading.wanted.offset > state.log.end_offset());
+        if !reading.any_replica || state.comparison.is_some() || is_behind {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
         Ok(())

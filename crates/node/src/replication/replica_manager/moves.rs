@@ -59,7 +59,7 @@ impl ReplicaManager {
         let partition = self.replicas.get(log.topic_id(), log.partition());
         if partition
             .as_ref()
-            .is_some_and(|partition| partition.held().is_being_repaired())
+            .is_some_and(|partition| partition.state().is_being_repaired())
         {
             return Ok(0);
         }

@@ -162,7 +162,16 @@ async fn a_replica_that_joins_the_isr_and_is_elected_in_one_step_serves() {
     }]);
     let live = LiveConfig::new(BrokerConfig::from_properties(&Properties::new()).unwrap());
     broker.replica_manager.apply(&image, &changes, &live, 0);
-    assert!(broker.replica_manager.replicas.get(TOPIC, 0).unwrap().held().role.leads);
+    assert!(
+        broker
+            .replica_manager
+            .replicas
+            .get(TOPIC, 0)
+            .unwrap()
+            .state()
+            .role
+            .leads
+    );
 }
 
 #[tokio::test]
