@@ -312,7 +312,10 @@ fn stops_without(dir: &str, hears: bool) -> (bool, String) {
 #[test]
 fn a_broker_that_cannot_tell_its_controller_of_a_failed_disk_stops() {
     let (in_order, said) = stops_without(DIRS[1], false);
-    assert!(in_order && said.contains("so this broker stops"), "{said}");
+    assert!(
+        in_order && said.contains("no controller could be notified in time"),
+        "{said}"
+    );
 }
 
 #[test]

@@ -175,7 +175,7 @@ impl<R: BufRead> Input<R> {
             Digits::Big(count) => Some(joined(self.exactly(count)?.iter())),
             Digits::Little(count) => Some(joined(self.exactly(count)?.iter().rev())),
         };
-        number.ok_or_else(|| "the input has no number where the format wants one".to_owned())
+        number.ok_or_else(|| "the input has no number where the format expects one".to_owned())
     }
 }
 
@@ -191,7 +191,7 @@ fn decoded(bytes: Vec<u8>, encoding: Encoding) -> Result<Vec<u8>, String> {
         Encoding::Base64Unpadded => BASE64_STANDARD_NO_PAD.decode(bytes).ok(),
         Encoding::Hex => bytes.chunks(2).map(layout::from_hex).collect(),
     };
-    decoded.ok_or_else(|| "a field is not encoded as the format says".to_owned())
+    decoded.ok_or_else(|| "the encoding of a field does not match the format".to_owned())
 }
 
 #[cfg(test)]

@@ -122,7 +122,7 @@ fn keys(flags: &Flags, environment: &Environment) -> Result<Keys, String> {
     }
     for option in flags.all("config-opt") {
         // Errors must not repeat the value, because it may be a password.
-        let (key, value) = option.split_once('=').ok_or("-X wants key=value")?;
+        let (key, value) = option.split_once('=').ok_or("-X expects key=value")?;
         let key = key.trim();
         match KEYS.iter().any(|(known, _)| *known == key) {
             true => drop(keys.insert(key.to_owned(), value.to_owned())),

@@ -41,7 +41,7 @@ pub async fn run(
             telling.spawn(async move {
                 if timeout(time_limit, told).await.is_err() {
                     let dir = dir.path().display();
-                    error!("no controller could be told in time that log dir {dir} is offline, so this broker stops");
+                    error!("stopping, because log dir {dir} is offline and no controller could be notified in time");
                     cut_off.notify_one();
                 }
             });

@@ -264,7 +264,7 @@ impl Fetcher {
                 } else {
                     Err(Rejection::new(
                         ErrorCode::CorruptMessage,
-                        "the leader sent no whole batch",
+                        "the leader sent only a part of a batch",
                     ))
                 }
             }
@@ -326,7 +326,7 @@ impl Fetcher {
     /// Finds the local replica, and creates its log if it is only planned.
     fn partition(&self, key: &Key) -> Result<Arc<Partition>, Rejection> {
         let found = self.around.replicas.find(&self.around.image(), key.0, key.1);
-        found.map_err(|error| Rejection::new(error, "there is no log here"))
+        found.map_err(|error| Rejection::new(error, "this broker has no log for the partition"))
     }
 
     /// Stores the new state of a log, or pauses the partition after a failure. A series of failures is logged at most

@@ -119,7 +119,7 @@ impl MetadataFiles {
             hand(&bytes)?;
             let end = batches(&bytes).last().map(|batch| batch.header.next_offset());
             next = end.filter(|end| *end > next).ok_or_else(|| {
-                let at = format_args!("no whole batch at offset {next}");
+                let at = format_args!("incomplete batch at offset {next}");
                 StoreError::damage("the metadata log is damaged", at)
             })?;
         }

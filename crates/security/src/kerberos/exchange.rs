@@ -163,7 +163,7 @@ impl Initiator {
                 let offer = self.context.unwrap(token).map_err(error_text)?;
                 let layers = offer.first().copied().unwrap_or(0);
                 if offer.len() != OFFER.len() || layers & NO_LAYER == 0 {
-                    return Err("the server wants a security layer, which Kafka's protocol does not support".into());
+                    return Err("the server requires a security layer, which Kafka's protocol does not support".into());
                 }
                 self.stage = Stage::Over;
                 let choice = self.context.wrap(false, &CHOICE).map_err(error_text)?;

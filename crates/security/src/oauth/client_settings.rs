@@ -231,7 +231,7 @@ impl Given<'_> {
                 "String" => Json::text(text.as_str()),
                 "Number" => {
                     let number = text.trim().parse::<f64>().ok().filter(|number| number.is_finite());
-                    Json::number(number.ok_or_else(|| format!("{name} is no number"))?)
+                    Json::number(number.ok_or_else(|| format!("{name} is not a number"))?)
                 }
                 "List" => Json::List(list(text)),
                 _ => continue,
@@ -252,7 +252,7 @@ impl Given<'_> {
             .into());
         }
         let seconds = option("LifetimeSeconds").map_or(Ok(3600), str::parse);
-        let seconds = seconds.map_err(|_| "unsecuredLoginLifetimeSeconds is no number".to_owned())?;
+        let seconds = seconds.map_err(|_| "unsecuredLoginLifetimeSeconds is not a number".to_owned())?;
         Ok(Retriever::Unsecured { claims, seconds })
     }
 }

@@ -114,9 +114,7 @@ async fn execute_or_verify(client: &mut Client, options: &Options, text: &str) -
         let is_reached = verify::run(client, &plan, options.has("preserve-throttles")).await?;
         // Scripts go on after `--wait`, for example to remove a broker.
         if options.has("wait") && !is_reached {
-            return Err(ReassignmentError::Error(
-                "Some replicas are not where the plan wants them.".into(),
-            ));
+            return Err(ReassignmentError::Error("Some replicas do not match the plan.".into()));
         }
     }
     copied::show_once(client, Some(&plan)).await;

@@ -254,7 +254,7 @@ impl Client {
         let salt = BASE64_STANDARD.decode(salt).map_err(|_| malformed())?;
         let iterations = iterations.parse().map_err(|_| malformed())?;
         if !(MIN_ITERATIONS..=MAX_ITERATIONS).contains(&iterations) {
-            return Err(format!("the server wants {iterations} iterations"));
+            return Err(format!("the server requires {iterations} iterations"));
         }
         let salted = self.hash.salted_password(&self.password, &salt, iterations);
         let unsigned = format!("c={},r={nonce}", BASE64_STANDARD.encode(HEAD));

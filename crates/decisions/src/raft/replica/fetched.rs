@@ -54,7 +54,7 @@ impl Fetched {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
     /// The response contains no complete batch.
-    #[error("no whole batch")]
+    #[error("incomplete batch")]
     Torn,
     #[error("a damaged batch at offset {0}")]
     Damaged(Offset),

@@ -29,7 +29,7 @@ public final class Reply {
 
     public long number(String name) {
         if (!(get(name) instanceof Number)) {
-            throw new NoSuchElementException("The field " + name + " is no number in " + this);
+            throw new NoSuchElementException("The field " + name + " is not a number in " + this);
         }
         return ((Number) get(name)).longValue();
     }
