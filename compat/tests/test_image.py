@@ -98,6 +98,14 @@ def test_image_serves_clients_when_started_like(name, monkeypatch):
         assert (from_web_page.status_code, from_web_page.text) == (403, "Web pages may not use the admin API\n")
 
 
+def test_users_and_schemas_are_refused_to_foreign_hosts_when_started_like_redpanda():
+    start = Start(target="redpanda", arguments=["redpanda", "start"], ready=REDPANDA_READY)
+    boot(Container("redpanda", {"KAFKA_OTTLA_HTTP_ALLOWED_HOSTS": "own.example"}, start.target), start, start.port)
+    for url in "http://localhost:9644/v1/security/users", "http://localhost:8081/subjects":
+        for host, status in ("evil.test", 403), ("own.example", 200), ("redpanda:9644", 200):
+            assert requests.get(url, headers={"Host": host}, timeout=30).status_code == status, (url, host)
+
+
 def test_health_checks_succeed():
     container = Container().start()
     for check in CASES["health_checks"]:

@@ -21,7 +21,7 @@ pub const HTTP_CLIENT_LISTENER: &str = "ottla.http.client.listener.name";
 /// Whether the web page may make changes.
 pub const HTTP_WRITES: &str = "ottla.http.writes";
 /// Further host names by which the page, the schema registry and the test controls may be called.
-const HTTP_ALLOWED_HOSTS: &str = "ottla.http.allowed.hosts";
+pub const HTTP_ALLOWED_HOSTS: &str = "ottla.http.allowed.hosts";
 /// URL of the collector to which the metrics of clients are sent.
 const OTLP_ENDPOINT: &str = "ottla.telemetry.otlp.endpoint";
 /// Whether a controller fences a broker as soon as its process has ended.

@@ -21,7 +21,7 @@ const TIMEOUT_MS: &str = "1000";
 const LONG_TIMEOUT_MS: &str = "5000";
 
 /// The brokers that the admin API manages.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub struct Cluster {
     /// Bootstrap servers, as `HOST:PORT` separated by commas.
     pub servers: String,
@@ -30,6 +30,8 @@ pub struct Cluster {
     /// Whether callers must log in as one of `superusers` to see or change users.
     pub is_guarded: bool,
     pub superusers: Vec<String>,
+    /// The public host names under which callers may see or change users without a login.
+    pub hosts: Vec<String>,
     /// Kafka's `ssl.*` properties with the certificates of the admin API, if it uses TLS.
     pub certificates: Option<Properties>,
 }
@@ -204,10 +206,7 @@ mod tests {
     async fn the_admin_api_ignores_unknown_methods_and_paths() {
         let cluster = Cluster {
             servers: "localhost:1".to_owned(),
-            login: None,
-            is_guarded: false,
-            superusers: Vec::new(),
-            certificates: None,
+            ..Cluster::default()
         };
         for (method, path) in [("GET", ""), ("POST", "/v1/brokers"), ("GET", "/v1/security/users/a")] {
             let question = HttpRequest {
@@ -223,10 +222,7 @@ mod tests {
     async fn invalid_requests_get_an_error() {
         let cluster = Cluster {
             servers: "localhost:1".to_owned(),
-            login: None,
-            is_guarded: false,
-            superusers: Vec::new(),
-            certificates: None,
+            ..Cluster::default()
         };
         for body in ["{", r#"{"username":"a","password":"p","algorithm":"SCRAM-SHA-1"}"#] {
             let question = HttpRequest {

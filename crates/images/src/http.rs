@@ -62,6 +62,11 @@ impl Handler for AdminApi {
                 return Ok(Response::text(403, "Web pages may not use the admin API\n"));
             }
             let _permit = if request.path.starts_with(users::PATH) {
+                if !self.cluster.is_guarded
+                    && let Err(foreign) = request.check_host(&self.cluster.hosts)
+                {
+                    return Ok(Response::text(403, format!("{foreign}\n")));
+                }
                 Some(server.acquire(&self.user_requests).await?)
             } else {
                 None

@@ -46,6 +46,8 @@ const SERVERS: &str = "servers=";
 const GUARDED: &str = "guarded";
 /// Start of each argument that names a superuser.
 const SUPERUSER: &str = "superuser=";
+/// Start of each argument that names an allowed host.
+const HOST: &str = "host=";
 /// Login for the brokers. It is an environment variable, because all users of the machine can see the arguments of a
 /// command.
 const LOGIN: &str = "OTTLA_ADMINISTRATION_LOGIN";
@@ -61,6 +63,7 @@ pub fn open_in_child_process(ports: &[String], cluster: Option<&Cluster>) -> Res
         command.arg(format!("{SERVERS}{}", cluster.servers));
         command.args(cluster.is_guarded.then_some(GUARDED));
         command.args(cluster.superusers.iter().map(|name| format!("{SUPERUSER}{name}")));
+        command.args(cluster.hosts.iter().map(|name| format!("{HOST}{name}")));
         let certificates = cluster.certificates.iter().flatten();
         command.args(certificates.map(|(key, value)| format!("{key}={value}")));
         command.envs(cluster.login.iter().map(|login| (LOGIN, login)));
@@ -78,7 +81,7 @@ pub fn open_in_child_process(ports: &[String], cluster: Option<&Cluster>) -> Res
     Ok(())
 }
 
-/// Runs `ottla image ports [IP:]PORT… [servers=HOST:PORT [guarded superuser=NAME…]]` until its input ends.
+/// Runs `ottla image ports [IP:]PORT… [servers=HOST:PORT host=NAME… [guarded superuser=NAME…]]` until its input ends.
 pub fn serve_until_input_ends(ports: &[String]) -> Result<Action, Box<dyn Error>> {
     system::stop_when_input_ends()?;
     let sockets = || {
@@ -92,15 +95,17 @@ pub fn serve_until_input_ends(ports: &[String]) -> Result<Action, Box<dyn Error>
         println!("open");
         Ok(open)
     };
-    let servers = ports.iter().find_map(|word| word.strip_prefix(SERVERS));
-    let cluster = servers.map(|servers| Cluster {
-        servers: servers.to_owned(),
+    let values = |prefix| {
+        ports
+            .iter()
+            .filter_map(move |word| Some(word.strip_prefix(prefix)?.to_owned()))
+    };
+    let cluster = values(SERVERS).next().map(|servers| Cluster {
+        servers,
         login: std::env::var(LOGIN).ok(),
         is_guarded: ports.iter().any(|word| word == GUARDED),
-        superusers: ports
-            .iter()
-            .filter_map(|word| Some(word.strip_prefix(SUPERUSER)?.to_owned()))
-            .collect(),
+        superusers: values(SUPERUSER).collect(),
+        hosts: values(HOST).collect(),
         certificates: certificates(ports),
     });
     serve(sockets, nothing_here, cluster.as_ref())

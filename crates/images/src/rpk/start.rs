@@ -8,13 +8,13 @@ use crate::rpk::FILE;
 use crate::settings::redpanda;
 use crate::settings::redpanda::{AdminApi, Settings};
 use crate::{Action, port, read_if_there, server};
-use ottla_config::Properties;
+use ottla_config::BrokerConfig;
+use ottla_config::broker::HTTP_ALLOWED_HOSTS;
 use ottla_node::broker::startup_lines::StartupLines;
 use ottla_node::format;
 use ottla_node::format::{World, scram};
 use ottla_system as system;
 use ottla_system::Instant;
-use ottla_tools::server_properties;
 use std::error::Error;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -26,6 +26,8 @@ use std::time::Duration;
 const BOOTSTRAP_FILE: &str = ".bootstrap.yaml";
 /// Environment variable with a user that a new cluster has from the beginning.
 const FIRST_USER: &str = "RP_BOOTSTRAP_USER";
+/// Redpanda has no such setting, so the variable of Kafka's image applies here too.
+const ALLOWED_HOSTS: &str = "KAFKA_OTTLA_HTTP_ALLOWED_HOSTS";
 /// How long to wait for the node's configuration file.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -36,11 +38,16 @@ pub fn start(options: &[String]) -> Result<Action, Box<dyn Error>> {
     let mut given = redpanda::configure(options, &settings, &password()?)?;
     let admin = AdminApi::read(&settings)?;
     redpanda::read_files(&mut given, port::read)?;
+    if let Ok(hosts) = std::env::var(ALLOWED_HOSTS) {
+        given.insert(HTTP_ALLOWED_HOSTS.to_owned(), hosts);
+    }
+    let broker = server::prepare_broker(given.clone(), StartupLines::Redpanda)?;
     let cluster = Cluster {
         servers: redpanda::inside(&given),
         login: redpanda::own_login(&given).cloned(),
         is_guarded: admin.is_guarded,
         superusers: admin.superusers,
+        hosts: broker.config.http_hosts(),
         certificates: admin.certificates,
     };
     // The helper process loads the certificates again, but its failure would not stop the start.
@@ -53,9 +60,9 @@ pub fn start(options: &[String]) -> Result<Action, Box<dyn Error>> {
     );
     port::open_in_child_process(&addresses, Some(&cluster))?;
     if let Ok(user) = std::env::var(FIRST_USER) {
-        make_first_user(&given, &user)?;
+        make_first_user(&broker.config, &user)?;
     }
-    server::prepare_broker(given, StartupLines::Redpanda).map(Action::from)
+    Ok(broker.into())
 }
 
 /// Reads all settings. Options win over the node's file, and that wins over the cluster's file, which may be
@@ -82,13 +89,12 @@ fn settings(options: &[String]) -> Result<Settings, Box<dyn Error>> {
 }
 
 /// Creates the first user, but only if this node starts a new cluster.
-fn make_first_user(given: &Properties, user: &str) -> Result<(), Box<dyn Error>> {
+fn make_first_user(config: &BrokerConfig, user: &str) -> Result<(), Box<dyn Error>> {
     let [name, password, mechanism] = redpanda::first_user(user)
         .ok_or_else(|| format!("{FIRST_USER} is not NAME:PASSWORD or NAME:PASSWORD:MECHANISM"))?;
-    let config = server_properties::checked(given)?;
     World::with(|world| {
         let user = scram::of_password(mechanism, name, password, world)?;
-        format::start::prepare_with(&config, vec![user], world)
+        format::start::prepare_with(config, vec![user], world)
     })?;
     Ok(())
 }
