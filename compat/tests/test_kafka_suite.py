@@ -46,7 +46,7 @@ def test_kafkas_test_class_passes(name, class_path, tmp_path):
     if method := os.environ.get("KAFKA_TEST_METHOD"):
         methods = [f"--include-methodname=^{name}#{method}$"]
     # Generating TLS keys takes five times as long without the optimizing compiler.
-    compiler = "" if "Ssl" in name else "-XX:TieredStopAtLevel=1"
+    compiler = "" if re.search("Ssl|TokenEndToEnd", name) else "-XX:TieredStopAtLevel=1"
     java = [jdk("java"), "-cp", class_path, f"-Dlog4j2.configurationFile={SUITE}/resources/log4j2.properties"]
     result = run(java, JVM, compiler, JUNIT, "--select-class", name, methods, env=env, cwd=tmp_path, check=False)
     print(result.stdout, result.stderr[-3000:])
