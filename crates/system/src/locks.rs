@@ -109,3 +109,18 @@ fn unless_held<G>(tried: TryLockResult<G>) -> Option<G> {
         Err(TryLockError::WouldBlock) => None,
     }
 }
+
+#[cfg(all(test, debug_assertions))]
+mod tests {
+    use super::*;
+
+    /// The check depends on a line in the profile of `Cargo.toml`.
+    #[test]
+    #[should_panic = "cycle"]
+    fn taking_two_locks_in_both_orders_panics() {
+        let first = Mutex::new(());
+        let second = Mutex::new(());
+        drop((first.lock(), second.lock()));
+        drop((second.lock(), first.lock()));
+    }
+}
