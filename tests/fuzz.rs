@@ -27,7 +27,7 @@ fn run(name: &str, target: fn(&[u8]), more: Vec<Vec<u8>>, inputs: usize) {
         .ok()
         .and_then(|rounds| rounds.parse().ok());
     let mut random = Random::seeded(inputs as u64);
-    let default = if support::is_long_run() { inputs } else { inputs / 10 };
+    let default = support::scale(inputs / 10, inputs);
     for _ in 0..rounds.map_or(default, |rounds: usize| inputs * rounds) {
         let mut input = seeds[random.below(seeds.len())].clone();
         if random.below(8) == 0 {

@@ -14,7 +14,7 @@ use support::combined::eventually;
 use support::embedded::{Controlled, commit, coordinator, read, record, write};
 use support::transactional::Producer;
 
-/// Less than the smallest allocation for each reset of a period.
+/// Less than the smallest allocation for each reset of a long period.
 const SLACK_BYTES: usize = 1_500;
 
 static ALLOCATED: AtomicUsize = AtomicUsize::new(0);
@@ -39,7 +39,7 @@ unsafe impl GlobalAlloc for Counting {
 }
 
 #[test]
-fn a_thousand_resets_and_dropped_clusters_leak_nothing() {
+fn resets_and_dropped_clusters_leak_nothing() {
     let threads = count("task");
     // A panic in a node's task would not fail the test by itself.
     let print = std::panic::take_hook();
@@ -55,7 +55,7 @@ fn a_thousand_resets_and_dropped_clusters_leak_nothing() {
                 .fold(Cluster::builder().brokers(brokers).topic("t"), |it, key| it.set(key, 1)),
         )
     };
-    for (brokers, resets) in [(1, 250), (3, 5)] {
+    for (brokers, resets) in [(1, support::scale(25, 250)), (3, 5)] {
         let cluster = start(brokers);
         check_growth(|| {
             cluster.0.reset().unwrap();

@@ -3,7 +3,7 @@
 
 use crate::stranger;
 use crate::support::client::Client;
-use crate::support::{Broker, Start, TestFolder, roles};
+use crate::support::{Broker, Start, TestFolder, roles, scale};
 use ottla_messages::broker_heartbeat_request::BrokerHeartbeatRequest;
 use ottla_messages::broker_heartbeat_response::BrokerHeartbeatResponse;
 use ottla_node::api::APIS;
@@ -73,7 +73,8 @@ fn attack(broker: &Broker, controller: bool) -> Vec<String> {
     let declarations = Declarations::load();
     let (size, max) = limits();
     let mut too_expensive = Vec::new();
-    for api in APIS.iter().filter(|api| api.is_on(controller) && api.key != PRODUCE) {
+    let apis = APIS.iter().filter(|api| api.is_on(controller) && api.key != PRODUCE);
+    for api in apis.step_by(scale(5, 1)) {
         let message = declarations.request(api.key);
         for (what, request) in requests(message, api.advertised.1, size) {
             let before = broker.processor_time();

@@ -323,7 +323,7 @@ fn a_refused_produce_to_very_many_partitions_delays_no_other_client() {
             for _ in 0..8 {
                 scope.spawn(|| {
                     let mut alice = users::come(broker.address(), "alice");
-                    for _ in 0..2 {
+                    for _ in 0..crate::support::scale(1, 2) {
                         alice.stream.write_all(&request).unwrap();
                         alice.read_frame().unwrap();
                     }

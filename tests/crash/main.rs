@@ -102,7 +102,7 @@ fn second_lives(case: &str, end: impl Fn(Broker)) {
 /// Calls `live` with one death after the other, until the process survives because no more crash points follow.
 fn each_death(case: &str, pace: Pace, live: impl Fn(Death) -> Result<bool, String> + Sync) {
     let all = std::env::var("OTTLA_CRASH_POINTS").is_ok_and(|which| which == "all");
-    let stride = if all { 1 } else { pace.stride };
+    let stride = if all { 1 } else { pace.stride * support::scale(3, 1) };
     let tears = |at: u64| {
         if all {
             vec![false, true]
@@ -127,7 +127,7 @@ fn each_death(case: &str, pace: Pace, live: impl Fn(Death) -> Result<bool, Strin
         }
         if let Some(places) = survivor {
             assert!(
-                places > 2 * pace.stride,
+                places > 2 * stride.max(pace.stride),
                 "{case}: there were hardly any places to die at"
             );
             println!("{case}: {places} places");

@@ -342,7 +342,7 @@ impl Drop for Broker {
     }
 }
 
-/// Whether repetitive tests run at full length. `scripts/test` asks for that, and a plain `cargo test` runs a sample.
-pub fn is_long_run() -> bool {
-    std::env::var_os("OTTLA_LONG_TESTS").is_some()
+/// The length of a repetitive test. A plain `cargo test` runs a `short` sample, and `scripts/test` the `long` form.
+pub fn scale<T>(short: T, long: T) -> T {
+    std::env::var_os("OTTLA_LONG_TESTS").map_or(short, |_| long)
 }
