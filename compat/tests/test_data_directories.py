@@ -169,6 +169,7 @@ def test_both_brokers_compact_alike_and_continue_each_others_work(node):
     assert_kafkas_tools_accept_files(node)
 
 
+@pytest.mark.slow
 def test_committed_aborted_and_open_transactions_survive_hand_overs(node):
     program = [*node.kafka.java(PROGRAMS / "Transactions.java"), node.bootstrap]
     partitions = ["orders --partition 0", "orders --partition 1", "__consumer_offsets --partition 0"]

@@ -85,6 +85,11 @@ def test_clippy_accepts_the_simulated_builds(cfg):
 
 
 @pytest.mark.slow
+def test_rustdoc_has_no_warnings():
+    cargo("doc --workspace --no-deps", CARGO_TARGET_DIR=TARGET / "lints", RUSTDOCFLAGS="-D warnings")
+
+
+@pytest.mark.slow
 def test_all_crates_can_be_packaged():
     cargo("package --workspace --allow-dirty", CARGO_TARGET_DIR=TARGET / "packaging")
 
