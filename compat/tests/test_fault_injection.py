@@ -252,7 +252,6 @@ def test_lag_reaches_zero_despite_transaction_markers(app, protocol):
 
 
 @pytest.mark.parametrize("app", ["cluster"], indirect=True)
-@pytest.mark.flaky(reason="On a busy machine, a commit of librdkafka can hang after NOT_COORDINATOR; cause unknown")
 def test_clients_follow_moved_and_killed_leaders_and_coordinators(app):
     producer, consumer = app.pair("consumer")
     app.wait_for_group(state="Stable")

@@ -91,6 +91,10 @@ class Client:
         if protocol == "share":
             self.reader = ShareConsumer(config | {"share.acknowledgement.mode": "explicit"})
             return self.reader.subscribe([topic])
+        if self.quick:
+            # If FindCoordinator waits behind a fetch for longer than retry.backoff.ms, librdkafka fails its own retry
+            # of a commit when it learns the new address, takes the new coordinator for dead, and asks again.
+            config["fetch.wait.max.ms"] = 50
         if self.quick and protocol == "classic":
             config["heartbeat.interval.ms"] = 300
         self.reader = Consumer(
