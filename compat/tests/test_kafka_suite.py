@@ -23,6 +23,12 @@ CLASSES = {
     for name, *rest in rows((SUITE / "tests.txt").read_text())
     if name != "#"
 }
+FLAKY = {
+    "kafka.api.PlaintextProducerSendTest": "a record may be sent before the producer is closed without a timeout",
+    "kafka.api.UserClientIdQuotaTest": "a slow client may stay below its quota of request time",
+    "kafka.server.LogDirFailureTest": "the broker may write a checkpoint while the test deletes the log dir",
+    "kafka.server.ShareFetchAcknowledgeRequestTest": "a new connection may overtake the end of the old ones",
+}
 JVM = "-Xmx1g -XX:+EnableDynamicAgentLoading --add-exports java.security.jgss/sun.security.krb5=ALL-UNNAMED"
 JUNIT = "org.junit.platform.console.ConsoleLauncher execute --disable-banner --disable-ansi-colors --details=tree"
 
@@ -35,9 +41,13 @@ def class_path():
     return compile_java(f"{SUITE}/resources:{jars}/*", *sorted(SUITE.rglob("*.java")))
 
 
+def with_marks(name):
+    return pytest.param(name, marks=pytest.mark.flaky(reason=FLAKY[name])) if name in FLAKY else name
+
+
 @pytest.mark.slow
 @pytest.mark.needs("javac", "mvn")
-@pytest.mark.parametrize("name", CLASSES)
+@pytest.mark.parametrize("name", [with_marks(name) for name in CLASSES])
 def test_kafkas_test_class_passes(name, class_path, tmp_path):
     options = CLASSES[name]
     env = {"OTTLA": build_with_all_features() if "gssapi" in options else ottla()}

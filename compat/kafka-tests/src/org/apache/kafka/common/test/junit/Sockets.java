@@ -4,6 +4,7 @@ import java.io.IOException;
 import java.net.InetAddress;
 import java.nio.file.DirectoryStream;
 import java.nio.file.Files;
+import java.nio.file.NoSuchFileException;
 import java.nio.file.Path;
 import java.util.HashSet;
 import java.util.List;
@@ -23,8 +24,10 @@ class Sockets {
         Set<String> own = new HashSet<>();
         try (DirectoryStream<Path> files = Files.newDirectoryStream(Path.of("/proc", Long.toString(process), "fd"))) {
             for (Path file : files) {
-                if (Files.isSymbolicLink(file)) {
+                try {
                     own.add(Files.readSymbolicLink(file).toString());
+                } catch (NoSuchFileException closed) {
+                    // The other sockets still count.
                 }
             }
             return among(own);
