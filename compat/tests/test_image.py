@@ -103,7 +103,9 @@ def test_users_and_schemas_are_refused_to_foreign_hosts_when_started_like_redpan
     boot(Container("redpanda", {"KAFKA_OTTLA_HTTP_ALLOWED_HOSTS": "own.example"}, start.target), start, start.port)
     for url in "http://localhost:9644/v1/security/users", "http://localhost:8081/subjects":
         for host, status in ("evil.test", 403), ("own.example", 200), ("redpanda:9644", 200):
-            assert requests.get(url, headers={"Host": host}, timeout=30).status_code == status, (url, host)
+            response = requests.get(url, headers={"Host": host}, timeout=30)
+            assert response.status_code == status, (url, host)
+            assert response.ok or "KAFKA_OTTLA_HTTP_ALLOWED_HOSTS" in response.json()["message"]
 
 
 def test_health_checks_succeed():

@@ -92,7 +92,7 @@ impl Cluster {
 
 /// Returns the HTTP response to a request, or `None` if this API does not know the method or path.
 pub async fn answer(question: &HttpRequest<'_>, cluster: &Cluster) -> Option<Response> {
-    let (status, told) = match (users::read(question), question.path) {
+    let reply = match (users::read(question), question.path) {
         (Some(user_request), _) => change(question, user_request, cluster).await,
         (None, path @ ("/v1/brokers" | "/v1/status/ready" | "/v1/cluster/health_overview"))
             if question.method == "GET" =>
@@ -101,10 +101,19 @@ pub async fn answer(question: &HttpRequest<'_>, cluster: &Cluster) -> Option<Res
         }
         _ => return None,
     };
-    Some(Response {
+    Some(json_response(reply))
+}
+
+pub fn json_response((status, body): (u16, Json)) -> Response {
+    Response {
         kind: "application/json",
-        ..Response::text(status, told.to_string())
-    })
+        ..Response::text(status, body.to_string())
+    }
+}
+
+/// An error in the form that `rpk` shows.
+pub fn refused(status: u16, reason: String) -> (u16, Json) {
+    (status, Json::of([("message", Json::text(reason))]))
 }
 
 /// Carries out a request about users, and returns the HTTP status and the body. If the brokers refuse every login of
@@ -114,7 +123,6 @@ async fn change(
     user_request: Result<users::UserRequest, String>,
     cluster: &Cluster,
 ) -> (u16, Json) {
-    let refused = |status, reason: String| (status, Json::of([("message", Json::text(reason))]));
     let user_request = match user_request {
         Ok(user_request) => user_request,
         Err(reason) => return refused(400, reason),

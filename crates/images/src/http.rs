@@ -1,6 +1,6 @@
 //! The admin API on top of `ottla_http::server`: its limits, and the parts of a request that it looks at.
 
-use crate::administration::Cluster;
+use crate::administration::{Cluster, json_response, refused};
 use crate::{administration, users};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -65,7 +65,7 @@ impl Handler for AdminApi {
                 if !self.cluster.is_guarded
                     && let Err(foreign) = request.check_host(&self.cluster.hosts)
                 {
-                    return Ok(Response::text(403, format!("{foreign}\n")));
+                    return Ok(json_response(refused(403, foreign.to_string())));
                 }
                 Some(server.acquire(&self.user_requests).await?)
             } else {
