@@ -34,7 +34,9 @@ def maven_jars(name, *artifacts):
     def download(directory):
         dependencies = "".join(DEPENDENCY.format(*artifact.split(":")) for artifact in artifacts)
         (directory / "pom.xml").write_text(POM.format(dependencies))
-        run("mvn -q -B dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory=libs", cwd=directory)
+        # Kafka 3.9 brings this binding for slf4j. If it came first on the class path, nothing would be logged.
+        options = "-DincludeScope=runtime -DexcludeArtifactIds=slf4j-reload4j -DoutputDirectory=libs"
+        run("mvn -q -B dependency:copy-dependencies", options, cwd=directory)
 
     return f"{cached(JARS / name, download)}/libs/*"
 
@@ -63,7 +65,7 @@ class Kafka:
         return self.version
 
     def jars(self):
-        # No artifact of Kafka brings a binding for slf4j.
+        # No artifact of Kafka 4 brings a binding for slf4j.
         binding = "org.apache.logging.log4j:log4j-slf4j-impl:2.25.4"
         return maven_jars(self.version, binding, *self._artifacts("kafka_2.13", "kafka-tools", "kafka-shell"))
 
