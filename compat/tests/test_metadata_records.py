@@ -41,9 +41,11 @@ def metadata_batches(node):
     """The sorted records of each batch from the first topic on, without those that depend only on time."""
     log = node.data / "__cluster_metadata-0/00000000000000000000.log"
     batches, is_fenced, ids = [], {}, collections.defaultdict(dict)
-    for text in kafka_tool("dump-log --cluster-metadata-decoder --files", log).stdout.split("\nbaseOffset"):
+    texts = kafka_tool("dump-log --cluster-metadata-decoder --files", log).stdout.split("\nbaseOffset")
+    parsed = (list(map(json.loads, re.findall(r"(?m)payload: (\{.*\})$", text))) for text in texts)
+    for records in without_eligibility_of_unregistered_brokers(parsed):
         batch = []
-        for record in map(json.loads, re.findall(r"payload: (\{.*\})$", text, re.MULTILINE)):
+        for record in records:
             broker, fenced = record["data"].get("brokerId"), record["data"].get("fenced")
             if record["type"] == "REGISTER_BROKER_RECORD":
                 is_fenced[broker] = fenced is not False
@@ -56,6 +58,20 @@ def metadata_batches(node):
         if batch:
             batches.append(sorted(batch))
     return batches
+
+
+def without_eligibility_of_unregistered_brokers(batches):
+    """A listed difference: Ottla removes them from the eligible replicas at once, and Kafka when they return."""
+    unregistered = set()
+    for records in batches:
+        brokers = {record["type"]: record["data"].get("brokerId") for record in records}
+        leaving, returning = brokers.get("UNREGISTER_BROKER_RECORD"), brokers.get("REGISTER_BROKER_RECORD")
+        if leaving is not None or returning in unregistered:
+            unregistered = (unregistered | {leaving}) - {returning, None}
+            for record in records:
+                record["data"].pop("eligibleLeaderReplicas", None)
+            records = [record for record in records if set(record["data"]) != {"topicId", "partitionId"}]
+        yield records
 
 
 def normalize(field, value, ids):
