@@ -25,7 +25,6 @@ CLASSES = {
 }
 FLAKY = {
     "kafka.api.PlaintextProducerSendTest": "a record may be sent before the producer is closed without a timeout",
-    "kafka.api.UserClientIdQuotaTest": "a slow client may stay below its quota of request time",
     "kafka.server.LogDirFailureTest": "the broker may write a checkpoint while the test deletes the log dir",
     "kafka.server.ShareFetchAcknowledgeRequestTest": "a new connection may overtake the end of the old ones",
 }
