@@ -488,8 +488,6 @@ impl Controller {
     }
 
     /// Handles UnregisterBroker. The broker leaves all ISRs, but remains in the replica lists of its partitions.
-    /// As in Kafka, it can remain an eligible leader replica. It is not elected while it is unregistered, and a new
-    /// registration counts as an unclean stop, which removes it from there.
     pub fn unregister_broker(&self, request: &UnregisterBrokerRequest) -> Outcome<UnregisterBrokerResponse> {
         let broker_id = request.broker_id;
         let Some(broker) = self.image().broker(broker_id) else {
