@@ -17,16 +17,11 @@ from support.cargo import build_with_all_features
 from support.outputs import rows
 
 SUITE = COMPAT / "kafka-tests"
-OPTION = re.compile("alone|no-http|gssapi|-.+")
+OPTION = re.compile("alone|flaky|gssapi|no-http|tls|-.+")
 CLASSES = {
     name: list(itertools.takewhile(OPTION.fullmatch, rest))
     for name, *rest in rows((SUITE / "tests.txt").read_text())
     if name != "#"
-}
-FLAKY = {
-    "kafka.api.PlaintextProducerSendTest": "a record may be sent before the producer is closed without a timeout",
-    "kafka.server.LogDirFailureTest": "the broker may write a checkpoint while the test deletes the log dir",
-    "kafka.server.ShareFetchAcknowledgeRequestTest": "a new connection may overtake the end of the old ones",
 }
 JVM = "-Xmx1g -XX:+EnableDynamicAgentLoading --add-exports java.security.jgss/sun.security.krb5=ALL-UNNAMED"
 JUNIT = "org.junit.platform.console.ConsoleLauncher execute --disable-banner --disable-ansi-colors --details=tree"
@@ -41,7 +36,8 @@ def class_path():
 
 
 def with_marks(name):
-    return pytest.param(name, marks=pytest.mark.flaky(reason=FLAKY[name])) if name in FLAKY else name
+    marks = [pytest.mark.flaky(reason="see its line in tests.txt")] if "flaky" in CLASSES[name] else []
+    return pytest.param(name, marks=marks)
 
 
 @pytest.mark.slow
@@ -55,7 +51,7 @@ def test_kafkas_test_class_passes(name, class_path, tmp_path):
     if method := os.environ.get("KAFKA_TEST_METHOD"):
         methods = [f"--include-methodname=^{name}#{method}$"]
     # Generating TLS keys takes five times as long without the optimizing compiler.
-    compiler = "" if re.search("Ssl|TokenEndToEnd", name) else "-XX:TieredStopAtLevel=1"
+    compiler = "" if "tls" in options else "-XX:TieredStopAtLevel=1"
     java = [jdk("java"), "-cp", class_path, f"-Dlog4j2.configurationFile={SUITE}/resources/log4j2.properties"]
     result = run(java, JVM, compiler, JUNIT, "--select-class", name, methods, env=env, cwd=tmp_path, check=False)
     print(result.stdout, result.stderr[-3000:])
