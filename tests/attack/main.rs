@@ -1,7 +1,7 @@
 //! Attacks by an outsider on a real process: raw bytes, hostile and repetitive requests, and a failing disk or clock.
 //! During each attack other clients must be served, and no acknowledged record may be lost.
 //!
-//! `scripts/attack` runs them; `OTTLA_ATTACK=long` makes each attack last longer. They need Linux, because they
+//! `scripts/attack` runs them; `OTTLA_LONG_TESTS=all` makes each attack last longer. They need Linux, because they
 //! inject faults with `LD_PRELOAD` and measure the broker in `/proc`.
 #![cfg(target_os = "linux")]
 
@@ -38,8 +38,5 @@ use std::time::Duration;
 
 /// Duration of attacks that rely on random timing.
 fn duration() -> Duration {
-    match std::env::var("OTTLA_ATTACK").as_deref() {
-        Ok("long") => Duration::from_secs(60),
-        _ => Duration::from_secs(3),
-    }
+    Duration::from_secs(if support::is_exhaustive() { 60 } else { 3 })
 }

@@ -15,9 +15,10 @@ use std::time::Duration;
 /// Size of a request, and the CPU time that it may take in a debug build. An algorithm that compares all names with
 /// each other takes several times as long.
 fn limits() -> (usize, Duration) {
-    match std::env::var_os("OTTLA_ATTACK") {
-        Some(_) => (8_000_000, Duration::from_secs(128)),
-        None => (500_000, Duration::from_secs(8)),
+    if crate::support::is_exhaustive() {
+        (8_000_000, Duration::from_secs(128))
+    } else {
+        (500_000, Duration::from_secs(8))
     }
 }
 

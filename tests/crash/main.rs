@@ -1,7 +1,7 @@
 //! Kills a broker (`kill -9`) at each change of a file. After a restart it must have everything that it had
 //! acknowledged, and nothing twice.
 //!
-//! Release builds have no crash points. By default only some of them are tried; `OTTLA_CRASH_POINTS=all` tries each
+//! Release builds have no crash points. By default only some of them are tried; `OTTLA_LONG_TESTS=all` tries each
 //! one.
 #![cfg(debug_assertions)]
 
@@ -101,7 +101,7 @@ fn second_lives(case: &str, end: impl Fn(Broker)) {
 
 /// Calls `live` with one death after the other, until the process survives because no more crash points follow.
 fn each_death(case: &str, pace: Pace, live: impl Fn(Death) -> Result<bool, String> + Sync) {
-    let all = std::env::var("OTTLA_CRASH_POINTS").is_ok_and(|which| which == "all");
+    let all = support::is_exhaustive();
     let stride = if all { 1 } else { pace.stride * support::scale(3, 1) };
     let tears = |at: u64| {
         if all {

@@ -346,3 +346,8 @@ impl Drop for Broker {
 pub fn scale<T>(short: T, long: T) -> T {
     std::env::var_os("OTTLA_LONG_TESTS").map_or(short, |_| long)
 }
+
+/// Whether tests may take many minutes, to try each crash point and rare timings.
+pub fn is_exhaustive() -> bool {
+    std::env::var("OTTLA_LONG_TESTS").is_ok_and(|length| length == "all")
+}
