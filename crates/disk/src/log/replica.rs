@@ -9,7 +9,7 @@ use crate::log::dirs::dir::Dir;
 use crate::log::dirs::schedule::{NEVER, ScheduleRow};
 use crate::log::dirs::space::Space;
 use crate::log::epochs::Epochs;
-use crate::log::integrity::extents::{Extent, OwnExtent};
+use crate::log::integrity::extents::OwnExtent;
 use crate::log::integrity::manifest::{IntegritySummary, Manifest};
 use crate::log::integrity::marker_check::NOTHING_HELD;
 use crate::log::invariants::WriterGuard;
@@ -19,7 +19,6 @@ use crate::log::settings::LogSettings;
 use crate::log::start;
 use crate::log::tail::Tail;
 use crate::log::tier::TierOffsets;
-use crate::storage::cleaned::CleanedSegment;
 use crate::storage::file_pool::FilePool;
 use crate::storage::folder::Folder;
 use crate::storage::segment::Segment;
@@ -31,7 +30,6 @@ use ottla_system::crash_point;
 use ottla_system::locks::atomic::{AtomicBool, AtomicI64, Ordering};
 use ottla_system::locks::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use ottla_types::clock::ClockStep;
-use ottla_types::rules::{Rule, is_switched_on};
 use ottla_types::{ErrorCode, LeaderEpoch, Offset, PartitionId, ProducerEpoch, ProducerId, Timestamp, Uuid};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -403,64 +401,6 @@ impl Log {
     /// Total size of all batches in bytes.
     pub fn size(&self) -> u64 {
         bytes_of(&self.segments())
-    }
-
-    /// Must be called before records are removed. Otherwise the next start, if the broker crashes halfway, would report
-    /// them as lost.
-    pub(crate) fn forget_extent(&self) {
-        self.extent.iter().for_each(OwnExtent::forget);
-    }
-
-    /// Reports the log's current extent again after records were removed. The caller holds the writer lock.
-    pub(crate) fn publish_extent(&self) {
-        if let Some(own) = &self.extent {
-            own.set(self.current_extent());
-        }
-    }
-
-    /// Reports the least that the log has, both now and once only `kept` and the new segments are left. These may be
-    /// larger than those that they replace, because tombstones get a delete horizon. The caller holds the writer lock.
-    pub(crate) fn expect_extent<'a>(&self, kept: impl Iterator<Item = &'a Arc<Segment>>, new: &[CleanedSegment]) {
-        if let Some(own) = &self.extent {
-            let kept = self.extent_of(kept);
-            let current = self.current_extent();
-            let max = if is_switched_on(Rule::ExpectSmallerExtent) {
-                current.bytes
-            } else {
-                u64::MAX
-            };
-            own.set(Extent {
-                bytes: max.min(kept.bytes + new.iter().map(CleanedSegment::size).sum::<u64>()),
-                aborted: current
-                    .aborted
-                    .min(kept.aborted + new.iter().map(CleanedSegment::aborted).sum::<u64>()),
-                ..kept
-            });
-        }
-    }
-
-    /// The current extent of the log: its bytes, its end offset and its number of aborted transactions.
-    pub(crate) fn current_extent(&self) -> Extent {
-        self.extent_of(self.segments().iter())
-    }
-
-    /// The extent of the log if it had only these segments.
-    fn extent_of<'a>(&self, segments: impl Iterator<Item = &'a Arc<Segment>>) -> Extent {
-        let mut extent = Extent {
-            bytes: 0,
-            end: self.end_offset(),
-            aborted: 0,
-        };
-        for segment in segments {
-            extent.bytes += segment.size();
-            extent.aborted += u64::from(segment.txn_index.file.count());
-        }
-        extent
-    }
-
-    /// Number of aborted transactions in the indexes of all segments.
-    pub(crate) fn listed_aborted(&self) -> u64 {
-        self.current_extent().aborted
     }
 
     /// Moves the high watermark forward, but never past the log end offset. Returns the new high watermark.

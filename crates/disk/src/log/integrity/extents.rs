@@ -8,10 +8,14 @@
 //! The file is never flushed. After a reboot or a new mount it is ignored (`last_stop.rs`).
 
 use crate::log::recovery::seal;
+use crate::log::replica::Log;
+use crate::storage::cleaned::CleanedSegment;
 use crate::storage::replace::{read_if_small, remove_if_there};
+use crate::storage::segment::Segment;
 use ottla_system as system;
 use ottla_system::SharedCells;
 use ottla_system::locks::Mutex;
+use ottla_types::rules::{Rule, is_switched_on};
 use ottla_types::{Offset, PartitionId, Uuid};
 use std::collections::{BTreeSet, HashMap};
 use std::fs::File;
@@ -347,6 +351,66 @@ impl Drop for OwnExtent {
         if self.is_retired.load(Ordering::Acquire) {
             self.rows.lock().free.push(self.row.clone());
         }
+    }
+}
+
+impl Log {
+    /// Must be called before records are removed. Otherwise the next start, if the broker crashes halfway, would report
+    /// them as lost.
+    pub(crate) fn forget_extent(&self) {
+        self.extent.iter().for_each(OwnExtent::forget);
+    }
+
+    /// Reports the log's current extent again after records were removed. The caller holds the writer lock.
+    pub(crate) fn publish_extent(&self) {
+        if let Some(own) = &self.extent {
+            own.set(self.current_extent());
+        }
+    }
+
+    /// Reports the least that the log has, both now and once only `kept` and the new segments are left. These may be
+    /// larger than those that they replace, because tombstones get a delete horizon. The caller holds the writer lock.
+    pub(crate) fn expect_extent<'a>(&self, kept: impl Iterator<Item = &'a Arc<Segment>>, new: &[CleanedSegment]) {
+        if let Some(own) = &self.extent {
+            let kept = self.extent_of(kept);
+            let current = self.current_extent();
+            let max = if is_switched_on(Rule::ExpectSmallerExtent) {
+                current.bytes
+            } else {
+                u64::MAX
+            };
+            own.set(Extent {
+                bytes: max.min(kept.bytes + new.iter().map(CleanedSegment::size).sum::<u64>()),
+                aborted: current
+                    .aborted
+                    .min(kept.aborted + new.iter().map(CleanedSegment::aborted).sum::<u64>()),
+                ..kept
+            });
+        }
+    }
+
+    /// The current extent of the log: its bytes, its end offset and its number of aborted transactions.
+    pub(crate) fn current_extent(&self) -> Extent {
+        self.extent_of(self.segments().iter())
+    }
+
+    /// The extent of the log if it had only these segments.
+    fn extent_of<'a>(&self, segments: impl Iterator<Item = &'a Arc<Segment>>) -> Extent {
+        let mut extent = Extent {
+            bytes: 0,
+            end: self.end_offset(),
+            aborted: 0,
+        };
+        for segment in segments {
+            extent.bytes += segment.size();
+            extent.aborted += u64::from(segment.txn_index.file.count());
+        }
+        extent
+    }
+
+    /// Number of aborted transactions in the indexes of all segments.
+    pub(crate) fn listed_aborted(&self) -> u64 {
+        self.current_extent().aborted
     }
 }
 
