@@ -8,6 +8,7 @@ pub(super) mod restore;
 use crate::log::dirs::activity::{Access, Activity};
 use crate::log::dirs::space::{Space, SpaceUse};
 use crate::log::integrity::extents::OwnExtent;
+use crate::log::integrity::gaps::lacks_records;
 use crate::log::invariants::WriterGuard;
 use crate::log::producers::{Change, ValidationRules, Verdict};
 use crate::log::replica::{Log, Writer, half_done};
@@ -286,9 +287,55 @@ impl Log {
             if self.local_start() < start {
                 self.guarded(self.cut_start(writer, start))?;
             }
-            last = Some(batch.header.last_offset());
+            let unwritten = self.append_successors(writer, &batch.header, rest.rest(), &settings, now)?;
+            rest = batches(unwritten);
+            last = Some(self.end_offset() - 1);
         }
         Ok(last)
+    }
+
+    /// Appends the batches that simply continue the `previous` one, with a single write. Small batches would otherwise
+    /// cost several times as much per byte. Returns the rest of `records`.
+    fn append_successors<'a>(
+        &self,
+        writer: &mut Writer,
+        previous: &BatchHeader,
+        records: &'a [u8],
+        settings: &LogSettings,
+        now: Timestamp,
+    ) -> Result<&'a [u8], Rejection> {
+        if records.is_empty() {
+            return Ok(records);
+        }
+        let mut end = previous.next_offset();
+        let continues = |batch: &Batch<'_>| {
+            let header = &batch.header;
+            let continues = header.leader_epoch == previous.leader_epoch
+                && !header.is_control()
+                && !lacks_records(end, header)
+                && self.check_replicated(batch).is_ok();
+            if continues {
+                end = header.next_offset();
+            }
+            continues
+        };
+        let _access = self.begin_access(Access::Write);
+        let active = self.tail().segment.clone();
+        let limits = self.roll_limits(writer, active.base_offset, settings, now);
+        let written = self.guarded_unless_full(active.append_many(records, &settings.layout(), &limits, continues))?;
+        if written.is_empty() {
+            return Ok(records);
+        }
+        for batch in batches(written) {
+            let change = self.replicated_change(writer, &batch, now);
+            if let Some(change) = change.expect("a follower refuses no batch because of its producer") {
+                writer.producers.apply(change);
+                writer.producers.verifications.appended(&batch.header);
+            }
+        }
+        self.publish_unstable(writer);
+        self.publish(batches(written));
+        Ok(&records[written.len()..])
     }
 
     fn check_producer(
@@ -324,6 +371,21 @@ impl Log {
         settings: &LogSettings,
         now: Timestamp,
     ) -> Result<(), Rejection> {
+        let change = self.replicated_change(writer, batch, now)?;
+        if batch.header.is_control() {
+            // A request from when this replica was the leader may still be under way.
+            writer.producers.verifications.withdraw(batch.header.producer_id);
+        }
+        self.guarded_unless_full(self.write(writer, batch, change, settings, now))
+    }
+
+    /// What a batch of the leader changes for its producer.
+    fn replicated_change(
+        &self,
+        writer: &Writer,
+        batch: &Batch<'_>,
+        now: Timestamp,
+    ) -> Result<Option<Change>, Rejection> {
         let rules = ValidationRules {
             origin: None,
             transaction_version: 0,
@@ -331,20 +393,11 @@ impl Log {
             partition: &self.name,
             now,
         };
-        let change = match batch
-            .header
-            .has_producer_id()
-            .then(|| writer.producers.check(batch, &rules))
-            .transpose()?
-        {
+        let check = || writer.producers.check(batch, &rules);
+        Ok(match batch.header.has_producer_id().then(check).transpose()? {
             Some(Verdict::Fresh(change)) => Some(change),
             Some(Verdict::Duplicate(_)) | None => None,
-        };
-        if batch.header.is_control() {
-            // A request from when this replica was the leader may still be under way.
-            writer.producers.verifications.withdraw(batch.header.producer_id);
-        }
-        self.guarded_unless_full(self.write(writer, batch, change, settings, now))
+        })
     }
 
     /// A follower checks only the format and the checksum. The leader has validated the records.
@@ -402,14 +455,28 @@ impl Log {
             // transaction.
             self.publish_unstable(writer);
         }
-        let bytes = (HEADER_SIZE + batch.body.len()) as u64;
+        self.publish([*batch]);
+        Ok(())
+    }
+
+    /// Advances the log end offset past batches that were written.
+    fn publish<'a>(&self, written: impl IntoIterator<Item = Batch<'a>>) {
+        let mut tail = self.tail();
+        let size = tail.size;
+        for batch in written {
+            tail.advance(
+                batch.header.base_offset,
+                batch.header.next_offset(),
+                batch.size() as u64,
+            );
+        }
+        let (bytes, end) = (tail.size - size, tail.end_offset);
+        drop(tail);
         self.count_written(bytes);
-        self.tail().advance(header.base_offset, header.next_offset(), bytes);
         if let Some(own) = &self.extent {
-            own.grow(bytes, header.next_offset());
+            own.grow(bytes, end);
         }
         self.note_change();
-        Ok(())
     }
 
     /// Starts a new segment if this batch must not go into the active one.
@@ -422,13 +489,7 @@ impl Log {
     ) -> std::io::Result<()> {
         let segments = self.segments();
         let Some(active) = segments.last() else { return Ok(()) };
-        let limits = RollLimits {
-            segment_bytes: u64::from(settings.segment_bytes),
-            segment_ms: settings.segment_age_ms(self.jitter_seed(active.base_offset)),
-            index_bytes: settings.index_bytes,
-            now,
-            created: writer.active_since,
-        };
+        let limits = self.roll_limits(writer, active.base_offset, settings, now);
         let bytes = header.size().unwrap_or(HEADER_SIZE) as u64;
         let full = active.is_full(header, bytes, &limits);
         // New records would keep the deleted ones on the disk, because only whole segments are removed.
@@ -438,6 +499,16 @@ impl Log {
             self.roll_at(writer, header.base_offset, now)
         } else {
             Ok(())
+        }
+    }
+
+    fn roll_limits(&self, writer: &Writer, base_offset: Offset, settings: &LogSettings, now: Timestamp) -> RollLimits {
+        RollLimits {
+            segment_bytes: u64::from(settings.segment_bytes),
+            segment_ms: settings.segment_age_ms(self.jitter_seed(base_offset)),
+            index_bytes: settings.index_bytes,
+            now,
+            created: writer.active_since,
         }
     }
 

@@ -188,6 +188,14 @@ impl<const N: usize> EntryFile<N> {
 
     /// Appends an entry. With `full_size`, the file is first extended to that many bytes.
     pub fn push(&self, entry: &[u8; N], full_size: Option<u64>) -> io::Result<()> {
+        self.extend(&[*entry], full_size)
+    }
+
+    /// Like `push`, for any number of entries.
+    pub fn extend(&self, entries: &[[u8; N]], full_size: Option<u64>) -> io::Result<()> {
+        if entries.is_empty() {
+            return Ok(());
+        }
         let file = self.file.get_or_create(|| self.path())?;
         if let Some(size) = full_size
             && !self.is_preallocated.swap(true, Ordering::Relaxed)
@@ -197,9 +205,9 @@ impl<const N: usize> EntryFile<N> {
         }
         let count = self.count();
         let position = u64::from(count) * N as u64;
-        crash_point::reached_before_writing(|| file.write_all_at(half(entry), position))?;
-        file.write_all_at(entry, position)?;
-        self.count.store(count + 1, Ordering::Release);
+        crash_point::reached_before_writing(|| file.write_all_at(half(entries.as_flattened()), position))?;
+        file.write_all_at(entries.as_flattened(), position)?;
+        self.count.store(count + entries.len() as u32, Ordering::Release);
         Ok(())
     }
 

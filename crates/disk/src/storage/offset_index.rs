@@ -39,8 +39,9 @@ impl OffsetIndex {
         u64::from(index_bytes) / ENTRY as u64 * ENTRY as u64
     }
 
-    pub fn is_full(&self, index_bytes: u32) -> bool {
-        u64::from(self.file.count()) >= u64::from(index_bytes) / ENTRY as u64
+    /// How many more entries fit.
+    pub fn room(&self, index_bytes: u32) -> u32 {
+        (index_bytes / ENTRY as u32).saturating_sub(self.file.count())
     }
 
     /// The last entry at or below `offset`. This is only a hint: the caller must check that the batch exists.
@@ -73,8 +74,9 @@ impl OffsetIndex {
         Ok(self.file.last()?.map(|entry| self.entry(&entry)))
     }
 
-    pub fn push(&self, entry: OffsetEntry, index_bytes: u32) -> io::Result<()> {
-        self.file.push(&self.encode(entry), Some(Self::full_size(index_bytes)))
+    pub fn extend(&self, entries: &[OffsetEntry], index_bytes: u32) -> io::Result<()> {
+        let bytes: Vec<_> = entries.iter().map(|entry| self.encode(*entry)).collect();
+        self.file.extend(&bytes, Some(Self::full_size(index_bytes)))
     }
 
     pub fn rewrite(&self, entries: &[OffsetEntry]) -> io::Result<()> {

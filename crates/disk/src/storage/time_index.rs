@@ -38,9 +38,11 @@ impl TimeIndex {
         u64::from(index_bytes) / ENTRY as u64 * ENTRY as u64
     }
 
-    /// Whether the index is full. One slot is reserved for the entry that is added when the segment is closed.
-    pub fn is_full(&self, index_bytes: u32) -> bool {
-        u64::from(self.file.count()) + 1 >= u64::from(index_bytes) / ENTRY as u64
+    /// How many more entries fit. One slot is reserved for the entry that is added when the segment is closed.
+    pub fn room(&self, index_bytes: u32) -> u32 {
+        (index_bytes / ENTRY as u32)
+            .saturating_sub(self.file.count())
+            .saturating_sub(1)
     }
 
     /// The last entry with a timestamp at or below `timestamp`.
@@ -53,8 +55,9 @@ impl TimeIndex {
         Ok(self.file.last()?.map(|entry| self.entry(&entry)))
     }
 
-    pub fn push(&self, entry: TimeEntry, index_bytes: u32) -> io::Result<()> {
-        self.file.push(&self.encode(entry), Some(Self::full_size(index_bytes)))
+    pub fn extend(&self, entries: &[TimeEntry], index_bytes: u32) -> io::Result<()> {
+        let bytes: Vec<_> = entries.iter().map(|entry| self.encode(*entry)).collect();
+        self.file.extend(&bytes, Some(Self::full_size(index_bytes)))
     }
 
     pub fn rewrite(&self, entries: &[TimeEntry]) -> io::Result<()> {

@@ -7,7 +7,7 @@
 use crate::log::replica::Log;
 use ottla_records::batch::batches;
 use ottla_records::header::BatchHeader;
-use ottla_types::Timestamp;
+use ottla_types::{Offset, Timestamp};
 
 /// Whether fetched batches lack tombstones or markers that this follower needs for records that it already has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -62,4 +62,9 @@ impl Log {
         }
         missed
     }
+}
+
+/// Whether a batch has anything but a record for each offset from `expected` to its end.
+pub(crate) fn lacks_records(expected: Offset, header: &BatchHeader) -> bool {
+    header.base_offset != expected || header.count <= header.last_offset_delta
 }
