@@ -21,6 +21,7 @@ use ottla_records::header::{BatchHeader, HEADER_SIZE, MAGIC};
 use ottla_records::validate;
 use ottla_records::validate::{Accepted, Origin, Rejection};
 use ottla_system::blocking::{Attempt, may_block, may_take_long};
+use ottla_system::locks::atomic::Ordering;
 use ottla_types::{ErrorCode, LeaderEpoch, Offset, Timestamp};
 
 /// How a leader appends a batch: its leader epoch, the source of the batch, and the proof that a transaction may begin.
@@ -445,7 +446,11 @@ impl Log {
             active.txn_index.file.allocate_next()?;
         }
         active.append(header, batch.body, &settings.layout())?;
+        if self.is_replicated.load(Ordering::Relaxed) {
+            writer.producers.keep_history(header.base_offset);
+        }
         if let Some(change) = change {
+            writer.producers.forget_history(self.high_watermark());
             if let Some(aborted) = writer.producers.apply(change) {
                 active.txn_index.push(&aborted).map_err(half_done)?;
                 self.extent.iter().for_each(OwnExtent::list_aborted);

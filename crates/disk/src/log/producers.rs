@@ -3,6 +3,8 @@
 //! `check` changes nothing; `apply` updates the state once the batch is written. The five latest batches of each
 //! producer are remembered, because a client has at most five requests in flight and may retry any of them.
 
+mod undo;
+
 use crate::log::verification::{Proof, Verifications};
 use crate::storage::producer_snapshot::ProducerEntry;
 use crate::storage::txn_index::AbortedTxn;
@@ -14,6 +16,7 @@ use ottla_types::clock::ClockStep;
 use ottla_types::rules::{Rule, is_switched_on};
 use ottla_types::{ErrorCode, Offset, ProducerEpoch, ProducerId, Timestamp};
 use std::collections::{BTreeMap, HashMap, VecDeque};
+use undo::History;
 
 /// Batches remembered per producer. Idempotent clients have at most five requests in flight.
 const REMEMBERED: usize = 5;
@@ -120,6 +123,8 @@ pub enum Verdict {
 /// The new state of a producer once its batch is written.
 #[derive(Debug)]
 pub struct Change {
+    /// The base offset of the batch.
+    offset: Offset,
     producer_id: ProducerId,
     producer: Producer,
     /// First offset of the transaction that this batch begins, if it begins one.
@@ -171,6 +176,8 @@ pub struct Producers {
     pub verifications: Verifications,
     /// Where the latest gap begins that this replica has copied.
     pub last_gap: Option<Offset>,
+    /// `None` unless `keep_history` was called since this state was loaded.
+    history: Option<Box<History>>,
 }
 
 impl Producers {
@@ -196,6 +203,7 @@ impl Producers {
         }
         let producer = known.cloned().unwrap_or_else(Producer::unknown);
         let change = Change {
+            offset: header.base_offset,
             producer_id: header.producer_id,
             producer,
             started: None,
@@ -224,8 +232,16 @@ impl Producers {
         if let Some(first) = change.started {
             self.ongoing.insert(first, change.producer_id);
         }
-        let known = self.known.entry(change.producer_id);
-        **known.or_insert_with(|| Box::new(Producer::unknown())) = change.producer;
+        let before = match self.known.get_mut(&change.producer_id) {
+            Some(known) => Some(std::mem::replace(&mut **known, change.producer)),
+            None => {
+                self.known.insert(change.producer_id, Box::new(change.producer));
+                None
+            }
+        };
+        if let Some(history) = &mut self.history {
+            history.push(change.offset, change.producer_id, before);
+        }
         let ended = change.ended?;
         // The earliest open transaction of another producer becomes the last stable offset.
         let next_open = self

@@ -417,6 +417,14 @@ impl Log {
         before.max(to)
     }
 
+    /// `advance_high_watermark` for a follower. One that catches up appends thousands of committed batches at once, and
+    /// must not keep their history until its next append.
+    pub fn follow_high_watermark(&self, to: Offset) -> Offset {
+        let high_watermark = self.advance_high_watermark(to);
+        self.writer().producers.forget_history(high_watermark);
+        high_watermark
+    }
+
     /// Copies the first unstable offset out of the producer state, so that readers get the last stable offset without
     /// the writer lock.
     pub(crate) fn publish_unstable(&self, writer: &Writer) {
@@ -567,6 +575,7 @@ impl Log {
         let silent_ms = self.settings().producer_id_expiration_ms;
         let producers = &mut self.writer().producers;
         producers.expire(now, silent_ms);
+        producers.forget_history(self.high_watermark());
         producers
             .oldest_activity()
             .map_or(NEVER, |since| since.saturating_add(silent_ms))

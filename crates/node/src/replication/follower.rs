@@ -260,7 +260,7 @@ impl Partition {
                 obey_flush_messages(log, now)?;
             }
             must_flush = is_unflushed_copy(state);
-            let committed = log.advance_high_watermark(fetched.high_watermark);
+            let committed = log.follow_high_watermark(fetched.high_watermark);
             // Reaching the high watermark is not enough, because that of a leader that has just started may be far behind.
             if state.is_in_isr && committed >= fetched.high_watermark {
                 self.as_follower.copies_begun.store(0, Ordering::Relaxed);

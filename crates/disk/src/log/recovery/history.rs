@@ -69,8 +69,14 @@ impl Log {
         for (_, path) in snapshots.split_off(&(end + 1)) {
             remove_if_there(&path)?;
         }
-        let mut warnings = Vec::new();
         let segments = self.segments();
+        if !self.needs_repair() && writer.producers.undo_from(end) {
+            writer.last_snapshot = snapshots
+                .pop_last()
+                .map_or(segments[0].base_offset, |(offset, _)| offset);
+            return Ok(());
+        }
+        let mut warnings = Vec::new();
         let mut load = Load {
             segments: &segments,
             until: end,
