@@ -501,9 +501,11 @@ impl<'a> LogOpener<'a> {
         // A short segment may have no index entries, whatever the interval is. 16 intervals are certainly enough for
         // one.
         let enough = u64::from(self.settings.index_interval_bytes.max(4096)).saturating_mul(16);
-        let lost = size > enough && (segment.index.file.count() == 0 || segment.time_index.file.count() == 0);
+        let lacks_offsets =
+            || segment.index.file.count() == 0 && (files.index.is_none() || has_batch_after(&segment, enough));
+        let is_lost = || size > enough && (segment.time_index.file.count() == 0 || lacks_offsets());
         let is_size_trusted = size > 0 && self.options.stop.is_clean();
-        if is_size_trusted && (lost || whole.contains(&false)) {
+        if is_size_trusted && (is_lost() || whole.contains(&false)) {
             self.warn(format!(
                 "the indexes of segment {base} were lost or damaged and are rebuilt"
             ));
@@ -704,6 +706,16 @@ impl<'a> LogOpener<'a> {
         }
         Ok(())
     }
+}
+
+/// Whether a batch may begin after this position. The first batch gets no index entry, however large it is.
+fn has_batch_after(segment: &Segment, position: u64) -> bool {
+    let mut is_found = false;
+    let walked = segment.walk(0, segment.size(), SMALL_WINDOW, |begins, _| {
+        is_found = begins > position;
+        !is_found
+    });
+    is_found || walked.is_err()
 }
 
 /// Whether the last entry of the offset index points at its batch.
