@@ -139,6 +139,8 @@ pub struct Log {
     /// Whether the latest leader epoch is still missing in `leader-epoch-checkpoint`.
     epochs_unwritten: AtomicBool,
     log_start: AtomicI64,
+    /// A log start offset that is known to survive a power failure, and to be in Kafka's checkpoint.
+    pub(super) kept_start: AtomicI64,
     pub(super) tier: TierOffsets,
     high_watermark: AtomicI64,
     /// First offset of the earliest transaction that is open or whose marker is not below the high watermark;
@@ -316,6 +318,7 @@ impl Log {
             epochs: RwLock::new(from.epochs),
             epochs_unwritten: AtomicBool::new(false),
             log_start: AtomicI64::new(from.log_start),
+            kept_start: AtomicI64::new(0),
             tier: TierOffsets::new(from.local_start),
             high_watermark: AtomicI64::new(from.high_watermark),
             first_unstable: AtomicI64::new(unstable.unwrap_or(i64::MAX)),
@@ -439,6 +442,7 @@ impl Log {
     /// Moves all offsets into `start..=end` after a truncation. The high watermark may go back.
     pub(crate) fn clamp_offsets(&self, start: Offset, end: Offset) {
         self.log_start.store(start, Ordering::Release);
+        self.kept_start.fetch_min(start, Ordering::AcqRel);
         self.tier.clamp(start, end);
         self.high_watermark
             .store(self.high_watermark().clamp(start, end), Ordering::Release);

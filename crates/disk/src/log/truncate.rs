@@ -50,29 +50,30 @@ impl Log {
         self.guarded(removed.map_err(half_done))
     }
 
-    /// Moves the log start offset up to `before`, for DeleteRecords. When this returns, the new start is flushed to
-    /// the partition's folder. Kafka reads it from a checkpoint of the log dir instead, which the caller must write. A
-    /// negative `before` means the high watermark. Returns the new log start offset.
+    /// Like `move_log_start`, but the new start is flushed to the partition's folder when this returns.
     pub fn delete_records(&self, before: Offset) -> Result<Offset, ReadError> {
-        let before = if before < 0 { self.high_watermark() } else { before };
-        {
-            // Checked under the lock, because this replica may have become a follower that truncates its log.
-            let writer = self.writer();
-            let high_watermark = self.high_watermark();
-            if before > high_watermark {
-                return Err(ReadError::OutOfRange {
-                    log_start: self.log_start(),
-                    end: high_watermark,
-                });
-            }
-            if before > self.log_start() {
-                self.cut_start(&writer, before)?;
-            }
-            self.forget_losses(&Event::Deleted(before))?;
-        }
-        // Flushed without the writer lock, so that reads and writes can go on. An unchanged start may be unflushed, too, if this
-        // replica has got it as a follower.
+        let start = self.move_log_start(before)?;
         start::flush(&self.folder)?;
+        Ok(start)
+    }
+
+    /// Moves the log start offset up to `before`, and returns the new one. A negative `before` means the high watermark.
+    /// The records may return after a power failure until `LogDirs::keep_log_starts` was called.
+    pub fn move_log_start(&self, before: Offset) -> Result<Offset, ReadError> {
+        let before = if before < 0 { self.high_watermark() } else { before };
+        // Checked under the lock, because this replica may have become a follower that truncates its log.
+        let writer = self.writer();
+        let high_watermark = self.high_watermark();
+        if before > high_watermark {
+            return Err(ReadError::OutOfRange {
+                log_start: self.log_start(),
+                end: high_watermark,
+            });
+        }
+        if before > self.log_start() {
+            self.cut_start(&writer, before)?;
+        }
+        self.forget_losses(&Event::Deleted(before))?;
         Ok(self.log_start())
     }
 

@@ -12,6 +12,7 @@
 mod loss;
 
 use crate::replication::partition::Partition;
+use crate::replication::replica_manager::ReplicaManager;
 use crate::services::{Metadata, Partitions};
 use crate::session::context::Context;
 use compact_str::CompactString;
@@ -34,6 +35,14 @@ const ALL: Offset = -1;
 /// The indexes of a topic and of its partition in the response.
 type ResponseIndex = (usize, usize);
 
+/// A partition whose records below `before` are to be deleted.
+#[derive(Clone)]
+struct Deletion {
+    place: ResponseIndex,
+    partition: Arc<Partition>,
+    before: Offset,
+}
+
 pub async fn handle(
     cx: &Context,
     metadata: &Metadata,
@@ -45,26 +54,16 @@ pub async fn handle(
     }
     let deadline = Instant::now() + milliseconds(request.timeout_ms);
     let (mut response, deletions) = check_all(cx, &metadata.image(), partitions, request);
-    // The partitions whose followers have to be waited for, with their new log start offsets.
-    let mut deleted = Vec::new();
-    for (place, partition, before) in deletions {
-        match (delete(partition.clone(), before).await, result_at(&mut response, place)) {
-            (Ok(start), _) => deleted.push((place, partition, start)),
+    let manager = partitions.replica_manager.clone();
+    let to_delete = deletions.clone();
+    let starts = spawn_blocking(move || delete_all(&manager, &to_delete)).await;
+    let mut starts = starts.unwrap_or_default().into_iter();
+    for Deletion { place, partition, .. } in deletions {
+        let start = starts.next().unwrap_or(Err(ErrorCode::UnknownServerError));
+        match (start, result_at(&mut response, place)) {
+            (Ok(start), Some(result)) => wait_for_followers(&partition, start, deadline, result).await,
             (Err(error), Some(result)) => result.error_code = error.code(),
-            (Err(_), None) => {}
-        }
-    }
-    let results = || response.topics.iter().flat_map(|topic| &topic.partitions);
-    if results().any(|result| result.error_code == 0) && !keep_log_starts(partitions).await {
-        let results = response.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
-        for result in results.filter(|result| result.error_code == 0) {
-            result.error_code = ErrorCode::KafkaStorageError.code();
-        }
-        return response;
-    }
-    for (place, partition, start) in deleted {
-        if let Some(result) = result_at(&mut response, place) {
-            wait_for_followers(&partition, start, deadline, result).await;
+            (_, None) => {}
         }
     }
     response
@@ -77,7 +76,7 @@ fn check_all(
     image: &Image,
     partitions: &Partitions,
     request: DeleteRecordsRequest,
-) -> (DeleteRecordsResponse, Vec<(ResponseIndex, Arc<Partition>, Offset)>) {
+) -> (DeleteRecordsResponse, Vec<Deletion>) {
     let mut response = DeleteRecordsResponse::default();
     let mut deletions = Vec::new();
     for (place, (name, offsets)) in offsets_by_topic(request).into_iter().enumerate() {
@@ -91,7 +90,11 @@ fn check_all(
             };
             let checked = found.and_then(|partition| {
                 let before = check(&partition, offset)?;
-                deletions.push(((place, results.len()), partition, before));
+                deletions.push(Deletion {
+                    place: (place, results.len()),
+                    partition,
+                    before,
+                });
                 Ok(())
             });
             results.push(DeleteRecordsPartitionResult {
@@ -150,13 +153,6 @@ async fn wait_for_followers(
     (result.low_watermark, result.error_code) = (low_watermark, error);
 }
 
-/// Writes the log start offsets of all partitions to disk. Returns false if that failed.
-async fn keep_log_starts(partitions: &Partitions) -> bool {
-    let dirs = partitions.replica_manager.dirs.clone();
-    let kept = spawn_blocking(move || dirs.keep_log_starts()).await;
-    kept.is_ok_and(|kept| kept.is_ok())
-}
-
 /// The partition, if this broker leads it. Records of internal topics cannot be deleted.
 fn find(partitions: &Partitions, image: &Image, topic: &str, index: i32) -> Result<Arc<Partition>, ErrorCode> {
     let id = image.topic_id(topic).ok_or(ErrorCode::UnknownTopicOrPartition)?;
@@ -183,10 +179,20 @@ fn check(partition: &Partition, before: Offset) -> Result<Offset, ErrorCode> {
     Ok(before)
 }
 
-/// Moves the log start offset of one partition, and returns the new one.
-async fn delete(partition: Arc<Partition>, before: Offset) -> Result<Offset, ErrorCode> {
-    // The leader may have changed while earlier partitions were flushed.
-    partition.check_leadership(-1)?;
-    let deleted = spawn_blocking(move || partition.delete_records(before));
-    deleted.await.unwrap_or(Err(ErrorCode::UnknownServerError))
+/// Moves the log start offsets, flushes them together, and returns the new ones.
+fn delete_all(ReplicaManager { dirs, .. }: &ReplicaManager, deletions: &[Deletion]) -> Vec<Result<Offset, ErrorCode>> {
+    let mut logs = Vec::new();
+    let starts = Vec::from_iter(deletions.iter().map(|Deletion { partition, before, .. }| {
+        // The leader may have changed while earlier partitions were handled.
+        partition.check_leadership(-1)?;
+        let start = partition.move_log_start(*before)?;
+        let log = dirs.hosted(&partition.topic, partition.index);
+        logs.push(log.ok_or(ErrorCode::KafkaStorageError)?);
+        Ok(start)
+    }));
+    let kept = dirs.keep_log_starts(&logs).or(Err(ErrorCode::KafkaStorageError));
+    starts
+        .into_iter()
+        .map(|start| start.and_then(|start| kept.map(|()| start)))
+        .collect()
 }

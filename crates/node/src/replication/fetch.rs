@@ -221,6 +221,11 @@ impl FetchReader<'_> {
         }
         read.is_final |= answer.error_code != 0 || answer.diverging_epoch.end_offset >= 0;
         read.is_final |= answer.preferred_read_replica >= 0 || read.bytes >= self.min_bytes;
+        // DeleteRecords waits until the followers have moved their start, too.
+        read.is_final |= request.follower.is_some()
+            && entry
+                .last_sent
+                .is_some_and(|(_, start)| start < answer.log_start_offset);
         read.answers.push((entry.key.clone(), answer));
         false
     }

@@ -619,10 +619,22 @@ impl Partition {
 
     /// Moves the log start offset. The new one is flushed when this returns.
     pub fn delete_records(&self, before: Offset) -> Result<Offset, ErrorCode> {
-        let mut before = before;
+        self.delete_with(Log::delete_records, before)
+    }
+
+    /// Like `delete_records`, without the flush.
+    pub(crate) fn move_log_start(&self, before: Offset) -> Result<Offset, ErrorCode> {
+        self.delete_with(Log::move_log_start, before)
+    }
+
+    fn delete_with(
+        &self,
+        delete: fn(&Log, Offset) -> Result<Offset, ReadError>,
+        mut before: Offset,
+    ) -> Result<Offset, ErrorCode> {
         loop {
             let log = self.log();
-            let deleted = log.delete_records(before);
+            let deleted = delete(&log, before);
             if is_switched_on(Rule::WakeAfterDeletion) {
                 self.wake_all();
             }

@@ -151,6 +151,7 @@ impl FoundFolder {
                 Health::Unproven
             },
             log_start: offset(&checkpoints.log_starts).unwrap_or(0),
+            roster_log_start: entry.map_or(0, |entry| entry.log_start),
             high_watermark: offset(&checkpoints.high_watermarks).unwrap_or(0),
             cleaned_to: offset(&checkpoints.cleaned),
             now,

@@ -6,6 +6,7 @@ use crate::log::dirs::schedule::{NEVER, NEXT_RUN, Task};
 use crate::log::dirs::{HostedLog, LogDirs};
 use crate::log::integrity::roster::{DirState, RosterEntry};
 use crate::log::replica::Log;
+use crate::log::start;
 use crate::storage::checkpoint::{Offsets, TopicPartition};
 use crate::storage::replace::replace;
 use crate::storage::{checkpoint, meta_properties};
@@ -20,6 +21,9 @@ use std::sync::atomic::Ordering;
 
 /// The file that `LogDirs::probe` writes. Nothing reads it.
 const PROBE: &str = ".ottla_probe";
+
+/// Writing this many entries of the roster takes about as long as flushing the start offset in one folder.
+const ROSTER_ENTRIES_PER_FOLDER: usize = 2_000;
 
 /// A log dir that went offline, with the reason and the logs in it.
 pub struct FailedDir {
@@ -174,12 +178,42 @@ impl LogDirs {
         self.checkpoint(&LOG_STARTS)
     }
 
-    /// Writes the checkpoint of log start offsets immediately, so that deleted records do not reappear after a crash.
-    /// If a dir cannot be written to, the next round of housekeeping takes it offline.
-    pub fn keep_log_starts(&self) -> io::Result<()> {
-        let written = self.online_dirs().map(|dir| self.update_checkpoint(dir, &LOG_STARTS));
+    /// Makes the start offsets of these logs durable, so that deleted records do not reappear after a crash. If a dir
+    /// cannot be written to, the next round of housekeeping takes it offline.
+    pub fn keep_log_starts(&self, logs: &[HostedLog]) -> io::Result<()> {
+        let written = self.dirs.iter().map(|dir| self.keep_log_starts_in(dir, logs));
         // An error in one dir must not keep the others from being written.
         Vec::from_iter(written).into_iter().collect()
+    }
+
+    /// Writes the checkpoint, and what confirms it: the roster for all logs at once, or their folders if they are few.
+    fn keep_log_starts_in(&self, dir: &Arc<Dir>, logs: &[HostedLog]) -> io::Result<()> {
+        let here = logs.iter().filter(|hosted| Arc::ptr_eq(&hosted.dir, dir));
+        let starts = here.filter_map(|HostedLog { log, .. }| Some((log, log.start_for_checkpoint()?)));
+        let moved = Vec::from_iter(starts.filter(|(log, start)| *start > log.kept_start.load(Ordering::Acquire)));
+        if moved.is_empty() {
+            return Ok(());
+        }
+        let check_online = || {
+            dir.is_online()
+                .then_some(())
+                .ok_or_else(|| io::Error::other("the log dir has failed"))
+        };
+        check_online()?;
+        let are_few = moved.len() * ROSTER_ENTRIES_PER_FOLDER < dir.logs.load(Ordering::Relaxed);
+        // A full disk may have no room for a new roster.
+        if are_few || self.refresh_roster(dir, true).is_err() {
+            moved.iter().try_for_each(|(log, _)| start::flush(&log.folder))?;
+        }
+        self.update_checkpoint(dir, &LOG_STARTS)?;
+        // Checkpoints skip the logs of a dir that has failed.
+        check_online()?;
+        for (log, start) in moved {
+            // A truncation may have lowered the start meanwhile.
+            let _writer = log.writer();
+            log.kept_start.fetch_max(start.min(log.log_start()), Ordering::AcqRel);
+        }
+        Ok(())
     }
 
     /// Removes files and folders whose deletion delay has passed.
@@ -314,6 +348,7 @@ impl LogDirs {
                 let unknown = RosterEntry {
                     topic_id,
                     flushed_to,
+                    log_start: 0,
                     is_whole: false,
                     closed: None,
                 };
@@ -328,7 +363,7 @@ impl LogDirs {
         written.inspect_err(|_| dir.schedule.invalidate_checkpoints())
     }
 
-    /// Updates the roster with the logs that have changed. New recovery points alone are written only `with_offsets`.
+    /// Updates the roster with the logs that have changed. New offsets alone are written only `with_offsets`.
     fn refresh_roster(&self, dir: &Arc<Dir>, with_offsets: bool) -> io::Result<()> {
         if !dir.schedule.begin_checkpoint(Task::Roster) {
             return self.write_roster(dir, DirState::Running);

@@ -34,6 +34,8 @@ pub(crate) struct RosterEntry {
     pub topic_id: Uuid,
     /// A recent recovery point. After a clean stop, that is the end offset.
     pub flushed_to: Offset,
+    /// A recent log start offset.
+    pub log_start: Offset,
     pub is_whole: bool,
     /// `None` unless the last clean stop has closed this log.
     pub closed: Option<ClosedLog>,
@@ -54,6 +56,7 @@ impl RosterEntry {
         RosterEntry {
             topic_id: log.topic_id(),
             flushed_to: log.recovery_point(),
+            log_start: log.log_start(),
             is_whole: log.health() == Health::Whole,
             closed: None,
         }
@@ -128,7 +131,7 @@ impl Roster {
                     ref rest @ ..,
                 ] => {
                     let closed = match rest {
-                        [bytes, aborted, checksum] => Some(ClosedLog {
+                        [bytes, aborted, checksum, ..] => Some(ClosedLog {
                             bytes: bytes.parse().ok()?,
                             aborted: aborted.parse().ok()?,
                             txn_checksum: checksum.parse().ok()?,
@@ -140,6 +143,10 @@ impl Roster {
                     let entry = RosterEntry {
                         topic_id,
                         flushed_to,
+                        log_start: match rest {
+                            [.., "start", offset] => offset.parse().ok()?,
+                            _ => 0,
+                        },
                         is_whole: health == "whole",
                         closed,
                     };
@@ -172,6 +179,9 @@ impl Roster {
             );
             if let Some(closed) = entry.closed {
                 let _ = write!(text, " {} {} {}", closed.bytes, closed.aborted, closed.txn_checksum);
+            }
+            if entry.log_start > 0 {
+                let _ = write!(text, " start {}", entry.log_start);
             }
             text.push('\n');
         }

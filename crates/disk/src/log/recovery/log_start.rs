@@ -2,7 +2,7 @@
 //!
 //! The offset is stored twice: in the checkpoint of the log dir, and in the partition's folder (`start.rs`). Either may
 //! be outdated, so the higher one normally counts. But a number that is too high would make all replicas delete
-//! records. So where possible, the first leader epoch has to confirm it: each deletion moves its start, too.
+//! records. So where possible, the roster has to confirm it, or the first leader epoch, whose start moves with it.
 
 use crate::log::recovery::options::LogOpenOptions;
 use ottla_types::Offset;
@@ -29,7 +29,7 @@ pub(super) fn choose(options: &LogOpenOptions, folder: &StartEvidence) -> Offset
     } else if epochs_contradict_checkpoint(options, folder) {
         // The checkpoint may be an old copy with the entry of an earlier topic. If a follower's folder is outdated
         // instead, it learns the offset from its leader again.
-        folder.stored
+        folder.stored.max(options.confirmed_log_start())
     } else {
         checkpoint
     }

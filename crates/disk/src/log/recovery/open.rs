@@ -91,6 +91,7 @@ impl Log {
         let log = Log::begin(place, folder, state);
         *log.is_manifest_stored.lock() = is_manifest_stored;
         log.set_cleaned_to(options.cleaned_to);
+        log.kept_start.store(options.confirmed_log_start(), Ordering::Release);
         if log.was_compacted() {
             log.note_purged(log.end_offset());
         }

@@ -18,6 +18,8 @@ pub struct LogOpenOptions {
     pub roster_recovery_point: Option<Offset>,
     /// The log start offset that DeleteRecords has set, or 0.
     pub log_start: Offset,
+    /// The log start offset in the roster, or 0. It may still be the one from before a truncation.
+    pub roster_log_start: Offset,
     pub high_watermark: Offset,
     /// The checksum of the active segment's transaction index at a clean stop.
     pub txn_checksum_at_stop: Option<u32>,
@@ -31,6 +33,11 @@ pub struct LogOpenOptions {
 impl LogOpenOptions {
     pub(super) fn is_replicated(&self) -> bool {
         self.replication == Replication::Replicated
+    }
+
+    /// How far the roster confirms the checkpoint, which has neither a checksum nor topic ids.
+    pub(super) fn confirmed_log_start(&self) -> Offset {
+        self.log_start.min(self.roster_log_start)
     }
 
     /// The recovery point, limited to the known end of an only replica. A higher one comes from a damaged checkpoint,

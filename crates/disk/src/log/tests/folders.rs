@@ -1016,7 +1016,7 @@ fn a_log_that_cannot_be_opened_keeps_its_checkpoints_and_does_not_count_as_close
     std::fs::create_dir(&obstacle).unwrap();
     let (broker, report) = broker.restart(false);
     assert_eq!(report.broken.len(), 1, "{report:?}");
-    broker.dirs.keep_log_starts().unwrap();
+    broker.dirs.keep_log_starts(&broker.dirs.all()).unwrap();
     assert!(broker.dirs.close_clean(2, 1, NOW).is_empty());
     std::fs::remove_dir(obstacle).unwrap();
     std::fs::remove_file(broker.path("one/t-0/leader-epoch-checkpoint")).unwrap();

@@ -193,9 +193,9 @@ fn a_change_that_could_not_be_written_is_in_the_next_checkpoint() {
     idle_log(&broker, 0, |_| {}).delete_records(1).unwrap();
     let obstacle = broker.path(&format!("one/{LOG_STARTS}.tmp"));
     std::fs::create_dir(&obstacle).unwrap();
-    broker.dirs.keep_log_starts().unwrap_err();
+    broker.dirs.keep_log_starts(&broker.dirs.all()).unwrap_err();
     std::fs::remove_dir(&obstacle).unwrap();
-    broker.dirs.keep_log_starts().unwrap();
+    broker.dirs.keep_log_starts(&broker.dirs.all()).unwrap();
     assert_eq!(entries(&broker, LOG_STARTS), ["t 0 1"]);
 }
 
