@@ -431,8 +431,23 @@ impl BrokerConfig {
     }
 
     /// Number of threads that open and close the logs of one log directory.
-    pub fn recovery_threads(&self) -> usize {
-        usize::try_from(self.num_recovery_threads_per_data_dir()).unwrap_or(1)
+    pub fn recovery_threads(&self, cores_per_dir: usize) -> usize {
+        self.threads("num.recovery.threads.per.data.dir", cores_per_dir)
+    }
+
+    /// Fetchers for each leader. Without a setting, a large machine gets several, because one can use only one core.
+    pub fn replica_fetchers(&self, cores: usize) -> usize {
+        self.threads("num.replica.fetchers", (cores / 4).min(8))
+    }
+
+    /// The value of a key if it is set. Otherwise its default, or `suitable` if that is more.
+    fn threads(&self, key: &str, suitable: usize) -> usize {
+        let threads = usize::try_from(self.values.int(key)).unwrap_or(1).max(1);
+        if self.given.contains_key(key) {
+            threads
+        } else {
+            threads.max(suitable)
+        }
     }
 
     /// Maximum rate for moving partitions between log directories, in bytes per second.

@@ -84,7 +84,6 @@ getters! {
     leader_imbalance_check_interval_seconds: long = "leader.imbalance.check.interval.seconds";
     unclean_leader_election_interval_ms: long = "unclean.leader.election.interval.ms";
 
-    num_replica_fetchers: int = "num.replica.fetchers";
     replica_fetch_max_bytes: int = "replica.fetch.max.bytes";
     replica_fetch_response_max_bytes: int = "replica.fetch.response.max.bytes";
     replica_fetch_min_bytes: int = "replica.fetch.min.bytes";
@@ -108,7 +107,6 @@ getters! {
     log_cleaner_io_buffer_size: int = "log.cleaner.io.buffer.size";
     log_cleaner_io_buffer_load_factor: double = "log.cleaner.io.buffer.load.factor";
     log_cleaner_io_max_bytes_per_second: double = "log.cleaner.io.max.bytes.per.second";
-    num_recovery_threads_per_data_dir: int = "num.recovery.threads.per.data.dir";
     producer_id_expiration_ms: int = "producer.id.expiration.ms";
     producer_id_expiration_check_interval_ms: int = "producer.id.expiration.check.interval.ms";
     min_insync_replicas: int = "min.insync.replicas";

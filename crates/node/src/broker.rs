@@ -86,6 +86,9 @@ use tokio::sync::{Notify, Semaphore, oneshot, watch};
 use tokio::time::timeout_at;
 use tracing::{error, warn};
 
+/// Closing a log mostly waits for flushes, and a disk completes many of those at once.
+const CLOSING_THREADS_PER_DIR: usize = 32;
+
 /// A fetch session that was not used for this long may be evicted to make room for a new one, as in Kafka.
 const STALE_SESSION_MS: i64 = 120_000;
 /// How long a stopping broker waits for the controller to complete the controlled shutdown.
@@ -273,7 +276,9 @@ impl RunningNode {
         let closed = system::spawn_blocking(move || {
             // A large request may still be running on its own thread.
             replica_manager.replicas.drop_plans();
-            replica_manager.dirs.close_clean(epoch, config.recovery_threads(), now)
+            replica_manager
+                .dirs
+                .close_clean(epoch, config.recovery_threads(1).max(CLOSING_THREADS_PER_DIR), now)
         });
         for failed in closed.await.unwrap_or_default() {
             error!(

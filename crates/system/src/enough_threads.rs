@@ -2,6 +2,7 @@
 //!
 //! A tokio runtime that gets only some of its threads never shuts down. So this is checked before the runtime starts.
 
+use crate::resources::cgroup_limit;
 use rustix::process::{Resource, getrlimit};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -14,7 +15,7 @@ const CLEARED: Duration = Duration::from_millis(100);
 
 /// Starts this number of threads for a moment. If that fails, the error says how many could be started.
 pub fn check_threads(wanted: usize) -> io::Result<()> {
-    let limits = [getrlimit(Resource::Nproc).current, limit_of_group()];
+    let limits = [getrlimit(Resource::Nproc).current, cgroup_limit("pids", &["pids.max"])];
     if limits.into_iter().flatten().all(|max| max >= PLENTY) {
         return Ok(());
     }
@@ -52,21 +53,6 @@ pub fn check_threads(wanted: usize) -> io::Result<()> {
         thread::yield_now();
     }
     Ok(())
-}
-
-/// Thread limit of the control group of the container or service.
-fn limit_of_group() -> Option<u64> {
-    let groups = fs::read_to_string("/proc/self/cgroup").ok()?;
-    // A line is `0::/path`, or with the older version of control groups one line for each kind of limit.
-    let mut groups = groups
-        .lines()
-        .filter_map(|line| line.split_once(':')?.1.split_once(':'));
-    let (kind, path) = groups.find(|(kinds, _)| kinds.is_empty() || *kinds == "pids")?;
-    // In a container, the own group is often mounted as the root.
-    let files = [path, ""].map(|path| format!("/sys/fs/cgroup/{kind}/{path}/pids.max"));
-    files
-        .iter()
-        .find_map(|file| fs::read_to_string(file).ok()?.trim().parse().ok())
 }
 
 /// Number of threads of this process, if the system tells it.

@@ -29,6 +29,7 @@ mod port_reservation;
 mod portable;
 #[cfg(not(simulation))]
 mod real;
+mod resources;
 #[cfg(schedules)]
 mod scheduled;
 mod scratch;
@@ -57,6 +58,7 @@ pub use portable::portable_io;
 #[cfg(not(simulation))]
 pub use real::*;
 // These names take precedence over the same names in `real`.
+pub use resources::{cores, memory_budget, memory_limit};
 #[cfg(schedules)]
 pub use scheduled::{JoinHandle, RuntimeHandle, Worker, fail_next_flush, spawn, spawn_blocking};
 pub use scratch::Scratch;

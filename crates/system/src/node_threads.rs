@@ -221,11 +221,12 @@ impl Shared {
     #[cfg_attr(simulation, allow(dead_code))]
     pub fn lane(self: &Arc<Self>, lane: Lane) -> Option<Handle> {
         // There are few threads, because their number also limits the memory that such work uses at the same time.
+        let threads = (crate::cores() / 2).max(2);
         let (name, count) = match lane {
-            Lane::LargeRequests => ("large-requests", 2),
-            Lane::HugeRequests => ("huge-requests", 2),
+            Lane::LargeRequests => ("large-requests", threads),
+            Lane::HugeRequests => ("huge-requests", (threads / 2).max(2)),
             Lane::Page => ("page", 1),
-            Lane::RemoteStorage => ("remote-storage", 2),
+            Lane::RemoteStorage => ("remote-storage", threads),
             Lane::SchemaRegistry => ("schema-registry", 2),
         };
         let mut state = self.state();

@@ -129,12 +129,14 @@ fn run_in_place(act: &mut dyn FnMut()) {
     }
 }
 
-/// Runs the same function on several threads, and returns when all have finished.
+/// Runs the same function on up to this many threads, and returns when all have finished.
 pub fn side_by_side(threads: usize, act: impl Fn() + Sync) {
     thread::scope(|scope| {
-        for _ in 0..threads {
-            scope.spawn(&act);
+        for _ in 1..threads {
+            // If the process may have no more threads, the others do the work.
+            let _ = thread::Builder::new().spawn_scoped(scope, &act);
         }
+        act();
     });
 }
 

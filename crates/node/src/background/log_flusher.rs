@@ -1,6 +1,6 @@
 //! Flushes segments soon after they are full, and logs whose `flush.ms` has passed.
 //!
-//! Both have tasks of their own, because flushing a large segment takes seconds and nothing else should wait for it. Neither
+//! Each log dir has a task for each, because flushing a large segment takes seconds and nothing else should wait for it. Neither
 //! should a flush wait for moves or retention.
 
 use crate::replication::replica_manager::ReplicaManager;
@@ -16,19 +16,25 @@ use tokio::time::sleep;
 /// everything that the broker has written since its start.
 ///
 /// Runs until `stop` changes.
-pub async fn full_segments(replica_manager: Arc<ReplicaManager>, clock: SharedClock, mut stop: watch::Receiver<bool>) {
+pub async fn full_segments(
+    replica_manager: Arc<ReplicaManager>,
+    dir: Arc<Dir>,
+    clock: SharedClock,
+    mut stop: watch::Receiver<bool>,
+) {
     // A crash may have left full segments unflushed.
-    replica_manager.dirs.sealed().notify_one();
+    dir.sealed.notify_one();
     loop {
         tokio::select! {
-            () = replica_manager.dirs.sealed().notified() => {}
+            () = dir.sealed.notified() => {}
             _ = stop.wait_for(|stopping| *stopping) => return,
         };
         let dirs = replica_manager.dirs.clone();
         let now = clock.now();
+        let dir = dir.clone();
         let flush = move || {
-            dirs.flush(now);
-            dirs.checkpoint_flushed_segments();
+            dirs.flush(&dir, now);
+            dirs.checkpoint_flushed_segments(&dir);
         };
         // If this panics, the periodic tasks fail at the same log and report it.
         let _ = spawn_blocking(flush).await;

@@ -161,9 +161,14 @@ fn maintain_logs(
         stop.clone(),
     );
     background.spawn(critical_task::watch("log maintenance", housekeeping));
-    let flushing = log_flusher::full_segments(replica_manager.clone(), services.process.clock.clone(), stop.clone());
-    background.spawn(critical_task::watch("flushing full segments", flushing));
     for dir in replica_manager.dirs.dirs() {
+        let flushing = log_flusher::full_segments(
+            replica_manager.clone(),
+            dir.clone(),
+            services.process.clock.clone(),
+            stop.clone(),
+        );
+        background.spawn(critical_task::watch("flushing full segments", flushing));
         let probing = disk_probe::run(replica_manager.clone(), dir.clone(), config.clone(), stop.clone());
         background.spawn(critical_task::watch("probing a log dir", probing));
         let reserve = config().log_dir_reserved_bytes;

@@ -74,8 +74,11 @@ impl NodeOptions {
 /// A node that is only a controller handles one command after the other, and waking a second thread costs more than it
 /// helps. A broker has more threads than cores, because they may wait for a socket or for a page of a file.
 fn default_workers(config: &BrokerConfig) -> usize {
-    let cores = std::thread::available_parallelism().map_or(1, |cores| cores.get());
-    if config.roles.broker { (2 * cores).max(4) } else { 1 }
+    if config.roles.broker {
+        (2 * system::cores()).max(4)
+    } else {
+        1
+    }
 }
 
 /// How far a node has come.

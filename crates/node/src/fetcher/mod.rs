@@ -125,9 +125,7 @@ impl Fetchers {
             let partitions = topic.partitions().iter();
             partitions.for_each(|partition| running.leave(&(topic.id, partition.index)));
         }
-        let each = usize::try_from((self.around.config)().num_replica_fetchers())
-            .unwrap_or(1)
-            .max(1);
+        let each = (self.around.config)().replica_fetchers(system::cores());
         // `num.replica.fetchers` can change while the broker runs. Then all partitions are distributed anew.
         if std::mem::replace(&mut running.each, each) != each {
             self.reassign(&mut running, image);

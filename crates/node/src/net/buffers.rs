@@ -8,13 +8,14 @@
 
 use bytes::BytesMut;
 use ottla_system::locks::Mutex;
+use ottla_system::{cores, memory_budget};
 
 /// Size of a small buffer. It is enough for almost every request that carries no records.
 pub const SMALL: usize = 16 * 1024;
 /// Maximum number of unused small buffers.
 const SMALL_KEPT: usize = 256;
-/// Maximum number of unused large buffers.
-const LARGE_KEPT: usize = 16;
+/// Maximum number of unused large buffers for each core.
+const LARGE_KEPT_PER_CORE: usize = 8;
 /// Buffers above this size are freed instead of kept.
 const MAX_KEPT_BYTES: usize = 8 << 20;
 
@@ -46,7 +47,10 @@ impl Buffers {
         }
         let (kept, max) = match buffer.capacity() {
             0..=SMALL => (&self.small, SMALL_KEPT),
-            capacity if capacity <= MAX_KEPT_BYTES => (&self.large, LARGE_KEPT),
+            capacity if capacity <= MAX_KEPT_BYTES => (
+                &self.large,
+                memory_budget(LARGE_KEPT_PER_CORE * cores() * capacity) / capacity,
+            ),
             _ => return,
         };
         let mut kept = kept.lock();

@@ -151,7 +151,8 @@ impl ReplicaManager {
             settings: SettingsOf::new(image, config),
         };
         self.look_for_old_stops(image);
-        let mut report = self.dirs.load(&known, config.recovery_threads(), now);
+        let threads = config.recovery_threads(ottla_system::cores() / self.dirs.dirs().len().max(1));
+        let mut report = self.dirs.load(&known, threads, now);
         for dir in self.dirs.dirs().iter().filter(|dir| dir.is_online()) {
             dir.space.measure(dir.path(), config.log_dir_reserved_bytes);
         }

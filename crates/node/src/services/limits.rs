@@ -1,6 +1,7 @@
 //! Limits on expensive work that all clients of a node share. The semaphores are never closed.
 
 use ottla_records::validate;
+use ottla_system::cores;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 
@@ -19,10 +20,11 @@ pub struct PartitionLimits {
 
 impl Default for PartitionLimits {
     fn default() -> PartitionLimits {
-        let tiers = [(8, 64 << 20), (2, validate::ANY_WORK)];
+        let threads = cores().max(8);
+        let tiers = [(threads, 64 << 20), (threads / 4, validate::ANY_WORK)];
         PartitionLimits {
             validations: tiers.map(|(turns, work)| (Arc::new(Semaphore::new(turns)), work)),
-            searches: Semaphore::new(8),
+            searches: Semaphore::new(threads),
         }
     }
 }

@@ -22,6 +22,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
+use tokio::sync::Notify;
 use tracing::warn;
 
 /// Why a log dir cannot be used.
@@ -58,6 +59,8 @@ pub struct Dir {
     pub(crate) roster: Mutex<Roster>,
     pub(crate) extents: Extents,
     pub space: Arc<Space>,
+    /// Notified when a segment is full, so that it is flushed soon. Recovery after a crash then need not read it again.
+    pub sealed: Arc<Notify>,
     pub(crate) schedule: Schedule,
     pub(crate) advances: Mutex<ClockAdvances>,
     /// Held while the offsets of its logs are collected for a checkpoint and written. Each dir has its own lock, so that a disk that
@@ -145,6 +148,7 @@ impl Dir {
             roster: Mutex::default(),
             extents: Extents::none(),
             space: Arc::default(),
+            sealed: Arc::default(),
             checkpoint_lock: Mutex::default(),
             schedule: Schedule::default(),
             probing: Mutex::default(),

@@ -96,8 +96,8 @@ impl LogDirs {
     }
 
     /// Flushes closed segments, and the active ones if `flush.ms` has passed.
-    pub fn flush(&self, now: Timestamp) {
-        self.each_due(&self.dirs, Task::FlushOfSegments, now, |log| {
+    pub fn flush(&self, dir: &Arc<Dir>, now: Timestamp) {
+        self.each_due(std::slice::from_ref(dir), Task::FlushOfSegments, now, |log| {
             log.flush_if_due(now).map(|()| log.next_flush())
         })
     }
@@ -137,9 +137,9 @@ impl LogDirs {
     }
 
     /// Called after each roll. The roster is much larger than Kafka's checkpoint, and gets these offsets later.
-    pub fn checkpoint_flushed_segments(&self) {
-        self.in_each_dir(|dir| self.refresh_roster(dir, false));
-        self.checkpoint(&RECOVERY_POINTS)
+    pub fn checkpoint_flushed_segments(&self, dir: &Arc<Dir>) {
+        self.in_dir(dir, |dir| self.refresh_roster(dir, false));
+        self.in_dir(dir, |dir| self.update_checkpoint(dir, &RECOVERY_POINTS));
     }
 
     /// Called every 5 s and at shutdown. This also adds new logs to the roster.
@@ -387,14 +387,17 @@ impl LogDirs {
         self.in_each_dir(|dir| self.update_checkpoint(dir, file));
     }
 
-    /// A dir that cannot be written to goes offline.
     fn in_each_dir(&self, write: impl Fn(&Arc<Dir>) -> io::Result<()>) {
-        for dir in self.online_dirs() {
-            if let Err(error) = write(dir)
-                && !dir.space.is_shortage(&error)
-            {
-                self.take_offline(dir, error.to_string());
-            }
+        self.dirs.iter().for_each(|dir| self.in_dir(dir, &write));
+    }
+
+    /// A dir that cannot be written to goes offline.
+    fn in_dir(&self, dir: &Arc<Dir>, write: impl Fn(&Arc<Dir>) -> io::Result<()>) {
+        if dir.is_online()
+            && let Err(error) = write(dir)
+            && !dir.space.is_shortage(&error)
+        {
+            self.take_offline(dir, error.to_string());
         }
     }
 

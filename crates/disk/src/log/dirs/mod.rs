@@ -45,7 +45,6 @@ pub struct LogDirs {
     pub(crate) dirs: Vec<Arc<Dir>>,
     pub(crate) pool: Arc<FilePool>,
     attention: Arc<Notify>,
-    sealed: Arc<Notify>,
     failure: Arc<Notify>,
     table: RwLock<Table>,
     pub(crate) random: Random,
@@ -113,7 +112,6 @@ impl LogDirs {
             pool,
             attention: Arc::default(),
             failure: Arc::default(),
-            sealed: Arc::default(),
             table: RwLock::default(),
             random,
             found: AtomicUsize::new(0),
@@ -138,11 +136,6 @@ impl LogDirs {
     /// Notified when `collect_failed` has something to do.
     pub fn failure(&self) -> &Notify {
         &self.failure
-    }
-
-    /// Notified when a segment is full, so that it is flushed soon. Recovery after a crash then need not read it again.
-    pub fn sealed(&self) -> &Arc<Notify> {
-        &self.sealed
     }
 
     pub fn get(&self, topic: &str, partition: PartitionId) -> Option<Arc<Log>> {
@@ -315,7 +308,7 @@ impl LogDirs {
             kept: Some(CheckpointDir {
                 dir: Arc::downgrade(dir),
                 space: dir.space.clone(),
-                sealed: self.sealed.clone(),
+                sealed: dir.sealed.clone(),
                 failure: self.failure.clone(),
                 activity: dir.activity.clone(),
             }),

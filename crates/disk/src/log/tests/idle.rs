@@ -43,7 +43,7 @@ fn run_tasks(Broker { dirs, .. }: &Broker, now: Timestamp) {
     for _ in 0..2 {
         dirs.apply_retention(now);
         dirs.flush_by_time(&dirs.dirs()[0], now);
-        dirs.flush(now);
+        dirs.dirs().iter().for_each(|dir| dirs.flush(dir, now));
         dirs.expire_producers(now);
         dirs.delete_expired(now);
         dirs.awaits_deletion();

@@ -100,8 +100,8 @@ fn a_roll_leaves_the_roster_alone_and_its_flush_counts_after_a_power_failure() {
     broker.dirs.checkpoint_recovery_points();
     let roster = fs::read(broker.path("one").join(ROSTER)).unwrap();
     log_of(&broker).roll(NOW).unwrap();
-    broker.dirs.flush(NOW);
-    broker.dirs.checkpoint_flushed_segments();
+    broker.dirs.flush(&broker.dirs.dirs()[0], NOW);
+    broker.dirs.checkpoint_flushed_segments(&broker.dirs.dirs()[0]);
     assert_eq!(fs::read(broker.path("one").join(ROSTER)).unwrap(), roster);
     fs::remove_file(broker.path("one/t-0").join(MANIFEST)).unwrap();
     assert_eq!(log_of(&broker.restart(false).0).recovery_point(), 3);
