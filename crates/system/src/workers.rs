@@ -27,6 +27,8 @@ thread_local! {
     static ROLE: Cell<Role> = const { Cell::new(Role::MayWait) };
     /// Whether the task on this thread has handed off the other tasks since it was last woken.
     static HAS_HANDED_OFF: Cell<bool> = const { Cell::new(false) };
+    /// The index of the permit that this thread has, or had last.
+    static OWN_PERMIT: Cell<usize> = const { Cell::new(0) };
     static PERMITS: OnceCell<Arc<Permits>> = const { OnceCell::new() };
 }
 
@@ -41,17 +43,22 @@ enum Role {
 /// The permits of one runtime.
 #[derive(Default)]
 struct Permits {
-    max: usize,
-    used: AtomicUsize,
+    all: Vec<Permit>,
     /// Set from a timeout until the next permit is taken. Meanwhile workers do not wait for one.
     are_stuck: AtomicBool,
     has_watchdog: AtomicBool,
 }
 
+/// How many workers use a permit: at most one, unless another has returned from a handoff. Each has its own cache line,
+/// because each append takes one.
+#[derive(Default)]
+#[repr(align(128))]
+struct Permit(AtomicUsize);
+
 /// Builds one of the runtimes of a node.
 pub(super) fn runtime(name: &str, workers: usize, node: &Arc<Shared>) -> io::Result<Runtime> {
     let permits = Arc::new(Permits {
-        max: (workers * 3 / 4).max(1),
+        all: (0..(workers * 3 / 4).max(1)).map(|_| Permit::default()).collect(),
         ..Permits::default()
     });
     let node = node.clone();
@@ -150,7 +157,9 @@ fn take_permit(is_done: &mut dyn FnMut() -> bool) -> Option<RestoreRole> {
 /// Returns the previous role of this thread.
 fn set_role(new: Role) -> Role {
     let old = ROLE.replace(new);
-    let count = |change: fn(&AtomicUsize) -> usize| PERMITS.with(|own| own.get().map(|own| change(&own.used)));
+    let count = |change: fn(&AtomicUsize) -> usize| {
+        PERMITS.with(|own| own.get().map(|own| change(&own.all[OWN_PERMIT.get()].0)))
+    };
     match (old, new) {
         (Role::WorkerWithPermit, Role::WorkerWithPermit) => {}
         (Role::WorkerWithPermit, _) => _ = count(|used| used.fetch_sub(1, Relaxed)),
@@ -170,9 +179,8 @@ impl Drop for RestoreRole {
 
 impl Permits {
     fn take(self: &Arc<Self>, is_done: &mut dyn FnMut() -> bool) -> bool {
-        let add_one = |used| (used < self.max).then_some(used + 1);
         let mut began = None;
-        while self.used.fetch_update(Relaxed, Relaxed, add_one).is_err() {
+        while !self.try_take() {
             if began.get_or_insert_with(Instant::now).elapsed() > PERMIT_TIMEOUT {
                 self.are_stuck.store(true, Relaxed);
             }
@@ -181,11 +189,19 @@ impl Permits {
             }
             thread::sleep(PERMIT_POLL_INTERVAL);
         }
-        self.are_stuck.store(false, Relaxed);
+        if self.are_stuck.load(Relaxed) {
+            self.are_stuck.store(false, Relaxed);
+        }
         if !self.has_watchdog.load(Relaxed) {
             self.clone().start_watchdog();
         }
         true
+    }
+
+    fn try_take(&self) -> bool {
+        let mut indexes = (OWN_PERMIT.get()..self.all.len()).chain(0..OWN_PERMIT.get());
+        let taken = indexes.find(|index| self.all[*index].0.compare_exchange(0, 1, Relaxed, Relaxed).is_ok());
+        taken.inspect(|index| OWN_PERMIT.set(*index)).is_some()
     }
 
     /// Only one of tokio's workers watches sockets and timers. If that one blocks, the others sleep on until a task
@@ -205,7 +221,7 @@ impl Permits {
                 if Shared::with(|node| node.sleep(WATCHDOG_INTERVAL)) != Some(true) {
                     return;
                 }
-                if self.used.load(Relaxed) > 0 {
+                if self.all.iter().any(|permit| permit.0.load(Relaxed) > 0) {
                     tokio::spawn(async {});
                     self.clone().start_watchdog();
                 }

@@ -10,7 +10,7 @@ use ottla_decisions::metadata;
 use ottla_decisions::metadata::Image;
 use ottla_disk::log::{Choice, LogSettings};
 use ottla_system::blocking::may_take_long;
-use ottla_system::locks::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use ottla_system::locks::{Mutex, RwLock};
 use ottla_types::rules::{Rule, is_switched_on};
 use ottla_types::{ErrorCode, NodeId, PartitionId, Uuid};
 use std::collections::{BTreeSet, HashMap};
@@ -80,38 +80,20 @@ impl Drop for Planned {
 
 type Key = (Uuid, PartitionId);
 
-/// The state of each replica, and an index of the planned ones.
+/// Each read and each append looks up its partition. With a single lock, all cores would write to one cache line.
+const SHARDS: usize = 32;
+
+/// The states of some of the replicas.
 #[derive(Default)]
-struct Table {
-    all: HashMap<Key, ReplicaState>,
-    /// The last one is created next. Metadata changes and requests visit partitions in ascending order, and would wait
-    /// for one log after the other if the creation went the same way.
-    planned: BTreeSet<Key>,
-}
-
-impl Table {
-    fn get(&self, key: &Key) -> Option<&ReplicaState> {
-        self.all.get(key)
-    }
-
-    fn insert(&mut self, key: Key, table: ReplicaState) -> Option<ReplicaState> {
-        let previous = self.remove(&key);
-        if let ReplicaState::Planned(_) = table {
-            self.planned.insert(key);
-        }
-        self.all.insert(key, table);
-        previous
-    }
-
-    fn remove(&mut self, key: &Key) -> Option<ReplicaState> {
-        self.planned.remove(key);
-        self.all.remove(key)
-    }
-}
+#[repr(align(128))]
+struct Shard(RwLock<HashMap<Key, ReplicaState>>);
 
 /// The partitions on this broker, with their logs or plans.
 pub struct Replicas {
-    table: RwLock<Table>,
+    shards: Box<[Shard; SHARDS]>,
+    /// The last one is created next. Metadata changes and requests visit partitions in ascending order, and would wait
+    /// for one log after the other if the creation went the same way.
+    planned: Mutex<BTreeSet<Key>>,
     make: CreateLog,
     /// How many partitions were taken offline so far.
     failures: AtomicUsize,
@@ -121,7 +103,8 @@ pub struct Replicas {
 impl Replicas {
     pub fn new(make: CreateLog) -> Replicas {
         Replicas {
-            table: RwLock::default(),
+            shards: Box::default(),
+            planned: Mutex::default(),
             make,
             failures: AtomicUsize::new(0),
             stall: Notify::new(),
@@ -153,7 +136,7 @@ impl Replicas {
 
     /// Whether the disk of this replica has stalled. This does not create its log.
     pub(crate) fn is_suspended(&self, key: Key) -> bool {
-        matches!(self.table().get(&key), Some(ReplicaState::Here(partition)) if partition.is_suspended())
+        matches!(self.state(key), Some(ReplicaState::Here(partition)) if partition.is_suspended())
     }
 
     /// Waits for other tasks that append, but returns `None` once a disk turns out to have stalled. They may be
@@ -174,31 +157,30 @@ impl Replicas {
 
     /// The plan of a partition whose log does not exist yet.
     pub(crate) fn get_planned(&self, topic_id: Uuid, index: PartitionId) -> Option<Arc<Planned>> {
-        match self.table().get(&(topic_id, index))? {
-            ReplicaState::Planned(planned) => Some(planned.clone()),
+        match self.state((topic_id, index))? {
+            ReplicaState::Planned(planned) => Some(planned),
             ReplicaState::Here(_) | ReplicaState::Offline => None,
         }
     }
 
     /// Whether this broker has a replica that is not offline. This does not create its log.
     pub fn has(&self, topic_id: Uuid, index: PartitionId) -> bool {
-        let table = self.table();
         matches!(
-            table.get(&(topic_id, index)),
+            self.state((topic_id, index)),
             Some(ReplicaState::Here(_) | ReplicaState::Planned(_))
         )
     }
 
     /// Like `has`, but an offline replica counts, too.
     pub fn knows(&self, topic_id: Uuid, index: PartitionId) -> bool {
-        self.table().all.contains_key(&(topic_id, index))
+        self.state((topic_id, index)).is_some()
     }
 
     /// Looks up a partition, and creates its log if it is only planned. `Ok(None)` means that it is not on this broker.
     fn made(&self, key: Key) -> Result<Option<Arc<Partition>>, ErrorCode> {
-        match self.table().get(&key) {
+        match self.state(key) {
             None => return Ok(None),
-            Some(ReplicaState::Here(partition)) => return Ok(Some(partition.clone())),
+            Some(ReplicaState::Here(partition)) => return Ok(Some(partition)),
             Some(ReplicaState::Offline) => return Err(ErrorCode::KafkaStorageError),
             Some(ReplicaState::Planned(_)) => {}
         }
@@ -223,7 +205,7 @@ impl Replicas {
     /// Runs `act` on the entry of a partition while no other thread creates its log.
     fn settled<T>(&self, key: Key, act: impl FnOnce(Option<ReplicaState>) -> T) -> T {
         loop {
-            let found = self.table().get(&key).cloned();
+            let found = self.state(key);
             let Some(ReplicaState::Planned(planned)) = &found else {
                 return act(found);
             };
@@ -231,7 +213,7 @@ impl Replicas {
             let _making = planned.making.lock();
             // While this thread waited for the lock, another one may have created the log or replaced the plan.
             let is_selected =
-                matches!(self.table().get(&key), Some(ReplicaState::Planned(now)) if Arc::ptr_eq(now, &planned));
+                matches!(self.state(key), Some(ReplicaState::Planned(now)) if Arc::ptr_eq(&now, &planned));
             if is_selected {
                 return act(found);
             }
@@ -280,22 +262,21 @@ impl Replicas {
     /// that the caller can delete the files afterwards.
     pub fn remove(&self, topic_id: Uuid, index: PartitionId) -> Option<Arc<Partition>> {
         let key = (topic_id, index);
-        here(self.settled(key, |_| self.table_mut().remove(&key)))
+        here(self.settled(key, |_| self.take(key)))
     }
 
     /// All partitions whose logs exist.
     pub fn all(&self) -> Vec<Arc<Partition>> {
-        let table = self.table();
-        table
-            .all
-            .values()
-            .filter_map(|table| here(Some(table.clone())))
-            .collect()
+        let mut all = Vec::new();
+        for shard in &*self.shards {
+            all.extend(shard.0.read().values().filter_map(|state| here(Some(state.clone()))));
+        }
+        all
     }
 
     /// Number of replicas, including planned and offline ones.
     pub fn count(&self) -> usize {
-        self.table().all.len()
+        self.shards.iter().map(|shard| shard.0.read().len()).sum()
     }
 
     /// Creates planned logs, as long as `go_on` returns `true`. If the broker runs out of file descriptors or disk
@@ -303,7 +284,7 @@ impl Replicas {
     pub fn make_planned(&self, mut go_on: impl FnMut() -> bool) -> usize {
         while let Some(key) = self.next_planned().filter(|_| go_on()) {
             if self.made(key).is_err() && self.has(key.0, key.1) {
-                return self.table().planned.len();
+                return self.planned.lock().len();
             }
         }
         0
@@ -315,7 +296,7 @@ impl Replicas {
         while let Some(key) = self.next_planned() {
             self.settled(key, |found| {
                 if let Some(ReplicaState::Planned(_)) = found {
-                    self.table_mut().remove(&key);
+                    self.take(key);
                 }
             });
         }
@@ -323,12 +304,12 @@ impl Replicas {
 
     /// All partitions whose logs must still be created.
     pub fn all_planned(&self) -> Vec<(Uuid, PartitionId)> {
-        self.table().planned.iter().copied().collect()
+        self.planned.lock().iter().copied().collect()
     }
 
     /// The partition whose log should be created next.
     pub fn next_planned(&self) -> Option<(Uuid, PartitionId)> {
-        self.table().planned.last().copied()
+        self.planned.lock().last().copied()
     }
 
     /// Changes the settings of a log or a plan. `choose` gets the old ones, and returns `None` to keep them.
@@ -355,21 +336,32 @@ impl Replicas {
     }
 
     /// Sets the entry of a partition, and returns the previous one.
-    fn put(&self, key: Key, table: ReplicaState) -> Option<ReplicaState> {
-        self.table_mut().insert(key, table)
+    fn put(&self, key: Key, state: ReplicaState) -> Option<ReplicaState> {
+        let mut shard = self.shard(key).write();
+        match state {
+            ReplicaState::Planned(_) => self.planned.lock().insert(key),
+            ReplicaState::Here(_) | ReplicaState::Offline => self.planned.lock().remove(&key),
+        };
+        shard.insert(key, state)
     }
 
-    fn table(&self) -> RwLockReadGuard<'_, Table> {
-        self.table.read()
+    fn take(&self, key: Key) -> Option<ReplicaState> {
+        let mut shard = self.shard(key).write();
+        self.planned.lock().remove(&key);
+        shard.remove(&key)
     }
 
-    fn table_mut(&self) -> RwLockWriteGuard<'_, Table> {
-        self.table.write()
+    fn state(&self, key: Key) -> Option<ReplicaState> {
+        self.shard(key).read().get(&key).cloned()
+    }
+
+    fn shard(&self, (topic_id, index): Key) -> &RwLock<HashMap<Key, ReplicaState>> {
+        &self.shards[usize::from(topic_id.0[15]).wrapping_add(index as usize) % SHARDS].0
     }
 }
 
-fn here(table: Option<ReplicaState>) -> Option<Arc<Partition>> {
-    match table {
+fn here(state: Option<ReplicaState>) -> Option<Arc<Partition>> {
+    match state {
         Some(ReplicaState::Here(partition)) => Some(partition),
         _ => None,
     }
