@@ -183,7 +183,7 @@ impl RunningNode {
         let sockets = sockets::bind(&config, &options.ports)?;
         let watchers = monitoring_listener::bind(&config, &options.ports)?;
         let http = watchers.as_ref().map(|socket| socket.address);
-        let folders = Folders::open(&config, open_files.logs, clock.now(), options.print_line)?;
+        let folders = Folders::open(&config, open_files, clock.now(), options.print_line)?;
         folders.dirs.set_advances(&clock.advances());
         let (opened, quorum) = start_quorum(config, folders, sockets, clock.clone()).await?;
         let config = opened.config;

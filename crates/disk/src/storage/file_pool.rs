@@ -9,12 +9,14 @@ use std::collections::VecDeque;
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicIsize, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
 /// Limits the number of open files.
 pub struct FilePool {
     limit: usize,
+    /// File descriptors that the pool may use beyond its limit while nothing else needs them. It may be negative.
+    spare: AtomicIsize,
     open: AtomicUsize,
     /// Open files, oldest first. A file that was used since it was queued gets a second chance.
     queue: Mutex<VecDeque<Weak<Slot>>>,
@@ -25,9 +27,29 @@ impl FilePool {
     pub fn new(limit: usize) -> Arc<FilePool> {
         Arc::new(FilePool {
             limit: limit.max(1),
+            spare: AtomicIsize::new(0),
             open: AtomicUsize::new(0),
             queue: Mutex::default(),
         })
+    }
+
+    /// Lets the pool keep more files open, until `reserve` takes their descriptors back.
+    pub fn lend(&self, descriptors: usize) {
+        self.spare
+            .fetch_add(descriptors.try_into().unwrap_or(0), Ordering::Relaxed);
+    }
+
+    /// Takes a descriptor back for a connection, until the result is dropped.
+    pub fn reserve(self: &Arc<Self>) -> Reservation {
+        self.spare.fetch_sub(1, Ordering::Relaxed);
+        if self.open_files() > self.capacity() {
+            self.close_oldest(self.capacity(), None);
+        }
+        Reservation(self.clone())
+    }
+
+    fn capacity(&self) -> usize {
+        self.limit + usize::try_from(self.spare.load(Ordering::Relaxed)).unwrap_or(0)
     }
 
     pub fn open_files(&self) -> usize {
@@ -37,11 +59,10 @@ impl FilePool {
     /// Counts a file that was just opened, and closes others if that exceeds the limit.
     fn opened(&self, slot: &Arc<Slot>) {
         self.open.fetch_add(1, Ordering::Relaxed);
-        let mut queue = self.queue.lock();
         if !slot.queued.swap(true, Ordering::Relaxed) {
-            queue.push_back(Arc::downgrade(slot));
+            self.queue.lock().push_back(Arc::downgrade(slot));
         }
-        self.close_oldest(&mut queue, self.limit, Some(slot));
+        self.close_oldest(self.capacity(), Some(slot));
     }
 
     /// Closes half of the files after the system has run out of file descriptors. Returns `false` if none could be
@@ -50,34 +71,53 @@ impl FilePool {
         let open = self.open_files();
         // A few stay open, because the metadata log has to go on if no file can be opened any more.
         let kept = (open / 2).max((self.limit / 4).min(4));
-        self.close_oldest(&mut self.queue.lock(), kept, None);
+        self.close_oldest(kept, None);
         self.open_files() < open
     }
 
-    /// Closes files until no more than `max` are open, but never `kept`.
-    fn close_oldest(&self, queue: &mut VecDeque<Weak<Slot>>, max: usize, kept: Option<&Arc<Slot>>) {
+    /// Closes files until no more than `max` are open, but never `kept`. The queue is not locked meanwhile.
+    fn close_oldest(&self, max: usize, kept: Option<&Arc<Slot>>) {
         // Two rounds are enough, because each file loses its second chance in the first one.
-        for _ in 0..2 * queue.len() {
+        let queued = self.queue.lock().len();
+        for _ in 0..2 * queued {
+            let mut queue = self.queue.lock();
+            let is_full = self.open_files() > max;
             // Files that their owners have closed or dropped are still queued, and must not pile up.
-            if self.open_files() <= max && queue.len() <= 2 * self.limit + 64 {
+            if !is_full && queue.len() <= 2 * self.open_files() + 64 {
                 break;
             }
-            let Some(oldest) = queue.pop_front().map(|weak| weak.upgrade()) else {
-                break;
-            };
-            let Some(oldest) = oldest else { continue };
-            if kept.is_some_and(|kept| Arc::ptr_eq(&oldest, kept)) || oldest.used.swap(false, Ordering::Relaxed) {
-                queue.push_back(Arc::downgrade(&oldest));
+            let oldest = queue.pop_front();
+            drop(queue);
+            let Some(oldest) = oldest.and_then(|oldest| oldest.upgrade()) else {
                 continue;
-            }
+            };
+            let is_needed = || {
+                !is_full
+                    || kept.is_some_and(|kept| Arc::ptr_eq(&oldest, kept))
+                    || oldest.used.swap(false, Ordering::Relaxed)
+            };
             // If the lock is held, the file is being opened or used right now. It stays queued, to be closed later.
-            let Some(mut handle) = oldest.handle.try_lock() else {
-                queue.push_back(Arc::downgrade(&oldest));
-                continue;
-            };
-            oldest.queued.store(false, Ordering::Relaxed);
-            oldest.forget(&mut handle);
+            match oldest
+                .handle
+                .try_lock()
+                .filter(|handle| handle.is_none() || !is_needed())
+            {
+                Some(mut handle) => {
+                    oldest.queued.store(false, Ordering::Relaxed);
+                    oldest.forget(&mut handle);
+                }
+                None => self.queue.lock().push_back(Arc::downgrade(&oldest)),
+            }
         }
+    }
+}
+
+/// See `FilePool::reserve`.
+pub struct Reservation(Arc<FilePool>);
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        self.0.lend(1);
     }
 }
 

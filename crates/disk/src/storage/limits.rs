@@ -27,21 +27,25 @@ pub fn max_open_files() -> u64 {
 /// files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OpenFiles {
-    /// For files of logs. Beyond this number, those that were not used for the longest time are closed.
+    /// For files of logs. Beyond this number and `spare`, those that were not used for the longest time are closed.
     pub logs: usize,
     pub connections: usize,
+    /// The part of `connections` that logs may use until clients need it.
+    pub spare: usize,
 }
 
 impl OpenFiles {
-    /// Logs get a quarter of the allowed files, but between 16 and 4096. Connections get most of the rest.
+    /// Logs are sure of a quarter of the allowed files, but between 16 and 4096. Connections get most of the rest.
     pub fn share(allowed: u64) -> OpenFiles {
-        let allowed = usize::try_from(allowed).unwrap_or(usize::MAX);
+        let allowed = allowed.min(i32::MAX as u64) as usize;
         let logs = (allowed / 4).clamp(16, 4096);
         // The rest is for checkpoints, snapshots, folders, listening sockets, HTTP and connections to other nodes.
         let others = (allowed / 10).max((allowed / 4).clamp(24, 192));
+        let connections = allowed.saturating_sub(logs + others).max(1);
         OpenFiles {
             logs,
-            connections: allowed.saturating_sub(logs + others).max(1),
+            connections,
+            spare: connections - connections.div_ceil(8),
         }
     }
 }

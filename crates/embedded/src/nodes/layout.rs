@@ -192,6 +192,7 @@ fn options(builder: &Builder, log_dir: &Path, mut given: Properties) -> Result<N
     options.busy_timeout = BUSY_TIMEOUT;
     options.workers = options.workers.min(MAX_WORKERS);
     options.open_files.logs = (options.open_files.logs / SHARE_OF_LOG_FILES).max(16);
+    options.open_files.spare = 0;
     Ok(options)
 }
 

@@ -6,6 +6,7 @@ use compact_str::CompactString;
 use ottla_config::BrokerConfig;
 use ottla_decisions::metadata::Broker;
 use ottla_disk::log::{FilePool, LogDirs, LogLocation};
+use ottla_disk::storage::limits::OpenFiles;
 use ottla_types::{Timestamp, Uuid};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -34,17 +35,18 @@ pub fn has_joined_cluster(config: &BrokerConfig) -> bool {
 }
 
 impl Folders {
-    /// Locks and checks the log dirs. `open_files`: maximum number of files that all logs together keep open.
+    /// Locks and checks the log dirs.
     pub fn open(
         config: &BrokerConfig,
-        open_files: usize,
+        open_files: OpenFiles,
         now: Timestamp,
         print_line: fn(String),
     ) -> Result<Folders, NodeError> {
         let paths: Vec<PathBuf> = config.log_dirs().iter().map(|path| absolute(path)).collect();
         let metadata = absolute(config.metadata_log_dir());
         let lock = |paths: &[PathBuf]| {
-            let pool = FilePool::new(open_files);
+            let pool = FilePool::new(open_files.logs);
+            pool.lend(open_files.spare);
             LogDirs::lock(paths, pool, Box::new(random))
         };
         // Lock the log dirs first, so that a log dir in use is never formatted.

@@ -183,8 +183,12 @@ pub async fn serve(
         let listener = listener.clone();
         let services = services.clone();
         let buffers = buffers.clone();
+        let descriptor = services.partitions.replica_manager.dirs.pool.reserve();
         let accepted = AcceptedClient { stream, peer, place };
-        connections.spawn(serve_connection(accepted, listener, services, buffers));
+        connections.spawn(async move {
+            serve_connection(accepted, listener, services, buffers).await;
+            drop(descriptor);
+        });
         // The connection starts on this thread. If many clients connect at once, waking another thread for each costs
         // more than serving them.
         if at_once > 0 {

@@ -43,7 +43,7 @@ pub struct HostedLog {
 /// The log manager: all log dirs of the broker and the logs in them.
 pub struct LogDirs {
     pub(crate) dirs: Vec<Arc<Dir>>,
-    pub(crate) pool: Arc<FilePool>,
+    pub pool: Arc<FilePool>,
     attention: Arc<Notify>,
     failure: Arc<Notify>,
     table: RwLock<Table>,
