@@ -4,7 +4,7 @@ use crate::admins::Admin;
 use crate::client::{Client, GROUP};
 use crate::cluster::CONTROLLER;
 use crate::committers::{commit_request, committed};
-use crate::configs::{BROKER, TOPIC, set_config, set_config_at};
+use crate::configs::{BROKER, TOPIC, set_config_at};
 use crate::damage::FIRST_SEGMENT;
 use crate::fault_model::Row;
 use crate::replicas::end_of;
@@ -372,14 +372,16 @@ async fn isr_change_is_repeated(stage: &Stage) {
     stage.cluster.lose_power(1).await;
     let folder = stage.cluster.folder(1).join(partition.to_string());
     std::fs::write(folder.join(FIRST_SEGMENT), "").expect("the folder of a partition");
-    set_config_at(Some(2), TOPIC, LONG.name, "leader.replication.throttled.replicas", "*").await;
-    set_config_at(Some(3), BROKER, "3", "leader.replication.throttled.rate", "1").await;
     stage.cluster.start(1);
-    sleep(Duration::from_secs(8)).await;
-    if is_complete() {
-        return stage.history.wrong("the follower is not throttled");
+    // The first fetch tells the leader the new broker epoch.
+    while end_of(1, &partition.to_string()) <= Some(0) {
+        sleep(Duration::from_millis(1)).await;
     }
     net::cut(1, 3);
+    sleep(Duration::from_secs(2)).await;
+    if is_complete() {
+        return stage.history.wrong("the follower has caught up again");
+    }
     // With its next request, the leader would remove the follower again.
     lose_isr_changes_after(1);
     let mut admin = Admin::new(stage.history.clone());
@@ -399,7 +401,6 @@ async fn isr_change_is_repeated(stage: &Stage) {
     }
     net::heal_all();
     set_delay(None);
-    set_config(TOPIC, LONG.name, "leader.replication.throttled.replicas", "").await;
     stage.let_lead(1).await;
     stage.judge(partition).await;
 }

@@ -89,6 +89,11 @@ struct FollowedPartition {
     progress: Option<FollowerProgress>,
     /// High watermark in the leader's last response.
     committed: Option<Offset>,
+    /// Whether the metadata has this replica in the ISR.
+    is_in_isr: bool,
+    /// Whether the log has reached `committed` since the replica has left the ISR. From then on the leader may wait
+    /// for it, even if it falls behind again.
+    has_caught_up: bool,
     /// When the log is looked up, if its state is unknown.
     due: Uptime,
     /// Number of failures in a row.
@@ -104,9 +109,12 @@ impl FollowedPartition {
             .map(|progress| RequestedPartition { leader_epoch, progress })
     }
 
-    /// Whether the log has reached the leader's last known high watermark. This is the follower's own estimate, for the
-    /// throttle. It does not say that the replica is in the ISR.
-    fn is_in_sync(&self) -> bool {
+    /// Whether commits may wait for this replica.
+    fn is_awaited(&self) -> bool {
+        self.is_in_isr || self.has_caught_up || self.has_committed()
+    }
+
+    fn has_committed(&self) -> bool {
         let has = self.progress.map(|progress| progress.end);
         self.committed.is_some() && has >= self.committed
     }
@@ -126,7 +134,7 @@ pub struct Followed {
     waiting: BTreeSet<(Uptime, Key)>,
     /// Partitions that may have changed since the last request.
     touched: BTreeSet<Key>,
-    /// Partitions that may not be in sync.
+    /// Partitions that may not be awaited.
     behind: BTreeSet<Key>,
     /// Throttled partitions that are not fetched at the moment.
     held_back: BTreeSet<Key>,
@@ -136,14 +144,20 @@ pub struct Followed {
 
 impl Followed {
     /// Follows a partition in this leader epoch. If the epoch is new, the log is looked up again.
-    pub fn follow(&mut self, key: Key, leader_epoch: LeaderEpoch) {
-        if self.of(&key, leader_epoch).is_some() {
+    pub fn follow(&mut self, key: Key, leader_epoch: LeaderEpoch, is_in_isr: bool) {
+        if let Some(one) = self.of(&key, leader_epoch) {
+            if std::mem::replace(&mut one.is_in_isr, is_in_isr) && !is_in_isr {
+                one.has_caught_up = false;
+                self.behind.insert(key);
+            }
             return;
         }
         let one = FollowedPartition {
             leader_epoch,
             progress: None,
             committed: None,
+            is_in_isr,
+            has_caught_up: false,
             due: AT_ONCE,
             failures: 0,
             served: 0,
@@ -196,10 +210,10 @@ impl Followed {
         self.waiting.first().map(|(due, _)| now.max(*due))
     }
 
-    /// Stops fetching partitions that are `throttled`, unless they are in sync, until the next call. Returns whether
+    /// Stops fetching partitions that are `throttled`, unless they are awaited, until the next call. Returns whether
     /// there are any.
     pub fn hold_back(&mut self, throttled: impl Fn(&Key) -> bool) -> bool {
-        let lags = |key: &Key| self.partitions.get(key).is_some_and(|one| !one.is_in_sync());
+        let lags = |key: &Key| self.partitions.get(key).is_some_and(|one| !one.is_awaited());
         let held_back = self.behind.iter().copied().filter(|key| throttled(key) && lags(key));
         let held_back: BTreeSet<Key> = held_back.collect();
         self.touched.extend(held_back.symmetric_difference(&self.held_back));
@@ -297,12 +311,13 @@ impl Followed {
         one.failures = 0;
         let before = one.progress.replace(progress);
         let due = one.due;
-        let is_in_sync = one.is_in_sync();
+        one.has_caught_up |= one.has_committed();
+        let is_awaited = one.is_awaited();
         if before.is_some_and(|before| before.end < progress.end) {
             one.served = responses_with_records;
             self.responses_with_records = responses_with_records;
         }
-        if is_in_sync {
+        if is_awaited {
             self.behind.remove(key);
         } else {
             self.behind.insert(*key);
@@ -366,7 +381,7 @@ mod tests {
     fn followed() -> Followed {
         let mut followed = Followed::default();
         for key in [KEY, OTHER] {
-            followed.follow(key, EPOCH);
+            followed.follow(key, EPOCH, false);
             followed.found(&key, EPOCH, at(10));
         }
         followed
@@ -379,7 +394,7 @@ mod tests {
     #[test]
     fn logs_that_keep_failing_do_not_starve_the_others() {
         let mut followed = Followed::default();
-        (0..1_000).for_each(|index| followed.follow((Uuid::ONE, index), EPOCH));
+        (0..1_000).for_each(|index| followed.follow((Uuid::ONE, index), EPOCH, false));
         let mut seen = BTreeSet::new();
         for now in (0..10).map(|round| Uptime(round * MAX_BACKOFF_MS)) {
             for (key, epoch) in followed.unknown(now).into_iter().take(100) {
@@ -554,7 +569,7 @@ mod tests {
     fn after_a_new_leader_epoch_the_fetcher_checks_the_log_end_again() {
         let mut followed = followed();
         followed.failed(&KEY, EPOCH, Uptime(0), MAX_BACKOFF_MS);
-        followed.follow(KEY, EPOCH + 1);
+        followed.follow(KEY, EPOCH + 1, false);
         assert_eq!(followed.unknown(Uptime(0)), [(KEY, EPOCH + 1)]);
         followed.found(&KEY, EPOCH, at(10));
         followed.done(&KEY, EPOCH, at(10));
@@ -564,7 +579,7 @@ mod tests {
             [(KEY, EPOCH + 1)],
             "what belongs to the old one is over"
         );
-        followed.follow(OTHER, EPOCH);
+        followed.follow(OTHER, EPOCH, false);
         assert_eq!(keys(&mut followed), [OTHER], "the same epoch changes nothing");
     }
 
@@ -605,6 +620,24 @@ mod tests {
         assert_eq!(keys(&mut followed), [KEY]);
         assert!(!followed.hold_back(|key| *key == KEY));
         assert_eq!(keys(&mut followed), [KEY, OTHER]);
+    }
+
+    #[test]
+    fn a_replica_that_commits_may_wait_for_is_not_throttled() {
+        let mut followed = followed();
+        followed.follow(OTHER, EPOCH + 1, true);
+        for high_watermark in [10, 99] {
+            let answer = PartitionData {
+                high_watermark,
+                ..PartitionData::default()
+            };
+            followed.read(&KEY, &asked(10), answer);
+            followed.done(&KEY, EPOCH, at(10));
+        }
+        assert!(!followed.hold_back(|_| true));
+        followed.follow(KEY, EPOCH, true);
+        followed.follow(KEY, EPOCH, false);
+        assert!(followed.hold_back(|_| true), "it has left the ISR");
     }
 
     #[test]

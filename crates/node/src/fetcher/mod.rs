@@ -176,7 +176,9 @@ impl Fetchers {
         }
         running.places.insert(*key, place);
         let (post, _) = running.posts.entry(place).or_insert_with(|| self.spawn(place));
-        post.followed.lock().follow(*key, partition.leader_epoch);
+        post.followed
+            .lock()
+            .follow(*key, partition.leader_epoch, partition.isr.contains(&node_id));
         post.changed.notify_one();
     }
 

@@ -194,14 +194,18 @@ impl Partition {
         self.brokers.throttles.leader.concerns(self.topic_id, self.index)
     }
 
-    /// Whether the throttle currently withholds records from this follower. In-sync replicas are exempt.
+    /// Whether the throttle currently withholds records from this follower.
     pub(super) fn is_held_back(&self, follower: NodeId) -> bool {
-        let now = self.brokers.now();
-        self.is_throttled() && self.brokers.throttles.leader.free_at(now) > now && {
-            let state = self.state();
-            let leader = state.leader.as_ref();
-            leader.is_some_and(|leader| !leader.lock().is_in_sync(follower))
-        }
+        let is_exceeded = |now| self.brokers.throttles.leader.free_at(now) > now;
+        self.is_throttled() && is_exceeded(self.brokers.now()) && self.is_catching_up(follower)
+    }
+
+    /// Whether no commit waits for this follower.
+    pub(super) fn is_catching_up(&self, follower: NodeId) -> bool {
+        let state = self.state();
+        let limits = self.isr_settings(&state.log.settings());
+        let leader = state.leader.as_ref().map(Mutex::lock);
+        leader.is_some_and(|leader| !leader.awaits(follower, limits, &self.brokers.active(), self.brokers.now()))
     }
 
     /// Notes that a follower has all records below the offset that it fetches. `end` is the log end offset before the

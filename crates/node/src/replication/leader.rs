@@ -437,15 +437,23 @@ impl Leader {
         if !is_switched_on(Rule::WaitForReplicas) {
             return Some(self.own_end);
         }
-        let counts = |follower: &&Follower| {
-            self.is_in_maximal_isr(follower.id)
-                || (follower.is_caught_up(self.own_end, limits, now) && follower.may_join(active))
-        };
+        let counts = |follower: &&Follower| self.waits_for(follower, limits, active, now);
         let ends = self.followers.iter().filter(counts).map(Follower::end);
         // A follower that has not fetched in this epoch may have none of its records.
         ends.min()
             .unwrap_or(Some(self.own_end))
             .map(|end| end.min(self.own_end))
+    }
+
+    /// Whether commits wait for this follower.
+    pub(crate) fn awaits(&self, id: NodeId, limits: IsrSettings, active: &ActiveBrokers, now: Uptime) -> bool {
+        let follower = self.followers.iter().find(|follower| follower.id == id);
+        follower.is_some_and(|follower| self.waits_for(follower, limits, active, now))
+    }
+
+    fn waits_for(&self, follower: &Follower, limits: IsrSettings, active: &ActiveBrokers, now: Uptime) -> bool {
+        self.is_in_maximal_isr(follower.id)
+            || (follower.is_caught_up(self.own_end, limits, now) && follower.may_join(active))
     }
 
     /// Checks in debug builds that each replica that could be elected has the records below a new high watermark.

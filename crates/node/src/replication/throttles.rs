@@ -1,7 +1,7 @@
 //! Replication throttles (KIP-73): limit the rate at which replicas are copied, for example during a reassignment.
 //!
-//! Leader and follower each apply their own limit. In-sync replicas are never throttled, because they would fall out of
-//! sync.
+//! Leader and follower each apply their own limit. A replica that is in sync or about to be is never throttled,
+//! because producers wait for it.
 //!
 //! A topic lists its throttled replicas in `leader.replication.throttled.replicas` and
 //! `follower.replication.throttled.replicas`. The broker sets the rates, which all listed replicas share. At the limit,

@@ -83,15 +83,13 @@ impl Partition {
         end: Offset,
     ) -> Result<Option<FileRange>, ErrorCode> {
         let offset = reading.wanted.offset;
-        let read = match log.read(
-            offset,
-            reading.max_bytes,
-            reading.at_least_one,
-            reading.upto.offset_in(log),
-        ) {
+        let is_held_back = self.is_held_back(follower.id);
+        let max_bytes = if is_held_back { 0 } else { reading.max_bytes };
+        let at_least_one = reading.at_least_one && !is_held_back;
+        let read = match log.read(offset, max_bytes, at_least_one, reading.upto.offset_in(log)) {
             // The follower would take a wrong base offset for a gap.
             Ok(slice) if reading.reports && slice.has_wrong_offset() => Err(ReadError::Corrupt),
-            read => read.map(|slice| slice.range.filter(|_| !self.is_held_back(follower.id))),
+            read => read.map(|slice| slice.range),
         };
         if !matches!(read, Ok(None)) {
             self.check_role(role)?;
@@ -103,6 +101,10 @@ impl Partition {
             let is_repeated = self.follower_fetched(role.leader_epoch, &fetch, end, range.is_some())?;
             if is_repeated && range.is_some_and(|range| self.finds_damage(offset, range.length)) {
                 return Err(self.read_failed(ReadError::Corrupt, offset));
+            }
+            // This very fetch may have shown that the follower has caught up. It then has to read again.
+            if is_held_back && !self.is_held_back(follower.id) {
+                self.followers_waiting.wake();
             }
         }
         read.map_err(|error| self.read_failed(error, offset))
