@@ -95,6 +95,8 @@ pub enum Rule {
     RefuseLaterBatches,
     /// After an error, a follower names the end of its log only if the log works and has the flush that `flush.messages` demands.
     FlushBeforeConfirming,
+    /// A fetcher goes on with its other partitions while one of them waits for the disk.
+    FetchDuringSlowWork,
     /// A request that a node has given up is not sent any more, because it could arrive after later ones.
     DiscardUnsent,
     /// The tools' producer looks for a response that throttles it before it gives up a blocked write.

@@ -295,6 +295,16 @@ impl Log {
         Ok(last)
     }
 
+    /// Whether `append_as_follower` would neither wait for the writer lock nor change the manifest.
+    pub fn is_quick_to_continue(&self, records: &[u8]) -> bool {
+        let next = |end, batch: Batch<'_>| (!lacks_records(end, &batch.header)).then(|| batch.header.next_offset());
+        let is_idle = self.writer.try_lock().is_some();
+        is_idle
+            && !self.is_end_unproven()
+            && !self.needs_repair()
+            && batches(records).try_fold(self.end_offset(), next).is_some()
+    }
+
     /// Appends the batches that simply continue the `previous` one, with a single write. Small batches would otherwise
     /// cost several times as much per byte. Returns the rest of `records`.
     fn append_successors<'a>(

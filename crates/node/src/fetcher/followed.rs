@@ -3,9 +3,11 @@
 //! This file does no I/O: the clock is an argument, and the caller that changes a log reports its new state.
 //!
 //! A partition is fetched only while the state of its log is known. After a new leader epoch or a failure that state is
-//! dropped, and the task has to look it up again (`unknown`, then `found`).
+//! dropped, and the task has to look it up again (`unknown`, then `found`). Neither is it fetched while a job
+//! works on its log.
 
 use crate::replication::fetch_tags::Question;
+use crate::replication::follower::flush::Unconfirmed;
 use crate::replication::follower::{Diverging, Fetched, FollowerProgress};
 use ottla_messages::fetch_response::PartitionData;
 use ottla_messages::writer::Records;
@@ -22,6 +24,14 @@ const FIRST_PAUSE_MS: i64 = 25;
 /// Maximum number of partitions that one request adds to a session, so that they do not delay the others for long.
 const MAX_ADDED: usize = 250;
 
+/// While jobs run, a request waits for a quarter of the latest job's age, within these limits. A partition can return to
+/// the session only with the next request.
+const MIN_JOB_WAIT_MS: i64 = 1;
+const MAX_JOB_WAIT_MS: i64 = 50;
+
+/// Numbers the jobs of a fetcher.
+pub type JobId = u64;
+
 const AT_ONCE: Uptime = Uptime(i64::MIN);
 
 /// What was requested for one partition.
@@ -37,6 +47,18 @@ pub struct RequestedPartition {
 pub enum NextAction {
     /// The partition's leader epoch or log end offset has changed since the request.
     Outdated,
+    Step(Step),
+    /// The leader does not have the requested offset. The start and end of its log tell what to do.
+    OutOfRange,
+    /// Any other error. The partition is paused and tried again.
+    Refused(ErrorCode),
+}
+
+/// Work on one log. `steps.rs` carries it out.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Step {
+    /// Find out how far the log has come.
+    LookUp,
     /// The normal case: append the records, if there are any, and take over the leader's high watermark.
     Append(Fetched),
     /// The logs diverge, so this one has to be truncated first.
@@ -45,12 +67,13 @@ pub enum NextAction {
     CopyAgain,
     /// The leader does not serve yet, and wants to know whether this log has more than its own.
     Compare(Question),
-    /// The leader does not have the requested offset. The start and end of its log tell what to do.
-    OutOfRange,
     /// The leader has the requested offset only in remote storage.
     Tiered,
-    /// Any other error. The partition is paused and tried again.
-    Refused(ErrorCode),
+    /// Adjust the log to the leader's start and end. With `skips_tier`, a new replica does not copy what is in remote
+    /// storage (KIP-1023).
+    Adjust { range: Range, skips_tier: bool },
+    /// The rest of a lookup or an append.
+    Flush(Unconfirmed),
 }
 
 /// Log start offset and log end offset of the leader.
@@ -140,6 +163,10 @@ pub struct Followed {
     held_back: BTreeSet<Key>,
     /// Counts the responses that brought records.
     responses_with_records: u64,
+    /// Partitions that are not fetched until their job has ended.
+    jobs: HashMap<Key, JobId>,
+    last_job: JobId,
+    last_job_began: Uptime,
 }
 
 impl Followed {
@@ -173,7 +200,32 @@ impl Followed {
             self.waiting.remove(&(one.due, *key));
         }
         self.behind.remove(key);
+        self.jobs.remove(key);
         self.touched.insert(*key);
+    }
+
+    /// Pauses a partition until `found`, `done` or `failed`. `None` if it is no longer followed in this leader epoch.
+    pub fn begin_job(&mut self, key: &Key, leader_epoch: LeaderEpoch, now: Uptime) -> Option<JobId> {
+        let due = self.of(key, leader_epoch)?.due;
+        self.waiting.remove(&(due, *key));
+        self.touched.insert(*key);
+        (self.last_job, self.last_job_began) = (self.last_job + 1, now);
+        self.jobs.insert(*key, self.last_job);
+        Some(self.last_job)
+    }
+
+    /// Whether a job still counts. It does not once its partition was left, or has to be looked up again.
+    pub fn has_job(&self, key: &Key, job: JobId) -> bool {
+        self.jobs.get(key) == Some(&job)
+    }
+
+    /// Whether commits may wait for this replica.
+    pub fn is_awaited(&self, key: &Key) -> bool {
+        self.partitions.get(key).is_some_and(FollowedPartition::is_awaited)
+    }
+
+    fn is_paused(&self, key: &Key) -> bool {
+        self.held_back.contains(key) || self.jobs.contains_key(key)
     }
 
     /// Fetches no partition before its log has been looked up again.
@@ -190,6 +242,7 @@ impl Followed {
         self.waiting.remove(&(one.due, *key));
         (one.progress, one.due) = (None, due);
         self.waiting.insert((due, *key));
+        self.jobs.remove(key);
         self.behind.insert(*key);
         self.touched.insert(*key);
     }
@@ -207,7 +260,12 @@ impl Followed {
 
     /// When the next request is due, even if no other event comes before.
     pub fn until(&self, now: Uptime) -> Option<Uptime> {
-        self.waiting.first().map(|(due, _)| now.max(*due))
+        let lookup = self.waiting.first().map(|(due, _)| now.max(*due));
+        let job_wait = ((now - self.last_job_began) / 4).clamp(MIN_JOB_WAIT_MS, MAX_JOB_WAIT_MS);
+        lookup
+            .into_iter()
+            .chain((!self.jobs.is_empty()).then_some(now + job_wait))
+            .min()
     }
 
     /// Stops fetching partitions that are `throttled`, unless they are awaited, until the next call. Returns whether
@@ -231,7 +289,7 @@ impl Followed {
     pub fn all(&mut self) -> Vec<(Key, RequestedPartition)> {
         self.touched.clear();
         let known = self.partitions.iter();
-        let known = known.filter(|(key, _)| !self.held_back.contains(key));
+        let known = known.filter(|(key, _)| !self.is_paused(key));
         let mut known: Vec<_> = known
             .filter_map(|(key, one)| Some((one.served, *key, one.asked()?)))
             .collect();
@@ -242,7 +300,7 @@ impl Followed {
     /// Changes since the last request to this leader; `None` for partitions that are not fetched any more.
     pub fn changes(&mut self) -> Vec<(Key, Option<RequestedPartition>)> {
         let touched = std::mem::take(&mut self.touched).into_iter();
-        let known = |key: &Key| self.partitions.get(key).filter(|_| !self.held_back.contains(key));
+        let known = |key: &Key| self.partitions.get(key).filter(|_| !self.is_paused(key));
         let asked = |key: &Key| known(key).and_then(FollowedPartition::asked);
         touched.map(|key| (key, asked(&key))).collect()
     }
@@ -251,7 +309,7 @@ impl Followed {
     pub fn read(&mut self, key: &Key, asked: &RequestedPartition, answer: PartitionData) -> NextAction {
         let current = self.partitions.get_mut(key).filter(|one| {
             let same_place = one.progress.is_some_and(|progress| progress.end == asked.progress.end);
-            one.leader_epoch == asked.leader_epoch && same_place
+            one.leader_epoch == asked.leader_epoch && same_place && !self.jobs.contains_key(key)
         });
         let is_current = current.is_some();
         if let Some(one) = current
@@ -269,10 +327,10 @@ impl Followed {
             log_start,
             is_leader_damaged,
         };
-        match ErrorCode::from_code(answer.error_code) {
-            _ if !is_current => NextAction::Outdated,
-            ErrorCode::None if diverging.end >= 0 => NextAction::Cut(diverging),
-            ErrorCode::None => NextAction::Append(Fetched {
+        NextAction::Step(match ErrorCode::from_code(answer.error_code) {
+            _ if !is_current => return NextAction::Outdated,
+            ErrorCode::None if diverging.end >= 0 => Step::Cut(diverging),
+            ErrorCode::None => Step::Append(Fetched {
                 records: match answer.records {
                     Some(Records::Bytes(records)) => records,
                     _ => Default::default(),
@@ -284,14 +342,15 @@ impl Followed {
                 has_last_batch: theirs.is_some_and(|log| log.has_last_batch),
             }),
             ErrorCode::OffsetOutOfRange if asked.progress.is_to_be_cut || asked.progress.report.is_some() => {
-                NextAction::CopyAgain
+                Step::CopyAgain
             }
-            ErrorCode::OffsetOutOfRange => NextAction::OutOfRange,
-            ErrorCode::OffsetMovedToTieredStorage => NextAction::Tiered,
-            error => theirs
-                .and_then(Question::decode)
-                .map_or(NextAction::Refused(error), NextAction::Compare),
-        }
+            ErrorCode::OffsetOutOfRange => return NextAction::OutOfRange,
+            ErrorCode::OffsetMovedToTieredStorage => Step::Tiered,
+            error => match theirs.and_then(Question::decode) {
+                Some(question) => Step::Compare(question),
+                None => return NextAction::Refused(error),
+            },
+        })
     }
 
     /// Stores the state of a log that was looked up.
@@ -300,6 +359,7 @@ impl Followed {
             one.progress = Some(progress);
             let due = one.due;
             self.waiting.remove(&(due, *key));
+            self.jobs.remove(key);
             self.touched.insert(*key);
         }
     }
@@ -322,6 +382,7 @@ impl Followed {
         } else {
             self.behind.insert(*key);
         }
+        self.jobs.remove(key);
         self.waiting.remove(&(due, *key));
         self.touched.insert(*key);
     }
@@ -449,12 +510,17 @@ mod tests {
                 "nothing there, as it was asked for",
                 damaged,
                 error(ErrorCode::OffsetOutOfRange),
-                NextAction::CopyAgain,
+                NextAction::Step(Step::CopyAgain),
             ),
-            ("records", asked(10), answer.clone(), NextAction::Append(fetched)),
+            (
+                "records",
+                asked(10),
+                answer.clone(),
+                NextAction::Step(Step::Append(fetched)),
+            ),
             ("another offset", asked(9), answer.clone(), NextAction::Outdated),
             ("another epoch", later, answer.clone(), NextAction::Outdated),
-            ("other records", asked(10), diverging, NextAction::Cut(cut)),
+            ("other records", asked(10), diverging, NextAction::Step(Step::Cut(cut))),
             (
                 "nothing there",
                 asked(10),
@@ -497,7 +563,7 @@ mod tests {
             last_epoch: 3,
             high_watermark: 8,
         };
-        assert_eq!(read(question.encode()), NextAction::Compare(question));
+        assert_eq!(read(question.encode()), NextAction::Step(Step::Compare(question)));
         for [is_damaged, has_all_tombstones, has_last_batch] in
             [[true, false, false], [false, true, false], [false, false, true]]
         {
@@ -517,7 +583,7 @@ mod tests {
                 has_last_batch,
                 ..Fetched::default()
             };
-            assert_eq!(read(answer), NextAction::Append(fetched));
+            assert_eq!(read(answer), NextAction::Step(Step::Append(fetched)));
         }
     }
 
@@ -638,6 +704,22 @@ mod tests {
         followed.follow(KEY, EPOCH, true);
         followed.follow(KEY, EPOCH, false);
         assert!(followed.hold_back(|_| true), "it has left the ISR");
+    }
+
+    #[test]
+    fn a_job_pauses_only_its_partition_and_does_not_outlive_its_replica() {
+        let mut followed = followed();
+        followed.begin_job(&KEY, EPOCH, Uptime(0));
+        assert_eq!(keys(&mut followed), [OTHER]);
+        assert_eq!(followed.until(Uptime(40)), Some(Uptime(50)));
+        followed.done(&KEY, EPOCH, at(11));
+        assert_eq!(followed.changes(), [(KEY, Some(asked(11)))]);
+        assert_eq!(followed.until(Uptime(40)), None);
+        let job = followed.begin_job(&KEY, EPOCH, Uptime(50)).unwrap();
+        followed.leave(&KEY);
+        followed.follow(KEY, EPOCH, false);
+        followed.begin_job(&KEY, EPOCH, Uptime(60));
+        assert!(!followed.has_job(&KEY, job));
     }
 
     #[test]

@@ -1,14 +1,18 @@
 //! Replicates partitions from the brokers that lead them, with one or more tasks and connections per leader.
 //!
-//! `followed` and `session` decide, `task` does the I/O. When the cluster metadata changes, the broker calls
+//! `followed` and `session` decide, `task` talks to the leader, and `jobs` carries out the `steps` on the logs.
+//! When the cluster metadata changes, the broker calls
 //! `Fetchers::follow`.
 
 mod followed;
+mod jobs;
 mod requests;
 mod session;
+mod steps;
 mod task;
 
 use crate::fetcher::followed::{Followed, Key};
+use crate::fetcher::jobs::FollowedLogs;
 use crate::fetcher::task::Fetcher;
 use crate::replication::brokers::Brokers;
 use crate::replication::replica_manager::ReplicaManager;
@@ -25,7 +29,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, Semaphore, watch};
 use tracing::error;
 
 /// Pause before a fetcher that has panicked starts again.
@@ -40,6 +44,8 @@ struct FetcherContext {
     brokers: Arc<Brokers>,
     clock: SharedClock,
     config: Config,
+    /// One permit for each byte of records that jobs may still take.
+    job_memory: Arc<Semaphore>,
     /// The latest metadata, for the addresses of leaders and the names of topics.
     image: ArcSwap<Image>,
     /// Epoch of this broker's registration; `None` until it is registered.
@@ -98,6 +104,7 @@ impl Fetchers {
             brokers: replica_manager.brokers.clone(),
             clock,
             config: Box::new(config),
+            job_memory: Arc::new(Semaphore::new(job_memory())),
             image: ArcSwap::default(),
             broker_epoch: watch::Sender::new(None),
         };
@@ -183,13 +190,12 @@ impl Fetchers {
     }
 
     /// Starts the task of a fetcher. It waits until this broker is registered, and begins again after a panic.
-    fn spawn(&self, place: FetcherKey) -> (Arc<Assignment>, JoinHandle<()>) {
+    fn spawn(&self, (leader, number): FetcherKey) -> (Arc<Assignment>, JoinHandle<()>) {
         let around = self.around.clone();
         let post = Arc::new(Assignment::default());
         let given = post.clone();
         let alive = self.alive.subscribe();
         let task = system::spawn(async move {
-            let _alive = alive;
             let mut registered = around.broker_epoch.subscribe();
             let Some(epoch) = registered
                 .wait_for(Option::is_some)
@@ -200,11 +206,19 @@ impl Fetchers {
                 return;
             };
             loop {
-                let fetcher = Fetcher::new(around.clone(), given.clone(), place, epoch.clone());
+                let logs = FollowedLogs {
+                    around: around.clone(),
+                    post: given.clone(),
+                    leader,
+                    has_missed_response: AtomicBool::new(false),
+                    _alive: alive.clone(),
+                };
+                let fetcher = Fetcher::new(logs, number, epoch.clone());
                 if critical_task::run(fetcher.run()).await.is_ok() {
                     return;
                 }
-                let (leader, number) = place;
+                // Its jobs were cancelled.
+                given.followed.lock().forget_logs();
                 error!("fetcher {number} of broker {leader} has failed and is restarted");
                 tokio::time::sleep(AFTER_BREAKING_OFF).await;
             }
@@ -241,6 +255,11 @@ impl Running {
             post.followed.lock().leave(key);
         }
     }
+}
+
+/// Maximum size of the records that wait in jobs.
+fn job_memory() -> usize {
+    system::memory_budget(128 << 20)
 }
 
 /// Number of the fetcher for a partition. It distributes the partitions of one topic, and also the first partitions of

@@ -5,6 +5,7 @@ use crate::replication::awaited_followers::AwaitedFollowers;
 use crate::replication::integrity::ScrubProgress;
 use crate::replication::leader::ActiveBrokers;
 use crate::replication::placements::Placements;
+use crate::replication::slow_work::SlowWork;
 use crate::replication::throttles::Throttles;
 use crate::replication::tier::Tier;
 use crate::replication::traffic::Topics;
@@ -15,15 +16,11 @@ use ottla_types::{NodeId, PartitionId, Timestamp, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::Notify;
 
 /// Pause after a check of records that were fetched twice, for each MiB or part of one. Many consumers of one partition often
 /// repeat each other's fetches, and each check reads the records.
 const CHECK_PAUSE_MS: i64 = 100;
-
-/// Maximum number of partitions that flush for producers at the same time. Each uses a blocking thread, and some must remain for
-/// other work such as the controller's.
-const MAX_FLUSHING: usize = 128;
 
 /// Shared state of all partitions on this broker.
 pub struct Brokers {
@@ -57,7 +54,7 @@ pub struct Brokers {
     next_check: AtomicI64,
     pub(crate) placements: Placements,
     pub(crate) scrub: Mutex<ScrubProgress>,
-    pub(super) flushing: Semaphore,
+    pub(crate) slow_work: SlowWork,
     pub throttles: Throttles,
     /// The traffic counters of each topic, for metrics.
     pub topics: Topics,
@@ -92,10 +89,15 @@ impl Brokers {
             next_check: AtomicI64::new(0),
             placements: Placements::new(own),
             scrub: Mutex::default(),
-            flushing: Semaphore::new(MAX_FLUSHING),
+            slow_work: SlowWork::new(1),
             throttles: Throttles::default(),
             topics: Topics::default(),
         }
+    }
+
+    pub(crate) fn with_disks(self, disks: usize) -> Brokers {
+        let slow_work = SlowWork::new(disks);
+        Brokers { slow_work, ..self }
     }
 
     /// The time for measuring durations, such as a follower's lag. It never jumps.

@@ -3,18 +3,20 @@
 //! Each step names the leader epoch in which it was decided, and holds the lock on the partition's role. So a delayed
 //! response cannot change the log in a newer epoch.
 //!
-//! The fetcher calls these methods (`fetcher/task.rs`). Each returns the new `FollowerProgress` of the log, from which the next
+//! The fetcher calls these methods (`fetcher/steps.rs`). Each returns the new `FollowerProgress` of the log, from which the next
 //! fetch request is built.
 
+pub(crate) mod flush;
+
 use crate::replication::fetch_tags::LogReport;
+use crate::replication::follower::flush::{Unconfirmed, replaces_deleted_records};
 use crate::replication::partition::{Partition, PartitionState};
 use bytes::Bytes;
-use ottla_disk::log::{Access, Health, Log, Missed, SpaceUse};
+use ottla_disk::log::{Health, Log, Missed, SpaceUse};
 use ottla_records::batch::batches;
 use ottla_records::validate::Rejection;
 use ottla_system::blocking::may_take_long;
 use ottla_types::rules::{Rule, is_switched_on};
-use ottla_types::topics::SHARE_GROUP_STATE;
 use ottla_types::{ErrorCode, LeaderEpoch, NodeId, Offset, Timestamp};
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU32, Ordering};
@@ -196,18 +198,29 @@ impl Partition {
     /// The state of the log, without changing it. Fails if this broker does not follow in this leader epoch, if the log has failed,
     /// or if a flush that is due fails.
     pub fn follower_progress(&self, epoch: LeaderEpoch) -> Result<FollowerProgress, Rejection> {
-        self.follow(epoch, |state| {
-            let log = &state.log;
-            let now = self.brokers.date();
+        self.confirm(self.look_up(epoch)?, self.brokers.date())
+    }
+
+    /// Like `follower_progress`, but leaves the flush to the caller.
+    pub(crate) fn look_up(&self, epoch: LeaderEpoch) -> Result<Unconfirmed, Rejection> {
+        let mut flush = None;
+        let progress = self.follow(epoch, |state| {
             if !is_switched_on(Rule::FlushBeforeConfirming) {
                 return Ok(());
             }
-            // The next fetch confirms all records, even those whose append was followed by an error or a crash.
-            if is_unflushed_copy(state) && log.end_offset() > log.recovery_point() {
-                may_take_long(|| log.flush(log.end_offset(), now))?;
-            }
-            obey_flush_messages(log, now)?;
-            log.usable()
+            flush = flush::due_before_first_fetch(state);
+            state.log.usable()
+        })?;
+        Ok(Unconfirmed::new(progress, flush))
+    }
+
+    /// Whether `append_unconfirmed` would only write to the page cache. Everything else is slow work: a wait for a lock,
+    /// a truncation, and a change of the log's other files.
+    pub(crate) fn is_quick_to_append(&self, fetched: &Fetched) -> bool {
+        self.state.try_read().is_some_and(|state| {
+            let log = &state.log;
+            let may_be_cut = has_unchecked_end(&state) && log.high_watermark() < log.end_offset();
+            !may_be_cut && fetched.log_start <= log.log_start() && log.is_quick_to_continue(&fetched.records)
         })
     }
 
@@ -235,10 +248,20 @@ impl Partition {
         fetched: &Fetched,
         now: Timestamp,
     ) -> Result<FollowerProgress, Rejection> {
+        self.confirm(self.append_unconfirmed(epoch, fetched, now)?, now)
+    }
+
+    /// Like `append_fetched`, but leaves the flush to the caller.
+    pub(crate) fn append_unconfirmed(
+        &self,
+        epoch: LeaderEpoch,
+        fetched: &Fetched,
+        now: Timestamp,
+    ) -> Result<Unconfirmed, Rejection> {
         self.as_follower
             .leaders_high_watermark
             .store(fetched.high_watermark, Ordering::Relaxed);
-        let mut must_flush = false;
+        let mut flush = None;
         let progress = self.change(epoch, now, |state| {
             let log = &state.log;
             check_replayed(log)?;
@@ -257,9 +280,7 @@ impl Partition {
             self.check_epochs(state, &fetched.records)?;
             if !fetched.records.is_empty() && log.append_as_follower(&fetched.records, epoch, now)?.is_some() {
                 self.as_follower.note_progress(log, now);
-                obey_flush_messages(log, now)?;
             }
-            must_flush = is_unflushed_copy(state);
             let committed = log.follow_high_watermark(fetched.high_watermark);
             // Reaching the high watermark is not enough, because that of a leader that has just started may be far behind.
             if state.is_in_isr && committed >= fetched.high_watermark {
@@ -270,12 +291,11 @@ impl Partition {
             if start > log.log_start() && replaces_deleted_records(log) {
                 may_take_long(|| log.flush(log.end_offset(), now))?;
             }
-            log.advance_log_start(start)
+            log.advance_log_start(start)?;
+            flush = self.flush_due_after_append(state, fetched.high_watermark);
+            Ok(())
         })?;
-        if must_flush {
-            self.flush_once_caught_up(epoch, fetched.high_watermark, now)?;
-        }
-        Ok(progress)
+        Ok(Unconfirmed::new(progress, flush))
     }
 
     /// No checksum covers the leader epoch of a batch, and one that goes back would wipe the list of epochs. The repeated fetch makes
@@ -299,36 +319,21 @@ impl Partition {
         Ok(())
     }
 
-    /// The next fetch may take this replica into the ISR. The old replicas of a reassignment are then deleted. Without this
-    /// flush, a power failure could take records that were flushed there or here long ago.
-    fn flush_once_caught_up(&self, epoch: LeaderEpoch, committed: Offset, now: Timestamp) -> Result<(), Rejection> {
-        let log = self.log();
-        let end = log.end_offset();
-        let flushed_in = &self.as_follower.flushed_in;
-        let is_due =
-            flushed_in.load(Ordering::Relaxed) != epoch || (end > log.recovery_point() && log.has_unflushed_copy());
-        if end >= committed && end > log.log_start() && is_due {
-            may_take_long(|| log.flush(end, now))?;
-            flushed_in.store(epoch, Ordering::Relaxed);
-        }
-        Ok(())
-    }
-
     /// Removes records that may differ from the leader's, although the leader epochs agree. Returns `true` if the fetched
     /// records no longer continue the log.
     fn drop_outdated(&self, state: &PartitionState, fetched: &Fetched, now: Timestamp) -> Result<bool, Rejection> {
         let log = &state.log;
         let epoch = state.role.leader_epoch;
-        let is_unconfirmed = !state.is_in_isr && log.latest_epoch() < Some(epoch);
+        let is_unchecked = has_unchecked_end(state);
         let start = fetched.log_start;
         // The leader sees no divergence if this log ends exactly where its own begins.
-        if is_unconfirmed && is_beyond_comparison(log, log.end_offset(), start) {
+        if is_unchecked && is_beyond_comparison(log, log.end_offset(), start) {
             may_take_long(|| self.clear_log(log, epoch, start, now))?;
         }
         if fetched.is_leader_damaged {
             return Ok(false);
         }
-        if is_unconfirmed && self.may_have_diverged_unseen(state, fetched) {
+        if is_unchecked && self.may_have_diverged_unseen(state, fetched) {
             may_take_long(|| log.truncate_to(log.high_watermark(), now))?;
             self.as_follower.uncommitted_cut_in.store(epoch, Ordering::Relaxed);
             return Ok(true);
@@ -621,24 +626,9 @@ fn check_replayed(log: &Log) -> Result<(), Rejection> {
     Ok(())
 }
 
-/// Whether the log must be flushed before it joins the ISR, because it then replaces records that were flushed long ago.
-fn is_unflushed_copy(state: &PartitionState) -> bool {
-    state.is_being_added
-        || (!state.is_in_isr && (state.log.has_unflushed_copy() || replaces_deleted_records(&state.log)))
-}
-
-/// Whether records are deleted from this log because later ones replace them.
-fn replaces_deleted_records(log: &Log) -> bool {
-    **log.topic() == *SHARE_GROUP_STATE
-}
-
-/// The next fetch tells the leader that this replica has the records, so it must wait for a flush that `flush.messages` demands.
-fn obey_flush_messages(log: &Log, now: Timestamp) -> Result<(), Rejection> {
-    if !log.has_reached_flush_messages() {
-        return Ok(());
-    }
-    let _access = log.begin_access(Access::Flush);
-    may_take_long(|| log.flush(log.end_offset(), now))
+/// Whether the replica is not in sync, and its last records come from an earlier leader.
+fn has_unchecked_end(state: &PartitionState) -> bool {
+    !state.is_in_isr && state.log.latest_epoch() < Some(state.role.leader_epoch)
 }
 
 /// The highest offset at which two logs can diverge. `own` is the follower's greatest epoch that is not above the

@@ -5,7 +5,8 @@
 //! a follower. `damage` notices losses inside a log, and `loss` gives them up. `replicas` finds a partition for a request,
 //! and `replica_manager` creates and removes partitions when the metadata changes. `fetch` reads the partitions of a Fetch
 //! request, and `session` keeps them until the next one. `fetch_tags` has what Ottla adds to Kafka's Fetch.
-//! `integrity` describes unhealthy replicas for operators. `tier` reads from remote storage.
+//! `integrity` describes unhealthy replicas for operators. `tier` reads from remote storage. `slow_work` keeps
+//! the flushes of one partition from delaying others.
 
 mod awaited_followers;
 pub mod brokers;
@@ -27,6 +28,7 @@ pub mod replicas;
 pub mod session;
 pub(crate) mod settings;
 mod shared_flush;
+pub(crate) mod slow_work;
 mod suspension;
 pub(crate) mod throttles;
 pub(crate) mod tier;

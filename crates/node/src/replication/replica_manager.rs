@@ -127,7 +127,7 @@ impl Catalogue for KnownTopics<'_> {
 
 impl ReplicaManager {
     pub fn new(node_id: NodeId, dirs: Arc<LogDirs>, clock: SharedClock) -> ReplicaManager {
-        let brokers = Arc::new(Brokers::new(node_id, clock.clone()));
+        let brokers = Arc::new(Brokers::new(node_id, clock.clone()).with_disks(dirs.dirs().len()));
         let maker = LogFactory {
             brokers: brokers.clone(),
             dirs: dirs.clone(),

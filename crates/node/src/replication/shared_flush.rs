@@ -1,7 +1,7 @@
 //! Lets one flush serve all requests that wait for it because of `flush.messages` (group commit).
 
 use crate::replication::partition::Partition;
-use ottla_system::spawn_blocking;
+use crate::replication::slow_work::Queue;
 use ottla_types::{ErrorCode, Timestamp};
 use std::sync::Arc;
 
@@ -20,14 +20,12 @@ impl Partition {
             self.commit_flushed(epoch, end);
             return Ok(());
         }
-        // The semaphore is never closed.
-        let _thread = self.brokers.flushing.acquire().await;
         let partition = self.clone();
-        let flush = async { spawn_blocking(move || partition.flush(now)).await };
+        let flush = self.brokers.slow_work.run(Queue::Awaited, move || partition.flush(now));
         let is_flushed = tokio::select! {
             biased;
             () = self.until_suspended() => false,
-            flushed = flush => matches!(flushed, Ok(Ok(()))),
+            flushed = flush => matches!(flushed, Some(Ok(()))),
         };
         // The log itself reports a failure and goes offline, so it is not logged here.
         is_flushed.then_some(()).ok_or(ErrorCode::KafkaStorageError)

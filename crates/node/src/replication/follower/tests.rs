@@ -1,5 +1,6 @@
 //! Tests of a follower's answers to the responses of its leader.
 
+use ottla_types::topics::SHARE_GROUP_STATE;
 use super::*;
 use crate::replication::brokers::Brokers;
 use crate::replication::fetch_tags::{Question, describe_log};
