@@ -223,6 +223,10 @@ impl Log {
         view: &View,
         budget: ByteBudget,
     ) -> Result<Option<LogSlice>, ReadError> {
+        // A response that is full needs no lookup.
+        if (budget.max_bytes as usize) < HEADER_SIZE && !budget.at_least_one {
+            return Ok(Some(LogSlice::new(None, from, self.segments())));
+        }
         if let (Some(first), Some(limit)) = (view.first, view.limit) {
             let segments = self.segments();
             if segments.iter().rev().any(|segment| Arc::ptr_eq(segment, &view.segment)) {

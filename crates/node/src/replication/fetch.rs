@@ -26,6 +26,10 @@ const PAUSE_PER_READ: u32 = 4;
 /// How many partitions of a fetch may be loaded from remote storage at a time, each with about 1 MiB.
 const REMOTE_LOADS: RangeInclusive<u32> = 2..=16;
 
+/// A response counts as full once the next batches of this many partitions were too large for the room that is left.
+/// Each attempt reads an index.
+const MAX_MISFITS: u32 = 4;
+
 /// Wakes a fetch without making a partition due.
 const NO_SLOT: usize = usize::MAX;
 
@@ -76,6 +80,8 @@ pub struct Read {
     /// How many partitions wait for records from remote storage, and whether any has got some.
     remote_loads: u32,
     has_remote: bool,
+    /// See `MAX_MISFITS`.
+    misfits: u32,
     /// Whether the response is sent without waiting any longer.
     is_final: bool,
     /// See `ReadRequest::reports`.
@@ -180,6 +186,7 @@ impl FetchReader<'_> {
         let index = entry.key.partition;
         let wanted = &entry.wanted;
         let left = self.max_bytes.saturating_sub(read.bytes.try_into().unwrap_or(u32::MAX));
+        let left = if read.misfits < MAX_MISFITS { left } else { 0 };
         let request = ReadRequest {
             wanted: wanted.clone(),
             max_bytes: left.min(wanted.max_bytes.max(0) as u32),
@@ -216,6 +223,11 @@ impl FetchReader<'_> {
             aborted_transactions: None,
             ..failed(error)
         });
+        entry.is_catching_up = request.wanted.offset < answer.high_watermark
+            && request
+                .follower
+                .zip(partition.as_ref())
+                .is_some_and(|(follower, partition)| partition.is_catching_up(follower.id));
         if !entry.must_be_sent(&answer) {
             return partition.is_none_or(|partition| partition.try_idle(&request, &answer, &set.activity));
         }
@@ -273,6 +285,8 @@ impl FetchReader<'_> {
             }
             // A read ends with its segment, so waiting would not bring more.
             read.is_final |= read.bytes < self.min_bytes && partition.is_in_older_segment(offset, request.upto);
+        } else if request.max_bytes > 0 && i64::from(request.max_bytes) < request.wanted.max_bytes.into() {
+            read.misfits += u32::from(!request.at_least_one && offset < answer.last_stable_offset);
         }
         Ok(answer)
     }

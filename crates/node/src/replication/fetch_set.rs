@@ -41,6 +41,8 @@ pub(super) struct Entry {
     last_sent_log: Option<Box<LeaderLog>>,
     /// Partitions with a lower turn use up the size limit of a response first.
     turn: u64,
+    /// Whether the client is a follower for which no commit waits. Such partitions get the room that the others leave.
+    pub is_catching_up: bool,
 }
 
 /// Who reads, and how.
@@ -92,6 +94,7 @@ impl FetchSet {
             last_sent: None,
             last_sent_log: None,
             turn: self.last_turn,
+            is_catching_up: false,
         });
     }
 
@@ -129,7 +132,8 @@ impl FetchSet {
     pub(super) fn collect_due(&mut self) -> impl Iterator<Item = &Key> {
         self.due.extend(self.inbox.take());
         self.due.retain(|slot| *slot < self.entries.len());
-        self.due.sort_unstable_by_key(|slot| self.entries[*slot].turn);
+        self.due
+            .sort_unstable_by_key(|slot| (self.entries[*slot].is_catching_up, self.entries[*slot].turn));
         self.due.dedup();
         self.due.iter().map(|slot| &self.entries[*slot].key)
     }
