@@ -270,14 +270,21 @@ impl Log {
             .map_err(|error| self.as_damage_if_deleted(error))
     }
 
+    /// The size of the batches between two offsets, if the tail knows it. `None` for the first batch of a segment, because
+    /// a reader of the previous one must not wait for more.
+    pub fn recent_bytes(&self, from: Offset, to: Offset) -> Option<u64> {
+        if from == to {
+            return Some(0);
+        }
+        let tail = self.tail();
+        let start = tail.find(from).filter(|first| first.position > 0)?.position;
+        tail.position_of(to)?.checked_sub(start)
+    }
+
     /// The currently visible end of the log, with the positions of both offsets if the tail still remembers them.
     fn view(&self, from: Offset, up_to: Offset) -> View {
         let tail = self.tail();
-        let limit = if up_to >= tail.end_offset {
-            Some(tail.size)
-        } else {
-            tail.find(up_to).map(|batch| batch.position)
-        };
+        let limit = tail.position_of(up_to);
         View {
             end: tail.end_offset,
             segment: tail.segment.clone(),

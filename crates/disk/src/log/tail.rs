@@ -66,6 +66,14 @@ impl Tail {
         *self = Tail::new(end_offset, segment, size);
     }
 
+    /// Like `find`, but also for the end of the log.
+    pub fn position_of(&self, offset: Offset) -> Option<u64> {
+        if offset >= self.end_offset {
+            return Some(self.size);
+        }
+        self.find(offset).map(|batch| batch.position)
+    }
+
     /// Position of the batch that holds `offset`, if it is one of the latest batches.
     pub fn find(&self, offset: Offset) -> Option<TailPosition> {
         if offset >= self.end_offset {

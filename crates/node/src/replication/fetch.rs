@@ -5,7 +5,7 @@ use crate::replication::fetch_set::{Conditions, FetchSet, ReadMode};
 use crate::replication::partition::{FetchIsolation, Partition, ReadRequest};
 use crate::replication::replicas::{Plan, Replicas};
 use crate::replication::session::Key;
-use crate::replication::waiters::Waiters;
+use crate::replication::waiters::{Counted, Waiters};
 use bytes::Bytes;
 use ottla_decisions::auth::authorizer::Permissions;
 use ottla_messages::fetch_response::PartitionData;
@@ -106,6 +106,7 @@ impl FetchReader<'_> {
                 }
                 deadline = remote_deadline;
             }
+            set.inbox.count(read.bytes);
             // Results take far more memory than the request, so none is kept during the wait.
             drop(read);
             if !is_first {
@@ -148,7 +149,7 @@ impl FetchReader<'_> {
             broker_changes: (self.mode.follower.is_some() || self.mode.rack.is_some()).then(|| self.brokers.changes()),
         });
         set.activity.note_fetch(arrived);
-        self.view.authorize(&mut set.collect_due());
+        self.view.authorize(&mut set.collect_due(self.min_bytes));
     }
 
     /// Reads the due partitions once, without waiting. Earlier partitions use up the size limit first.
@@ -201,18 +202,20 @@ impl FetchReader<'_> {
         // A partition that is certain to be in the response stays due, and needs no subscription, unless it may
         // be remote.
         let may_wait = !read.is_final || entry.last_sent.is_some() || !self.remote_max_wait.is_zero();
-        let subscribe = |waiters: &Waiters| may_wait.then(|| set.inbox.subscribe(slot, &[waiters]));
+        let subscribe =
+            |waiters: &Waiters, counted| may_wait.then(|| set.inbox.subscribe_counting(slot, &[waiters], counted));
         entry.subscription = None;
         let planned = (wanted.offset == 0).then(|| self.replicas.get_planned(topic_id, index));
         let (answer, partition) = match planned.flatten() {
             Some(planned) if self.is_known_empty(&planned.plan, &request) => {
-                entry.subscription = subscribe(&planned.waiters);
+                entry.subscription = subscribe(&planned.waiters, None);
                 (Ok(empty_log(request.upto)), None)
             }
             _ => match self.replicas.find_existing(topic_id, index) {
                 Ok(partition) => {
                     // Subscribe before reading, so that a change in between is not missed.
-                    entry.subscription = subscribe(partition.waiters(request.upto));
+                    let counted = (self.min_bytes > 1).then(|| Counted::from_now(&partition.log(), request.upto));
+                    entry.subscription = subscribe(partition.waiters(request.upto), counted);
                     (self.read_partition(&partition, &request, read), Some(partition))
                 }
                 Err(error) => (Err(error), None),
@@ -319,7 +322,7 @@ impl FetchReader<'_> {
     }
 }
 
-/// Lets other requests run after a fetch was woken in vain. Each append wakes it, so it could keep its thread busy for good.
+/// Lets other requests run after a fetch was woken in vain. Each append may wake it, so it could keep its thread busy for good.
 async fn rest(read_took: Duration, deadline: Instant) {
     if read_took > QUICK_READ {
         sleep_until(deadline.min(Instant::now() + read_took * PAUSE_PER_READ)).await;

@@ -129,8 +129,8 @@ impl FetchSet {
     }
 
     /// Adds the partitions that were woken to `due`, and sorts it by turn. Returns the keys in that order.
-    pub(super) fn collect_due(&mut self) -> impl Iterator<Item = &Key> {
-        self.due.extend(self.inbox.take());
+    pub(super) fn collect_due(&mut self, min_bytes: usize) -> impl Iterator<Item = &Key> {
+        self.due.extend(self.inbox.take_and_expect(min_bytes));
         self.due.retain(|slot| *slot < self.entries.len());
         self.due
             .sort_unstable_by_key(|slot| (self.entries[*slot].is_catching_up, self.entries[*slot].turn));

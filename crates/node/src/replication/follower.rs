@@ -564,7 +564,7 @@ impl Partition {
         // A truncation may have met damage.
         self.request_repair(&state.log);
         // Consumers may read from this follower.
-        self.waiters.wake();
+        self.waiters.wake_for_records(&state.log);
         done?;
         let log = &state.log;
         let doubtful_from = log.doubtful_from();

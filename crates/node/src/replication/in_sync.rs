@@ -153,8 +153,8 @@ impl Partition {
         self.followers_waiting.wake();
     }
 
-    /// Updates the leader's state, moves the high watermark if possible, and notifies waiting tasks after the locks are
-    /// released. Fails if this broker is not the leader or has no followers.
+    /// Updates the leader's state, moves the high watermark if possible, and notifies waiting tasks.
+    /// Fails if this broker is not the leader or has no followers.
     fn learn(
         &self,
         learn: impl FnOnce(&PartitionState, &mut Leader) -> Result<Notifications, ErrorCode>,
@@ -165,11 +165,14 @@ impl Partition {
         let notifications = learn(&state, &mut leader)?;
         let committed = self.advance(&state, &leader);
         drop(leader);
+        if committed && is_switched_on(Rule::WakeAfterCommit) {
+            self.waiters.wake_for_records(&state.log);
+        }
         drop(state);
         if notifications.isr_wanted {
             self.brokers.want_isr(self.topic_id, self.index);
         }
-        if (committed && is_switched_on(Rule::WakeAfterCommit)) || notifications.cut {
+        if notifications.cut {
             self.waiters.wake();
         }
         if notifications.ends_idle {

@@ -529,12 +529,11 @@ impl Partition {
         // With `flush.messages`, consumers see records only after the flush.
         let committed = !appended.flush_due && self.commit(&state, appended.last_offset + 1);
         let uncommitted = state.uncommitted(appended.last_offset + 1);
-        drop(state);
         if committed {
-            self.waiters.wake();
+            self.waiters.wake_for_records(&state.log);
         }
         if is_switched_on(Rule::WakeAfterAppend) {
-            self.followers_waiting.wake();
+            self.followers_waiting.wake_for_records(&state.log);
         }
         uncommitted
     }
@@ -567,9 +566,8 @@ impl Partition {
         let state = self.state();
         // In a newer leader epoch, other records may have these offsets, and they are not flushed yet.
         let committed = state.role.leads && state.role.leader_epoch == epoch && self.commit(&state, end);
-        drop(state);
         if committed {
-            self.waiters.wake();
+            self.waiters.wake_for_records(&state.log);
         }
     }
 

@@ -469,7 +469,7 @@ mod tests {
         let answers = vec![answer(0, 6, b"x"), answer(1, 5, b"")];
         sessions.close(Uptime(1), fetch, &answers, new_session()).unwrap();
         let mut fetch = sessions.open(Uptime(2), opening(7, 2, &[])).unwrap();
-        let order: Vec<i32> = fetch.partitions.collect_due().map(|key| key.partition).collect();
+        let order: Vec<i32> = fetch.partitions.collect_due(0).map(|key| key.partition).collect();
         assert_eq!(order, [1, 0]);
     }
 

@@ -2,14 +2,23 @@
 //!
 //! A waiter has to register before it checks its condition. A wake-up in between is then remembered and not lost. Each
 //! registration is woken at most once, so a client that has stopped fetching costs producers nothing.
+//!
+//! A fetch with `min_bytes` is not woken by each append. Its subscriptions count the new bytes until they may be enough.
 
+use crate::replication::partition::FetchIsolation;
+use ottla_disk::log::Log;
 use ottla_system::locks::Mutex;
-use ottla_system::locks::atomic::{AtomicBool, Ordering};
+use ottla_system::locks::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Weak};
 use tokio::sync::Notify;
 
 trait Waiter: Send + Sync {
     fn wake(&self);
+
+    /// Counts the records that have become visible. Returns whether they are too few to wake this waiter.
+    fn needs_more(&self, _log: &Log) -> bool {
+        false
+    }
 }
 
 /// The requests and sessions that wait for the next change of a partition.
@@ -27,6 +36,17 @@ impl Waiters {
     /// Wakes all waiters and empties the list. One that wants to go on waiting has to register again.
     pub fn wake(&self) {
         let woken = std::mem::take(&mut *self.0.lock());
+        woken.iter().filter_map(Weak::upgrade).for_each(|waiter| waiter.wake());
+    }
+
+    /// Like `wake`, if the log has only grown or committed more. Fetches that still lack bytes stay in the list.
+    pub fn wake_for_records(&self, log: &Log) {
+        let mut list = self.0.lock();
+        let mut woken = std::mem::take(&mut *list);
+        list.extend(woken.extract_if(.., |waiter| {
+            waiter.upgrade().is_some_and(|waiter| waiter.needs_more(log))
+        }));
+        drop(list);
         woken.iter().filter_map(Weak::upgrade).for_each(|waiter| waiter.wake());
     }
 
@@ -61,16 +81,54 @@ impl Waiter for Notify {
 /// Collects the keys of changed partitions for a session, also between its requests.
 #[derive(Default)]
 pub struct Inbox<K> {
-    changed: Mutex<Vec<K>>,
+    changes: Mutex<Changes<K>>,
     notify: Notify,
+}
+
+#[derive(Default)]
+struct Changes<K> {
+    keys: Vec<K>,
+    /// The session is not woken by fewer bytes of records. Any other change sets this to 0.
+    missing_bytes: u64,
+}
+
+impl<K> Changes<K> {
+    fn count(&mut self, bytes: u64) {
+        self.missing_bytes = self.missing_bytes.saturating_sub(bytes);
+    }
+}
+
+/// Up to where a subscription has counted the records of its log.
+pub struct Counted {
+    upto: FetchIsolation,
+    offset: AtomicI64,
+}
+
+impl Counted {
+    /// For records that become visible from now on.
+    pub fn from_now(log: &Log, upto: FetchIsolation) -> Counted {
+        let offset = AtomicI64::new(upto.offset_in(log));
+        Counted { upto, offset }
+    }
 }
 
 impl<K: Copy + Send + Sync + 'static> Inbox<K> {
     /// `key` arrives when one of the lists is woken, unless the subscription is dropped before.
     pub fn subscribe(self: &Arc<Self>, key: K, lists: &[&Waiters]) -> Arc<Subscription<K>> {
+        self.subscribe_counting(key, lists, None)
+    }
+
+    /// Like `subscribe`. With `counted`, new records count towards the bytes of `take_and_expect`.
+    pub fn subscribe_counting(
+        self: &Arc<Self>,
+        key: K,
+        lists: &[&Waiters],
+        counted: Option<Counted>,
+    ) -> Arc<Subscription<K>> {
         let subscription = Arc::new(Subscription {
             key,
             inbox: self.clone(),
+            counted,
             was_woken: AtomicBool::new(false),
         });
         for list in lists {
@@ -86,12 +144,25 @@ impl<K: Copy + Send + Sync + 'static> Inbox<K> {
 
     /// Returns the keys that have arrived, and empties the inbox.
     pub fn take(&self) -> Vec<K> {
-        std::mem::take(&mut self.changed.lock())
+        self.take_and_expect(0)
     }
 
-    /// Resolves once the inbox has a key.
+    /// Like `take`. From now on, new records fill the inbox only once they have this size together.
+    pub fn take_and_expect(&self, bytes: usize) -> Vec<K> {
+        let mut changes = self.changes.lock();
+        changes.missing_bytes = bytes as u64;
+        std::mem::take(&mut changes.keys)
+    }
+
+    /// Counts records that a read has found. Some may be counted twice, which only causes an early read.
+    pub fn count(&self, bytes: usize) {
+        self.changes.lock().count(bytes as u64);
+    }
+
+    /// Resolves once the inbox has a key, and lacks no bytes.
     pub async fn filled(&self) {
-        while self.changed.lock().is_empty() {
+        let is_filled = |changes: &Changes<K>| !changes.keys.is_empty() && changes.missing_bytes == 0;
+        while !is_filled(&self.changes.lock()) {
             self.notify.notified().await;
         }
     }
@@ -101,15 +172,33 @@ impl<K: Copy + Send + Sync + 'static> Inbox<K> {
 pub struct Subscription<K> {
     key: K,
     inbox: Arc<Inbox<K>>,
+    counted: Option<Counted>,
     was_woken: AtomicBool,
+}
+
+impl<K: Copy> Subscription<K> {
+    /// Puts the key into the inbox, the first time. Returns whether that still lacks bytes.
+    fn report(&self, bytes: u64) -> bool {
+        let mut changes = self.inbox.changes.lock();
+        if !self.was_woken.swap(true, Ordering::AcqRel) {
+            changes.keys.push(self.key);
+        }
+        changes.count(bytes);
+        changes.missing_bytes > 0
+    }
 }
 
 impl<K: Copy + Send + Sync> Waiter for Subscription<K> {
     fn wake(&self) {
-        if !self.was_woken.swap(true, Ordering::AcqRel) {
-            self.inbox.changed.lock().push(self.key);
-            self.inbox.notify.notify_one();
-        }
+        self.report(u64::MAX);
+        self.inbox.notify.notify_one();
+    }
+
+    fn needs_more(&self, log: &Log) -> bool {
+        let Some(counted) = &self.counted else { return false };
+        let to = counted.upto.offset_in(log);
+        let from = counted.offset.swap(to, Ordering::Relaxed);
+        log.recent_bytes(from, to).is_some_and(|bytes| self.report(bytes))
     }
 }
 
