@@ -15,7 +15,7 @@ use ottla_messages::fetch_response::PartitionData;
 use ottla_system::locks::Mutex;
 use ottla_types::clock::Uptime;
 use ottla_types::{ErrorCode, Uuid};
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 /// The session id of a fetch without a session. In a response it means that the broker has created none.
 pub(crate) const NO_SESSION: i32 = 0;
@@ -54,13 +54,11 @@ struct Session {
     owner: CompactString,
     /// `None` while a fetch is being answered.
     partitions: Option<FetchSet>,
-    /// Number of partitions and their memory, as of the last response.
-    size: usize,
+    rank: Rank,
+    /// The memory of its partitions, as of the last response.
     bytes: usize,
     /// Whether the session began with Fetch v13 or later. A client may not switch between ids and names within it.
     uses_topic_ids: bool,
-    /// Whether the session belongs to a follower.
-    privileged: bool,
     created: Uptime,
     used: Uptime,
     /// The epoch that the next request must name. It reveals requests that were lost or repeated.
@@ -108,34 +106,76 @@ const MAX_FAILED: usize = 5_000;
 pub struct Sessions {
     cache: Mutex<Cache>,
     max: usize,
+    max_bytes: usize,
     /// After this time without a fetch, any new session may replace it.
     stale_after_ms: i64,
 }
 
-/// The sessions by id, and the memory that they use together.
+/// The sessions by id, and the memory that they use together. A session that is removed must be dropped after the lock is
+/// released, because it may have many partitions.
 #[derive(Default)]
 struct Cache {
     held: HashMap<i32, Session>,
     bytes: usize,
+    /// The ids in the two orders in which sessions are replaced.
+    by_use: BTreeSet<(Uptime, i32)>,
+    by_rank: BTreeSet<(Rank, i32)>,
+}
+
+/// Decides which session a new one may replace.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Rank {
+    /// Whether the session belongs to a follower.
+    privileged: bool,
+    /// Whether it was younger than `Sessions::stale_after_ms` at its last use. Then only a follower can replace it.
+    is_young: bool,
+    /// The number of its partitions, as of the last response.
+    size: usize,
 }
 
 impl Cache {
     fn remove(&mut self, id: i32) -> Option<Session> {
         let removed = self.held.remove(&id)?;
         self.bytes -= removed.bytes;
+        self.by_use.remove(&(removed.used, id));
+        self.by_rank.remove(&(removed.rank, id));
         Some(removed)
     }
 
     /// Closes a session at the request of a client. The session of another client is left alone.
-    fn end(&mut self, id: i32, owner: &str) {
-        if self.held.get(&id).is_some_and(|session| session.owner == owner) {
-            self.remove(id);
-        }
+    fn end(&mut self, id: i32, owner: &str) -> Option<Session> {
+        self.held.get(&id).filter(|session| session.owner == owner)?;
+        self.remove(id)
     }
 
     fn insert(&mut self, id: i32, session: Session) {
         self.bytes += session.bytes;
+        self.by_use.insert((session.used, id));
+        self.by_rank.insert((session.rank, id));
         self.held.insert(id, session);
+    }
+
+    /// The smallest session of a kind.
+    fn smallest(&self, privileged: bool, is_young: bool) -> Option<(Rank, i32)> {
+        let with_size = |size| {
+            (
+                Rank {
+                    privileged,
+                    is_young,
+                    size,
+                },
+                0,
+            )
+        };
+        self.by_rank.range(with_size(0)..with_size(usize::MAX)).next().copied()
+    }
+}
+
+/// Changes a field of a session, and its place in the index for that field.
+fn set_indexed<T: Copy + Ord>(index: &mut BTreeSet<(T, i32)>, id: i32, field: &mut T, value: T) {
+    if *field != value {
+        index.remove(&(std::mem::replace(field, value), id));
+        index.insert((value, id));
     }
 }
 
@@ -145,6 +185,7 @@ impl Sessions {
         Sessions {
             cache: Mutex::default(),
             max,
+            max_bytes: MAX_BYTES,
             stale_after_ms,
         }
     }
@@ -159,7 +200,7 @@ impl Sessions {
         };
         if epoch == FIRST_EPOCH || epoch == FINAL_EPOCH {
             if id != NO_SESSION {
-                self.cache.lock().end(id, &opening.owner);
+                let _ended = self.cache.lock().end(id, &opening.owner);
             }
             return as_named(match epoch {
                 FINAL_EPOCH => FetchKind::Sessionless,
@@ -192,7 +233,7 @@ impl Sessions {
 
     /// Takes the partitions out of a session, and returns them with the session's next epoch.
     fn take(&self, now: Uptime, opening: &SessionRequest) -> Result<(FetchSet, i32), ErrorCode> {
-        let mut cache = self.cache.lock();
+        let cache = &mut *self.cache.lock();
         let session = cache.held.get_mut(&opening.session_id);
         let session = session.filter(|session| session.owner == opening.owner);
         let session = session.ok_or(ErrorCode::FetchSessionIdNotFound)?;
@@ -204,7 +245,7 @@ impl Sessions {
         }
         // The previous fetch of this session is still being answered.
         let partitions = session.partitions.take().ok_or(ErrorCode::InvalidFetchSessionEpoch)?;
-        session.used = now;
+        set_indexed(&mut cache.by_use, opening.session_id, &mut session.used, now);
         session.epoch = next_epoch(session.epoch);
         Ok((partitions, session.epoch))
     }
@@ -228,7 +269,7 @@ impl Sessions {
                 let id = self.keep(fetch)?;
                 let failed = answers.iter().filter(|(_, answer)| answer.error_code != 0);
                 if !new_session.privileged && failed.count() > MAX_FAILED {
-                    self.cache.lock().remove(id);
+                    let _ended = self.cache.lock().remove(id);
                 }
                 Ok(id)
             }
@@ -250,21 +291,26 @@ impl Sessions {
     /// Returns the partitions to their session. `false` if the session has ended meanwhile.
     fn give_back(&self, id: i32, expected_epoch: i32, mut partitions: FetchSet) -> bool {
         partitions.shrink();
-        let mut cache = self.cache.lock();
-        let held = cache.held.get(&id);
-        if !held.is_some_and(|held| held.epoch == expected_epoch && held.partitions.is_none()) {
-            return false;
-        }
-        let Some(mut session) = cache.remove(id) else {
+        let mut guard = self.cache.lock();
+        let cache = &mut *guard;
+        let held = cache.held.get_mut(&id);
+        let Some(session) = held.filter(|held| held.epoch == expected_epoch && held.partitions.is_none()) else {
             return false;
         };
-        session.size = partitions.entries.len();
+        let rank = Rank {
+            is_young: session.used - session.created <= self.stale_after_ms,
+            size: partitions.entries.len(),
+            ..session.rank
+        };
+        set_indexed(&mut cache.by_rank, id, &mut session.rank, rank);
+        cache.bytes = cache.bytes + partitions.bytes - session.bytes;
         session.bytes = partitions.bytes;
-        session.partitions = Some(partitions);
         // A session that has become too large is dropped. The client's next fetch fails with an unknown session id, and
         // it starts a new session.
-        if cache.bytes + session.bytes <= MAX_BYTES {
-            cache.insert(id, session);
+        if cache.bytes <= self.max_bytes {
+            session.partitions = Some(partitions);
+        } else {
+            cache.remove(id);
         }
         true
     }
@@ -274,50 +320,49 @@ impl Sessions {
         partitions.shrink();
         let session = Session {
             owner: new_session.owner,
-            size: partitions.entries.len(),
+            rank: Rank {
+                privileged: new_session.privileged,
+                is_young: true,
+                size: partitions.entries.len(),
+            },
             bytes: partitions.bytes,
             partitions: Some(partitions),
             uses_topic_ids: new_session.uses_topic_ids,
-            privileged: new_session.privileged,
             created: now,
             used: now,
             epoch: next_epoch(FIRST_EPOCH),
         };
         let mut cache = self.cache.lock();
-        let has_room = |cache: &Cache| cache.held.len() < self.max && cache.bytes + session.bytes <= MAX_BYTES;
-        let fits = has_room(&cache) || (self.evict(&mut cache, &session) && has_room(&cache));
-        if !fits {
-            return NO_SESSION;
+        let has_room = |cache: &Cache| cache.held.len() < self.max && cache.bytes + session.bytes <= self.max_bytes;
+        let evicted = (!has_room(&cache)).then(|| self.evict(&mut cache, &session));
+        let mut ids = (0..).map(|step| new_session.id.wrapping_add(step));
+        let id = ids
+            .find(|id| *id > 0 && !cache.held.contains_key(id))
+            .filter(|_| has_room(&cache));
+        if let Some(id) = id {
+            cache.insert(id, session);
         }
-        let id = (0..)
-            .map(|step| new_session.id.wrapping_add(step))
-            .find(|id| *id > 0 && !cache.held.contains_key(id));
-        let id = id.unwrap_or(NO_SESSION);
-        cache.insert(id, session);
-        id
+        drop((cache, evicted));
+        id.unwrap_or(NO_SESSION)
     }
 
-    /// Removes a session to make room for a new one. Returns `false` if none may be replaced.
-    fn evict(&self, cache: &mut Cache, new: &Session) -> bool {
-        let now = new.created;
-        let oldest = cache.held.iter().min_by_key(|(id, held)| (held.used, **id));
-        let Some((oldest, held)) = oldest else { return false };
-        if now - held.used > self.stale_after_ms {
-            return cache.remove(*oldest).is_some();
+    /// Removes a session to make room for a new one. Returns `None` if none may be replaced.
+    fn evict(&self, cache: &mut Cache, new: &Session) -> Option<Session> {
+        let (used, oldest) = *cache.by_use.first()?;
+        if new.created - used > self.stale_after_ms {
+            return cache.remove(oldest);
         }
         // Young sessions are safe, except from followers. Of the other sessions the smallest consumer's goes first, and
         // only for a session that is worth at least as much.
-        let evictable = cache
-            .held
-            .iter()
-            .filter(|(_, held)| now - held.created > self.stale_after_ms || (new.privileged && !held.privileged));
-        let min = evictable.min_by_key(|(id, held)| (held.privileged, held.size, **id));
-        match min {
-            Some((id, held)) if (new.privileged, new.size) >= (held.privileged, held.size) => {
-                cache.remove(*id).is_some()
-            }
-            _ => false,
-        }
+        let young = cache.smallest(false, true).filter(|_| new.rank.privileged);
+        let candidates = [young, cache.smallest(false, false), cache.smallest(true, false)];
+        let worth = |rank: Rank| (rank.privileged, rank.size);
+        let (least, id) = candidates
+            .into_iter()
+            .flatten()
+            .map(|(rank, id)| (worth(rank), id))
+            .min()?;
+        (worth(new.rank) >= least).then(|| cache.remove(id))?
     }
 }
 
@@ -524,6 +569,32 @@ mod tests {
         let fetch = sessions.open(Uptime(1001), opening(0, 0, &[0, 1])).unwrap();
         let later = NewSession { id: 9, ..new_session() };
         assert_eq!(sessions.close(Uptime(1001), fetch, &answers, later), Ok(9));
+    }
+
+    #[test]
+    fn a_session_in_use_makes_way_for_a_follower_or_once_it_is_old_for_a_larger_one() {
+        for (now, privileged, partitions, is_replaced) in [
+            (500, false, &[0, 1, 2][..], false),
+            (500, true, &[0], true),
+            (1_500, false, &[0], false),
+            (1_500, false, &[0, 1, 2], true),
+        ] {
+            let sessions = Sessions::new(1, 1000);
+            session_over_two(&sessions);
+            let now = Uptime(now);
+            sessions.keep(sessions.open(now, opening(7, 1, &[])).unwrap()).unwrap();
+            let fetch = sessions.open(now, opening(0, 0, partitions)).unwrap();
+            let id = sessions.close(
+                now,
+                fetch,
+                &[],
+                NewSession {
+                    privileged,
+                    ..new_session()
+                },
+            );
+            assert_eq!(id != Ok(NO_SESSION), is_replaced, "{now:?} {partitions:?}");
+        }
     }
 
     #[test]
