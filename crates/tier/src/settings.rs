@@ -128,7 +128,7 @@ impl Settings {
             layout,
             memory_bytes: broker
                 .number(REMOTE_STORAGE_MEMORY, MIN_MEMORY_BYTES)?
-                .unwrap_or(DEFAULT_MEMORY_BYTES),
+                .unwrap_or(ottla_system::memory_budget(DEFAULT_MEMORY_BYTES).max(MIN_MEMORY_BYTES)),
             timeout: broker
                 .number(REMOTE_STORAGE_TIMEOUT, 1)?
                 .map_or(DEFAULT_TIMEOUT, Duration::from_millis),

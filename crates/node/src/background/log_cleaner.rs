@@ -182,8 +182,12 @@ pub(crate) fn limits(config: &BrokerConfig) -> CleanerLimits {
     let threads = i64::from(config.log_cleaner_threads().max(1));
     // Halved, because as in Kafka a cleaner's share is for reading and writing together.
     let buffer = i64::from(config.log_cleaner_io_buffer_size()) / threads / 2;
+    let mut maps = usize::try_from(config.log_cleaner_dedupe_buffer_size()).unwrap_or(0);
+    if !config.given().contains_key("log.cleaner.dedupe.buffer.size") {
+        maps = ottla_system::memory_budget(maps);
+    }
     CleanerLimits {
-        map_bytes: u64::try_from(config.log_cleaner_dedupe_buffer_size() / threads).unwrap_or(0),
+        map_bytes: maps as u64 / threads as u64,
         load_factor: config.log_cleaner_io_buffer_load_factor(),
         buffer_bytes: usize::try_from(buffer).unwrap_or(0).max(MIN_BUFFER),
     }

@@ -3,7 +3,7 @@
 //! The allocator keeps freed memory for later use. So this task compares what the process holds with the least that it
 //! has ever held. If the difference is large, it asks the allocator to release what is unused.
 
-use ottla_system::{give_back_memory, held_memory, spawn_blocking};
+use ottla_system::{give_back_memory, held_memory, memory_budget, spawn_blocking};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -38,7 +38,7 @@ impl Attempts {
     fn is_due(&mut self, held: usize) -> bool {
         self.min = self.min.min(held);
         self.left = self.left.saturating_sub(1);
-        self.left == 0 && held - self.min > MARGIN
+        self.left == 0 && held - self.min > memory_budget(MARGIN)
     }
 
     /// Notes the result of an attempt. If it has freed little, the memory is really in use, and the pause doubles.

@@ -7,7 +7,7 @@
 use crate::broker::sockets;
 use crate::broker::sockets::Bound;
 use crate::monitoring::Connections;
-use crate::net::budget::Budget;
+use crate::net::budget::{Budget, DefaultBudgets};
 use crate::net::buffers::Buffers;
 use crate::net::connection::Limits;
 use crate::net::connection_limits::Quotas;
@@ -50,6 +50,7 @@ struct Listeners {
     quotas: [Arc<Quotas>; 2],
     /// `queued.max.request.bytes`, with the same indexes; `None` if there is no limit.
     budgets: [Option<Budget>; 2],
+    default_budgets: [Option<Arc<DefaultBudgets>>; 2],
     /// Maximum number of connections that the system allows.
     max: usize,
     /// The open listeners by name.
@@ -71,6 +72,7 @@ impl ListenerTask {
             limits: limits(&config),
             quotas: quotas_of(&config, max).await.map(Quotas::new),
             budgets: [(); 2].map(|()| Budget::of(config.queued_max_request_bytes())),
+            default_budgets: [(); 2].map(|()| system::memory_limit().map(DefaultBudgets::new).map(Arc::new)),
             max,
             open: BTreeMap::new(),
             container: system::container(),
@@ -183,6 +185,7 @@ impl Listeners {
             limits: self.limits,
             quotas: self.quotas[usize::from(bound.controller)].clone(),
             budget: self.budgets[usize::from(bound.controller)].clone(),
+            default_budgets: self.default_budgets[usize::from(bound.controller)].clone(),
         };
         listener.quotas.add_listener(listener.name.clone());
         let (stop, stopping) = watch::channel(false);

@@ -1,9 +1,46 @@
-//! `queued.max.request.bytes`: limits the memory that the requests of all connections use together. At the limit, no
-//! further requests are read.
+//! Limits the memory that the requests of all connections use together. At the limit, no further requests are read.
+//!
+//! `queued.max.request.bytes` is one budget for all requests. Without it, a process with a memory limit has several for
+//! large ones (`DefaultBudgets`).
 
 use bytes::Bytes;
+use ottla_system::Instant;
+use std::array::from_fn;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::{sleep, sleep_until};
+
+/// A client that has not sent its whole request after this time is disconnected if others wait for its share. By default,
+/// clients give up on a request after the same time.
+const RECEIVE_TIMEOUT: Duration = Duration::from_secs(30);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The sizes that separate the default budgets.
+const SIZE_LIMITS: [usize; 2] = [256 << 10, 4 << 20];
+/// Each default budget has this fraction of the memory limit.
+const FRACTION: usize = 16;
+
+/// One budget for each kind and size of request. So neither strangers nor producers can keep the fetches of followers
+/// from being read, and one huge request does not stop ordinary ones.
+pub struct DefaultBudgets([[Option<Budget>; 3]; 3]);
+
+/// Decides which of the `DefaultBudgets` a request uses.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum RequestKind {
+    BeforeLogin,
+    Produce,
+    Other,
+}
+
+impl DefaultBudgets {
+    pub fn new(memory_limit: usize) -> DefaultBudgets {
+        DefaultBudgets(from_fn(|_| from_fn(|_| Budget::of((memory_limit / FRACTION) as i64))))
+    }
+
+    pub fn get(&self, kind: RequestKind, size: usize) -> Option<&Budget> {
+        self.0[kind as usize][SIZE_LIMITS.partition_point(|limit| *limit < size)].as_ref()
+    }
+}
 
 /// The limit, shared by all connections of the broker or of the controller.
 #[derive(Clone)]
@@ -16,7 +53,8 @@ pub struct Budget {
 
 /// The part of the budget that one request uses.
 pub struct Share {
-    _permit: OwnedSemaphorePermit,
+    permit: OwnedSemaphorePermit,
+    since: Instant,
 }
 
 /// The bytes of a request with its share of the budget. The share becomes free once all references to the bytes are
@@ -48,11 +86,22 @@ impl Budget {
         let size = u32::try_from(size.min(self.whole)).unwrap_or(u32::MAX);
         // The semaphore is never closed.
         let permit = self.free.clone().acquire_many_owned(size).await.ok()?;
-        Some(Share { _permit: permit })
+        Some(Share {
+            permit,
+            since: Instant::now(),
+        })
     }
 }
 
 impl Share {
+    /// Resolves if the request takes too long to arrive while the budget is used up.
+    pub async fn overdue(&self) {
+        sleep_until(self.since + RECEIVE_TIMEOUT).await;
+        while self.permit.semaphore().available_permits() > 0 {
+            sleep(CHECK_INTERVAL).await;
+        }
+    }
+
     /// Ties the share to the bytes of its request.
     pub fn hold(self, bytes: Bytes) -> Bytes {
         Bytes::from_owner(BudgetedBytes { bytes, _share: self })

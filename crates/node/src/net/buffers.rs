@@ -6,9 +6,10 @@
 //! Frames are slices of these buffers and are not copied. So a buffer can be used again only when no request refers to
 //! it any more.
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use ottla_system::locks::Mutex;
 use ottla_system::{cores, memory_budget};
+use std::sync::Arc;
 
 /// Size of a small buffer. It is enough for almost every request that carries no records.
 pub const SMALL: usize = 16 * 1024;
@@ -59,9 +60,34 @@ impl Buffers {
         }
     }
 
+    /// Lets the buffer of a frame return to the pool once the frame is dropped. `rest` is what is left of that buffer.
+    pub fn give_back_after(self: &Arc<Self>, frame: Bytes, rest: BytesMut) -> Bytes {
+        let pool = self.clone();
+        Bytes::from_owner(PooledFrame { frame, rest, pool })
+    }
+
     fn take_from(&self, kept: &Mutex<Vec<BytesMut>>, size: usize) -> BytesMut {
         let found = kept.lock().pop();
         found.unwrap_or_else(|| BytesMut::with_capacity(size))
+    }
+}
+
+struct PooledFrame {
+    frame: Bytes,
+    rest: BytesMut,
+    pool: Arc<Buffers>,
+}
+
+impl AsRef<[u8]> for PooledFrame {
+    fn as_ref(&self) -> &[u8] {
+        &self.frame
+    }
+}
+
+impl Drop for PooledFrame {
+    fn drop(&mut self) {
+        self.frame = Bytes::new();
+        self.pool.give_back(std::mem::take(&mut self.rest));
     }
 }
 

@@ -6,7 +6,7 @@
 //! unless one of them has to wait for something.
 
 use crate::api;
-use crate::net::budget::Budget;
+use crate::net::budget::{Budget, DefaultBudgets, RequestKind, Share};
 use crate::net::buffers::{Buffers, SMALL};
 use crate::net::connection_limits::{Admission, Quotas};
 use crate::net::disconnect::Departure;
@@ -64,6 +64,7 @@ pub struct Connection {
     pub buffers: Arc<Buffers>,
     /// The memory limit for requests, `queued.max.request.bytes`; `None` if it is not set.
     pub budget: Option<Budget>,
+    pub default_budgets: Option<Arc<DefaultBudgets>>,
     pub limits: Limits,
     /// Counts this connection towards the connection limits, and tells when it has to make room for another one.
     pub place: Admission,
@@ -99,6 +100,8 @@ struct Incoming {
     is_alone: bool,
     /// Whether the connection had to wait for its latest request.
     has_waited: bool,
+    /// Whether the client has yet to log in.
+    is_stranger: bool,
 }
 
 impl Incoming {
@@ -134,6 +137,8 @@ enum CloseReason {
     BadSize(i32, usize),
     /// The client sent nothing for too long, did not finish its login in time, or its request waited for too long.
     Idle,
+    /// See `Share::overdue`.
+    Unfinished,
 }
 
 impl From<io::Error> for CloseReason {
@@ -148,6 +153,7 @@ impl Connection {
         let mut incoming = Incoming::default();
         let mut session = None;
         if self.authenticates {
+            incoming.is_stranger = true;
             let entering = tokio::select! {
                 entering = self.authenticate(None, None, &mut incoming) => entering,
                 () = self.place.taken_back() => return,
@@ -156,6 +162,7 @@ impl Connection {
                 Ok(None) => return,
                 Ok(Some(entered)) => {
                     self.peer = entered.peer.clone();
+                    incoming.is_stranger = false;
                     session = Some(entered);
                 }
                 Err(failure) => return self.log_close(Err(failure)),
@@ -223,6 +230,9 @@ impl Connection {
                     warn!(peer = %self.peer.address, "closing: a request of {size} bytes; allowed are 0 to {max}{guess}");
                 });
             }
+            Err(CloseReason::Unfinished) => caused_by(self.peer.address.ip(), || {
+                warn!(peer = %self.peer.address, "closing: its request is unfinished, and others wait for that memory");
+            }),
             Err(CloseReason::Idle) => info!(peer = %self.peer.address, "closing: idle for too long"),
         }
     }
@@ -593,22 +603,29 @@ impl Connection {
         loop {
             if let Some(size) = frame_size(&buffer, largest)? {
                 // The memory is reserved as soon as the size is known, before the rest of the frame is read.
-                if let (Some(budget), None) = (&self.budget, &share) {
+                if share.is_none()
+                    && let Some(budget) = self.budget_for(&buffer[4..], size, incoming)
+                {
                     share = budget.share(size).await;
                 }
                 if buffer.len() >= 4 + size {
-                    let mut frame = buffer.split_to(4 + size).freeze();
-                    incoming.buffer = Some(buffer);
+                    let mut frame = buffer.split_to(4 + size).freeze().split_off(4);
+                    // The connection must not keep the memory after the share is free again.
+                    if share.is_some() && size > SMALL && buffer.is_empty() {
+                        frame = self.buffers.give_back_after(frame, buffer);
+                    } else {
+                        incoming.buffer = Some(buffer);
+                    }
                     incoming.has_waited = has_waited;
                     if has_waited {
                         incoming.busy_since = None;
                     } else {
                         incoming.yield_turn(&self.turns).await;
                     }
-                    let frame = frame.split_off(4);
+                    // Other requests may wait for ones of their own kind, so a default budget covers only their way in.
                     return Ok(Some(match share {
-                        Some(share) => share.hold(frame),
-                        None => frame,
+                        Some(share) if self.budget.is_some() || api::is_produce(&frame) => share.hold(frame),
+                        _ => frame,
                     }));
                 }
                 buffer = self.with_room(buffer, 4 + size);
@@ -622,11 +639,38 @@ impl Connection {
                 Ok(_) if buffer.len() > SMALL => incoming.yield_turn(&self.turns).await,
                 Ok(_) => {}
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    buffer = self.wait(buffer).await?;
+                    buffer = match &share {
+                        Some(share) => Box::pin(self.wait_with_share(buffer, share)).await?,
+                        None => self.wait(buffer).await?,
+                    };
                     has_waited = true;
                 }
                 Err(error) => return Err(error.into()),
             }
+        }
+    }
+
+    /// The budget for a request of this size that begins with `head`. `None` if it needs none, or its kind is not known yet.
+    fn budget_for(&self, head: &[u8], size: usize, incoming: &Incoming) -> Option<&Budget> {
+        if self.budget.is_some() || size <= SMALL || head.len() < size_of::<i16>() {
+            return self.budget.as_ref();
+        }
+        let kind = if incoming.is_stranger {
+            RequestKind::BeforeLogin
+        } else if api::is_produce(head) {
+            RequestKind::Produce
+        } else {
+            RequestKind::Other
+        };
+        self.default_budgets.as_ref()?.get(kind, size)
+    }
+
+    /// Like `wait`, but not for long if other clients need the memory.
+    async fn wait_with_share(&self, buffer: BytesMut, share: &Share) -> Result<BytesMut, CloseReason> {
+        tokio::select! {
+            biased;
+            () = share.overdue() => Err(CloseReason::Unfinished),
+            buffer = self.wait(buffer) => buffer,
         }
     }
 

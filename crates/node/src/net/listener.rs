@@ -5,7 +5,7 @@
 //! accepted, and clients wait in the kernel's queue, unless other brokers may be among them (`overflow.rs`). The socket
 //! stays open in any case, because other nodes take a refused connection for the end of this process.
 
-use crate::net::budget::Budget;
+use crate::net::budget::{Budget, DefaultBudgets};
 use crate::net::buffers::Buffers;
 use crate::net::connection::{Connection, Limits};
 use crate::net::connection_limits::{Admission, Quotas};
@@ -66,6 +66,7 @@ pub struct Listener {
     pub limits: Limits,
     pub quotas: Arc<Quotas>,
     pub budget: Option<Budget>,
+    pub default_budgets: Option<Arc<DefaultBudgets>>,
 }
 
 /// A connection that was accepted and is within the limits, before any TLS handshake.
@@ -110,6 +111,7 @@ async fn serve_connection(
         services: services.clone(),
         buffers,
         budget: listener.budget.clone(),
+        default_budgets: listener.default_budgets.clone(),
         limits: listener.limits,
         place,
         authenticates: listener.authenticates,

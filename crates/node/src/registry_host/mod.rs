@@ -61,7 +61,10 @@ impl HostedRegistry {
         let mut options = Options {
             headers: RESPONSE_HEADERS,
             timeout: TIMEOUT,
-            limits: LIMITS,
+            limits: Limits {
+                body_memory: ottla_system::memory_budget(LIMITS.body_memory),
+                ..LIMITS
+            },
             ..Options::new(MAX_HEAD_BYTES, MAX_BODY_BYTES)
         };
         if uses_tls {

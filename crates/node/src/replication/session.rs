@@ -185,7 +185,7 @@ impl Sessions {
         Sessions {
             cache: Mutex::default(),
             max,
-            max_bytes: MAX_BYTES,
+            max_bytes: ottla_system::memory_budget(MAX_BYTES),
             stale_after_ms,
         }
     }

@@ -55,6 +55,8 @@ const FEW_CONFIGS: usize = 512;
 
 /// Memory that is not reserved, in KiB.
 pub struct RequestMemory {
+    /// `ALL`, or less in a small container.
+    all: usize,
     free: Semaphore,
     /// For requests that reserve at most `LITTLE`. They would otherwise wait behind a slow one that has reserved everything.
     free_for_small: Semaphore,
@@ -65,10 +67,12 @@ pub struct RequestMemory {
 
 impl Default for RequestMemory {
     fn default() -> RequestMemory {
+        let all = ottla_system::memory_budget(ALL << 10) >> 10;
         RequestMemory {
-            free: Semaphore::new(ALL),
-            free_for_small: Semaphore::new(ALL / 4),
-            free_for_changes: Semaphore::new(ALL),
+            all,
+            free: Semaphore::new(all),
+            free_for_small: Semaphore::new((all / 4).max(LITTLE)),
+            free_for_changes: Semaphore::new(all),
         }
     }
 }
@@ -132,7 +136,7 @@ impl RequestMemory {
             DescribeConfigsRequest::KEY => PER_BYTE_OF_CONFIGS,
             _ => PER_BYTE,
         };
-        let size = (length * per_byte / 1024).clamp(1, ALL);
+        let size = (length * per_byte / 1024).clamp(1, self.all);
         let free = if CHANGES.contains(&key) {
             &self.free_for_changes
         } else if size <= LITTLE {

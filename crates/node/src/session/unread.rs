@@ -41,9 +41,9 @@ pub struct UnreadResponses {
 impl Default for UnreadResponses {
     fn default() -> UnreadResponses {
         UnreadResponses {
-            answers: Account::new(|| 256 << 20),
-            read_slowly: Account::new(|| 256 << 20),
-            sockets: Account::new(|| (system::memory_of_all_sockets() / 2).min(512 << 20)),
+            answers: Account::new(|| system::memory_budget(256 << 20)),
+            read_slowly: Account::new(|| system::memory_budget(256 << 20)),
+            sockets: Account::new(|| (system::memory_of_all_sockets() / 2).min(system::memory_budget(512 << 20))),
             starves_remote_reads: AtomicBool::new(false),
         }
     }
