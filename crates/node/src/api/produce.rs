@@ -496,10 +496,7 @@ impl Appender<'_> {
         partition.traffic.produced.add(1);
         let (appended, uncommitted) = appended.map_err(|rejection| {
             partition.traffic.failed_to_produce.add(1);
-            if rejection.code == ErrorCode::KafkaStorageError {
-                let refused = &self.partitions.replica_manager.brokers.refused_by_disk;
-                refused.lock().insert((partition.topic_id, partition.index));
-            }
+            partition.note_refusal(&rejection);
             Refusal::new(rejection, partition.log_start())
         })?;
         // An idempotent producer has sent this batch before. It gets the offsets of that time, and nothing was written.

@@ -1,5 +1,5 @@
 //! Measures the free space of a log dir (`log/dirs/space.rs`), and frees what it can while that is full. Partitions
-//! that refuse producers get another leader.
+//! that refuse writes get another leader.
 
 use crate::background::log_maintenance::wake_readers;
 use crate::replication::replica_manager::ReplicaManager;
@@ -15,6 +15,8 @@ use tokio::time::sleep;
 use tracing::warn;
 
 const INTERVAL: Duration = Duration::from_secs(1);
+/// Refusals are collected for this long. A transaction may need several handovers, one after the other.
+const BEFORE_HANDOVER: Duration = Duration::from_millis(100);
 /// How long a disk counts as full that has refused a write although it reports free space.
 const AFTER_REFUSAL: Duration = Duration::from_secs(15);
 /// Minimum time between two handovers of a partition. The disks of its other replicas may be full, too.
@@ -37,6 +39,7 @@ pub async fn run(
             tokio::select! {
                 biased;
                 () = dir.space.outdated.notified() => {}
+                () = replica_manager.brokers.write_refused.notified() => sleep(BEFORE_HANDOVER).await,
                 () = sleep(INTERVAL) => {}
             }
             spawn_blocking(move || measured.space.measure(measured.path(), reserve)).await
@@ -67,7 +70,7 @@ pub async fn run(
     }
 }
 
-/// Reports the leaders as lost that have refused producers, so that the controller elects others. Their real log dir is
+/// Reports the leaders as lost that have refused writes, so that the controller elects others. Their real log dir is
 /// reported again when the metadata shows that.
 fn hand_over(
     manager: &ReplicaManager,

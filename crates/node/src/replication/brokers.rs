@@ -40,8 +40,12 @@ pub struct Brokers {
     pub(super) to_check: Mutex<BTreeSet<(Uuid, PartitionId)>>,
     /// Partitions that this broker leads and whose ISR it wants to change.
     to_alter: Mutex<BTreeSet<(Uuid, PartitionId)>>,
-    /// Partitions whose disks have refused producers (`background/disk_space.rs`).
+    /// Partitions whose disks have refused a write of their leader (`background/disk_space.rs`).
     pub(crate) refused_by_disk: Mutex<BTreeSet<(Uuid, PartitionId)>>,
+    /// Notified when `refused_by_disk` gets an entry.
+    pub(crate) write_refused: Notify,
+    /// When each broker was last removed from an ISR because it could not append.
+    pub(super) last_stuck: Mutex<BTreeMap<NodeId, Uptime>>,
     /// Notified when `to_alter` gets an entry.
     pub isr_wanted: Notify,
     /// Notified when a log has become doubtful while the broker runs, or is no longer.
@@ -82,6 +86,8 @@ impl Brokers {
             to_check: Mutex::default(),
             to_alter: Mutex::default(),
             refused_by_disk: Mutex::default(),
+            write_refused: Notify::new(),
+            last_stuck: Mutex::default(),
             isr_wanted: Notify::new(),
             damage_found: Notify::new(),
             to_repair: Mutex::default(),

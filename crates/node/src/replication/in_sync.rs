@@ -245,8 +245,7 @@ impl Partition {
             // If this log is damaged, the follower is not to blame.
             let may_be_stuck = is_repeated && !state.log.is_damaged();
             let isr_wanted = (is_first && leader.expel(fetch, high_watermark))
-                || (may_be_stuck
-                    && leader.expel_stuck(fetch, self.isr_settings(&state.log.settings()), self.brokers.now()))
+                || (may_be_stuck && self.expel_stuck(state, leader, fetch))
                 || (may_join && leader.expand(fetch.id, high_watermark, &self.brokers.active()));
             Ok(Notifications {
                 isr_wanted,
@@ -255,6 +254,14 @@ impl Partition {
             })
         })?;
         Ok(is_repeated)
+    }
+
+    fn expel_stuck(&self, state: &PartitionState, leader: &mut Leader, fetch: &FollowerFetch) -> bool {
+        let (limits, now) = (self.isr_settings(&state.log.settings()), self.brokers.now());
+        let mut last_stuck = self.brokers.last_stuck.lock();
+        let is_stuck = leader.expel_stuck(fetch, limits, last_stuck.get(&fetch.id).copied(), now);
+        last_stuck.extend(is_stuck.then_some((fetch.id, now)));
+        is_stuck
     }
 
     /// Waits until no replica on a live broker has records below `before`. Returns the lowest log start offset.

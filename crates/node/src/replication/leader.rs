@@ -50,6 +50,10 @@ const CLOSE_BEHIND_MS: i64 = 500;
 /// A follower cannot append if it has fetched the same records this often again, and has been behind for this long.
 const MAX_REFETCHES: u8 = 6;
 const MAX_REFETCH_LAG_MS: i64 = 1_500;
+/// For this long after that, fewer attempts are enough in its other partitions. Otherwise a client that writes to one
+/// partition after the other would wait in each.
+const SUSPECT_MS: i64 = 60_000;
+const MAX_REFETCHES_OF_SUSPECT: u8 = 2;
 
 /// What the leader has learned from the fetches of one follower.
 #[derive(Debug)]
@@ -552,7 +556,13 @@ impl Leader {
 
     /// Proposes to remove a follower that cannot append, for example because its disk is full, if only it keeps records
     /// from being committed. Producers would otherwise wait for `replica.lag.time.max.ms`.
-    pub(crate) fn expel_stuck(&mut self, fetch: &FollowerFetch, limits: IsrSettings, now: Uptime) -> bool {
+    pub(crate) fn expel_stuck(
+        &mut self,
+        fetch: &FollowerFetch,
+        limits: IsrSettings,
+        last_stuck: Option<Uptime>,
+        now: Uptime,
+    ) -> bool {
         let holds_back = |follower: &&Follower| self.is_in_sync(follower.id) && follower.end() <= Some(fetch.offset);
         let is_only_one = self
             .followers
@@ -565,7 +575,9 @@ impl Leader {
         }
         let is_stuck = |follower: &&mut Follower| {
             let is_behind = follower.caught_up.is_none_or(|at| now - at > MAX_REFETCH_LAG_MS);
-            follower.id == fetch.id && follower.refetches >= MAX_REFETCHES && is_behind
+            let is_suspect = last_stuck.is_some_and(|at| now - at < SUSPECT_MS);
+            let is_stuck_again = is_suspect && follower.refetches >= MAX_REFETCHES_OF_SUSPECT;
+            follower.id == fetch.id && (is_stuck_again || (follower.refetches >= MAX_REFETCHES && is_behind))
         };
         let Some(stuck) = self.followers.iter_mut().find(is_stuck) else {
             return false;

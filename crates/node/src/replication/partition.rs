@@ -515,12 +515,21 @@ impl Partition {
             ));
         }
         self.check_enough_in_sync(&state)?;
-        let appended = state.log.append(records, options, now)?;
+        let appended = state.log.append(records, options, now);
+        let appended = appended.inspect_err(|rejection| self.note_refusal(rejection))?;
         let uncommitted = self.appended(state, &appended);
         if appended.flush_due {
             may_take_long(|| self.flush(now))?;
         }
         Ok(uncommitted)
+    }
+
+    /// Call this if an append has failed. A leader whose disk is full makes way (`background/disk_space.rs`).
+    pub(crate) fn note_refusal(&self, rejection: &Rejection) {
+        let refused = &self.brokers.refused_by_disk;
+        if rejection.code == ErrorCode::KafkaStorageError && refused.lock().insert((self.topic_id, self.index)) {
+            self.brokers.write_refused.notify_waiters();
+        }
     }
 
     /// Makes the batch visible to consumers if it is committed. With other replicas, returns what the caller has to
