@@ -22,6 +22,9 @@ pub const HTTP_CLIENT_LISTENER: &str = "ottla.http.client.listener.name";
 pub const HTTP_WRITES: &str = "ottla.http.writes";
 /// Further host names by which the page, the schema registry and the test controls may be called.
 pub const HTTP_ALLOWED_HOSTS: &str = "ottla.http.allowed.hosts";
+/// How many series with the label `partition` one metric may have.
+const MAX_PARTITION_SERIES: &str = "ottla.metrics.max.partition.series";
+const DEFAULT_MAX_PARTITION_SERIES: usize = 100_000;
 /// URL of the collector to which the metrics of clients are sent.
 const OTLP_ENDPOINT: &str = "ottla.telemetry.otlp.endpoint";
 /// Whether a controller fences a broker as soon as its process has ended.
@@ -50,6 +53,7 @@ const OF_OTHERS: &[&str] = &[
     VERIFY_RATE,
     VERIFY_INTERVAL,
     OTLP_ENDPOINT,
+    MAX_PARTITION_SERIES,
     HTTP_LISTENER,
     HTTP_CLIENT_LISTENER,
     HTTP_WRITES,
@@ -117,6 +121,8 @@ pub struct BrokerConfig {
     pub verify_interval_ms: u64,
     /// `ottla.log.dir.reserved.bytes`; `None` if it depends on the size of the disk.
     pub log_dir_reserved_bytes: Option<u64>,
+    /// `ottla.metrics.max.partition.series`.
+    pub max_partition_series: usize,
     /// Empty until the first key is loaded.
     pub key_cache: Arc<OnceLock<Box<dyn KeyCache>>>,
     /// Problems that do not prevent the start. They are logged once.
@@ -182,6 +188,8 @@ impl BrokerConfig {
             verify_interval_ms: parsed(&given, VERIFY_INTERVAL, "milliseconds, or 0")?
                 .unwrap_or(DEFAULT_VERIFY_INTERVAL_MS),
             log_dir_reserved_bytes: parsed(&given, RESERVED_BYTES, "a number of bytes, or 0")?,
+            max_partition_series: parsed(&given, MAX_PARTITION_SERIES, "a number, or 0")?
+                .unwrap_or(DEFAULT_MAX_PARTITION_SERIES),
             warnings: Vec::new(),
             key_cache: Arc::default(),
             implicit,

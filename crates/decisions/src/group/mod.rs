@@ -65,6 +65,7 @@ use std::sync::Arc;
 pub use consumer::fault;
 pub use groups::{Groups, Timer};
 pub use membership::Refusal;
+pub use offsets::CommittedOffset;
 pub use offsets::{answer_to_commit, answer_to_transactional_commit};
 pub use share::{PartitionSet, PartitionsChange, ShareHeartbeat, SharePartitions};
 pub use streams::{StreamsHeartbeat, StreamsRequest, StreamsStatus};

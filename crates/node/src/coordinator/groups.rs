@@ -8,7 +8,7 @@ use crate::coordinator::topic::{Host, Topic, Tuning};
 use crate::coordinator::transactional::Within;
 use crate::replication::in_sync::Uncommitted;
 use crate::replication::transactions::MarkerRequest;
-use ottla_decisions::group::{Command, DeletedTopics, Groups, Reply, Timer};
+use ottla_decisions::group::{Command, CommittedOffset, DeletedTopics, Groups, Reply, Timer};
 use ottla_decisions::metadata::{Changes, Image, offsets_compression};
 use ottla_types::clock::milliseconds;
 use ottla_types::topics::CONSUMER_OFFSETS;
@@ -45,6 +45,17 @@ impl GroupCoordinators {
     /// The partition of `__consumer_offsets` that holds a group; `None` if the topic does not exist.
     pub fn partition_of(&self, image: &Image, group: &str) -> Option<PartitionId> {
         self.topic.partition_of(image, group)
+    }
+
+    /// At most `max` offsets of the groups on this broker. The latest may not be replicated yet.
+    pub fn offsets(&self, image: &Image, max: usize) -> Vec<CommittedOffset> {
+        let mut offsets = Vec::new();
+        self.topic.coordinators.inspect_all(|index, groups| {
+            // After the topic has got more partitions, a group may have old offsets in another one.
+            let is_own = |offset: &CommittedOffset| self.partition_of(image, &offset.group) == Some(index);
+            offsets.extend(groups.committed_offsets(image).filter(is_own).take(max - offsets.len()));
+        });
+        offsets
     }
 
     /// Passes a command to the coordinator of a group, and returns the reply once it is committed. Fails with

@@ -171,6 +171,17 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
         replies
     }
 
+    /// Shows each coordinator that is loaded to `visit`, without waiting for its followers. What it sees may never be
+    /// committed, so this is only for metrics.
+    pub(crate) fn inspect_all(&self, mut visit: impl FnMut(PartitionId, &M)) {
+        let shards = self.partitions().into_iter().filter_map(|index| self.shard(index));
+        for shard in shards.filter(|shard| !shard.partition.is_suspended()) {
+            if let Ok(machine) = shard.lock().machine() {
+                visit(shard.partition.index, machine);
+            }
+        }
+    }
+
     /// Like `run_all`, without waiting for the replies. A coordinator that waits for its followers does not delay the others.
     pub(crate) fn submit_to_all(self: &Arc<Self>, mut command: impl FnMut() -> M::Command) {
         for partition in self.partitions() {

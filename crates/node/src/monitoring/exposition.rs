@@ -12,18 +12,30 @@ pub enum Kind {
 }
 
 /// The text of a `/metrics` response.
-#[derive(Default)]
 pub struct Exposition {
     text: String,
+    /// How many series with the label `partition` one family may have.
+    pub max_partition_series: usize,
+    /// The number of families that have more.
+    pub truncated: usize,
 }
 
 /// All samples with the same name. Prometheus requires them to be next to each other.
 pub struct Family<'a> {
-    text: &'a mut String,
+    exposition: &'a mut Exposition,
     name: &'a str,
+    partition_series: usize,
 }
 
 impl Exposition {
+    pub fn new(max_partition_series: usize) -> Exposition {
+        Exposition {
+            text: String::new(),
+            max_partition_series,
+            truncated: 0,
+        }
+    }
+
     /// Writes the `HELP` and `TYPE` lines of a metric. Its samples are added through the result. `about` is not
     /// escaped, so it must be one line without backslashes.
     pub fn family<'a>(&'a mut self, name: &'a str, kind: Kind, about: &str) -> Family<'a> {
@@ -34,8 +46,9 @@ impl Exposition {
         // Writing to a string cannot fail.
         let _ = writeln!(self.text, "# HELP {name} {about}\n# TYPE {name} {kind}");
         Family {
-            text: &mut self.text,
+            exposition: self,
             name,
+            partition_series: 0,
         }
     }
 
@@ -52,18 +65,29 @@ impl Exposition {
 impl Family<'_> {
     /// Adds a sample.
     pub fn is(&mut self, labels: &[(&str, &dyn Display)], value: impl Display) {
-        self.text.push_str(self.name);
-        for (index, (label, text)) in labels.iter().enumerate() {
-            self.text.push(if index == 0 { '{' } else { ',' });
-            let text = text
-                .to_string()
-                .replace('\\', "\\\\")
-                .replace('"', "\\\"")
-                .replace('\n', "\\n");
-            let _ = write!(self.text, "{label}=\"{text}\"");
+        // Those of `ottla_replica_*` are few, and report damage.
+        if labels.iter().any(|(label, _)| *label == "partition") && !self.name.starts_with("ottla_replica_") {
+            let max = self.exposition.max_partition_series;
+            self.exposition.truncated += usize::from(self.partition_series == max);
+            self.partition_series += 1;
+            if self.partition_series > max {
+                return;
+            }
+        }
+        let text = &mut self.exposition.text;
+        text.push_str(self.name);
+        for (index, (label, value)) in labels.iter().enumerate() {
+            text.extend([if index == 0 { "{" } else { "," }, label, "=\""]);
+            let start = text.len();
+            let _ = write!(text, "{value}");
+            if text[start..].contains(['\\', '"', '\n']) {
+                let value = text.split_off(start);
+                text.push_str(&value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n"));
+            }
+            text.push('"');
         }
         let end = if labels.is_empty() { "" } else { "}" };
-        let _ = writeln!(self.text, "{end} {value}");
+        let _ = writeln!(text, "{end} {value}");
     }
 }
 
@@ -73,7 +97,7 @@ mod tests {
 
     #[test]
     fn metrics_are_written_in_the_prometheus_text_format() {
-        let mut exposition = Exposition::default();
+        let mut exposition = Exposition::new(usize::MAX);
         let mut family = exposition.family("size", Kind::Gauge, "How large it is.");
         family.is(&[("topic", &"a\"b\\"), ("partition", &3)], 7);
         exposition.single("all_total", Kind::Counter, "All.", 1.5);

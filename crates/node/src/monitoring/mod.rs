@@ -139,10 +139,9 @@ fn health(node: &MonitoredNode) -> Response {
 
 /// The response for `/metrics`, in Prometheus's text format.
 async fn metrics(node: Arc<MonitoredNode>) -> Response {
-    let groups = groups::collect(&node).await;
     // This takes long with thousands of partitions, so it runs on a blocking thread.
     let written = system::spawn_blocking(move || {
-        let mut exposition = Exposition::default();
+        let mut exposition = Exposition::new(node.services.metadata.config().max_partition_series);
         if node.services.metadata.config().roles.broker {
             broker::write(&node, &mut exposition);
             quotas::write(
@@ -150,7 +149,7 @@ async fn metrics(node: Arc<MonitoredNode>) -> Response {
                 node.services.process.clock.uptime(),
                 &mut exposition,
             );
-            groups::write(&groups, &mut exposition);
+            groups::write(&node, &mut exposition);
             tier::write(&node, &mut exposition);
             topics::write(&node, &mut exposition);
         }
@@ -161,6 +160,13 @@ async fn metrics(node: Arc<MonitoredNode>) -> Response {
         }
         clients::write(&process.client_metrics, process.clock.uptime(), &mut exposition);
         process::write(node.idle_share(), &mut exposition);
+        let about = "Metrics that have more series than ottla.metrics.max.partition.series allows.";
+        exposition.single(
+            "ottla_metrics_truncated",
+            exposition::Kind::Gauge,
+            about,
+            exposition.truncated,
+        );
         exposition.into_text()
     });
     match written.await {
