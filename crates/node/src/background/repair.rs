@@ -27,7 +27,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
-use tracing::{error, info};
+use tracing::{error, info, warn};
 
 /// Stands for remote storage among the sources of a repair.
 const REMOTE_STORAGE: NodeId = -1;
@@ -201,6 +201,7 @@ impl<'a> Attempt<'a> {
             .ok_or(io::ErrorKind::NotFound)?;
         let mut others = Vec::from_iter(known.replicas.iter().copied().filter(|id| *id != own));
         others.sort_by_key(|id| (*id != known.leader, !known.isr.contains(id)));
+        self.drop_deleted_beginning(&others).await?;
         if self.log.is_damaged() {
             let is_compacted = self.log.copy_must_reach().is_some() && is_switched_on(Rule::CopyFromOneReplica);
             // If the loss is accepted, pieces of different replicas are still better than a gap.
@@ -218,6 +219,47 @@ impl<'a> Attempt<'a> {
             .map_err(|_| io::ErrorKind::Interrupted)??;
         info!("{}-{} has no damage left", self.partition.topic, self.partition.index);
         Ok(())
+    }
+
+    /// Moves the log start offset past records that all replicas lack. That is what an operator means who deletes the oldest
+    /// segments everywhere, as is usual with Kafka if the disks are full.
+    async fn drop_deleted_beginning(&mut self, others: &[NodeId]) -> io::Result<()> {
+        let Some(mut lost) = may_take_long(|| self.log.deleted_beginning()) else {
+            return Ok(());
+        };
+        for other in others {
+            match self.lacks_until(*other, lost.clone()).await {
+                Some(end) => lost.end = lost.end.min(end),
+                None => return Ok(()),
+            }
+        }
+        let Range { start, end } = lost;
+        may_take_long(|| self.log.advance_log_start(end)).map_err(|rejection| io::Error::other(rejection.message))?;
+        warn!(
+            "{}-{}: the segments with offsets {start} to {} were deleted on all replicas; the log now starts at {end}",
+            self.partition.topic,
+            self.partition.index,
+            end - 1
+        );
+        self.partition.wake_all();
+        Ok(())
+    }
+
+    /// Up to where another replica confirms that it lacks these offsets. `None` if it has the first one, or does not tell.
+    async fn lacks_until(&mut self, other: NodeId, offsets: Range<Offset>) -> Option<Offset> {
+        // Kafka does not name its log start offset with this error, so the last offset is tried, too.
+        for offset in [offsets.start, offsets.end - 1] {
+            if self.read(other, offset).await.is_some() {
+                return None;
+            }
+            if let Some(damaged_until) = self.offered_from.remove(&other) {
+                return Some(damaged_until).filter(|until| *until > offset);
+            }
+            self.errors
+                .get(&other)
+                .filter(|error| **error == ErrorCode::OffsetOutOfRange)?;
+        }
+        Some(offsets.end)
     }
 
     /// A segment without a source does not hold up the others.

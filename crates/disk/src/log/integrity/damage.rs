@@ -4,6 +4,7 @@ use crate::log::integrity::health::Event;
 use crate::log::integrity::repair::has_changed;
 use crate::log::read::ReadError;
 use crate::log::replica::{Log, segment_of};
+use crate::log::settings::Tiering;
 use crate::storage::limits::is_bad_sector;
 use bytes::Bytes;
 use ottla_records::batch::batches;
@@ -59,6 +60,22 @@ impl Log {
             .iter()
             .find(|range| range.end > offsets.start);
         first.filter(|range| range.start < offsets.end).cloned()
+    }
+
+    /// The offsets at the start of the log whose segments were deleted from outside. `None` for a compacted or tiered log,
+    /// whose oldest records may matter as much as any other.
+    pub fn deleted_beginning(&self) -> Option<Range<Offset>> {
+        let start = self.log_start();
+        let damaged = self.damage_in(start..start + 1)?;
+        if self.was_compacted() || self.settings().tiering != Tiering::Off || self.local_start() != start {
+            return None;
+        }
+        // Empty files have taken the place of the deleted ones.
+        let segments = self.segments();
+        let (active, closed) = segments.split_last()?;
+        let mut closed = closed.iter().skip(segment_of(&segments, start));
+        let first = closed.find(|segment| !segment.log_path().metadata().is_ok_and(|file| file.len() == 0));
+        Some(start..damaged.end.min(first.unwrap_or(active).base_offset)).filter(|deleted| !deleted.is_empty())
     }
 
     /// Call this if a transaction index cannot be read for this offset.
