@@ -18,6 +18,7 @@ mod outdated_configs;
 mod partitions;
 mod repairs;
 mod slow_readers;
+mod slow_work;
 mod tier;
 mod tools;
 
@@ -120,6 +121,7 @@ pub fn all() -> impl Iterator<Item = &'static Scenario> {
         controllers::ALL,
         repairs::ALL,
         slow_readers::ALL,
+        slow_work::ALL,
         tier::ALL,
         tools::ALL,
         &[OUTAGE, FULL_STOP, BUSY_FULL_STOP, RESIZING, only_replicas::SLOW_DISK],

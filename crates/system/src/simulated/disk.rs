@@ -139,6 +139,11 @@ pub fn sync_data(file: &File) -> io::Result<()> {
     if DISKS.lock().dead.iter().any(is_within) {
         return Err(rustix::io::Errno::IO.into());
     }
+    if let Some((part, time)) = hosts::current().and_then(|life| *life.slow_flushes.lock())
+        && std::fs::read_link(&path)?.to_string_lossy().contains(part)
+    {
+        hosts::DISK_TIME.set(hosts::DISK_TIME.get() + time);
+    }
     if about.is_dir() {
         let names = names_in(Path::new(&path))?;
         DISKS.lock().folders.insert(about.ino(), names);

@@ -1,14 +1,16 @@
 //! The simulated hosts: which tasks belong to each, and how a host dies or is suspended.
 
 use crate::locks::Mutex;
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::panic::resume_unwind;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll, Waker, ready};
+use std::time::Duration;
 use tokio::task::{AbortHandle, yield_now};
+use tokio::time::{Sleep, sleep};
 
 /// Number of a host. It is also the last part of its IP address.
 pub type HostId = u8;
@@ -18,6 +20,8 @@ static HOSTS: Mutex<BTreeMap<HostId, Arc<Life>>> = Mutex::new(BTreeMap::new());
 
 thread_local! {
     static CURRENT: RefCell<Option<Arc<Life>>> = const { RefCell::new(None) };
+    /// How long the running task has waited for its disk. No time can pass while it runs, so it pauses afterwards.
+    pub(super) static DISK_TIME: Cell<Duration> = const { Cell::new(Duration::ZERO) };
 }
 
 /// A process on a host, from its start to its end.
@@ -34,6 +38,8 @@ pub struct Life {
     pub slowness_ms: AtomicU64,
     /// Only the blocking work of modules whose path contains this text is slow.
     pub slow_module: Mutex<&'static str>,
+    /// Each flush of a file whose path contains this text takes this long.
+    pub slow_flushes: Mutex<Option<(&'static str, Duration)>>,
 }
 
 #[derive(Default)]
@@ -59,6 +65,7 @@ pub fn boot(host: HostId) -> Arc<Life> {
         fatal_change: AtomicU64::new(0),
         slowness_ms: AtomicU64::new(0),
         slow_module: Mutex::new(""),
+        slow_flushes: Mutex::new(None),
     });
     HOSTS.lock().insert(host, life.clone());
     life
@@ -95,6 +102,7 @@ impl Life {
         Owned {
             life: self.clone(),
             task: Some(Box::pin(task)),
+            blocked: None,
         }
     }
 
@@ -174,6 +182,8 @@ impl Life {
 pub struct Owned<T> {
     life: Arc<Life>,
     task: Option<Pin<Box<dyn Future<Output = T> + Send>>>,
+    /// See `DISK_TIME`.
+    blocked: Option<Pin<Box<Sleep>>>,
 }
 
 impl<T> Future for Owned<T> {
@@ -181,10 +191,16 @@ impl<T> Future for Owned<T> {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<T> {
         let this = &mut *self;
-        match &mut this.task {
+        if let Some(blocked) = &mut this.blocked {
+            ready!(blocked.as_mut().poll(cx));
+        }
+        let polled = match &mut this.task {
             Some(task) if this.life.may_run(cx) => this.life.act(|| task.as_mut().poll(cx)),
             _ => Poll::Pending,
-        }
+        };
+        let time = DISK_TIME.take();
+        this.blocked = (!time.is_zero()).then(|| Box::pin(sleep(time)));
+        polled
     }
 }
 

@@ -59,6 +59,10 @@ async fn slowly<T>(act: impl FnOnce() -> T) -> T {
     }
     wait_if_slow().await;
     let result = act();
+    let disk_time = hosts::DISK_TIME.take();
+    if !disk_time.is_zero() {
+        tokio::time::sleep(disk_time).await;
+    }
     wait_if_slow().await;
     result
 }
