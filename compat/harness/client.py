@@ -72,6 +72,34 @@ class Client:
         self.tool("topics --create --topic", name, options)
         wait_until(lambda: min(self.leaders(name), default=-1) >= 0, f"{name} has leaders")
 
+    def create_topic_on(self, name, replicas, partitions=1, options=""):
+        """Creates a topic whose partitions all have these replicas, such as "1:2"."""
+        self.create_topic(name, f"--replica-assignment {','.join([replicas] * partitions)} {options}")
+
+    def write(self, topic, batch, partitions=1, acks=-1):
+        """Appends a batch to each of the first partitions, which this node must lead, with one request."""
+        data = [dict(name=topic, partition_data=[dict(index=index, records=batch) for index in range(partitions)])]
+        [response] = self.call("Produce", 3, acks=acks, timeout_ms=50_000, topic_data=data).responses
+        assert {result.error_code for result in response.partition_responses} == {0}
+
+    def delete_records(self, topic, before, partitions=1):
+        offsets = [dict(partition_index=index, offset=before) for index in range(partitions)]
+        [response] = self.call(
+            "DeleteRecords", 1, timeout_ms=50_000, topics=[dict(name=topic, partitions=offsets)]
+        ).topics
+        assert {(result.error_code, result.low_watermark) for result in response.partitions} == {(0, before)}
+
+    def reassign(self, topic, replicas):
+        """Begins to move all partitions of a topic to these brokers."""
+        partitions = [dict(partition_index=p.partition_index, replicas=replicas) for p in self.partitions(topic)]
+        [response] = self.call(
+            "AlterPartitionReassignments", 0, topics=[dict(name=topic, partitions=partitions)]
+        ).responses
+        assert {result.error_code for result in response.partitions} == {0}
+
+    def wait_for_isr(self, topic, replicas):
+        wait_for_value(lambda: {frozenset(p.isr_nodes) for p in self.partitions(topic)}, {frozenset(replicas)})
+
     def wait_until_in_sync(self):
         """Waits until there are partitions, and all their replicas are in sync."""
         wait_until(self.partitions, "there are partitions")

@@ -93,6 +93,10 @@ class Process:
     def assert_running(self):
         assert self.is_running(), f"{self} has ended with status {self.popen.returncode}:\n{self.log_excerpt(10)}"
 
+    def counter(self, name, file="io"):
+        """A number of the kernel about the process: `rchar`, `syscr`, `syscw`, or `VmHWM` in the file `status`."""
+        return int(re.search(rf"(?m)^{name}:\s*(\d+)", Path(f"/proc/{self.popen.pid}/{file}").read_text())[1])
+
     def send(self, line):
         print(line, file=self.popen.stdin, flush=True)
 

@@ -9,6 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <sys/stat.h>
 #include <sys/syscall.h>
 #include <time.h>
 #include <unistd.h>
@@ -24,6 +25,7 @@ struct faults {
     char path[208]; /* only files whose path contains this are affected */
     int64_t writes_stall;  /* while this is set, writes and syncs wait */
     int64_t stalled;       /* number of calls that had to wait; written by this library */
+    int64_t sync_bytes_per_ms; /* with sync_delay_ms, a sync also takes time for the new bytes of its file */
 };
 
 static volatile struct faults *faults;
@@ -84,11 +86,22 @@ ssize_t write(int file, const void *bytes, size_t size) {
     return syscall(SYS_write, file, bytes, size);
 }
 
+/* By how much a file has grown since its last sync. The holes of a sparse index do not count. */
+static int64_t unsynced_bytes(int file) {
+    static int64_t synced[1 << 20];
+    struct stat about;
+    if (fstat(file, &about)) return 0;
+    int64_t size = about.st_blocks * 512;
+    int64_t before = __sync_lock_test_and_set(&synced[about.st_ino % (1 << 20)], size);
+    return size > before ? size - before : 0;
+}
+
 static int sync_with(long call, int file) {
     stall(file);
     if (faults && (faults->sync_errno || faults->sync_delay_ms) && meant(file)) {
         int error = faults->sync_errno;
         int64_t delay_ms = faults->sync_delay_ms;
+        if (faults->sync_bytes_per_ms) delay_ms += unsynced_bytes(file) / faults->sync_bytes_per_ms;
         __sync_fetch_and_add(&faults->syncs, 1);
         pause_ms(delay_ms);
         if (error) {

@@ -4,6 +4,7 @@ mod appending;
 mod compacting;
 mod damage;
 mod folders;
+mod following;
 mod golden;
 mod histories;
 mod idle;

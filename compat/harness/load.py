@@ -1,0 +1,109 @@
+"""Real clients that keep the coordinators busy during a fault, and note when they succeed."""
+
+import contextlib
+import itertools
+import threading
+import time
+
+from confluent_kafka import Consumer, KafkaException, Producer, ShareConsumer, TopicPartition
+
+from .waiting import wait_until
+
+TOPIC = "load"
+# With as many partitions of each internal topic and clients of each kind, each broker coordinates one of each kind.
+CLIENTS = 3
+SETTINGS = {
+    "offsets.topic.num.partitions": CLIENTS,
+    "transaction.state.log.num.partitions": CLIENTS,
+    "share.coordinator.state.topic.num.partitions": CLIENTS,
+    "group.share.min.heartbeat.interval.ms": 500,
+    "group.share.heartbeat.interval.ms": 500,
+}
+# The clients look for new leaders more often than by default, so that the figures show the brokers.
+IMPATIENT = {
+    "log_level": 0,
+    "topic.metadata.refresh.interval.ms": 250,
+    "retry.backoff.max.ms": 100,
+    "reconnect.backoff.max.ms": 100,
+    "socket.connection.setup.timeout.ms": 2000,
+    "socket.timeout.ms": 2000,
+}
+
+
+class CoordinatorLoad:
+    """Commits offsets, runs transactions, and acknowledges their records in share groups, until its block ends."""
+
+    def __init__(self, cluster):
+        cluster.create_topic(TOPIC, f"--partitions {CLIENTS} --replication-factor 3")
+        self.config = cluster.client_config(IMPATIENT)
+        self.is_stopped = False
+        self.times = {(kind, number): [] for kind in KINDS for number in range(CLIENTS)}
+        self.threads = [threading.Thread(target=self._run, args=client, daemon=True) for client in self.times]
+
+    def __enter__(self):
+        for thread in self.threads:
+            thread.start()
+        return self
+
+    def __exit__(self, *_):
+        self.is_stopped = True
+        for thread in self.threads:
+            thread.join()
+
+    def wait_for_successes(self, count):
+        """Waits until each client has succeeded this often from now on."""
+        for client, before in {client: len(times) for client, times in self.times.items()}.items():
+            wait_until(lambda: len(self.times[client]) >= before + count, f"{client} goes on")
+
+    def outages(self, since):
+        """For each kind, the longest time in seconds in which one of its clients had no success."""
+        return {kind: max(longest_gap(self.times[kind, n], since) for n in range(CLIENTS)) for kind in KINDS}
+
+    def _run(self, kind, number):
+        while not self.is_stopped:
+            # After an error, a new client takes over.
+            with contextlib.suppress(KafkaException), KINDS[kind](self.config, number) as attempt:
+                while not self.is_stopped:
+                    if attempt():
+                        self.times[kind, number].append(time.monotonic())
+                    time.sleep(0.02)
+
+
+def longest_gap(times, since):
+    moments = [since, *(at for at in times if at > since), time.monotonic()]
+    return max(later - earlier for earlier, later in itertools.pairwise(moments))
+
+
+@contextlib.contextmanager
+def commits(config, number):
+    own = {"group.id": f"g{number}", "enable.auto.commit": False, "session.timeout.ms": 6000}
+    with Consumer(config | own) as consumer:
+        yield lambda: not consumer.commit(offsets=[TopicPartition(TOPIC, 0, 1)], asynchronous=False)[0].error
+
+
+@contextlib.contextmanager
+def transactions(config, number):
+    def attempt():
+        producer.begin_transaction()
+        for partition in range(CLIENTS):
+            producer.produce(TOPIC, bytes(100), partition=partition)
+        producer.commit_transaction(15)
+        return True
+
+    producer = Producer(config | {"transactional.id": f"t{number}"})
+    producer.init_transactions(15)
+    yield attempt
+
+
+@contextlib.contextmanager
+def share_groups(config, number):
+    def attempt():
+        results = consumer.commit_sync(15) if len(consumer.poll(0.2)) else {}
+        return any(at.partition == number and not error for at, error in results.items())
+
+    with ShareConsumer(config | {"group.id": f"s{number}", "fetch.wait.max.ms": 20}) as consumer:
+        consumer.subscribe([TOPIC])
+        yield attempt
+
+
+KINDS = {"commits": commits, "transactions": transactions, "share groups": share_groups}
