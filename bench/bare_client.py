@@ -1,4 +1,4 @@
-"""Produce and Fetch for partition 0 of a topic, with so little parsing that the broker is the bottleneck."""
+"""Produce and Fetch for one partition of a topic, with so little parsing that the broker is the bottleneck."""
 
 import struct
 
@@ -9,12 +9,13 @@ FETCH_BYTES = 1 << 20
 
 
 class BareClient(Connection):
-    def __init__(self, peer, topic, values=(bytes(100),)):
+    def __init__(self, peer, topic, values=(bytes(100),), partition=0):
         """Each Produce request has a batch with these values."""
         super().__init__(peer.address)
         self.topic = topic
+        self.partition = partition
         self.batch = encode_batch([(None, value) for value in values])
-        data = [dict(name=topic, partition_data=[dict(records=self.batch)])]
+        data = [dict(name=topic, partition_data=[dict(index=partition, records=self.batch)])]
         self.produce_request = encode_request("Produce", 3, acks=-1, timeout_ms=30_000, topic_data=data)
 
     def produce(self):
@@ -32,7 +33,8 @@ class BareClient(Connection):
         return self.receive_fetch(offset)
 
     def send_fetch(self, offset):
-        topics = [dict(topic=self.topic, partitions=[dict(fetch_offset=offset, partition_max_bytes=FETCH_BYTES)])]
+        partition = dict(partition=self.partition, fetch_offset=offset, partition_max_bytes=FETCH_BYTES)
+        topics = [dict(topic=self.topic, partitions=[partition])]
         self.socket.sendall(encode_request("Fetch", 4, max_wait_ms=500, min_bytes=1, topics=topics))
 
     def receive_fetch(self, offset):

@@ -69,9 +69,9 @@ class Peer(Client):
     def pids(self):
         return [node.popen.pid for node in self.nodes if node.is_running()]
 
-    def cpu(self):
+    def cpu(self, nodes=()):
         """CPU seconds with nanosecond resolution, from the clocks that clock_getcpuclockid(3) would return."""
-        return sum(time.clock_gettime(~pid << 3 | 2) for pid in self.pids())
+        return sum(time.clock_gettime(~pid << 3 | 2) for pid in [node.popen.pid for node in nodes] or self.pids())
 
     def cpu_during(self, work, *args):
         before = self.cpu()

@@ -21,19 +21,10 @@ from time import monotonic as now
 
 from confluent_kafka import KafkaException, Producer
 
-from harness import run, wait_until
+from harness import load, run, wait_until
 
 PARTITIONS = frozenset(range(24))
-# The client looks for new leaders more often than by default, so that the figures show the brokers.
-CLIENT = {
-    "acks": "all",
-    "log_level": 0,
-    "topic.metadata.refresh.interval.ms": 250,
-    "retry.backoff.max.ms": 100,
-    "reconnect.backoff.max.ms": 100,
-    "socket.connection.setup.timeout.ms": 2000,
-    "socket.timeout.ms": 2000,
-}
+CLIENT = load.IMPATIENT | {"acks": "all"}
 CLONE_NEWNS = 0x20000
 EXT4_IOC_SHUTDOWN = 0x8004587D
 EXT4_GOING_FLAGS_NOLOGFLUSH = struct.pack("I", 2)
@@ -171,8 +162,10 @@ def bench_full_disks(site):
 
 def outage_after_kill(site, victim):
     writer = Writer(site)
-    victim.popen.kill()
-    return {"outage": writer.outage()}
+    with site.coordinator_outages() as outages:
+        victim.popen.kill()
+        outages["outage"] = writer.outage()
+    return outages
 
 
 def outage_by_idle_clients(site, controller, victim, third):
@@ -197,13 +190,15 @@ def outage_by_idle_clients(site, controller, victim, third):
 
 def outage_by_full_disks(site, victims):
     writer = Writer(site)
-    since = now()
-    for node in victims:
-        run("fallocate --length 1G", disk(node) / "filler", check=False)
-    time.sleep(15)
-    for node in victims:
-        (disk(node) / "filler").unlink()
-    return {"outage": writer.outage(since, at_least=20)}
+    with site.coordinator_outages() as outages:
+        since = now()
+        for node in victims:
+            run("fallocate --length 1G", disk(node) / "filler", check=False)
+        time.sleep(15)
+        for node in victims:
+            (disk(node) / "filler").unlink()
+        outages["outage"] = writer.outage(since, at_least=20)
+    return outages
 
 
 def kill_at_once(nodes):
@@ -230,7 +225,8 @@ class Site(contextlib.ExitStack):
 
     def start(self, count=3, disks="a", settings=None, wrapper=""):
         """Returns the nodes, with the active controller first."""
-        peer = self.new_peer({"log.dirs": ",".join(f"$dir/{name}/data" for name in disks)} | (settings or {}), count)
+        log_dirs = ",".join(f"$dir/{name}/data" for name in disks)
+        peer = self.new_peer(load.SETTINGS | {"log.dirs": log_dirs} | (settings or {}), count)
         self.cluster = peer.cluster
         for node in peer.nodes:
             node.wrapper = wrapper
@@ -245,6 +241,17 @@ class Site(contextlib.ExitStack):
         peer.wait_until_in_sync()
         leader = int(re.search(r"LeaderId:\s*(\d+)", peer.tool("metadata-quorum describe --status"))[1])
         return sorted(peer.nodes, key=lambda node: node.id != leader)
+
+    @contextlib.contextmanager
+    def coordinator_outages(self):
+        """Yields a dictionary, which gets the outages of commits, transactions and share groups during the block."""
+        with load.CoordinatorLoad(self.cluster) as clients:
+            clients.wait_for_successes(3)
+            outages, since = {}, now()
+            yield outages
+            with contextlib.suppress(TimeoutError):
+                clients.wait_for_successes(1)
+            outages |= {kind: f"{seconds:.1f} s" for kind, seconds in clients.outages(since).items()}
 
     def ended(self):
         return [node for node in self.cluster.nodes if not node.is_running()]
@@ -311,8 +318,7 @@ class Writer(threading.Thread):
         since = since or now()
         while now() < since + at_most and (now() < since + at_least or not self.is_served()):
             time.sleep(0.05)
-        moments = ([since, *(at for at in times if at > since), now()] for times in self.times.values())
-        longest = max(later - earlier for times in moments for earlier, later in itertools.pairwise(times))
+        longest = max(load.longest_gap(times, since) for times in self.times.values())
         return f"{longest:.1f} s" if now() < since + at_most or self.is_served() else f"> {longest:.0f} s"
 
 

@@ -5,6 +5,7 @@ import os
 import random
 import socket
 import threading
+import time
 
 # Below the range for outgoing connections.
 PORTS = [int(port) for port in os.environ.get("COMPAT_PORTS", "15000-30000").split("-")]
@@ -38,9 +39,13 @@ def is_listening(port):
 
 
 class Proxy:
-    """Forwards connections from `self.port` to another port. `allows` sees all data, and can end a connection."""
+    """Forwards connections from `self.port` to another port. `allows` sees all data, and can end a connection.
 
-    def __init__(self, target_port, allows=lambda data: True):
+    Requests are held back for `delay` seconds.
+    """
+
+    def __init__(self, target_port, allows=lambda data: True, delay=0):
+        self.delay = delay
         self.allows = allows
         self.target_port = target_port
         self.port = free_port()
@@ -80,12 +85,14 @@ class Proxy:
                 self._disconnect(client, server)
             responses = threading.Thread(target=self._copy, args=(server, client), daemon=True)
             responses.start()
-            self._copy(client, server)
+            self._copy(client, server, self.delay)
             responses.join()
 
-    def _copy(self, source, target):
+    def _copy(self, source, target, delay=0):
         with contextlib.suppress(OSError):
+            target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             while (data := source.recv(65536)) and self.allows(data):
+                time.sleep(delay)
                 target.sendall(data)
         self._disconnect(source, target)
 

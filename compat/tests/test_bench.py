@@ -10,7 +10,14 @@ from support import require
 pytestmark = [pytest.mark.slow, pytest.mark.needs("kcat")]
 
 MODULES = sorted(file.stem for file in ROOT.glob("bench/workloads/[a-z]*.py"))
-NEEDS = dict(outages=["root", "ip"], startup=["go"], tiered=["weed"], tls=["openssl"], traffic=["go", "kafka"])
+NEEDS = dict(
+    maintenance=["kafka"],
+    outages=["root", "ip"],
+    startup=["go"],
+    tiered=["weed"],
+    tls=["openssl"],
+    traffic=["go", "kafka"],
+)
 
 
 def bench(*args):
