@@ -11,6 +11,7 @@ use ottla_messages::describe_producers_response::DescribeProducersResponse;
 use ottla_messages::elect_leaders_request as elect;
 use ottla_messages::elect_leaders_request::ElectLeadersRequest;
 use ottla_messages::elect_leaders_response::ElectLeadersResponse;
+use ottla_messages::fetch_request::FetchRequest;
 use ottla_messages::fetch_response::FetchResponse;
 use ottla_messages::metadata_response::MetadataResponse;
 use ottla_messages::produce_request::ProduceRequest;
@@ -245,28 +246,71 @@ fn a_waiting_produce_request_does_not_extend_connections_max_idle_ms() {
     });
 }
 
-/// Otherwise the next leader could not detect retries: if several responses were lost and other batches came later, it
-/// would no longer know all of these batches.
+fn numbered(base_sequence: i32) -> ProduceRequest {
+    let spec = BatchSpec {
+        producer_id: 7,
+        producer_epoch: 0,
+        base_sequence,
+        ..BatchSpec::default()
+    };
+    ProduceRequest {
+        timeout_ms: 60_000,
+        ..produce_request(-1, "t", 0, batch("numbered", 1, 100, spec))
+    }
+}
+
 #[test]
-fn an_idempotent_batch_is_appended_only_after_the_response_to_the_previous_one() {
+fn idempotent_batches_wait_for_followers_together_and_the_next_leader_knows_their_late_retries() {
+    let mut cluster = Cluster::start(&LONG_TIMEOUTS);
+    cluster.create_topic("t", &[1, 2]);
+    let mut client = cluster.client(1);
+    assert_eq!(offset(&client.call(8, &numbered(0)).unwrap()), (0, 0));
+    let one = cluster.log(1, "t").len();
+    cluster.broker(2).suspended(|| {
+        (1..6).for_each(|sequence| _ = client.ask(8, &numbered(sequence)).unwrap());
+        cluster.until_appended(1, "t", 6 * one);
+    });
+    cluster.until_same(1, 2, "t");
+    cluster.take(1).kill();
+    let mut client = cluster.client(2);
+    client.metadata_when(led_by(2)).unwrap();
+    for sequence in (6..20).chain(1..6) {
+        assert_eq!(
+            offset(&client.call(8, &numbered(sequence)).unwrap()),
+            (0, sequence.into())
+        );
+    }
+    assert_eq!(cluster.log(2, "t").len(), 20 * one);
+}
+
+#[test]
+fn the_first_batch_of_a_producer_holds_back_its_next_one() {
     let cluster = Cluster::start(&LONG_TIMEOUTS);
     cluster.create_topic("t", &[1, 2]);
-    let (mut client, mut other) = (cluster.client(1), cluster.client(1));
-    client.metadata_when(led_by(1)).unwrap();
-    produce(&mut client, "t", "first", 1);
-    cluster.until_same(1, 2, "t");
-    let send = |sequence| {
-        let spec = BatchSpec {
-            producer_id: 7,
-            producer_epoch: 0,
-            base_sequence: sequence,
-            ..BatchSpec::default()
-        };
-        produce_request(-1, "t", 0, batch("numbered", 1, 100, spec))
+    produce(&mut cluster.client(1), "t", "first", 1);
+    expect_one_batch_at_a_time(&cluster, [0, 1]);
+}
+
+#[test]
+fn each_idempotent_batch_holds_back_the_next_while_a_follower_is_kafkas() {
+    let cluster = Cluster::start(&LONG_TIMEOUTS);
+    cluster.create_topic("t", &[1, 2]);
+    let mut client = cluster.client(1);
+    assert_eq!(offset(&client.call(8, &numbered(0)).unwrap()), (0, 0));
+    let of_kafka = FetchRequest {
+        replica_id: 3,
+        ..fetch_request("t", 0, 0)
     };
+    let _: FetchResponse = client.call(11, &of_kafka).unwrap();
+    expect_one_batch_at_a_time(&cluster, [1, 2]);
+}
+
+fn expect_one_batch_at_a_time(cluster: &Cluster, sequences: [i32; 2]) {
+    let (mut client, mut other) = (cluster.client(1), cluster.client(1));
+    cluster.until_same(1, 2, "t");
     let known = cluster.log(1, "t").len();
     let asked = cluster.broker(2).suspended(|| {
-        let asked = [0, 1].map(|sequence| client.ask(8, &send(sequence)).unwrap());
+        let asked = sequences.map(|sequence| client.ask(8, &numbered(sequence)).unwrap());
         cluster.until_appended(1, "t", known + 1);
         assert_eq!(produce(&mut other, "t", "between", 1), 2);
         asked

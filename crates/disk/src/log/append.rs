@@ -82,6 +82,8 @@ pub struct Appended {
     pub duplicate: bool,
     /// Whether the batch has a producer id and sequence numbers.
     pub is_numbered: bool,
+    /// Whether it is new, and continues an earlier batch of its producer.
+    pub has_predecessor: bool,
     /// `flush.messages` is reached: the caller must call `Log::flush` before it acknowledges the batch.
     pub flush_due: bool,
 }
@@ -208,6 +210,7 @@ impl Log {
                     log_start: self.log_start(),
                     duplicate: true,
                     is_numbered: true,
+                    has_predecessor: false,
                     // The first attempt may still be waiting for its flush.
                     flush_due: self.is_flush_due(written.last_offset, settings),
                 });
@@ -215,6 +218,7 @@ impl Log {
             Some(Verdict::Fresh(change)) => Some(change),
             None => None,
         };
+        let has_predecessor = change.as_ref().is_some_and(Change::has_predecessor);
         // Only now, because the retry of a batch that is in the log must be acknowledged on a full disk, too.
         if options.origin == Origin::Client {
             self.check_room(SpaceUse::NewRecords)?;
@@ -230,6 +234,7 @@ impl Log {
             log_start: self.log_start(),
             duplicate: false,
             is_numbered: header.has_producer_id(),
+            has_predecessor,
             flush_due: self.is_flush_due(header.last_offset(), settings),
         })
     }

@@ -2,6 +2,9 @@
 //!
 //! `check` changes nothing; `apply` updates the state once the batch is written. The five latest batches of each
 //! producer are remembered, because a client has at most five requests in flight and may retry any of them.
+//!
+//! So are the last five of earlier leader epochs. Java's producer goes on with a new leader while its requests to the
+//! old one are still unanswered, and retries those afterwards.
 
 mod undo;
 
@@ -14,12 +17,16 @@ use ottla_records::header::BatchHeader;
 use ottla_records::validate::{Origin, Rejection};
 use ottla_types::clock::ClockStep;
 use ottla_types::rules::{Rule, is_switched_on};
-use ottla_types::{ErrorCode, Offset, ProducerEpoch, ProducerId, Timestamp};
+use ottla_types::{ErrorCode, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use undo::History;
 
 /// Batches remembered per producer. Idempotent clients have at most five requests in flight.
 const REMEMBERED: usize = 5;
+/// The same for all leader epochs together.
+const MAX_REMEMBERED: usize = 3 * REMEMBERED;
+/// Batches of earlier leader epochs are forgotten after this many offsets, before their sequence numbers come again.
+const MAX_DISTANCE: Offset = 1 << 30;
 const NO_EPOCH: ProducerEpoch = -1;
 const NO_SEQUENCE: i32 = -1;
 
@@ -32,6 +39,8 @@ pub struct BatchMetadata {
     pub offset_delta: i32,
     /// The largest timestamp of the batch. A retry gets it as its append time.
     pub timestamp: Timestamp,
+    /// `None` if the batch is known only from a snapshot.
+    pub leader_epoch: Option<LeaderEpoch>,
 }
 
 impl BatchMetadata {
@@ -41,6 +50,7 @@ impl BatchMetadata {
             last_offset: header.last_offset(),
             offset_delta: header.last_offset_delta,
             timestamp: header.max_timestamp,
+            leader_epoch: Some(header.leader_epoch),
         }
     }
 
@@ -104,7 +114,15 @@ impl Producer {
     }
 
     fn remember(&mut self, batch: BatchMetadata) {
-        if self.batches.len() == REMEMBERED {
+        let has_same_leader = |known: &&BatchMetadata| known.leader_epoch.or(batch.leader_epoch) == batch.leader_epoch;
+        if self.batches.iter().rev().take_while(has_same_leader).count() >= REMEMBERED {
+            self.batches.remove(self.batches.len() - REMEMBERED);
+        }
+        let is_distant = self
+            .batches
+            .front()
+            .is_some_and(|first| batch.last_offset - first.last_offset > MAX_DISTANCE);
+        if self.batches.len() >= if is_distant { REMEMBERED } else { MAX_REMEMBERED } {
             self.batches.pop_front();
         }
         self.batches.push_back(batch);
@@ -133,6 +151,11 @@ pub struct Change {
 }
 
 impl Change {
+    /// Whether the log has an earlier batch of this producer and epoch.
+    pub fn has_predecessor(&self) -> bool {
+        self.producer.batches.len() > 1
+    }
+
     /// Whether the batch aborts a transaction.
     pub fn aborts(&self) -> bool {
         self.ended.is_some_and(|ended| ended.aborted)
@@ -405,6 +428,13 @@ impl Producers {
             let Some(producer) = self.known.get_mut(&header.producer_id) else {
                 continue;
             };
+            if let Some(last) = producer
+                .batches
+                .back_mut()
+                .filter(|last| last.last_offset == header.last_offset())
+            {
+                last.leader_epoch = Some(header.leader_epoch);
+            }
             let older = producer
                 .batches
                 .front()
@@ -590,6 +620,7 @@ fn producer(entry: &ProducerEntry, now: Timestamp) -> (ProducerId, Producer) {
         last_offset: entry.last_offset,
         offset_delta: entry.offset_delta,
         timestamp: entry.timestamp,
+        leader_epoch: None,
     };
     let producer = Producer {
         epoch: entry.epoch,

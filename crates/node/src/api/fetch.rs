@@ -13,6 +13,7 @@
 //! 4. Close the session, which remembers what the client was told.
 
 use crate::api_common::leaders::Leaders;
+use crate::replication::brokers::Brokers;
 use crate::replication::fetch::{ClusterView, FetchReader};
 use crate::replication::fetch_set::ReadMode;
 use crate::replication::fetch_tags::{LogReport, as_repair_request};
@@ -56,9 +57,8 @@ pub async fn handle(
     let mut client = Client::new(cx, metadata, follower(&request));
     let is_node = client.is_node;
     let opening = opening(cx, &mut request, client.is_node);
-    if is_node {
-        cx.peer.exempt();
-        cx.peer.note_follower_fetch();
+    if let Some(follower) = client.follower.filter(|_| is_node) {
+        note_follower(cx, &partitions.replica_manager.brokers, follower.id);
     }
     let forgotten = if is_node { opening.forgotten.clone() } else { Vec::new() };
     let mut fetch = match partitions.sessions.open(partitions.clock.uptime(), opening) {
@@ -117,6 +117,13 @@ pub async fn handle(
     }
     response.responses = by_topic(answers);
     response
+}
+
+fn note_follower(cx: &Context, brokers: &Brokers, id: NodeId) {
+    cx.peer.exempt();
+    cx.peer.note_follower_fetch();
+    let client_id = cx.client_id.as_deref().unwrap_or_default();
+    brokers.foreign_followers.note_fetch(id, client_id, &brokers.active());
 }
 
 /// `None` unless another broker asks for batches to repair its replica.

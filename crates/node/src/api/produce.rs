@@ -89,7 +89,7 @@ pub async fn handle(
         to_append: Vec::new(),
         to_flush: Vec::new(),
         to_commit: Vec::new(),
-        is_numbered: false,
+        holds_connection: false,
         named_records: 0,
     };
     let topics = request.topic_data.iter().enumerate();
@@ -105,7 +105,7 @@ pub async fn handle(
             *answer = appender.answer(answer.index, appended);
         }
     }
-    let (to_flush, to_commit, is_numbered) = (appender.to_flush, appender.to_commit, appender.is_numbered);
+    let (to_flush, to_commit, holds_connection) = (appender.to_flush, appender.to_commit, appender.holds_connection);
     // The records are released before any waiting, so that their receive buffer can be used again.
     drop(request.topic_data);
     if !to_flush.is_empty() {
@@ -122,7 +122,7 @@ pub async fn handle(
         return Reply::Send(response);
     }
     let deadline = Instant::now() + milliseconds(request.timeout_ms);
-    if is_numbered || size(&response) > MAX_PENDING_RESPONSE_BYTES {
+    if holds_connection || size(&response) > MAX_PENDING_RESPONSE_BYTES {
         // Boxed, so that the futures of other requests stay small.
         Box::pin(wait_for_followers(&cx.peer, to_commit, deadline, &mut response)).await;
         name_leaders(metadata, &cx.peer, cx.prefix.version, &metadata.image(), &mut response);
@@ -341,13 +341,13 @@ struct Appender<'a> {
     to_append: Vec<ToAppend>,
     to_flush: Vec<ToFlush>,
     to_commit: Vec<ToCommit>,
-    /// Whether a batch that waits for followers has sequence numbers. Then the connection handles its next request only
-    /// after the response to this one, as in Kafka.
+    /// Whether the connection handles its next request only after the response to this one, as in Kafka. Batches with
+    /// sequence numbers need that in two cases:
     ///
-    /// If this leader fails, at most one such batch has no response, and the next leader recognizes it when the
-    /// producer sends it again. With several such batches, the next leader could accept later ones, forget the earlier
-    /// ones, and refuse their retries forever.
-    is_numbered: bool,
+    /// - The producer may have no committed batch yet. If this one were cut off, the log would accept any that follows.
+    /// - The next leader may be Kafka's, which remembers only five batches. It could accept later ones, forget the
+    ///   unanswered ones, and refuse their retries forever.
+    holds_connection: bool,
     /// How many invalid records the response names so far.
     named_records: usize,
 }
@@ -507,7 +507,8 @@ impl Appender<'_> {
         }
         if let (ALL, Some(uncommitted)) = (self.acks, uncommitted) {
             let partition = partition.clone();
-            self.is_numbered |= appended.is_numbered;
+            let foreign = &self.partitions.replica_manager.brokers.foreign_followers;
+            self.holds_connection |= appended.is_numbered && (!appended.has_predecessor || foreign.exist());
             self.to_commit.push(ToCommit {
                 partition,
                 uncommitted,

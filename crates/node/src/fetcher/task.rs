@@ -10,6 +10,7 @@ use crate::fetcher::requests::FollowerIdentity;
 use crate::fetcher::session::{FetchContent, Session};
 use crate::fetcher::{Assignment, FetcherContext, requests};
 use crate::replication::follower::FollowerProgress;
+use crate::replication::foreign_followers::OWN_SUFFIX;
 use compact_str::CompactString;
 use ottla_client::peers::broker::RemoteBroker;
 use ottla_config::BrokerConfig;
@@ -52,7 +53,7 @@ struct PartitionAnswer {
 
 impl Fetcher {
     pub fn new(logs: FollowedLogs, number: usize, broker_epoch: Arc<AtomicI64>) -> Fetcher {
-        let client_id = format!("broker-{}-fetcher-{number}", logs.around.node_id);
+        let client_id = format!("broker-{}-fetcher-{number}{OWN_SUFFIX}", logs.around.node_id);
         Fetcher {
             around: logs.around.clone(),
             post: logs.post.clone(),

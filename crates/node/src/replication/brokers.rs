@@ -2,6 +2,7 @@
 //! replication throttles and traffic counters.
 
 use crate::replication::awaited_followers::AwaitedFollowers;
+use crate::replication::foreign_followers::ForeignFollowers;
 use crate::replication::integrity::ScrubProgress;
 use crate::replication::leader::ActiveBrokers;
 use crate::replication::placements::Placements;
@@ -36,6 +37,7 @@ pub struct Brokers {
     can_report_log_dirs: AtomicBool,
     elr_enabled: AtomicBool,
     pub(super) awaited_followers: AwaitedFollowers,
+    pub(crate) foreign_followers: ForeignFollowers,
     /// Partitions that this broker leads and whose followers may lag.
     pub(super) to_check: Mutex<BTreeSet<(Uuid, PartitionId)>>,
     /// Partitions that this broker leads and whose ISR it wants to change.
@@ -83,6 +85,7 @@ impl Brokers {
             elr_enabled: AtomicBool::new(true),
             changes: AtomicUsize::new(0),
             awaited_followers: AwaitedFollowers::default(),
+            foreign_followers: ForeignFollowers::default(),
             to_check: Mutex::default(),
             to_alter: Mutex::default(),
             refused_by_disk: Mutex::default(),

@@ -15,6 +15,7 @@ pub mod fetch;
 pub mod fetch_set;
 pub mod fetch_tags;
 pub mod follower;
+pub(crate) mod foreign_followers;
 pub(crate) mod in_sync;
 pub(crate) mod integrity;
 pub mod leader;

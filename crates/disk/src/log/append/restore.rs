@@ -54,6 +54,7 @@ impl Log {
             log_start: self.log_start(),
             duplicate,
             is_numbered: false,
+            has_predecessor: false,
             flush_due: self.is_flush_due(offsets.end - 1, &settings),
         })
     }

@@ -1,6 +1,5 @@
 //! Tests of a follower's answers to the responses of its leader.
 
-use ottla_types::topics::SHARE_GROUP_STATE;
 use super::*;
 use crate::replication::brokers::Brokers;
 use crate::replication::fetch_tags::{Question, describe_log};
@@ -13,6 +12,7 @@ use ottla_records::compress::Compression;
 use ottla_system::Scratch;
 use ottla_types::Uuid;
 use ottla_types::clock::ManualClock;
+use ottla_types::topics::SHARE_GROUP_STATE;
 use std::sync::Arc;
 
 const OWN: NodeId = 1;
