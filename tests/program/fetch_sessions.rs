@@ -100,6 +100,41 @@ fn a_fetch_session_reads_and_reports_only_partitions_that_have_changed() {
 }
 
 #[test]
+fn a_repeated_fetch_without_a_session_skips_idle_partitions_but_answers_like_a_first_one() {
+    let watched = crate::monitoring::start();
+    let connect = || Client::connect(watched.broker.address()).unwrap();
+    let (mut producer, mut consumer) = (create(connect(), 20), connect());
+    (0..20).for_each(|partition| produce(&mut producer, partition));
+    let reads = || watched.metrics()["kafka_server_brokertopicmetrics_totalfetchrequests_total{topic=\"t\"}"];
+    let (mut offsets, mut all_reads) = ([1; 21], 0.0);
+    for round in 0..30 {
+        produce(&mut producer, round * 7 % 20);
+        if round % 10 == 5 {
+            producer.delete_records("t", round % 20, 1).unwrap().unwrap();
+        }
+        // The list rotates, and lacks another partition each time. Partition 20 does not exist.
+        let named = (round..round + 20).map(|index| index % 21);
+        let request = FetchRequest {
+            topics: named
+                .flat_map(|index| fetch_request("t", index, offsets[index as usize]).topics)
+                .collect(),
+            max_bytes: 1,
+            isolation_level: (round / 15) as i8,
+            ..FetchRequest::default()
+        };
+        let expected: FetchResponse = connect().call(12, &request).unwrap();
+        let before = reads();
+        let answer: FetchResponse = consumer.call(12, &request).unwrap();
+        all_reads += reads() - before;
+        assert_eq!(answer, expected, "round {round}");
+        for told in &answer.responses[0].partitions {
+            offsets[told.partition_index as usize] += i64::from(!told.records.as_ref().unwrap().is_empty());
+        }
+    }
+    assert!(all_reads < 30.0 * 20.0 / 2.0, "{all_reads}");
+}
+
+#[test]
 fn records_that_do_not_fit_into_a_response_come_with_a_later_one() {
     let folder = TestFolder::make();
     let broker = Start::on(folder.path()).start();

@@ -19,6 +19,7 @@ use crate::replication::fetch_set::ReadMode;
 use crate::replication::fetch_tags::{LogReport, as_repair_request};
 use crate::replication::partition::{FetchIsolation, Follower};
 use crate::replication::session::{Fetch, FetchKind, FetchPartition, Key, NO_SESSION, NewSession, SessionRequest};
+use crate::replication::sessionless::{MIN_PARTITIONS, PreviousFetch};
 use crate::services::{Metadata, Partitions};
 use crate::session::context::Context;
 use compact_str::CompactString;
@@ -60,6 +61,9 @@ pub async fn handle(
     if let Some(follower) = client.follower.filter(|_| is_node) {
         note_follower(cx, &partitions.replica_manager.brokers, follower.id);
     }
+    if client.follower.is_none() && opening.is_sessionless() && opening.partitions.len() >= MIN_PARTITIONS {
+        return Box::pin(serve_again(cx, partitions, &mut client, &request, opening)).await;
+    }
     let forgotten = if is_node { opening.forgotten.clone() } else { Vec::new() };
     let mut fetch = match partitions.sessions.open(partitions.clock.uptime(), opening) {
         Ok(fetch) => fetch,
@@ -82,23 +86,7 @@ pub async fn handle(
     {
         fetch.kind = FetchKind::Sessionless;
     }
-    let image = metadata.image();
-    let mut leaders = Leaders::new(metadata, &cx.peer, &image);
-    for (key, answer) in &mut answers {
-        adapt_to_version(cx, &image, key, answer, &mut leaders);
-        if client.follower.is_none() {
-            count(cx, partitions, &image, key, answer);
-        }
-    }
-    let mut response = FetchResponse {
-        node_endpoints: leaders.endpoints(|broker, endpoint| NodeEndpoint {
-            node_id: broker.id,
-            host: endpoint.host.clone(),
-            port: endpoint.port.into(),
-            rack: broker.rack.clone(),
-        }),
-        ..FetchResponse::default()
-    };
+    let mut response = begin_response(cx, partitions, &client, &mut answers);
     let new_session = NewSession {
         owner: cx.peer.principal.name.clone(),
         id: partitions.random_session_id(),
@@ -117,6 +105,66 @@ pub async fn handle(
     }
     response.responses = by_topic(answers);
     response
+}
+
+/// Serves a consumer that names many partitions in each request.
+async fn serve_again(
+    cx: &Context,
+    partitions: &Partitions,
+    client: &mut Client<'_>,
+    request: &FetchRequest,
+    opening: SessionRequest,
+) -> FetchResponse {
+    let unkept = PreviousFetch::default();
+    let previous = cx.peer.kept(PreviousFetch::default).unwrap_or(&unkept);
+    let mut fetch = Fetch {
+        kind: FetchKind::Sessionless,
+        partitions: previous.repeat(opening.partitions),
+    };
+    let mut news = match read_within_quotas(cx, partitions, client, request, &mut fetch).await {
+        Ok(news) => news,
+        Err(pause_ms) => return throttled_answer(partitions, fetch, pause_ms),
+    };
+    let response = begin_response(cx, partitions, client, &mut news);
+    let answers = previous.complete(
+        fetch.partitions,
+        news,
+        isolation(request),
+        &partitions.limits.previous_fetches,
+    );
+    FetchResponse {
+        responses: by_topic(answers),
+        ..response
+    }
+}
+
+/// Adapts and counts the answers. Returns a response that still lacks them.
+fn begin_response(cx: &Context, partitions: &Partitions, client: &Client<'_>, answers: &mut Answers) -> FetchResponse {
+    let image = client.metadata.image();
+    let mut leaders = Leaders::new(client.metadata, &cx.peer, &image);
+    for (key, answer) in answers {
+        adapt_to_version(cx, &image, key, answer, &mut leaders);
+        if client.follower.is_none() {
+            count(cx, partitions, &image, key, answer);
+        }
+    }
+    FetchResponse {
+        node_endpoints: leaders.endpoints(|broker, endpoint| NodeEndpoint {
+            node_id: broker.id,
+            host: endpoint.host.clone(),
+            port: endpoint.port.into(),
+            rack: broker.rack.clone(),
+        }),
+        ..FetchResponse::default()
+    }
+}
+
+fn isolation(request: &FetchRequest) -> FetchIsolation {
+    match (follower(request), request.isolation_level) {
+        (Some(_), _) => FetchIsolation::LogEnd,
+        (None, 1) => FetchIsolation::LastStableOffset,
+        (None, _) => FetchIsolation::HighWatermark,
+    }
 }
 
 fn note_follower(cx: &Context, brokers: &Brokers, id: NodeId) {
@@ -166,11 +214,7 @@ async fn read_within_quotas(
         brokers,
         mode: ReadMode {
             follower: client.follower,
-            upto: match (client.follower, request.isolation_level) {
-                (Some(_), _) => FetchIsolation::LogEnd,
-                (None, 1) => FetchIsolation::LastStableOffset,
-                (None, _) => FetchIsolation::HighWatermark,
-            },
+            upto: isolation(request),
             any_replica: is_consumer && cx.prefix.version >= FIRST_FROM_ANY_REPLICA,
             rack: by_rack.then(|| request.rack_id.clone()),
         },

@@ -169,6 +169,7 @@ impl FetchReader<'_> {
                 Ok(topic_id) => !self.read_entry(set, *slot, topic_id, &mut read),
                 Err(error) => {
                     unknown.push((key.clone(), failed(error)));
+                    set.entries[*slot].last_stable_offset = None;
                     true
                 }
             }
@@ -226,6 +227,7 @@ impl FetchReader<'_> {
             aborted_transactions: None,
             ..failed(error)
         });
+        entry.last_stable_offset = Some(answer.last_stable_offset);
         entry.is_catching_up = request.wanted.offset < answer.high_watermark
             && request
                 .follower
@@ -331,7 +333,7 @@ async fn rest(read_took: Duration, deadline: Instant) {
     }
 }
 
-fn empty_log(upto: FetchIsolation) -> PartitionData {
+pub(super) fn empty_log(upto: FetchIsolation) -> PartitionData {
     PartitionData {
         high_watermark: 0,
         last_stable_offset: 0,

@@ -37,7 +37,9 @@ pub(super) struct Entry {
     pub subscription: Option<Arc<Subscription<usize>>>,
     /// The high watermark and the log start offset that the client was last told.
     pub last_sent: Option<(i64, i64)>,
-    /// The tagged struct that came with them.
+    /// What the last read has found; `None` if the partition was unknown or forbidden.
+    pub last_stable_offset: Option<i64>,
+    /// The tagged struct that came with `last_sent`.
     last_sent_log: Option<Box<LeaderLog>>,
     /// Partitions with a lower turn use up the size limit of a response first.
     turn: u64,
@@ -92,10 +94,44 @@ impl FetchSet {
             wanted,
             subscription: None,
             last_sent: None,
+            last_stable_offset: None,
             last_sent_log: None,
             turn: self.last_turn,
             is_catching_up: false,
         });
+    }
+
+    /// Makes these the only partitions, with their turns in this order. Those that are wanted as before stay idle.
+    pub(super) fn want_only(&mut self, partitions: Vec<(Key, FetchPartition)>) {
+        let (before, mut next) = (self.last_turn, 0);
+        for (key, wanted) in partitions {
+            // Clients only rotate their lists, so this spares most lookups.
+            let expected = self.entries.get(next).filter(|entry| entry.key == key).map(|_| next);
+            let Some(slot) = expected.or_else(|| self.slots.get(&key).copied()) else {
+                self.want(&key, wanted);
+                continue;
+            };
+            let entry = &mut self.entries[slot];
+            if entry.turn <= before {
+                self.last_turn += 1;
+                entry.turn = self.last_turn;
+            }
+            if entry.wanted != wanted {
+                entry.wanted = wanted;
+                self.due.push(slot);
+            }
+            next = slot + 1;
+        }
+        let unnamed = self.entries.iter().filter(|entry| entry.turn <= before);
+        for key in Vec::from_iter(unnamed.map(|entry| entry.key.clone())) {
+            self.remove(&key);
+        }
+    }
+
+    pub(super) fn in_turn(&self) -> Vec<&Entry> {
+        let mut entries = Vec::from_iter(&self.entries);
+        entries.sort_by_key(|entry| entry.turn);
+        entries
     }
 
     pub(super) fn remove(&mut self, key: &Key) {

@@ -4,7 +4,7 @@
 //! side, and `follower` is its follower's side. `log_comparison` lets a leader that lacks its end make way for
 //! a follower. `damage` notices losses inside a log, and `loss` gives them up. `replicas` finds a partition for a request,
 //! and `replica_manager` creates and removes partitions when the metadata changes. `fetch` reads the partitions of a Fetch
-//! request, and `session` keeps them until the next one. `fetch_tags` has what Ottla adds to Kafka's Fetch.
+//! request, and `session` or `sessionless` keeps them until the next one. `fetch_tags` has what Ottla adds to Kafka's Fetch.
 //! `integrity` describes unhealthy replicas for operators. `tier` reads from remote storage. `slow_work` keeps
 //! the flushes of one partition from delaying others.
 
@@ -27,6 +27,7 @@ pub(crate) mod quota;
 pub(crate) mod replica_manager;
 pub mod replicas;
 pub mod session;
+pub(crate) mod sessionless;
 pub(crate) mod settings;
 mod shared_flush;
 pub(crate) mod slow_work;

@@ -95,6 +95,13 @@ pub struct SessionRequest {
     pub forgotten: Vec<Key>,
 }
 
+impl SessionRequest {
+    /// Whether the client neither has a session nor wants one.
+    pub(crate) fn is_sessionless(&self) -> bool {
+        (self.session_id, self.session_epoch) == (NO_SESSION, FINAL_EPOCH)
+    }
+}
+
 /// Maximum memory for all sessions: enough for a thousand consumers with a thousand partitions each.
 const MAX_BYTES: usize = 256 << 20;
 

@@ -1,7 +1,8 @@
 //! Limits on expensive work that all clients of a node share. The semaphores are never closed.
 
+use crate::replication::sessionless;
 use ottla_records::validate;
-use ottla_system::cores;
+use ottla_system::{cores, memory_budget};
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 
@@ -16,6 +17,8 @@ pub struct PartitionLimits {
     pub validations: [(Arc<Semaphore>, u64); 2],
     /// For searches by timestamp. A batch that decompresses to gigabytes keeps a thread busy for a while.
     pub searches: Semaphore,
+    /// The bytes that connections may still use to remember their previous fetch.
+    pub previous_fetches: Arc<Semaphore>,
 }
 
 impl Default for PartitionLimits {
@@ -25,6 +28,7 @@ impl Default for PartitionLimits {
         PartitionLimits {
             validations: tiers.map(|(turns, work)| (Arc::new(Semaphore::new(turns)), work)),
             searches: Semaphore::new(threads),
+            previous_fetches: Arc::new(Semaphore::new(memory_budget(sessionless::MAX_BYTES))),
         }
     }
 }

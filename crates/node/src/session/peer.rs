@@ -34,8 +34,8 @@ pub struct Peer {
     pub reporter: Arc<Reporter>,
     /// The batches that this client will send again.
     pub refused_batches: Arc<RefusedBatches>,
-    /// A value that is dropped when the connection ends.
-    kept: Arc<OnceLock<Box<dyn Any + Send + Sync>>>,
+    /// Values of handlers, one for each type. They are dropped when the connection ends.
+    kept: Arc<[OnceLock<Box<dyn Any + Send + Sync>>; 2]>,
     /// The endpoint that this client is told for this broker, if it differs from the registered one.
     pub advertised: Option<Endpoint>,
 }
@@ -77,9 +77,13 @@ impl Peer {
         }
     }
 
-    /// The value that this connection keeps until it ends. The first call creates it. `None` if it has another type.
+    /// The value of this type that the connection keeps. The first call creates it. `None` if there is no room for it.
     pub fn kept<T: Any + Send + Sync>(&self, create: impl FnOnce() -> T) -> Option<&T> {
-        self.kept.get_or_init(|| Box::new(create())).downcast_ref()
+        let slot = self
+            .kept
+            .iter()
+            .find(|slot| slot.get().is_none_or(|value| value.is::<T>()))?;
+        slot.get_or_init(|| Box::new(create())).downcast_ref()
     }
 
     /// Exempts the current request from the request quota, because the quota must not slow down replication.
