@@ -14,6 +14,8 @@ use tokio::time::{sleep, sleep_until};
 /// A client that has not sent its whole request after this time is disconnected if others wait for its share. By default,
 /// clients give up on a request after the same time.
 const RECEIVE_TIMEOUT: Duration = Duration::from_secs(30);
+/// The least time for a request that has spent `RECEIVE_TIMEOUT` waiting for its share.
+const GRACE_PERIOD: Duration = Duration::from_secs(2);
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The sizes that separate the default budgets.
 const SIZE_LIMITS: [usize; 2] = [256 << 10, 4 << 20];
@@ -54,7 +56,7 @@ pub struct Budget {
 /// The part of the budget that one request uses.
 pub struct Share {
     permit: OwnedSemaphorePermit,
-    since: Instant,
+    deadline: Instant,
 }
 
 /// The bytes of a request with its share of the budget. The share becomes free once all references to the bytes are
@@ -84,11 +86,12 @@ impl Budget {
     /// Takes a share, in the order of the calls. A request larger than the whole budget takes all of it.
     pub async fn share(&self, size: usize) -> Option<Share> {
         let size = u32::try_from(size.min(self.whole)).unwrap_or(u32::MAX);
+        let deadline = Instant::now() + RECEIVE_TIMEOUT;
         // The semaphore is never closed.
         let permit = self.free.clone().acquire_many_owned(size).await.ok()?;
         Some(Share {
             permit,
-            since: Instant::now(),
+            deadline: deadline.max(Instant::now() + GRACE_PERIOD),
         })
     }
 }
@@ -96,7 +99,7 @@ impl Budget {
 impl Share {
     /// Resolves if the request takes too long to arrive while the budget is used up.
     pub async fn overdue(&self) {
-        sleep_until(self.since + RECEIVE_TIMEOUT).await;
+        sleep_until(self.deadline).await;
         while self.permit.semaphore().available_permits() > 0 {
             sleep(CHECK_INTERVAL).await;
         }

@@ -602,7 +602,7 @@ impl Connection {
         let mut has_waited = false;
         loop {
             if let Some(size) = frame_size(&buffer, largest)? {
-                // The memory is reserved as soon as the size is known, before the rest of the frame is read.
+                // The memory is reserved before the rest of the frame is read.
                 if share.is_none()
                     && let Some(budget) = self.budget_for(&buffer[4..], size, incoming)
                 {
@@ -650,9 +650,9 @@ impl Connection {
         }
     }
 
-    /// The budget for a request of this size that begins with `head`. `None` if it needs none, or its kind is not known yet.
+    /// The budget for a request of this size that begins with `head`. `None` if it needs none so far.
     fn budget_for(&self, head: &[u8], size: usize, incoming: &Incoming) -> Option<&Budget> {
-        if self.budget.is_some() || size <= SMALL || head.len() < size_of::<i16>() {
+        if self.budget.is_some() || size <= SMALL || head.len() < SMALL / 2 {
             return self.budget.as_ref();
         }
         let kind = if incoming.is_stranger {
