@@ -130,6 +130,21 @@ def test_a_full_response_to_a_follower_looks_up_no_further_partitions(brokers):
     assert reads[50] < 2 * reads[5]
 
 
+def test_a_replica_that_catches_up_gets_large_batches_beside_a_busy_one(brokers):
+    one, two = brokers
+    one.create_topic_on("busy", "1:2")
+    one.create_topic_on("moved", "1")
+    one.write("moved", batch(5000))
+    with two.paused():
+        one.write("busy", batch(100), acks=1)
+        one.reassign("moved", [1, 2])
+        wait_for_value(lambda: one.partitions("moved")[0].replica_nodes, [1, 2])
+        topics = [dict(topic=topic, partitions=[dict(partition_max_bytes=1000)]) for topic in ("busy", "moved")]
+        session = one.call("Fetch", 7, replica_id=2, session_epoch=0, topics=topics).session_id
+        response = one.call("Fetch", 7, replica_id=2, session_id=session, session_epoch=1)
+        assert [topic.topic for topic in response.responses if topic.partitions[0].records] == ["busy", "moved"]
+
+
 def test_first_records_are_sent_once_although_their_logs_are_slow_to_create(brokers):
     one, two = brokers
     two.disk.path, two.disk.sync_delay_ms = b"partition.metadata", 200
@@ -198,6 +213,10 @@ def test_unfinished_requests_wait_within_the_memory_limit(enter):
         connection.socket.sendall(request[sent:])
         return connection.receive_frame()
 
+    # A request takes nothing for the size that it merely claims.
+    for _ in range(500):
+        enter(Connection(node.address)).socket.sendall(request[:100])
+    assert finish(enter(Connection(node.address)), 0)
     connections = [enter(Connection(node.address)) for _ in range(clients)]
     sent = [connection.socket.send(request[:-1]) for connection in connections]
     node.write("t", batch(100_000))

@@ -80,6 +80,8 @@ pub struct Read {
     /// How many partitions wait for records from remote storage, and whether any has got some.
     remote_loads: u32,
     has_remote: bool,
+    /// Whether a replica that catches up has got records.
+    has_catch_up: bool,
     /// See `MAX_MISFITS`.
     misfits: u32,
     /// Whether the response is sent without waiting any longer.
@@ -193,8 +195,8 @@ impl FetchReader<'_> {
             wanted: wanted.clone(),
             max_bytes: left.min(wanted.max_bytes.max(0) as u32),
             // The first batch is returned whole even if it exceeds all limits. Otherwise the client could never get
-            // past it.
-            at_least_one: read.bytes == 0,
+            // past it. Replicas that catch up are never first beside busy ones, so they have a first batch of their own.
+            at_least_one: read.bytes == 0 || (entry.is_catching_up && !read.has_catch_up),
             upto: self.mode.upto,
             any_replica: self.mode.any_replica,
             follower: self.mode.follower,
@@ -228,6 +230,7 @@ impl FetchReader<'_> {
             ..failed(error)
         });
         entry.last_stable_offset = Some(answer.last_stable_offset);
+        read.has_catch_up |= entry.is_catching_up && answer.records.as_ref().is_some_and(|records| !records.is_empty());
         entry.is_catching_up = request.wanted.offset < answer.high_watermark
             && request
                 .follower
