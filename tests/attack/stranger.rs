@@ -1,6 +1,7 @@
 //! An unrelated client that must be served during an attack ("stranger").
 
 use crate::support::client::Client;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
@@ -43,8 +44,8 @@ pub fn asking_as<T>(
             }
             longest
         });
-        let result = attack();
+        let result = catch_unwind(AssertUnwindSafe(attack));
         ended.store(true, Ordering::Relaxed);
-        (asking.join().unwrap(), result)
+        (asking.join().unwrap(), result.unwrap())
     })
 }
