@@ -160,11 +160,11 @@ class Codec:
         return self.decode(field.fields, reader)
 
 
-def encode_request(api, version, /, **fields):
+def encode_request(api, version, client=b"wire", /, **fields):
     """A request with its length and its header."""
     request = MESSAGES[api + "Request"]
     codec = Codec(version, version in request.flexible)
-    header = struct.pack(">hhih", request.key, version, 0, 4) + b"wire" + b"\0" * codec.is_flexible
+    header = struct.pack(">hhih", request.key, version, 0, len(client)) + client + b"\0" * codec.is_flexible
     frame = header + codec.encode(request.fields, fields)
     return struct.pack(">i", len(frame)) + frame
 

@@ -197,13 +197,47 @@ def test_metrics_do_not_wait_for_commits_and_have_a_limit(brokers, enter):
         wait_for_value(offsets_and_truncated_metrics, (10, ["2"]))
 
 
+def with_memory_limit(limit):
+    """A wrapper that shows a node the files of a control group."""
+    files = "/sys/fs/cgroup/memory.max /sys/fs/cgroup/memory/memory.limit_in_bytes"
+    script = f"mount -t tmpfs none /sys/fs/cgroup; mkdir /sys/fs/cgroup/memory; echo {limit} | tee {files}"
+    return ["unshare", "-Urm", "sh", "-ec", script + '; exec "$@"', "sh"]
+
+
+def restart_with_memory_limit(node, limit):
+    node.stop()
+    node.wrapper = with_memory_limit(limit)
+    node.start()
+
+
+@pytest.mark.needs("user-namespaces")
+def test_requests_that_wait_leave_memory_to_other_producers_and_to_brokers(brokers, enter):
+    def produce(size):
+        data = [dict(name="t", partition_data=[dict(records=batch(size))])]
+        return encode_request("Produce", 3, acks=-1, timeout_ms=600_000, topic_data=data)
+
+    one, two = brokers
+    restart_with_memory_limit(one, 8 << 20)
+    one.create_topic_on("t", "1:2")
+    one.create_topic_on("other", "1")
+    topics = [dict(topic="other", partitions=[dict(partition=index) for index in range(5000)])]
+    with two.paused():
+        for _ in range(10):
+            enter(Connection(one.address)).socket.sendall(encode_request("Fetch", 4, topics=topics)[:-1])
+            enter(Connection(one.address)).socket.sendall(produce(10) * 100 + produce(80_000))
+        wait_until(lambda: sum(log.stat().st_size for log in one.data.glob("t-0/*.log")) >= 1000 * len(batch(10)))
+        one.write("other", batch(80_000))
+        with Connection(one.address) as follower:
+            follower.socket.sendall(encode_request("Fetch", 4, b"broker-2-fetcher-0", topics=topics))
+            assert follower.receive_frame()
+        assert "its request is unfinished" not in one.log()
+
+
 @pytest.mark.needs("user-namespaces")
 def test_unfinished_requests_wait_within_the_memory_limit(enter):
     limit, clients = 256 << 20, 260
-    files = "/sys/fs/cgroup/memory.max /sys/fs/cgroup/memory/memory.limit_in_bytes"
-    script = f"mount -t tmpfs none /sys/fs/cgroup; mkdir /sys/fs/cgroup/memory; echo {limit} | tee {files}"
     node = Node()
-    node.wrapper = ["unshare", "-Urm", "sh", "-ec", script + '; exec "$@"', "sh"]
+    node.wrapper = with_memory_limit(limit)
     enter(node).create_topic_on("t", "1")
     # A retry is not written again, which spares the disk.
     data = [dict(name="t", partition_data=[dict(records=batch(1_000_000, producer_id=7, epoch=0, sequence=0))])]

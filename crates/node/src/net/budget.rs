@@ -22,15 +22,16 @@ const SIZE_LIMITS: [usize; 2] = [256 << 10, 4 << 20];
 /// Each default budget has this fraction of the memory limit.
 const FRACTION: usize = 16;
 
-/// One budget for each kind and size of request. So neither strangers nor producers can keep the fetches of followers
+/// One budget for each kind and size of request. So clients cannot keep the fetches of followers
 /// from being read, and one huge request does not stop ordinary ones.
-pub struct DefaultBudgets([[Option<Budget>; 3]; 3]);
+pub struct DefaultBudgets([[Option<Budget>; 3]; 4]);
 
 /// Decides which of the `DefaultBudgets` a request uses.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum RequestKind {
     BeforeLogin,
     Produce,
+    FromBroker,
     Other,
 }
 

@@ -331,8 +331,8 @@ impl Connection {
         loop {
             // With `queued.max.request.bytes`, pending responses are sent before more requests are read. Otherwise
             // requests that wait for followers could use up that memory, and the fetches of these followers could not
-            // be read.
-            while self.budget.is_some() && !later.is_empty() {
+            // be read. Nor does a request take its memory while it would have to wait for room in `later`.
+            while !later.is_empty() && (self.budget.is_some() || later.is_full()) {
                 self.send_next(&mut later).await?;
             }
             let next = self
@@ -347,7 +347,7 @@ impl Connection {
             if incoming.has_waited {
                 departure.note_arrival();
             }
-            while !later.is_empty() && (!goes_on || later.is_full()) {
+            while !later.is_empty() && !goes_on {
                 self.send_next(&mut later).await?;
             }
             let Some(frame) = next? else { return Ok(()) };
@@ -655,14 +655,17 @@ impl Connection {
         if self.budget.is_some() || size <= SMALL || head.len() < SMALL / 2 {
             return self.budget.as_ref();
         }
+        let budgets = self.default_budgets.as_ref()?;
         let kind = if incoming.is_stranger {
             RequestKind::BeforeLogin
         } else if api::is_produce(head) {
             RequestKind::Produce
+        } else if overflow::claims_to_be_broker(head) && self.may_be_broker() {
+            RequestKind::FromBroker
         } else {
             RequestKind::Other
         };
-        self.default_budgets.as_ref()?.get(kind, size)
+        budgets.get(kind, size)
     }
 
     /// Like `wait`, but not for long if other clients need the memory.
