@@ -234,6 +234,25 @@ def test_requests_that_wait_leave_memory_to_other_producers_and_to_brokers(broke
 
 
 @pytest.mark.needs("user-namespaces")
+def test_records_for_new_logs_leave_memory_to_replicas_in_sync(brokers):
+    one, two = brokers
+    restart_with_memory_limit(two, 8 << 20)
+    one.create_topic_on("t", "1:2", options="--config min.insync.replicas=2")
+    one.write("t", batch(10))
+    two.disk.path, two.disk.sync_delay_ms = b"partition.metadata", 600_000
+    one.create_topic_on("new", "1:2", 20)
+    before = one.counter("rchar")
+    one.write("new", batch(100_000), 20, acks=1)
+    wait_until(lambda: one.counter("rchar") - before > 20 * 100_000)
+    # Records that come with a new log start need a job. The first write ends the fetch that is waiting.
+    with two.paused():
+        one.write("t", batch(10), acks=1)
+        one.call("DeleteRecords", 1, timeout_ms=1, topics=[dict(name="t", partitions=[dict(offset=1)])])
+        one.write("t", batch(200_000), acks=1)
+    one.write("t", batch(10))
+
+
+@pytest.mark.needs("user-namespaces")
 def test_unfinished_requests_wait_within_the_memory_limit(enter):
     limit, clients = 256 << 20, 260
     node = Node()

@@ -135,33 +135,25 @@ impl Jobs {
         if ticket.job.is_none() {
             return logs.settle(&ticket, Err(superseded()));
         }
-        let memory = logs.keep_records(&mut step);
+        let memory = logs.around.job_memory[queue as usize].clone();
+        let kept = keep_records(&mut step, &memory);
         let is_new = self.new_jobs.subscribe();
         self.tasks.spawn(async move {
             let of_job = logs.clone();
             let job = move || of_job.run_job(&ticket, &step);
             let done = logs.around.brokers.slow_work.run(queue, job).await;
+            if let Err(size) = kept {
+                // Asking again is of no use until there is room.
+                drop(memory.acquire_many(size).await);
+            }
             logs.settle(&ticket, done.unwrap_or_else(|| Err(panicked())));
             logs.post.changed.notify_one();
-            drop((memory, is_new));
+            drop((kept, is_new));
         });
     }
 }
 
 impl FollowedLogs {
-    /// Copies the records of a step, which would keep their whole response in memory. If jobs hold too many already,
-    /// this one only prepares the log, and the leader sends the records again.
-    fn keep_records(&self, step: &mut Step) -> Option<OwnedSemaphorePermit> {
-        let Step::Append(fetched) = step else { return None };
-        let size = fetched.records.len().min(super::job_memory()) as u32;
-        let memory = self.around.job_memory.clone().try_acquire_many_owned(size).ok();
-        match memory {
-            Some(_) => fetched.records = Bytes::copy_from_slice(&fetched.records),
-            None => *step = Step::LookUp,
-        }
-        memory
-    }
-
     fn run_job(&self, ticket: &Ticket, step: &Step) -> Result<FollowerProgress, Rejection> {
         self.with_partition(&ticket.key, |partition| {
             // The job may have waited for long. Any later step of the fetcher needs the claim that this one holds now.
@@ -227,6 +219,19 @@ impl FollowedLogs {
             );
         }
     }
+}
+
+/// Copies the records of a step, which would keep their whole response in memory. If jobs hold too many already, this one
+/// only prepares the log, and the leader sends the records again. The error is their size.
+fn keep_records(step: &mut Step, memory: &Arc<Semaphore>) -> Result<Option<OwnedSemaphorePermit>, u32> {
+    let Step::Append(fetched) = step else { return Ok(None) };
+    let size = fetched.records.len().min(super::job_memory()) as u32;
+    let Ok(share) = memory.clone().try_acquire_many_owned(size) else {
+        *step = Step::LookUp;
+        return Err(size);
+    };
+    fetched.records = Bytes::copy_from_slice(&fetched.records);
+    Ok(Some(share))
 }
 
 fn superseded() -> Rejection {

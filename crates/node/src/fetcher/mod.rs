@@ -44,8 +44,8 @@ struct FetcherContext {
     brokers: Arc<Brokers>,
     clock: SharedClock,
     config: Config,
-    /// One permit for each byte of records that jobs may still take.
-    job_memory: Arc<Semaphore>,
+    /// One permit for each byte of records that the jobs of each `Queue` may still take.
+    job_memory: [Arc<Semaphore>; 3],
     /// The latest metadata, for the addresses of leaders and the names of topics.
     image: ArcSwap<Image>,
     /// Epoch of this broker's registration; `None` until it is registered.
@@ -104,7 +104,7 @@ impl Fetchers {
             brokers: replica_manager.brokers.clone(),
             clock,
             config: Box::new(config),
-            job_memory: Arc::new(Semaphore::new(job_memory())),
+            job_memory: [job_memory(); 3].map(Semaphore::new).map(Arc::new),
             image: ArcSwap::default(),
             broker_epoch: watch::Sender::new(None),
         };
@@ -257,9 +257,9 @@ impl Running {
     }
 }
 
-/// Maximum size of the records that wait in jobs.
+/// Maximum size of the records that wait in the jobs of one queue.
 fn job_memory() -> usize {
-    system::memory_budget(128 << 20)
+    system::memory_budget(384 << 20) / 3
 }
 
 /// Number of the fetcher for a partition. It distributes the partitions of one topic, and also the first partitions of
