@@ -287,6 +287,7 @@ def test_a_log_starts_later_if_all_replicas_have_lost_its_beginning(brokers):
         "fewer": ([0], [0, 1, 2], 1),
         "more": ([0, 1, 2], [0], 1),
         "kept": ([0, 1], [], 0),
+        "damaged": ([0], [], None),
         "hole": ([1], [1], None),
         "compacted": ([0], [0], None),
     }
@@ -304,6 +305,8 @@ def test_a_log_starts_later_if_all_replicas_have_lost_its_beginning(brokers):
             for offset in deleted[broker.id - 1]:
                 for file in broker.data.glob(f"{topic}-0/{offset:020}.*"):
                     file.unlink()
+    damaged = two.data / f"damaged-0/{0:020}.log"
+    damaged.write_bytes(damaged.read_bytes().replace(b"key", b"kez"))
     one.start()
     two.start()
     for topic, (*_, start) in cases.items():

@@ -69,6 +69,8 @@ struct Attempt<'a> {
     deleted_below: Offset,
     /// For each replica: where to ask it again if the last read was of no use.
     offered_from: BTreeMap<NodeId, Offset>,
+    /// Whether a read of another replica has failed for damage, and not because its oldest segments were deleted.
+    has_met_damage: bool,
     /// The error of the last read from each replica.
     errors: BTreeMap<NodeId, ErrorCode>,
     wasted_bytes: u64,
@@ -187,6 +189,7 @@ impl<'a> Attempt<'a> {
             peers,
             accepted_loss,
             deleted_below: 0,
+            has_met_damage: false,
             offered_from: BTreeMap::new(),
             errors: BTreeMap::new(),
             wasted_bytes: 0,
@@ -249,7 +252,7 @@ impl<'a> Attempt<'a> {
     async fn lacks_until(&mut self, other: NodeId, offsets: Range<Offset>) -> Option<Offset> {
         // Kafka does not name its log start offset with this error, so the last offset is tried, too.
         for offset in [offsets.start, offsets.end - 1] {
-            if self.read(other, offset).await.is_some() {
+            if self.read(other, offset).await.is_some() || self.has_met_damage {
                 return None;
             }
             if let Some(damaged_until) = self.offered_from.remove(&other) {
@@ -405,6 +408,7 @@ impl<'a> Attempt<'a> {
         self.errors.insert(other, ErrorCode::from_code(answer.error_code));
         let theirs = answer.ottla_leader_log.as_deref();
         self.deleted_below = self.deleted_below.max(theirs.map_or(0, |log| log.start));
+        self.has_met_damage |= theirs.is_some_and(|log| log.is_damaged);
         let source = RepairSource {
             is_in_sync: self.image.partition(topic_id, index)?.isr.contains(&other),
             detects_holes: theirs.is_some(),

@@ -183,11 +183,13 @@ impl Partition {
             .read_intact(offset..certain_below)
             .map_err(|error| self.read_failed(error, offset));
         let damaged_until = read.is_err().then(|| log.damaged_until(offset)).flatten();
+        let is_deleted = |until| may_take_long(|| log.deleted_beginning()).is_some_and(|deleted| until <= deleted.end);
         PartitionData {
             error_code: read.as_ref().err().map_or(0, |error| error.code()),
             records: Some(Records::Bytes(read.unwrap_or_default())),
             ottla_leader_log: Some(Box::new(LeaderLog {
                 start: log.log_start().min(certain_below),
+                is_damaged: !damaged_until.is_none_or(is_deleted),
                 damaged_until: damaged_until.unwrap_or(-1),
                 ..LeaderLog::default()
             })),
