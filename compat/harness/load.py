@@ -10,6 +10,8 @@ from confluent_kafka import Consumer, KafkaException, Producer, ShareConsumer, T
 from .waiting import wait_until
 
 TOPIC = "load"
+# Without transactions, because librdkafka's share consumer does not acknowledge a response that has only markers.
+QUEUE = "queue"
 # With as many partitions of each internal topic and clients of each kind, each broker coordinates one of each kind.
 CLIENTS = 3
 SETTINGS = {
@@ -31,10 +33,11 @@ IMPATIENT = {
 
 
 class CoordinatorLoad:
-    """Commits offsets, runs transactions, and acknowledges their records in share groups, until its block ends."""
+    """Commits offsets, runs transactions, and acknowledges records in share groups, until its block ends."""
 
     def __init__(self, cluster):
-        cluster.create_topic(TOPIC, f"--partitions {CLIENTS} --replication-factor 3")
+        for topic in TOPIC, QUEUE:
+            cluster.create_topic(topic, f"--partitions {CLIENTS} --replication-factor 3")
         self.config = cluster.client_config(IMPATIENT)
         self.is_stopped = False
         self.times = {(kind, number): [] for kind in KINDS for number in range(CLIENTS)}
@@ -98,11 +101,14 @@ def transactions(config, number):
 @contextlib.contextmanager
 def share_groups(config, number):
     def attempt():
+        producer.produce(QUEUE, bytes(100), partition=number)
+        producer.poll(0)
         results = consumer.commit_sync(15) if len(consumer.poll(0.2)) else {}
         return any(at.partition == number and not error for at, error in results.items())
 
+    producer = Producer(config)
     with ShareConsumer(config | {"group.id": f"s{number}", "fetch.wait.max.ms": 20}) as consumer:
-        consumer.subscribe([TOPIC])
+        consumer.subscribe([QUEUE])
         yield attempt
 
 
