@@ -17,6 +17,8 @@ fn cluster(store: &TestFolder, settings: &str) -> Nodes {
         .client(1)
         .metadata_when(|metadata| metadata.topics.len() == 2)
         .unwrap();
+    // The first broker that is ready creates the internal topic, and may be its only replica in sync.
+    nodes.until(1, |partition| partition.isr_nodes.len() == 3);
     nodes
 }
 
