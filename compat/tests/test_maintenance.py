@@ -61,6 +61,18 @@ def test_a_flush_of_a_new_replica_does_not_stop_other_topics(file, brokers):
     assert one.partitions("moved")[0].isr_nodes == [1]
 
 
+def test_writes_do_not_wait_for_the_throttle_when_a_move_ends():
+    with Cluster(3, settings=SETTINGS | {"replication.quota.window.size.seconds": 600}) as cluster:
+        cluster.tool("configs --alter --broker 2 --add-config follower.replication.throttled.rate=1")
+        cluster.create_topic_on("t", "1:2:3", options="--config follower.replication.throttled.replicas=*")
+        cluster.write("t", batch(500_000))
+        cluster.reassign("t", [1, 2])
+        for broker in cluster.brokers:
+            broker.wait_for_isr("t", [1, 2])
+        for _ in range(3):
+            cluster.write("t", batch(100))
+
+
 def test_an_old_leader_reads_little_to_cut_off_its_last_records(brokers):
     one, two = brokers
     one.create_topic_on("t", "1:2")
