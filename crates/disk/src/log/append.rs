@@ -395,7 +395,7 @@ impl Log {
         self.guarded_unless_full(self.write(writer, batch, change, settings, now))
     }
 
-    /// What a batch of the leader changes for its producer.
+    /// The new state of the producer of a batch that comes from the leader.
     fn replicated_change(
         &self,
         writer: &Writer,

@@ -171,7 +171,7 @@ impl<M: Machine<Record: Written>> Coordinators<M> {
         replies
     }
 
-    /// Shows each coordinator that is loaded to `visit`, without waiting for its followers. What it sees may never be
+    /// Shows each coordinator that is loaded to `visit`, without waiting for its followers. The state may never be
     /// committed, so this is only for metrics.
     pub(crate) fn inspect_all(&self, mut visit: impl FnMut(PartitionId, &M)) {
         let shards = self.partitions().into_iter().filter_map(|index| self.shard(index));

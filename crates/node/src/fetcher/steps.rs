@@ -1,4 +1,4 @@
-//! What a fetcher does to the log of one partition, and which part of that is quick.
+//! The steps in which a fetcher changes the log of one partition. Some are quick, the others need a job.
 
 use crate::fetcher::followed::{Range, RequestedPartition, Reset, Step};
 use crate::replication::follower::flush::Unconfirmed;

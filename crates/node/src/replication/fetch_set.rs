@@ -37,7 +37,7 @@ pub(super) struct Entry {
     pub subscription: Option<Arc<Subscription<usize>>>,
     /// The high watermark and the log start offset that the client was last told.
     pub last_sent: Option<(i64, i64)>,
-    /// What the last read has found; `None` if the partition was unknown or forbidden.
+    /// From the last read; `None` if the partition was unknown or forbidden.
     pub last_stable_offset: Option<i64>,
     /// The tagged struct that came with `last_sent`.
     last_sent_log: Option<Box<LeaderLog>>,
