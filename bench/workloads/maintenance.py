@@ -2,6 +2,7 @@
 
 import contextlib
 import itertools
+import re
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -172,8 +173,9 @@ def bench_distance(bench):
     """The row `distance`, with Kafka as the reference."""
 
     def measure(cluster):
-        options = dict(topic="t", partitions=1, acks="all", idempotent="true", batch=16_384, size=1000)
-        return {"distance": cluster.kbench("produce", bytes=1e4 * bench.options.megabytes, **options)["MB/s"]}
+        options = f"--topic t --num-records {int(20 * bench.options.megabytes)} --record-size 1000 --throughput -1"
+        output = cluster.kafka_tool("producer-perf-test", options)
+        return {"distance": float(re.findall(r"([\d.]+) records/sec", output)[-1]) / 1000}
 
     clusters = {name.title(): distant_brokers(bench, name, delay=0.01) for name in ("kafka", "ottla")}
     for cluster in clusters.values():
