@@ -9,7 +9,7 @@ use ottla_messages::elect_leaders_response::{ElectLeadersResponse, PartitionResu
 use ottla_types::{ErrorCode, PartitionId};
 
 /// Maximum number of leaders that one round of balancing moves.
-const MAX_ELECTIONS_PER_ROUND: usize = 1_000;
+pub(super) const MAX_ELECTIONS_PER_ROUND: usize = 1_000;
 
 impl Controller {
     /// Returns the change records for all partitions that `matches` accepts, after a broker has joined, left or
@@ -151,14 +151,19 @@ impl Controller {
                 if records.len() >= MAX_ELECTIONS_PER_ROUND {
                     return Outcome::of(records, true);
                 }
-                if partition.leader != partition.preferred_leader() {
-                    let mut change = self.change(topic, partition);
-                    change.election = Election::Preferred;
-                    records.extend(change.build());
+                let preferred = partition.preferred_leader();
+                if partition.leader != preferred && !self.restarts.is_in_crash_loop(preferred) {
+                    records.extend(self.elect_preferred(topic, partition));
                 }
             }
         }
         Outcome::of(records, false)
+    }
+
+    pub(super) fn elect_preferred(&self, topic: &Topic, partition: &Partition) -> Option<MetadataRecord> {
+        let mut change = self.change(topic, partition);
+        change.election = Election::Preferred;
+        change.build()
     }
 
     /// Elects replicas outside the ISR for partitions without a leader, if the topic allows unclean elections. Returns

@@ -2,6 +2,7 @@
 //! read.
 
 use crate::controller::log_offers::LogOffer;
+use crate::controller::restarts::DisplacedLeaders;
 use crate::metadata::{Image, MetadataRecord};
 use ottla_types::clock::Uptime;
 use ottla_types::{NodeId, Offset, PartitionId, Uuid};
@@ -26,6 +27,8 @@ pub enum Note {
     ShuttingDown { broker: NodeId },
     /// The broker's session has timed out.
     Silent { broker: NodeId, epoch: i64 },
+    /// The leaders that have yet to return to their brokers (`restarts.rs`).
+    Displaced { now: Uptime, displaced: DisplacedLeaders },
 }
 
 /// The controller's view of a registered broker, from its records and heartbeats.
@@ -182,6 +185,7 @@ impl Heartbeats {
             Note::Silent { broker, epoch } => {
                 self.contacts.remove(&(broker, epoch));
             }
+            Note::Displaced { .. } => {}
         }
     }
 }

@@ -29,6 +29,7 @@ mod quotas;
 mod random;
 mod reassign;
 mod refusal;
+mod restarts;
 mod scram;
 #[cfg(test)]
 mod testing;
@@ -44,6 +45,7 @@ pub use refusal::Refusal;
 use crate::controller::configuration::Configuration;
 use crate::controller::heartbeats::Heartbeats;
 use crate::controller::names::Collisions;
+use crate::controller::restarts::Restarts;
 use crate::controller::tokens::Signatures;
 use crate::metadata::{
     Changes, ConfigResource, Image, MetadataRecord, MetadataVersion, Replay, ReplayError, VersionRange,
@@ -224,6 +226,7 @@ pub struct Controller {
     /// The image with all appended records, including those that are not durable yet.
     replay: Replay,
     heartbeats: Heartbeats,
+    restarts: Restarts,
     /// Finds existing topics whose names differ from a new one only in `.` and `_`.
     collisions: Collisions,
     /// Finds delegation tokens by their HMAC.
@@ -245,6 +248,7 @@ impl Controller {
         let mut collisions = Collisions::default();
         image.topics().for_each(|topic| collisions.insert(&topic.name));
         let heartbeats = Heartbeats::new(image, now);
+        let restarts = Restarts::new(image, now);
         let configuration = Configuration::new(config, image);
         let signatures = Signatures::of(configuration.live.current(), image);
         Controller {
@@ -252,6 +256,7 @@ impl Controller {
             configuration,
             replay,
             heartbeats,
+            restarts,
             collisions,
             signatures,
             end,
@@ -282,6 +287,7 @@ impl Controller {
         for (offset, record) in (base_offset..).zip(records) {
             self.replay.apply(offset, epoch, record)?;
             self.heartbeats.apply(offset, record);
+            self.restarts.apply(record, self.replay.image());
             self.signatures.apply(self.configuration.live.current(), record);
             self.end = offset + 1;
         }
@@ -305,7 +311,10 @@ impl Controller {
 
     /// Applies a note. The records of the same outcome must have been applied before.
     pub fn remember(&mut self, note: &Note) {
-        self.heartbeats.remember(note, self.end - 1);
+        match note {
+            Note::Displaced { now, displaced } => self.restarts.remember(*now, displaced),
+            _ => self.heartbeats.remember(note, self.end - 1),
+        }
     }
 
     /// Returns the image with all records applied so far. Callers wait until those records are durable before they use

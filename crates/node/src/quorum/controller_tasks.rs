@@ -3,15 +3,16 @@
 use crate::quorum::active_controller::{Decided, Undecided};
 use crate::quorum::replica::QuorumHandle;
 use ottla_config::BrokerConfig;
-use ottla_decisions::controller::{Controller, Outcome};
+use ottla_decisions::controller::{Controller, Moment, Outcome};
 use ottla_messages::no_op_record::NoOpRecord;
 use ottla_system::{JoinHandle, critical_task};
-use ottla_types::Timestamp;
 use ottla_types::clock::milliseconds;
 use std::time::Duration;
 
 /// Sleep time if no broker session is about to end.
 const LONG_TIME: Duration = Duration::from_secs(3600);
+/// Time between two checks whether leaders can return to a restarted broker.
+const RETURN_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Starts the periodic tasks of the controller. The caller aborts them when the term ends.
 pub(super) fn spawn(handle: &QuorumHandle, config: &BrokerConfig) -> Vec<JoinHandle<()>> {
@@ -30,6 +31,12 @@ pub(super) fn spawn(handle: &QuorumHandle, config: &BrokerConfig) -> Vec<JoinHan
         let interval = milliseconds(config.leader_imbalance_check_interval_seconds().saturating_mul(1000));
         let balance = repeat(handle.clone(), interval, |controller, _| controller.balance_leaders());
         tasks.push(critical_task::spawn("balancing leaders", balance));
+        if !config.given().contains_key("leader.imbalance.check.interval.seconds") {
+            let elect = repeat(handle.clone(), RETURN_INTERVAL, |controller, moment| {
+                controller.return_leaders(moment.now)
+            });
+            tasks.push(critical_task::spawn("returning leaders", elect));
+        }
     }
     let interval = milliseconds(config.unclean_leader_election_interval_ms());
     let elect = repeat(handle.clone(), interval, |controller, _| {
@@ -37,8 +44,8 @@ pub(super) fn spawn(handle: &QuorumHandle, config: &BrokerConfig) -> Vec<JoinHan
     });
     tasks.push(critical_task::spawn("electing leaders", elect));
     let interval = milliseconds(config.values().long("delegation.token.expiry.check.interval.ms"));
-    let remove = repeat(handle.clone(), interval, |controller, now| {
-        controller.remove_expired_tokens(now)
+    let remove = repeat(handle.clone(), interval, |controller, moment| {
+        controller.remove_expired_tokens(moment.date)
     });
     tasks.push(critical_task::spawn("removing expired tokens", remove));
     tasks
@@ -90,11 +97,11 @@ async fn fence_silent(handle: QuorumHandle) {
 }
 
 /// Runs a decision at each interval, and repeats it immediately as long as there is more to do.
-async fn repeat(handle: QuorumHandle, interval: Duration, decide: fn(&Controller, Timestamp) -> Outcome<bool>) {
+async fn repeat(handle: QuorumHandle, interval: Duration, decide: fn(&Controller, &Moment<'_>) -> Outcome<bool>) {
     loop {
         tokio::time::sleep(interval).await;
         while let Ok(Decided { reply: more, .. }) = handle
-            .decide(move |controller, moment| decide(controller, moment.date))
+            .decide(move |controller, moment| decide(controller, moment))
             .await
         {
             if !more {
