@@ -181,6 +181,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         "tools",
         &[
             "auth",
+            "balance",
             "client",
             "controller",
             "format",
@@ -310,7 +311,7 @@ fn decision_modules_do_no_io() {
 
 #[test]
 fn decisions_depend_on_no_crate_that_does_io() {
-    for name in PURE.iter().chain(&["decisions"]) {
+    for name in PURE.iter().chain(&["balance", "decisions"]) {
         let manifest = fs::read_to_string(format!("{}/crates/{name}/Cargo.toml", env!("CARGO_MANIFEST_DIR"))).unwrap();
         for dependency in manifest.lines().filter_map(|line| line.split(['.', ' ']).next()) {
             let does_io = match dependency.strip_prefix("ottla-") {
@@ -341,6 +342,7 @@ const CRATES: &[&str] = &[
     "ottla_client",
     "ottla_node",
     "ottla_tier",
+    "ottla_balance",
     "ottla_registry",
     "ottla_schemas",
     "ottla_page",
@@ -349,7 +351,7 @@ const CRATES: &[&str] = &[
 ];
 
 /// Crates that count as one module each.
-const UNDIVIDED: &[&str] = &["tier", "registry", "schemas", "page", "tools", "images"];
+const UNDIVIDED: &[&str] = &["balance", "tier", "registry", "schemas", "page", "tools", "images"];
 
 /// All source files of the program and its crates.
 fn sources() -> Vec<PathBuf> {

@@ -1,7 +1,7 @@
 //! The layout of `ottla --help`, `ottla help COMMAND`, and the answer to a command that does not exist.
 
 use crate::cli::{cluster, completions};
-use ottla_tools::{TOOLS, Tool, doctor, partitions, restore, similar, storage};
+use ottla_tools::{OWN_TOOLS, TOOLS, Tool, similar, storage};
 use std::ffi::OsString;
 use std::path::Path;
 use std::process::ExitCode;
@@ -33,16 +33,9 @@ const TYPO: usize = 4;
 
 /// The names of all commands, sorted.
 pub fn commands() -> Vec<&'static str> {
-    let own = [
-        cluster::NAME,
-        completions::NAME,
-        doctor::NAME,
-        NAME,
-        partitions::NAME,
-        restore::NAME,
-        storage::NAME,
-    ];
+    let own = [cluster::NAME, completions::NAME, NAME, storage::NAME];
     let mut commands: Vec<&str> = own.into_iter().chain(TOOLS.iter().map(|tool| tool.name)).collect();
+    commands.extend(OWN_TOOLS.iter().map(|tool| tool.name));
     commands.sort_unstable();
     commands.dedup();
     commands

@@ -19,7 +19,7 @@ use crate::local_cluster::ClusterOptions;
 use crate::run::StartOptions;
 use clap::Command;
 use clap::error::ErrorKind;
-use ottla_tools::{TOOLS, Tool, doctor, partitions, restore, storage};
+use ottla_tools::{OWN_TOOLS, TOOLS, Tool, storage};
 use std::ffi::OsString;
 use std::path::Path;
 use std::process::ExitCode;
@@ -47,14 +47,11 @@ pub fn parse(arguments: impl Iterator<Item = OsString>) -> Action {
             None => storage::run(&rest),
         });
     }
-    if arguments.get(1).is_some_and(|first| first == doctor::NAME) {
-        return Action::Done(doctor::run(&arguments[1..]));
-    }
-    if arguments.get(1).is_some_and(|first| first == partitions::NAME) {
-        return Action::Done(partitions::run(&arguments[1..]));
-    }
-    if arguments.get(1).is_some_and(|first| first == restore::NAME) {
-        return Action::Done(restore::run(&arguments[1..]));
+    if let Some(tool) = OWN_TOOLS
+        .iter()
+        .find(|tool| arguments.get(1).is_some_and(|first| first == tool.name))
+    {
+        return Action::Done((tool.run)(&arguments[1..]));
     }
     if let Some(code) = help::answer(&arguments) {
         return Action::Done(code);
@@ -68,9 +65,7 @@ pub fn parse(arguments: impl Iterator<Item = OsString>) -> Action {
         .subcommand(Command::new(storage::NAME))
         .subcommand(cluster::command())
         .subcommand(completions::command())
-        .subcommand(doctor::command())
-        .subcommand(partitions::command())
-        .subcommand(restore::command())
+        .subcommands(OWN_TOOLS.iter().map(|tool| (tool.command)()))
         .subcommands(tools)
         .try_get_matches_from(arguments)
     {

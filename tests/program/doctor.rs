@@ -58,6 +58,7 @@ fn failed_nodes_and_their_partitions_are_reported_on_one_screen() {
     cluster.client(1).metadata_when(|seen| seen.brokers.len() == 3).unwrap();
     assert_healthy(port);
     cluster.create_topic("moving", &[1]);
+    cluster.create_topic("calm", &[2]);
     cluster.create_topic("strict", &[1, 3]);
     assert_eq!(
         cluster

@@ -6,7 +6,7 @@
 //! early, it returns a `ToolExit` with the last message and the exit code.
 //! `log_dirs.rs` is a short example to begin with.
 //!
-//! `doctor/`, `partitions.rs` and `restore/` are not among `TOOLS`, because Kafka has no such tools.
+//! `balance/`, `doctor/`, `partitions.rs` and `restore/` are `OWN_TOOLS`: Kafka has no such tools.
 //!
 //! The other modules are shared:
 //! - `options.rs` and `commands.rs` parse the two styles of command line that Kafka's tools have. Both read the
@@ -24,10 +24,12 @@
 #![warn(clippy::unwrap_used)]
 
 mod acls;
+mod balance;
 mod broker_api_versions;
 mod cluster;
 mod commands;
 pub mod config_providers;
+mod config_requests;
 mod configs;
 mod console_consumer;
 mod console_producer;
@@ -38,7 +40,7 @@ mod date;
 mod declared;
 mod delegation_tokens;
 mod delete_records;
-pub mod doctor;
+mod doctor;
 mod dump_log;
 mod e2e_latency;
 pub mod exit;
@@ -58,12 +60,13 @@ mod metadata_quorum;
 mod numbers;
 mod options;
 mod output;
-pub mod partitions;
+mod own_options;
+mod partitions;
 mod producer_perf_test;
 mod progress;
 pub mod properties;
 mod reassign_partitions;
-pub mod restore;
+mod restore;
 pub mod scram_users;
 pub mod server_properties;
 mod share_groups;
@@ -78,6 +81,7 @@ mod transactions;
 mod verifiable_consumer;
 mod verifiable_producer;
 
+use crate::balance::decommission;
 use crate::exit::ToolExit;
 use crate::options::Options;
 use crate::progress::print_error;
@@ -87,6 +91,7 @@ use ottla_client::client::{Client, diagnostics};
 use ottla_config::voters::Address;
 use ottla_config::{ConfigError, Properties};
 use ottla_system as system;
+use std::ffi::OsString;
 use std::fmt::Display;
 use std::io;
 use std::io::Write;
@@ -143,6 +148,22 @@ tools! {
     "verifiable-consumer" verifiable_consumer;
     "verifiable-producer" verifiable_producer;
 }
+
+/// A tool that Kafka does not have.
+pub struct OwnTool {
+    pub name: &'static str,
+    pub command: fn() -> clap::Command,
+    /// The arguments begin with the name.
+    pub run: fn(&[OsString]) -> ExitCode,
+}
+
+macro_rules! own_tools {
+    ($($module:ident),*) => {
+        &[$(OwnTool { name: $module::NAME, command: $module::command, run: $module::run }),*]
+    };
+}
+
+pub static OWN_TOOLS: &[OwnTool] = own_tools![balance, decommission, doctor, partitions, restore];
 
 /// Number of threads that a tool needs: one for connections, the others to look up host names.
 const THREADS: usize = 3;

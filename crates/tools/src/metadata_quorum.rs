@@ -7,6 +7,7 @@ use crate::commands::Arguments;
 use crate::exit::ToolExit;
 use crate::properties::in_file;
 use crate::{Bootstrap, connect, java_exceptions, print_line, table};
+use ottla_balance::Voter;
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::{Client, To};
 use ottla_config::Properties;
@@ -78,7 +79,7 @@ async fn describe(client: &mut Client, arguments: &Arguments) -> Result<(), Stri
 
 /// Sends DescribeQuorum. Returns the response, which has the endpoints of the nodes, and the state of the metadata
 /// log's only partition.
-async fn quorum(client: &mut Client) -> Result<(DescribeQuorumResponse, PartitionData), ClientError> {
+pub async fn quorum(client: &mut Client) -> Result<(DescribeQuorumResponse, PartitionData), ClientError> {
     let request = DescribeQuorumRequest {
         topics: vec![asked::TopicData {
             topic_name: TOPIC.into(),
@@ -94,6 +95,24 @@ async fn quorum(client: &mut Client) -> Result<(DescribeQuorumResponse, Partitio
         .unwrap_or_default();
     ClientError::check(partition.error_code, partition.error_message.as_deref())?;
     Ok((answer, partition))
+}
+
+/// The voters, and whether they keep up. The leader reports its current time for itself, so the clock of this machine
+/// does not matter.
+pub fn voters(partition: &PartitionData) -> Vec<Voter> {
+    // A voter that runs fetches about twice per second.
+    const MAX_LAG_MS: i64 = 3000;
+    let voters = partition.current_voters.iter();
+    let now = voters
+        .clone()
+        .map(|voter| voter.last_caught_up_timestamp)
+        .max()
+        .unwrap_or(0);
+    Vec::from_iter(voters.map(|voter| Voter {
+        id: voter.replica_id,
+        directory: voter.replica_directory_id,
+        is_alive: now.saturating_sub(voter.last_caught_up_timestamp) <= MAX_LAG_MS,
+    }))
 }
 
 fn leader(partition: &PartitionData) -> Option<&ReplicaState> {

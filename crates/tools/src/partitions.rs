@@ -4,8 +4,9 @@
 
 use crate::delete_records::leader_of;
 use crate::exit::ToolExit;
+use crate::own_options::{connection, flag, option};
 use crate::{Bootstrap, connect, print_line, run_to_end, shell_word};
-use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
+use clap::{ArgMatches, Command, value_parser};
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
 use ottla_client::client::{BACKOFF, Client};
@@ -30,19 +31,10 @@ const VERSION: i16 = 2;
 const MAX_PAUSE: Duration = Duration::from_secs(2);
 
 pub fn command() -> Command {
-    let option = |name: &'static str, value: &'static str, help: &'static str| {
-        Arg::new(name).long(name).value_name(value).help(help)
-    };
-    let flag = |name: &'static str, help: &'static str| Arg::new(name).long(name).action(ArgAction::SetTrue).help(help);
     let accept_loss = Command::new("accept-loss")
         .about("Show the lost records of one partition, ask, and give them up for good")
+        .args(connection())
         .args([
-            option("bootstrap-server", "HOST:PORT,...", "Brokers to connect to").required(true),
-            option(
-                "command-config",
-                "FILE",
-                "Client properties, such as those for TLS and SASL",
-            ),
             option("topic", "NAME", "The topic").required(true),
             option("partition", "N", "The partition")
                 .value_parser(value_parser!(i32).range(0..))

@@ -21,7 +21,7 @@ const SOURCES: [&str; 9] = [
 /// Code of the resource type "topic".
 const TOPIC: i8 = 2;
 /// A broker limits the size of its response.
-const TOPICS_PER_REQUEST: usize = 1_000;
+pub const TOPICS_PER_REQUEST: usize = 1_000;
 
 /// Returns the name of a config source, or `UNKNOWN` for a code that is not known here.
 pub fn source(number: i8) -> &'static str {

@@ -52,6 +52,16 @@ impl ClientError {
         }
     }
 
+    /// Whether the user lacks rights on the cluster, a topic or a transactional id.
+    pub fn is_denied(&self) -> bool {
+        matches!(
+            self.code,
+            ErrorCode::ClusterAuthorizationFailed
+                | ErrorCode::TopicAuthorizationFailed
+                | ErrorCode::TransactionalIdAuthorizationFailed
+        )
+    }
+
     /// Turns an error code into a failure, with Kafka's usual message if the answer has none.
     pub fn check(code: i16, message: Option<&str>) -> Result<(), ClientError> {
         let code = ErrorCode::from_code(code);

@@ -30,6 +30,7 @@ use ottla_messages::{Message, Request};
 use ottla_system::Instant;
 use ottla_types::protocol::any_request::{AnyAnswer, AnyRequest};
 use ottla_types::{ErrorCode, NodeId};
+use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
@@ -107,6 +108,10 @@ impl Client {
     pub fn avoid(&mut self, address: &Address) {
         self.open.retain(|link| link.address != *address);
         self.avoided = Some(address.clone());
+    }
+
+    pub fn settings(&self) -> &ClientSettings {
+        &self.settings
     }
 
     /// Maximum time for a call, including all attempts.
@@ -375,6 +380,26 @@ pub async fn ask_once<Q: Request>(
     request: &Q,
 ) -> Result<Q::Answer, ClientError> {
     read::<Q, _>(exchange_once(address, settings, request).await?)
+}
+
+/// Like `ask_once`, for several brokers at the same time. The results have the same order as the brokers.
+pub async fn ask_each<Q: Request>(
+    brokers: &BTreeMap<NodeId, Address>,
+    settings: &ClientSettings,
+    request: impl Fn(NodeId) -> Q,
+) -> Vec<(NodeId, Result<Q::Answer, ClientError>)> {
+    let asking = Vec::from_iter(brokers.iter().map(|(id, address)| {
+        let (address, settings, request) = (address.clone(), settings.clone(), request(*id));
+        (
+            *id,
+            ottla_system::spawn(async move { ask_once(&address, &settings, &request).await }),
+        )
+    }));
+    let mut answers = Vec::new();
+    for (id, task) in asking {
+        answers.push((id, task.await.unwrap_or_else(|_| Err(ClientError::lost()))));
+    }
+    answers
 }
 
 async fn exchange_once(

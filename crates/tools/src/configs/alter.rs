@@ -15,8 +15,8 @@ use ottla_messages::incremental_alter_configs_request::{
 use ottla_messages::incremental_alter_configs_response::IncrementalAlterConfigsResponse;
 
 // Operation codes of the IncrementalAlterConfigs request.
-const SET: i8 = 0;
-const DELETE: i8 = 1;
+pub const SET: i8 = 0;
+pub const DELETE: i8 = 1;
 
 /// Changes to the configs of an entity.
 pub struct Changes {

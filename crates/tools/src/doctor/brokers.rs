@@ -1,6 +1,7 @@
 //! Checks that no broker is fenced, and that each one answers at its advertised address.
 
-use crate::doctor::cluster::{BROKER, Brokers, Cluster, config_request, host_and_port};
+use crate::config_requests::{BROKER, config_request};
+use crate::doctor::cluster::{Brokers, Cluster, host_and_port};
 use crate::doctor::report::Finding;
 use ottla_messages::describe_cluster_request::DescribeClusterRequest;
 use ottla_types::{ErrorCode, NodeId};
@@ -15,7 +16,7 @@ pub async fn check(cluster: &Cluster) -> (Brokers, Vec<Finding>) {
     let (registered, answers, configs) = tokio::join!(
         cluster.ask(&request),
         cluster.ask_each(&cluster.brokers, |_| DescribeClusterRequest::default()),
-        cluster.ask_each(&cluster.brokers, |id| config_request(BROKER, [id], "node.id"))
+        cluster.ask_each(&cluster.brokers, |id| config_request(BROKER, [id], &["node.id"]))
     );
     let mut unreachable = Finding::error(
         "unreachable advertised addresses",
@@ -55,7 +56,7 @@ pub async fn check(cluster: &Cluster) -> (Brokers, Vec<Finding>) {
     );
     let fenced = Finding::warning(
         "fenced brokers",
-        "They are down, or cut off from the controller. Start them; unregister those that are gone for good.",
+        "They are down, or cut off from the controller. Start them; `ottla decommission` removes those that are gone.",
         cluster.command("cluster list-endpoints", "--include-fenced-brokers"),
     );
     let fenced = fenced.affecting(away.iter().map(|id| format!("broker {id}")));

@@ -2,24 +2,18 @@
 
 use crate::doctor::report::require_rights;
 use crate::shell_word;
-use ottla_client::client::ask_once;
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::settings::ClientSettings;
+use ottla_client::client::{ask_each, ask_once};
 use ottla_config::voters::Address;
 use ottla_messages::Request;
-use ottla_messages::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
 use ottla_messages::describe_configs_response::DescribeConfigsResult;
 use ottla_messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
 use ottla_messages::metadata_response::{MetadataResponse, MetadataResponsePartition};
-use ottla_system as system;
 use ottla_system::Tasks;
 use ottla_types::NodeId;
 use std::collections::BTreeMap;
 use std::time::Duration;
-
-/// Resource types of DescribeConfigs.
-pub const TOPIC: i8 = 2;
-pub const BROKER: i8 = 4;
 
 pub const TRANSACTION_TOPIC: &str = "__transaction_state";
 
@@ -123,20 +117,7 @@ impl Cluster {
         brokers: &Brokers,
         request: impl Fn(NodeId) -> Q,
     ) -> Vec<(NodeId, Result<Q::Answer, ClientError>)> {
-        let asking = Vec::from_iter(brokers.iter().map(|(id, address)| {
-            let address = address.clone();
-            let settings = self.settings.clone();
-            let request = request(*id);
-            (
-                *id,
-                system::spawn(async move { ask_once(&address, &settings, &request).await }),
-            )
-        }));
-        let mut answers = Vec::new();
-        for (id, task) in asking {
-            answers.push((id, task.await.unwrap_or_else(|_| Err(ClientError::lost()))));
-        }
-        answers
+        ask_each(brokers, &self.settings, request).await
     }
 
     /// The command line of another tool for this cluster.
@@ -159,23 +140,6 @@ pub fn host_and_port(Address { host, port }: &Address) -> String {
         format!("[{host}]:{port}")
     } else {
         format!("{host}:{port}")
-    }
-}
-
-/// Asks for one config of these topics or brokers.
-pub fn config_request(
-    resource_type: i8,
-    names: impl IntoIterator<Item = impl ToString>,
-    key: &str,
-) -> DescribeConfigsRequest {
-    let resources = names.into_iter().map(|name| DescribeConfigsResource {
-        resource_type,
-        resource_name: name.to_string().into(),
-        configuration_keys: Some(vec![key.into()]),
-    });
-    DescribeConfigsRequest {
-        resources: resources.collect(),
-        ..DescribeConfigsRequest::default()
     }
 }
 

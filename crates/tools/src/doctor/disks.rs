@@ -1,6 +1,7 @@
 //! Checks that all log dirs are online and have free space. `integrity.rs` and `tiers.rs` examine the same responses.
 
-use crate::doctor::cluster::{BROKER, Brokers, Cluster, config_request, config_value};
+use crate::config_requests::{BROKER, config_request};
+use crate::doctor::cluster::{Brokers, Cluster, config_value};
 use crate::doctor::report::Finding;
 use crate::doctor::{integrity, tiers};
 use ottla_client::client::failure::ClientError;
@@ -16,7 +17,7 @@ pub async fn check(cluster: &Cluster, brokers: &Brokers, min_free_percent: u32) 
             topics: Some(Vec::new()),
             ottla_include_integrity: true,
         }),
-        cluster.ask_each(brokers, |id| config_request(BROKER, [id], RESERVED_BYTES))
+        cluster.ask_each(brokers, |id| config_request(BROKER, [id], &[RESERVED_BYTES]))
     );
     let answered = answers
         .iter()

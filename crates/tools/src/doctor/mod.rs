@@ -4,6 +4,7 @@
 //! Begin with `examine`. Each check has a file and returns `Finding`s. Unlike the other tools, this one does not
 //! retry, and asks all brokers at the same time, because it must end soon even if they do not answer.
 
+mod balance;
 mod brokers;
 mod cluster;
 mod disks;
@@ -17,8 +18,9 @@ mod transactions;
 use crate::doctor::cluster::Cluster;
 use crate::doctor::report::{Finding, Severity};
 use crate::exit::ToolExit;
+use crate::own_options::{connection, option, text};
 use crate::{output, print_error, print_line, properties, run_to_end};
-use clap::{Arg, ArgMatches, Command, value_parser};
+use clap::{ArgMatches, Command, value_parser};
 use ottla_client::client::settings::ClientSettings;
 use std::ffi::OsString;
 use std::process::ExitCode;
@@ -37,20 +39,12 @@ const EXIT_CODES: &str = "Exit codes:
   3  No problems were found, but some checks were skipped, for example for lack of rights";
 
 pub fn command() -> Command {
-    let option = |name: &'static str, value: &'static str, help: &'static str| {
-        Arg::new(name).long(name).value_name(value).help(help)
-    };
     Command::new(NAME)
         .bin_name("ottla doctor")
         .about("Say what is wrong with a cluster, and which command helps. Changes nothing")
         .after_help(EXIT_CODES)
+        .args(connection())
         .args([
-            option("bootstrap-server", "HOST:PORT,...", "Brokers to connect to").required(true),
-            option(
-                "command-config",
-                "FILE",
-                "Client properties, such as those for TLS and SASL",
-            ),
             option("output", "FORMAT", "With json, prints the findings as one JSON array")
                 .value_parser(["text", "json"]),
             option("timeout-ms", "N", "How long to wait for each response")
@@ -94,11 +88,12 @@ pub fn run(arguments: &[OsString]) -> ExitCode {
 async fn examine(cluster: &Cluster, options: &ArgMatches) -> Vec<Finding> {
     let on_brokers = async {
         let (reachable, findings) = brokers::check(cluster).await;
-        let (disks, transactions) = tokio::join!(
+        let (disks, transactions, balance) = tokio::join!(
             disks::check(cluster, &reachable, number(options, "min-free-percent")),
-            transactions::check(cluster, &reachable)
+            transactions::check(cluster, &reachable),
+            balance::check(cluster, &reachable)
         );
-        [findings, disks, transactions].concat()
+        [findings, disks, transactions, balance].concat()
     };
     let (quorum, on_brokers, partitions) = tokio::join!(quorum::check(cluster), on_brokers, partitions::check(cluster));
     let mut findings = [quorum, on_brokers, partitions].concat();
@@ -118,10 +113,6 @@ fn settings(options: &ArgMatches) -> Result<ClientSettings, String> {
         ClientSettings::new(servers, &given.unwrap_or_default(), "ottla-doctor").map_err(|error| error.to_string())?;
     settings.timeout = Duration::from_millis(number(options, "timeout-ms").into());
     Ok(settings)
-}
-
-fn text<'a>(options: &'a ArgMatches, name: &str) -> Option<&'a str> {
-    options.get_one::<String>(name).map(String::as_str)
 }
 
 fn number(options: &ArgMatches, name: &str) -> u32 {

@@ -1,6 +1,7 @@
 //! Checks that each partition has a leader, and that its replicas are in sync.
 
-use crate::doctor::cluster::{Cluster, TOPIC, config_request, config_value};
+use crate::config_requests::{TOPIC, config_request};
+use crate::doctor::cluster::{Cluster, config_value};
 use crate::doctor::report::Finding;
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
@@ -60,7 +61,7 @@ pub async fn check(cluster: &Cluster) -> Vec<Finding> {
 
 async fn min_isr(cluster: &Cluster, topics: BTreeSet<&str>) -> Result<BTreeMap<String, i64>, ClientError> {
     let answer = cluster
-        .ask(&config_request(TOPIC, topics, "min.insync.replicas"))
+        .ask(&config_request(TOPIC, topics, &["min.insync.replicas"]))
         .await?;
     let results = answer.results.iter();
     results

@@ -1,13 +1,12 @@
 //! Checks that the metadata quorum has a leader, and that all voters follow it.
 
 use crate::doctor::cluster::{Cluster, SECOND_LOOK, host_and_port};
-use crate::doctor::report::{Finding, is_denied};
+use crate::doctor::report::Finding;
+use crate::metadata_quorum;
+use crate::reassign_partitions::joined;
 use ottla_client::client::failure::ClientError;
 use ottla_messages::describe_quorum_request::{DescribeQuorumRequest, PartitionData, TopicData};
 use ottla_types::{ErrorCode, NodeId};
-
-/// A voter that runs fetches about twice per second.
-const MAX_LAG_MS: i64 = 3000;
 
 pub async fn check(cluster: &Cluster) -> Vec<Finding> {
     let mut lagging = lagging_voters(cluster).await;
@@ -19,11 +18,12 @@ pub async fn check(cluster: &Cluster) -> Vec<Finding> {
     let command = cluster.command("metadata-quorum", "describe --replication");
     vec![match lagging {
         Ok(voters) => {
-            let advice = "They are down or slow. Start them: the quorum works only while a majority follows.";
+            let advice = "They are down or slow. Start them: the quorum needs a majority. If they are gone for good:";
+            let command = cluster.command("decommission", &format!("--broker {}", joined(&voters)));
             let voters = voters.iter().map(|id| format!("controller {id}"));
             Finding::warning("lagging quorum voters", advice, command).affecting(voters)
         }
-        Err(failure) if is_denied(&failure) || failure.code == ErrorCode::UnsupportedVersion => {
+        Err(failure) if failure.is_denied() || failure.code == ErrorCode::UnsupportedVersion => {
             Finding::skipped("quorum", "Describe on the cluster", &failure)
         }
         Err(_) => {
@@ -48,9 +48,8 @@ async fn lagging_voters(cluster: &Cluster) -> Result<Vec<NodeId>, ClientError> {
     let quorum = answer.topics.first().and_then(|topic| topic.partitions.first());
     let quorum = quorum.ok_or_else(ClientError::lost)?;
     ClientError::check(quorum.error_code, None)?;
-    // The leader reports its current time for itself, so the clock of this machine does not matter.
-    let voters = || quorum.current_voters.iter();
-    let now = voters().map(|voter| voter.last_caught_up_timestamp).max().unwrap_or(0);
-    let lagging = voters().filter(|voter| now.saturating_sub(voter.last_caught_up_timestamp) > MAX_LAG_MS);
-    Ok(lagging.map(|voter| voter.replica_id).collect())
+    let lagging = metadata_quorum::voters(quorum)
+        .into_iter()
+        .filter(|voter| !voter.is_alive);
+    Ok(lagging.map(|voter| voter.id).collect())
 }

@@ -3,7 +3,6 @@
 use crate::{output, print_line};
 use ottla_client::client::failure::ClientError;
 use ottla_text::json::Json;
-use ottla_types::ErrorCode;
 
 /// The text names further affected things only while their list is shorter than this.
 const LIST_WIDTH: usize = 45;
@@ -55,7 +54,7 @@ impl Finding {
             severity: Severity::Skipped,
             problem: "not checked",
             affected: vec![subject.to_owned()],
-            advice: if is_denied(failure) {
+            advice: if failure.is_denied() {
                 format!("Not authorized: this needs {rights}.")
             } else {
                 failure.to_string()
@@ -114,20 +113,11 @@ impl Finding {
     }
 }
 
-pub fn is_denied(failure: &ClientError) -> bool {
-    matches!(
-        failure.code,
-        ErrorCode::ClusterAuthorizationFailed
-            | ErrorCode::TopicAuthorizationFailed
-            | ErrorCode::TransactionalIdAuthorizationFailed
-    )
-}
-
 /// Fails only if the error is a lack of rights.
 pub fn require_rights(error_code: i16) -> Result<(), ClientError> {
     ClientError::check(error_code, None)
         .err()
-        .filter(is_denied)
+        .filter(ClientError::is_denied)
         .map_or(Ok(()), Err)
 }
 

@@ -11,9 +11,9 @@ mod copied;
 mod dirs;
 mod execute;
 mod generate;
-mod moves;
-mod plan;
-mod throttles;
+pub mod moves;
+pub mod plan;
+pub mod throttles;
 mod verify;
 
 use crate::exit::ToolExit;
@@ -122,19 +122,19 @@ async fn execute_or_verify(client: &mut Client, options: &Options, text: &str) -
 }
 
 /// Joins items like `1,2,3`.
-fn joined(items: impl IntoIterator<Item = impl Display>) -> String {
+pub fn joined(items: impl IntoIterator<Item = impl Display>) -> String {
     let items: Vec<String> = items.into_iter().map(|item| item.to_string()).collect();
     items.join(",")
 }
 
 /// Returns the ending of a plural: `s`, unless there is just one.
-fn plural(count: usize) -> &'static str {
+pub fn plural(count: usize) -> &'static str {
     if count == 1 { "" } else { "s" }
 }
 
 /// The replica of a partition on a broker. It is printed as `topic-partition-broker`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Replica {
+pub struct Replica {
     broker: NodeId,
     partition: TopicPartition,
 }

@@ -9,8 +9,9 @@ mod source;
 mod topic;
 
 use crate::exit::ToolExit;
+use crate::own_options::{connection, option};
 use crate::{Bootstrap, connect, print_line, run_to_end};
-use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
+use clap::{ArgAction, ArgMatches, Command, value_parser};
 use ottla_client::client::partitions::TopicPartition;
 use ottla_tier::store::StoreError;
 use ottla_types::{Offset, PartitionId};
@@ -22,19 +23,11 @@ use std::process::ExitCode;
 pub const NAME: &str = "restore";
 
 pub fn command() -> Command {
-    let option = |name: &'static str, value: &'static str, help: &'static str| {
-        Arg::new(name).long(name).value_name(value).help(help)
-    };
     Command::new(NAME)
         .bin_name("ottla restore")
         .about("Bring a topic back from tiered storage, at the same offsets")
+        .args(connection())
         .args([
-            option("bootstrap-server", "HOST:PORT,...", "Brokers to connect to").required(true),
-            option(
-                "command-config",
-                "FILE",
-                "Client properties, such as those for TLS and SASL",
-            ),
             option("from", "URL", "The store: file:///PATH or s3://BUCKET/PREFIX").required(true),
             option("topic", "NAME", "The topic in the store").required(true),
             option("topic-id", "ID", "Its id, if the store has several topics of that name").allow_hyphen_values(true),

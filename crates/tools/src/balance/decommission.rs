@@ -1,0 +1,294 @@
+//! `ottla decommission`: cordons and empties brokers, waits until they are stopped, and removes them from the cluster.
+
+use crate::balance::execution::{Execution, PAUSE};
+use crate::balance::requests::{explain, is_final};
+use crate::balance::{report, requests, run_until_signal, shared_options};
+use crate::config_requests::{BROKER, alter_request, check_configs, config_change, configure_broker};
+use crate::exit::ToolExit;
+use crate::metadata_quorum::{quorum, voters};
+use crate::own_options::{flag, option};
+use crate::reassign_partitions::throttles::RATES;
+use crate::reassign_partitions::{joined, plural};
+use crate::{print_error, print_line};
+use clap::{ArgAction, ArgMatches, Command, value_parser};
+use ottla_balance::{BrokerState, Goal, Plan, Voter, check_quorum, plan};
+use ottla_client::client::failure::ClientError;
+use ottla_client::client::{Client, To, ask_once};
+use ottla_config::voters::Address;
+use ottla_messages::remove_raft_voter_request::RemoveRaftVoterRequest;
+use ottla_messages::remove_raft_voter_response::RemoveRaftVoterResponse;
+use ottla_messages::unregister_broker_request::UnregisterBrokerRequest;
+use ottla_messages::unregister_broker_response::UnregisterBrokerResponse;
+use ottla_types::{ErrorCode, NodeId};
+use std::collections::BTreeSet;
+use std::ffi::OsString;
+use std::process::ExitCode;
+use std::time::Duration;
+use tokio::time::timeout;
+
+pub const NAME: &str = "decommission";
+
+const CORDON: &str = "cordoned.log.dirs";
+/// Only an ACL for all topics covers this name.
+const ANY_TOPIC: &str = "-.any-topic";
+/// A firewall may drop connections to the controllers.
+const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(5);
+
+pub fn command() -> Command {
+    Command::new(NAME)
+        .bin_name("ottla decommission")
+        .about("Empty brokers, and remove them once they are stopped. Without --execute, only show the plan")
+        .arg(
+            option("broker", "ID,...", "The brokers, which may be running or dead")
+                .value_parser(value_parser!(NodeId).range(0..))
+                .value_delimiter(',')
+                .action(ArgAction::Append)
+                .required(true),
+        )
+        .args(shared_options())
+        .arg(
+            flag(
+                "cancel",
+                "Keep the brokers: lift their cordons, and cancel the moves off them",
+            )
+            .conflicts_with_all(["execute", "output"]),
+        )
+}
+
+/// `arguments` begin with the name of this command.
+pub fn run(arguments: &[OsString]) -> ExitCode {
+    let options = command().get_matches_from(arguments);
+    run_until_signal(async {
+        let brokers = BTreeSet::from_iter(options.get_many::<NodeId>("broker").into_iter().flatten().copied());
+        let execution = Execution::connect(&options, Goal::Empty(brokers.clone())).await?;
+        let decommission = Decommission { execution, brokers };
+        if options.get_flag("cancel") {
+            decommission.cancel().await
+        } else {
+            decommission.run(&options).await
+        }
+    })
+}
+
+struct Decommission {
+    execution: Execution,
+    brokers: BTreeSet<NodeId>,
+}
+
+impl Decommission {
+    async fn run(mut self, options: &ArgMatches) -> Result<(), ToolExit> {
+        self.check().await?;
+        let Some(first) = self.execution.propose(options)? else {
+            return Ok(());
+        };
+        self.cordon().await?;
+        report::refuse(&self.execution.carry_out(first).await?)?;
+        let mut announced = BTreeSet::new();
+        while !self.brokers.is_empty() {
+            // Assignments by hand ignore a cordon, so new replicas may turn up until the end.
+            self.execution.refresh(PAUSE).await?;
+            let plan = plan(&self.execution.snapshot.cluster, &self.execution.goal);
+            if plan != Plan::default() && !std::mem::take(&mut announced).is_empty() {
+                print_line("There are new replicas to move. Do not stop any further broker yet.");
+            }
+            report::refuse(&self.execution.carry_out(plan).await?)?;
+            let removed = self.remove_stopped(&mut announced).await;
+            self.execution.tolerate(removed)?;
+        }
+        Ok(())
+    }
+
+    /// The checks besides the plan.
+    async fn check(&mut self) -> Result<(), ToolExit> {
+        let mut voters = self.voters().await.map_err(explain)?;
+        if check_quorum(&voters, &self.brokers).is_err() {
+            // A new leader has not heard from its voters yet.
+            self.execution.refresh(PAUSE).await?;
+            voters = self.voters().await.map_err(explain)?;
+        }
+        let is_known = |id: &NodeId| self.state(*id).is_some() || voters.iter().any(|voter| voter.id == *id);
+        let (known, unknown): (BTreeSet<NodeId>, _) = self.brokers.iter().copied().partition(is_known);
+        for id in unknown {
+            print_error(format!(
+                "The cluster has no broker {id}. It may have been removed already."
+            ));
+        }
+        if known.is_empty() {
+            return Err(ToolExit::with(1));
+        }
+        self.brokers = known;
+        if self
+            .execution
+            .snapshot
+            .states()
+            .iter()
+            .all(|(id, state)| state.is_away() || self.brokers.contains(id))
+        {
+            return Err(ToolExit::failed(
+                "No running broker would be left for the replicas and the quorum.",
+            ));
+        }
+        check_quorum(&voters, &self.brokers).map_err(ToolExit::failed)?;
+        self.require_all_topics().await.map_err(explain)?;
+        let staying = Vec::from_iter(voters.iter().filter(|voter| !self.brokers.contains(&voter.id)));
+        if staying.len() < voters.len() {
+            let spare = staying.iter().filter(|voter| voter.is_alive).count() - staying.len() / 2 - 1;
+            let ids = joined(staying.iter().map(|voter| voter.id));
+            print_error(format!(
+                "The quorum will have the voters {ids}, and survive {spare} further failure{}.",
+                plural(spare)
+            ));
+        }
+        Ok(())
+    }
+
+    /// The metadata silently leaves out forbidden topics, so a broker could seem empty.
+    async fn require_all_topics(&mut self) -> Result<(), ClientError> {
+        let Execution { client, snapshot, .. } = &mut self.execution;
+        let names = snapshot
+            .unlisted
+            .iter()
+            .map(String::as_str)
+            .chain([ANY_TOPIC])
+            .collect();
+        let denied = ErrorCode::TopicAuthorizationFailed;
+        let answer = client.topics("describeTopics", Some(&names)).await?;
+        if answer.topics.iter().any(|topic| topic.error_code == denied.code()) {
+            return Err(ClientError::new(
+                denied,
+                "Not authorized to describe all topics, so replicas could be overlooked.",
+            ));
+        }
+        Ok(())
+    }
+
+    async fn cordon(&mut self) -> Result<(), ToolExit> {
+        for id in self.brokers.clone() {
+            while self.state(id) == Some(BrokerState::Serving) {
+                match configure_broker(&mut self.execution.client, id, &[(CORDON, "*")]).await {
+                    Ok(()) => break,
+                    Err(error) if error.is_denied() => return Err(explain(error)),
+                    Err(error) if is_final(&error) || error.code == ErrorCode::InvalidRequest => {
+                        print_error(format!(
+                            "Broker {id} may get replicas of new topics, which then move, too. {error}"
+                        ));
+                        break;
+                    }
+                    Err(_) => self.execution.refresh(PAUSE).await?,
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Call this while all brokers are empty. Tells the user about those that still run.
+    async fn remove_stopped(&mut self, announced: &mut BTreeSet<NodeId>) -> Result<(), ClientError> {
+        self.require_all_topics().await?;
+        let voters = self.voters().await?;
+        if let Err(risk) = check_quorum(&voters, &self.brokers) {
+            announced.clear();
+            self.execution
+                .notes
+                .print(format!("Do not stop any further broker yet. {risk}"));
+            return Ok(());
+        }
+        for id in self.brokers.clone() {
+            let voter = voters.iter().find(|voter| voter.id == id);
+            if self.state(id).is_none_or(|state| state == BrokerState::Down)
+                && voter.is_none_or(|voter| !voter.is_alive)
+            {
+                remove(&mut self.execution.client, id, voter).await?;
+                self.brokers.remove(&id);
+            } else if announced.insert(id) {
+                print_line(format!(
+                    "Broker {id} is empty and can be stopped now. Waiting for that."
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    async fn cancel(mut self) -> Result<(), ToolExit> {
+        for &id in &self.brokers {
+            match self.state(id) {
+                None => return Err(ToolExit::failed(format!("The cluster has no broker {id}."))),
+                Some(BrokerState::Serving) => {}
+                Some(BrokerState::Cordoned) => configure_broker(&mut self.execution.client, id, &[(CORDON, "")])
+                    .await
+                    .map_err(explain)?,
+                Some(_) => {
+                    return Err(ToolExit::failed(format!(
+                        "Broker {id} does not answer. Start it first."
+                    )));
+                }
+            }
+        }
+        let Execution {
+            client, snapshot, goal, ..
+        } = &mut self.execution;
+        let moving = snapshot.cluster.moving().filter(|partition| partition.may_cancel());
+        let leaving = moving.filter(|partition| partition.removing.iter().any(|id| self.brokers.contains(id)));
+        let names = Vec::from_iter(leaving.map(|partition| partition.name.clone()));
+        // A move whose cancellation is refused runs to its end.
+        requests::cancel(client, &names).await.map_err(explain)?;
+        *goal = Goal::Empty(BTreeSet::new());
+        self.execution.refresh(PAUSE).await?;
+        self.execution.carry_out(Plan::default()).await?;
+        print_line("Cancelled. `ottla balance` gives the brokers their share again.");
+        Ok(())
+    }
+
+    fn state(&self, id: NodeId) -> Option<BrokerState> {
+        Some(self.execution.snapshot.cluster.brokers.get(&id)?.state)
+    }
+
+    async fn voters(&mut self) -> Result<Vec<Voter>, ClientError> {
+        Ok(voters(&quorum(&mut self.execution.client).await?.1))
+    }
+}
+
+/// The registration goes last, so that the next run still finds the broker after a crash.
+async fn remove(client: &mut Client, id: NodeId, voter: Option<&Voter>) -> Result<(), ClientError> {
+    if let Some(voter) = voter {
+        let request = RemoveRaftVoterRequest {
+            cluster_id: None,
+            voter_id: id,
+            voter_directory_id: voter.directory,
+        };
+        let answer: RemoveRaftVoterResponse = client.ask("removeRaftVoter", To::Anyone, &request).await?;
+        ClientError::check(answer.error_code, answer.error_message.as_deref())?;
+        print_line(format!("Node {id} is no longer a voter."));
+    }
+    let is_cleared = matches!(timeout(CONTROLLER_TIMEOUT, clear_configs(client, id)).await, Ok(Ok(())));
+    let request = UnregisterBrokerRequest { broker_id: id };
+    let answer: UnregisterBrokerResponse = client.ask("unregisterBroker", To::Anyone, &request).await?;
+    if answer.error_code != ErrorCode::BrokerIdNotRegistered.code() {
+        ClientError::check(answer.error_code, answer.error_message.as_deref())?;
+    }
+    print_line(format!("Broker {id} is unregistered."));
+    if !is_cleared {
+        print_line(format!(
+            "A new broker with this id may inherit a cordon. `ottla decommission --broker {id} --cancel` lifts it."
+        ));
+    }
+    Ok(())
+}
+
+/// Configs outlive a registration. For a stopped broker, only the active controller itself changes them (KIP-919).
+async fn clear_configs(client: &mut Client, id: NodeId) -> Result<(), ClientError> {
+    let (answer, partition) = quorum(client).await?;
+    let leader = answer.nodes.iter().find(|node| node.node_id == partition.leader_id);
+    let listener = leader
+        .and_then(|node| node.listeners.first())
+        .ok_or_else(ClientError::lost)?;
+    let address = Address {
+        host: listener.host.to_string(),
+        port: listener.port.into(),
+    };
+    let request = alter_request(vec![config_change(
+        BROKER,
+        id,
+        &[CORDON, RATES[0], RATES[1]].map(|key| (key, "")),
+    )]);
+    check_configs(ask_once(&address, client.settings(), &request).await?)
+}
