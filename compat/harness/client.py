@@ -2,7 +2,7 @@
 
 from .kafka import kafka_tool
 from .paths import ottla
-from .process import arguments, run
+from .process import Process, arguments, run
 from .waiting import wait_for_value, wait_until
 from .wire import Connection
 
@@ -33,6 +33,10 @@ class Client:
     def tool(self, *command, timeout=120, **options):
         """Runs one of Ottla's tools, and returns its output: `tool("topics --list")`."""
         return run(ottla(), self.with_bootstrap(*command), env=self.env, timeout=timeout, **options).stdout
+
+    def spawn_tool(self, *command):
+        """Starts one of Ottla's tools, and returns its `Process`."""
+        return Process("tool", env=self.env).spawn(ottla(), self.with_bootstrap(*command))
 
     def kafka_tool(self, *command, check=True):
         """Runs one of Kafka's tools, and returns its output and errors."""

@@ -5,9 +5,9 @@ from signal import SIGKILL, SIGTERM
 
 import pytest
 
-from harness import Cluster, free_port, wait_for_value
+from harness import Cluster, free_port
 from support import slow
-from support.replication import MIXES, QUICK_FAILOVER, SETTINGS, Traffic, reassignment
+from support.replication import MIXES, QUICK_FAILOVER, SETTINGS, Traffic
 
 pytestmark = pytest.mark.needs("kafka")
 
@@ -60,7 +60,7 @@ def test_replace_a_kafka_cluster_in_place_and_go_back(enter):
 
 
 @pytest.mark.slow
-def test_replace_a_kafka_cluster_by_reassignment_and_go_back(enter, tmp_path):
+def test_replace_a_kafka_cluster_by_reassignment_and_go_back(enter):
     cluster = enter(Cluster("kafka kafka kafka", "kafka", SETTINGS))
     # Clients that start after a move need a live bootstrap server, so they also get the future addresses.
     ports = [free_port() for _ in range(6)]
@@ -72,17 +72,11 @@ def test_replace_a_kafka_cluster_by_reassignment_and_go_back(enter, tmp_path):
             broker.port = ports.pop()
         cluster.start()
         traffic.wait_for_progress()
-        moves = [
-            (topic.name, partition.partition_index, [successors[id].id for id in partition.replica_nodes])
-            for topic in cluster.metadata().topics
-            for partition in topic.partitions
-        ]
-        reassign = reassignment(tmp_path / "plan.json", *moves)
-        cluster.kafka_tool(reassign, "--execute")
-        wait_for_value(lambda: cluster.kafka_tool(reassign, "--verify", check=False).count("is completed"), len(moves))
-        traffic.wait_for_progress()
+        command = enter(cluster.spawn_tool("decommission --execute --broker", ",".join(map(str, successors))))
         for id in successors:
+            command.wait_for_log(f"Broker {id} is empty")
+            traffic.wait_for_progress()
             cluster.remove_broker(cluster.node(id))
-            cluster.kafka_tool(f"cluster unregister --id {id}")
+        assert command.finish() == 0
         traffic.wait_for_progress()
     traffic.stop_and_verify()
