@@ -34,6 +34,7 @@ SIZES = {
     "busy_partitions": (1_000, 20, "partitions of a large topic in use"),
     "new_partitions": (5_000, 20, "partitions that are created before a small topic"),
     "restart_partitions": (100_000, 20, "partitions during the rolling restart"),
+    "planned_partitions": (1_000_000, 20_000, "partitions in a plan of `ottla balance`"),
     "connections": (50_000, 20, "idle connections, as far as the limit of open files allows"),
     "groups": (100_000, 200, "idle groups"),
     "consumers": (200, 4, "members of a large group, and readers of the tier"),
