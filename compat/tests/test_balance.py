@@ -81,7 +81,10 @@ def test_a_fourth_broker_gets_a_quarter_although_the_command_is_interrupted(ente
     assert len(moves(cluster)) == 6
     assert "leftover throttles" not in advice(cluster)
 
-    assert "Already moving: 6 partitions" in cluster.tool("balance --execute")
+    with cluster.spawn_tool("balance --execute") as command:
+        command.wait_for_log(r"Already moving: 6 partitions\nCopied .* min left")
+    with cluster.spawn_tool("balance --watch --throttle 50MB") as command:
+        command.wait_for_log("Watching")
     assert replica_counts(cluster) == {1: 6, 2: 6, 3: 6, 4: 6}
     assert sorted(cluster.leaders("t")) == [1, 1, 2, 2, 3, 3, 4, 4]
     assert not throttles(cluster)
@@ -141,6 +144,7 @@ def test_four_nodes_become_three_that_survive_a_failure(enter):
     assert_refused(cluster, "decommission --broker 9", "no broker 9")
     command = enter(cluster.spawn_tool("decommission --broker 4 --execute"))
     command.wait_for_log("Broker 4 is empty and can be stopped")
+    assert_refused(cluster, "decommission --broker 3", "quorum would lose its majority")
     cluster.create_topic("new", "--partitions 8 --replication-factor 2")
     assert 4 not in replica_counts(cluster)
     cluster.remove_broker(cluster.node(4))
@@ -163,6 +167,40 @@ def test_a_dead_broker_is_removed_unless_it_has_the_only_copy(enter):
     cluster.tool("decommission --broker 3 --execute")
     assert replica_counts(cluster) == {1: 2, 2: 1}
     wait_for_value(lambda: registered(cluster), {1, 2})
+
+
+def test_a_voter_of_a_static_quorum_is_emptied_only_if_it_is_dead(enter):
+    cluster = enter(Cluster(3, 0, static_quorum=True))
+    fill(cluster, "t", "3:1")
+    assert_refused(cluster, "decommission --broker 3", "quorum is static")
+    kill(cluster, 3)
+    wait_until(lambda: "lagging quorum voters" in advice(cluster))
+    cluster.tool("decommission --broker 3 --execute")
+    assert replica_counts(cluster) == {1: 1, 2: 1}
+
+
+def test_a_dead_broker_that_returns_is_cordoned(enter):
+    cluster = enter(Cluster(3, settings=SMALL_FETCHES))
+    fill(cluster, "t", "3:1")
+    kill(cluster, 3)
+    command = enter(cluster.spawn_tool("decommission --broker 3", SLOWLY))
+    wait_until(lambda: moves(cluster))
+    cluster.start()
+    cluster.tool("topics --delete --topic t")
+    command.wait_for_log("can be stopped")
+    wait_until(lambda: "cordoned" in cluster.tool("balance"), timeout=30)
+
+
+@pytest.mark.slow
+@pytest.mark.needs("kafka")
+def test_a_move_that_kafka_refuses_leaves_advice_and_no_throttle(enter):
+    cluster = enter(Cluster(3, "kafka", kafka=fetch_kafka(Kafka("4.4.0"))))
+    fill(cluster, "t", "1:2")
+    cluster.tool("configs --alter --broker 1 --add-config cordoned.log.dirs=*")
+    probe = dict(name="probe", num_partitions=1, replication_factor=3)
+    wait_until(lambda: cluster.call("CreateTopics", 5, topics=[probe], validate_only=True).topics[0].error_code)
+    assert_refused(cluster, "decommission --broker 2", "Decommission all cordoned brokers together")
+    wait_for_value(lambda: throttles(cluster), set())
 
 
 def test_a_broker_is_not_called_empty_while_acls_hide_a_topic(enter):
@@ -280,7 +318,7 @@ def test_three_brokers_become_five_and_three_again_under_transactions_and_kills(
         cluster.create_topic("passing", "--partitions 5")
         command.assert_running()
         command.kill()
-        return enter(cluster.spawn_tool(arguments, "--execute"))
+        return enter(cluster.spawn_tool(arguments, "--execute --throttle 50MB"))
 
     wait_for_commits()
     for kind in brokers[3:]:

@@ -77,6 +77,10 @@ impl Cluster {
         self.partitions.iter().filter(|partition| partition.is_moving())
     }
 
+    pub fn is_moving(&self) -> bool {
+        self.moving().next().is_some()
+    }
+
     /// The room that each broker has left once the running moves have copied everything.
     pub(crate) fn rooms(&self) -> BTreeMap<NodeId, i64> {
         let mut rooms = BTreeMap::from_iter(self.brokers.iter().map(|(id, broker)| (*id, broker.room)));

@@ -7,10 +7,16 @@ use std::collections::BTreeSet;
 #[derive(Clone, Copy, Debug)]
 pub struct Voter {
     pub id: NodeId,
-    /// Zero in a static quorum.
     pub directory: Uuid,
     /// Whether it leads, or follows the leader.
     pub is_alive: bool,
+}
+
+impl Voter {
+    /// Whether it comes from `controller.quorum.voters`, so that no request can remove it.
+    pub fn is_static(&self) -> bool {
+        self.directory == Uuid::ZERO
+    }
 }
 
 /// Why voters must not be stopped for good.
@@ -22,8 +28,8 @@ pub enum QuorumRisk {
     )]
     Static(NodeId),
     #[error(
-        "The quorum would lose its majority: only {alive} of {voters} voters would be running. Start or add controllers, \
-         or decommission fewer nodes at once."
+        "The quorum would lose its majority: only {alive} of {voters} voters would be running and not cordoned. Start or \
+         add controllers, or decommission fewer nodes at once."
     )]
     NoMajority { alive: usize, voters: usize },
 }
@@ -31,18 +37,12 @@ pub enum QuorumRisk {
 /// A voter is stopped before its removal, because it might otherwise join again by itself. So the others must be a
 /// majority of all present voters.
 pub fn check_quorum(voters: &[Voter], leaving: &BTreeSet<NodeId>) -> Result<(), QuorumRisk> {
-    let Some(first) = voters.iter().find(|voter| leaving.contains(&voter.id)) else {
-        return Ok(());
-    };
-    let alive = voters
-        .iter()
-        .filter(|voter| voter.is_alive && !leaving.contains(&voter.id));
-    let (alive, voters) = (alive.count(), voters.len());
-    if alive <= voters / 2 {
-        Err(QuorumRisk::NoMajority { alive, voters })
-    } else if first.directory == Uuid::ZERO {
-        Err(QuorumRisk::Static(first.id))
-    } else {
-        Ok(())
+    let (gone, staying): (Vec<&Voter>, Vec<&Voter>) = voters.iter().partition(|voter| leaving.contains(&voter.id));
+    let (alive, voters) = (staying.iter().filter(|voter| voter.is_alive).count(), voters.len());
+    if !gone.is_empty() && alive <= voters / 2 {
+        return Err(QuorumRisk::NoMajority { alive, voters });
     }
+    // If it is dead already, moving its replicas makes nothing worse.
+    let fixed = gone.iter().find(|voter| voter.is_static() && voter.is_alive);
+    fixed.map_or(Ok(()), |voter| Err(QuorumRisk::Static(voter.id)))
 }

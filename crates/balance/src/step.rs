@@ -1,7 +1,7 @@
 //! Chooses the moves of a plan that can start now. The cluster may have changed in any way since the plan was made.
 
 use crate::cluster::{BrokerState, Cluster, Partition, PartitionName};
-use crate::plan::{Goal, Move};
+use crate::plan::{Goal, Move, Reason};
 use ottla_types::{NodeId, topics};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -50,6 +50,10 @@ pub fn next_step(cluster: &Cluster, goal: &Goal, moves: &mut Vec<Move>) -> Step 
             scheduler.step.waits_for = Some(format!("a leader of {}", partition.name));
         }
     }
+    // A cordon may have been lifted.
+    moves.retain(|planned| {
+        planned.reason != Reason::LeavingBroker || planned.from.iter().any(|id| leaving.contains(id))
+    });
     match goal.awaited_broker(cluster) {
         Some(id) => scheduler.step.waits_for = Some(absent_broker(id)),
         None => moves.retain(|planned| scheduler.advance(planned)),
@@ -128,7 +132,9 @@ impl<'a> Scheduler<'a> {
             .to
             .iter()
             .find(|id| planned.from.contains(id) && !partition.isr.contains(id))?;
-        Some(format!("broker {lagging} to catch up"))
+        Some(format!(
+            "broker {lagging} to catch up. If it does not, see `ottla doctor`"
+        ))
     }
 
     /// A new leader of an internal topic has to load the state of a coordinator, so a step changes only one per topic.

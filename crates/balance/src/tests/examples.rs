@@ -136,3 +136,12 @@ fn the_voters_that_stay_alive_must_be_a_majority() {
         assert_eq!(check_quorum(&voters, &leaving).is_ok(), is_safe, "{case}");
     }
 }
+
+#[test]
+fn no_further_replica_leaves_a_broker_whose_cordon_is_lifted() {
+    let mut cluster = with_twelve_partitions("----", MB);
+    cluster.broker(0).state = BrokerState::Cordoned;
+    let mut moves = plan(&cluster, &Goal::Balance).moves;
+    cluster.broker(0).state = BrokerState::Serving;
+    assert_eq!(next_step(&cluster, &Goal::Balance, &mut moves).start, []);
+}

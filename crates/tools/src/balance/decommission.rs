@@ -11,7 +11,7 @@ use crate::reassign_partitions::throttles::RATES;
 use crate::reassign_partitions::{joined, plural};
 use crate::{print_error, print_line};
 use clap::{ArgAction, ArgMatches, Command, value_parser};
-use ottla_balance::{BrokerState, Goal, Plan, Voter, check_quorum, plan};
+use ottla_balance::{BrokerState, Goal, Plan, QuorumRisk, Voter, check_quorum, plan};
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::{Client, To, ask_once};
 use ottla_config::voters::Address;
@@ -61,7 +61,11 @@ pub fn run(arguments: &[OsString]) -> ExitCode {
     run_until_signal(async {
         let brokers = BTreeSet::from_iter(options.get_many::<NodeId>("broker").into_iter().flatten().copied());
         let execution = Execution::connect(&options, Goal::Empty(brokers.clone())).await?;
-        let decommission = Decommission { execution, brokers };
+        let decommission = Decommission {
+            execution,
+            brokers,
+            cordoned: BTreeSet::new(),
+        };
         if options.get_flag("cancel") {
             decommission.cancel().await
         } else {
@@ -73,6 +77,8 @@ pub fn run(arguments: &[OsString]) -> ExitCode {
 struct Decommission {
     execution: Execution,
     brokers: BTreeSet<NodeId>,
+    /// Those that were asked to cordon themselves. One that is down may return later.
+    cordoned: BTreeSet<NodeId>,
 }
 
 impl Decommission {
@@ -87,11 +93,15 @@ impl Decommission {
         while !self.brokers.is_empty() {
             // Assignments by hand ignore a cordon, so new replicas may turn up until the end.
             self.execution.refresh(PAUSE).await?;
+            self.cordon().await?;
             let plan = plan(&self.execution.snapshot.cluster, &self.execution.goal);
             if plan != Plan::default() && !std::mem::take(&mut announced).is_empty() {
                 print_line("There are new replicas to move. Do not stop any further broker yet.");
             }
             report::refuse(&self.execution.carry_out(plan).await?)?;
+            if self.uncordoned().is_some() {
+                continue;
+            }
             let removed = self.remove_stopped(&mut announced).await;
             self.execution.tolerate(removed)?;
         }
@@ -101,7 +111,7 @@ impl Decommission {
     /// The checks besides the plan.
     async fn check(&mut self) -> Result<(), ToolExit> {
         let mut voters = self.voters().await.map_err(explain)?;
-        if check_quorum(&voters, &self.brokers).is_err() {
+        if self.check_voters(&voters, NodeId::MAX).is_err() {
             // A new leader has not heard from its voters yet.
             self.execution.refresh(PAUSE).await?;
             voters = self.voters().await.map_err(explain)?;
@@ -128,9 +138,13 @@ impl Decommission {
                 "No running broker would be left for the replicas and the quorum.",
             ));
         }
-        check_quorum(&voters, &self.brokers).map_err(ToolExit::failed)?;
+        self.check_voters(&voters, NodeId::MAX).map_err(ToolExit::failed)?;
         self.require_all_topics().await.map_err(explain)?;
-        let staying = Vec::from_iter(voters.iter().filter(|voter| !self.brokers.contains(&voter.id)));
+        let staying = Vec::from_iter(
+            voters
+                .iter()
+                .filter(|voter| voter.is_static() || !self.brokers.contains(&voter.id)),
+        );
         if staying.len() < voters.len() {
             let spare = staying.iter().filter(|voter| voter.is_alive).count() - staying.len() / 2 - 1;
             let ids = joined(staying.iter().map(|voter| voter.id));
@@ -140,6 +154,18 @@ impl Decommission {
             ));
         }
         Ok(())
+    }
+
+    /// Cordoned voters with an id below `limit` count as gone, because another command may be removing them.
+    fn check_voters(&self, voters: &[Voter], limit: NodeId) -> Result<(), QuorumRisk> {
+        let mut voters = voters.to_vec();
+        for voter in voters
+            .iter_mut()
+            .filter(|voter| voter.id < limit && !self.brokers.contains(&voter.id))
+        {
+            voter.is_alive &= self.state(voter.id) != Some(BrokerState::Cordoned);
+        }
+        check_quorum(&voters, &self.brokers)
     }
 
     /// The metadata silently leaves out forbidden topics, so a broker could seem empty.
@@ -162,21 +188,27 @@ impl Decommission {
         Ok(())
     }
 
+    fn uncordoned(&self) -> Option<NodeId> {
+        let mut others = self.brokers.difference(&self.cordoned).copied();
+        others.find(|id| self.state(*id) == Some(BrokerState::Serving))
+    }
+
     async fn cordon(&mut self) -> Result<(), ToolExit> {
-        for id in self.brokers.clone() {
-            while self.state(id) == Some(BrokerState::Serving) {
-                match configure_broker(&mut self.execution.client, id, &[(CORDON, "*")]).await {
-                    Ok(()) => break,
-                    Err(error) if error.is_denied() => return Err(explain(error)),
-                    Err(error) if is_final(&error) || error.code == ErrorCode::InvalidRequest => {
-                        print_error(format!(
-                            "Broker {id} may get replicas of new topics, which then move, too. {error}"
-                        ));
-                        break;
-                    }
-                    Err(_) => self.execution.refresh(PAUSE).await?,
+        while let Some(id) = self.uncordoned() {
+            match configure_broker(&mut self.execution.client, id, &[(CORDON, "*")]).await {
+                Ok(()) => {}
+                Err(error) if error.is_denied() => return Err(explain(error)),
+                Err(error) if is_final(&error) || error.code == ErrorCode::InvalidRequest => {
+                    print_error(format!(
+                        "Broker {id} may get replicas of new topics, which then move, too. {error}"
+                    ));
+                }
+                Err(_) => {
+                    self.execution.refresh(PAUSE).await?;
+                    continue;
                 }
             }
+            self.cordoned.insert(id);
         }
         Ok(())
     }
@@ -185,7 +217,8 @@ impl Decommission {
     async fn remove_stopped(&mut self, announced: &mut BTreeSet<NodeId>) -> Result<(), ClientError> {
         self.require_all_topics().await?;
         let voters = self.voters().await?;
-        if let Err(risk) = check_quorum(&voters, &self.brokers) {
+        // Of two commands that have begun at the same time, the one with the lower id goes first.
+        if let Err(risk) = self.check_voters(&voters, self.brokers.first().copied().unwrap_or_default()) {
             announced.clear();
             self.execution
                 .notes
@@ -249,7 +282,11 @@ impl Decommission {
 
 /// The registration goes last, so that the next run still finds the broker after a crash.
 async fn remove(client: &mut Client, id: NodeId, voter: Option<&Voter>) -> Result<(), ClientError> {
-    if let Some(voter) = voter {
+    if voter.is_some_and(Voter::is_static) {
+        print_error(format!(
+            "Node {id} stays a dead voter, because the quorum is static. Replace that controller soon."
+        ));
+    } else if let Some(voter) = voter {
         let request = RemoveRaftVoterRequest {
             cluster_id: None,
             voter_id: id,

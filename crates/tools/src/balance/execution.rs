@@ -8,6 +8,7 @@ use crate::exit::ToolExit;
 use crate::own_options::text;
 use crate::{Bootstrap, connect, print_error, print_line};
 use clap::ArgMatches;
+use clap::parser::ValueSource;
 use ottla_balance::{Goal, Move, Obstacle, Plan, Reason, Rule, Step, next_step, plan};
 use ottla_client::client::Client;
 use ottla_client::client::failure::ClientError;
@@ -30,7 +31,7 @@ pub struct Execution {
     pub goal: Goal,
     pub snapshot: Snapshot,
     pub notes: Notes,
-    throttles: Throttles,
+    pub throttles: Throttles,
     max_disk_percent: i64,
     /// How long the last snapshot took.
     reading_time: Duration,
@@ -42,13 +43,19 @@ impl Execution {
         let mut client = connect(&servers, text(options, "command-config"))?;
         let number = |name| options.get_one::<i64>(name).copied().unwrap_or_default();
         let max_disk_percent = number("max-disk-percent");
-        let snapshot = Snapshot::read(&mut client, max_disk_percent).await;
+        let snapshot = Snapshot::read_settled(&mut client, max_disk_percent)
+            .await
+            .map_err(requests::explain)?;
+        let throttles = match options.value_source("throttle") {
+            Some(ValueSource::CommandLine) => Throttles::new(number("throttle")),
+            _ => Throttles::continuing(&snapshot, number("throttle")),
+        };
         Ok(Execution {
-            snapshot: snapshot.map_err(requests::explain)?,
+            snapshot,
             client,
             goal,
             notes: Notes::default(),
-            throttles: Throttles::new(number("throttle")),
+            throttles,
             max_disk_percent,
             reading_time: Duration::ZERO,
         })
@@ -91,7 +98,7 @@ impl Execution {
         let mut plans = 0;
         loop {
             plans += usize::from(!moves.is_empty());
-            let is_last = moves.is_empty() && self.snapshot.cluster.moving().next().is_none();
+            let is_last = moves.is_empty() && !self.snapshot.cluster.is_moving();
             self.run_moves(moves).await?;
             if self.remove_throttles().await? && is_last && !self.must_wait(&obstacles) {
                 return Ok(obstacles);
@@ -113,10 +120,16 @@ impl Execution {
     async fn run_moves(&mut self, mut moves: Vec<Move>) -> Result<(), ToolExit> {
         let mut progress = Progress::new(self.throttles.rate);
         let mut pause = MIN_PAUSE;
-        while !moves.is_empty() || self.snapshot.cluster.moving().next().is_some() {
+        while !moves.is_empty() || self.snapshot.cluster.is_moving() {
             let step = next_step(&self.snapshot.cluster, &self.goal, &mut moves);
             let taken = self.take(&step).await;
-            self.tolerate(taken)?;
+            if let Err(refusal) = self.tolerate(taken) {
+                if self.refresh(PAUSE).await.is_ok() && !self.snapshot.cluster.is_moving() {
+                    // The refusal matters more than a failure of this.
+                    let _ = self.remove_throttles().await;
+                }
+                return Err(refusal);
+            }
             progress.show(&self.snapshot.cluster, &moves);
             let is_idle = step.start.is_empty() && step.elect.is_empty();
             pause = if is_idle { PAUSE.min(pause * 2) } else { MIN_PAUSE };

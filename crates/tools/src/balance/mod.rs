@@ -12,6 +12,7 @@ mod snapshot;
 mod throttles;
 
 use crate::balance::execution::Execution;
+use crate::balance::throttles::Throttles;
 use crate::exit::{self, ToolExit};
 use crate::own_options::{connection, flag, option, text};
 use crate::{print_error, print_line, run_to_end};
@@ -105,7 +106,7 @@ async fn balance(options: &ArgMatches) -> Result<(), ToolExit> {
     };
     let mut execution = Execution::connect(options, goal).await?;
     if options.get_flag("watch") {
-        return watch(execution).await;
+        return watch(execution, options.get_one("throttle").copied().unwrap_or_default()).await;
     }
     if let Some(topic) = text(options, "topic")
         && !execution.snapshot.throttled.contains_key(topic)
@@ -121,7 +122,13 @@ async fn balance(options: &ArgMatches) -> Result<(), ToolExit> {
     Ok(())
 }
 
-async fn watch(mut execution: Execution) -> Result<(), ToolExit> {
+async fn watch(mut execution: Execution, rate: i64) -> Result<(), ToolExit> {
+    if execution.snapshot.cluster.is_moving() {
+        print_line("Continuing with the running moves.");
+        execution
+            .carry_out(plan(&execution.snapshot.cluster, &Goal::Balance))
+            .await?;
+    }
     print_line("Watching for new and cordoned brokers.");
     loop {
         let before = execution.snapshot.states();
@@ -139,9 +146,10 @@ async fn watch(mut execution: Execution) -> Result<(), ToolExit> {
         let plan = plan(cluster, &Goal::Balance);
         if plan.fills_or_empties(cluster) {
             report::print(cluster, &Goal::Balance, &plan);
+            execution.throttles = Throttles::continuing(&execution.snapshot, rate);
             execution.carry_out(plan).await?;
             print_line("Done. Watching again.");
-        } else if cluster.moving().next().is_none() {
+        } else if !cluster.is_moving() {
             execution.remove_throttles().await?;
             if let Err(refusal) = report::refuse(&plan.obstacles) {
                 execution.notes.print(refusal.into_text());

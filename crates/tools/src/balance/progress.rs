@@ -59,7 +59,7 @@ impl Progress {
             self.least = ((count, left), now);
         }
         let copied = self.total - left;
-        let percent = (copied * 100).checked_div(self.total).unwrap_or(100) as usize;
+        let percent = (copied * 100).checked_div(self.total).unwrap_or(0) as usize;
         // The throttle gives the least time. The speed so far counts once it has been measured for a while.
         let mut seconds = left_by_target.into_values().max().unwrap_or(0) / self.throttle;
         if copied > 0 && now - self.began > LINE_INTERVAL {
@@ -82,8 +82,8 @@ impl Progress {
     }
 
     pub fn warning(&self) -> Option<String> {
-        let warning = "The moves make no progress. Producers may write faster than --throttle allows: run the command \
-                       again with a higher one. Otherwise see `ottla doctor`.";
+        let warning = "The moves make no progress. --throttle must exceed the write rate times the replication factor: \
+                       run the command again with a higher one. Otherwise see `ottla doctor`.";
         (self.least.1.elapsed() > STUCK_AFTER).then(|| warning.to_owned())
     }
 }

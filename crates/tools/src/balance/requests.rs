@@ -28,6 +28,11 @@ pub fn is_final(error: &ClientError) -> bool {
 pub fn explain(error: ClientError) -> ToolExit {
     if error.is_denied() {
         ToolExit::failed(format!("{error}\n{RIGHTS}"))
+    } else if error.code == ErrorCode::InvalidReplicaAssignment && error.to_string().contains("cordoned") {
+        // Kafka 4.4 refuses even replicas that only stay on such a broker.
+        ToolExit::failed(format!(
+            "{error}\nDecommission all cordoned brokers together, or lift that cordon."
+        ))
     } else {
         error.into()
     }

@@ -75,6 +75,10 @@ impl Snapshot {
             .collect()
     }
 
+    pub fn has_permanent_throttle(&self) -> bool {
+        self.throttled.values().flatten().any(|list| list == "*")
+    }
+
     fn add_partitions(&mut self, metadata: MetadataResponse, moves: Moves) {
         for broker in metadata.brokers {
             let known = self.cluster.brokers.entry(broker.node_id).or_default();

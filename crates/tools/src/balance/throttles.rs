@@ -33,6 +33,13 @@ impl Throttles {
         Throttles { rate, limited }
     }
 
+    /// Goes on with the rate of the moves that are running. `rate` applies if there are none.
+    pub fn continuing(snapshot: &Snapshot, rate: i64) -> Throttles {
+        let rates = snapshot.rates.values().flatten().filter_map(|rate| rate.parse().ok());
+        let continues = snapshot.cluster.is_moving() && !snapshot.has_permanent_throttle();
+        Throttles::new(rates.filter(|rate| continues && *rate > 0).min().unwrap_or(rate))
+    }
+
     /// Throttles exactly the moves that are running or about to start.
     pub async fn cover<'a>(
         &mut self,
@@ -85,7 +92,7 @@ impl Throttles {
 
     /// The brokers without a permanent rate of the operator, and whether they have a rate.
     fn managed_brokers(&self, snapshot: &Snapshot) -> Vec<(NodeId, bool)> {
-        let has_permanent = snapshot.throttled.values().flatten().any(|list| list == "*");
+        let has_permanent = snapshot.has_permanent_throttle();
         let is_own = |id, rate: &String| !has_permanent || self.limited.contains(id) || rate.parse() == Ok(self.rate);
         let managed = snapshot
             .rates
