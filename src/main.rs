@@ -22,7 +22,7 @@ fn main() -> ExitCode {
         cli::Action::Done(code) => return code,
     };
     if let Err(line) = &ended {
-        standard_error::write_line(&format!("ottla: {line}"));
+        standard_error::write_line(&system::log_format::failure(format!("ottla: {line}")));
     }
     system::finish();
     ended.map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)

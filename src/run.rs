@@ -122,8 +122,7 @@ pub(crate) fn supervise(
 /// Reports the node's state to systemd. A failure is only logged, because the node works without it.
 fn notify(state: &str) {
     if let Err(error) = system::notify_service_manager(state) {
-        standard_error::write_line(&format!(
-            "ottla: warning: cannot report to the service manager at NOTIFY_SOCKET: {error}"
-        ));
+        let warning = format!("cannot report to the service manager at NOTIFY_SOCKET: {error}");
+        standard_error::write_line(&system::log_format::warning(warning));
     }
 }

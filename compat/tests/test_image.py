@@ -348,5 +348,5 @@ def assert_refuses(container, reason):
     """The container exits with status 1, and gives the reason in a single line."""
     assert container.launch().popen.wait(30) == 1
     last_step = re.split("===> .*\n", container.current_log())[-1]
-    [line] = [line for line in last_step.splitlines() if "warning" not in line]
+    [line] = [line for line in last_step.splitlines() if not re.search("warning| WARN ", line)]
     assert re.search(reason, line)

@@ -16,7 +16,7 @@ pub fn answer(arguments: &[OsString]) -> Option<Action> {
         ImageAction::Done(code) => Ok(Action::Done(code)),
     };
     Some(action.unwrap_or_else(|error| {
-        eprintln!("{error}");
+        eprintln!("{}", ottla_system::log_format::failure(error));
         Action::Done(ExitCode::FAILURE)
     }))
 }

@@ -82,7 +82,7 @@ pub fn parse(arguments: impl Iterator<Item = OsString>) -> Action {
         None => start::wanted(&matches).map(|wanted| Action::Start(Box::new(wanted))),
     };
     action.unwrap_or_else(|line| {
-        eprintln!("ottla: {line}");
+        eprintln!("{}", ottla_system::log_format::failure(format!("ottla: {line}")));
         Action::Done(ExitCode::FAILURE)
     })
 }

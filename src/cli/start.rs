@@ -12,7 +12,7 @@ use ottla_node::format::start::{all_dirs, would_create_cluster};
 use ottla_security::jaas_file;
 use ottla_system as system;
 use ottla_system::Scratch;
-use ottla_tools::server_properties::{checked, read};
+use ottla_tools::server_properties::{checked, choose_log_format, read};
 use ottla_tools::{config_providers, shell_word};
 use std::error::Error;
 use std::path::{Path, PathBuf};
@@ -184,6 +184,7 @@ pub fn unchecked_properties(matches: &ArgMatches) -> Result<(Properties, Option<
         None => Properties::new(),
     };
     given.extend(overridden(matches)?);
+    choose_log_format(&given);
     if let Some(port) = matches.get_one::<u16>("port") {
         listen_on(*port, &mut given)?;
     }
@@ -229,13 +230,13 @@ fn in_memory(given: &mut Properties) -> Result<Scratch, Box<dyn Error>> {
     let scratch = Scratch::make().map_err(|error| format!("--memory: {error}"))?;
     let place = scratch.path().display();
     if !scratch.is_in_memory {
-        system::print_error(format!(
-            "ottla: no memory file system is available, so the data is in {place} until the broker stops"
+        system::print_warning(format!(
+            "no memory file system is available, so the data is in {place} until the broker stops"
         ));
     } else if scratch.free_bytes() < LITTLE {
         let free = scratch.free_bytes() >> 20;
-        system::print_error(format!(
-            "ottla: warning: only {free} MiB fit into {place}; in a container --shm-size or --tmpfs /tmp gives more"
+        system::print_warning(format!(
+            "only {free} MiB fit into {place}; in a container --shm-size or --tmpfs /tmp gives more"
         ));
     }
     given.retain(|name, _| !matches!(name.as_str(), "log.dir" | "metadata.log.dir"));

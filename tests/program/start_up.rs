@@ -126,7 +126,7 @@ fn an_unknown_config_key_causes_only_a_warning() {
     let (clean, said) = broker.stop();
     assert!(clean, "{said}");
     assert_eq!(said.matches("colour.of.the.sky").count(), 1, "{said}");
-    assert!(said.contains("warning"), "{said}");
+    assert!(said.contains(" WARN "), "{said}");
 }
 
 #[test]

@@ -44,6 +44,8 @@ pub const REMOTE_STORAGE_URL: &str = "ottla.remote.storage.url";
 pub const REMOTE_STORAGE_MEMORY: &str = "ottla.remote.storage.memory.bytes";
 /// Time limit for each call to remote storage.
 pub const REMOTE_STORAGE_TIMEOUT: &str = "ottla.remote.storage.timeout.ms";
+/// `text` or `json`.
+pub const LOG_FORMAT: &str = "ottla.log.format";
 /// Keys that are not in Kafka's table of broker configs but are read by Ottla or by the authorizer.
 const OF_OTHERS: &[&str] = &[
     REMOTE_STORAGE_URL,
@@ -63,6 +65,7 @@ const OF_OTHERS: &[&str] = &[
     registry::CLIENT_LISTENER,
     FAST_FAILOVER,
     STALL_TIMEOUT,
+    LOG_FORMAT,
     "super.users",
     "allow.everyone.if.no.acl.found",
 ];
@@ -159,6 +162,9 @@ impl BrokerConfig {
     /// Parses each value by itself. Whether the values fit together is left to `cross_checks`.
     fn read(given: Properties, implicit: bool) -> Result<BrokerConfig, ConfigError> {
         let values = Values::parse(keys::broker_keys(), &given)?;
+        if let Some(other) = parsed::<String>(&given, LOG_FORMAT, "")?.filter(|name| name != "text" && name != "json") {
+            return Err(ConfigError::value(LOG_FORMAT, &other, "Expected text or json"));
+        }
         let protocols = protocols(&given, &values)?;
         let (inter_broker_listener, inter_broker_protocol) = inter_broker(&given, &values, &protocols)?;
         let advertised = values.list("advertised.listeners");

@@ -6,7 +6,6 @@ use crate::{Action, Broker, environment, port};
 use ottla_config::Properties;
 use ottla_node::broker::startup_lines::StartupLines;
 use ottla_security::jaas_file;
-use ottla_system::print_error;
 use ottla_tools::{Tool, server_properties};
 use rustix::process::{Pid, Signal, kill_process};
 use std::error::Error;
@@ -64,7 +63,7 @@ pub fn prepare_broker(mut given: Properties, startup_lines: StartupLines) -> Res
         startup_lines => startup_lines,
     };
     if let Some(warning) = zookeeper_config::convert_to_kraft(&mut given) {
-        print_error(format!("ottla: warning: {warning}"));
+        ottla_system::print_warning(warning);
     }
     jaas_file::add_to(&mut given)?;
     let mut config = server_properties::checked(&given)?;

@@ -34,9 +34,8 @@ impl Logging {
     /// Starts the log. Called once. `root` is the level of all modules without a level of their own.
     pub fn start(root: Option<LevelFilter>) -> Logging {
         let (logging, filter) = Logging::new(root);
-        let lines = tracing_subscriber::fmt::layer().with_writer(|| Lines);
         // A second start, as in tests, keeps the first log.
-        let _ = tracing_subscriber::registry().with(filter).with(lines).try_init();
+        let _ = tracing_subscriber::registry().with(filter).with(Lines).try_init();
         logging
     }
 

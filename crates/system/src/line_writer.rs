@@ -125,10 +125,8 @@ impl Queue {
                 Some(line)
             }
             Some(Entry::Lost(lost)) => {
-                let notice = format!(
-                    "ottla: warning: {lost} messages were lost here, because the output was not read in time\n"
-                );
-                Some(notice.into_bytes())
+                let notice = format!("{lost} messages were lost here, because the output was not read in time");
+                Some((crate::log_format::warning(notice) + "\n").into_bytes())
             }
         }
     }

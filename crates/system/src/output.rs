@@ -1,7 +1,7 @@
 //! Standard output. A closed terminal is not an error.
 
 use crate::line_writer::LineWriter;
-use crate::standard_error;
+use crate::{log_format, standard_error};
 use std::fmt::Display;
 use std::io;
 use std::io::Write;
@@ -19,12 +19,17 @@ pub fn print_line(line: impl Display) {
 
 /// Writes a line without waiting for the reader, so that a slow terminal does not delay a node's clients.
 pub fn announce(line: impl Display) {
+    let line = log_format::verbatim(tracing::Level::INFO, line);
     OUTPUT.leave(format!("{line}\n").into_bytes(), 0);
 }
 
 /// Writes a line to standard error.
 pub fn print_error(line: impl Display) {
     let _ = writeln!(io::stderr(), "{line}");
+}
+
+pub fn print_warning(message: impl Display) {
+    print_error(log_format::warning(message));
 }
 
 /// Called before the process ends. Waits until all lines are written, as long as they are being read.

@@ -1,6 +1,7 @@
 //! Standard error: log lines and panic messages, in the order in which they occur.
 
 use crate::line_writer::LineWriter;
+use crate::log_format::failure;
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::cell::Cell;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -57,10 +58,10 @@ pub fn log_panics() {
         let thread = thread::current();
         let name = thread.name().unwrap_or("without a name");
         // Replace line breaks, so that the message is one line.
-        write_line(&format!("ottla: thread {name} {panic}").replace('\n', " "));
+        write_line(&failure(format!("ottla: thread {name} {panic}").replace('\n', " ")));
         let trace = Backtrace::capture();
         if trace.status() == BacktraceStatus::Captured {
-            trace.to_string().lines().for_each(write_line);
+            trace.to_string().lines().for_each(|line| write_line(&failure(line)));
         }
         finish(PANIC);
     }));

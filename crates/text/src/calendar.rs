@@ -31,6 +31,12 @@ pub fn java_date(time: Timestamp) -> String {
     format!("{} UTC {year}", date.strftime("%a %b %d %H:%M:%S"))
 }
 
+/// Formats a time as RFC 3339 does: `2026-11-21T18:19:37.123Z`.
+pub fn rfc_3339(time: Timestamp) -> String {
+    let (year, date) = year_and_date(time);
+    format!("{year}-{}", date.strftime("%m-%dT%H:%M:%S.%3fZ"))
+}
+
 /// Formats a time like Kafka's log: `2026-11-21 18:19:37,123`.
 pub fn log_date(time: Timestamp) -> String {
     let (year, date) = year_and_date(time);

@@ -5,7 +5,6 @@
 
 use ottla_config::providers::{Provider, ProviderKind};
 use ottla_config::{ConfigError, Properties, properties};
-use ottla_system::print_error;
 use ottla_text::java_regex;
 use regex::Regex;
 use std::path::{Component, Path, PathBuf};
@@ -51,9 +50,7 @@ impl Allowed {
             None => Some(PathBuf::from(given)),
             Some(allowed) if within(allowed) => Some(path),
             Some(_) => {
-                print_error(format!(
-                    "ottla: warning: the path {given} is not allowed to be accessed"
-                ));
+                ottla_system::print_warning(format!("the path {given} is not allowed to be accessed"));
                 None
             }
         }

@@ -1,6 +1,7 @@
 //! Reads and checks the configuration file of a node, for a start and for `kafka-storage`.
 
 use crate::config_providers;
+use ottla_config::broker::LOG_FORMAT;
 use ottla_config::providers::expand;
 use ottla_config::{BrokerConfig, ConfigError, Properties, properties};
 use ottla_system as system;
@@ -8,7 +9,17 @@ use std::path::Path;
 
 /// Resolves the references to config providers, checks the whole configuration and prints its warnings.
 pub fn checked(given: &Properties) -> Result<BrokerConfig, ConfigError> {
+    choose_log_format(given);
     valid(given).map_err(|error| ConfigError::Invalid(format!("invalid configuration: {error}")))
+}
+
+/// This comes before the checks, so that their messages have the format, too.
+pub fn choose_log_format(given: &Properties) {
+    system::log_format::choose(
+        given
+            .get(LOG_FORMAT)
+            .is_some_and(|name| name.trim().eq_ignore_ascii_case("json")),
+    );
 }
 
 /// Like `checked`, but returns the error as Kafka words it.
@@ -18,14 +29,9 @@ pub fn valid(given: &Properties) -> Result<BrokerConfig, ConfigError> {
     let unknown = config.unknown_keys();
     if !unknown.is_empty() {
         let names = unknown.join(", ");
-        system::print_error(format!(
-            "ottla: warning: unknown configuration keys are ignored: {names}"
-        ));
+        system::print_warning(format!("unknown configuration keys are ignored: {names}"));
     }
-    config
-        .warnings
-        .iter()
-        .for_each(|line| system::print_error(format!("ottla: warning: {line}")));
+    config.warnings.iter().for_each(system::print_warning);
     Ok(config)
 }
 

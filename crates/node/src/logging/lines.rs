@@ -1,54 +1,51 @@
 //! Writes log messages to standard error, one line each.
 
 use ottla_system as system;
-use ottla_system::standard_error;
-use std::borrow::Cow;
-use std::io;
-use std::io::Write;
+use ottla_system::{log_format, standard_error};
+use tracing::{Event, Subscriber};
+use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
+use tracing_subscriber::layer::{Context, Layer};
 
 /// Longest message, in bytes. Clients may use names of 32 KiB, and a few lines with such names would leave no room for
 /// other messages.
-const MAX_LENGTH: usize = 4 << 10;
+const MAX_LENGTH: usize = 4_000;
 
 /// Crates whose modules would mean little without the name of the crate.
 const NAMED_CRATES: [&str; 4] = ["http", "page", "system", "tls"];
 
-/// The writer that receives formatted log messages.
+/// Receives the log messages that have passed the filter.
 pub struct Lines;
 
-impl Write for Lines {
-    /// Receives one whole message at a time, including the end of its line.
-    fn write(&mut self, message: &[u8]) -> io::Result<usize> {
+impl<S: Subscriber> Layer<S> for Lines {
+    fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         // Its tasks see each other disappear, which is no news.
         if system::is_killed() {
-            return Ok(message.len());
+            return;
         }
-        let text = String::from_utf8_lossy(message.get(..MAX_LENGTH).unwrap_or(message));
-        let text = text.strip_suffix('\n').unwrap_or(&text);
-        let text = &*without_crate(text);
+        let mut message = String::new();
+        // After an error, the text so far is still worth logging.
+        let _ = DefaultFields::new().format_fields(Writer::new(&mut message), event);
         if message.len() > MAX_LENGTH {
-            standard_error::write_line(&format!("{text}... ({} bytes)", message.len()))
-        } else {
-            standard_error::write_line(text)
+            let start = String::from_utf8_lossy(&message.as_bytes()[..MAX_LENGTH]);
+            message = format!("{start}... ({} bytes)", message.len());
         }
-        Ok(message.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
+        let about = event.metadata();
+        standard_error::write_line(&log_format::line(
+            *about.level(),
+            &without_crate(about.target()),
+            &message,
+        ));
     }
 }
 
 /// Names modules as if the program was one crate, so that people can search for a name wherever the code lies:
 /// `ottla::net` instead of `ottla_node::net`.
-fn without_crate(line: &str) -> Cow<'_, str> {
-    let named = line.split_once(" ottla_").and_then(|(before, rest)| {
-        let (name, inside) = rest.split_once("::")?;
-        let module = if NAMED_CRATES.contains(&name) { rest } else { inside };
-        // The name of the module comes after the time and the level.
-        (before.split_whitespace().count() == 2).then(|| format!("{before} ottla::{module}"))
-    });
-    named.map_or(Cow::Borrowed(line), Cow::Owned)
+fn without_crate(target: &str) -> String {
+    match target.strip_prefix("ottla_").and_then(|rest| rest.split_once("::")) {
+        Some((name, inside)) if NAMED_CRATES.contains(&name) => format!("ottla::{name}::{inside}"),
+        Some((_, inside)) => format!("ottla::{inside}"),
+        None => target.to_owned(),
+    }
 }
 
 #[cfg(test)]
@@ -57,19 +54,13 @@ mod tests {
 
     #[test]
     fn a_line_names_the_module_but_not_its_crate() {
-        for (line, expected) in [
-            (
-                "now  INFO ottla_a::net: a ottla_b::c",
-                "now  INFO ottla::net: a ottla_b::c",
-            ),
-            (
-                "now ERROR rustls::client: an ottla_b::c",
-                "now ERROR rustls::client: an ottla_b::c",
-            ),
-            ("now  WARN ottla_tls::stores: a", "now  WARN ottla::tls::stores: a"),
-            ("now  WARN ottla::cli: a", "now  WARN ottla::cli: a"),
+        for (target, expected) in [
+            ("ottla_a::net", "ottla::net"),
+            ("rustls::client", "rustls::client"),
+            ("ottla_tls::stores", "ottla::tls::stores"),
+            ("ottla::cli", "ottla::cli"),
         ] {
-            assert_eq!(without_crate(line), expected);
+            assert_eq!(without_crate(target), expected);
         }
     }
 }

@@ -97,12 +97,7 @@ impl ReplicaManager {
         for (path, reason) in &report.failed_dirs {
             error!("log dir {} is offline: {reason}", path.display());
         }
-        for (topic_id, index) in &report.doubtful {
-            let topic = image.topic_by_id(*topic_id).map_or("?", |topic| &topic.name);
-            warn!(
-                "{topic}-{index}: records are missing that another replica may have; this one cannot lead before it has copied them"
-            );
-        }
+        warn_of_losses(image, &report.doubtful);
         self.brokers.placements.lack(report.doubtful.iter().copied());
         self.brokers.placements.note_outdated(&outdated);
         report
@@ -322,5 +317,23 @@ impl ReplicaManager {
             is_outdated.then_some(replica)
         });
         outdated.collect()
+    }
+}
+
+/// One line for all, because a new disk lacks every partition.
+fn warn_of_losses(image: &Image, replicas: &[(Uuid, PartitionId)]) {
+    const MAX_NAMED: usize = 10;
+    let mut names = Vec::from_iter(replicas.iter().take(MAX_NAMED).map(|(topic_id, index)| {
+        format!(
+            "{}-{index}",
+            image.topic_by_id(*topic_id).map_or("?", |topic| &topic.name)
+        )
+    }));
+    names.extend((replicas.len() > MAX_NAMED).then(|| format!("and {} more", replicas.len() - MAX_NAMED)));
+    if !names.is_empty() {
+        let names = names.join(", ");
+        warn!(
+            "{names}: records are missing that another replica may have; this one cannot lead before it has copied them"
+        );
     }
 }
