@@ -139,6 +139,7 @@ pub fn texts(data: &[u8]) {
         password: None,
     };
     let _ = Secured::new(TlsSettings {
+        key_location: None,
         keystore: nowhere(),
         key: Some(text.to_string()),
         chain: Some(text.to_string()),

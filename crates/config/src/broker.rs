@@ -46,6 +46,8 @@ pub const REMOTE_STORAGE_MEMORY: &str = "ottla.remote.storage.memory.bytes";
 pub const REMOTE_STORAGE_TIMEOUT: &str = "ottla.remote.storage.timeout.ms";
 /// `text` or `json`.
 pub const LOG_FORMAT: &str = "ottla.log.format";
+/// The private key of a PEM key store, if it is in a file of its own. Listeners and clients may have this key, too.
+pub const KEY_LOCATION: &str = "ottla.ssl.keystore.key.location";
 /// Keys that are not in Kafka's table of broker configs but are read by Ottla or by the authorizer.
 const OF_OTHERS: &[&str] = &[
     REMOTE_STORAGE_URL,
@@ -66,6 +68,7 @@ const OF_OTHERS: &[&str] = &[
     FAST_FAILOVER,
     STALL_TIMEOUT,
     LOG_FORMAT,
+    KEY_LOCATION,
     "super.users",
     "allow.everyone.if.no.acl.found",
 ];
@@ -440,6 +443,7 @@ impl BrokerConfig {
     pub fn listener_value(&self, listener: &str, name: &str) -> Result<Value, ConfigError> {
         match (self.given.get(&listener_key(listener, name)), keys::broker(name)) {
             (Some(text), Some(key)) => key.parse(text),
+            (own, None) => Ok(Value::of_own_key(own.or(self.given.get(name)))),
             _ => Ok(self.values.get(name).clone()),
         }
     }

@@ -20,6 +20,11 @@ pub enum Value {
 }
 
 impl Value {
+    /// The value of a key of Ottla that is not in Kafka's tables.
+    pub fn of_own_key(text: Option<&String>) -> Value {
+        text.map_or(Value::Null, |text| Value::String(text.trim().into()))
+    }
+
     /// Parses text by the key's type. The key's own check is separate.
     pub fn parse(key: &Key, text: &str) -> Result<Value, ConfigError> {
         let trimmed = trim(text);

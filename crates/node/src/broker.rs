@@ -13,6 +13,7 @@
 
 mod access;
 mod background_tasks;
+mod certificates;
 mod changes;
 mod cluster;
 mod error;
@@ -139,6 +140,8 @@ struct RunningNode {
     http_listener: Option<HttpListener>,
     /// Serves the schema registry, if one is configured.
     registry: Tasks<()>,
+    /// Reads changed certificates until it is dropped.
+    _certificates: Tasks<()>,
     /// `None` if the node is only a controller.
     broker: Option<Broker>,
     publisher: MetadataPublisher,
@@ -223,6 +226,7 @@ impl RunningNode {
             unless_logs_fail(joining, &quorum, logs_failed).await?;
         let stay_registered = || critical_task::spawn("registering the controller", stay_registered(services.clone()));
         Ok(RunningNode {
+            _certificates: certificates::spawn(&services),
             listening,
             http_listener,
             registry: registry.serve(hosted),
@@ -571,6 +575,7 @@ fn services(
         authorizer: authorizer.map(Arc::new),
         users: UserSources::new(metadata.live.subscribe(), metadata.published.clone(), clock.clone()),
         logins: Logins::default(),
+        reading_stores: Default::default(),
         usage: Arc::new(Usage::new(config, metadata.published.clone(), clock.clone())),
     };
     let slots = usize::try_from(config.max_fetch_sessions()).unwrap_or(0);

@@ -3,6 +3,7 @@
 
 use crate::SecurityError;
 use crate::node_keys::NodeKeys;
+use ottla_config::broker::KEY_LOCATION;
 use ottla_config::listener::{SecurityProtocol, listener_key};
 use ottla_config::registry::RegistryLogin;
 use ottla_config::value::Value;
@@ -20,6 +21,11 @@ const OWN_ENGINES: [&str; 2] = [
 /// Keys and certificates of a listener that uses TLS.
 pub fn listener_keys(config: &BrokerConfig, listener: &str) -> Option<Arc<Secured>> {
     NodeKeys::of(config).stores.of(listener)
+}
+
+/// The keys and certificates of all listeners.
+pub fn stores(config: &BrokerConfig) -> &ottla_tls::Stores {
+    &NodeKeys::of(config).stores
 }
 
 /// How to connect to other brokers.
@@ -122,7 +128,7 @@ pub(super) fn client_settings(given: &Properties) -> Result<TlsSettings, ConfigE
     settings(|name| match (given.get(name), keys::broker(name)) {
         (Some(text), Some(key)) => key.parse(text),
         (None, Some(key)) => key.default_value(),
-        (_, None) => Ok(Value::Null),
+        (text, None) => Ok(Value::of_own_key(text)),
     })
 }
 
@@ -146,6 +152,7 @@ fn settings(value: impl Fn(&str) -> Result<Value, ConfigError>) -> Result<TlsSet
     let rules = Rules::parse(rules.as_deref().unwrap_or("DEFAULT"));
     Ok(TlsSettings {
         keystore: store("keystore")?,
+        key_location: text(KEY_LOCATION)?.filter(|file| !file.is_empty()),
         key: text("ssl.keystore.key")?,
         chain: text("ssl.keystore.certificate.chain")?,
         key_password: text("ssl.key.password")?,

@@ -24,7 +24,7 @@ use std::{fmt, io};
 pub struct Secured {
     settings: TlsSettings,
     /// Modification times of the key store and the trust store when they were read.
-    changed: [Option<SystemTime>; 2],
+    changed: [Option<SystemTime>; 3],
     /// The node's own certificate.
     shown: Option<CertificateDer<'static>>,
     /// Whether a trust store is configured. If not, the system's certificates are trusted.
@@ -43,7 +43,7 @@ pub struct Secured {
 impl Secured {
     /// Reads the stores. An error contains the configuration key, but never a password or a private key.
     pub fn new(settings: TlsSettings) -> Result<Secured, TlsError> {
-        let changed = [settings.keystore.changed(), settings.truststore.changed()];
+        let changed = settings.changed();
         let (provider, versions) = suites::allowed(&settings.protocols, &settings.suites)?;
         let provider = Arc::new(provider);
         let algorithms = provider.signature_verification_algorithms;
@@ -134,6 +134,15 @@ impl Secured {
         self.server.is_some()
     }
 
+    /// When the own certificate expires, in seconds since 1970.
+    pub(crate) fn expiry(&self) -> Option<u64> {
+        Some(Certificate::read(self.shown.as_ref()?)?.valid[1])
+    }
+
+    pub(crate) fn has_changed_pem_file(&self) -> bool {
+        self.settings.has_pem_file() && self.changed != self.settings.changed()
+    }
+
     /// Whether clients must show a certificate.
     pub fn requires_certificate(&self) -> bool {
         self.settings.client_auth == ClientAuth::Required
@@ -141,10 +150,10 @@ impl Secured {
 
     /// Whether the settings and the files are unchanged.
     pub fn is_current(&self, settings: &TlsSettings) -> bool {
-        self.settings == *settings && self.changed == [settings.keystore.changed(), settings.truststore.changed()]
+        self.settings == *settings && self.changed == settings.changed()
     }
 
-    /// Whether these stores may replace the old ones at run time. The reasons for a refusal are the same as in Kafka.
+    /// Whether these stores may replace the old ones at run time. Apart from the dates, the rules are Kafka's.
     pub(crate) fn may_follow(&self, old: &Secured) -> Result<(), TlsError> {
         let refuse = |reason: &str| Err(TlsError(reason.to_owned()));
         let (before, now) = match (&old.shown, &self.shown) {
@@ -160,6 +169,11 @@ impl Secured {
             (None, None) => (None, None),
         };
         if let (Some(before), Some(now)) = (before, now) {
+            let date = (ottla_system::date() / 1000).unsigned_abs();
+            let is_valid = |[from, until]: [u64; 2]| (from..=until).contains(&date);
+            if is_valid(before.valid) && !is_valid(now.valid) {
+                return refuse("the new certificate has expired, or is not valid yet");
+            }
             let names = (before.subject(), now.subject());
             if !self.settings.allows_other_names && !names.0.eq_ignore_ascii_case(&names.1) {
                 let (existing, new) = names;

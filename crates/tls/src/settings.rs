@@ -3,6 +3,8 @@
 use crate::mapping::Rules;
 use std::time::SystemTime;
 
+pub(crate) const KEY_LOCATION: &str = "ottla.ssl.keystore.key.location";
+
 /// Whether clients need a certificate (`ssl.client.auth`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClientAuth {
@@ -16,6 +18,8 @@ pub enum ClientAuth {
 #[derive(Clone, PartialEq)]
 pub struct TlsSettings {
     pub keystore: Store,
+    /// The file with the private key, if that of a PEM key store has only the certificates.
+    pub key_location: Option<String>,
     /// `ssl.keystore.key`: the private key as PEM text, instead of a file.
     pub key: Option<String>,
     /// `ssl.keystore.certificate.chain`: its certificates as PEM text.
@@ -53,15 +57,20 @@ impl TlsSettings {
     pub(crate) fn names_key(&self) -> &'static str {
         match self.key {
             Some(_) => "ssl.keystore.key",
+            None if self.key_location.is_some() => KEY_LOCATION,
             None => "ssl.keystore.location",
         }
     }
-}
 
-impl Store {
-    /// Time of the last change of the file.
-    pub fn changed(&self) -> Option<SystemTime> {
-        let file = std::fs::metadata(self.location.as_ref()?).ok()?;
-        file.modified().ok()
+    /// When each of the files has last changed.
+    pub(crate) fn changed(&self) -> [Option<SystemTime>; 3] {
+        let files = [&self.keystore.location, &self.key_location, &self.truststore.location];
+        files.map(|file| std::fs::metadata(file.as_ref()?).ok()?.modified().ok())
+    }
+
+    pub(crate) fn has_pem_file(&self) -> bool {
+        [&self.keystore, &self.truststore]
+            .iter()
+            .any(|store| store.kind == "PEM" && store.location.is_some())
     }
 }

@@ -1,5 +1,6 @@
 //! Reads private keys and trusted certificates from the files or texts in `ssl.keystore.*` and `ssl.truststore.*`.
 
+use crate::settings::KEY_LOCATION;
 use crate::settings::{Store, TlsSettings};
 use crate::{TlsError, encrypted, jks, pem, pkcs12};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -37,6 +38,14 @@ pub fn identity(settings: &TlsSettings) -> Result<Option<Identity>, TlsError> {
         (Some(key), Some(chain), _) => (key.clone(), chain.clone()),
         (_, _, None) => return Ok(None),
         (_, _, Some(location)) if store.kind == "PEM" => {
+            if let Some(file) = &settings.key_location {
+                let key = text(file).and_then(|key| private_key(&key, settings.key_password.as_deref()));
+                let key = key.map_err(|reason| format!("{KEY_LOCATION}: {file}: {reason}"))?;
+                let chain = text(location)
+                    .and_then(|chain| certificates(&chain))
+                    .map_err(of_store)?;
+                return Ok(Some((key, chain.into_iter().map(CertificateDer::from).collect())));
+            }
             let text = text(location).map_err(of_store)?;
             (text.clone(), text)
         }
@@ -60,6 +69,10 @@ fn check_identity(settings: &TlsSettings) -> Result<(), TlsError> {
     let password = store.password.is_some();
     let is_pem = store.kind == "PEM";
     let (key, reason) = match (settings.key.is_some(), settings.chain.is_some()) {
+        _ if settings.key_location.is_some() && !(is_pem && location) => (
+            KEY_LOCATION,
+            "This needs ssl.keystore.type=PEM, and the certificates in ssl.keystore.location.",
+        ),
         (true, _) if !is_pem => (
             "ssl.keystore.type",
             "SSL private key can be specified only for PEM, but key store type is another.",
@@ -268,6 +281,7 @@ mod tests {
     fn settings(keystore: Store, truststore: Store, key_password: Option<&str>) -> TlsSettings {
         TlsSettings {
             keystore,
+            key_location: None,
             key: None,
             chain: None,
             key_password: key_password.map(str::to_owned),

@@ -50,6 +50,24 @@ impl Stores {
         self.0.load().get(listener).cloned()
     }
 
+    pub fn is_empty(&self) -> bool {
+        self.0.load().is_empty()
+    }
+
+    pub fn has_changed_pem_file(&self) -> bool {
+        self.0.load().values().any(|secured| secured.has_changed_pem_file())
+    }
+
+    /// When the certificate of each listener expires, in seconds since 1970.
+    pub fn expiries(&self) -> Vec<(String, u64)> {
+        let stores = self.0.load();
+        Vec::from_iter(
+            stores
+                .iter()
+                .filter_map(|(listener, secured)| Some((listener.clone(), secured.expiry()?))),
+        )
+    }
+
     /// Checks whether all these settings could be applied now.
     pub fn check(&self, wanted: Vec<ListenerTls>) -> Result<(), TlsError> {
         wanted

@@ -86,6 +86,7 @@ impl Changed {
         let live = Arc::new(update.config);
         // Key stores are read again even if only the files have changed, because setting the same location again asks
         // for that. At a start, this replaces the stores from the configuration file with those that were set last.
+        let _turn = self.services.security.reading_stores.lock();
         let refused = tls::read_stores(live.current(), self.hosts.load(Ordering::Acquire))
             .unwrap_or_else(|error| vec![error.to_string()]);
         refused

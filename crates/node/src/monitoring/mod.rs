@@ -154,6 +154,7 @@ async fn metrics(node: Arc<MonitoredNode>) -> Response {
             topics::write(&node, &mut exposition);
         }
         controller::write(&node, &mut exposition);
+        write_expiries(&node, &mut exposition);
         let process = &node.services.process;
         if let Some(times) = &process.request_times {
             requests::write(times, &mut node.window.lock(), process.clock.uptime(), &mut exposition);
@@ -175,5 +176,17 @@ async fn metrics(node: Arc<MonitoredNode>) -> Response {
             ..Response::text(200, text)
         },
         Err(_) => Response::text(500, "the metrics could not be collected\n"),
+    }
+}
+
+fn write_expiries(node: &MonitoredNode, exposition: &mut Exposition) {
+    let about = "When the certificate that a listener uses expires.";
+    let mut family = exposition.family(
+        "ottla_tls_certificate_expiry_timestamp_seconds",
+        exposition::Kind::Gauge,
+        about,
+    );
+    for (listener, expiry) in ottla_security::tls::stores(&node.services.metadata.config()).expiries() {
+        family.is(&[("listener", &listener)], expiry);
     }
 }

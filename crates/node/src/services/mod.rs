@@ -72,6 +72,8 @@ type FutureOutcome = Pin<Box<dyn Future<Output = Outcome> + Send>>;
 
 /// Decides which clients may log in, what they may do, and how much of this node they may use.
 pub struct ClientSecurity {
+    /// Held while the key stores follow a configuration or their files. Requests never take it.
+    pub reading_stores: ottla_system::locks::Mutex<()>,
     /// `None` without an authorizer: then every client may do everything.
     pub authorizer: Option<Arc<Authorizer>>,
     pub users: UserSources,

@@ -1,0 +1,43 @@
+//! Reads PEM files again when they change, as when cert-manager renews a certificate.
+
+use crate::services::Services;
+use ottla_security::tls;
+use ottla_system::{Tasks, spawn_blocking};
+use std::sync::Arc;
+use std::time::Duration;
+use tracing::warn;
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+
+pub fn spawn(services: &Arc<Services>) -> Tasks<()> {
+    let mut task = Tasks::new();
+    task.spawn(watch(services.clone()));
+    task
+}
+
+/// Files that were refused are tried again, because a certificate may arrive before its key or its first valid second.
+async fn watch(services: Arc<Services>) {
+    let mut logged = Vec::new();
+    loop {
+        tokio::time::sleep(CHECK_INTERVAL).await;
+        if tls::stores(&services.metadata.config()).is_empty() {
+            continue;
+        }
+        let services = services.clone();
+        let refused = spawn_blocking(move || reload(&services)).await.unwrap_or_default();
+        for reason in refused.iter().filter(|reason| !logged.contains(*reason)) {
+            warn!("{reason}; the previous certificate stays in use");
+        }
+        logged = refused;
+    }
+}
+
+fn reload(services: &Services) -> Vec<String> {
+    // The lock keeps an older configuration from replacing the stores of a newer one.
+    let _turn = services.security.reading_stores.lock();
+    let config = services.metadata.config();
+    if !tls::stores(&config).has_changed_pem_file() {
+        return Vec::new();
+    }
+    tls::read_stores(&config, true).unwrap_or_else(|error| vec![error.to_string()])
+}
