@@ -36,6 +36,7 @@ const RESPONSE_HEADERS: &[(&str, &str)] = &[
 ];
 
 pub const HEALTH: &str = "/health";
+pub const READY: &str = "/ready";
 pub const LOGIN: &str = "/api/login";
 pub const METRICS: &str = "/metrics";
 
@@ -135,7 +136,7 @@ impl<S: Site> Handler for GuardedSite<S> {
             }
             // A health probe does not wait for other requests.
             let _permit = match request.path.as_str() {
-                HEALTH => None,
+                HEALTH | READY => None,
                 METRICS => Some(server.acquire(&self.scrapes).await?),
                 LOGIN => Some(server.acquire(&self.logins).await?),
                 _ => Some(server.acquire(&self.others).await?),
@@ -150,7 +151,7 @@ impl<S: Site> Handler for GuardedSite<S> {
 fn check_host(request: &http_server::Request, allowed: &[String]) -> Result<(), ForeignHost> {
     // Browsers always send this header, and scripts cannot remove it.
     let is_browser = request.header("accept-language").is_some();
-    let is_probe = !is_browser && !request.is_local && [HEALTH, METRICS].contains(&request.path.as_str());
+    let is_probe = !is_browser && !request.is_local && [HEALTH, READY, METRICS].contains(&request.path.as_str());
     if is_probe { Ok(()) } else { request.check_host(allowed) }
 }
 

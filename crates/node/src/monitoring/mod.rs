@@ -1,5 +1,5 @@
-//! Monitoring over HTTP: `/metrics` for Prometheus, `/health` for probes, and a web page. It has its own listener,
-//! which is open only if it is configured.
+//! Monitoring over HTTP: `/metrics` for Prometheus, `/health` and `/ready` for probes, and a web page. It has its own
+//! listener, which is open only if it is configured.
 //!
 //! Begin with `answer`, which maps paths to responses. `ottla_page::http` checks and limits the requests.
 //!
@@ -16,6 +16,7 @@ mod groups;
 mod page_host;
 mod process;
 mod quotas;
+mod readiness;
 mod requests;
 mod tier;
 mod topics;
@@ -25,7 +26,7 @@ pub use page_host::PageHost;
 use crate::monitoring::exposition::Exposition;
 use crate::services::Services;
 use crate::session::peer::ListenerCounts;
-use ottla_page::http::{HEALTH, METRICS, Request, Response, Site};
+use ottla_page::http::{HEALTH, METRICS, READY, Request, Response, Site};
 use ottla_page::{Page, http};
 use ottla_system as system;
 use ottla_system::locks::Mutex;
@@ -45,6 +46,8 @@ pub struct MonitoredNode {
     page: Arc<Page>,
     /// Whether clients are served: false while this node starts, and once it stops.
     pub is_open: Arc<AtomicBool>,
+    /// The part of the cluster that `/ready` waits for.
+    awaited: Mutex<Option<String>>,
     /// CPU time of the threads at the last request.
     worked: Mutex<(Instant, Duration)>,
     /// Earlier request times, to tell the recent ones.
@@ -64,6 +67,7 @@ impl MonitoredNode {
             connections,
             page: Arc::new(page),
             is_open,
+            awaited: Mutex::new(Some("the quorum".to_owned())),
             worked: Mutex::new((Instant::now(), Duration::ZERO)),
             window: Mutex::default(),
         }
@@ -82,7 +86,11 @@ impl MonitoredNode {
 
 /// Serves until `stop` changes.
 pub async fn serve(socket: Arc<TcpListener>, node: Arc<MonitoredNode>, stop: watch::Receiver<bool>) {
-    http::serve(socket, Running(node), stop).await;
+    let mut serving = std::pin::pin!(http::serve(socket, Running(node.clone()), stop));
+    tokio::select! {
+        () = &mut serving => {}
+        () = readiness::follow(&node) => serving.await,
+    }
 }
 
 /// Answers all requests with 503 until `stop` changes or is dropped. A node may wait long for its controllers.
@@ -119,6 +127,7 @@ async fn answer(node: Arc<MonitoredNode>, request: Request) -> Response {
     match request.path.as_str() {
         METRICS => metrics(node).await,
         HEALTH => health(&node),
+        READY => readiness::answer(&node),
         _ => ottla_page::answer(node.page.clone(), request).await,
     }
 }

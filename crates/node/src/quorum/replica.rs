@@ -391,6 +391,10 @@ impl QuorumHandle {
         self.0.core.lock().replica.status()
     }
 
+    pub fn has_joined(&self) -> bool {
+        self.0.core.lock().replica.has_joined()
+    }
+
     /// Whether this node decides alone, and so needs no other one to start.
     pub fn is_only_voter(&self) -> bool {
         self.0.core.lock().replica.is_only_voter()

@@ -206,6 +206,19 @@ impl Replica {
         Ok(self.finish_step())
     }
 
+    /// The latest voters, which may not be committed yet.
+    pub fn current_voters(&self) -> Voters {
+        self.voters().clone()
+    }
+
+    /// Whether this node has reached a leader, and is a committed voter if it is meant to become one.
+    pub fn has_joined(&self) -> bool {
+        let is_committed = self.log.voters_offset().is_none_or(|offset| offset < self.committed);
+        let is_awaited =
+            self.settings.is_controller() && (self.settings.auto_join || self.voters().get(self.id()).is_some());
+        self.has_live_leader() && (!is_awaited || (self.is_voter() && is_committed))
+    }
+
     /// When `Event::Timer` is due next. Each step can change it.
     pub fn deadline(&self) -> Option<Uptime> {
         self.timer.next
