@@ -177,6 +177,18 @@ OWN_FIELDS = {
         "    producer_id: i64",
         "  awaited_broker: i32 = -1",
     ],
+    ("DescribeClusterRequest", "include_fenced_brokers: bool @2+"): ["ottla_include_membership: bool #10000 = false"],
+    ("DescribeClusterResponse", "cluster_authorized_operations: i32 = -2147483648"): [
+        "ottla_membership: Membership? #10000 = null",
+        "  node_id: i32",
+        "  directory_id: uuid",
+        "  quorum_worked_at: i64 = -1",
+        "  voters: []KnownVoter",
+        "    node_id: i32",
+        "    directory_id: uuid",
+        "    host: string",
+        "    port: u16",
+    ],
     ("DescribeLogDirsRequest", ""): ["ottla_include_integrity: bool @2+ #10000 = false"],
     ("DescribeLogDirsResponse", "error_code: i16 @3+"): [
         "ottla_scrub_remaining_bytes: i64 @2+ #10000 = 0",

@@ -8,6 +8,7 @@ use crate::values::Values;
 use crate::voters::Address;
 use crate::{Properties, cross_checks, implicit, keys, listener, registry, topic, voters};
 use ottla_types::NodeId;
+use ottla_types::Uuid;
 use std::any::Any;
 use std::fmt::Debug;
 use std::path::Path;
@@ -48,6 +49,10 @@ pub const REMOTE_STORAGE_TIMEOUT: &str = "ottla.remote.storage.timeout.ms";
 pub const LOG_FORMAT: &str = "ottla.log.format";
 /// The private key of a PEM key store, if it is in a file of its own. Listeners and clients may have this key, too.
 pub const KEY_LOCATION: &str = "ottla.ssl.keystore.key.location";
+/// Whether a node with empty log dirs asks the controllers, and then joins their cluster or begins one with them.
+pub const AUTO_FORMAT: &str = "ottla.auto.format.enable";
+/// The directory ids of voters that are lost for good. The only voter that is left then goes on without them.
+pub const LOST_VOTERS: &str = "ottla.quorum.lost.voters";
 /// Keys that are not in Kafka's table of broker configs but are read by Ottla or by the authorizer.
 const OF_OTHERS: &[&str] = &[
     REMOTE_STORAGE_URL,
@@ -69,6 +74,8 @@ const OF_OTHERS: &[&str] = &[
     STALL_TIMEOUT,
     LOG_FORMAT,
     KEY_LOCATION,
+    AUTO_FORMAT,
+    LOST_VOTERS,
     "super.users",
     "allow.everyone.if.no.acl.found",
 ];
@@ -117,6 +124,10 @@ pub struct BrokerConfig {
     pub voters: Vec<(NodeId, Address)>,
     /// `controller.quorum.bootstrap.servers`.
     pub bootstrap_servers: Vec<Address>,
+    /// `ottla.auto.format.enable`.
+    pub auto_format: bool,
+    /// `ottla.quorum.lost.voters`.
+    pub lost_voters: Vec<Uuid>,
     /// `ottla.fast.failover.enable`.
     pub fast_failover: bool,
     /// `ottla.log.dir.stall.timeout.ms`; 0 if stalls are ignored.
@@ -139,6 +150,14 @@ impl BrokerConfig {
     /// Reads the properties from the file and the command line. Without any, the result is a single node on localhost.
     pub fn from_properties(given: &Properties) -> Result<BrokerConfig, ConfigError> {
         let mut given = given.clone();
+        let is_controller = given
+            .get("process.roles")
+            .is_some_and(|roles| roles.contains("controller"));
+        if is_controller && parsed(&given, AUTO_FORMAT, "true or false")? == Some(true) {
+            given
+                .entry("controller.quorum.auto.join.enable".to_owned())
+                .or_insert("true".to_owned());
+        }
         let implicit = implicit::complete(&mut given);
         BrokerConfig::checked(given, implicit)
     }
@@ -157,6 +176,11 @@ impl BrokerConfig {
     fn checked(given: Properties, implicit: bool) -> Result<BrokerConfig, ConfigError> {
         let mut config = BrokerConfig::read(given, implicit)?;
         cross_checks::check(&mut config)?;
+        if config.auto_format && (implicit || config.bootstrap_servers.is_empty() || !config.voters.is_empty()) {
+            let reason =
+                "It needs process.roles, and controller.quorum.bootstrap.servers instead of controller.quorum.voters";
+            return Err(ConfigError::value(AUTO_FORMAT, "true", reason));
+        }
         // Some checks for topic keys are stricter than those for the broker keys that supply their defaults.
         config.topic_values = Values::parse(keys::topic::TOPIC.iter(), &topic::broker_defaults(&config.values))?;
         Ok(config)
@@ -189,6 +213,8 @@ impl BrokerConfig {
             bootstrap_servers: servers
                 .map(|entry| voters::parse_server(entry))
                 .collect::<Result<_, _>>()?,
+            auto_format: parsed(&given, AUTO_FORMAT, "true or false")?.unwrap_or(false),
+            lost_voters: lost_voters(&given)?,
             fast_failover: parsed(&given, FAST_FAILOVER, "true or false")?.unwrap_or(true),
             log_dir_stall_timeout_ms: parsed(&given, STALL_TIMEOUT, "milliseconds, or 0")?
                 .unwrap_or(DEFAULT_STALL_TIMEOUT_MS),
@@ -507,6 +533,16 @@ fn is_prefixed(name: &str) -> bool {
     ["listener.name.", "config.providers."]
         .iter()
         .any(|prefix| name.starts_with(prefix))
+}
+
+fn lost_voters(given: &Properties) -> Result<Vec<Uuid>, ConfigError> {
+    let ids = given
+        .get(LOST_VOTERS)
+        .into_iter()
+        .flat_map(|ids| ids.split(','))
+        .map(str::trim);
+    let parse = |id| Uuid::parse(id).ok_or_else(|| ConfigError::value(LOST_VOTERS, id, "Expected a directory id"));
+    ids.filter(|id| !id.is_empty()).map(parse).collect()
 }
 
 /// The value of one of Ottla's own keys, if it is set.

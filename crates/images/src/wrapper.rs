@@ -5,6 +5,7 @@
 
 use crate::settings::apache;
 use crate::{Action, environment, read_if_there, require_utf8, secret, server, write};
+use ottla_config::broker::AUTO_FORMAT;
 use ottla_config::properties;
 use ottla_node::broker::startup_lines::StartupLines;
 use ottla_tools::{server_properties, storage};
@@ -63,9 +64,12 @@ fn setup(default: &Path, mounted: &Path, out: &Path) -> Result<Action, Box<dyn E
     apache::check_security(&environment, &text)?;
     let file = out.join(FILE);
     write(&file, &text).map_err(|line| format!("error while preparing configs: {line}"))?;
-    let has_roles = properties::parse(&text).is_ok_and(|given| given.contains_key("process.roles"));
-    if !has_roles {
-        // A single node formats its log dir when it starts.
+    let given = properties::parse(&text).unwrap_or_default();
+    let is_automatic = given
+        .get(AUTO_FORMAT)
+        .is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
+    if is_automatic || !given.contains_key("process.roles") {
+        // Such a node formats its log dirs when it starts.
         return Ok(Action::Done(ExitCode::SUCCESS));
     }
     let id = environment

@@ -4,6 +4,7 @@
 //! A node starts in this order:
 //!
 //! 1. It binds its sockets and locks its log dirs, so that a port or folder in use ends the start early.
+//!    If the log dirs are empty, `forming.rs` may first ask the controllers for their cluster.
 //! 2. It opens the metadata log, finds or elects the leader of the quorum, and reads the log to its end.
 //! 3. A controller begins to serve its listeners. If it is not the only voter, it has done so before step 2.
 //! 4. A broker registers, opens its logs, and waits until the controller has unfenced it.
@@ -18,6 +19,7 @@ mod changes;
 mod cluster;
 mod error;
 mod folders;
+mod forming;
 mod initial_topics;
 mod interception;
 mod listeners;
@@ -186,11 +188,11 @@ impl RunningNode {
         let sockets = sockets::bind(&config, &options.ports)?;
         let watchers = monitoring_listener::bind(&config, &options.ports)?;
         let http = watchers.as_ref().map(|socket| socket.address);
+        forming::format_if_empty(&config, &sockets, &process, options.print_line).await?;
         let folders = Folders::open(&config, open_files, clock.now(), options.print_line)?;
         folders.dirs.set_advances(&clock.advances());
         let (opened, quorum) = start_quorum(config, folders, sockets, clock.clone()).await?;
-        let config = opened.config;
-        let folders = opened.folders;
+        let (config, folders) = (opened.config, opened.folders);
         let timing = timing(&config);
         let services = Arc::new(services(&config, authorizer, process, &folders, quorum.handle(), tier));
         let (of_controller, of_broker): (Vec<_>, Vec<_>) =

@@ -11,6 +11,7 @@
 
 pub mod entries;
 pub mod epoch;
+pub mod forming;
 pub mod observers;
 pub mod quorum_state;
 pub mod replica;

@@ -36,8 +36,9 @@ pub async fn handle(
         CONTROLLERS => controllers(cx, &image),
         _ => brokers(cx, metadata, &image, request.include_fenced_brokers),
     };
+    let quorum = &controller.quorum;
     let controller = if here == CONTROLLERS {
-        controller.quorum.status().leader.unwrap_or(-1)
+        quorum.status().leader.unwrap_or(-1)
     } else {
         metadata.any_broker(&cx.peer, &image)
     };
@@ -49,6 +50,9 @@ pub async fn handle(
         brokers,
         ..DescribeClusterResponse::default()
     };
+    if request.ottla_include_membership && here == CONTROLLERS {
+        response.ottla_membership = Some(Box::new(quorum.membership()));
+    }
     if request.include_cluster_authorized_operations {
         response.cluster_authorized_operations = if cx.allows(Operation::Describe, Resource::Cluster) {
             cx.allowed_operations(Resource::Cluster)

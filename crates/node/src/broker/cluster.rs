@@ -12,9 +12,12 @@ use crate::quorum::snapshots;
 use crate::quorum::store_error::StoreError;
 use compact_str::CompactString;
 use ottla_config::BrokerConfig;
+use ottla_config::broker::LOST_VOTERS;
 use ottla_config::voters::Address;
 use ottla_decisions::metadata::VersionRange;
-use ottla_decisions::raft::replica::LogEnd;
+use ottla_decisions::raft::epoch::{self, VoterSet};
+use ottla_decisions::raft::quorum_state::QuorumState;
+use ottla_decisions::raft::replica::{LogEnd, Write};
 use ottla_disk::log::VoterMark;
 use ottla_types::clock::SharedClock;
 use ottla_types::protocol::features::Features;
@@ -49,6 +52,10 @@ pub fn join(
     });
     let mut opened = opened.map_err(|error| failed(&with_advice(&error, mark.is_there())))?;
     if config.roles.controller {
+        if give_up_lost_voters(&opened, config, &identity, clock.now()).map_err(|error| failed(&error))? {
+            drop(opened);
+            opened = open(config, folders, clock.now()).map_err(|error| failed(&error))?;
+        }
         let (epoch, offset) = mark.held();
         opened.outline.held_earlier = LogEnd { offset, epoch };
         check_voters(&opened, config, folders, &mut identity).map_err(|error| failed(&error))?;
@@ -117,6 +124,50 @@ fn set_aside(
     // No checksum covers the epochs in the log, but none of them was higher than the one in `quorum-state`.
     mark.note_held((state.leader_epoch, log.end))?;
     Ok(snapshots::set_log_aside(&place.folder)?)
+}
+
+/// Makes this node the only voter if `ottla.quorum.lost.voters` names all others. Their directory ids never return, so
+/// the setting works only once. Returns whether the log has changed.
+fn give_up_lost_voters(
+    opened: &Opened,
+    config: &BrokerConfig,
+    identity: &Identity,
+    now: Timestamp,
+) -> Result<bool, StoreError> {
+    // The lost voters may have used later epochs than this node knows.
+    const SKIPPED_EPOCHS: i32 = 1_000;
+    let voters = opened
+        .outline
+        .voters()
+        .into_iter()
+        .flat_map(|voters| voters.iter().cloned());
+    let (lost, left): (Vec<_>, Vec<_>) =
+        voters.partition(|voter| config.lost_voters.contains(&voter.voter_directory_id));
+    if lost.is_empty() {
+        return Ok(false);
+    }
+    if !matches!(&left[..], [only] if only.voter_directory_id == identity.directory) {
+        warn!("{LOST_VOTERS} has no effect, because it does not name exactly all other voters");
+        return Ok(false);
+    }
+    let end = opened.outline.end();
+    let known = opened
+        .state
+        .as_ref()
+        .map_or(0, |state| state.leader_epoch)
+        .max(end.epoch);
+    let next = known.saturating_add(SKIPPED_EPOCHS);
+    opened
+        .store
+        .write(&Write::QuorumState(QuorumState::led_by(-1, next, None)), now)?;
+    opened.store.flush_folder()?;
+    opened.store.write(
+        &Write::Append(epoch::upgrade(end.offset, next, &VoterSet::of(left), now)),
+        now,
+    )?;
+    opened.store.flush(opened.store.end_offset(), now)?;
+    warn!("This node is now the only voter, as {LOST_VOTERS} says. Changes that only the lost ones had are gone");
+    Ok(true)
 }
 
 /// Tells the replica how far its log was committed before this start.

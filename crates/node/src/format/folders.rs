@@ -4,6 +4,7 @@
 //! also gets the first snapshot, which names the voters. From release 4.4 on there is always a first snapshot, and it
 //! replaces `bootstrap.checkpoint`.
 
+use crate::format::automatic::RESERVED_ID_FILE;
 use crate::format::error::FormatError;
 use crate::format::plan::Plan;
 use crate::format::{World, checkpoint};
@@ -131,7 +132,7 @@ pub(crate) fn is_unfinished(path: &Path) -> bool {
     let name = name_of(path).unwrap_or_default();
     let whole = name.strip_suffix(".tmp").unwrap_or(&name);
     if name != METADATA_LOG {
-        return whole == BOOTSTRAP_FILE || whole == meta_properties::NAME;
+        return [BOOTSTRAP_FILE, meta_properties::NAME, RESERVED_ID_FILE].contains(&whole);
     }
     let Ok(mut entries) = fs::read_dir(path) else {
         return false;

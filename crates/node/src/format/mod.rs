@@ -5,6 +5,7 @@
 //! itself when it starts. `features`, `voters` and `scram` turn the options of `ottla storage format` into parts of a
 //! plan.
 
+pub(crate) mod automatic;
 pub(crate) mod checkpoint;
 pub(crate) mod error;
 pub mod features;

@@ -66,7 +66,7 @@ pub fn all_dirs(config: &BrokerConfig) -> Vec<String> {
 /// Whether the node is a cluster by itself. Only such a node may choose the cluster id.
 fn is_alone(config: &BrokerConfig) -> bool {
     let has_other_controllers = config.voters.len() > 1 || config.bootstrap_servers.len() > 1 || joins(config);
-    config.roles.broker && config.roles.controller && !has_other_controllers
+    config.roles.broker && config.roles.controller && !has_other_controllers && !config.auto_format
 }
 
 /// Fails if Kafka has used a log dir without a metadata log. Once its `meta.properties` is written again, Kafka with ZooKeeper refuses it.
@@ -181,7 +181,7 @@ fn is_other_machine(config: &BrokerConfig, host: &str) -> bool {
 }
 
 /// Fails if a folder that is not formatted contains other data.
-fn check_empty(found: &FolderContents) -> Result<(), FormatError> {
+pub(super) fn check_empty(found: &FolderContents) -> Result<(), FormatError> {
     if let Some(folder) = found.empty.iter().find(|folder| has_other_data(Path::new(folder))) {
         return Err(FormatError(format!(
             "{folder}: neither empty nor formatted; name another directory in log.dirs"

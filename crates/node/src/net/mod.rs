@@ -11,6 +11,7 @@ pub mod connection;
 pub mod connection_limits;
 mod connection_rate;
 mod disconnect;
+pub mod empty_node;
 pub mod listener;
 mod overflow;
 mod pending_responses;

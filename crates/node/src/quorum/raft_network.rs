@@ -111,7 +111,8 @@ impl RaftNetwork {
         } else if self.last_led.take_if(|last| now - *last > time_limit).is_some() {
             tracing::warn!(
                 "This node reaches no leader of the metadata quorum. Brokers go on with the partitions that they lead, \
-                 but nothing changes in the cluster until a majority of the controllers is back."
+                 but nothing changes in the cluster until a majority of the controllers is back. If their disks are \
+                 lost, see docs/run-a-cluster.md#if-two-machines-have-lost-their-disks."
             );
         }
     }

@@ -17,6 +17,7 @@ use ottla_config::BrokerConfig;
 use ottla_decisions::metadata::{Endpoint, Image, VersionRange};
 use ottla_decisions::raft::replica::{Action, Event, Now, Replica, Request, Response, Settings, Status, Ticket};
 use ottla_decisions::raft::requests::Requester;
+use ottla_messages::describe_cluster_response::{KnownVoter, Membership};
 use ottla_messages::voters_record;
 use ottla_system as system;
 use ottla_system::locks::Mutex;
@@ -389,6 +390,28 @@ impl QuorumHandle {
     /// The state of this node in the quorum.
     pub fn status(&self) -> Status {
         self.0.core.lock().replica.status()
+    }
+
+    /// This controller's answer to a node with empty log dirs (`raft::forming`).
+    pub fn membership(&self) -> Membership {
+        // An only voter is current at any time.
+        let worked_at = self.status().current_as_of.map(|at| at.min(self.0.clock.uptime()));
+        let voters = self.0.core.lock().replica.current_voters();
+        let voters = voters.iter().map(|voter| {
+            let voters_record::Endpoint { host, port, .. } = voter.endpoints.first().cloned().unwrap_or_default();
+            KnownVoter {
+                node_id: voter.voter_id,
+                directory_id: voter.voter_directory_id,
+                host,
+                port,
+            }
+        });
+        Membership {
+            node_id: self.0.config.node_id,
+            directory_id: self.0.identity.directory,
+            quorum_worked_at: worked_at.map_or(-1, |at| at.0),
+            voters: voters.collect(),
+        }
     }
 
     pub fn has_joined(&self) -> bool {

@@ -1,0 +1,147 @@
+//! With `ottla.auto.format.enable`, a node with empty log dirs asks the controllers how to format them.
+//!
+//! `raft::forming` decides, `net::empty_node` answers the other nodes meanwhile, and `format::automatic` writes.
+
+use crate::broker::NodeError;
+use crate::broker::sockets::Bound;
+use crate::format::automatic;
+use crate::net::empty_node::EmptyNode;
+use crate::services::Process;
+use crate::session::users::UserSources;
+use ottla_client::peers::security::ConnectionSecurity;
+use ottla_config::voters::Address;
+use ottla_config::{BrokerConfig, LiveConfig};
+use ottla_decisions::raft::forming::{Answer, Decision, decide};
+use ottla_messages::describe_cluster_request::DescribeClusterRequest;
+use ottla_messages::describe_cluster_response::{DescribeClusterResponse, Membership};
+use ottla_security::tls;
+use ottla_system::{Instant, Tasks};
+use ottla_types::{ErrorCode, NodeId, Uuid};
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+use tracing::warn;
+
+const RETRY_PAUSE: Duration = Duration::from_millis(250);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// The least time between two log lines, and before the first one.
+const LOG_INTERVAL: Duration = Duration::from_secs(3);
+
+/// Waits without a time limit.
+pub async fn format_if_empty(
+    config: &BrokerConfig,
+    sockets: &[Bound],
+    process: &Process,
+    print_line: fn(String),
+) -> Result<(), NodeError> {
+    let Some(directory) = automatic::reserve_directory_id(config)? else {
+        return Ok(());
+    };
+    let inquiry = Inquiry {
+        config,
+        own: (config.node_id, directory),
+    };
+    let mut earlier = Vec::new();
+    loop {
+        let decision = tokio::select! {
+            biased;
+            decision = inquiry.await_decision(&mut earlier) => decision,
+            never = inquiry.answer_others(sockets, process) => match never {},
+        };
+        if let Decision::Begin(voters) = decision {
+            return Ok(automatic::format(config, None, Some(voters)).map(print_line)?);
+        }
+        // The only node with that cluster may have lost its disk since, and begun another one because this node has said
+        // that it is empty. So only answers count that come after this node has stopped saying so.
+        if let Decision::Join { cluster_id, voters } = inquiry.ask_all(&mut earlier).await {
+            return Ok(automatic::format(config, Some(cluster_id), voters).map(print_line)?);
+        }
+    }
+}
+
+struct Inquiry<'a> {
+    config: &'a BrokerConfig,
+    own: (NodeId, Uuid),
+}
+
+impl Inquiry<'_> {
+    async fn await_decision(&self, earlier: &mut Vec<Answer>) -> Decision {
+        let (mut logged, mut logged_at) = (String::new(), Instant::now());
+        loop {
+            match self.ask_all(earlier).await {
+                Decision::Wait(reason) if reason != logged && logged_at.elapsed() > LOG_INTERVAL => {
+                    warn!("The log dirs are empty, and this node waits. {reason}");
+                    (logged, logged_at) = (reason, Instant::now());
+                }
+                Decision::Wait(_) => sleep(RETRY_PAUSE).await,
+                decision => return decision,
+            }
+        }
+    }
+
+    /// This node asks itself, too, because it cannot tell which address is its own. Joining needs only one answer.
+    async fn ask_all(&self, earlier: &mut Vec<Answer>) -> Decision {
+        let (mut asking, mut answers) = (Tasks::new(), Vec::new());
+        for (index, address) in self.config.bootstrap_servers.iter().enumerate() {
+            answers.push((address.clone(), Err("it does not answer in time".to_owned())));
+            let answer = ask(ConnectionSecurity::to_controllers(self.config), address.clone());
+            asking.spawn(async move { (index, timeout(REQUEST_TIMEOUT, answer).await) });
+        }
+        while let Some(asked) = asking.join_next().await {
+            if let Ok((index, Ok(answer))) = asked {
+                answers[index].1 = answer.map_err(|error| error.to_string());
+            }
+            if let join @ Decision::Join { .. } = decide(self.own, &answers, earlier) {
+                return join;
+            }
+        }
+        let decision = decide(self.own, &answers, earlier);
+        *earlier = answers;
+        decision
+    }
+
+    async fn answer_others(&self, sockets: &[Bound], process: &Process) -> std::convert::Infallible {
+        let name = self.config.controller_listener_names().first();
+        let is_first = |bound: &&Bound| name.is_some_and(|name| name.eq_ignore_ascii_case(&bound.endpoint.listener));
+        let Some(Bound { socket, endpoint, .. }) = sockets.iter().find(is_first) else {
+            return std::future::pending().await;
+        };
+        let (_, live) = watch::channel(Arc::new(LiveConfig::new(self.config.clone())));
+        let (node_id, directory_id) = self.own;
+        let node = EmptyNode {
+            listener: endpoint.listener.as_str().into(),
+            tls: tls::listener_keys(self.config, &endpoint.listener),
+            users: endpoint
+                .protocol
+                .uses_sasl()
+                .then(|| UserSources::new(live, Arc::default(), process.clock.clone())),
+            fresh_id: process.fresh_id,
+            answer: DescribeClusterResponse {
+                ottla_membership: Some(Box::new(Membership {
+                    node_id,
+                    directory_id,
+                    ..Membership::default()
+                })),
+                ..DescribeClusterResponse::default()
+            },
+        };
+        Arc::new(node).serve(socket).await
+    }
+}
+
+async fn ask(security: ConnectionSecurity, address: Address) -> io::Result<DescribeClusterResponse> {
+    // Version 1 is the first that controllers answer, and 2 stands for their endpoints (KIP-919).
+    let request = DescribeClusterRequest {
+        endpoint_type: 2,
+        ottla_include_membership: true,
+        ..DescribeClusterRequest::default()
+    };
+    let mut connection = security.open(&address, "empty-node", REQUEST_TIMEOUT).await?;
+    let response: DescribeClusterResponse = connection.call(&request, 1, REQUEST_TIMEOUT).await?;
+    match ErrorCode::from_code(response.error_code) {
+        ErrorCode::None => Ok(response),
+        error => Err(io::Error::other(error.name())),
+    }
+}
