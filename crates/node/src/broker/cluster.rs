@@ -23,6 +23,7 @@ use ottla_types::clock::SharedClock;
 use ottla_types::protocol::features::Features;
 use ottla_types::rules::{Rule, is_switched_on};
 use ottla_types::{NodeId, Timestamp};
+use std::net::{ToSocketAddrs, UdpSocket};
 use tracing::warn;
 
 /// Opens the metadata log and starts its replica. This reads files, so it must run on a blocking thread.
@@ -56,6 +57,7 @@ pub fn join(
             drop(opened);
             opened = open(config, folders, clock.now()).map_err(|error| failed(&error))?;
         }
+        use_known_host(&opened, config, &mut identity);
         let (epoch, offset) = mark.held();
         opened.outline.held_earlier = LogEnd { offset, epoch };
         check_voters(&opened, config, folders, &mut identity).map_err(|error| failed(&error))?;
@@ -248,6 +250,45 @@ fn identity(config: &BrokerConfig, folders: &Folders, sockets: &[Bound]) -> Iden
         },
         directory: folders.metadata_id(),
         seed: random(),
+    }
+}
+
+/// Without a configured host, a controller would advertise the short name of its machine, which others often cannot
+/// resolve. So it takes a name that they already use for it, in the voter set or among the bootstrap servers.
+fn use_known_host(opened: &Opened, config: &BrokerConfig, identity: &mut Identity) {
+    let has_host = config
+        .advertised_controller_listeners()
+        .first()
+        .is_none_or(|first| first.host.is_some());
+    let Some(own) = identity.endpoints.first_mut().filter(|_| !has_host) else {
+        return;
+    };
+    let voter = opened
+        .outline
+        .voters()
+        .and_then(|voters| voters.get(config.node_id)?.endpoints.first());
+    let as_voter = voter
+        .map(|endpoint| endpoint.host.as_str())
+        .filter(|host| *host != "localhost");
+    let servers = config
+        .bootstrap_servers
+        .iter()
+        .filter(|server| server.port == i32::from(own.port));
+    let servers = servers.map(|server| server.host.as_str());
+    let is_full_name = |host: &&str| host.split('.').next() == Some(&own.host);
+    let is_this_machine = |host: &&str| {
+        let addresses = Vec::from_iter((*host, 0).to_socket_addrs().into_iter().flatten());
+        !addresses.is_empty()
+            && addresses
+                .iter()
+                .all(|address| !address.ip().is_loopback() && UdpSocket::bind(address).is_ok())
+    };
+    let known = as_voter.filter(|host| is_full_name(host) || servers.clone().any(|server| server == *host));
+    let known = known
+        .or_else(|| servers.clone().find(is_full_name))
+        .or_else(|| servers.clone().find(is_this_machine));
+    if let Some(host) = known {
+        own.host = host.into();
     }
 }
 
