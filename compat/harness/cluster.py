@@ -131,6 +131,7 @@ class Cluster(Client):
         initial = ",".join(f"{id}@{address}:{self._directory_ids[id]}" for id, address in voters.items())
         as_voter = "--standalone" if len(voters) == 1 else f"--initial-controllers {initial}"
         for node in self.nodes:
+            node.is_formatted |= "ottla.auto.format.enable" in node.settings
             if self.static_quorum:
                 node.settings["controller.quorum.voters"] = ",".join(f"{id}@{voters[id]}" for id in voters)
                 node.format_options = ""

@@ -11,6 +11,7 @@ SIMULATIONS = [
     pytest.param("--scenarios", "--scenarios --seeds 10", id="scenarios"),
     pytest.param("--seeds 4", "", id="seeds"),
     pytest.param("--quorum --from 3 --seeds 1", "--quorum", id="quorum"),
+    pytest.param("--scenario forming --seeds 5", "--scenario forming --seeds 300", id="forming"),
     pytest.param("--flips --seeds 4", "--flips", id="flips"),
     pytest.param("--tiered --seeds 3", "--tiered --seeds 500", id="tiered"),
 ]

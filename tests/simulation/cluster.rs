@@ -238,8 +238,11 @@ fn format(node: HostId, dirs: &[PathBuf], is_new: bool) {
     let words = ["ottla", "storage", "format", "-t", CLUSTER_ID, "-g", "-c", &file].map(String::from);
     let words = words.into_iter().chain(controllers::format_options(node, is_new));
     // The output is not needed. If formatting failed, the node does not start.
-    let _ = cli::parse(words.map(Into::into));
+    if controllers::Voters::of_this_run() != controllers::Voters::Forming {
+        let _ = cli::parse(words.map(Into::into));
+    }
     for dir in empty {
+        std::fs::create_dir_all(dir).expect("a folder");
         let flushed = disk::flush_all(dir).and_then(|()| log_dirs::keep_names(dir));
         flushed.expect("the folder that was just made");
     }

@@ -42,6 +42,8 @@ pub enum Voters {
     /// A dynamic quorum on hosts of its own. Controllers that are no voters add themselves.
     Three,
     Five,
+    /// Like `Three`, but all nodes start empty and format themselves.
+    Forming,
 }
 
 impl Voters {
@@ -65,7 +67,7 @@ pub fn separate() -> &'static [HostId] {
         _ if is_alone() => &[],
         Voters::Combined => &[],
         Voters::One => &[CONTROLLER],
-        Voters::Three => &[100, 101, 102],
+        Voters::Three | Voters::Forming => &[100, 101, 102],
         Voters::Five => &[100, 101, 102, 103, 104],
     }
 }
@@ -100,6 +102,7 @@ pub fn settings(node: HostId) -> Vec<(&'static str, String)> {
                 ("controller.quorum.auto.join.enable", "true".into()),
             ]
         }
+        Voters::Forming => vec![servers(separate()), ("ottla.auto.format.enable", "true".into())],
         _ => vec![servers(separate())],
     }
 }

@@ -85,17 +85,23 @@ fn main() -> ExitCode {
         Focus::Partitions
     };
     focus.choose();
+    let from = value("from").unwrap_or(1);
     if let Some(name) = options.get_one::<String>("scenario") {
         let Some(scenario) = scenarios::named(name) else {
             println!("there is no scenario {name}");
             return ExitCode::FAILURE;
         };
+        if let Some(seeds) = value("seeds") {
+            return seeds::run_scenarios(|other| other.name == name, from..from + seeds);
+        }
         return run::run(value("seed").unwrap_or(1), !has("quiet"), Some(scenario));
     }
-    let from = value("from").unwrap_or(1);
     let row = options.get_one::<Row>("row").copied();
     if has("scenarios") || row.is_some() {
-        return seeds::run_scenarios(row, from..from + value("seeds").unwrap_or(1));
+        return seeds::run_scenarios(
+            |scenario| row.is_none_or(|row| row == scenario.row),
+            from..from + value("seeds").unwrap_or(1),
+        );
     }
     if let Some(seed) = value("seed") {
         return run::run(seed, !has("quiet"), None);

@@ -258,6 +258,12 @@ fn folder(seed: u64) -> PathBuf {
 async fn live(cluster: Arc<Cluster>, history: Arc<History>, scenario: Option<&Scenario>, seed: u64) {
     let quorum = Arc::new(QuorumChecks::new(history.clone()));
     wiretap::listen(quorum.clone());
+    if Voters::of_this_run() == Voters::Forming {
+        quorum.voters_change();
+        if !crate::scenarios::forming::form_with_faults(&cluster, &history).await {
+            return;
+        }
+    }
     nodes().iter().for_each(|node| cluster.start(*node));
     let has_share_group = scenario.is_none() && Focus::of_this_run().has_optional_clients() && random::once_in(2);
     if has_share_group {

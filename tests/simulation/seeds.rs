@@ -1,6 +1,5 @@
 //! Runs many seeds in parallel, one per core.
 
-use crate::fault_model::Row;
 use crate::run::Focus;
 use crate::scenarios::{self, Scenario};
 use crate::tier::checks::{COUNTED, describe_counts};
@@ -225,8 +224,8 @@ fn has_used_tier(summaries: &str) -> bool {
 }
 
 /// Runs all scenarios, or those of one row, with each of these seeds, which decide their timing.
-pub fn run_scenarios(row: Option<Row>, seeds: Range<u64>) -> ExitCode {
-    let chosen = || scenarios::all().filter(|scenario| row.is_none_or(|row| row == scenario.row));
+pub fn run_scenarios(is_chosen: impl Fn(&Scenario) -> bool, seeds: Range<u64>) -> ExitCode {
+    let chosen = || scenarios::all().filter(|scenario| is_chosen(scenario));
     let runs = Vec::from_iter(seeds.flat_map(|seed| chosen().map(move |scenario| (scenario, seed))));
     if runs.is_empty() {
         println!("there is no such scenario");

@@ -5,6 +5,7 @@ mod absent_replicas;
 mod controllers;
 mod coordinators;
 mod copies;
+pub mod forming;
 mod full_stop;
 mod holes;
 mod idle_disks;
@@ -110,6 +111,7 @@ pub fn all() -> impl Iterator<Item = &'static Scenario> {
         partitions::ALL,
         absent_replicas::ALL,
         copies::ALL,
+        forming::ALL,
         holes::ALL,
         idle_disks::ALL,
         kills::ALL,
