@@ -11,7 +11,7 @@ import requests
 from harness import Cluster, Node, free_port, run, wait_for_value, wait_until
 from harness.batches import encode_batch
 from harness.keystores import KeyStores
-from harness.settings import REPLICATED, read_properties
+from harness.settings import REPLICATED, read_properties, write_properties
 
 AUTOMATIC = REPLICATED | {"ottla.auto.format.enable": "true"}
 RECORDS = [str(number) for number in range(100)]
@@ -179,6 +179,16 @@ def test_a_renewed_certificate_is_used_and_a_bad_one_is_not(enter, tmp_path):
     assert_serves(old)
     (tmp_path / "new.key").rename(tmp_path / "broker.key")
     assert_serves((tmp_path / "broker.crt").read_text())
+
+
+def test_tools_take_secrets_from_config_providers(enter, tmp_path):
+    settings = {
+        "config.providers": "env",
+        "config.providers.env.class": "org.apache.kafka.common.config.provider.EnvVarConfigProvider",
+        "security.protocol": "${env:PROTOCOL}",
+    }
+    node = enter(Node(env={"PROTOCOL": "PLAINTEXT"}))
+    node.tool("topics --list --command-config", write_properties(tmp_path / "client", settings))
 
 
 def test_all_lines_of_the_log_have_one_format(enter):

@@ -1,13 +1,20 @@
 //! Reads properties for tools, from files and from `key=value` arguments.
 
+use crate::config_providers;
 use crate::exit::ToolExit;
 use crate::options::Options;
+use ottla_config::providers::expand;
 use ottla_config::{Properties, properties};
 use std::io;
 
+/// Reads a client's properties, and resolves the variables of its config providers.
+pub fn in_file(file: &str) -> Result<Properties, ToolExit> {
+    expand(&as_written(file)?, config_providers::open).map_err(ToolExit::failed)
+}
+
 /// Reads a properties file. If it is missing, the error is only its name, like the message of Java's
 /// `NoSuchFileException`.
-pub fn in_file(file: &str) -> Result<Properties, ToolExit> {
+pub fn as_written(file: &str) -> Result<Properties, ToolExit> {
     let text = std::fs::read_to_string(file).map_err(|error| match error.kind() {
         io::ErrorKind::NotFound => ToolExit::failed(file),
         _ => ToolExit::failed(format!("{file}: {error}")),

@@ -5,7 +5,7 @@ use crate::configs::entities::{CLIENTS, Entities, IPS, LOGGERS, USERS};
 use crate::configs::{ConfigsError, quotas, usage_error, users};
 use crate::options::Options;
 use crate::print_line;
-use crate::properties::in_file;
+use crate::properties::as_written;
 use ottla_client::client::Client;
 use ottla_client::client::failure::ClientError;
 use ottla_config::Properties;
@@ -56,7 +56,7 @@ impl Changes {
     fn read(options: &Options) -> Result<Changes, ConfigsError> {
         let mut added = Properties::new();
         if let Some(file) = options.text("add-config-file")? {
-            added = in_file(file).map_err(|ended| ConfigsError::Unforeseen(ended.into_text()))?;
+            added = as_written(file).map_err(|ended| ConfigsError::Unforeseen(ended.into_text()))?;
         }
         if let Some(text) = options.text("add-config")? {
             added.extend(pairs(text).ok_or_else(|| {
