@@ -222,10 +222,10 @@ def test_no_cordon_outlives_a_cancellation_or_a_removal(enter):
     cluster.tool("decommission --broker 2 --cancel")
     assert (replica_counts(cluster), throttles(cluster)) == ({2: 2}, set())
     assert "cordoned" not in cluster.tool("balance")
-    command = enter(cluster.spawn_tool("decommission --broker 2 --execute"))
-    command.wait_for_log("can be stopped")
+    assert "can be stopped" in cluster.tool("decommission --broker 2 --execute --no-wait")
     cluster.remove_broker(cluster.node(2))
-    assert command.finish() == 0
+    assert "is unregistered" in cluster.tool("decommission --broker 2 --execute")
+    cluster.tool("decommission --broker 2 --execute --no-wait")
     assert cluster.add_broker().id == 2
     cluster.start()
     assert "cordoned" not in cluster.tool("balance")

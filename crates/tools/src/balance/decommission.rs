@@ -48,6 +48,13 @@ pub fn command() -> Command {
         .args(shared_options())
         .arg(
             flag(
+                "no-wait",
+                "End once the brokers can be stopped. Run the command again after that",
+            )
+            .requires("execute"),
+        )
+        .arg(
+            flag(
                 "cancel",
                 "Keep the brokers: lift their cordons, and cancel the moves off them",
             )
@@ -84,6 +91,10 @@ struct Decommission {
 impl Decommission {
     async fn run(mut self, options: &ArgMatches) -> Result<(), ToolExit> {
         self.check().await?;
+        if self.brokers.is_empty() {
+            // For a script, a broker that is gone is as good as an empty one. A person has probably mistyped.
+            return Err(ToolExit::with(u8::from(!options.get_flag("no-wait"))));
+        }
         let Some(first) = self.execution.propose(options)? else {
             return Ok(());
         };
@@ -104,6 +115,9 @@ impl Decommission {
             }
             let removed = self.remove_stopped(&mut announced).await;
             self.execution.tolerate(removed)?;
+            if options.get_flag("no-wait") && self.brokers.is_subset(&announced) {
+                break;
+            }
         }
         Ok(())
     }
@@ -122,9 +136,6 @@ impl Decommission {
             print_error(format!(
                 "The cluster has no broker {id}. It may have been removed already."
             ));
-        }
-        if known.is_empty() {
-            return Err(ToolExit::with(1));
         }
         self.brokers = known;
         if self
@@ -233,9 +244,7 @@ impl Decommission {
                 remove(&mut self.execution.client, id, voter).await?;
                 self.brokers.remove(&id);
             } else if announced.insert(id) {
-                print_line(format!(
-                    "Broker {id} is empty and can be stopped now. Waiting for that."
-                ));
+                print_line(format!("Broker {id} is empty and can be stopped now."));
             }
         }
         Ok(())
