@@ -992,6 +992,9 @@ health_checks:
     prints: Produce
   - run: bash -c '</dev/tcp/localhost/9092'
   - run: nc -z localhost 9092 && nc -vz -w 1 localhost 9092 && ! nc -z localhost 1
+  - run: timeout 3 nc -z localhost 9092 && timeout -s KILL 3 nc -z localhost 9092 && ! timeout 3 nc -z localhost 1
+  - run: timeout 1 tail -f /dev/null || echo ended
+    prints: ended
   - run: whoami; hostname -i; awk 'END { print NR }' /etc/passwd
     prints: |-
       appuser
