@@ -1,0 +1,39 @@
+{{- /* Refuses the mistakes that involve several values, or the running cluster. The schema has the others. */}}
+{{- $name := include "ottla.name" . }}
+{{- if gt (len $name) 48 }}
+  {{- fail (printf "the name %s has more than 48 characters; set fullnameOverride" $name) }}
+{{- end }}
+{{- if gt (int .Values.controllers) (int .Values.replicas) }}
+  {{- fail "replicas must be at least controllers" }}
+{{- end }}
+{{- if and .Values.auth.users (not .Values.auth.secret) }}
+  {{- fail "auth.users needs auth.secret, which turns on logins" }}
+{{- end }}
+{{- if and (eq .Values.external.type "LoadBalancer") (not (contains "{id}" .Values.external.host)) }}
+  {{- fail "load balancers need an external.host with {id}, such as kafka-{id}.example.com" }}
+{{- end }}
+{{- if and .Values.monitoring.alerts (not .Values.monitoring.serviceMonitor) }}
+  {{- fail "monitoring.alerts needs monitoring.serviceMonitor" }}
+{{- end }}
+{{- range $topic, $fields := .Values.topics }}
+  {{- if gt (int $fields.replicationFactor) (int $.Values.replicas) }}
+    {{- fail (printf "the replicationFactor of the topic %s is higher than replicas" $topic) }}
+  {{- end }}
+{{- end }}
+{{- $wanted := include "ottla.quorum" . }}
+{{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- $current := dig "metadata" "annotations" "ottla/quorum" $wanted $running }}
+{{- if ne $current $wanted }}
+  {{- fail (printf "an upgrade cannot change '%s' to '%s'; see docs/kubernetes.md" $current $wanted) }}
+{{- end }}
+{{- /*
+Kubernetes begins a rollout with the last pod, even if another one is not ready. A cluster that is down, or stuck in a
+rollout, must still get its fix.
+*/}}
+{{- with $running.status }}
+  {{- $rolls := ne (include "ottla.nodePod" $ | sha256sum) (dig "metadata" "annotations" "ottla/pod" "" $running) }}
+  {{- $isDegraded := and .readyReplicas (lt (int .readyReplicas) (int $running.spec.replicas)) }}
+  {{- if and $rolls $isDegraded (eq .currentRevision .updateRevision) (not $.Values.forceRollout) }}
+    {{- fail "a node is not ready, and this upgrade would stop another one; wait, or set forceRollout=true" }}
+  {{- end }}
+{{- end }}

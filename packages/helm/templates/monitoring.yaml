@@ -1,0 +1,31 @@
+{{- $name := include "ottla.name" . }}
+{{- $job := printf "%s/%s" .Release.Namespace $name }}
+{{- if .Values.monitoring.serviceMonitor }}
+apiVersion: monitoring.coreos.com/v1
+kind: ServiceMonitor
+metadata:
+  {{- include "ottla.metadata" (list . "" "metrics") | nindent 2 }}
+    {{- with .Values.monitoring.labels }}{{ toYaml . | nindent 4 }}{{ end }}
+spec:
+  selector:
+    matchLabels: {{- include "ottla.selector" (list . "metrics") | nindent 6 }}
+  endpoints:
+    - port: http
+      relabelings:
+        - {targetLabel: job, replacement: {{ $job }}}
+        # Strimzi's dashboards select by these labels.
+        - {targetLabel: strimzi_io_cluster, replacement: {{ $name }}}
+        - {targetLabel: strimzi_io_name, replacement: {{ $name }}-kafka}
+        - {targetLabel: kubernetes_pod_name, sourceLabels: [__meta_kubernetes_pod_name]}
+{{- end }}
+{{- if .Values.monitoring.alerts }}
+{{- /* These are the rules of docs/monitoring.md. Each metric gets a selector, so that they see only this cluster. */}}
+{{- $rules := regexReplaceAll `\b(kafka|ottla)_\w+|\(ottla:\w+` (.Files.Get "alerts.yaml") `${0}{job="ottla"}` }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PrometheusRule
+metadata:
+  {{- include "ottla.metadata" (list . "" "metrics") | nindent 2 }}
+    {{- with .Values.monitoring.labels }}{{ toYaml . | nindent 4 }}{{ end }}
+spec: {{- $rules | replace "}{" "," | replace `"ottla"` (quote $job) | nindent 2 }}
+{{- end }}

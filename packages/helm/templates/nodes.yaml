@@ -1,0 +1,127 @@
+{{- /*
+All nodes are in one StatefulSet, because two would roll at the same time and stop two replicas of a partition. Each pod
+reads the file with its name, which has its id, roles and addresses.
+*/}}
+{{- $name := include "ottla.name" . }}
+{{- $selector := include "ottla.selector" (list . "node") | fromYaml }}
+apiVersion: v1
+kind: ConfigMap
+metadata: {{- include "ottla.metadata" (list . "" "node") | nindent 2 }}
+data:
+  {{- range until (int .Values.replicas) }}
+  {{ $name }}-{{ . }}.properties: |
+    {{- include "ottla.serverProperties" (list $ .) | trim | nindent 4 }}
+    {{- with $.Values.lostVoters }}
+    ottla.quorum.lost.voters={{ join "," . }}
+    {{- end }}
+  {{- end }}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  {{- include "ottla.metadata" (list . "" "node") | nindent 2 }}
+  annotations:
+    ottla/pod: {{ include "ottla.nodePod" . | sha256sum | quote }}
+    ottla/quorum: {{ include "ottla.quorum" . }}
+spec:
+  replicas: {{ .Values.replicas }}
+  serviceName: {{ $name }}-nodes
+  # No node gets ready alone. A rollout still replaces one pod at a time.
+  podManagementPolicy: Parallel
+  selector: {matchLabels: {{ toJson $selector }}}
+  template: {{- include "ottla.nodePod" . | nindent 4 }}
+  {{- if .Values.storage.persistent }}
+  volumeClaimTemplates:
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata: {name: data}
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources: {requests: {storage: {{ .Values.storage.size }}}}
+        {{- with .Values.storage.className }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+  {{- end }}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata: {{- include "ottla.metadata" (list . "" "node") | nindent 2 }}
+spec:
+  maxUnavailable: 1
+  selector: {matchLabels: {{ toJson $selector }}}
+
+{{- define "ottla.nodePod" -}}
+{{- $name := include "ottla.name" . }}
+{{- $selector := include "ottla.selector" (list . "node") | fromYaml -}}
+metadata:
+  labels: {{ merge (dict) $selector .Values.podLabels | toJson }}
+  annotations:
+    # New settings start a rollout. Only the first node's file counts, so that scaling does not.
+    ottla/settings: {{ include "ottla.serverProperties" (list . 0) | sha256sum | quote }}
+    {{- with .Values.podAnnotations }}{{ toYaml . | nindent 4 }}{{ end }}
+spec:
+  {{- include "ottla.pod" . | nindent 2 }}
+  {{- range $field := list "affinity" "priorityClassName" "serviceAccountName" "terminationGracePeriodSeconds" }}
+  {{- with get $.Values $field }}
+  {{ $field }}: {{ toJson . }}
+  {{- end }}
+  {{- end }}
+  topologySpreadConstraints:
+    {{- range $label, $otherwise := .Values.spread }}
+    - topologyKey: {{ $label }}
+      whenUnsatisfiable: {{ $otherwise }}
+      maxSkew: 1
+      nodeTaintsPolicy: Honor
+      labelSelector: {matchLabels: {{ toJson $selector }}}
+    {{- end }}
+  containers:
+    # Strimzi's dashboards select containers by this name.
+    - name: kafka
+      {{- include "ottla.container" . | nindent 6 }}
+      command: [ottla, --config, /etc/ottla/config/$(POD_NAME).properties]
+      env:
+        - name: POD_NAME
+          valueFrom: {fieldRef: {fieldPath: metadata.name}}
+        - name: HOST_IP
+          valueFrom: {fieldRef: {fieldPath: status.hostIP}}
+        {{- with .Values.rackLabel }}
+        - name: RACK
+          valueFrom: {fieldRef: {fieldPath: "metadata.labels['{{ . }}']"}}
+        {{- end }}
+        {{- with .Values.auth.secret }}
+        - name: NODE_PASSWORD
+          valueFrom: {secretKeyRef: {name: {{ quote . }}, key: password}}
+        {{- end }}
+        {{- with .Values.env }}{{ toYaml . | nindent 8 }}{{ end }}
+      {{- with .Values.tieredStorage.secret }}
+      envFrom: [{secretRef: {name: {{ quote . }}}}]
+      {{- end }}
+      ports:
+        - {name: client, containerPort: 9092}
+        - {name: http, containerPort: 8080}
+      readinessProbe:
+        httpGet: {port: http, path: /ready}
+        periodSeconds: 2
+        timeoutSeconds: 2
+      # /health fails while a node waits for the others, and a restart would not help then.
+      livenessProbe:
+        tcpSocket: {port: http}
+        failureThreshold: 6
+      resources: {{ toJson .Values.resources }}
+      volumeMounts:
+        - {name: data, mountPath: /var/lib/kafka/data}
+        - {name: config, mountPath: /etc/ottla/config}
+        - {name: tmp, mountPath: /tmp}
+        {{- if .Values.tls.secret }}
+        - {name: tls, mountPath: /etc/ottla/tls}
+        {{- end }}
+  volumes:
+    - {name: config, configMap: {name: {{ $name }}}}
+    - {name: tmp, emptyDir: {}}
+    {{- with .Values.tls.secret }}
+    - {name: tls, secret: {secretName: {{ quote . }}}}
+    {{- end }}
+    {{- if not .Values.storage.persistent }}
+    - {name: data, emptyDir: {}}
+    {{- end }}
+{{- end }}

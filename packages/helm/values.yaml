@@ -1,0 +1,134 @@
+# docs/kubernetes.md is the guide to these values.
+
+# The number of nodes. Each is a broker, and its id is the number of its pod.
+replicas: 3
+# How many of the first nodes are controllers, too: 1, 3 or 5. With 0, it is 3 if there are that many nodes, or else 1.
+# It cannot change later.
+controllers: 0
+
+image:
+  repository: ottla
+  # The default is the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+  # Names of secrets.
+  pullSecrets: []
+
+storage:
+  # With false, a node loses its data with its pod. That is only for tests.
+  persistent: true
+  size: 10Gi
+  # The default is the cluster's default class.
+  className: ""
+
+# Ottla sizes its buffers by the memory limit. The rest is page cache.
+resources:
+  requests: {cpu: 100m, memory: 1Gi}
+  limits: {memory: 1Gi}
+
+# Settings of Kafka or Ottla for all nodes, such as `num.partitions: 6` or `ottla.log.format: json`.
+config: {}
+
+tls:
+  # A secret with tls.crt, tls.key and ca.crt. It turns on TLS for all Kafka listeners and the schema registry.
+  secret: ""
+
+auth:
+  # A secret with the `password` of the super user `node`. It turns on logins and ACLs.
+  secret: ""
+  # SCRAM-SHA-512 users:
+  #   shop:
+  #     secret: shop-login
+  #     key: password      # the default
+  #     superUser: false   # the default
+  #     acls:
+  #       - {topic: orders, operations: [Read, Write]}
+  #       - {group: shop-, prefixed: true, operations: [Read]}
+  #       - {transactionalId: shop, operations: [Write]}
+  #       - {cluster: true, operations: [Describe]}
+  users: {}
+
+# Topics to create. All fields are optional, and only `config` also applies to a topic that exists:
+#   orders: {partitions: 6, replicationFactor: 3, config: {retention.ms: 604800000}}
+topics: {}
+
+# Access from outside of Kubernetes, by a service for each broker. {id} in the host and the annotations is its id.
+external:
+  # None, NodePort or LoadBalancer.
+  type: None
+  # The advertised host. For NodePort, the default is the IP address of the pod's machine.
+  host: ""
+  # The node port of broker 0. The other brokers get the following ones.
+  firstNodePort: 30092
+  annotations: {}
+  loadBalancerSourceRanges: []
+
+page:
+  # Adds the service NAME-page. The pods always serve the page, on the port of their metrics.
+  service: false
+  # Lets the page create topics, produce records and reset offsets.
+  writes: false
+
+schemaRegistry:
+  enabled: false
+
+tieredStorage:
+  # Such as s3://bucket/prefix.
+  url: ""
+  # A secret whose keys become variables: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION, AWS_ENDPOINT_URL.
+  secret: ""
+
+# Objects for the Prometheus operator.
+monitoring:
+  serviceMonitor: false
+  alerts: false
+  # The labels by which your Prometheus selects them.
+  labels: {}
+
+balance:
+  # Runs `ottla balance --watch`, which gives new brokers their share.
+  enabled: true
+  # Bytes per second and broker for moving replicas, also when scaling down.
+  throttle: 50MB
+
+# The label of the pod that has its `broker.rack`, such as topology.kubernetes.io/zone.
+rackLabel: ""
+# The labels of machines over which the nodes are spread, each with what happens if that is impossible.
+spread:
+  kubernetes.io/hostname: DoNotSchedule
+  topology.kubernetes.io/zone: ScheduleAnyway
+
+# Lets an upgrade restart the nodes although one is not ready. Writes may stop meanwhile.
+forceRollout: false
+# Only for the recovery after most controllers have lost their volumes: their ids.
+lostVoters: []
+
+# The name of the client service, and the prefix of all other names. The default is RELEASE-ottla, or RELEASE if that
+# contains "ottla".
+fullnameOverride: ""
+clusterDomain: cluster.local
+
+# For all pods.
+nodeSelector: {}
+tolerations: []
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 1000
+  runAsGroup: 1000
+  fsGroup: 1000
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+
+# For the pods of the nodes. `config` can refer to a variable of `env` as ${env:NAME}.
+affinity: {}
+env: []
+podAnnotations: {}
+podLabels: {}
+priorityClassName: ""
+serviceAccountName: ""
+terminationGracePeriodSeconds: 120
+
+# For the admin pod and the jobs.
+toolResources:
+  requests: {cpu: 10m, memory: 32Mi}
+  limits: {memory: 512Mi}
