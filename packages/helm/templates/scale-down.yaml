@@ -1,13 +1,21 @@
 {{- /*
-`ottla decommission` empties brokers, waits until they have stopped, and unregisters them. Helm has to stop them in
-between. So the first job ends the command when all of them are empty, and the second one continues it.
+One job empties the leaving brokers before Helm stops them, and another one unregisters them afterwards. If none of them
+runs, the first job does both.
 */}}
-{{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "ottla.name" .) }}
-{{- with untilStep (int .Values.replicas) (dig "spec" "replicas" 0 $running | int) 1 }}
+{{- $name := include "ottla.name" . }}
+{{- $current := lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "spec" "replicas" 0 }}
+{{- with untilStep (int .Values.replicas) (int $current) 1 }}
+{{- $anyRuns := false }}
+{{- range . }}
+  {{- range lookup "v1" "Pod" $.Release.Namespace (printf "%s-%d" $name .) | dig "status" "containerStatuses" list }}
+    {{- $anyRuns = or $anyRuns .started }}
+  {{- end }}
+{{- end }}
 {{- $options := printf "--broker %s --throttle %s" (join "," .) $.Values.balance.throttle }}
 {{- $remove := print "ottla decommission $CONNECT --execute " $options }}
-{{- $empty := printf "grep -q 'is empty and can be stopped' <(%s | tee >(cat >&2))" $remove }}
-{{ include "ottla.hook" (dict "root" $ "component" "empty" "hook" "pre-upgrade" "commands" $empty) }}
+{{ include "ottla.hook" (dict "root" $ "component" "empty" "hook" "pre-upgrade" "commands" (cat $remove "--no-wait")) }}
+{{- if $anyRuns }}
 ---
 {{ include "ottla.hook" (dict "root" $ "component" "unregister" "hook" "post-upgrade" "commands" $remove) }}
+{{- end }}
 {{- end }}
