@@ -48,27 +48,26 @@ spec:
         - bash
         - -ec
         - |
-          echo "$CLIENT_PROPERTIES" >/tmp/client.properties
           {{- .commands | trim | nindent 10 }}
       env:
         {{- with $values.auth.secret }}
         - name: NODE_PASSWORD
           valueFrom: {secretKeyRef: {name: {{ quote . }}, key: password}}
         {{- end }}
-        - name: CLIENT_PROPERTIES
-          value: {{ include "ottla.toolSettings" .root | fromYaml | include "ottla.properties" | quote }}
         - name: CONNECT
           value: >-
             --bootstrap-server {{ include "ottla.name" .root }}.{{ include "ottla.domain" .root }}:9091
-            --command-config /tmp/client.properties
+            --command-config /etc/ottla/config/client.properties
         {{- with .env }}{{ trim . | nindent 8 }}{{ end }}
       resources: {{ toJson $values.toolResources }}
       volumeMounts:
+        - {name: config, mountPath: /etc/ottla/config}
         - {name: tmp, mountPath: /tmp}
         {{- if $values.tls.secret }}
         - {name: tls, mountPath: /etc/ottla/tls}
         {{- end }}
   volumes:
+    - {name: config, configMap: {name: {{ include "ottla.name" .root }}}}
     - {name: tmp, emptyDir: {medium: Memory}}
     {{- with $values.tls.secret }}
     - {name: tls, secret: {secretName: {{ quote . }}, items: [{key: ca.crt, path: ca.crt}]}}

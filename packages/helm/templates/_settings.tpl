@@ -103,7 +103,7 @@ advertised.listeners: {{ $advertised }}
 {{- include "ottla.properties" $settings }}
 {{- end }}
 
-{{/* The tools connect like a node. Kubernetes fills in the password. */}}
+{{/* The tools connect like a node. */}}
 {{- define "ottla.toolSettings" -}}
 security.protocol: {{ include "ottla.protocol" . }}
 {{- if .Values.tls.secret }}
@@ -111,9 +111,11 @@ ssl.truststore.type: PEM
 ssl.truststore.location: /etc/ottla/tls/ca.crt
 {{- end }}
 {{- if .Values.auth.secret }}
+config.providers: env
+config.providers.env.class: org.apache.kafka.common.config.provider.EnvVarConfigProvider
 sasl.mechanism: PLAIN
 sasl.jaas.config: >-
-  org.apache.kafka.common.security.plain.PlainLoginModule required username="node" password="$(NODE_PASSWORD)";
+  org.apache.kafka.common.security.plain.PlainLoginModule required username="node" password="${env:NODE_PASSWORD}";
 {{- end }}
 {{- end }}
 

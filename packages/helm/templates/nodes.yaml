@@ -8,6 +8,8 @@ apiVersion: v1
 kind: ConfigMap
 metadata: {{- include "ottla.metadata" (list . "" "node") | nindent 2 }}
 data:
+  client.properties: |
+    {{- include "ottla.toolSettings" . | fromYaml | include "ottla.properties" | trim | nindent 4 }}
   {{- range until (int .Values.replicas) }}
   {{ $name }}-{{ . }}.properties: |
     {{- include "ottla.serverProperties" (list $ .) | trim | nindent 4 }}
