@@ -100,7 +100,7 @@ spread:
 
 # Lets an upgrade restart the nodes although one is not ready. Writes may stop meanwhile.
 forceRollout: false
-# Only for the recovery after most controllers have lost their volumes: their ids.
+# Only for the recovery after most controllers have lost their volumes: the directory ids that they log.
 lostVoters: []
 
 # The name of the client service, and the prefix of all other names. The default is RELEASE-ottla, or RELEASE if that
