@@ -1,5 +1,7 @@
 """Runs the container image, with chroot or with podman. Both are for tests with the marker `isolated`."""
 
+import contextlib
+import hashlib
 import json
 import os
 import re
@@ -7,6 +9,7 @@ import resource
 import shutil
 import socket
 import subprocess
+import tempfile
 from pathlib import Path
 
 from harness import ROOT, Process, ottla, run, wait_until
@@ -24,6 +27,28 @@ def lay_out(root):
     run(ROOT / "packages/image/lay-out", root, ottla())
     for library in re.findall(r"(/\S+) \(", run("ldd", ottla(), check=False).stdout):
         run("install -D", [library, f"{root}{library}"])
+
+
+@contextlib.contextmanager
+def image_archive(names):
+    """The image as a file like that of `docker save`, without a container engine."""
+    with tempfile.TemporaryDirectory() as temporary:
+        dir = Path(temporary)
+        lay_out(dir / "root")
+        run("tar -C root -cf layer.tar .", cwd=dir)
+        digest = hashlib.sha256((dir / "layer.tar").read_bytes()).hexdigest()
+        volumes = json.loads(re.search(r"VOLUME (.*)", STAGES["apache"])[1])
+        config = {
+            "os": "linux",
+            "architecture": run("dpkg --print-architecture").stdout.strip(),
+            "config": {"Env": [f"PATH={ENV['PATH']}"], "WorkingDir": WORKDIR, "Volumes": dict.fromkeys(volumes, {})},
+            "rootfs": {"type": "layers", "diff_ids": [f"sha256:{digest}"]},
+        }
+        manifest = [{"Config": "config.json", "RepoTags": names, "Layers": ["layer.tar"]}]
+        (dir / "config.json").write_text(json.dumps(config))
+        (dir / "manifest.json").write_text(json.dumps(manifest))
+        run("tar -cf image.tar manifest.json config.json layer.tar", cwd=dir)
+        yield dir / "image.tar"
 
 
 def default_command(target, arguments=None):

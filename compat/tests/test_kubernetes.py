@@ -1,0 +1,327 @@
+"""The chart on a real kubelet: the guide, and faults under load. README.md says how to choose the cluster."""
+
+import contextlib
+import json
+import os
+import re
+import sys
+from pathlib import Path
+
+import pytest
+import yaml
+
+from harness import COMPAT, PROGRAMS, ROOT, Program, wait_until
+from harness.kubernetes import CHART, ROLLOUT_TIMEOUT, Kubernetes, LocalKubernetes, Namespace
+from support import require
+from support.containers import image_archive
+
+pytestmark = [pytest.mark.slow, pytest.mark.needs("openssl", "curl")]
+only_local = pytest.mark.skipif("OTTLA_IMAGE" in os.environ, reason="needs the local Kubernetes")
+
+# The aim is 2 s. This limit leaves room for a busy machine.
+MAX_OUTAGE = 8
+# It has the characters that mean something to shells, Kubernetes, properties and `ottla configs`.
+PASSWORD = "a,b=[c] \\'\"$(HOME)"
+ACLS = [
+    {"topic": "orders", "operations": ["Read", "Write"]},
+    {"topic": "copies", "operations": ["Read", "Write"]},
+    {"group": "shop-", "prefixed": True, "operations": ["Read"]},
+    {"transactionalId": "shop", "operations": ["Write"]},
+    {"cluster": True, "operations": ["Describe"]},
+]
+VALUES = {
+    "tls": {"secret": "tls"},
+    "auth": {"secret": "node", "users": {"shop": {"secret": "shop", "acls": ACLS}}},
+    "topics": {
+        "orders": {"partitions": 12},
+        "copies": {"partitions": 12},
+        "private": {"config": {"cleanup.policy": "compact,delete", "retention.ms": 2592000000}},
+    },
+    "external": {"type": "NodePort"},
+    "schemaRegistry": {"enabled": True},
+    "page": {"service": True},
+    "config": {"offsets.topic.num.partitions": 6, "transaction.state.log.num.partitions": 6},
+}
+
+
+def test_commands_of_the_guide_work(namespace):
+    guide = (ROOT / "docs/kubernetes.md").read_text().replace(".default.svc", f".{namespace.name}.svc")
+    (namespace.dir / "packages").symlink_to(ROOT / "packages")
+    for name, text in re.findall(r"(?ms)^```yaml file=(\S+)\n(.*?)^```", guide):
+        (namespace.dir / name).write_text(text)
+    commands = "".join(re.findall(r"(?ms)^```sh test=kubernetes\n(.*?)^```", guide)).splitlines()
+    assert commands
+    for command in commands:
+        output = namespace.run("sh -ec", [command], env={"IMAGE": namespace.image})
+        assert command.partition("# prints: ")[2] in output
+
+
+def test_rendered_chart_with_one_node_can_be_applied_and_changed(namespace):
+    for topic in "first", "second":
+        values = f"replicas=1,storage.persistent=false,image.repository={namespace.image},topics.{topic}.partitions=1"
+        manifests = namespace.run("helm template --skip-tests ottla", CHART, "--set", values)
+        namespace.kubectl("apply --filename -", input=manifests)
+        namespace.kubectl(f"wait jobs --all --for condition=Complete --timeout {ROLLOUT_TIMEOUT}s")
+    namespace.kubectl("rollout status deploy/ottla-admin")
+    assert namespace.tool("topics --list").split() == ["first", "second"]
+
+
+def test_brokers_can_be_removed_before_their_first_start_and_return_after_a_removal(namespace):
+    namespace.deploy({"replicas": 1, "topics": {"orders": {"partitions": 8}}})
+    namespace.kubectl("create quota volumes --hard persistentvolumeclaims=1")
+    namespace.deploy({"replicas": 2}, options="")
+    assert list(namespace.nodes()) == [0]
+    namespace.deploy({"replicas": 1})
+    namespace.kubectl("delete quota volumes")
+    for count in 2, 1, 2:
+        namespace.deploy({"replicas": count})
+        wait_until(lambda: holders(namespace, "isr") == set(range(count)), f"{count} brokers hold data", interval=1)
+
+
+@only_local
+def test_rack_is_the_zone_of_the_machine(namespace):
+    namespace.deploy({"replicas": 1, "rackLabel": "topology.kubernetes.io/zone"})
+    assert "rack: local" in namespace.tool("broker-api-versions")
+
+
+class TestSecureCluster:
+    """These tests share three nodes with TLS, SCRAM and ACLs. The load comes from outside, through node ports."""
+
+    def test_values_take_effect(self, release):
+        release.run("helm test ottla")
+        [topic] = json.loads(release.tool("topics --describe --topic private --output json"))
+        assert topic["configs"].items() >= {"cleanup.policy": "compact,delete", "retention.ms": "2592000000"}.items()
+        assert "<title>" in release.kubectl("exec deploy/ottla-admin -- curl http://ottla-page:8080/")
+
+        release.kubectl("expose service ottla --name registry --type NodePort --port 8081")
+        port = release.get("service/registry")["spec"]["ports"][0]["nodePort"]
+        # A new node port takes a moment to open.
+        curl = "curl --retry 6 --retry-connrefused --cacert ca.crt --output answer --write-out %{http_code}"
+        schema = json.dumps({"schema": '"string"'})
+        for topic, password, status in ("orders", PASSWORD, 200), ("private", PASSWORD, 403), ("orders", "x", 401):
+            url = f"https://{machines(release)[0]}:{port}/subjects/{topic}-value/versions"
+            assert int(release.run(curl, ["--json", schema, "--user", f"shop:{password}", url])) == status
+        release.kubectl("delete service/registry")
+
+    def test_upgrade_that_would_break_the_quorum_is_refused(self, release):
+        for values in {"replicas": 1}, {"replicas": 5, "controllers": 5}, {"tls": {"secret": ""}}:
+            with pytest.raises(RuntimeError, match="an upgrade cannot change"):
+                release.deploy(values)
+
+    def test_upgrade_loses_nothing(self, release, load):
+        with running(load):
+            release.deploy({"image": {"tag": "next"}, "config": {"ottla.log.format": "json"}})
+            release.wait_for_rollout()
+        for id, pod in release.nodes().items():
+            assert pod["spec"]["containers"][0]["image"].endswith(":next")
+            assert [json.loads(line) for line in release.kubectl(f"logs ottla-{id}").splitlines()]
+
+    @only_local
+    def test_rollout_with_late_dns_loses_nothing(self, kubernetes, release, load):
+        with running(load), kubernetes.late_dns(30):
+            release.kubectl("rollout restart statefulset/ottla")
+            release.wait_for_rollout()
+
+    def test_deleted_pod_loses_nothing(self, release, load):
+        with running(load):
+            release.kubectl("delete pod/ottla-0")
+            release.wait_for_rollout()
+
+    def test_lost_volume_loses_nothing(self, release, load):
+        with running(load):
+            lose_volumes(release, 1)
+            release.wait_for_rollout()
+            assert release.tool("topics --describe --under-replicated-partitions") == ""
+
+    def test_new_certificate_is_served_without_a_restart(self, release, load):
+        before = containers(release)
+        with running(load):
+            certificate = issue_certificate(release)
+            for address in brokers(release):
+                connect = f"openssl s_client -connect {address}"
+                wait_until(lambda: certificate in release.run(connect, input=""), "it is served", ROLLOUT_TIMEOUT, 1)
+        assert containers(release) == before
+
+    def test_growing_to_five_and_shrinking_to_three_loses_nothing(self, release, load):
+        before = containers(release)
+        with running(load):
+            release.deploy({"replicas": 5})
+            wait_until(lambda: holders(release, "isr", "--topic orders") >= {3, 4}, "both hold data", interval=1)
+
+            release.tool("topics --create --topic wide --replication-factor 5")
+            with pytest.raises(RuntimeError, match="pre-upgrade hooks failed"):
+                release.deploy({"replicas": 3})
+            assert "wide" in release.kubectl("logs job/ottla-empty")
+            assert len(release.ready_nodes()) == 5
+            release.tool("topics --delete --topic wide")
+
+            # This record is lost unless its broker is emptied before it stops.
+            release.tool("topics --create --topic single --replica-assignment 4")
+            release.tool("verifiable-producer --topic single --max-messages 1")
+            release.deploy({"replicas": 3})
+        assert release.tool("get-offsets --topic single") == "single:0:1\n"
+        release.tool("topics --delete --topic single")
+        assert holders(release, "replicas") == {0, 1, 2}
+        assert re.findall(r"(?m)^\d+", release.tool("cluster list-endpoints --include-fenced-brokers")) == list("012")
+        assert containers(release) == before
+
+    # A rollout begins with node 2. If another one is behind then, writes must wait until node 2 is back.
+    @pytest.mark.parametrize("id, max_outage", [(2, MAX_OUTAGE), (0, 60)], ids=["last node", "first node"])
+    def test_rollout_during_a_catch_up_loses_nothing(self, release, load, id, max_outage):
+        load.do("fill", 30)
+        with running(load, max_outage), throttled(release, id, seconds=30):
+            lose_volumes(release, id)
+            wait_until(lambda: id in holders(release, "isr"), "the catch-up has begun", interval=1)
+            with pytest.raises(RuntimeError, match="a node is not ready"):
+                release.deploy({"config": {"num.partitions": 2}})
+            with pytest.raises(RuntimeError, match="disruption budget"):
+                evict(release, "ottla-1")
+            release.kubectl("rollout restart statefulset/ottla")
+            assert id not in release.ready_nodes()
+            release.wait_for_rollout()
+
+    def test_two_lost_volumes_give_no_empty_cluster(self, release, load):
+        cluster_id = release.tool("cluster cluster-id")
+        with running(load):
+            pass
+        lose_volumes(release, 1, 2)
+        advice = re.compile(r"ottla.quorum.lost.voters=([\w,-]+)")
+        for id in 1, 2:
+            lost = wait_until(lambda: advice.search(release.kubectl(f"logs ottla-{id}", check=False)), interval=1)[1]
+        assert release.ready_nodes() <= {0}
+
+        release.deploy({}, options=f"--set lostVoters={{{lost}}}")
+        release.kubectl("delete pod/ottla-0")
+        release.wait_for_rollout()
+        assert release.tool("cluster cluster-id") == cluster_id
+        load.do("verify")
+        with running(load):
+            pass
+
+
+@pytest.fixture(scope="module")
+def kubernetes(tmp_path_factory):
+    if image := os.environ.get("OTTLA_IMAGE"):
+        require("helm", "kubectl")
+        yield Kubernetes(image)
+        return
+    if not Path("/sys/fs/cgroup/memory").is_dir():
+        pytest.skip("needs cgroup v1, or a cluster in KUBECONFIG and OTTLA_IMAGE")
+    require("root", "micromamba", "bash-static", "busybox")
+    version = yaml.safe_load((CHART / "Chart.yaml").read_text())["appVersion"]
+    with LocalKubernetes(tmp_path_factory.mktemp("kubernetes") / "state") as local:
+        with image_archive([f"{local.image}:{version}", f"{local.image}:next"]) as archive:
+            local.load(archive)
+        yield local
+
+
+@pytest.fixture
+def namespace(kubernetes, tmp_path):
+    with Namespace(kubernetes, tmp_path) as namespace:
+        yield namespace
+        namespace.print_state()
+
+
+@pytest.fixture(scope="class")
+def shared_namespace(kubernetes, tmp_path_factory):
+    with Namespace(kubernetes, tmp_path_factory.mktemp("release")) as namespace:
+        namespace.run("openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=authority -keyout ca.key -out ca.crt")
+        issue_certificate(namespace)
+        namespace.set_secret("node", {"password": os.urandom(16).hex()})
+        namespace.set_secret("shop", {"password": PASSWORD})
+        try:
+            namespace.deploy(VALUES)
+        except RuntimeError:
+            namespace.print_state()
+            raise
+        yield namespace
+
+
+@pytest.fixture
+def release(shared_namespace):
+    yield shared_namespace
+    shared_namespace.print_state()
+
+
+@pytest.fixture
+def load(release):
+    config = {
+        "bootstrap.servers": ",".join(brokers(release)),
+        "security.protocol": "SASL_SSL",
+        "ssl.ca.location": str(release.dir / "ca.crt"),
+        "sasl.mechanism": "SCRAM-SHA-512",
+        "sasl.username": "shop",
+        "sasl.password": PASSWORD,
+    }
+    command = [*release.prefix, sys.executable, PROGRAMS / "numbered_load.py", json.dumps(config)]
+    with Program("load", env={"PYTHONPATH": COMPAT}).spawn(command, start_new_session=True) as program:
+        yield program
+        program.kill_group()
+
+
+@contextlib.contextmanager
+def running(load, max_outage=MAX_OUTAGE):
+    """Runs the load during the block. No record may be lost, doubled or reordered."""
+    load.do("start")
+    yield
+    outages = json.loads(load.ask("stop"))
+    print(f"Outages in seconds: {outages}")
+    load.do("verify")
+    assert outages["writes"] <= max_outage
+
+
+@contextlib.contextmanager
+def throttled(release, id, seconds):
+    """Makes this broker need about so long for a copy of `orders`."""
+    sizes = re.findall(r'"size":(\d+)', release.tool(f"log-dirs --describe --topic-list orders --broker-list {id}"))
+    configs = [
+        ("--topic orders", "follower.replication.throttled.replicas", "'*'"),
+        (f"--broker {id}", "follower.replication.throttled.rate", sum(map(int, sizes)) // seconds),
+    ]
+    for entity, key, value in configs:
+        release.tool(f"configs --alter {entity} --add-config {key}={value}")
+    try:
+        yield
+    finally:
+        for entity, key, _ in configs:
+            release.tool(f"configs --alter {entity} --delete-config {key}")
+
+
+def issue_certificate(namespace):
+    names = ",".join([f"DNS:*.{namespace.name}.svc.cluster.local", *(f"IP:{ip}" for ip in machines(namespace))])
+    namespace.run(
+        "openssl req -x509 -CA ca.crt -CAkey ca.key -newkey rsa:2048 -nodes -subj /CN=ottla -keyout tls.key",
+        f"-out tls.crt -addext basicConstraints=CA:FALSE -addext subjectAltName={names}",
+    )
+    files = {name: (namespace.dir / name).read_text() for name in ("tls.crt", "tls.key", "ca.crt")}
+    namespace.set_secret("tls", files)
+    return files["tls.crt"]
+
+
+def lose_volumes(release, *ids):
+    release.kubectl("delete", [f"pvc/data-ottla-{id}" for id in ids], [f"pod/ottla-{id}" for id in ids])
+
+
+def evict(release, pod):
+    eviction = json.dumps({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": pod}})
+    release.kubectl(f"create --raw /api/v1/namespaces/{release.name}/pods/{pod}/eviction --filename -", input=eviction)
+
+
+def machines(namespace):
+    addresses = [address for node in namespace.get("nodes")["items"] for address in node["status"]["addresses"]]
+    return [address["address"] for address in addresses if address["type"] == "InternalIP"]
+
+
+def brokers(release):
+    return [f"{pod['status']['hostIP']}:{30092 + id}" for id, pod in release.nodes().items()]
+
+
+def containers(release):
+    """These ids change if one of the first three nodes restarts."""
+    return [pod["status"]["containerStatuses"][0]["containerID"] for id, pod in release.nodes().items() if id < 3]
+
+
+def holders(release, field, options=""):
+    """The brokers that are in the `replicas` or the `isr` of any partition."""
+    topics = json.loads(release.tool(f"topics --describe --output json {options}"))
+    return {id for topic in topics for partition in topic["partitions"] for id in partition[field]}
