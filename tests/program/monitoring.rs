@@ -12,7 +12,7 @@ use ottla_records::{BatchBuilder, Codec};
 use ottla_types::ErrorCode;
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
@@ -22,9 +22,10 @@ pub struct Watched {
     _folder: TestFolder,
 }
 
-/// A port that is free right now. If another process takes it, the node reports that.
+/// A free port, which stays reserved until the tests end.
 pub fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
+    // Without the reservation, another test could get the port before the broker binds it.
+    Box::leak(Box::new(ottla_system::PortReservation::new().unwrap())).port
 }
 
 pub fn start() -> Watched {
