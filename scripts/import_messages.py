@@ -183,6 +183,8 @@ OWN_FIELDS = {
         "  node_id: i32",
         "  directory_id: uuid",
         "  quorum_worked_at: i64 = -1",
+        "  last_epoch: i32",
+        "  log_end_offset: i64",
         "  voters: []KnownVoter",
         "    node_id: i32",
         "    directory_id: uuid",

@@ -47,9 +47,8 @@ pub fn decide(own: (NodeId, Uuid), answers: &[Answer], earlier: &[Answer]) -> De
     if voters.is_some() || works {
         return Decision::Join { cluster_id, voters };
     }
-    let advice = memberships.iter().find_map(|survivor| way_back(survivor, &memberships));
     Decision::Wait(
-        advice
+        way_back(&memberships)
             .unwrap_or_else(|| format!("The cluster {cluster_id} exists, but a majority of its controllers must run.")),
     )
 }
@@ -93,26 +92,27 @@ fn first_voters(own: (NodeId, Uuid), answers: &[Answer]) -> Result<Vec<KnownVote
     }
 }
 
-/// Advice if so many voters answer with another disk that no leader can ever be elected.
-fn way_back(survivor: &Membership, all: &[&Membership]) -> Option<String> {
+/// Advice if so many voters answer with another disk that no leader can ever be elected. It names the survivor with the
+/// newest log, because the others can follow only that one.
+fn way_back(all: &[&Membership]) -> Option<String> {
+    let survivor = all
+        .iter()
+        .rev()
+        .max_by_key(|node| (node.last_epoch, node.log_end_offset, node.voters.len()))?;
     let has_new_disk = |voter: &&KnownVoter| {
         all.iter()
             .any(|node| node.node_id == voter.node_id && node.directory_id != voter.directory_id)
     };
-    let lost = Vec::from_iter(
-        survivor
-            .voters
-            .iter()
-            .filter(has_new_disk)
-            .map(|voter| voter.directory_id.to_string()),
-    );
-    (!lost.is_empty() && 2 * lost.len() >= survivor.voters.len()).then(|| {
+    let lost = survivor.voters.iter().filter(has_new_disk).count();
+    let others = survivor.voters.iter().filter(|voter| voter.node_id != survivor.node_id);
+    let others = Vec::from_iter(others.map(|voter| voter.directory_id.to_string()));
+    (lost > 0 && 2 * lost >= survivor.voters.len()).then(|| {
         format!(
             "A majority of the controllers has lost its disks. If they are only not mounted, mount them. To go on with \
              what node {} has, restart it with {LOST_VOTERS}={} (see \
              docs/run-a-cluster.md#if-two-machines-have-lost-their-disks).",
             survivor.node_id,
-            lost.join(",")
+            others.join(",")
         )
     })
 }

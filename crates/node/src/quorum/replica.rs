@@ -406,7 +406,10 @@ impl QuorumHandle {
                 port,
             }
         });
+        let end = self.0.core.lock().replica.log_end();
         Membership {
+            last_epoch: end.epoch,
+            log_end_offset: end.offset,
             node_id: self.0.config.node_id,
             directory_id: self.0.identity.directory,
             quorum_worked_at: worked_at.map_or(-1, |at| at.0),
