@@ -77,8 +77,14 @@ def test_a_cluster_with_tls_and_logins_forms_only_when_all_controllers_answer(tm
     cluster = Cluster(1, 3, AUTOMATIC | security | two_pem_files(KeyStores(tmp_path)))
     request.addfinalizer(cluster.close)
     early = [node for node in cluster.nodes if node.id != 102]
+    # Nodes that wait must notice that their certificate was corrected.
+    right = (tmp_path / "broker.crt").rename(tmp_path / "right.crt")
+    run("openssl req -x509 -key broker.key -out broker.crt -subj /CN=wrong", cwd=tmp_path)
     for node in early:
         node.launch()
+    for node in early:
+        node.wait_for_log("this node waits")
+    right.rename(tmp_path / "broker.crt")
     for node in early:
         node.wait_for_log(f"needs an answer from the controller at {cluster.node(102).address}")
         assert not (node.data / "meta.properties").exists()
@@ -123,6 +129,30 @@ def test_two_lost_disks_give_no_new_cluster_and_the_log_names_the_way_back(clust
         cluster.wait_until_in_sync()
         assert sorted(cluster.consume("t"), key=int) == RECORDS
         survivor.stop()
+
+
+@pytest.mark.needs("kcat")
+def test_the_way_back_works_with_five_controllers_and_a_further_broker(enter):
+    cluster = Cluster(1, 5, {"ottla.auto.format.enable": "true"})
+    with_http(*cluster.nodes)
+    wait_until_ready(*enter(cluster).nodes)
+    behind, *lost, ahead = cluster.controllers
+    behind.stop()
+    lose_disk(lost[0])
+    cluster.create_topic("t")
+    cluster.produce("t", RECORDS)
+    for node in lost[1:]:
+        lose_disk(node)
+    for node in behind, *lost:
+        node.launch()
+    key, value = lost[0].wait_for_log(rf"node {ahead.id} has, restart it with (\S+)=(\S+)").groups()
+    ahead.stop()
+    ahead.settings[key] = value
+    ahead.launch()
+    wait_until_ready(*cluster.nodes)
+    assert_all_vote(cluster)
+    cluster.create_topic("later")
+    assert cluster.consume("t") == RECORDS
 
 
 def test_a_node_is_ready_once_it_has_caught_up_and_stays_so(enter):
@@ -179,6 +209,18 @@ def test_a_renewed_certificate_is_used_and_a_bad_one_is_not(enter, tmp_path):
     assert_serves(old)
     (tmp_path / "new.key").rename(tmp_path / "broker.key")
     assert_serves((tmp_path / "broker.crt").read_text())
+
+
+@pytest.mark.needs("openssl")
+def test_no_listener_takes_a_certificate_that_other_nodes_would_not_trust(enter, tmp_path):
+    protocols = {"listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:SSL"}
+    node = enter(Node(two_pem_files(KeyStores(tmp_path)) | protocols))
+    old = (tmp_path / "broker.crt").read_text()
+    request = "openssl req -x509 -key broker.key -out new.crt -subj /O=Ottla/CN=broker"
+    run(request, "-addext subjectAltName=DNS:localhost,IP:127.0.0.1", cwd=tmp_path)
+    (tmp_path / "new.crt").rename(tmp_path / "broker.crt")
+    node.wait_for_log("would not trust each other")
+    assert ssl.get_server_certificate(tuple(node.controller_address.split(":"))) == old
 
 
 def test_tools_take_secrets_from_config_providers(enter, tmp_path):

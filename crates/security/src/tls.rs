@@ -83,6 +83,7 @@ pub(crate) fn listener_settings(config: &BrokerConfig) -> Result<Vec<ListenerTls
                 settings: settings(|key| config.listener_tls_value(listener, protocol, key))?,
                 opened,
                 among_peers: listener == config.inter_broker_listener,
+                of_controllers: config.controller_listener_names().iter().any(|name| name == listener),
                 listener: listener.to_owned(),
             })
         })
@@ -106,6 +107,7 @@ fn registry_settings(config: &BrokerConfig) -> Result<Option<ListenerTls>, Confi
         settings: settings(value)?,
         opened: true,
         among_peers: false,
+        of_controllers: false,
     }))
 }
 

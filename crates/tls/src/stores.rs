@@ -22,6 +22,8 @@ pub struct ListenerTls {
     pub opened: bool,
     /// Whether nodes with the same configuration connect to each other on this listener.
     pub among_peers: bool,
+    /// Such a listener is checked in the same way if its current stores accept themselves. Kafka does not demand that.
+    pub of_controllers: bool,
 }
 
 /// How to connect to the nodes that use a certain listener. It always uses the current stores.
@@ -75,18 +77,22 @@ impl Stores {
             .try_for_each(|wanted| self.next(wanted, true).map(drop))
     }
 
-    /// Reads stores that have changed. A store keeps its content if it cannot be read, or if it must not change while
-    /// the node `serves` clients. The reasons are returned.
+    /// Reads stores that have changed, and returns why any were refused. If the node `serves` clients, all listeners
+    /// then keep their stores, because they usually share their files.
     pub fn follow(&self, wanted: Vec<ListenerTls>, serves: bool) -> Vec<String> {
+        let read = Vec::from_iter(
+            wanted
+                .into_iter()
+                .map(|wanted| (wanted.listener.clone(), self.next(wanted, serves))),
+        );
+        let refused = read
+            .iter()
+            .filter_map(|(listener, next)| Some(format!("{listener}: {}", next.as_ref().err()?)));
+        let refused = Vec::from_iter(refused);
         let mut by_listener = ByListener::new();
-        let mut refused = Vec::new();
-        for wanted in wanted {
-            let listener = wanted.listener.clone();
+        for (listener, next) in read {
             let held = self.of(&listener);
-            let next = self.next(wanted, serves);
-            let next = next
-                .map_err(|reason| refused.push(format!("{listener}: {reason}")))
-                .ok();
+            let next = next.ok().filter(|_| refused.is_empty() || !serves || held.is_none());
             if let (Some(held), Some(next)) = (&held, &next)
                 && !Arc::ptr_eq(held, next)
             {
@@ -116,7 +122,8 @@ impl Stores {
         // themselves.
         let old = held.as_deref().filter(|_| serves).unwrap_or(&next);
         next.may_follow(old)?;
-        if wanted.opened && wanted.among_peers {
+        if (wanted.opened && wanted.among_peers) || (wanted.of_controllers && serves && old.check_accepts(old).is_ok())
+        {
             let both = next.check_accepts(old).and_then(|()| old.check_accepts(&next));
             both.map_err(|reason| {
                 format!("ssl.truststore.location: nodes with these stores would not trust each other: {reason}")

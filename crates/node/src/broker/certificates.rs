@@ -1,6 +1,7 @@
 //! Reads PEM files again when they change, as when cert-manager renews a certificate.
 
 use crate::services::Services;
+use ottla_config::BrokerConfig;
 use ottla_security::tls;
 use ottla_system::{Tasks, spawn_blocking};
 use std::sync::Arc;
@@ -40,4 +41,16 @@ fn reload(services: &Services) -> Vec<String> {
         return Vec::new();
     }
     tls::read_stores(&config, true).unwrap_or_else(|error| vec![error.to_string()])
+}
+
+/// Returns when it has read changed files. A node may wait for the others just because its certificate is wrong.
+pub async fn await_change_before_start(config: &BrokerConfig) {
+    loop {
+        tokio::time::sleep(CHECK_INTERVAL).await;
+        if tls::stores(config).has_changed_pem_file()
+            && tls::read_stores(config, false).is_ok_and(|refused| refused.is_empty())
+        {
+            return;
+        }
+    }
 }

@@ -3,6 +3,7 @@
 //! `raft::forming` decides, `net::empty_node` answers the other nodes meanwhile, and `format::automatic` writes.
 
 use crate::broker::NodeError;
+use crate::broker::certificates;
 use crate::broker::sockets::Bound;
 use crate::format::automatic;
 use crate::net::empty_node::EmptyNode;
@@ -46,10 +47,11 @@ pub async fn format_if_empty(
     let mut earlier = Vec::new();
     loop {
         let decision = tokio::select! {
-            biased;
-            decision = inquiry.await_decision(&mut earlier) => decision,
-            never = inquiry.answer_others(sockets, process) => match never {},
-        };
+                   biased;
+                   decision = inquiry.await_decision(&mut earlier) => decision,
+                   never = inquiry.answer_others(sockets, process) => match never {},
+        () = certificates::await_change_before_start(config) => continue,
+               };
         if let Decision::Begin(voters) = decision {
             return Ok(automatic::format(config, None, Some(voters)).map(print_line)?);
         }
