@@ -130,6 +130,8 @@ def test_chart_renders_the_same_as_a_subchart(tmp_path):
         ("replicaCount: 3", "replicaCount"),
         ("lostVoters: [1, 2]", "lostVoters"),
         ("replicas: 0", "replicas"),
+        ("replicas: 2", "do not survive a lost volume"),
+        ("config: {log.flush.interval.ms: 9223372036854775807}", "log.flush.interval.ms"),
         ("controllers: 2", "controllers"),
         ("controllers: 5", "at least controllers"),
         ("tls: {enabled: true}", "enabled"),

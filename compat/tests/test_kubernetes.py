@@ -21,7 +21,7 @@ only_local = pytest.mark.skipif("OTTLA_IMAGE" in os.environ, reason="needs the l
 # The aim is 2 s. This limit leaves room for a busy machine.
 MAX_OUTAGE = 8
 # It has the characters that mean something to shells, Kubernetes, properties and `ottla configs`.
-PASSWORD = "a,b=[c] \\'\"$(HOME)"
+PASSWORD = "a,b=[c] \\'\"$(HOME)\nline"
 ACLS = [
     {"topic": "orders", "operations": ["Read", "Write"]},
     {"topic": "copies", "operations": ["Read", "Write"]},
@@ -67,7 +67,7 @@ def test_rendered_chart_with_one_node_can_be_applied_and_changed(namespace):
 
 
 def test_brokers_can_be_removed_before_their_first_start_and_return_after_a_removal(namespace):
-    namespace.deploy({"replicas": 1, "topics": {"orders": {"partitions": 8}}})
+    namespace.deploy({"replicas": 1, "controllers": 1, "topics": {"orders": {"partitions": 8}}})
     namespace.kubectl("create quota volumes --hard persistentvolumeclaims=1")
     namespace.deploy({"replicas": 2}, options="")
     assert list(namespace.nodes()) == [0]

@@ -2,8 +2,8 @@
 
 # The number of nodes. Each is a broker, and its id is the number of its pod.
 replicas: 3
-# How many of the first nodes are controllers, too: 1, 3 or 5. With 0, it is 3 if there are that many nodes, or else 1.
-# It cannot change later.
+# How many of the first nodes are controllers, too: 1, 3 or 5. With 0, it is 3, or 1 for a single node. It cannot
+# change later. A single controller is only for tests: if it loses its volume, it begins a new cluster.
 controllers: 0
 
 image:
@@ -26,7 +26,8 @@ resources:
   requests: {cpu: 100m, memory: 1Gi}
   limits: {memory: 1Gi}
 
-# Settings of Kafka or Ottla for all nodes, such as `num.partitions: 6` or `ottla.log.format: json`.
+# Settings of Kafka or Ottla for all nodes, such as `num.partitions: 6` or `ottla.log.format: json`. Quote numbers
+# with more than 15 digits, here and for topics, because Helm would round them.
 config: {}
 
 tls:

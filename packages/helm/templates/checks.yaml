@@ -6,6 +6,9 @@
 {{- if gt (int .Values.controllers) (int .Values.replicas) }}
   {{- fail "replicas must be at least controllers" }}
 {{- end }}
+{{- if and (eq (int .Values.replicas) 2) (not .Values.controllers) }}
+  {{- fail "two nodes do not survive a lost volume; take three, or set controllers=1 for a test" }}
+{{- end }}
 {{- if and .Values.auth.users (not .Values.auth.secret) }}
   {{- fail "auth.users needs auth.secret, which turns on logins" }}
 {{- end }}

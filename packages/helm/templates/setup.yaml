@@ -27,8 +27,8 @@ ottla acls $CONNECT --add --allow-principal User:{{ $name }}
   {{- if .cluster }} --cluster{{ end }}
   {{- if .prefixed }} --resource-pattern-type prefixed{{ end }}
 {{- end }}
-{{- /* In a file, a password may have commas and brackets, and `ps` does not show it. Backslashes are doubled. */}}
-echo "SCRAM-SHA-512=password=$PASSWORD_{{ $number }}" | sed 's/\\/&&/g' >/tmp/user.properties
+{{- /* In a file, a password may have commas and brackets, and `ps` does not show it. `sed` escapes it. */}}
+echo "SCRAM-SHA-512=password=$PASSWORD_{{ $number }}" | sed 's/\\/&&/g; s/\r/\\r/g; $!s/$/\\n/' | tr -d '\n' >/tmp/user.properties
 ottla configs $CONNECT --alter --user {{ $name }} --add-config-file /tmp/user.properties
 {{- end }}
 {{- end }}
