@@ -182,6 +182,7 @@ OWN_FIELDS = {
         "ottla_membership: Membership? #10000 = null",
         "  node_id: i32",
         "  directory_id: uuid",
+        "  answered_at: i64",
         "  quorum_worked_at: i64 = -1",
         "  last_epoch: i32",
         "  log_end_offset: i64",

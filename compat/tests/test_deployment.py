@@ -131,12 +131,25 @@ def test_two_lost_disks_give_no_new_cluster_and_the_log_names_the_way_back(clust
         survivor.stop()
 
 
+def test_empty_nodes_do_not_join_a_leader_and_its_last_follower(enter):
+    cluster = Cluster(1, 5, {"ottla.auto.format.enable": "true", "controller.quorum.fetch.timeout.ms": 6000})
+    with_http(*cluster.nodes)
+    wait_until_ready(*enter(cluster).nodes)
+    followers = re.findall(r"(?m)^(\d+).*Follower", cluster.tool("metadata-quorum describe --replication"))
+    lost = [cluster.node(int(id)) for id in followers[:3]]
+    for node in lost:
+        lose_disk(node)
+    for node in lost:
+        node.launch()
+    assert lost[0].wait_for_log("restart it with|Formatted")[0] == "restart it with"
+
+
 @pytest.mark.needs("kcat")
 def test_the_way_back_works_with_five_controllers_and_a_further_broker(enter):
     cluster = Cluster(1, 5, {"ottla.auto.format.enable": "true"})
     with_http(*cluster.nodes)
     wait_until_ready(*enter(cluster).nodes)
-    behind, *lost, ahead = cluster.controllers
+    behind, *lost = cluster.controllers[:4]
     behind.stop()
     lose_disk(lost[0])
     cluster.create_topic("t")
@@ -145,10 +158,11 @@ def test_the_way_back_works_with_five_controllers_and_a_further_broker(enter):
         lose_disk(node)
     for node in behind, *lost:
         node.launch()
-    key, value = lost[0].wait_for_log(rf"node {ahead.id} has, restart it with (\S+)=(\S+)").groups()
-    ahead.stop()
-    ahead.settings[key] = value
-    ahead.launch()
+    id, key, value = lost[0].wait_for_log(r"node (\d+) has, restart it with (\S+)=(\S+)").groups()
+    survivor = cluster.node(int(id))
+    survivor.stop()
+    survivor.settings[key] = value
+    survivor.launch()
     wait_until_ready(*cluster.nodes)
     assert_all_vote(cluster)
     cluster.create_topic("later")

@@ -58,7 +58,7 @@ fn has_progressed(now: &Membership, earlier: &[Answer]) -> bool {
     let mut earlier = earlier
         .iter()
         .filter_map(|(_, answer)| answer.as_ref().ok()?.ottla_membership.as_ref());
-    earlier.any(|then| then.node_id == now.node_id && then.quorum_worked_at < now.quorum_worked_at)
+    earlier.any(|then| then.node_id == now.node_id && then.answered_at < now.quorum_worked_at)
 }
 
 fn key(voter: &KnownVoter) -> (NodeId, Uuid) {
@@ -138,6 +138,7 @@ mod tests {
                 ..KnownVoter::default()
             };
             (membership.directory_id, membership.voters) = (OLD_DISK, (0..3).map(voter).collect());
+            membership.answered_at = 1_500;
             membership.quorum_worked_at = if kind == 'w' { 2_000 } else { 1_000 };
         }
         let response = DescribeClusterResponse {

@@ -26,6 +26,8 @@ use tokio::time::{sleep, timeout};
 use tracing::warn;
 
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
+/// Voters fetch less often than this node asks, so the answers of one round are too recent to compare with.
+const KEPT_ROUNDS: usize = 16;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// The least time between two log lines, and before the first one.
 const LOG_INTERVAL: Duration = Duration::from_secs(3);
@@ -100,7 +102,8 @@ impl Inquiry<'_> {
             }
         }
         let decision = decide(self.own, &answers, earlier);
-        *earlier = answers;
+        earlier.truncate(KEPT_ROUNDS * answers.len());
+        earlier.splice(..0, answers);
         decision
     }
 

@@ -394,8 +394,11 @@ impl QuorumHandle {
 
     /// This controller's answer to a node with empty log dirs (`raft::forming`).
     pub fn membership(&self) -> Membership {
-        // An only voter is current at any time.
-        let worked_at = self.status().current_as_of.map(|at| at.min(self.0.clock.uptime()));
+        let status = self.status();
+        // A follower cannot tell whether its leader still has a majority.
+        let worked_at = status
+            .current_as_of
+            .filter(|_| status.leader == Some(self.0.config.node_id));
         let voters = self.0.core.lock().replica.current_voters();
         let voters = voters.iter().map(|voter| {
             let voters_record::Endpoint { host, port, .. } = voter.endpoints.first().cloned().unwrap_or_default();
@@ -406,12 +409,12 @@ impl QuorumHandle {
                 port,
             }
         });
-        let end = self.0.core.lock().replica.log_end();
         Membership {
-            last_epoch: end.epoch,
-            log_end_offset: end.offset,
+            last_epoch: status.log_end.epoch,
+            log_end_offset: status.log_end.offset,
             node_id: self.0.config.node_id,
             directory_id: self.0.identity.directory,
+            answered_at: self.0.clock.uptime().0,
             quorum_worked_at: worked_at.map_or(-1, |at| at.0),
             voters: voters.collect(),
         }

@@ -211,10 +211,6 @@ impl Replica {
         self.voters().clone()
     }
 
-    pub fn log_end(&self) -> LogEnd {
-        self.log.end()
-    }
-
     /// Whether this node has reached a leader, and is a committed voter if it is meant to become one.
     pub fn has_joined(&self) -> bool {
         let is_committed = self.log.voters_offset().is_none_or(|offset| offset < self.committed);
