@@ -57,6 +57,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "services",
         &[
+            "reset_memory",
             "telemetry",
             "share_fetch",
             "auth",
@@ -139,6 +140,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("quota", &["metadata"]),
     ("metadata", &["machine"]),
     ("telemetry", &[]),
+    ("reset_memory", &[]),
     ("raft", &[]),
     ("storage", &[]),
     ("machine", &[]),
@@ -149,7 +151,15 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "nodes",
         &[
-            "broker", "builder", "error", "faults", "format", "logging", "metadata", "registry",
+            "broker",
+            "builder",
+            "error",
+            "faults",
+            "format",
+            "logging",
+            "metadata",
+            "registry",
+            "reset_memory",
         ],
     ),
     (

@@ -192,6 +192,7 @@ pub fn observe(folder: &Path, config: &BrokerConfig, cluster_id: &str, directory
     let clock = SystemClock::start().unwrap();
     let opened = MetadataStore::open_or_discard(place, StoreSettings::new(config), clock.now()).unwrap();
     let identity = Identity {
+        min_producer_id: 0,
         cluster_id: cluster_id.into(),
         features: Default::default(),
         endpoints: Vec::new(),

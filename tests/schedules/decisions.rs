@@ -196,6 +196,7 @@ fn write_bootstrap(scene: &Scene) {
 
 fn identity() -> Identity {
     Identity {
+        min_producer_id: 0,
         cluster_id: "cluster".into(),
         features: [(feature::METADATA_VERSION.into(), VersionRange { min: 7, max: 30 })].into(),
         endpoints: vec![Endpoint {

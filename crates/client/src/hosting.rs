@@ -8,8 +8,10 @@ use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_http::server::{Request, Response};
 use ottla_messages::create_topics_request::CreatableTopic;
 use ottla_records::Record;
+use ottla_system::locks::Mutex;
 use ottla_types::protocol::any_request::{AnyAnswer, AnyRequest};
 use ottla_types::{NodeId, Timestamp};
+use std::collections::BTreeMap;
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -32,6 +34,9 @@ pub trait Host: Send + Sync {
         version: i16,
         request: &'a dyn AnyRequest,
     ) -> BoxFuture<'a, io::Result<AnyAnswer>>;
+    /// The GUID for each id that was ever used. Only a broker whose data a test can reset keeps this.
+    fn used_ids(&self) -> Option<&Mutex<BTreeMap<i32, u128>>>;
+
     /// Succeeds also if the topic exists.
     fn create_topic(&self, topic: CreatableTopic) -> BoxFuture<'_, io::Result<()>>;
 }

@@ -83,7 +83,7 @@ use ottla_types::protocol::features::Features;
 use std::path::Path;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::{Notify, Semaphore, oneshot, watch};
 use tokio::time::timeout_at;
@@ -191,7 +191,7 @@ impl RunningNode {
         forming::format_if_empty(&config, &sockets, &process, options.print_line).await?;
         let folders = Folders::open(&config, open_files, clock.now(), options.print_line)?;
         folders.dirs.set_advances(&clock.advances());
-        let (opened, quorum) = start_quorum(config, folders, sockets, clock.clone()).await?;
+        let (opened, quorum) = start_quorum(config, folders, sockets, &process).await?;
         let (config, folders) = (opened.config, opened.folders);
         let timing = timing(&config);
         let services = Arc::new(services(&config, authorizer, process, &folders, quorum.handle(), tier));
@@ -544,6 +544,7 @@ fn process(options: &NodeOptions) -> Result<Process, NodeError> {
         request_memory: Default::default(),
         unread: Default::default(),
         large_push: Semaphore::new(1),
+        resets: options.resets.clone(),
         interception: options.interceptor.clone().map(interception::with),
     })
 }
@@ -572,7 +573,8 @@ fn services(
         unclean_elections: AtomicU64::new(0),
     });
     let controller = ControllerAccess::new(quorum, metadata.clone());
-    let coordinators = Coordination::new(&metadata, &replica_manager.replicas, controller.channel.clone(), &clock);
+    let mut coordinators = Coordination::new(&metadata, &replica_manager.replicas, controller.channel.clone(), &clock);
+    coordinators.resets = process.resets.clone();
     let security = ClientSecurity {
         authorizer: authorizer.map(Arc::new),
         users: UserSources::new(metadata.live.subscribe(), metadata.published.clone(), clock.clone()),
@@ -620,10 +622,15 @@ async fn start_quorum(
     config: BrokerConfig,
     folders: Folders,
     sockets: Vec<Bound>,
-    clock: SharedClock,
+    process: &Process,
 ) -> Result<(Opened, Quorum), NodeError> {
+    let clock = process.clock.clone();
+    let min_producer_id = process
+        .resets
+        .as_ref()
+        .map_or(0, |resets| resets.next_producer_id.load(Ordering::Relaxed));
     let starting = system::spawn_blocking(move || {
-        let quorum = cluster::join(&config, &folders, &sockets, &clock)?;
+        let quorum = cluster::join(&config, &folders, &sockets, &clock, min_producer_id)?;
         let opened = Opened {
             config,
             folders,

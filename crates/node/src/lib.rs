@@ -40,6 +40,7 @@ pub mod quorum;
 mod registry_host;
 pub mod replication;
 #[cfg(not(schedules))]
+pub mod reset_memory;
 pub mod services;
 #[cfg(not(schedules))]
 mod session;

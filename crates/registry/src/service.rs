@@ -1,6 +1,7 @@
 //! The I/O around a request: wait for a current state, decide on another thread, and append the records.
 
 use crate::error::{ApiError, Code, Result};
+use crate::model::records::Record;
 use crate::rest::decoding::Decoding;
 use crate::rest::{Outcome, RestRequest};
 use crate::store::reader::{RETRY_PAUSE, Reader};
@@ -202,6 +203,11 @@ impl Service {
                 if outcome.records.is_empty() {
                     return Ok(Some(outcome.body));
                 }
+                self.topic
+                    .note_ids(outcome.records.iter().filter_map(|record| match record {
+                        Record::Schema { value, .. } => value.as_ref(),
+                        _ => None,
+                    }));
                 pending.insert((
                     Append::prepare(&self.topic, &snapshot, &outcome.records).await?,
                     outcome.body,

@@ -1,5 +1,6 @@
 //! The Kafka requests of the registry. Each function makes one attempt.
 
+use crate::model::records::SchemaValue;
 use bytes::Bytes;
 use ottla_client::hosting::Host;
 use ottla_messages::Request;
@@ -63,6 +64,13 @@ pub struct Leader {
 pub struct Topic(pub Box<dyn Host>);
 
 impl Topic {
+    /// Tells the broker of ids that clients may learn.
+    pub fn note_ids<'a>(&self, schemas: impl Iterator<Item = &'a SchemaValue>) {
+        if let Some(used) = self.0.used_ids() {
+            used.lock().extend(schemas.map(|schema| (schema.id, schema.guid.0)));
+        }
+    }
+
     /// `None` if the topic does not exist.
     pub async fn leader(&self) -> Result<Option<Leader>> {
         let metadata = self.metadata(TOPIC).await?;

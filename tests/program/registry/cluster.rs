@@ -104,7 +104,8 @@ fn the_registry_of_a_test_cluster_keeps_its_address_and_follows_reset_and_restor
         cluster.call("PUT /snapshots/one", Value::Null);
         cluster.call("POST /reset", Value::Null);
         assert_eq!(rest.get("/subjects"), json!([]));
-        assert_eq!(rest.register("later", &schema("b")), 1);
+        // Serializers cache ids, so none is given to another schema.
+        assert_eq!(rest.register("later", &schema("b")), 2);
         cluster.call("POST /snapshots/one/restore", Value::Null);
         assert_eq!(rest.get("/subjects"), json!(["saved"]));
         // The brokers forget the registry's producer after a day.
@@ -112,7 +113,8 @@ fn the_registry_of_a_test_cluster_keeps_its_address_and_follows_reset_and_restor
         if brokers > 1 {
             cluster.call("POST /actions/kill", json!({"node": 1}));
         }
-        assert_eq!(rest.register("saved", &schema("c")), 2);
+        assert_eq!(rest.register("saved", &schema("c")), 3);
+        assert_eq!(rest.register("later", &schema("b")), 2);
     }
 }
 

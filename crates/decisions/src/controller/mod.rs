@@ -202,6 +202,8 @@ pub struct ControllerSettings {
     /// Supported feature levels, including `metadata.version` and `kraft.version`.
     pub features: BTreeMap<CompactString, VersionRange>,
     pub quorum: QuorumFacts,
+    /// Lower ids were handed out before a test has reset the metadata.
+    pub min_producer_id: i64,
 }
 
 /// The state of the metadata quorum that the controller needs. Control records hold it, so the image does not have it.

@@ -19,7 +19,7 @@ impl Controller {
         if let Err(refusal) = self.checked_broker(request.broker_id, request.broker_epoch) {
             return Outcome::reply(Err(refusal));
         }
-        let first = self.image().next_producer_id();
+        let first = self.image().next_producer_id().max(self.settings().min_producer_id);
         let Some(next_producer_id) = first.checked_add(BLOCK.into()) else {
             return Outcome::reply(Err(Refusal::bare(ErrorCode::UnknownServerError)));
         };

@@ -52,6 +52,7 @@ impl World {
     pub fn of_quorum(kraft_version: i16) -> World {
         let range = |min, max| VersionRange { min, max };
         let settings = ControllerSettings {
+            min_producer_id: 0,
             cluster_id: "cluster".into(),
             features: [
                 (feature::METADATA_VERSION.into(), range(7, 30)),

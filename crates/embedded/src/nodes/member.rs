@@ -9,6 +9,7 @@ use crate::nodes::links::{NodeAddress, Proxy};
 use crate::nodes::process::Process;
 use ottla_config::BrokerConfig;
 use ottla_node::broker::{InitialTopics, Listening, Node, NodeError, NodeOptions};
+use ottla_node::reset_memory::ResetMemory;
 use ottla_system as system;
 use ottla_system::locks::Mutex;
 use ottla_system::{Instant, PortReservation};
@@ -68,6 +69,7 @@ pub struct Start<'a> {
     pub topics: &'a [String],
     pub brokers: usize,
     pub advances: ClockAdvances,
+    pub resets: Option<Arc<ResetMemory>>,
     pub faults: Option<Arc<Faults>>,
     pub page: Option<HttpProxy>,
     pub registry: Option<HttpProxy>,
@@ -183,6 +185,7 @@ impl Member {
                 brokers: start.brokers.max(self.options.topics.brokers),
             },
             advances: start.advances.clone(),
+            resets: start.resets.clone(),
             interceptor: start.faults.clone().map(|faults| faults as _),
             #[cfg(feature = "schema-registry")]
             registry: Some(ottla_registry::create),

@@ -27,6 +27,7 @@ use crate::nodes::member::{Member, Start};
 use crate::nodes::snapshots::Snapshots;
 use ottla_decisions::metadata::Image;
 use ottla_node::broker::NodeError;
+use ottla_node::reset_memory::ResetMemory;
 use ottla_system as system;
 use ottla_system::locks::Mutex;
 use ottla_system::{Instant, Scratch, SocketOptions, Tasks, TcpListener};
@@ -81,6 +82,8 @@ pub struct Nodes {
     fixture: Option<PathBuf>,
     snapshots: Mutex<Snapshots>,
     advances: Mutex<ClockAdvances>,
+    /// `None` for a node of the program without test controls.
+    resets: Option<Arc<ResetMemory>>,
     /// Held while nodes are started or stopped, or the clock advances. It says whether the cluster has stopped for good.
     changing: tokio::sync::Mutex<bool>,
     ending: watch::Sender<Ending>,
@@ -117,6 +120,7 @@ impl Nodes {
             fixture: builder.fixture,
             snapshots: Mutex::default(),
             advances: Mutex::default(),
+            resets: (has_faults || builder.node.is_none()).then(Arc::default),
             changing: tokio::sync::Mutex::new(false),
             ending: watch::Sender::default(),
             scratch,
@@ -169,6 +173,7 @@ impl Nodes {
             topics,
             brokers: self.brokers().len(),
             advances: self.advances.lock().clone(),
+            resets: self.resets.clone(),
             faults: self.faults.clone(),
             page: self.page.clone(),
             registry: self.registry.clone(),

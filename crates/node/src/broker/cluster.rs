@@ -32,13 +32,14 @@ pub fn join(
     folders: &Folders,
     sockets: &[Bound],
     clock: &SharedClock,
+    min_producer_id: i64,
 ) -> Result<Quorum, NodeError> {
     let failed = |error: &dyn std::fmt::Display| {
         // The log dir itself is not named, because the advice to replace a folder must not hit its partitions.
         let folder = folders.metadata_place().folder;
         NodeError::MetadataLog(format!("the metadata log in {}: {error}", folder.display()))
     };
-    let mut identity = identity(config, folders, sockets);
+    let mut identity = identity(config, folders, sockets, min_producer_id);
     let mut mark = VoterMark::read(
         folders.metadata_place().folder,
         &folders.cluster_id,
@@ -231,7 +232,7 @@ fn with_advice(error: &StoreError, is_one_of_several: bool) -> String {
     }
 }
 
-fn identity(config: &BrokerConfig, folders: &Folders, sockets: &[Bound]) -> Identity {
+fn identity(config: &BrokerConfig, folders: &Folders, sockets: &[Bound], min_producer_id: i64) -> Identity {
     let supported = Features::new(config.unstable_feature_versions());
     let features = supported.supported().iter().map(|feature| {
         let range = VersionRange {
@@ -241,6 +242,7 @@ fn identity(config: &BrokerConfig, folders: &Folders, sockets: &[Bound]) -> Iden
         (CompactString::from(feature.name), range)
     });
     Identity {
+        min_producer_id,
         cluster_id: folders.cluster_id.clone(),
         features: features.collect(),
         endpoints: if config.roles.controller {

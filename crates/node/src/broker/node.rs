@@ -3,6 +3,7 @@
 use crate::broker::startup_lines::StartupLines;
 use crate::broker::{InitialTopics, Interceptor, Listening, NodeAccess, NodeError, serve};
 use crate::logging::Logging;
+use crate::reset_memory::ResetMemory;
 use crate::services::Services;
 use ottla_client::hosting::RegistryFactory;
 use ottla_config::BrokerConfig;
@@ -40,6 +41,7 @@ pub struct NodeOptions {
     pub busy_timeout: Duration,
     pub topics: InitialTopics,
     pub advances: ClockAdvances,
+    pub resets: Option<Arc<ResetMemory>>,
     pub interceptor: Option<Arc<dyn Interceptor>>,
     /// Takes the place of the configured remote storage.
     pub store: Option<Arc<dyn Store>>,
@@ -62,6 +64,7 @@ impl NodeOptions {
             busy_timeout: Duration::ZERO,
             topics: InitialTopics::default(),
             advances: ClockAdvances::default(),
+            resets: None,
             interceptor: None,
             store: None,
             registry: None,

@@ -123,6 +123,7 @@ impl Term {
                 Vec::new()
             };
             let settings = ControllerSettings {
+                min_producer_id: own.identity.min_producer_id,
                 cluster_id: own.identity.cluster_id.clone(),
                 features: own.identity.features.clone(),
                 quorum: Default::default(),

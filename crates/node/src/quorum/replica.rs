@@ -48,6 +48,8 @@ pub struct Identity {
     pub directory: Uuid,
     /// Seeds the election timeouts, and the random numbers that the controller's decisions use.
     pub seed: [u8; 32],
+    /// See `ControllerSettings`.
+    pub min_producer_id: i64,
 }
 
 /// The state machine, under a lock that is never held during file access.

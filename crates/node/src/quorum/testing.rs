@@ -138,6 +138,7 @@ pub fn config(given: &[(&str, &str)]) -> BrokerConfig {
 pub fn identity() -> Identity {
     let range = |min, max| VersionRange { min, max };
     Identity {
+        min_producer_id: 0,
         cluster_id: "cluster".into(),
         features: [
             (feature::METADATA_VERSION.into(), range(7, 30)),

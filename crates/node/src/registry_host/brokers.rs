@@ -10,6 +10,7 @@ use ottla_messages::create_topics_request::CreatableTopic;
 use ottla_system::locks::Mutex;
 use ottla_types::protocol::any_request::{AnyAnswer, AnyRequest};
 use ottla_types::{NodeId, Timestamp};
+use std::collections::BTreeMap;
 use std::io;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -83,6 +84,10 @@ impl Host for Brokers {
         } else {
             Box::pin(self.ask_other(broker, version, request))
         }
+    }
+
+    fn used_ids(&self) -> Option<&Mutex<BTreeMap<i32, u128>>> {
+        self.services.process.resets.as_ref().map(|resets| &resets.schemas)
     }
 
     fn create_topic(&self, topic: CreatableTopic) -> BoxFuture<'_, io::Result<()>> {

@@ -9,6 +9,7 @@ use crate::coordinator::transactions::TransactionCoordinators;
 use crate::coordinator::txn_verification::TxnVerifier;
 use crate::quorum::controller_channel::ControllerChannel;
 use crate::replication::replicas::Replicas;
+use crate::reset_memory::ResetMemory;
 use crate::services::Metadata;
 use crate::services::limits::CoordinatorLimits;
 use crate::share_fetch::SharePartitionManager;
@@ -21,6 +22,7 @@ use ottla_types::clock::SharedClock;
 use ottla_types::{ErrorCode, ProducerId};
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 /// The coordinators on this broker, and what transactions and share groups need besides them.
 pub struct Coordination {
@@ -34,6 +36,7 @@ pub struct Coordination {
     pub markers: Arc<MarkerWriter>,
     pub clock: SharedClock,
     pub limits: CoordinatorLimits,
+    pub resets: Option<Arc<ResetMemory>>,
     producer_ids: ProducerIds,
     metadata: Arc<Metadata>,
     channel: Arc<dyn ControllerChannel>,
@@ -73,6 +76,7 @@ impl Coordination {
             markers: Arc::new(markers),
             clock: clock.clone(),
             limits: CoordinatorLimits::default(),
+            resets: None,
             producer_ids: ProducerIds::default(),
             metadata: metadata.clone(),
             channel,
@@ -149,7 +153,11 @@ impl Coordination {
         match ErrorCode::from_code(block.error_code) {
             ErrorCode::None => {
                 let first = block.producer_id_start;
-                Ok(first..first.saturating_add(block.producer_id_len.into()))
+                let end = first.saturating_add(block.producer_id_len.into());
+                if let Some(resets) = &self.resets {
+                    resets.next_producer_id.fetch_max(end, Ordering::Relaxed);
+                }
+                Ok(first..end)
             }
             _ => Err(ErrorCode::CoordinatorLoadInProgress),
         }

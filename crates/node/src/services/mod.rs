@@ -17,6 +17,7 @@ pub use metadata::Metadata;
 pub use partitions::Partitions;
 pub use recent_warnings::RecentWarnings;
 
+use crate::reset_memory::ResetMemory;
 use crate::session::connections::OpenConnections;
 use crate::session::logins::Logins;
 use crate::session::memory::RequestMemory;
@@ -63,6 +64,7 @@ pub struct Process {
     pub large_push: Semaphore,
     /// Gets the requests of clients in place of their handlers. Only tests have one.
     pub interception: Option<Interception>,
+    pub resets: Option<Arc<ResetMemory>>,
 }
 
 /// Answers a request frame.

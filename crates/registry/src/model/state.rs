@@ -7,6 +7,7 @@ use crate::model::records::{Record, SchemaValue};
 use crate::model::settings::{LEVEL, Level, Mode};
 use imbl::OrdMap;
 use ottla_types::Timestamp;
+use std::collections::BTreeMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
@@ -107,6 +108,8 @@ pub struct State {
     settings: OrdMap<Option<String>, Settings>,
     /// The highest id that was ever used.
     pub highest_id: i32,
+    /// The ids from before a test has reset the topic, with their GUIDs. Serializers may still use them.
+    pub earlier_ids: Arc<BTreeMap<i32, u128>>,
     /// About how much memory all this takes.
     pub bytes: usize,
 }
@@ -138,6 +141,29 @@ impl State {
 
     pub fn with_id(&self, id: i32) -> impl Iterator<Item = &Version> {
         self.list(List::Id(id), "")
+    }
+
+    /// The versions with this id or a higher one.
+    pub fn with_id_from(&self, id: i32) -> impl Iterator<Item = &Version> {
+        let entries = self.versions.range::<_, Key>((List::Id(id), "".into(), i32::MIN)..);
+        entries.map_while(|(key, version)| matches!(key.0, List::Id(_)).then_some(&**version))
+    }
+
+    /// The id for a new schema: the one that it had before a reset, or else one that no schema has ever had.
+    pub fn free_id(&self, guid: Guid) -> Option<i32> {
+        let mut earlier = self
+            .earlier_ids
+            .iter()
+            .filter(|(_, known)| **known == guid.0)
+            .map(|(id, _)| *id);
+        let highest = self
+            .earlier_ids
+            .keys()
+            .next_back()
+            .map_or(self.highest_id, |id| self.highest_id.max(*id));
+        earlier
+            .find(|id| self.with_id(*id).next().is_none())
+            .or(highest.checked_add(1))
     }
 
     pub fn with_id_in(&self, id: i32, subject: &str) -> impl DoubleEndedIterator<Item = &Version> + use<'_> {

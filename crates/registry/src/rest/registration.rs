@@ -208,7 +208,7 @@ impl<'a> Submission<'a> {
             .with_content_in(&content, subject)
             .pop()
             .or_else(|| state.with_content(&content));
-        let id = same.map(|same| same.id).or(state.highest_id.checked_add(1));
+        let id = same.map(|same| same.id).or_else(|| state.free_id(content.guid()));
         self.version(
             number,
             id.ok_or_else(|| not_permitted("The highest possible id has been used".into()))?,

@@ -70,10 +70,19 @@ impl Reader {
     pub async fn run(&self, topic: &Topic) {
         let mut snapshot = Snapshot::default();
         let mut last_success = Instant::now();
+        let earlier_ids = Arc::new(topic.0.used_ids().map(|used| used.lock().clone()).unwrap_or_default());
         loop {
             let mut view = self.view.borrow().clone();
             view.requests = self.requests.load(Ordering::SeqCst);
+            let noted = snapshot.state.highest_id;
             view.failure = catch_up(topic, &mut snapshot).await.err();
+            topic.note_ids(
+                snapshot
+                    .state
+                    .with_id_from(noted.saturating_add(1))
+                    .map(|version| &version.value),
+            );
+            snapshot.state.earlier_ids = earlier_ids.clone();
             match &view.failure {
                 None => {
                     (view.last, last_success) = (Some(snapshot.clone().into()), Instant::now());
