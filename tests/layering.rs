@@ -92,7 +92,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     ("peers", &["auth", "metadata"]),
     ("fetcher", &["metadata", "peers", "replication"]),
-    ("replication", &["auth", "log", "metadata", "tier"]),
+    ("replication", &["auth", "log", "metadata", "reset_memory", "tier"]),
     (
         "tiering",
         &[

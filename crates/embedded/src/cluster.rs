@@ -93,7 +93,12 @@ impl Cluster {
         })
     }
 
-    /// Deletes all data and rules, and starts all nodes again on the same ports. Use new clients afterwards.
+    /// Empties all topics and ends all faults. Clients go on, and so do the offsets. Use this between tests.
+    pub fn clear(&self) -> Result<(), Error> {
+        self.run(async |supervisor| supervisor.nodes.clear().await)
+    }
+
+    /// Deletes all data and rules, and starts all nodes again on the same ports. Use new consumers afterwards.
     pub fn reset(&self) -> Result<(), Error> {
         self.run(async |supervisor| supervisor.nodes.reset().await)
     }

@@ -16,6 +16,7 @@ mod access;
 mod background_tasks;
 mod certificates;
 mod changes;
+mod clearing;
 mod cluster;
 mod error;
 mod folders;
@@ -562,6 +563,9 @@ fn services(
     let replica_manager = Arc::new(ReplicaManager::new(config.node_id, folders.dirs.clone(), clock.clone()));
     if let Some(tier) = tier {
         replica_manager.brokers.tier.get_or_init(|| Arc::new(tier));
+    }
+    if let Some(resets) = &process.resets {
+        replica_manager.brokers.resets.get_or_init(|| resets.clone());
     }
     let metadata = Arc::new(Metadata {
         node_id: config.node_id,

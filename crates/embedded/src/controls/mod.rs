@@ -215,6 +215,7 @@ impl Api {
             ("POST", ["actions", name]) => actions::act(nodes, name, input).await,
             ("GET", ["clock"]) => no_input().and_then(|()| clock(nodes)),
             ("POST", ["clock"]) => advance_clock(nodes, input.parse()?).await,
+            ("POST", ["clear"]) => change(nodes, input, nodes.clear(), cluster).await,
             ("POST", ["reset"]) => change(nodes, input, nodes.reset(), cluster).await,
             ("GET", ["snapshots"]) => no_input().and_then(|()| snapshots(nodes)),
             ("PUT", ["snapshots", name]) => change(nodes, input, nodes.take_snapshot(name), snapshots).await,

@@ -43,6 +43,8 @@ struct State {
     last_id: u64,
     chaos: Option<Chaos>,
     journal: Journal,
+    /// Counts how often the topics were emptied. The channel closes at the end of the latest time.
+    clears: (u64, Option<watch::Receiver<()>>),
 }
 
 /// A rule from its creation to its removal.
@@ -121,6 +123,33 @@ impl Faults {
         state.chaos.iter_mut().for_each(Chaos::begin_again);
     }
 
+    /// Until the result is dropped, consumers get no records. They then ask again.
+    pub fn hold_fetches(&self) -> impl Sized + use<> {
+        let (holding, held) = watch::channel(());
+        let mut state = self.0.lock();
+        state.clears = (state.clears.0 + 1, Some(held));
+        holding
+    }
+
+    /// Whether a Produce request that has met a fault is still on its way.
+    pub fn delays_a_producer(&self) -> bool {
+        let is_delayed = |entry: &Entry| !entry.is_done && entry.fault.is_some() && entry.sender.api.name == "Produce";
+        self.journal(|journal| journal.after(0).any(is_delayed))
+    }
+
+    fn finished_clears(&self) -> u64 {
+        let (count, held) = self.0.lock().clears.clone();
+        count - u64::from(held.is_some_and(|held| held.has_changed().is_ok()))
+    }
+
+    /// Returns whether a clear has run since `finished_clears` had this value, and waits for its end.
+    async fn await_clear(&self, since: u64) -> bool {
+        let (count, Some(mut held)) = self.0.lock().clears.clone() else {
+            return false;
+        };
+        count > since && held.changed().await.is_err()
+    }
+
     pub fn journal<T>(&self, read: impl FnOnce(&Journal) -> T) -> T {
         read(&self.0.lock().journal)
     }
@@ -130,6 +159,7 @@ impl Faults {
     }
 
     async fn intercept(&self, mut exchange: Exchange) -> Answer {
+        let clears = self.finished_clears();
         let (entry, known_rules) = {
             let mut state = self.0.lock();
             (
@@ -154,6 +184,14 @@ impl Faults {
                 .journal
                 .note_fault(entry, chosen.0, chosen.1.as_ref().map(|active| active.id));
             answer = Some(exchange.carry_out(chosen, answer).await);
+        }
+        // The response may have old records. The consumer's next request gets those that are new.
+        if exchange.sender.api.key == FetchRequest::KEY
+            && !exchange.sender.is_internal()
+            && self.await_clear(clears).await
+            && let Some(Answer::Response(response)) = &answer
+        {
+            answer = request::without_records(&exchange.frame, response).or(answer);
         }
         let answer = answer.unwrap_or(Answer::Silence);
         let error = match &answer {

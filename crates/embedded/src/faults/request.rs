@@ -4,6 +4,7 @@ use crate::faults::{APIS, Sender};
 use bytes::Bytes;
 use compact_str::CompactString;
 use ottla_decisions::metadata::Image;
+use ottla_messages::fetch_response::FetchResponse;
 use ottla_messages::wire::Reader;
 use ottla_messages::{Message, Request};
 use ottla_node::broker::{Answer, Intercepted, NodeAccess};
@@ -118,6 +119,18 @@ pub fn decode(frame: &Bytes, node: NodeId) -> Option<(Sender, Box<dyn ClientRequ
         },
         request,
     ))
+}
+
+/// The response to a Fetch request, as if there had been no records yet. Its session goes on.
+pub fn without_records(request: &Bytes, response: &Bytes) -> Option<Answer> {
+    let prefix = Prefix::read(request)?;
+    let mut response: FetchResponse = AnyAnswer::open(response.slice(4..), prefix).ok()??.read().ok()?;
+    for partition in response.responses.iter_mut().flat_map(|topic| &mut topic.partitions) {
+        partition.records = Some(Default::default());
+    }
+    let mut writer = header::answer(prefix, prefix.version >= FetchResponse::FIRST_FLEXIBLE, 256);
+    response.encode(&mut writer, prefix.version);
+    Some(Answer::of_parts(writer.into_parts()))
 }
 
 impl Api {

@@ -2,9 +2,10 @@
 //!
 //! `layout.rs` configures them, and `member.rs` runs one, on threads or as a process (`process.rs`). `links.rs` is the
 //! network between them, which can be cut, and `http_proxy.rs` the address of the web page or the registry.
-//! `snapshots.rs` replaces their data, `clock.rs` ages it, and `access.rs` sends them requests.
+//! `snapshots.rs` replaces their data, `clearing.rs` empties it, and `clock.rs` ages it. `access.rs` sends them requests.
 
 mod access;
+mod clearing;
 mod clock;
 mod http_proxy;
 mod layout;

@@ -53,6 +53,7 @@ impl Nodes {
         self.kill_and_wait().await;
         self.steer_proxies(None);
         self.faults.iter().for_each(|faults| faults.clear());
+        self.resets.iter().for_each(|resets| resets.forget_cleared());
         self.load(description).await?;
         self.start_all(topics).await?;
         if snapshot.is_some() {
@@ -187,7 +188,7 @@ impl Nodes {
     }
 
     /// The data of one node must not be replaced while others rely on it.
-    async fn check_is_whole_cluster(&self) -> Result<(), Error> {
+    pub(super) async fn check_is_whole_cluster(&self) -> Result<(), Error> {
         let [only] = &self.members[..] else { return Ok(()) };
         let config = only.config();
         let image = self.image().await.ok();

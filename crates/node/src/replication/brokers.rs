@@ -10,6 +10,7 @@ use crate::replication::slow_work::SlowWork;
 use crate::replication::throttles::Throttles;
 use crate::replication::tier::Tier;
 use crate::replication::traffic::Topics;
+use crate::reset_memory::ResetMemory;
 use ottla_decisions::metadata::{Image, MetadataVersion};
 use ottla_system::locks::{Mutex, RwLock, RwLockReadGuard};
 use ottla_types::clock::{SharedClock, Uptime};
@@ -66,6 +67,8 @@ pub struct Brokers {
     pub topics: Topics,
     /// Set at the start, if tiered storage is on.
     pub(crate) tier: OnceLock<Arc<Tier>>,
+    /// Set at the start, if a test can empty the topics.
+    pub(crate) resets: OnceLock<Arc<ResetMemory>>,
 }
 
 impl Brokers {
@@ -77,6 +80,7 @@ impl Brokers {
         Brokers {
             own,
             tier: OnceLock::new(),
+            resets: OnceLock::new(),
             clock,
             active: RwLock::default(),
             registered: Mutex::default(),

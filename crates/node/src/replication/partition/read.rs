@@ -117,7 +117,10 @@ impl Partition {
         role: Role,
         answer: &mut PartitionData,
     ) -> Result<Option<FileRange>, ErrorCode> {
-        let offset = reading.wanted.offset;
+        let offset = match self.brokers.resets.get() {
+            Some(resets) => resets.skip_cleared((self.topic_id, self.index), reading.wanted.offset),
+            None => reading.wanted.offset,
+        };
         let upto = reading.upto.offset_in(log);
         let read = || {
             let slice = log.read(offset, reading.max_bytes, reading.at_least_one, upto);
