@@ -126,8 +126,8 @@ impl Builder {
         self
     }
 
-    /// Runs each node of a cluster as a process of this program, which must be `ottla`. The control API and chaos need
-    /// the nodes in this process, so this has no effect with them.
+    /// Runs each node of a cluster as a process of this program, which must be `ottla`. The control API, chaos and
+    /// fixtures need the nodes in this process, so this has no effect with them.
     pub fn processes_of(mut self, program: impl Into<PathBuf>) -> Builder {
         self.program = Some(program.into());
         self

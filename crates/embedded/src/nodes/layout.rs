@@ -29,10 +29,10 @@ pub struct Layout {
 }
 
 impl Layout {
-    /// `has_faults`: whether the nodes must run in this process.
-    pub fn of(builder: &Builder, has_faults: bool) -> Result<Layout, Error> {
+    /// `is_controlled`: whether the nodes must run in this process.
+    pub fn of(builder: &Builder, is_controlled: bool) -> Result<Layout, Error> {
         if let Some(node) = &builder.node {
-            let members = vec![single(node.clone(), has_faults)?];
+            let members = vec![single(node.clone(), is_controlled)?];
             return Ok(Layout {
                 members,
                 links: None,
@@ -76,7 +76,7 @@ impl Layout {
         check_controllers(&folder, controllers)?;
         let links = Links::default();
         let mut members = cluster(builder, &folder, &links)?;
-        if let Some(program) = builder.program.as_ref().filter(|_| !has_faults) {
+        if let Some(program) = builder.program.as_ref().filter(|_| !is_controlled) {
             members
                 .iter_mut()
                 .for_each(|member| member.program = Some(program.clone()));

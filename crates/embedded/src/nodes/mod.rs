@@ -105,7 +105,7 @@ impl Nodes {
             members,
             links,
             scratch,
-        } = Layout::of(&builder, has_faults)?;
+        } = Layout::of(&builder, has_faults || builder.fixture.is_some())?;
         layout::check_keys(&builder, &members)?;
         let registry = builder.schema_registry.filter(|_| links.is_some());
         let registry = bind(registry.as_slice(), "the schema registry")?
@@ -138,8 +138,10 @@ impl Nodes {
     pub async fn start(&self) -> Result<Vec<String>, Error> {
         let _changing = self.change().await?;
         let lines = self.start_all(&self.topics).await?;
-        if self.fixture.is_some() {
+        if let Some(fixture) = &self.fixture {
+            self.check_topics(fixture).await?;
             self.settle().await;
+            self.remove_members().await;
         }
         Ok(lines)
     }

@@ -3,11 +3,13 @@
 //! A snapshot is a directory with a copy of each log dir, named `NODE-NUMBER`, and the file `fixture.properties`. A fixture
 //! is a snapshot in a directory of the user. The files are real copies, because nodes change them in place.
 
+use crate::builder::parse_topic;
 use crate::error::Error;
 use crate::nodes::clock::last_millisecond;
 use crate::nodes::{NodeState, Nodes, STOP_TIMEOUT};
 use ottla_config::properties;
 use ottla_decisions::metadata::{Image, Partition};
+use ottla_messages::create_topics_request::CreatableTopic;
 use ottla_messages::elect_leaders_request::ElectLeadersRequest;
 use ottla_node::format::folders;
 use ottla_system as system;
@@ -58,6 +60,7 @@ impl Nodes {
         self.start_all(topics).await?;
         if snapshot.is_some() {
             self.settle().await;
+            self.remove_members().await;
         }
         Ok(())
     }
@@ -187,6 +190,41 @@ impl Nodes {
         let _ = timeout(STOP_TIMEOUT, settling).await;
     }
 
+    /// The members in a snapshot are gone, and new ones would have to wait for their session timeouts.
+    pub(super) async fn remove_members(&self) {
+        for broker in self.broker_ids() {
+            let _ = timeout(
+                STOP_TIMEOUT,
+                self.run(broker, |node| node.advance_sessions(i32::MAX.into())),
+            )
+            .await;
+        }
+    }
+
+    /// A topic of the fixture cannot get another number of partitions.
+    pub(super) async fn check_topics(&self, fixture: &Path) -> Result<(), Error> {
+        let Ok((_, image)) = self.image().await else {
+            return Ok(());
+        };
+        for topic in &self.topics {
+            let CreatableTopic {
+                name,
+                num_partitions: wanted,
+                ..
+            } = parse_topic(topic)?;
+            let count = image
+                .topic(&name)
+                .map_or(wanted, |topic| topic.partitions().len() as i32);
+            if wanted > 0 && count != wanted {
+                return Err(unusable(
+                    fixture,
+                    format!("its topic {name} has {count} partitions, not {wanted}"),
+                ));
+            }
+        }
+        Ok(())
+    }
+
     /// The data of one node must not be replaced while others rely on it.
     pub(super) async fn check_is_whole_cluster(&self) -> Result<(), Error> {
         let [only] = &self.members[..] else { return Ok(()) };
@@ -243,8 +281,11 @@ impl Nodes {
         let value = |key| description.get(key).map_or("", String::as_str);
         if value("log.dirs") != self.names_of_log_dirs() {
             let reason = format!(
-                "it needs the same nodes and number of log dirs as its origin, `{}`",
-                value("start")
+                "it was saved from {}, and fits only the same numbers of brokers, controllers and log dirs",
+                match value("start") {
+                    "ottla" => "a single broker".to_owned(),
+                    command => format!("`{command}`"),
+                }
             );
             return Err(unusable(snapshot, reason));
         }
