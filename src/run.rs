@@ -33,6 +33,7 @@ pub struct TestOptions {
     pub chaos: Option<u64>,
     pub topics: Vec<String>,
     pub fixture: Option<PathBuf>,
+    pub fixtures_dir: Option<PathBuf>,
     /// See `InitialTopics::brokers`.
     pub brokers_for_topics: usize,
 }
@@ -83,6 +84,7 @@ pub(crate) fn supervise(
         .fold(builder, Builder::topic)
         .test_controls_at(&tests.controls);
     builder = tests.fixture.iter().fold(builder, Builder::fixture);
+    builder = tests.fixtures_dir.iter().fold(builder, Builder::fixtures_dir);
     builder = tests.chaos.into_iter().fold(builder, Builder::chaos);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| format!("cannot start a thread: {error}"))?;

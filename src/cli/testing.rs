@@ -11,7 +11,7 @@ const CONTROLS_PORT: u16 = 9099;
 /// Has these options in a container, whose scripts make up the command line.
 const VARIABLE: &str = "OTTLA_TEST_OPTIONS";
 
-pub fn arguments() -> [Arg; 4] {
+pub fn arguments() -> [Arg; 5] {
     let option = |name: &'static str, value: &'static str| Arg::new(name).long(name).value_name(value);
     [
         option("topic", "NAME[:PARTITIONS]")
@@ -36,6 +36,9 @@ pub fn arguments() -> [Arg; 4] {
         option("fixture", "DIR")
             .value_parser(clap::value_parser!(PathBuf))
             .help("Start from a copy of this saved snapshot. Implies --memory"),
+        option("fixtures-dir", "DIR")
+            .value_parser(clap::value_parser!(PathBuf))
+            .help("Let the test controls save snapshots below this directory"),
     ]
 }
 
@@ -84,6 +87,7 @@ pub fn options(matches: &ArgMatches) -> TestOptions {
         chaos: matches.contains_id("chaos").then(seed),
         topics: matches.get_many("topic").into_iter().flatten().cloned().collect(),
         fixture: matches.get_one("fixture").cloned(),
+        fixtures_dir: matches.get_one("fixtures-dir").cloned(),
         brokers_for_topics: matches
             .try_get_one("brokers-for-topics")
             .ok()

@@ -24,6 +24,7 @@ pub struct Builder {
     pub(crate) settings: Vec<(String, String)>,
     pub(crate) topics: Vec<String>,
     pub(crate) fixture: Option<PathBuf>,
+    pub(crate) fixtures_dir: Option<PathBuf>,
     /// The first address that is free is used. Without any, there are no controls. The same holds for the page.
     pub(crate) controls: Vec<SocketAddr>,
     pub(crate) page: Vec<SocketAddr>,
@@ -76,6 +77,12 @@ impl Builder {
     /// Starts from a copy of a snapshot that was saved to this directory. A reset returns to it.
     pub fn fixture(mut self, path: impl Into<PathBuf>) -> Builder {
         self.fixture = Some(path.into());
+        self
+    }
+
+    /// Lets tests save snapshots below this directory. Without it, they cannot be saved.
+    pub fn fixtures_dir(mut self, path: impl Into<PathBuf>) -> Builder {
+        self.fixtures_dir = Some(path.into());
         self
     }
 

@@ -27,6 +27,7 @@ use ottla_types::NodeId;
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
@@ -61,6 +62,11 @@ impl Controls {
         let address = socket
             .local_addr()
             .map_err(Error::io("no port for the test controls"))?;
+        if nodes.has_logins() {
+            tracing::warn!(
+                "This broker has logins, but its test controls have none. Any client that reaches {address} can delete all data"
+            );
+        }
         let api = Api {
             nodes,
             waits: Arc::default(),
@@ -310,11 +316,35 @@ struct SavedSnapshot {
 }
 
 async fn save_snapshot(nodes: &Nodes, name: &str, request: SaveSnapshot) -> Answer {
-    let directory = std::path::absolute(&*request.directory).map_err(Error::io("directory"))?;
+    let off = || Refusal::new(403, "To save fixtures, start the broker with --fixtures-dir DIR");
+    let root = nodes.fixtures_dir.as_deref().and_then(resolve).ok_or_else(off)?;
+    let outside = || {
+        Refusal::new(
+            403,
+            format!(
+                "A fixture can be saved only below {}, the --fixtures-dir of this broker",
+                root.display()
+            ),
+        )
+    };
+    let directory = resolve(&root.join(&*request.directory))
+        .filter(|path| path.starts_with(&root))
+        .ok_or_else(outside)?;
     nodes.save_snapshot(name, directory.clone()).await?;
     to_json(&SavedSnapshot {
         directory: directory.display().to_string(),
     })
+}
+
+/// The path without links and `..`, even if its end does not exist yet.
+fn resolve(path: &Path) -> Option<PathBuf> {
+    let path = std::path::absolute(path).ok()?;
+    let existing = path.ancestors().find(|part| part.symlink_metadata().is_ok())?;
+    let rest = path
+        .strip_prefix(existing)
+        .ok()
+        .filter(|rest| rest.iter().all(|part| part != ".."))?;
+    Some(existing.canonicalize().ok()?.iter().chain(rest).collect())
 }
 
 #[derive(Serialize)]

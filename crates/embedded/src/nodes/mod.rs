@@ -81,6 +81,7 @@ pub struct Nodes {
     pub faults: Option<Arc<Faults>>,
     topics: Vec<String>,
     fixture: Option<PathBuf>,
+    pub fixtures_dir: Option<PathBuf>,
     snapshots: Mutex<Snapshots>,
     advances: Mutex<ClockAdvances>,
     /// `None` for a node of the program without test controls.
@@ -119,6 +120,7 @@ impl Nodes {
             faults: has_faults.then(|| Arc::new(Faults::new(builder.chaos))),
             topics: builder.topics,
             fixture: builder.fixture,
+            fixtures_dir: builder.fixtures_dir,
             snapshots: Mutex::default(),
             advances: Mutex::default(),
             resets: (has_faults || builder.node.is_none()).then(Arc::default),
@@ -335,6 +337,16 @@ impl Nodes {
             .iter()
             .flat_map(|member| member.config().http_hosts())
             .collect()
+    }
+
+    /// Whether a listener makes clients log in.
+    pub fn has_logins(&self) -> bool {
+        let mut configs = self.members.iter().map(Member::config);
+        configs.any(|config| {
+            config
+                .broker_listeners()
+                .any(|endpoint| config.requires_login(endpoint))
+        })
     }
 
     pub fn page_address(&self) -> Option<SocketAddr> {
