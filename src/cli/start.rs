@@ -22,9 +22,6 @@ const ABOUT: &str = "A broker that speaks Apache Kafka's protocol and keeps Apac
 
 Without a configuration it is a single node: it listens on localhost:9092 and keeps its data in ./ottla-data.";
 
-/// `--memory` warns if less space than this is free. Docker's default for files in memory is only 64 MiB.
-const LITTLE: u64 = 256 << 20;
-
 /// Declares the options for starting a broker. `kafka-server-start` accepts the same ones.
 pub fn command() -> Command {
     let path = clap::value_parser!(PathBuf);
@@ -228,17 +225,7 @@ fn listen_on(port: u16, given: &mut Properties) -> Result<(), Box<dyn Error>> {
 /// including the one for the metadata log.
 fn in_memory(given: &mut Properties) -> Result<Scratch, Box<dyn Error>> {
     let scratch = Scratch::make().map_err(|error| format!("--memory: {error}"))?;
-    let place = scratch.path().display();
-    if !scratch.is_in_memory {
-        system::print_warning(format!(
-            "no memory file system is available, so the data is in {place} until the broker stops"
-        ));
-    } else if scratch.free_bytes() < LITTLE {
-        let free = scratch.free_bytes() >> 20;
-        system::print_warning(format!(
-            "only {free} MiB fit into {place}; in a container --shm-size or --tmpfs /tmp gives more"
-        ));
-    }
+    scratch.warning().iter().for_each(system::print_warning);
     given.retain(|name, _| !matches!(name.as_str(), "log.dir" | "metadata.log.dir"));
     given.insert("log.dirs".to_owned(), scratch.path().display().to_string());
     // Deleted segments free their memory after a second instead of a minute, unless the configuration says otherwise.

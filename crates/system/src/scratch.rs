@@ -1,5 +1,5 @@
 //! A temporary directory in memory. It uses the memory file system (tmpfs) with the most free space. Without
-//! one, as on macOS, it uses the directory for temporary files.
+//! one that is large enough, as on macOS or in Docker, it uses the directory for temporary files.
 
 use rustix::fs::{FlockOperation, Mode, OFlags, flock, open, statvfs};
 use std::fs::{DirBuilder, File};
@@ -9,6 +9,8 @@ use std::{fs, io};
 
 /// Directories where memory file systems are usually mounted.
 const PLACES: [&str; 4] = ["/dev/shm", "/run", "/tmp", "/var/tmp"];
+/// Docker's `/dev/shm` has only 64 MiB by default.
+const MIN_FREE_BYTES: u64 = 256 << 20;
 const PREFIX: &str = "ottla-memory-";
 /// Number of attempts to find an unused name.
 const ATTEMPTS: usize = 100;
@@ -18,7 +20,7 @@ const ATTEMPTS: usize = 100;
 pub struct Scratch {
     path: PathBuf,
     /// False if the directory may be on a disk.
-    pub is_in_memory: bool,
+    is_in_memory: bool,
     /// The open directory. Its lock shows other processes that the directory is in use.
     _lock: File,
 }
@@ -31,17 +33,25 @@ impl Scratch {
 
     fn with_mounts(mounts: &str) -> io::Result<Scratch> {
         let mut places = Vec::from_iter(PLACES.into_iter().filter(|place| is_in_memory(mounts, place)));
+        places.iter().for_each(|place| sweep(Path::new(place)));
         places.sort_by_key(|place| std::cmp::Reverse(free_bytes(place)));
-        for place in places.into_iter().map(Path::new) {
-            sweep(place);
-            if let Ok(mut scratch) = Scratch::make_in(place) {
-                scratch.is_in_memory = true;
-                return Ok(scratch);
-            }
+        let (large, small): (Vec<_>, Vec<_>) = places
+            .into_iter()
+            .partition(|place| free_bytes(place) >= MIN_FREE_BYTES);
+        let in_memory = |places: Vec<&str>| {
+            let mut scratch = places
+                .into_iter()
+                .find_map(|place| Scratch::make_in(Path::new(place)).ok())?;
+            scratch.is_in_memory = true;
+            Some(scratch)
+        };
+        if let Some(scratch) = in_memory(large) {
+            return Ok(scratch);
         }
         let place = std::env::temp_dir();
         sweep(&place);
-        Scratch::make_in(&place)
+        // A read-only container may have nothing else.
+        Scratch::make_in(&place).or_else(|error| in_memory(small).ok_or(error))
     }
 
     /// Between creating and locking the directory, another process may sweep it away. Then another name is tried.
@@ -71,9 +81,20 @@ impl Scratch {
         &self.path
     }
 
-    /// Free space in bytes.
-    pub fn free_bytes(&self) -> u64 {
-        free_bytes(&self.path)
+    /// A line for the user if the directory is small, or not in memory.
+    pub fn warning(&self) -> Option<String> {
+        let (place, free) = (self.path.display(), free_bytes(&self.path));
+        let problem = if free < MIN_FREE_BYTES {
+            format!("only {} MiB fit into {place}", free >> 20)
+        } else if !self.is_in_memory {
+            format!(
+                "no memory file system has {} MiB free, so the data is in the temporary folder {place}",
+                MIN_FREE_BYTES >> 20
+            )
+        } else {
+            return None;
+        };
+        Some(format!("{problem}; in a container --shm-size gives more memory"))
     }
 }
 

@@ -56,6 +56,7 @@ impl Layout {
             Some(folder) => (folder.clone(), None),
             None => {
                 let scratch = Scratch::make().map_err(Error::io("no directory for the data"))?;
+                scratch.warning().inspect(|warning| tracing::warn!("{warning}"));
                 (scratch.path().to_owned(), Some(scratch))
             }
         };
