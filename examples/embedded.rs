@@ -2,7 +2,7 @@
 //!
 //! A test does the same, and gives `bootstrap_servers` to the code that it tests.
 
-use ottla::{Cluster, Error};
+use ottla::{Cluster, Error, Fault};
 use std::time::Duration;
 
 fn main() -> Result<(), Error> {
@@ -14,19 +14,16 @@ fn main() -> Result<(), Error> {
     println!("bootstrap.servers={}", kafka.bootstrap_servers());
 
     // The next batch for `orders` is written, but its producer gets no response.
-    let rule = r#"{"match": {"api": "Produce", "topic": "orders"}, "do": {"disconnect": "after"}}"#;
-    println!("{}", kafka.control("POST", "/faults", rule)?);
+    let rule = kafka.inject(Fault::disconnect_after().api("Produce").topic("orders"))?;
+    println!("hits: {}", rule.hits()?);
 
-    println!(
-        "{}",
-        kafka.control("POST", "/actions/move-leader", r#"{"topic": "orders", "to": 2}"#)?
-    );
+    kafka.move_leader("orders", 0, Some(2))?;
     kafka.kill(2)?;
     kafka.restart(2)?;
 
     // All records are a week older now, and retention has run.
     kafka.advance_clock(Duration::from_secs(7 * 24 * 3600))?;
 
-    // The next test gets an empty `orders`, on the same ports.
-    kafka.reset()
+    // The next test gets an empty `orders`, and no faults.
+    kafka.clear()
 }

@@ -23,4 +23,7 @@ pub mod local_cluster;
 #[doc(hidden)]
 pub mod run;
 
-pub use ottla_embedded::{Builder, Cluster, Error, NodeAction, NodeError, NodeState, NodeStatus, Supervisor};
+pub use ottla_embedded::{
+    Builder, Cluster, Error, ErrorCode, Fault, Group, GroupMember, GroupWait, LoggedRequest, NodeAction, NodeError,
+    NodeState, NodeStatus, Placement, Rule, Supervisor,
+};

@@ -168,6 +168,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     ("supervisor", &["builder", "controls", "error", "nodes"]),
     ("cluster", &["builder", "error", "nodes", "supervisor"]),
+    ("typed_controls", &["cluster", "error"]),
     ("run", &["broker", "images", "logging", "storage"]),
     ("local_cluster", &["logging", "run", "storage"]),
     (

@@ -109,14 +109,7 @@ impl Cluster {
         self.run(move |supervisor| async move { supervisor.nodes.advance_clock(by_ms, false).await })
     }
 
-    /// Calls the control API without an HTTP client, and returns the JSON of its answer.
-    ///
-    /// ```
-    /// let cluster = ottla_embedded::Cluster::builder().test_controls().start()?;
-    /// let rule = r#"{"match": {"api": "Produce"}, "do": {"disconnect": "after"}}"#;
-    /// cluster.control("POST", "/faults", rule)?;
-    /// # Ok::<(), ottla_embedded::Error>(())
-    /// ```
+    /// Makes any call of the control API, and returns the JSON of its answer. The usual calls have methods of their own.
     pub fn control(&self, method: &str, path: &str, json: &str) -> Result<String, Error> {
         let [method, path, json] = [method, path, json].map(str::to_owned);
         self.run(|supervisor| async move { supervisor.control(&method, &path, &json).await })

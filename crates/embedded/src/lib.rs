@@ -10,6 +10,7 @@
 //! as the program `ottla`. The crate `ottla` exports all of this, too.
 //!
 //! Inside, `nodes` starts and stops the nodes, `faults` changes the requests of clients, and `controls` is the HTTP API.
+//! `typed_controls` has its calls as methods.
 #![cfg(not(schedules))]
 #![cfg_attr(test, allow(clippy::too_many_lines))]
 #![warn(clippy::unwrap_used, missing_docs)]
@@ -21,6 +22,7 @@ mod error;
 mod faults;
 mod nodes;
 mod supervisor;
+mod typed_controls;
 
 pub use builder::{Builder, MAX_BROKERS, MAX_CONTROLLERS, parse_topic};
 pub use cluster::Cluster;
@@ -28,4 +30,6 @@ pub use controls::random_seed;
 pub use error::Error;
 pub use nodes::{NodeAction, NodeState, NodeStatus};
 pub use ottla_node::broker::NodeError;
+pub use ottla_types::ErrorCode;
 pub use supervisor::Supervisor;
+pub use typed_controls::{Fault, Group, GroupMember, GroupWait, LoggedRequest, Placement, Rule};
