@@ -53,6 +53,8 @@ pub const KEY_LOCATION: &str = "ottla.ssl.keystore.key.location";
 pub const AUTO_FORMAT: &str = "ottla.auto.format.enable";
 /// The directory ids of voters that are lost for good. The only voter that is left then goes on without them.
 pub const LOST_VOTERS: &str = "ottla.quorum.lost.voters";
+/// Whether listeners without a validator accept unsigned OAUTHBEARER tokens, as Kafka's do.
+pub const UNSIGNED_TOKENS: &str = "ottla.sasl.oauthbearer.unsecured.enable";
 /// Keys that are not in Kafka's table of broker configs but are read by Ottla or by the authorizer.
 const OF_OTHERS: &[&str] = &[
     REMOTE_STORAGE_URL,
@@ -76,6 +78,7 @@ const OF_OTHERS: &[&str] = &[
     KEY_LOCATION,
     AUTO_FORMAT,
     LOST_VOTERS,
+    UNSIGNED_TOKENS,
     "super.users",
     "allow.everyone.if.no.acl.found",
 ];
@@ -126,6 +129,7 @@ pub struct BrokerConfig {
     pub bootstrap_servers: Vec<Address>,
     /// `ottla.auto.format.enable`.
     pub auto_format: bool,
+    pub unsigned_tokens: bool,
     /// `ottla.quorum.lost.voters`.
     pub lost_voters: Vec<Uuid>,
     /// `ottla.fast.failover.enable`.
@@ -213,6 +217,7 @@ impl BrokerConfig {
             bootstrap_servers: servers
                 .map(|entry| voters::parse_server(entry))
                 .collect::<Result<_, _>>()?,
+            unsigned_tokens: parsed(&given, UNSIGNED_TOKENS, "true or false")?.unwrap_or(false),
             auto_format: parsed(&given, AUTO_FORMAT, "true or false")?.unwrap_or(false),
             lost_voters: lost_voters(&given)?,
             fast_failover: parsed(&given, FAST_FAILOVER, "true or false")?.unwrap_or(true),

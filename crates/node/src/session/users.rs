@@ -190,8 +190,7 @@ impl Users for UserDirectory {
     }
 
     fn has_token(&self, token: &str) -> Option<Proven> {
-        let tokens = self.tokens.as_ref()?;
-        let judged = tokens.issuer.verify_token(token, &tokens.expected, self.now);
+        let judged = self.tokens.as_ref()?.verify(token, self.now);
         let refused = |reason: &SecurityError| info!("a token is rejected: {reason}");
         let bearer = judged.inspect_err(refused).ok()?;
         Some(Proven {

@@ -226,7 +226,7 @@ fn check_times(claims: &Json, skew: i64, now: i64) -> Result<i64, SecurityError>
 }
 
 /// Reads a claim in seconds since 1970. Fractions are cut off.
-fn time_of(claims: &Json, name: &str) -> Result<Option<i64>, SecurityError> {
+pub(super) fn time_of(claims: &Json, name: &str) -> Result<Option<i64>, SecurityError> {
     let wrong = || format!("its claim {name} is not a timestamp");
     match given(claims, name)? {
         None => Ok(None),
@@ -266,7 +266,7 @@ fn check_scopes(claims: &Json, claim: &str) -> Result<(), SecurityError> {
 }
 
 /// Returns the texts of a value that is either a single text or a list.
-fn texts(value: &Json) -> Option<Vec<&str>> {
+pub(super) fn texts(value: &Json) -> Option<Vec<&str>> {
     match value {
         Json::Text(one) => Some(vec![one]),
         Json::List(several) => several.iter().map(|text| text.as_text().ok()).collect(),
@@ -274,18 +274,18 @@ fn texts(value: &Json) -> Option<Vec<&str>> {
     }
 }
 
-fn text_of<'a>(object: &'a Json, name: &str) -> Option<&'a str> {
+pub(super) fn text_of<'a>(object: &'a Json, name: &str) -> Option<&'a str> {
     object.find(name).ok()??.as_text().ok()
 }
 
 /// Finds a field. A value of `null` counts as missing.
-fn given<'a>(object: &'a Json, name: &str) -> Result<Option<&'a Json>, SecurityError> {
+pub(super) fn given<'a>(object: &'a Json, name: &str) -> Result<Option<&'a Json>, SecurityError> {
     Ok(object.find(name)?.filter(|value| **value != Json::Null))
 }
 
 /// Decodes the header or the claims of a token. Duplicate names are refused, because it is not clear which value was
 /// meant.
-fn object(part: &str) -> Option<Json> {
+pub(super) fn object(part: &str) -> Option<Json> {
     let text = String::from_utf8(decode(part)?).ok()?;
     let read = Json::parse_whole(&text)?;
     let fields = read.object().ok()?;

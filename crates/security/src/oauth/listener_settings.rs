@@ -1,38 +1,58 @@
 //! Settings `sasl.oauthbearer.*` for the tokens that a listener accepts.
 //!
 //! The general key, the listener's key and the key for the mechanism on that listener all count; the most specific one
-//! wins. A listener that could not verify signatures is refused.
+//! wins. A listener that could not verify signatures is refused, unless a setting for tests allows it.
 
 use crate::node_keys::NodeKeys;
 use crate::oauth::client_settings::allowed;
 use crate::oauth::issuer::{Issuer, KeySource};
-use crate::oauth::jwt::Expected;
+use crate::oauth::jwt::{Bearer, Expected};
+use crate::oauth::unsigned::UnsignedRules;
 use crate::{SecurityError, tls};
 use ottla_config::BrokerConfig;
+use ottla_config::broker::UNSIGNED_TOKENS;
 use ottla_http::client::file_of;
+use ottla_types::Timestamp;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tracing::warn;
 
-/// The only supported handler. Kafka's other one accepts unsigned tokens, so a client could claim to be any user.
+/// Kafka's default accepts unsigned tokens, so a client could claim to be any user.
+const UNSIGNED_HANDLER: &str =
+    "org.apache.kafka.common.security.oauthbearer.internals.unsecured.OAuthBearerUnsecuredValidatorCallbackHandler";
 const HANDLER: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler";
 
 /// How to check the tokens of a listener.
-pub struct Tokens {
-    /// The identity provider, whose public keys verify the signature.
-    pub issuer: Arc<Issuer>,
-    pub expected: Expected,
+pub enum Tokens {
+    /// The public keys of an identity provider verify the signature.
+    Signed {
+        issuer: Arc<Issuer>,
+        expected: Expected,
+    },
+    Unsigned(UnsignedRules),
 }
 
 impl Tokens {
-    /// Warns if the expected audience or issuer is not set, and says what follows from that.
+    pub fn verify(&self, token: &str, now: Timestamp) -> Result<Bearer, SecurityError> {
+        match self {
+            Tokens::Signed { issuer, expected } => issuer.verify_token(token, expected, now),
+            Tokens::Unsigned(rules) => rules.check(token, now),
+        }
+    }
+
+    /// Warns of checks that are missing, and says what follows from that.
     pub fn warn(&self, listener: &str) {
-        if self.expected.audiences.is_empty() {
+        let Tokens::Signed { expected, .. } = self else {
+            return warn!(
+                "the listener {listener} accepts unsigned tokens, so any client can log in as any user: {UNSIGNED_TOKENS} is only for tests"
+            );
+        };
+        if expected.audiences.is_empty() {
             let key = "sasl.oauthbearer.expected.audience";
             warn!("the listener {listener} accepts only tokens that name no audience: {key} is not set");
         }
-        if self.expected.issuer.is_none() {
+        if expected.issuer.is_none() {
             let key = "sasl.oauthbearer.expected.issuer";
             warn!("the listener {listener} does not check the issuer of tokens: {key} is not set");
         }
@@ -53,10 +73,15 @@ pub fn tokens(
     };
     let text = |name: &str| Ok::<_, SecurityError>(value(name)?.as_text().map(|text| text.trim().to_owned()));
     let number = |name: &str| Ok::<_, SecurityError>(value(name)?.as_number().unwrap_or(0.0) as i64);
-    if text("sasl.server.callback.handler.class")?.as_deref() != Some(HANDLER) {
+    let handler = text("sasl.server.callback.handler.class")?;
+    if config.unsigned_tokens && handler.as_deref().is_none_or(|name| name == UNSIGNED_HANDLER) {
+        return UnsignedRules::of(login).map(Tokens::Unsigned);
+    }
+    if handler.as_deref() != Some(HANDLER) {
         return Err(format!(
             "the listener {listener} offers OAUTHBEARER, but its key \
-             oauthbearer.sasl.server.callback.handler.class is not {HANDLER}: without it, tokens are not verified, and a client could log in as any user"
+             oauthbearer.sasl.server.callback.handler.class is not {HANDLER}: without it, tokens are not verified, and a client \
+             could log in as any user. For tests, {UNSIGNED_TOKENS}=true allows that"
         )
         .into());
     }
@@ -71,7 +96,7 @@ pub fn tokens(
     allowed("urls", "sasl.oauthbearer.jwks.endpoint.url", &url)?;
     let refuse = |reason| format!("sasl.oauthbearer.jwks.endpoint.url: {reason}");
     let place = place(url, refresh, login).map_err(refuse)?;
-    Ok(Tokens {
+    Ok(Tokens::Signed {
         issuer: NodeKeys::of(config).issuers.at(&place).map_err(refuse)?,
         expected: Expected {
             audiences: value("sasl.oauthbearer.expected.audience")?.as_list().to_vec(),

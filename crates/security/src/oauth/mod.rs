@@ -11,6 +11,7 @@ pub mod jwt;
 pub mod listener_settings;
 pub mod retriever;
 pub mod token_cache;
+mod unsigned;
 
 use crate::SecurityError;
 use std::fs::File;
