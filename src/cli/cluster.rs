@@ -7,6 +7,7 @@ use crate::local_cluster::ClusterOptions;
 use clap::{Arg, ArgMatches, Command};
 use ottla_embedded::{Cluster, MAX_BROKERS, MAX_CONTROLLERS};
 use std::error::Error;
+use std::ffi::OsString;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::PathBuf;
 
@@ -74,6 +75,18 @@ pub fn command() -> Command {
         .arg(start::overrides())
         .args(start::lifetime())
         .args(testing::arguments())
+}
+
+/// Advice for `ottla cluster kill 1` and the like, which would end in the usage of Kafka's tool.
+pub fn misplaced_command(arguments: &[OsString]) -> Option<String> {
+    const TYPED: [&str; 8] = [
+        "kill", "restart", "pause", "resume", "isolate", "heal", "status", "quit",
+    ];
+    let [_, first, second, ..] = arguments else { return None };
+    let command = TYPED.iter().find(|command| first == NAME && second == **command)?;
+    Some(format!(
+        "type `{command}` into the terminal in which `ottla cluster` runs. Scripts can use --test-controls."
+    ))
 }
 
 /// The page of this cluster needs no login and may make changes, so it is only for this machine.

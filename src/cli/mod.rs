@@ -40,6 +40,10 @@ pub fn parse(arguments: impl Iterator<Item = OsString>) -> Action {
     if let Some(action) = image::answer(&arguments) {
         return action;
     }
+    if let Some(advice) = cluster::misplaced_command(&arguments) {
+        eprintln!("ottla: {advice}");
+        return Action::Done(ExitCode::FAILURE);
+    }
     if let Some((name, rest)) = tool(&arguments) {
         let rest: Vec<String> = rest.iter().map(|word| word.to_string_lossy().into_owned()).collect();
         return Action::Done(match Tool::find(name) {

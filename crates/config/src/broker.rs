@@ -289,13 +289,21 @@ impl BrokerConfig {
         url.filter(|url| !url.is_empty())
     }
 
-    /// Unknown keys. Plug-ins of Kafka would read them, so they only cause a warning.
-    pub fn unknown_keys(&self) -> Vec<&str> {
+    /// Unknown keys, with a suggestion if there is one. Plug-ins of Kafka would read them, so they only cause a warning.
+    pub fn unknown_keys(&self) -> Vec<String> {
         let names = self.given.keys().map(String::as_str);
         let is_known = |name: &str| keys::broker(name).is_some() || is_prefixed(name) || OF_OTHERS.contains(&name);
         let prefixes = [self.remote_storage_prefix(), self.remote_metadata_prefix()];
         let is_of_tier = |name: &str| prefixes.iter().flatten().any(|prefix| name.starts_with(prefix));
-        names.filter(|name| !is_known(name) && !is_of_tier(name)).collect()
+        let known = || keys::broker_keys().map(|key| key.name).chain(OF_OTHERS.iter().copied());
+        let with_suggestion = |name: &str| match keys::closest(name, known()) {
+            Some(meant) => format!("{name} (did you mean {meant}?)"),
+            None => name.to_owned(),
+        };
+        names
+            .filter(|name| !is_known(name) && !is_of_tier(name))
+            .map(with_suggestion)
+            .collect()
     }
 
     /// A broker connects to the controllers through the first of these listeners.

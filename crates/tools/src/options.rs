@@ -114,7 +114,14 @@ impl Options {
             None => (option, None),
         };
         let found = self.declared.iter().position(|declared| declared.name == name);
-        let index = found.ok_or_else(|| ToolExit::failed(format!("{name} is not a recognized option")))?;
+        let index = found.ok_or_else(|| {
+            let meant = ottla_config::keys::closest(name, self.declared.iter().map(|declared| declared.name));
+            // On a line of its own, so that Kafka's message stays the same.
+            let hint = meant
+                .map(|meant| format!("\nottla: did you mean --{meant}?"))
+                .unwrap_or_default();
+            ToolExit::failed(format!("{name} is not a recognized option{hint}"))
+        })?;
         let looks_like_an_option = |word: &&String| word.len() > 1 && word.starts_with('-');
         let value = match self.declared[index].value {
             Value::None => None,

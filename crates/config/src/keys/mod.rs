@@ -41,6 +41,18 @@ pub fn broker_keys() -> impl Iterator<Item = &'static Key> {
     BROKER.iter().flat_map(|table| table.iter())
 }
 
+/// The name of which this word may be a typo.
+pub fn closest<'a>(word: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+    let max_edits = (word.len() / 4).clamp(1, 4);
+    let rated = names
+        .filter(|name| name.len().abs_diff(word.len()) <= max_edits)
+        .map(|name| (strsim::osa_distance(word, name), name));
+    rated
+        .filter(|(edits, _)| *edits <= max_edits)
+        .min()
+        .map(|(_, name)| name)
+}
+
 /// Finds a key of the properties file by its plain name, without a listener prefix.
 pub fn broker(name: &str) -> Option<&'static Key> {
     BY_NAME.get(name).copied()
