@@ -8,7 +8,7 @@ use clap::{Arg, ArgMatches, Command};
 use ottla_embedded::{Cluster, MAX_BROKERS, MAX_CONTROLLERS};
 use std::error::Error;
 use std::ffi::OsString;
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 
 /// Name of the subcommand. Kafka's tool `kafka-cluster` has the same name; `cli::tool` tells the two apart.
@@ -91,10 +91,8 @@ pub fn misplaced_command(arguments: &[OsString]) -> Option<String> {
 
 /// The page of this cluster needs no login and may make changes, so it is only for this machine.
 fn loopback_address(text: &str) -> Result<SocketAddr, String> {
-    let found = text.to_socket_addrs().into_iter().flatten();
-    let loopback = found.filter(|address| address.ip().is_loopback());
-    let preferred = loopback.min_by_key(SocketAddr::is_ipv6);
-    preferred.ok_or_else(|| "a loopback address with a port is needed, as in 127.0.0.1:8080".to_owned())
+    let loopback = testing::address(text).ok().filter(|address| address.ip().is_loopback());
+    loopback.ok_or_else(|| "a loopback address with a port is needed, as in 127.0.0.1:8080".to_owned())
 }
 
 /// Collects the parsed options. Fails only if an `--override` has no `=`.

@@ -61,7 +61,7 @@ pub fn command() -> Command {
             Arg::new("http")
                 .long("http")
                 .value_name("HOST:PORT")
-                .help("Serve the web page, /metrics and /health on this address"),
+                .help("Serve the web page, /metrics and /health here, with TLS if https:// is before it"),
         )
         .arg(
             Arg::new("schema-registry")

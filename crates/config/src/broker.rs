@@ -17,6 +17,8 @@ use std::sync::{Arc, OnceLock};
 
 /// Listener for metrics and health checks. Apache Kafka has no keys that begin with `ottla.`.
 pub const HTTP_LISTENER: &str = "ottla.http.listener";
+/// Its name in `listener.name.NAME.ssl.*`.
+pub const HTTP_NAME: &str = "HTTP";
 /// Name of the Kafka listener through which the web page reaches the brokers.
 pub const HTTP_CLIENT_LISTENER: &str = "ottla.http.client.listener.name";
 /// Whether the web page may make changes.
@@ -260,6 +262,22 @@ impl BrokerConfig {
         self.given.get(HTTP_LISTENER).map(String::as_str)
     }
 
+    pub fn http_endpoint(&self) -> Result<Option<Endpoint>, ConfigError> {
+        let read = |address: &str| {
+            registry::http_endpoint(HTTP_NAME, address.trim()).ok_or_else(|| {
+                ConfigError::Invalid(format!(
+                    "{HTTP_LISTENER}={address}: a host and a port are needed, as in 127.0.0.1:8080"
+                ))
+            })
+        };
+        self.http_listener().map(read).transpose()
+    }
+
+    /// Whether the page and the metrics are served with TLS.
+    pub fn uses_https(&self) -> bool {
+        matches!(self.http_endpoint(), Ok(Some(endpoint)) if endpoint.protocol.uses_tls())
+    }
+
     /// The listener that the web page has to use. `None` lets the page choose.
     pub fn http_client_listener(&self) -> Option<&str> {
         self.given.get(HTTP_CLIENT_LISTENER).map(|name| name.trim())
@@ -273,9 +291,8 @@ impl BrokerConfig {
             .iter()
             .chain(self.advertised.iter().flatten())
             .chain(&registry);
-        let own = endpoints
-            .filter_map(|endpoint| endpoint.host.as_deref())
-            .chain(self.http_listener());
+        let page = self.http_endpoint().unwrap_or_default();
+        let own = endpoints.chain(&page).filter_map(|endpoint| endpoint.host.as_deref());
         let further = self
             .given
             .get(HTTP_ALLOWED_HOSTS)

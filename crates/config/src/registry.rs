@@ -33,7 +33,7 @@ impl BrokerConfig {
         let unreadable = |address| ConfigError::value(LISTENERS, address, "Expected HOST:PORT or https://HOST:PORT");
         addresses
             .filter(|address| !address.is_empty())
-            .map(|address| endpoint(address).ok_or_else(|| unreadable(address)))
+            .map(|address| http_endpoint(LISTENER_NAME, address).ok_or_else(|| unreadable(address)))
             .collect()
     }
 
@@ -78,7 +78,8 @@ impl BrokerConfig {
     }
 }
 
-fn endpoint(address: &str) -> Option<Endpoint> {
+/// Reads `PORT`, `HOST:PORT` or `https://HOST:PORT`.
+pub(crate) fn http_endpoint(listener: &str, address: &str) -> Option<Endpoint> {
     let (protocol, address) = match address.split_once("://") {
         None => (SecurityProtocol::Plaintext, address),
         Some(("http", rest)) => (SecurityProtocol::Plaintext, rest),
@@ -92,7 +93,7 @@ fn endpoint(address: &str) -> Option<Endpoint> {
         .unwrap_or(("127.0.0.1", address));
     let host = host.trim_matches(['[', ']']);
     Some(Endpoint {
-        listener: LISTENER_NAME.to_owned(),
+        listener: listener.to_owned(),
         host: (!host.is_empty()).then(|| host.to_owned()),
         port: port.parse::<u16>().ok()?.into(),
         protocol,

@@ -5,6 +5,7 @@ use ottla_http::server as http_server;
 use ottla_http::server::{ForeignHost, Handler, Options, ResponseFuture, Server};
 use ottla_system::TcpListener;
 use ottla_text::percent::decode_leniently;
+use ottla_tls::ListenerAccess;
 use std::net::IpAddr;
 use std::sync::Arc;
 use tokio::sync::{Semaphore, watch};
@@ -98,9 +99,10 @@ pub trait Site: Send + Sync + 'static {
 }
 
 /// Serves until `stop` changes.
-pub async fn serve(socket: Arc<TcpListener>, site: impl Site, mut stop: watch::Receiver<bool>) {
+pub async fn serve(socket: Arc<TcpListener>, tls: ListenerAccess, site: impl Site, mut stop: watch::Receiver<bool>) {
     let options = Options {
         headers: RESPONSE_HEADERS,
+        tls: Box::new(move || tls.security()),
         ..Options::new(MAX_HEAD_BYTES, MAX_BODY_BYTES)
     };
     let handler = GuardedSite {

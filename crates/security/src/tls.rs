@@ -3,7 +3,7 @@
 
 use crate::SecurityError;
 use crate::node_keys::NodeKeys;
-use ottla_config::broker::KEY_LOCATION;
+use ottla_config::broker::{HTTP_NAME, KEY_LOCATION};
 use ottla_config::listener::{SecurityProtocol, listener_key};
 use ottla_config::registry::RegistryLogin;
 use ottla_config::value::Value;
@@ -39,6 +39,14 @@ pub fn access_to_controllers(config: &BrokerConfig) -> ListenerAccess {
         config,
         config.controller_listener_names().first().map_or("", String::as_str),
     )
+}
+
+/// The keys of the page, if it is served with TLS.
+pub fn of_page(config: &BrokerConfig) -> ListenerAccess {
+    ListenerAccess {
+        secure: config.uses_https(),
+        ..access(config, HTTP_NAME)
+    }
 }
 
 /// How to connect to other nodes on this listener.
@@ -88,7 +96,19 @@ pub(crate) fn listener_settings(config: &BrokerConfig) -> Result<Vec<ListenerTls
             })
         })
         .chain(registry_settings(config).transpose())
+        .chain(config.uses_https().then(|| page_settings(config)))
         .collect()
+}
+
+/// The page has logins of its own, so as with SASL it asks for a certificate only if its own `ssl.client.auth` says so.
+fn page_settings(config: &BrokerConfig) -> Result<ListenerTls, ConfigError> {
+    Ok(ListenerTls {
+        listener: HTTP_NAME.to_owned(),
+        settings: settings(|key| config.listener_tls_value(HTTP_NAME, SecurityProtocol::SaslSsl, key))?,
+        opened: true,
+        among_peers: false,
+        of_controllers: false,
+    })
 }
 
 /// Keys that the registry does not set for itself are those of the Kafka listener whose users it shares.

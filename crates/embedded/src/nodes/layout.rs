@@ -93,15 +93,16 @@ impl Layout {
 /// A node without others in this process. If it `may_restart`, it keeps the ports that the system chooses.
 fn single(mut options: NodeOptions, may_restart: bool) -> Result<Member, Error> {
     let of_registry = options.config.registry_endpoints()?;
-    let endpoints = options.config.listeners.iter().chain(of_registry.first());
-    let free = endpoints.filter(|endpoint| endpoint.port == 0);
-    let http = options
+    let of_page = options.config.http_endpoint()?;
+    let endpoints = options
         .config
-        .http_listener()
-        .filter(|address| address.trim().ends_with(":0"));
-    let names = free
-        .map(|endpoint| endpoint.listener.as_str())
-        .chain(http.map(|_| "HTTP"));
+        .listeners
+        .iter()
+        .chain(of_registry.first())
+        .chain(&of_page);
+    let names = endpoints
+        .filter(|endpoint| endpoint.port == 0)
+        .map(|endpoint| endpoint.listener.as_str());
     let mut reservations = Vec::new();
     for name in names.filter(|_| may_restart) {
         let reserved = reserve()?;

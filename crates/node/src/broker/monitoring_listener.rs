@@ -7,7 +7,6 @@ use crate::monitoring::{Connections, MonitoredNode, PageHost};
 use crate::registry_host::HostedRegistry;
 use crate::services::Services;
 use ottla_config::broker::{HTTP_CLIENT_LISTENER, HTTP_LISTENER, HTTP_WRITES};
-use ottla_config::listener::{Endpoint, SecurityProtocol};
 use ottla_config::voters::Address;
 use ottla_config::{BrokerConfig, ConfigError};
 use ottla_page::{OwnListener, Page, Writes};
@@ -40,21 +39,8 @@ pub struct HttpListener {
 /// Opens the socket, if one is configured. This happens together with the other sockets, so that a port in use ends the
 /// start at once.
 pub fn bind(config: &BrokerConfig, ports: &sockets::Ports) -> Result<Option<HttpSocket>, NodeError> {
-    let Some(address) = config.http_listener() else {
+    let Some(endpoint) = config.http_endpoint()? else {
         return Ok(None);
-    };
-    let unreadable = || {
-        ConfigError::Invalid(format!(
-            "{HTTP_LISTENER}={address}: a host and a port are needed, as in 127.0.0.1:8080"
-        ))
-    };
-    let (host, port) = address.trim().rsplit_once(':').ok_or_else(unreadable)?;
-    let host = host.trim_matches(['[', ']']);
-    let endpoint = Endpoint {
-        listener: "HTTP".to_owned(),
-        host: (!host.is_empty()).then(|| host.to_owned()),
-        port: port.parse::<u16>().map_err(|_| unreadable())?.into(),
-        protocol: SecurityProtocol::Plaintext,
     };
     check_client_listener(config)?;
     let socket = sockets::listen(
@@ -67,7 +53,11 @@ pub fn bind(config: &BrokerConfig, ports: &sockets::Ports) -> Result<Option<Http
         .map_err(|error| NodeError::System(format!("{HTTP_LISTENER}: {error}")))?;
     let socket = Arc::new(socket);
     let (starting, started) = watch::channel(false);
-    system::spawn(monitoring::serve_while_starting(socket.clone(), started));
+    system::spawn(monitoring::serve_while_starting(
+        socket.clone(),
+        ottla_security::tls::of_page(config),
+        started,
+    ));
     Ok(Some(HttpSocket {
         socket,
         _starting: starting,

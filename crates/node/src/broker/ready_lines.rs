@@ -32,6 +32,7 @@ pub struct Announcement {
     line: String,
     /// The address of the HTTP listener, if there is one.
     http: Option<SocketAddr>,
+    scheme: &'static str,
     registry_url: Option<String>,
 }
 
@@ -65,6 +66,7 @@ impl Announcement {
             listeners,
             line,
             http,
+            scheme: if config.uses_https() { "https" } else { "http" },
             registry_url,
         }
     }
@@ -84,11 +86,12 @@ impl Announcement {
         let mut lines = Vec::from_iter(registry.chain([self.line.clone()]));
         let is_public = self.http.is_some_and(|http| http.ip().is_unspecified());
         let reach = if is_public { ", on all addresses" } else { "" };
+        let scheme = self.scheme;
         match self.http.map(reachable) {
             Some(http) if self.roles.broker => lines.push(format!(
-                "The page is at http://{http}/ with /metrics and /health{reach}"
+                "The page is at {scheme}://{http}/ with /metrics and /health{reach}"
             )),
-            Some(http) => lines.push(format!("The metrics are at http://{http}/metrics{reach}")),
+            Some(http) => lines.push(format!("The metrics are at {scheme}://{http}/metrics{reach}")),
             None => {}
         }
         lines.extend(self.startup_lines.lines(&node));

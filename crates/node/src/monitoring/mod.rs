@@ -31,6 +31,7 @@ use ottla_page::{Page, http};
 use ottla_system as system;
 use ottla_system::locks::Mutex;
 use ottla_system::{Instant, TcpListener};
+use ottla_tls::ListenerAccess;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -86,7 +87,8 @@ impl MonitoredNode {
 
 /// Serves until `stop` changes.
 pub async fn serve(socket: Arc<TcpListener>, node: Arc<MonitoredNode>, stop: watch::Receiver<bool>) {
-    let mut serving = std::pin::pin!(http::serve(socket, Running(node.clone()), stop));
+    let tls = ottla_security::tls::of_page(&node.services.metadata.config());
+    let mut serving = std::pin::pin!(http::serve(socket, tls, Running(node.clone()), stop));
     tokio::select! {
         () = &mut serving => {}
         () = readiness::follow(&node) => serving.await,
@@ -94,8 +96,8 @@ pub async fn serve(socket: Arc<TcpListener>, node: Arc<MonitoredNode>, stop: wat
 }
 
 /// Answers all requests with 503 until `stop` changes or is dropped. A node may wait long for its controllers.
-pub async fn serve_while_starting(socket: Arc<TcpListener>, stop: watch::Receiver<bool>) {
-    http::serve(socket, Starting, stop).await;
+pub async fn serve_while_starting(socket: Arc<TcpListener>, tls: ListenerAccess, stop: watch::Receiver<bool>) {
+    http::serve(socket, tls, Starting, stop).await;
 }
 
 struct Starting;
