@@ -201,12 +201,14 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "metadata",
             "raft",
             "registry",
+            "search",
             "storage",
             "tier",
         ],
     ),
     ("images", &["broker", "client", "format", "tools"]),
-    ("page", &["auth", "client", "hosting", "metadata", "share"]),
+    ("page", &["auth", "client", "hosting", "metadata", "search", "share"]),
+    ("search", &["client", "hosting"]),
     ("cli", &["broker", "images", "format", "local_cluster", "run", "tools"]),
 ];
 
@@ -356,13 +358,16 @@ const CRATES: &[&str] = &[
     "ottla_balance",
     "ottla_registry",
     "ottla_schemas",
+    "ottla_search",
     "ottla_page",
     "ottla_tools",
     "ottla_images",
 ];
 
 /// Crates that count as one module each.
-const UNDIVIDED: &[&str] = &["balance", "tier", "registry", "schemas", "page", "tools", "images"];
+const UNDIVIDED: &[&str] = &[
+    "balance", "tier", "registry", "schemas", "search", "page", "tools", "images",
+];
 
 /// All source files of the program and its crates.
 fn sources() -> Vec<PathBuf> {

@@ -55,13 +55,25 @@ pub trait Registry: Send + Sync {
     fn run(&self) -> BoxFuture<'_, ()>;
     /// Answers a request of the REST API.
     fn answer(&self, request: Request, caller: Arc<dyn Caller>) -> BoxFuture<'_, Response>;
-    /// One result for each part, with at most `max_bytes` of JSON.
-    fn decode(
-        &self,
-        parts: Vec<EncodedPart>,
-        max_bytes: usize,
-        caller: Arc<dyn Caller>,
-    ) -> BoxFuture<'_, Vec<Result<DecodedPart, DecodeError>>>;
+    fn find_schema(&self, name: SchemaName, caller: Arc<dyn Caller>) -> BoxFuture<'_, FoundSchema>;
+}
+
+pub type FoundSchema = Result<Arc<dyn RecordSchema>, SchemaError>;
+
+/// A parsed schema of a registry. The errors say why the data does not fit it.
+pub trait RecordSchema: Send + Sync {
+    /// A subject and a version that have it.
+    fn origin(&self) -> (&str, i32);
+
+    /// Turns the payload of an `EncodedPart` into JSON.
+    fn decode(&self, payload: &[u8]) -> Result<String, String>;
+}
+
+/// What a schema is looked up by.
+pub enum SchemaName {
+    Id(SchemaId),
+    /// A subject with a version, or its latest one.
+    Subject(String, Option<i32>),
 }
 
 /// How a record names its schema.
@@ -78,19 +90,16 @@ pub struct EncodedPart {
     pub payload: Bytes,
 }
 
-/// A key or value as JSON, and the schema that it was read with.
-pub struct DecodedPart {
-    pub json: String,
-    /// Whether `json` is only the beginning.
-    pub is_cut: bool,
-    pub subject: String,
-    pub version: i32,
+/// Why there is no schema.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum SchemaError {
+    /// It does not exist, or the user may not see it.
+    #[error("{0}")]
+    Missing(String),
+    /// The registry does not answer, or refuses the user.
+    #[error("{0}")]
+    Unavailable(String),
 }
-
-/// Why a key or value cannot be shown as JSON.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct DecodeError(pub String);
 
 impl EncodedPart {
     pub fn key_of(record: &Record<'_>) -> Option<EncodedPart> {

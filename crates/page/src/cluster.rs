@@ -13,7 +13,8 @@ use ottla_messages::describe_log_dirs_response::DescribeLogDirsResponse;
 use ottla_messages::list_offsets_request::ListOffsetsRequest;
 use ottla_messages::list_offsets_response::ListOffsetsResponse;
 use ottla_messages::metadata_response::MetadataResponseTopic;
-use ottla_types::{NodeId, Offset};
+use ottla_search::Piece;
+use ottla_types::{ErrorCode, NodeId, Offset};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -58,6 +59,25 @@ impl Cluster {
             self.silent.insert(broker);
         }
         answer
+    }
+
+    /// Batches from this offset on. `None` if the leader does not answer, or has just changed.
+    pub async fn fetch(
+        &mut self,
+        leader: NodeId,
+        partition: &TopicPartition,
+        from: Offset,
+        max_bytes: i32,
+    ) -> Result<Option<Piece>, ClientError> {
+        if self.silent.contains(&leader) {
+            return Ok(None);
+        }
+        match Piece::fetch(&mut self.client, leader, partition, from, max_bytes).await {
+            Err(error) if error.code == ErrorCode::NetworkException => self.note_silent(leader),
+            Err(error) if error.code == ErrorCode::NotLeaderOrFollower => {}
+            piece => return piece.map(Some),
+        }
+        Ok(None)
     }
 
     /// Notes that the answer of this broker cannot be used.

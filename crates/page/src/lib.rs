@@ -17,9 +17,11 @@ mod cluster;
 mod files;
 mod groups;
 pub mod http;
+mod message;
 mod messages;
 mod node;
 mod schemas;
+mod search;
 mod sessions;
 mod share_groups;
 mod topics;
@@ -41,6 +43,7 @@ use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 /// Time limit for a change. The HTTP server closes a connection a second later.
@@ -55,6 +58,7 @@ pub struct Page {
     own: BTreeMap<String, OwnListener>,
     writes: Writes,
     sessions: Sessions,
+    searches: Semaphore,
     node: Box<dyn Node>,
 }
 
@@ -81,6 +85,7 @@ impl Page {
             own,
             writes,
             sessions: Sessions::default(),
+            searches: Semaphore::new(search::MAX_SEARCHES),
             node,
         }
     }
@@ -131,12 +136,13 @@ async fn data(page: &Page, request: &Request) -> Answer {
             page.sessions.end(request);
             to_json(&())
         }
+        // Its cursor may be too long for a URL.
+        (Method::Post, "/api/search") | (Method::Get | Method::Head, _) => read(page, &entry, request).await,
         (Method::Post, _) => {
             let written = timeout(WRITE_TIMEOUT, write(page, &entry, request)).await;
             let written = written.unwrap_or_else(|_| Err(Response::text(503, "The cluster is too slow.")));
             written.map_err(with_unknown_outcome)
         }
-        (Method::Get | Method::Head, _) => read(page, &entry, request).await,
     }
 }
 
@@ -181,6 +187,7 @@ async fn read(page: &Page, entry: &Entry<'_>, request: &Request) -> Answer {
         }
         "/api/traffic" => topics::traffic(page, &mut cluster).await,
         "/api/messages" => messages::read(&mut cluster, request, schemas).await,
+        "/api/search" => search::step(page, &mut cluster, parse_form(request)?, schemas).await,
         "/api/subjects" => schemas.ok_or_else(no_registry)?.subjects(&mut cluster, request).await,
         "/api/subject" => schemas.ok_or_else(no_registry)?.subject(&mut cluster, request).await,
         "/api/groups" => groups::list(&mut cluster, request.value("topic")).await,
@@ -268,6 +275,7 @@ impl From<ClientError> for Response {
             | ErrorCode::RequestTimedOut
             | ErrorCode::NetworkException
             | ErrorCode::NotEnoughReplicasAfterAppend => 503,
+            _ if failure.is_temporary() => 503,
             _ => 400,
         };
         // The page takes an empty text for success.

@@ -4,41 +4,29 @@
 //! partitions are merged by timestamp. The response says which offsets it covers, so that the next request can continue
 //! there: with older messages, with newer ones, or as a live tail.
 //!
-//! Transaction markers are left out, but records of aborted transactions are shown.
+//! Transaction markers are left out, and records of aborted transactions are marked.
 
 use crate::Answer;
 use crate::cluster::{Cluster, leaders_of};
 use crate::http::Request;
+use crate::message::Message;
 use crate::schemas::Schemas;
-use bytes::Bytes;
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::{EARLIEST, LATEST, TopicPartition};
-use ottla_client::hosting::{DecodeError, EncodedPart};
-use ottla_messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
-use ottla_messages::fetch_response::FetchResponse;
 use ottla_messages::metadata_response::MetadataResponseTopic;
-use ottla_messages::writer::Records;
-use ottla_records::{Record, batches};
-use ottla_types::{ErrorCode, NodeId, Offset, PartitionId, Timestamp};
+use ottla_search::{Decoder, Found, Piece};
+use ottla_types::{NodeId, Offset, PartitionId, Timestamp};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-/// Last version of Fetch that uses topic names instead of ids.
-const WITH_NAMES: i16 = 12;
 /// Maximum number of messages on the page. More would be too many to read.
-const MAX_MESSAGES: usize = 500;
+pub const MAX_MESSAGES: usize = 500;
 /// A page ends once its keys, values and headers have this many bytes. A few compressed batches could otherwise become
 /// hundreds of megabytes.
-const MAX_BYTES: usize = 1 << 20;
-/// Maximum length of a key or value on the page, in bytes.
-const MAX_LENGTH: usize = 16 << 10;
-/// Maximum length of the name or value of a header, in bytes.
-const MAX_IN_HEADER: usize = 1 << 10;
-/// Maximum number of headers on the page. A record may have millions.
-const MAX_HEADERS: usize = 32;
+pub const MAX_BYTES: usize = 1 << 20;
 /// Maximum decompressed size of a batch.
-const MAX_BATCH_BYTES: usize = 16 << 20;
+pub const MAX_BATCH_BYTES: usize = 16 << 20;
 /// Maximum number of bytes that one request reads from a partition.
 const PIECE: i32 = 256 << 10;
 /// Maximum number of requests for one range of offsets.
@@ -96,84 +84,6 @@ struct MessagePage {
     id: String,
 }
 
-/// One record. Long keys and values are cut off.
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct Message {
-    partition: PartitionId,
-    offset: Offset,
-    #[serde(rename = "time")]
-    timestamp: Timestamp,
-    key: Option<String>,
-    value: Option<String>,
-    /// The full length of the value.
-    size: usize,
-    /// Whether the value is cut off.
-    cut: bool,
-    headers: Vec<[Option<String>; 2]>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    key_schema: Option<SchemaUse>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    value_schema: Option<SchemaUse>,
-    /// Size of the parts of this message that are shown.
-    #[serde(skip)]
-    bytes: usize,
-    /// The key and the value, if a schema may turn them into JSON.
-    #[serde(skip)]
-    encoded: Vec<(Part, EncodedPart)>,
-}
-
-enum Part {
-    Key,
-    Value,
-}
-
-/// The schema that has turned a key or value into JSON, or why none has.
-#[derive(Serialize)]
-#[serde(untagged)]
-enum SchemaUse {
-    Decoded { subject: String, version: i32 },
-    Failed { problem: String },
-}
-
-impl Message {
-    fn comes_before(&self, other: &Message, newest_first: bool) -> bool {
-        if newest_first {
-            self.timestamp > other.timestamp
-        } else {
-            self.timestamp < other.timestamp
-        }
-    }
-
-    fn of(partition: PartitionId, record: &Record<'_>, has_schemas: bool) -> Message {
-        let mut encoded = Vec::new();
-        if has_schemas {
-            encoded.extend(EncodedPart::key_of(record).map(|part| (Part::Key, part)));
-            encoded.extend(EncodedPart::value_of(record).map(|part| (Part::Value, part)));
-        }
-        let kept = encoded.iter().map(|(_, part)| part.payload.len());
-        let length = |bytes: Option<&[u8]>, longest: usize| bytes.map_or(0, |bytes| bytes.len().min(longest));
-        let headers = record.headers().take(MAX_HEADERS);
-        let headers = headers.map(|(name, value)| length(Some(name), MAX_IN_HEADER) + length(value, MAX_IN_HEADER));
-        Message {
-            timestamp: record.timestamp,
-            partition,
-            offset: record.offset,
-            key: record.key.map(|key| text(key, MAX_LENGTH)),
-            value: record.value.map(|value| text(value, MAX_LENGTH)),
-            size: record.value.map_or(0, <[u8]>::len),
-            cut: record.value.is_some_and(is_cut),
-            headers: headers_of(record),
-            key_schema: None,
-            value_schema: None,
-            bytes: length(record.key, MAX_LENGTH)
-                + length(record.value, MAX_LENGTH)
-                + headers.chain(kept).sum::<usize>(),
-            encoded,
-        }
-    }
-}
-
 /// The length of a full page, if these messages fill one.
 fn full_page(messages: &[Message], count: usize) -> Option<usize> {
     let mut bytes = 0;
@@ -217,8 +127,9 @@ pub async fn read(cluster: &mut Cluster, request: &Request, schemas: Option<Sche
             }
         }
     }
-    if let Some(schemas) = &schemas {
-        decode(&mut page, schemas).await;
+    let mut decoder = Decoder::new(schemas.as_ref());
+    for message in &mut page {
+        message.decode(&mut decoder).await;
     }
     let more = ranges
         .iter()
@@ -233,37 +144,6 @@ pub async fn read(cluster: &mut Cluster, request: &Request, schemas: Option<Sche
         incomplete,
         id: topic.topic_id.to_string(),
     })
-}
-
-/// Replaces keys and values by JSON.
-async fn decode(page: &mut [Message], schemas: &Schemas) {
-    let (mut places, mut parts) = (Vec::new(), Vec::new());
-    for (index, message) in page.iter_mut().enumerate() {
-        for (name, part) in message.encoded.drain(..) {
-            places.push((index, name));
-            parts.push(part);
-        }
-    }
-    for ((index, name), result) in places.into_iter().zip(schemas.decode(parts, MAX_LENGTH).await) {
-        let message = &mut page[index];
-        let (text, schema) = match name {
-            Part::Key => (&mut message.key, &mut message.key_schema),
-            Part::Value => {
-                message.cut = result.as_ref().map_or(message.cut, |decoded| decoded.is_cut);
-                (&mut message.value, &mut message.value_schema)
-            }
-        };
-        *schema = Some(match result {
-            Ok(decoded) => {
-                *text = Some(decoded.json);
-                SchemaUse::Decoded {
-                    subject: decoded.subject,
-                    version: decoded.version,
-                }
-            }
-            Err(DecodeError(problem)) => SchemaUse::Failed { problem },
-        });
-    }
 }
 
 /// The leader and the wanted offsets of each partition. Partitions that are not available are left out.
@@ -388,13 +268,17 @@ impl Source<'_> {
                 break;
             }
             let before = next;
-            for batch in batches(&self.fetch(next).await?) {
+            for (batch, outcome) in self.fetch(next).await?.batches() {
                 // Skip unreadable records, so that the page shows the others.
                 let walked = batch.for_each_record(MAX_BATCH_BYTES, |record| {
-                    if !batch.header.is_control() && (next..range.end).contains(&record.offset) {
-                        messages.push(Message::of(self.partition.index, &record, self.has_schemas));
+                    let offset = record.offset;
+                    if let Some(outcome) = outcome.filter(|_| (next..range.end).contains(&offset)) {
+                        messages.push(Message::of(
+                            Found::new(self.partition.index, record, outcome),
+                            self.has_schemas,
+                        ));
                     }
-                    record.offset < range.end && full_page(&messages, count).is_none()
+                    offset < range.end && full_page(&messages, count).is_none()
                 });
                 self.is_complete &= walked.is_ok();
                 // A small batch may take long to decompress, and all viewers share one thread.
@@ -413,78 +297,9 @@ impl Source<'_> {
     }
 
     /// The batches from this offset on. Empty if the leader does not answer, or has just changed.
-    async fn fetch(&mut self, from: Offset) -> Result<Bytes, ClientError> {
-        let request = fetch(&self.partition.topic, self.partition.index, from);
-        let answer: Option<FetchResponse> = self.cluster.ask(self.leader, WITH_NAMES, &request).await;
-        let is_throttled = answer.as_ref().is_some_and(|answer| answer.throttle_time_ms > 0);
-        let topics = answer.into_iter().flat_map(|answer| answer.responses);
-        let found = topics.flat_map(|topic| topic.partitions).next();
-        self.is_complete &= found.as_ref().is_some_and(|found| found.error_code == 0);
-        let Some(found) = found else {
-            let message = "The fetch quota of this user is used up. Choose one partition, or try again later.";
-            return if is_throttled {
-                Err(ClientError::new(ErrorCode::ThrottlingQuotaExceeded, message))
-            } else {
-                Ok(Bytes::new())
-            };
-        };
-        if found.error_code != ErrorCode::NotLeaderOrFollower.code() {
-            ClientError::check(found.error_code, None)?;
-        }
-        match found.records {
-            Some(Records::Bytes(records)) => Ok(records),
-            _ => Ok(Bytes::new()),
-        }
-    }
-}
-
-/// A request for one piece of a partition, which the leader answers without waiting.
-fn fetch(topic: &str, partition: i32, from: Offset) -> FetchRequest {
-    FetchRequest {
-        max_wait_ms: 0,
-        min_bytes: 0,
-        max_bytes: PIECE,
-        topics: vec![FetchTopic {
-            topic: topic.into(),
-            partitions: vec![FetchPartition {
-                partition,
-                fetch_offset: from,
-                partition_max_bytes: PIECE,
-                ..FetchPartition::default()
-            }],
-            ..FetchTopic::default()
-        }],
-        ..FetchRequest::default()
-    }
-}
-
-/// The names and values of the first headers.
-fn headers_of(record: &Record<'_>) -> Vec<[Option<String>; 2]> {
-    let header = |(name, value)| [Some(name), value].map(|part| part.map(|bytes| text(bytes, MAX_IN_HEADER)));
-    let mut headers: Vec<_> = record.headers().take(MAX_HEADERS + 1).map(header).collect();
-    if let Some(rest) = headers.get_mut(MAX_HEADERS) {
-        *rest = [Some("\u{2026}".into()), Some("and more".into())];
-    }
-    headers
-}
-
-/// Whether `text` shows only the beginning of this value.
-fn is_cut(value: &[u8]) -> bool {
-    value.len() > MAX_LENGTH || (value.len() > MAX_LENGTH / 8 && std::str::from_utf8(value).is_err())
-}
-
-/// Shows a key or value as text, or in hexadecimal if it is not UTF-8.
-fn text(bytes: &[u8], longest: usize) -> String {
-    let shown = bytes.get(..longest).unwrap_or(bytes);
-    match std::str::from_utf8(shown) {
-        Ok(text) => text.to_owned(),
-        // The length limit has cut a character in half.
-        Err(error) if error.error_len().is_none() && shown.len() < bytes.len() => {
-            String::from_utf8_lossy(shown).trim_end_matches('\u{fffd}').to_owned()
-        }
-        Err(_) => {
-            let digits = shown.iter().take(longest / 8).map(|byte| format!("{byte:02x}"));
-            format!("0x{}", digits.collect::<String>())
-        }
+    async fn fetch(&mut self, from: Offset) -> Result<Piece, ClientError> {
+        let piece = self.cluster.fetch(self.leader, self.partition, from, PIECE).await?;
+        self.is_complete &= piece.is_some();
+        Ok(piece.unwrap_or_default())
     }
 }

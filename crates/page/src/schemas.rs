@@ -3,8 +3,9 @@
 use crate::Answer;
 use crate::cluster::Cluster;
 use crate::http::{Request, Response};
-use ottla_client::hosting::{Caller, DecodeError, DecodedPart, EncodedPart, Registry};
+use ottla_client::hosting::{BoxFuture, Caller, FoundSchema, Registry, SchemaName};
 use ottla_http::server as http_server;
+use ottla_search::SchemaSource;
 use ottla_text::percent;
 use serde::Serialize;
 use serde_json::Value;
@@ -48,14 +49,6 @@ impl Schemas {
         cluster.answer(details)
     }
 
-    pub(crate) async fn decode(
-        &self,
-        parts: Vec<EncodedPart>,
-        max_bytes: usize,
-    ) -> Vec<Result<DecodedPart, DecodeError>> {
-        self.registry.decode(parts, max_bytes, self.caller.clone()).await
-    }
-
     async fn get(&self, path: &str, of_viewer: &Request) -> Result<Value, Response> {
         let request = http_server::Request::new("GET", path, of_viewer.peer);
         let response = self.registry.answer(request, self.caller.clone()).await;
@@ -68,6 +61,12 @@ impl Schemas {
             response.status,
             message.unwrap_or("The schema registry failed."),
         ))
+    }
+}
+
+impl SchemaSource for Schemas {
+    fn find(&self, name: SchemaName) -> BoxFuture<'_, FoundSchema> {
+        self.registry.find_schema(name, self.caller.clone())
     }
 }
 

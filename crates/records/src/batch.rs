@@ -52,11 +52,11 @@ impl<'a> Batch<'a> {
     }
 
     /// Like `for_each_record`, from where an earlier call has stopped. `plain` is the result of `plain_body`.
-    pub fn continue_records(
+    pub fn continue_records<'p>(
         &self,
-        plain: &[u8],
+        plain: &'p [u8],
         cursor: &mut RecordCursor,
-        mut visit: impl FnMut(Record<'_>) -> bool,
+        mut visit: impl FnMut(Record<'p>) -> bool,
     ) -> Result<(), RecordFault> {
         let mut rest = plain.get(cursor.bytes..).unwrap_or_default();
         for index in cursor.records..self.header.count {

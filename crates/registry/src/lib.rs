@@ -7,7 +7,7 @@
 //! - `model` is that copy: subjects, versions and settings, and their records.
 //! - `rest` turns a request and that state into a response and new records. It does no I/O, and runs on `workers`.
 //!
-//! `remote` is the other side: it lets the console consumer decode records with any registry.
+//! `remote` is the other side: it lets the tools use the schemas of any registry.
 #![cfg_attr(test, allow(clippy::too_many_lines))]
 #![warn(clippy::unwrap_used)]
 

@@ -1,36 +1,24 @@
-//! Decodes records with the schemas of a registry at some URL, which may also be Confluent's. The calls block.
+//! Finds schemas in a registry at some URL, which may also be Confluent's. The calls block.
 
-use crate::error::{ApiError, Code, Result};
+use crate::error::{Code, Result};
 use crate::model::content::{Content, Guid, Reference};
 use crate::model::fields::{self, Fields};
 use crate::model::references::parse_stored;
+use crate::rest::record_schema::ParsedVersion;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use ottla_client::hosting::{EncodedPart, SchemaId};
+use ottla_client::hosting::{FoundSchema, SchemaId, SchemaName};
 use ottla_config::{ConfigError, Properties};
 use ottla_http::client as http_client;
-use ottla_schemas::{Budget, Schema};
+use ottla_schemas::Budget;
 use ottla_security::tls::client_security;
-use ottla_system::locks::Mutex;
 use ottla_text::percent;
 use ottla_tls::Security;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-const MAX_CACHED_SCHEMAS: usize = 1_000;
-
-/// Why a key or value is not shown as JSON.
-pub enum DecodeError {
-    /// Its schema is unknown, or it does not fit. It may just happen to start like a serializer's output.
-    Record(String),
-    /// The registry does not answer, or refuses the user.
-    Registry(String),
-}
-
 /// A client of a registry.
-pub struct Decoder {
+pub struct RemoteRegistry {
     servers: Vec<Server>,
-    schemas: Mutex<BTreeMap<SchemaId, Result<Arc<Schema>>>>,
 }
 
 struct Server {
@@ -40,9 +28,9 @@ struct Server {
     authorization: Option<String>,
 }
 
-impl Decoder {
+impl RemoteRegistry {
     /// `urls` are separated by commas. The properties have the same names as in Confluent's clients.
-    pub fn new(urls: &str, properties: &Properties) -> Result<Decoder, ConfigError> {
+    pub fn new(urls: &str, properties: &Properties) -> Result<RemoteRegistry, ConfigError> {
         let mut settings = properties.clone();
         for (key, value) in properties {
             settings.extend(
@@ -52,49 +40,33 @@ impl Decoder {
         }
         settings.insert("security.protocol".into(), "SSL".into());
         let servers = urls.split(',').map(|url| Server::new(url.trim(), &settings));
-        Ok(Decoder {
+        Ok(RemoteRegistry {
             servers: servers.collect::<Result<_, _>>()?,
-            schemas: Mutex::default(),
         })
     }
 
-    pub fn decode(&self, part: &EncodedPart) -> Result<String, DecodeError> {
-        let cached = self.schemas.lock().get(&part.schema).cloned();
-        let schema = match cached.unwrap_or_else(|| self.load(part.schema)) {
-            Err(ApiError {
-                code: Code::StoreFailed,
-                message,
-            }) => return Err(DecodeError::Registry(message)),
-            schema => schema,
+    pub fn find(&self, name: &SchemaName) -> FoundSchema {
+        let of_subject =
+            |subject: &str, version: i32| format!("/subjects/{}/versions/{version}", percent::encode(subject));
+        let (path, id) = match name {
+            SchemaName::Id(SchemaId::Number(id)) => (format!("/schemas/ids/{id}"), *id),
+            SchemaName::Id(SchemaId::Guid(guid)) => (format!("/schemas/guids/{}", Guid(*guid)), -1),
+            SchemaName::Subject(subject, version) => (of_subject(subject, version.unwrap_or(-1)), -1),
         };
-        let mut schemas = self.schemas.lock();
-        if schemas.len() >= MAX_CACHED_SCHEMAS {
-            schemas.clear();
-        }
-        match schemas.entry(part.schema).or_insert(schema) {
-            Ok(schema) => schema
-                .decode(&part.payload)
-                .map_err(|error| DecodeError::Record(error.to_string())),
-            Err(error) => Err(DecodeError::Record(error.message.clone())),
-        }
-    }
-
-    fn load(&self, id: SchemaId) -> Result<Arc<Schema>> {
-        let content = self.get(&match id {
-            SchemaId::Number(id) => format!("/schemas/ids/{id}"),
-            SchemaId::Guid(guid) => format!("/schemas/guids/{}", Guid(guid)),
-        })?;
-        let find = |Reference { subject, version, .. }: &Reference| {
-            self.get(&format!(
-                "/subjects/{}/versions/{version}?deleted=true",
-                percent::encode(subject)
-            ))
+        let found = self.get(&path)?;
+        let referenced = |Reference { subject, version, .. }: &Reference| {
+            Content::read(&self.get(&(of_subject(subject, *version) + "?deleted=true"))?).map(Arc::new)
         };
-        parse_stored(&content, &find, &Budget::default()).map(Arc::new)
+        Ok(Arc::new(ParsedVersion {
+            id: found.number("id")?.unwrap_or(id),
+            subject: found.text("subject")?.unwrap_or_default().to_owned(),
+            number: found.number("version")?.unwrap_or(-1),
+            schema: parse_stored(&Content::read(&found)?, &referenced, &Budget::default())?,
+        }))
     }
 
     /// Asks one server after the other, until one knows the answer.
-    fn get(&self, path: &str) -> Result<Arc<Content>> {
+    fn get(&self, path: &str) -> Result<fields::Object> {
         let mut failures = Vec::new();
         for Server {
             security,
@@ -110,7 +82,7 @@ impl Decoder {
                 "",
             );
             let reason = match response.map(|response| (response.status, fields::parse(response.text.as_bytes()))) {
-                Ok((200, Ok(body))) => return Content::read(&body).map(Arc::new),
+                Ok((200, Ok(body))) => return Ok(body),
                 Ok((404, Ok(body))) => return Err(Code::NoSuchSchema.because(body.text("message")?.unwrap_or(path))),
                 Ok((status, Ok(body))) => format!("status {status}: {}", body.text("message")?.unwrap_or_default()),
                 Ok((status, Err(_))) => format!("status {status}, without JSON"),

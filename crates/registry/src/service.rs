@@ -2,14 +2,14 @@
 
 use crate::error::{ApiError, Code, Result};
 use crate::model::records::Record;
-use crate::rest::decoding::Decoding;
+use crate::rest::record_schema;
 use crate::rest::{Outcome, RestRequest};
 use crate::store::reader::{RETRY_PAUSE, Reader};
 use crate::store::snapshot::Snapshot;
 use crate::store::writer::{Append, WriteError};
 use crate::topic::{TOPIC, Topic, TopicError};
 use crate::workers::{Work, Workers};
-use ottla_client::hosting::{BoxFuture, Caller, DecodeError, DecodedPart, EncodedPart, Host, Registry};
+use ottla_client::hosting::{BoxFuture, Caller, FoundSchema, Host, Registry, SchemaName};
 use ottla_http::server::{Request, Response};
 use ottla_system::Instant;
 use std::sync::Arc;
@@ -72,28 +72,11 @@ impl Registry for Service {
         })
     }
 
-    fn decode(
-        &self,
-        parts: Vec<EncodedPart>,
-        max_bytes: usize,
-        caller: Arc<dyn Caller>,
-    ) -> BoxFuture<'_, Vec<Result<DecodedPart, DecodeError>>> {
-        let count = parts.len();
-        let decoding = Decoding {
-            parts,
-            max_bytes,
-            caller,
-        };
+    fn find_schema(&self, name: SchemaName, caller: Arc<dyn Caller>) -> BoxFuture<'_, FoundSchema> {
         Box::pin(async move {
-            if count == 0 {
-                return Vec::new();
-            }
             let snapshot = self.reader.prompt_view().await.last.unwrap_or_default();
-            let decoded = self
-                .workers
-                .run(Arc::new(move |budget| decoding.run(&snapshot.state, budget)))
-                .await;
-            decoded.unwrap_or_else(|error| (0..count).map(|_| Err(DecodeError(error.message.clone()))).collect())
+            let find = move |budget: &_| record_schema::find(&name, &snapshot.state, &*caller, budget);
+            Ok(self.workers.run(Arc::new(find)).await??)
         })
     }
 }

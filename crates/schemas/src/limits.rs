@@ -37,6 +37,11 @@ impl Budget {
         Budget { steps: steps.into() }
     }
 
+    /// The work for a record of this size. A few hostile bytes could otherwise take as long as a whole request.
+    pub fn for_record(bytes: usize) -> Budget {
+        Budget::of(bytes.saturating_mul(100).clamp(20_000, MAX_STEPS))
+    }
+
     pub fn is_used_up(&self) -> bool {
         self.steps.get() == 0
     }

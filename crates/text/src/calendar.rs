@@ -43,6 +43,12 @@ pub fn log_date(time: Timestamp) -> String {
     format!("{year}-{}", date.strftime("%m-%d %H:%M:%S,%3f"))
 }
 
+/// Reads a time like `2026-11-21T18:19:37+01:00`. Without an offset it is in UTC, and a date alone means its midnight.
+pub fn parse_time(text: &str) -> Option<Timestamp> {
+    let with_offset = text.parse::<jiff::Timestamp>().map(|time| time.as_millisecond());
+    with_offset.or_else(|_| text.parse().map(timestamp)).ok()
+}
+
 /// Reads an ISO 8601 duration like `P1DT2H3M4.5S`, as Java's `Duration.parse` does. Returns milliseconds.
 pub fn duration(text: &str) -> Option<i64> {
     // The groups are: 1 the sign, 2 days, 3 everything from the `T`, 4 hours, 5 minutes, 6 seconds, 7 their fraction.

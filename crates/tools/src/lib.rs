@@ -6,7 +6,7 @@
 //! early, it returns a `ToolExit` with the last message and the exit code.
 //! `log_dirs.rs` is a short example to begin with.
 //!
-//! `balance/`, `doctor/`, `partitions.rs` and `restore/` are `OWN_TOOLS`: Kafka has no such tools.
+//! `balance/`, `doctor/`, `partitions.rs`, `restore/` and `search.rs` are `OWN_TOOLS`: Kafka has no such tools.
 //!
 //! The other modules are shared:
 //! - `options.rs` and `commands.rs` parse the two styles of command line that Kafka's tools have. Both read the
@@ -67,7 +67,9 @@ mod progress;
 pub mod properties;
 mod reassign_partitions;
 mod restore;
+mod schemas;
 pub mod scram_users;
+mod search;
 pub mod server_properties;
 mod share_groups;
 pub mod similar;
@@ -163,7 +165,7 @@ macro_rules! own_tools {
     };
 }
 
-pub static OWN_TOOLS: &[OwnTool] = own_tools![balance, decommission, doctor, partitions, restore];
+pub static OWN_TOOLS: &[OwnTool] = own_tools![balance, decommission, doctor, partitions, restore, search];
 
 /// Number of threads that a tool needs: one for connections, the others to look up host names.
 const THREADS: usize = 3;

@@ -49,7 +49,7 @@ fn records_with_a_known_schema_are_shown_as_json_and_others_as_they_are() {
         .produce("t", 0, batch(&[&[8, 6]], &[(b"__value_schema_id", Some(&header))]))
         .unwrap();
 
-    let expected = [r#"[{"a":7}]"#, "text", "\0\0\0\0unknown", r#"{"b":5}"#, r#"{"b":6}"#];
+    let mut expected = [r#"[{"a":7}]"#, "text", "\0\0\0\0unknown", r#"{"b":5}"#, r#"{"b":6}"#];
     let read =
         "console-consumer --topic t --partition 0 --offset 0 --max-messages 5 --schema-registry http://127.0.0.1:1";
     let printed = tool::ask(broker.port, &format!("{read},http://127.0.0.1:{}", rest.port));
@@ -59,6 +59,7 @@ fn records_with_a_known_schema_are_shown_as_json_and_others_as_they_are() {
         failed.code == Some(1) && failed.errors.contains("the schema registry at 127.0.0.1:1 fails"),
         "{failed:?}"
     );
+    expected[2] = "0x00000000756e6b6e6f776e";
     let page: Value = serde_json::from_str(&browser.get("/api/messages?topic=t&order=oldest").1).unwrap();
     assert_eq!(
         [0, 1, 2, 3, 4].map(|index| page["messages"][index]["value"].clone()),

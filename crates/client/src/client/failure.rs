@@ -62,6 +62,20 @@ impl ClientError {
         )
     }
 
+    /// Whether a partition's leader is changing or busy, so that a later attempt may work.
+    pub fn is_temporary(&self) -> bool {
+        use ErrorCode::*;
+        matches!(
+            self.code,
+            NetworkException
+                | NotLeaderOrFollower
+                | LeaderNotAvailable
+                | OffsetNotAvailable
+                | KafkaStorageError
+                | ThrottlingQuotaExceeded
+        )
+    }
+
     /// Turns an error code into a failure, with Kafka's usual message if the answer has none.
     pub fn check(code: i16, message: Option<&str>) -> Result<(), ClientError> {
         let code = ErrorCode::from_code(code);

@@ -15,6 +15,7 @@ use tokio::time::sleep;
 /// Special timestamps in ListOffsets requests.
 pub const LATEST: i64 = -1;
 pub const EARLIEST: i64 = -2;
+pub const EARLIEST_LOCAL: i64 = -4;
 
 /// A partition with the name of its topic.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

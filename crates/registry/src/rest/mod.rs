@@ -4,11 +4,11 @@
 
 mod call;
 mod candidate;
-pub mod decoding;
 mod deletions;
 mod listings;
 mod query;
 mod reads;
+pub mod record_schema;
 mod registration;
 mod settings;
 #[cfg(test)]

@@ -2,9 +2,9 @@
 //! same mistake.
 
 use crate::console_consumer::formatter::Formatter;
-use crate::console_consumer::schemas;
 use crate::exit::ToolExit;
 use crate::options::{Options, OwnOption};
+use crate::schemas;
 use crate::{java_order, print_line, properties};
 use ottla_client::client::consumer::Start;
 use ottla_client::client::consumer::settings::ConsumerSettings;

@@ -4,10 +4,10 @@
 //! topic: committed offsets, group metadata, share groups or transactions.
 
 use crate::console_consumer::deserializer::Deserializer;
-use crate::console_consumer::schemas;
-use crate::console_consumer::schemas::Schemas;
 use crate::internal;
 use crate::internal::Internal;
+use crate::schemas;
+use crate::schemas::Schemas;
 use ottla_client::client::consumer::chunk::FetchedRecord;
 use ottla_client::hosting::EncodedPart;
 use ottla_config::Properties;

@@ -5,7 +5,6 @@
 pub mod arguments;
 mod deserializer;
 mod formatter;
-mod schemas;
 
 use crate::console_consumer::arguments::ConsumerOptions;
 use crate::console_consumer::formatter::Formatter;

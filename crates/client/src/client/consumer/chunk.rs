@@ -39,10 +39,7 @@ pub struct Chunk {
     records: Bytes,
     /// Set if the first batch was read in part.
     begun: Option<BegunBatch>,
-    /// Aborted transactions by first offset, in descending order, so that the next one is at the end.
-    aborted: Vec<AbortedTransaction>,
-    /// Producers whose current transaction was aborted. Their records are skipped.
-    aborting: Vec<ProducerId>,
+    aborted: AbortedTransactions,
 }
 
 /// A batch that was read in part. The next read goes on in it without checking and decompressing it again.
@@ -67,13 +64,7 @@ pub struct ReadProgress {
 
 impl Chunk {
     /// `place` is the topic and the partition. `aborted` is the list from the fetch response, in any order.
-    pub fn new(
-        broker: NodeId,
-        place: (CompactString, i32),
-        records: Bytes,
-        mut aborted: Vec<AbortedTransaction>,
-    ) -> Chunk {
-        aborted.sort_by_key(|aborted| std::cmp::Reverse(aborted.first_offset));
+    pub fn new(broker: NodeId, place: (CompactString, i32), records: Bytes, aborted: Vec<AbortedTransaction>) -> Chunk {
         let (topic, partition) = place;
         Chunk {
             broker,
@@ -81,8 +72,7 @@ impl Chunk {
             partition,
             records,
             begun: None,
-            aborted,
-            aborting: Vec::new(),
+            aborted: AbortedTransactions::new(aborted),
         }
     }
 
@@ -109,7 +99,7 @@ impl Chunk {
             if batch.header.last_offset() < position {
                 continue;
             }
-            if !self.counts(&batch) {
+            if !self.aborted.counts(&batch) {
                 (position, epoch) = (batch.header.next_offset(), Some(batch.header.leader_epoch));
                 continue;
             }
@@ -160,9 +150,36 @@ impl Chunk {
         })
     }
 
+    fn broken(&self, batch: &Batch<'_>, cause: &str) -> ClientError {
+        let topic = &self.topic;
+        let partition = self.partition;
+        let offset = batch.header.base_offset;
+        let message =
+            format!("Record batch for partition {topic}-{partition} at offset {offset} is invalid, cause: {cause}");
+        ClientError::new(ErrorCode::CorruptMessage, message)
+    }
+}
+
+/// The aborted transactions of one fetch response.
+pub struct AbortedTransactions {
+    /// Aborted transactions by first offset, in descending order, so that the next one is at the end.
+    aborted: Vec<AbortedTransaction>,
+    /// Producers whose current transaction was aborted. Their records are skipped.
+    aborting: Vec<ProducerId>,
+}
+
+impl AbortedTransactions {
+    pub fn new(mut aborted: Vec<AbortedTransaction>) -> AbortedTransactions {
+        aborted.sort_by_key(|aborted| std::cmp::Reverse(aborted.first_offset));
+        AbortedTransactions {
+            aborted,
+            aborting: Vec::new(),
+        }
+    }
+
     /// Whether the batch contains records for the application. Control batches and aborted transactions do not.
     /// Must be called in the order of the batches, because it tracks which aborted transactions are open.
-    fn counts(&mut self, batch: &Batch<'_>) -> bool {
+    pub fn counts(&mut self, batch: &Batch<'_>) -> bool {
         while let Some(next) = self
             .aborted
             .pop_if(|next| next.first_offset <= batch.header.last_offset())
@@ -178,15 +195,6 @@ impl Chunk {
             return false;
         }
         !(batch.header.is_transactional() && self.aborting.contains(&producer))
-    }
-
-    fn broken(&self, batch: &Batch<'_>, cause: &str) -> ClientError {
-        let topic = &self.topic;
-        let partition = self.partition;
-        let offset = batch.header.base_offset;
-        let message =
-            format!("Record batch for partition {topic}-{partition} at offset {offset} is invalid, cause: {cause}");
-        ClientError::new(ErrorCode::CorruptMessage, message)
     }
 }
 

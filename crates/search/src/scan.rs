@@ -1,0 +1,294 @@
+//! Reads one partition after the other, each from its oldest record to the end that it had when the search began.
+
+use crate::decoder::{Decoded, Decoder};
+use crate::filter::{Conditions, Filter};
+use crate::found::Found;
+use crate::piece::{Outcome, Piece};
+use ottla_client::client::Client;
+use ottla_client::client::failure::ClientError;
+use ottla_client::client::partitions::{EARLIEST, LATEST, TopicPartition};
+use ottla_client::client::producer::partitioner;
+use ottla_client::hosting::EncodedPart;
+use ottla_records::{Batch, RecordCursor};
+use ottla_system::Instant;
+use ottla_types::{ErrorCode, NodeId, Offset, PartitionId};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+const STEP_TIME: Duration = Duration::from_secs(1);
+const FETCH_BYTES: i32 = 1 << 20;
+
+/// What is left of a search. It may come from a browser, so its numbers can be anything.
+#[derive(Serialize, Deserialize)]
+pub struct Cursor {
+    topic_id: String,
+    rest: VecDeque<(PartitionId, Offset, Offset)>,
+}
+
+impl Cursor {
+    /// The number of offsets that are still to be read.
+    pub fn left(&self) -> i64 {
+        self.rest
+            .iter()
+            .map(|(_, next, end)| end.saturating_sub(*next).max(0))
+            .fold(0, i64::saturating_add)
+    }
+}
+
+/// Numbers of records.
+#[derive(Default, Serialize)]
+pub struct Counts {
+    pub scanned: u64,
+    /// Those in batches that are damaged or too large, and those that the log has lost meanwhile.
+    pub unreadable: u64,
+    /// Those whose value names a schema that could not be applied. Their bytes were searched instead.
+    pub undecodable: u64,
+}
+
+/// Gets each match, and returns whether the step should go on.
+type Visit<'a> = &'a mut (dyn FnMut(Found<'_>) -> bool + Send);
+
+/// The offsets of one partition that are still to be read.
+struct Rest {
+    partition: TopicPartition,
+    next: Offset,
+    end: Offset,
+}
+
+pub struct Search<'a> {
+    client: &'a mut Client,
+    filter: Filter<'a>,
+    decoder: Decoder<'a>,
+    max_batch_bytes: usize,
+    /// The end of the current step.
+    deadline: Instant,
+    pub counts: Counts,
+}
+
+impl<'a> Search<'a> {
+    /// `max_batch_bytes` limits the size of a batch after decompression.
+    pub fn new(
+        client: &'a mut Client,
+        conditions: &'a Conditions,
+        decoder: Decoder<'a>,
+        max_batch_bytes: usize,
+    ) -> Result<Search<'a>, ClientError> {
+        Ok(Search {
+            client,
+            filter: Filter::new(conditions)?,
+            decoder,
+            max_batch_bytes,
+            deadline: Instant::now(),
+            counts: Counts::default(),
+        })
+    }
+
+    pub async fn begin(&mut self) -> Result<Cursor, ClientError> {
+        let Conditions {
+            partition, since, key, ..
+        } = self.filter.conditions;
+        let (topic_id, leaders) = self.leaders().await?;
+        let indexes = Vec::from_iter(
+            leaders
+                .keys()
+                .copied()
+                .filter(|index| partition.is_none_or(|only| only == *index)),
+        );
+        if indexes.is_empty() {
+            return Err(ClientError::new(
+                ErrorCode::InvalidRequest,
+                "The topic has no such partition.",
+            ));
+        }
+        let starts = self
+            .offsets(&indexes, since.map_or(EARLIEST, |time| time.max(0)))
+            .await?;
+        let ends = self.offsets(&indexes, LATEST).await?;
+        let all = indexes
+            .into_iter()
+            .zip(starts)
+            .zip(ends)
+            .map(|((index, start), end)| (index, start, end));
+        let mut rest = Vec::from_iter(all.filter(|(_, start, end)| (0..*end).contains(start)));
+        // Java's partition for the key comes first. Other clients choose other ones.
+        let likely = key
+            .as_ref()
+            .map(|key| partitioner::of_key(key.as_bytes(), leaders.len()));
+        rest.sort_by_key(|(index, ..)| Some(*index as usize) != likely);
+        Ok(Cursor {
+            topic_id,
+            rest: rest.into(),
+        })
+    }
+
+    /// Searches for about a second. The cursor is right even after an error, and the partition that has failed comes last in it.
+    pub async fn step(&mut self, cursor: &mut Cursor, visit: Visit<'_>) -> Result<(), ClientError> {
+        let (topic_id, leaders) = self.leaders().await?;
+        if topic_id != cursor.topic_id {
+            return Err(ClientError::new(
+                ErrorCode::InvalidRequest,
+                "The topic was deleted and created again.",
+            ));
+        }
+        self.deadline = Instant::now() + STEP_TIME;
+        while self.has_time()
+            && let Some((index, next, end)) = cursor.rest.pop_front()
+        {
+            let mut rest = Rest {
+                partition: TopicPartition::new(&self.filter.conditions.topic, index),
+                next,
+                end,
+            };
+            if let Err(error) = self
+                .scan_piece(leaders.get(&index).copied().unwrap_or(-1), &mut rest, visit)
+                .await
+            {
+                cursor.rest.push_back((index, rest.next, end));
+                return Err(ClientError::new(
+                    error.code,
+                    format!("{} cannot be searched: {error}", rest.partition),
+                ));
+            }
+            if rest.next < end {
+                cursor.rest.push_front((index, rest.next, end));
+            }
+        }
+        Ok(())
+    }
+
+    fn has_time(&self) -> bool {
+        Instant::now() < self.deadline
+    }
+
+    async fn scan_piece(&mut self, leader: NodeId, rest: &mut Rest, visit: Visit<'_>) -> Result<(), ClientError> {
+        let from = rest.next;
+        let piece = match Piece::fetch(self.client, leader, &rest.partition, from, FETCH_BYTES).await {
+            Err(error) if error.code == ErrorCode::OffsetOutOfRange => return self.skip_missing(rest).await,
+            piece => piece?,
+        };
+        for (batch, outcome) in piece.batches() {
+            match outcome {
+                Some(outcome) => self.scan_batch(&batch, outcome, rest, visit).await?,
+                None => rest.next = rest.next.max(batch.header.next_offset()),
+            }
+            if rest.next >= rest.end || !self.has_time() {
+                break;
+            }
+            // All viewers of the page share one thread.
+            tokio::task::consume_budget().await;
+        }
+        if rest.next == from {
+            return Err(ClientError::new(
+                ErrorCode::OffsetNotAvailable,
+                format!("Its leader sends nothing from offset {from} on."),
+            ));
+        }
+        Ok(())
+    }
+
+    /// Retention may delete records during a search. A log that has lost its end makes the result incomplete.
+    async fn skip_missing(&mut self, rest: &mut Rest) -> Result<(), ClientError> {
+        let start = self
+            .offsets(&[rest.partition.index], EARLIEST)
+            .await?
+            .pop()
+            .filter(|start| *start > rest.next);
+        if start.is_none() {
+            self.note_unreadable(rest, rest.end);
+        }
+        rest.next = start.unwrap_or(rest.end);
+        Ok(())
+    }
+
+    fn note_unreadable(&mut self, rest: &mut Rest, until: Offset) {
+        self.counts.unreadable = self.counts.unreadable.saturating_add(until.abs_diff(rest.next));
+        rest.next = rest.next.max(until);
+    }
+
+    async fn scan_batch(
+        &mut self,
+        batch: &Batch<'_>,
+        outcome: Outcome,
+        rest: &mut Rest,
+        visit: Visit<'_>,
+    ) -> Result<(), ClientError> {
+        let batch_end = batch.header.next_offset();
+        let Some(plain) = batch
+            .plain_body(self.max_batch_bytes)
+            .ok()
+            .filter(|_| batch.is_intact())
+        else {
+            self.note_unreadable(rest, batch_end);
+            return Ok(());
+        };
+        let mut position = RecordCursor::default();
+        loop {
+            let mut next = None;
+            let walked = batch.continue_records(&plain, &mut position, |record| {
+                next = (record.offset >= rest.next).then_some(record);
+                next.is_none()
+            });
+            if walked.is_err() {
+                self.note_unreadable(rest, batch_end);
+            }
+            let Some(record) = next.filter(|record| record.offset < rest.end) else {
+                rest.next = rest.next.max(batch_end);
+                return Ok(());
+            };
+            let after = record.offset + 1;
+            let goes_on = self
+                .scan_record(Found::new(rest.partition.index, record, outcome), visit)
+                .await?;
+            rest.next = after;
+            if !goes_on {
+                self.deadline = Instant::now();
+                return Ok(());
+            }
+        }
+    }
+
+    /// Returns whether the step goes on.
+    async fn scan_record(&mut self, mut found: Found<'_>, visit: Visit<'_>) -> Result<bool, ClientError> {
+        found.key = self.decoder.decode(EncodedPart::key_of(&found.record)).await?;
+        let is_admitted = self.filter.admits(&found);
+        if is_admitted {
+            found.value = self.decoder.decode(EncodedPart::value_of(&found.record)).await?;
+        }
+        self.counts.scanned += 1;
+        self.counts.undecodable += u64::from(matches!(found.value, Decoded::NoRegistry | Decoded::Failed(_)));
+        // Only schemas can make a batch take long.
+        let has_time = matches!((&found.key, &found.value), (Decoded::Plain, Decoded::Plain)) || self.has_time();
+        let wants_more = !(is_admitted && self.filter.matches(&found)) || visit(found);
+        Ok(wants_more && has_time)
+    }
+
+    /// The topic's id, and the leader of each partition.
+    async fn leaders(&mut self) -> Result<(String, BTreeMap<PartitionId, NodeId>), ClientError> {
+        let name = self.filter.conditions.topic.as_str();
+        let topic = self
+            .client
+            .topics("metadata", Some(&[name].into()))
+            .await?
+            .topics
+            .pop()
+            .unwrap_or_default();
+        let missing = (topic.error_code == ErrorCode::UnknownTopicOrPartition.code())
+            .then(|| format!("There is no topic {name}."));
+        ClientError::check(topic.error_code, missing.as_deref())?;
+        let leaders = topic
+            .partitions
+            .iter()
+            .map(|partition| (partition.partition_index, partition.leader_id));
+        Ok((topic.topic_id.to_string(), leaders.collect()))
+    }
+
+    /// `indexes` must be sorted.
+    async fn offsets(&mut self, indexes: &[PartitionId], time: i64) -> Result<Vec<Offset>, ClientError> {
+        let wanted = indexes
+            .iter()
+            .map(|index| (TopicPartition::new(&self.filter.conditions.topic, *index), time))
+            .collect();
+        self.client.offsets(&wanted).await?.into_values().collect()
+    }
+}
