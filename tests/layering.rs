@@ -174,6 +174,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "monitoring",
         &[
+            "api",
             "auth",
             "page",
             "group",

@@ -3,13 +3,14 @@
 //! Each coordinator is asked for all its groups at once, so the number of requests does not grow with that of the
 //! groups.
 
-use crate::cluster::{Cluster, Offsets, leaders_of};
+use crate::cluster::{Cluster, Leaders, Offsets, leaders_of};
 use crate::http::Response;
+use crate::lag;
 use crate::share_groups::{Progress, SharePartitions};
 use crate::{Answer, share_groups};
 use compact_str::CompactString;
 use ottla_client::client::failure::ClientError;
-use ottla_client::client::partitions::{LATEST, TopicPartition};
+use ottla_client::client::partitions::{EARLIEST, LATEST, TopicPartition};
 use ottla_messages::Message;
 use ottla_messages::consumer_group_describe_request::ConsumerGroupDescribeRequest;
 use ottla_messages::consumer_group_describe_response::ConsumerGroupDescribeResponse;
@@ -25,14 +26,19 @@ use ottla_messages::share_group_describe_response::ShareGroupDescribeResponse;
 use ottla_messages::streams_group_describe_request::StreamsGroupDescribeRequest;
 use ottla_messages::streams_group_describe_response::StreamsGroupDescribeResponse;
 use ottla_messages::wire::Reader;
-use ottla_types::NodeId;
+use ottla_system::Instant;
+use ottla_types::{NodeId, Timestamp};
 use serde::Serialize;
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 /// Last version of OffsetFetch that uses topic names instead of ids.
 const WITH_NAMES: i16 = 9;
 /// Limit for the partitions that are read from the assignments of all classic groups of one coordinator.
 const MAX_ASSIGNED: usize = 100_000;
+
+const AGES_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Groups by id.
 type Groups = BTreeMap<CompactString, Group>;
@@ -90,6 +96,7 @@ struct MemberDetails<'a> {
 }
 
 #[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
 struct PartitionOffsets<'a> {
     topic: &'a str,
     partition: i32,
@@ -97,11 +104,14 @@ struct PartitionOffsets<'a> {
     redeliveries: Option<i64>,
     end: Option<i64>,
     lag: Option<i64>,
+    lag_ms: Option<i64>,
+    /// Whether records were deleted before the group has read them.
+    expired: bool,
 }
 
 /// All groups. With a topic, only the groups that read it, and their lag in that topic.
 pub async fn list(cluster: &mut Cluster, topic: Option<&str>) -> Answer {
-    let (groups, ends) = survey(cluster, None).await?;
+    let (groups, ends, _) = survey(cluster, None).await?;
     let summaries = groups.values().filter_map(|group| {
         let mut partitions = group.partitions();
         partitions.retain(|partition| topic.is_none_or(|topic| topic == partition.topic));
@@ -113,8 +123,14 @@ pub async fn list(cluster: &mut Cluster, topic: Option<&str>) -> Answer {
 }
 
 /// One group with its members and its offsets. `with_states`: whether the viewer may read the states of share partitions.
-pub async fn describe(cluster: &mut Cluster, id: &str, with_states: bool) -> Answer {
-    let (mut groups, ends) = survey(cluster, Some(id)).await?;
+pub async fn describe(
+    cluster: &mut Cluster,
+    id: &str,
+    with_states: bool,
+    may_read: impl Fn(&str) -> bool,
+    now: Timestamp,
+) -> Answer {
+    let (mut groups, ends, leaders) = survey(cluster, Some(id)).await?;
     let missing = "This group does not exist, you may not see it, or its coordinator is not available.";
     let group = groups.get_mut(id).ok_or_else(|| Response::text(404, missing))?;
     if with_states && !group.shared.is_empty() {
@@ -131,13 +147,44 @@ pub async fn describe(cluster: &mut Cluster, id: &str, with_states: bool) -> Ans
             redeliveries: of_share(|known| known.redeliveries),
             end: ends.get(partition).copied(),
             lag: group.lag(partition, &ends),
+            lag_ms: None,
+            expired: false,
         }
     });
+    let mut offsets = Vec::from_iter(offsets);
+    add_ages(cluster, &mut offsets, &leaders, may_read, now).await;
     cluster.answer(GroupDetails {
         summary: group.summary(&partitions, &ends),
         members: group.members.iter().map(Member::details).collect(),
-        offsets: offsets.collect(),
+        offsets,
     })
+}
+
+/// Each age takes a fetch, so the largest lags come first, and the rest stays unknown when the time is over.
+async fn add_ages(
+    cluster: &mut Cluster,
+    rows: &mut [PartitionOffsets<'_>],
+    leaders: &Leaders,
+    may_read: impl Fn(&str) -> bool,
+    now: Timestamp,
+) {
+    let starts = cluster.offsets(leaders, EARLIEST).await;
+    let began = Instant::now();
+    let mut rows = Vec::from_iter(rows);
+    rows.sort_by_key(|row| Reverse(row.lag));
+    for row in rows {
+        let partition = TopicPartition::new(row.topic, row.partition);
+        let (Some(committed), Some(end), Some(&start), Some(&leader)) =
+            (row.committed, row.end, starts.get(&partition), leaders.get(&partition))
+        else {
+            continue;
+        };
+        row.expired = committed < start;
+        let unread = committed.max(start)..end;
+        if may_read(row.topic) && (unread.is_empty() || began.elapsed() < AGES_TIMEOUT) {
+            row.lag_ms = lag::age(cluster, leader, &partition, unread, now).await;
+        }
+    }
 }
 
 impl Group {
@@ -192,8 +239,8 @@ impl Member {
     }
 }
 
-/// All groups that the viewer may describe, or only one, and the end offsets of the partitions that they read.
-async fn survey(cluster: &mut Cluster, only: Option<&str>) -> Result<(Groups, Offsets), ClientError> {
+/// All groups that the viewer may describe, or only one, and the ends and leaders of the partitions that they read.
+async fn survey(cluster: &mut Cluster, only: Option<&str>) -> Result<(Groups, Offsets, Leaders), ClientError> {
     let known = cluster.topics().await?;
     let topics: BTreeSet<&str> = known.iter().filter_map(|topic| topic.name.as_deref()).collect();
     let mut leaders = leaders_of(&known);
@@ -215,7 +262,7 @@ async fn survey(cluster: &mut Cluster, only: Option<&str>) -> Result<(Groups, Of
     let read: BTreeSet<&TopicPartition> = all.values().flat_map(Group::partitions).collect();
     leaders.retain(|partition, _| read.contains(partition));
     let ends = cluster.offsets(&leaders, LATEST).await;
-    Ok((all, ends))
+    Ok((all, ends, leaders))
 }
 
 /// The groups that a broker coordinates, without members and offsets.

@@ -17,6 +17,7 @@ mod cluster;
 mod files;
 mod groups;
 pub mod http;
+mod lag;
 mod message;
 mod messages;
 mod node;
@@ -193,7 +194,15 @@ async fn read(page: &Page, entry: &Entry<'_>, request: &Request) -> Answer {
         "/api/groups" => groups::list(&mut cluster, request.value("topic")).await,
         "/api/group" => {
             let with_states = entry.allows(&viewer, Operation::ClusterAction, Resource::Cluster);
-            groups::describe(&mut cluster, name("group"), with_states).await
+            let may_read = |topic: &str| entry.allows(&viewer, Operation::Read, Resource::Topic(topic));
+            groups::describe(
+                &mut cluster,
+                name("group"),
+                with_states,
+                may_read,
+                page.node.clock().now(),
+            )
+            .await
         }
         "/api/brokers" => brokers::list(page, &mut cluster).await,
         _ => Err(not_found()),

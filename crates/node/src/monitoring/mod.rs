@@ -18,6 +18,7 @@ mod process;
 mod quotas;
 mod readiness;
 mod requests;
+mod share_groups;
 mod tier;
 mod topics;
 
@@ -150,6 +151,7 @@ fn health(node: &MonitoredNode) -> Response {
 
 /// The response for `/metrics`, in Prometheus's text format.
 async fn metrics(node: Arc<MonitoredNode>) -> Response {
+    let share_groups = share_groups::describe(&node.services).await;
     // This takes long with thousands of partitions, so it runs on a blocking thread.
     let written = system::spawn_blocking(move || {
         let mut exposition = Exposition::new(node.services.metadata.config().max_partition_series);
@@ -161,6 +163,7 @@ async fn metrics(node: Arc<MonitoredNode>) -> Response {
                 &mut exposition,
             );
             groups::write(&node, &mut exposition);
+            share_groups::write(&share_groups, &mut exposition);
             tier::write(&node, &mut exposition);
             topics::write(&node, &mut exposition);
         }
