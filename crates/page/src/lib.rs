@@ -4,13 +4,14 @@
 //! that user's password, or without credentials. All data comes through this client (`cluster`), so the brokers apply
 //! their ACLs, and the page never has the rights of the node.
 //!
-//! `topics`, `messages`, `groups`, `brokers` and `schemas` read. `changes` has the three actions that write.
+//! `topics`, `messages`, `search`, `groups`, `brokers`, `acls` and `schemas` read. `changes` has the actions that write.
 //! `http` checks and limits all requests to the listener, and `Node` is all that the page knows of its node.
 #![cfg(not(schedules))]
 #![cfg_attr(test, allow(clippy::too_many_lines))]
 #![warn(clippy::unwrap_used)]
 
 mod access;
+mod acls;
 mod brokers;
 mod changes;
 mod cluster;
@@ -39,13 +40,14 @@ use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_system as system;
 use ottla_system::Lane;
 use ottla_types::{ErrorCode, NodeId};
-use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
+use tracing::warn;
 
 /// Time limit for a change. The HTTP server closes a connection a second later.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(9);
@@ -71,7 +73,7 @@ pub struct OwnListener {
     pub is_local: bool,
 }
 
-/// Which browsers may create topics, produce messages and reset offsets. ACLs apply in any case.
+/// Which browsers may make changes. ACLs apply in any case.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Writes {
     Off,
@@ -204,6 +206,7 @@ async fn read(page: &Page, entry: &Entry<'_>, request: &Request) -> Answer {
             )
             .await
         }
+        "/api/acls" => acls::list(&mut cluster).await,
         "/api/brokers" => brokers::list(page, &mut cluster).await,
         _ => Err(not_found()),
     };
@@ -220,16 +223,37 @@ async fn write(page: &Page, entry: &Entry<'_>, request: &Request) -> Answer {
         let reason = "This page only reads. With ottla.http.writes=true it may make changes.";
         return Err(Response::text(403, reason));
     }
-    let mut cluster = entry.connect(&viewer, cluster::WRITING);
-    match request.path.as_str() {
-        "/api/create-topic" => changes::create_topic(&mut cluster, &parse_form(request)?).await,
-        "/api/produce" => changes::produce(&mut cluster, &parse_form(request)?, page.node.clock().now()).await,
-        "/api/reset-offsets" => {
+    let cluster = &mut entry.connect(&viewer, cluster::WRITING);
+    let now = page.node.clock().now();
+    let action = request.path.trim_start_matches("/api/");
+    let answer = match action {
+        "create-topic" => changes::topics::create(cluster, &parse_form(request)?).await,
+        "configure-topic" => changes::topics::configure(cluster, &parse_form(request)?).await,
+        "grow-topic" => changes::topics::grow(cluster, &parse_form(request)?).await,
+        "empty-topic" => changes::topics::empty(cluster, &parse_form(request)?).await,
+        "delete-topic" => changes::topics::delete(cluster, &parse_form(request)?).await,
+        "produce" => changes::records::produce(cluster, &parse_form(request)?, now).await,
+        "resend" => changes::records::resend(cluster, &parse_form(request)?, now).await,
+        "delete-group" => changes::groups::delete(cluster, &parse_form(request)?).await,
+        "reset-offsets" => {
             let may_read = |topic: &str| entry.allows(&viewer, Operation::Read, Resource::Topic(topic));
-            changes::reset_offsets(&mut cluster, &parse_form(request)?, may_read).await
+            changes::groups::reset_offsets(cluster, &parse_form(request)?, may_read).await
         }
         _ => Err(not_found()),
+    }?;
+    // The brokers see only the address of this node.
+    if let Ok(ChangeTarget { topic, group }) = parse_form(request)
+        && matches!(action, "empty-topic" | "delete-topic" | "delete-group")
+    {
+        warn!(action, topic, group, user = viewer.user(), peer = %request.peer, "Data was deleted on the web page");
     }
+    Ok(answer)
+}
+
+#[derive(Deserialize)]
+struct ChangeTarget {
+    topic: Option<String>,
+    group: Option<String>,
 }
 
 fn to_json(data: &impl Serialize) -> Answer {

@@ -5,7 +5,7 @@ use crate::{Answer, Page};
 use compact_str::CompactString;
 use ottla_client::client::To;
 use ottla_client::client::failure::ClientError;
-use ottla_client::client::partitions::{EARLIEST, LATEST, TopicPartition};
+use ottla_client::client::partitions::{EARLIEST, EARLIEST_LOCAL, LATEST, TopicPartition};
 use ottla_messages::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
 use ottla_messages::describe_configs_response::DescribeConfigsResponse;
 use ottla_messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::slice;
 
 /// Kafka's code for a topic in DescribeConfigs.
-const TOPIC_RESOURCE: i8 = 2;
+pub const TOPIC_RESOURCE: i8 = 2;
 /// Kafka's codes for the source of a value: set for this topic, or Kafka's default. The others are broker settings.
 const SET_ON_TOPIC: i8 = 1;
 const DEFAULT: i8 = 5;
@@ -43,6 +43,7 @@ struct TopicSummary<'a> {
 
 #[derive(Serialize)]
 struct TopicDetails<'a> {
+    id: String,
     summary: TopicSummary<'a>,
     partitions: Vec<PartitionDetails<'a>>,
     configs: Option<Vec<ConfigEntry>>,
@@ -178,7 +179,15 @@ pub async fn list(cluster: &mut Cluster) -> Answer {
 /// One topic with its partitions and its configuration.
 pub async fn describe(cluster: &mut Cluster, name: &str, with_configs: bool) -> Answer {
     let topic = cluster.topic(name).await?;
-    let logs = Logs::of(cluster, slice::from_ref(&topic)).await;
+    let mut logs = Logs::of(cluster, slice::from_ref(&topic)).await;
+    // A viewer who may not see the log dirs must also be warned before a search reads the remote tier.
+    if logs.sizes.is_empty() {
+        logs.local_starts = cluster
+            .offsets(&leaders_of(slice::from_ref(&topic)), EARLIEST_LOCAL)
+            .await;
+        logs.local_starts
+            .retain(|partition, local| logs.starts.get(partition).is_some_and(|start| start < local));
+    }
     let configs = if with_configs {
         configs(cluster, name).await?
     } else {
@@ -197,6 +206,7 @@ pub async fn describe(cluster: &mut Cluster, name: &str, with_configs: bool) -> 
         }
     });
     cluster.answer(TopicDetails {
+        id: topic.topic_id.to_string(),
         summary: logs.summary(&topic),
         partitions: partitions.collect(),
         configs,

@@ -10,3 +10,8 @@ pub const REMOTE_LOG_METADATA: &str = "__remote_log_metadata";
 pub fn is_internal(topic: &str) -> bool {
     matches!(topic, CONSUMER_OFFSETS | TRANSACTION_STATE | SHARE_GROUP_STATE)
 }
+
+/// Whether the topic is internal, or holds the metadata of the remote tier or the schemas.
+pub fn holds_own_state(topic: &str) -> bool {
+    is_internal(topic) || [REMOTE_LOG_METADATA, "_schemas"].contains(&topic)
+}

@@ -29,7 +29,10 @@ impl NodeAccess {
     /// Unlike DeleteRecords, this also works for compacted topics.
     async fn delete_records(&self, led: &[Arc<Partition>]) -> Result<(), ErrorCode> {
         let mut ends = Vec::new();
-        for partition in led.iter().filter(|partition| !is_kept(&partition.topic)) {
+        for partition in led
+            .iter()
+            .filter(|partition| !topics::holds_own_state(&partition.topic))
+        {
             // Records with `acks=1` may not be committed yet.
             let end = partition.log().end_offset();
             while partition.log().high_watermark() < end {
@@ -62,10 +65,6 @@ impl NodeAccess {
 fn has_records(partition: &Partition) -> bool {
     let log = partition.log();
     log.log_start() < log.end_offset()
-}
-
-fn is_kept(topic: &str) -> bool {
-    topics::is_internal(topic) || [topics::REMOTE_LOG_METADATA, "_schemas"].contains(&topic)
 }
 
 /// Ends the open transactions in this partition, so that they block no consumer. Their coordinators are not told, so no
