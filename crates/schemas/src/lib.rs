@@ -5,6 +5,7 @@
 //! file or a URL. Schemas and records are untrusted: `limits.rs` bounds the time, the memory and the stack they take.
 
 mod avro;
+mod input;
 mod json;
 mod limits;
 mod protobuf;
@@ -205,5 +206,21 @@ impl Schema {
             Parsed::Json(schema) => schema.decode(payload),
             Parsed::Protobuf(schema) => schema.decode(payload, budget),
         }
+    }
+
+    /// The reverse of `decode`. `message` is the name of a Protobuf message, with or without its package; the default
+    /// is the first one. An error in a field begins with its path, as in `items[2].qty: expected int, found "3"`.
+    pub fn encode(&self, json: &str, message: Option<&str>, budget: &Budget) -> Result<Vec<u8>, Error> {
+        input::admit(json, budget)?;
+        let payload = match &self.0 {
+            Parsed::Protobuf(schema) => schema.encode(json, message, budget),
+            _ if message.is_some() => Err(Error::Invalid(
+                "only a Protobuf schema has messages to choose from".into(),
+            )),
+            Parsed::Avro(schema) => schema.encode(json, budget),
+            Parsed::Json(schema) => schema.encode(json, budget),
+        }?;
+        input::check_size(payload.len())?;
+        Ok(payload)
     }
 }

@@ -46,6 +46,11 @@ impl Budget {
         self.steps.get() == 0
     }
 
+    /// Pays for comparing a name with each entry of a list.
+    pub(crate) fn spend_on_search(&self, entries: usize, name: &str) -> Result<(), Error> {
+        self.spend((1 + entries / 16).saturating_mul(1 + name.len() / 128))
+    }
+
     pub fn spend(&self, steps: usize) -> Result<(), Error> {
         let left = self.steps.get().checked_sub(steps);
         self.steps.set(left.unwrap_or(0));

@@ -1,6 +1,7 @@
 //! Avro schemas, with the behaviour of Avro's Java library, on which Confluent's registry is built.
 //!
-//! The crate `apache-avro` parses and checks each named type of a new schema (`validation.rs`). It cannot do the rest:
+//! The crate `apache-avro` parses and checks each named type of a new schema (`validation.rs`), and encodes records
+//! (`encoding.rs`). It cannot do the rest:
 //!
 //! - Its tree loses what Java prints, such as the order of properties and those of primitive types.
 //! - It refuses `error` records, comments, names used before their definition, and the invalid names of stored schemas.
@@ -10,32 +11,41 @@
 
 mod compatibility;
 mod decoder;
+mod encoding;
 mod model;
 mod output;
 mod parser;
 mod printer;
-mod syntax;
+mod reduction;
+pub(crate) mod syntax;
 #[cfg(test)]
 mod tests;
 mod validation;
 
 use crate::limits::excerpt;
-use crate::{Budget, Direction, Error, Incompatibility, MAX_DEPTH, Source};
+use crate::{Budget, Direction, Error, Incompatibility, MAX_DEPTH, Source, input};
 use model::Model;
 use printer::Form;
+use std::sync::OnceLock;
 
 /// An Avro schema with the types of its dependencies.
 pub(crate) struct AvroSchema {
     model: Model,
     /// Printed at once, because it can be longer or deeper than the source, and must then be refused.
     text: String,
+    /// Built for the first record that is encoded.
+    reduced: OnceLock<Result<Box<apache_avro::Schema>, Error>>,
 }
 
 impl AvroSchema {
     pub(crate) fn parse(source: Source, budget: &Budget) -> Result<Self, Error> {
         let model = parser::parse(source, budget)?;
         let text = printer::print(&model, &model.root, Form::Text)?;
-        Ok(AvroSchema { model, text })
+        Ok(AvroSchema {
+            model,
+            text,
+            reduced: OnceLock::new(),
+        })
     }
 
     pub(crate) fn text(&self) -> String {
@@ -66,6 +76,14 @@ impl AvroSchema {
 
     pub(crate) fn decode(&self, payload: &[u8], budget: &Budget) -> Result<String, Error> {
         decoder::decode(&self.model, payload, budget)
+    }
+
+    pub(crate) fn encode(&self, json: &str, budget: &Budget) -> Result<Vec<u8>, Error> {
+        let reduced = self
+            .reduced
+            .get_or_init(|| reduction::reduce(&self.model).map(Box::new));
+        let reduced = reduced.as_ref().map_err(Error::clone)?;
+        encoding::encode(&self.model, reduced, &input::read(json)?, budget)
     }
 
     fn print(&self, form: Form) -> Result<String, Error> {

@@ -8,7 +8,7 @@ use std::collections::HashMap;
 const MAX_JSON_DEPTH: usize = 4 * (MAX_DEPTH + 1);
 
 /// A JSON value.
-pub(super) enum Json {
+pub(crate) enum Json {
     Null,
     Boolean(bool),
     Integer(Box<str>),
@@ -20,7 +20,7 @@ pub(super) enum Json {
 
 /// The members of an object, in the order of the text. Each key occurs once.
 #[derive(Default)]
-pub(super) struct Members(pub Vec<(Box<str>, Json)>);
+pub(crate) struct Members(pub Vec<(Box<str>, Json)>);
 
 impl Members {
     pub fn take(&mut self, key: &str) -> Option<Json> {
@@ -44,7 +44,7 @@ impl Members {
 }
 
 /// Reads one value, and returns it with the text that follows.
-pub(super) fn read(text: &str) -> Result<(Json, &str), Error> {
+pub(crate) fn read(text: &str) -> Result<(Json, &str), Error> {
     let mut reader = Reader { text, position: 0 };
     let value = reader.value(0)?;
     Ok((value, reader.rest()))

@@ -75,7 +75,7 @@ impl Decimal {
         })
     }
 
-    /// Both must be positive. Numbers with over 19 significant digits may be missed.
+    /// Neither may be zero. Numbers with over 19 significant digits may be missed.
     pub fn is_multiple_of(&self, divisor: &Decimal) -> bool {
         let shift = self.exponent - divisor.exponent;
         let (Ok(digits), Ok(modulus @ 1..)) = (self.digits.parse::<u64>(), divisor.digits.parse::<u64>()) else {

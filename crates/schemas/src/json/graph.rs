@@ -193,6 +193,19 @@ impl Types {
             .map_or("", |entry| entry.0)
     }
 
+    /// The types in the set, as in `string or null`.
+    pub fn names(self) -> String {
+        let covered = if self.overlaps(Types::FRACTION) {
+            Types::INTEGER
+        } else {
+            Types::NUMBER
+        };
+        let listed = Types::NAMES
+            .iter()
+            .filter(|entry| self.overlaps(entry.1) && entry.1 != covered);
+        listed.map(|entry| entry.0).collect::<Vec<_>>().join(" or ")
+    }
+
     pub fn each(self) -> impl Iterator<Item = Types> {
         (0..7).map(|bit| Types(1 << bit)).filter(move |one| self.overlaps(*one))
     }

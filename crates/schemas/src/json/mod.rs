@@ -3,7 +3,7 @@
 //! A text becomes a `tree`. The `compiler` turns the trees of a schema and its dependencies into one `graph`, in which
 //! references are edges and the drafts no longer differ. A `comparison` says what one node needs to read others, and
 //! the `solver` follows those needs through both graphs. Only code on trees is recursive, because only their depth is
-//! limited: references can form chains of any length, and cycles.
+//! limited: references can form chains of any length, and cycles. The `validation` of a record counts its own depth.
 
 mod comparison;
 mod compiler;
@@ -18,12 +18,14 @@ mod solver;
 #[cfg(test)]
 mod tests;
 mod tree;
+mod validation;
 
 use crate::limits::excerpt;
-use crate::{Budget, Direction, Error, Incompatibility, MAX_DECODED_BYTES, Source};
+use crate::{Budget, Direction, Error, Incompatibility, Source, input};
 use comparison::Comparison;
 use graph::Graph;
 use references::Resolver;
+pub(crate) use tree::Tokens;
 use tree::{Json, Style};
 
 /// A JSON Schema with its references resolved.
@@ -36,7 +38,7 @@ pub(crate) struct JsonSchema {
 
 impl JsonSchema {
     pub(crate) fn parse(source: Source, budget: &Budget) -> Result<Self, Error> {
-        let mut parser = tree::Parser::new(budget);
+        let mut parser = tree::Parser::new("schema", budget);
         let document = parser.parse(source.text)?;
         let mut dependencies = Vec::new();
         for dependency in source.dependencies {
@@ -81,14 +83,15 @@ impl JsonSchema {
     }
 
     pub(crate) fn decode(&self, payload: &[u8]) -> Result<String, Error> {
-        if payload.len() > MAX_DECODED_BYTES {
-            return Err(Error::TooComplex(format!(
-                "the record has more than {MAX_DECODED_BYTES} bytes"
-            )));
-        }
-        let tokens =
-            tree::Tokens::new(payload).map_err(|error| Error::Invalid(format!("the record is not JSON: {error}")))?;
-        Ok(tokens.collect())
+        input::check_size(payload.len())?;
+        Ok(Tokens::of_record(payload)?.collect())
+    }
+
+    pub(crate) fn encode(&self, json: &str, budget: &Budget) -> Result<Vec<u8>, Error> {
+        let value = tree::Parser::new("record", budget).parse(json)?;
+        validation::validate(&self.graph, &value, budget)?;
+        // The text may have a name twice, and only the last value was checked.
+        Ok(value.print(Style::Original).into())
     }
 }
 

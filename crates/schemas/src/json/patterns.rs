@@ -1,4 +1,4 @@
-//! The regular expressions of `patternProperties`. They are only compiled when a comparison needs them.
+//! The regular expressions of `pattern` and `patternProperties`. They are only compiled when they are needed.
 
 use crate::{Budget, Error};
 use regex_lite::{Regex, RegexBuilder};
@@ -10,7 +10,7 @@ const MAX_NESTING: u32 = 20;
 /// The limits on a compiled pattern that are tried in turn. The library does not tell the size, which decides the cost.
 const SIZE_LIMITS: [usize; 4] = [1 << 10, 1 << 12, 1 << 14, 1 << 16];
 
-/// The patterns that one comparison has compiled.
+/// The patterns that one comparison or validation has compiled.
 pub(super) struct Patterns<'a> {
     compiled: RefCell<BTreeMap<String, Option<Compiled>>>,
     budget: &'a Budget,
@@ -31,19 +31,24 @@ impl<'a> Patterns<'a> {
 
     /// A pattern that is too large, or needs look-around or Unicode classes, matches no name.
     pub fn matches(&self, pattern: &str, name: &str) -> Result<bool, Error> {
+        Ok(self.try_match(pattern, name)? == Some(true))
+    }
+
+    /// `None` if the pattern cannot be compiled.
+    pub fn try_match(&self, pattern: &str, name: &str) -> Result<Option<bool>, Error> {
         self.budget.spend(2)?;
         if pattern.len() > MAX_PATTERN_BYTES {
-            return Ok(false);
+            return Ok(None);
         }
         let mut cache = self.compiled.borrow_mut();
         if !cache.contains_key(pattern) {
             cache.insert(pattern.into(), self.compile(pattern)?);
         }
         let Some(Some(compiled)) = cache.get(pattern) else {
-            return Ok(false);
+            return Ok(None);
         };
         self.budget.spend(compiled.steps_per_byte * (name.len() + 1))?;
-        Ok(compiled.regex.is_match(name))
+        Ok(Some(compiled.regex.is_match(name)))
     }
 
     fn compile(&self, pattern: &str) -> Result<Option<Compiled>, Error> {

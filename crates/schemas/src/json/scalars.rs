@@ -7,6 +7,7 @@ use super::report::{Reason, Step};
 use super::tree::Json;
 use crate::Error;
 use std::cmp::Ordering::{self, Greater, Less};
+use std::fmt;
 
 pub(super) const ADDED: &str = "{reader} has the keyword '{name}', but {writer} does not";
 pub(super) const STRICTER: &str = "the keyword '{name}' in {reader} refuses values that {writer} allows";
@@ -75,6 +76,12 @@ impl Bound {
         self.limit.keyword == "maxItems" && self.value.compare(&Decimal::of(index)).is_le()
     }
 
+    /// `measure` is a number itself, or the size of a value of another type.
+    pub fn refuses(&self, types: Types, measure: &Decimal) -> bool {
+        let order = self.value.compare(measure);
+        self.limit.types.overlaps(types) && (order == self.limit.stricter || order.is_eq() && self.limit.is_exclusive())
+    }
+
     fn implies(&self, other: &Bound) -> bool {
         if self.limit.types != other.limit.types || self.limit.stricter != other.limit.stricter {
             return false;
@@ -88,6 +95,12 @@ impl Bound {
     /// Whether it is a minimum size of zero.
     fn is_always_met(&self) -> bool {
         self.limit.types != Types::NUMBER && self.limit.stricter == Greater && self.value.sign().is_eq()
+    }
+}
+
+impl fmt::Display for Bound {
+    fn fmt(&self, out: &mut fmt::Formatter) -> fmt::Result {
+        write!(out, "'{}' is {}", self.limit.keyword, self.value)
     }
 }
 

@@ -179,19 +179,25 @@ pub(super) fn digest(value: &impl Hash) -> u64 {
     hasher.finish()
 }
 
-/// Builds the trees of a schema and its dependencies.
+/// Builds the trees of a schema and its dependencies, or the tree of a record.
 pub(super) struct Parser<'a> {
+    /// What the errors call the text.
+    subject: &'static str,
     budget: &'a Budget,
     values: usize,
 }
 
 impl<'a> Parser<'a> {
-    pub fn new(budget: &'a Budget) -> Self {
-        Parser { budget, values: 0 }
+    pub fn new(subject: &'static str, budget: &'a Budget) -> Self {
+        Parser {
+            subject,
+            budget,
+            values: 0,
+        }
     }
 
     pub fn parse(&mut self, text: &str) -> Result<Json, Error> {
-        let mut tokens = Tokens::new(text.as_bytes()).map_err(syntax_error)?;
+        let mut tokens = Tokens::new(text.as_bytes()).map_err(|error| self.syntax_error(error))?;
         self.value(tokens.next().unwrap_or_default(), &mut tokens, 0)
     }
 
@@ -203,7 +209,7 @@ impl<'a> Parser<'a> {
                 while let Some(name) = tokens.next_in_container() {
                     let value = self.value(tokens.next_in_container().unwrap_or_default(), tokens, depth + 1)?;
                     members.push(Member {
-                        name: unquote(name)?,
+                        name: self.unquote(name)?,
                         value,
                         position: members.len(),
                     });
@@ -219,7 +225,7 @@ impl<'a> Parser<'a> {
             }
             "null" => Json::Null,
             "true" | "false" => Json::Bool(first == "true"),
-            _ if first.starts_with('"') => Json::String(unquote(first)?),
+            _ if first.starts_with('"') => Json::String(self.unquote(first)?),
             _ => Json::Number(
                 Decimal::parse(first)
                     .ok_or_else(|| Error::TooComplex(format!("the number {} has too many digits", excerpt(first))))?,
@@ -228,36 +234,42 @@ impl<'a> Parser<'a> {
     }
 
     fn admit(&mut self, depth: usize) -> Result<(), Error> {
+        let subject = self.subject;
         self.values += 1;
         if depth > MAX_JSON_DEPTH {
             return Err(Error::TooComplex(format!(
-                "the schema has more than {MAX_JSON_DEPTH} levels of JSON"
+                "the {subject} has more than {MAX_JSON_DEPTH} levels of JSON"
             )));
         }
         if self.values > MAX_VALUES {
             return Err(Error::TooComplex(format!(
-                "the schema has more than {MAX_VALUES} JSON values"
+                "the {subject} has more than {MAX_VALUES} JSON values"
             )));
         }
         self.budget.spend(2)
     }
-}
 
-fn unquote(token: &str) -> Result<Arc<str>, Error> {
-    Ok(serde_json::from_str::<String>(token).map_err(syntax_error)?.into())
-}
+    fn unquote(&self, token: &str) -> Result<Arc<str>, Error> {
+        let text: String = serde_json::from_str(token).map_err(|error| self.syntax_error(error))?;
+        Ok(text.into())
+    }
 
-fn syntax_error(error: serde_json::Error) -> Error {
-    Error::Invalid(format!("the schema is not JSON: {error}"))
+    fn syntax_error(&self, error: serde_json::Error) -> Error {
+        Error::Invalid(format!("the {} is not JSON: {error}", self.subject))
+    }
 }
 
 /// The tokens of a valid JSON text, without the spaces between them.
-pub(super) struct Tokens<'a>(&'a str);
+pub(crate) struct Tokens<'a>(&'a str);
 
 impl<'a> Tokens<'a> {
     /// Checks the syntax. For a `RawValue`, `serde_json` does that without recursion.
     pub fn new(text: &'a [u8]) -> Result<Self, serde_json::Error> {
         Ok(Tokens(serde_json::from_slice::<&RawValue>(text)?.get()))
+    }
+
+    pub fn of_record(text: &'a [u8]) -> Result<Self, Error> {
+        Tokens::new(text).map_err(|error| Error::Invalid(format!("the record is not JSON: {error}")))
     }
 
     /// The start of the next name or value. `None` at the end of the object or array.

@@ -1,7 +1,7 @@
 //! Protobuf schemas.
 //!
 //! A schema arrives as text (`text.rs`) or as a descriptor in base64 (`descriptor.rs`). Both become a syntax tree
-//! (`tree.rs`), from which all printed forms are made. Comparing and decoding use the table of `types.rs`.
+//! (`tree.rs`), from which all printed forms are made. Comparisons and records use the table of `types.rs`.
 
 mod builtin;
 mod compatibility;
@@ -10,8 +10,10 @@ mod lexer;
 mod normalization;
 mod option_encoding;
 mod options;
+mod pool;
 mod printer;
 mod record;
+mod record_encoding;
 mod scalar;
 mod serialization;
 mod tags;
@@ -23,10 +25,12 @@ mod types;
 mod validation;
 mod wire;
 
-use crate::{Budget, Direction, Error, Incompatibility, MAX_SCHEMA_BYTES, Origin, Source};
+use crate::{Budget, Direction, Error, Incompatibility, MAX_SCHEMA_BYTES, Origin, Source, input};
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
+use prost_reflect::DescriptorPool;
 use std::collections::{HashMap, HashSet};
+use std::sync::OnceLock;
 use tree::File;
 use types::Types;
 
@@ -44,6 +48,8 @@ const MAX_ERROR_CHARS: usize = 300;
 pub(crate) struct ProtobufSchema {
     file: File,
     types: Types,
+    /// Built for the first record that is encoded.
+    pool: OnceLock<Result<DescriptorPool, Error>>,
 }
 
 impl ProtobufSchema {
@@ -98,6 +104,7 @@ impl ProtobufSchema {
         Ok(ProtobufSchema {
             file: files.swap_remove(0),
             types,
+            pool: OnceLock::new(),
         })
     }
 
@@ -131,6 +138,10 @@ impl ProtobufSchema {
 
     pub(crate) fn decode(&self, payload: &[u8], budget: &Budget) -> Result<String, Error> {
         record::decode(self, payload, budget)
+    }
+
+    pub(crate) fn encode(&self, json: &str, message: Option<&str>, budget: &Budget) -> Result<Vec<u8>, Error> {
+        Ok(record_encoding::encode(self, &input::read(json)?, message, budget)?)
     }
 }
 

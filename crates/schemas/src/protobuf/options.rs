@@ -39,9 +39,17 @@ pub enum Value {
 
 impl Options {
     pub fn is_true(&self, name: &str) -> bool {
+        self.has_word(name, "true")
+    }
+
+    pub fn is_false(&self, name: &str) -> bool {
+        self.has_word(name, "false")
+    }
+
+    fn has_word(&self, name: &str, word: &str) -> bool {
         self.written
             .iter()
-            .any(|option| option.is(name) && option.value == Value::Word("true".into()))
+            .any(|option| option.is(name) && option.value == Value::Word(word.into()))
     }
 
     /// Removes all options of this name, and returns the value of the last one.

@@ -62,7 +62,7 @@ fn addressed_message<'a>(mut message: &'a Message, payload: &mut &[u8]) -> Optio
 
 /// How a message appears in JSON. Some of the types in `google.protobuf` have a form of their own.
 #[derive(PartialEq)]
-enum Form {
+pub enum Form {
     Object,
     /// The value of field 1, without an object around it.
     Wrapper,
@@ -74,7 +74,7 @@ enum Form {
     FieldMask,
 }
 
-fn form(message: &Definition) -> Form {
+pub fn form(message: &Definition) -> Form {
     match message.name.strip_prefix("google.protobuf.") {
         Some("DoubleValue" | "FloatValue" | "Int64Value" | "UInt64Value" | "Int32Value" | "UInt32Value")
         | Some("BoolValue" | "StringValue" | "BytesValue" | "ListValue" | "Struct") => Form::Wrapper,

@@ -83,7 +83,7 @@ fn float(word: &str) -> Option<f64> {
         .or_else(|| word.strip_suffix(['f', 'F'])?.parse().ok())
 }
 
-fn zigzag(number: i64) -> u64 {
+pub fn zigzag(number: i64) -> u64 {
     ((number << 1) ^ (number >> 63)) as u64
 }
 

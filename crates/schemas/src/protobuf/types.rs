@@ -4,7 +4,7 @@
 //! some of its checks take quadratic time.
 
 use super::tree::{Field, File, Label, Message, Type, TypeName, camel_case, join};
-use super::{Allowance, MAX_NAME_BYTES, at_most};
+use super::{Allowance, MAX_NAME_BYTES, at_most, wire};
 use crate::Error;
 use std::collections::{BTreeMap, HashMap};
 
@@ -45,6 +45,8 @@ pub struct Member {
     pub type_id: Option<usize>,
     pub oneof: Option<usize>,
     pub is_extension: bool,
+    /// Whether the values of a repeated field are written as one item.
+    pub is_packed: bool,
 }
 
 impl Member {
@@ -68,6 +70,7 @@ impl Types {
         let mut linker = Linker {
             types: Types::default(),
             file: 0,
+            is_proto3: false,
             allowance,
         };
         for (index, file) in files.iter_mut().enumerate() {
@@ -77,6 +80,7 @@ impl Types {
         }
         for (index, file) in files.iter_mut().enumerate() {
             linker.file = index;
+            linker.is_proto3 = file.is_proto3();
             linker.link_fields(&mut file.package)?;
             for method in file.services.iter_mut().flat_map(|service| &mut service.methods) {
                 linker.resolve(&mut method.input, &file.package.name)?;
@@ -127,6 +131,7 @@ pub fn look_up<T: Copy>(
 struct Linker<'a> {
     types: Types,
     file: usize,
+    is_proto3: bool,
     allowance: &'a Allowance<'a>,
 }
 
@@ -233,6 +238,8 @@ impl Linker<'_> {
             type_id,
             oneof: field.oneof,
             is_extension: false,
+            is_packed: wire::is_numeric(field.kind)
+                && (field.options.is_true("packed") || self.is_proto3 && !field.options.is_false("packed")),
         })
     }
 

@@ -2,6 +2,7 @@
 
 mod compatibility;
 mod decoding;
+mod encoding;
 mod limits;
 mod parsing;
 

@@ -1,6 +1,7 @@
 //! The schemas in these tests have single quotes, and `STR`, `INT`, `NUM`, `NULL` and `CLOSED` as abbreviations.
 
 mod compatibility;
+mod encoding;
 mod limits;
 mod parsing;
 

@@ -1,4 +1,5 @@
 mod compatibility;
+mod encoding;
 mod limits;
 mod parsing;
 mod printing;

@@ -1,16 +1,20 @@
 use super::*;
 
 fn decode(fields: &str, bytes: &[u8]) -> Result<String, Error> {
+    with_fields(fields).decode(&[&[0], bytes].concat())
+}
+
+pub fn with_fields(fields: &str) -> Schema {
     let files = ["any", "duration", "field_mask", "struct", "timestamp", "wrappers"];
     let imports = files
         .map(|name| format!("import 'google/protobuf/{name}.proto';"))
         .concat();
     let text = format!("package google.protobuf; {imports} message M {{ {fields} }} enum E {{ Z=0; Y=1; }}");
-    schema(&proto3(&text)).decode(&[&[0], bytes].concat())
+    schema(&proto3(&text))
 }
 
 #[test]
-fn a_record_becomes_canonical_json() {
+fn a_record_becomes_canonical_json_that_can_be_encoded_again() {
     for (fields, bytes, json) in [
         ("sint64 a_b=1;", &b"\x08\x03\x10\x01"[..], r#"{"aB":"-2"}"#),
         ("bool a=1; optional bool b=2;", b"\x08\0\x10\0", r#"{"b":false}"#),
@@ -53,6 +57,8 @@ fn a_record_becomes_canonical_json() {
         ),
     ] {
         assert_eq!(decode(fields, bytes).as_deref(), Ok(json), "{fields}");
+        let encoded = with_fields(fields).encode(json, None, &Budget::default()).unwrap();
+        assert_eq!(decode(fields, &encoded[1..]).as_deref(), Ok(json), "{fields}");
     }
     let group_and_extension = schema(PROTO2.0).decode(b"\0\x1b\x1c\xa0\x06\x01").unwrap();
     assert_eq!(group_and_extension, r#"{"g":[{}],"[p.M.more]":[1]}"#);
