@@ -12,16 +12,18 @@ registry. Bytes are in base64.
 import contextlib
 import itertools
 import json
+import re
 from base64 import b64decode, b64encode
 
 import pytest
 import requests
 from confluent_kafka import Consumer, Producer, TopicPartition
 
-from harness import COMPAT, Node, run
+from harness import COMPAT, Node, ottla, run
 from harness.install import install
 from harness.kafka import avro_jars, compile_java, jdk
 from support import require
+from support.page_api import post_to_page, search_answers
 
 SOURCES = COMPAT / "clients/registry"
 SCHEMAS = SOURCES / "schemas"
@@ -53,13 +55,58 @@ def test_serializer_is_refused_an_incompatible_schema(run_jobs, language):
 
 @pytest.mark.parametrize("language", LANGUAGES)
 def test_deserializer_reads_the_records_of_all_languages(broker, run_jobs, written, language):
-    config = broker.client_config({"group.id": "readers", "enable.auto.commit": False})
-    with contextlib.closing(Consumer(config)) as consumer:
-        consumer.assign([TopicPartition(topic, 0, 0) for topic in {job["topic"] for job in written.values()}])
-        messages = {message.key().decode(): message for message in consumer.consume(len(written), 60)}
-    assert messages.keys() == written.keys()
-    jobs = [read_job(job["format"], messages[key]) for key, job in written.items()]
-    assert run_jobs(language, jobs) == [job["value"] for job in written.values()]
+    assert run_jobs(language, read_jobs(broker, written)) == [job["value"] for job in written.values()]
+
+
+@pytest.mark.parametrize("language", LANGUAGES)
+def test_deserializer_reads_the_records_of_console_producer_and_page(broker, run_jobs, typed, language):
+    assert run_jobs(language, read_jobs(broker, typed)) == [job["value"] for job in typed.values()]
+
+
+@pytest.mark.parametrize("kind", INCOMPATIBLE)
+def test_wrong_value_is_refused_with_its_field(broker, run_jobs, kind):
+    job = write_job("python", kind, f"wrong-{kind}")
+    assert "data" in run_jobs("python", [job])[0]
+    topic = job["topic"]
+    broker.create_topic(topic)
+    right, wrong = json.dumps(job["value"]), json.dumps(job["value"] | {"total": {"currency": "€", "cents": "many"}})
+
+    result = console_producer(broker, topic, [f"a\t{right}", f"b\t{wrong}", f"c\t{right}"], **choice_of_message(kind))
+    assert result.returncode == 1 and re.search(r"(?i)line 2\b.*total\.cents", result.stderr), result.stderr
+    response = produce_on_page(broker, topic, "d", wrong, **choice_of_message(kind))
+    assert response.status_code == 400 and "total.cents" in response.text, response.text
+    assert broker.tool("get-offsets --topic", topic) == f"{topic}:0:1\n"
+
+
+def test_keys_and_earlier_versions_have_their_own_schemas(broker):
+    def register(subject, schema):
+        return b"\0" + post(broker, f"/subjects/{subject}/versions", schema=schema)["id"].to_bytes(4)
+
+    key = register("counts-key", '"string"') + b"\x02k"
+    old = register("counts-value", '"int"') + b"\x0e"
+    new = register("counts-value", '["null", "int"]') + b"\x02\x0e"
+    broker.create_topic("counts")
+    for properties in {}, {"schema.version": 1}:
+        assert console_producer(broker, "counts", ['"k"\t7'], **properties).returncode == 0
+    assert console_producer(broker, "counts", ['"k"\t"k"'], subject="counts-key").returncode == 0
+    form = {"topic": "counts", "key": '"k"', "value": "7"}
+    schemas = {"keySchema": {"subject": "counts-key"}, "valueSchema": {"subject": "counts-value", "version": 1}}
+    assert post_to_page(broker, "produce", **form, **schemas).ok
+    # Text without a schema is written only on request.
+    assert post_to_page(broker, "produce", **form).status_code == 409
+    assert post_to_page(broker, "produce", **form, plain=True).ok
+    records = [(message.key(), message.value()) for message in consume(broker, ["counts"], 5)]
+    assert records == [(key, new), (key, old), (key, key), (key, old), (b'"k"', b"7")]
+
+
+@pytest.mark.parametrize("kind", INCOMPATIBLE)
+def test_search_decodes_the_records_of_all_languages(broker, written, kind):
+    topic, field = f"orders-{kind}", "total.cents=-250"
+    expected = {key: job["value"] for key, job in written.items() if job["topic"] == topic}
+    output = broker.tool("search --schema-registry", registry_url(broker), "--topic", topic, "--field", field)
+    answers = search_answers(broker, topic=topic, field=field, lines=True)
+    for lines in output.splitlines(), [line for answer in answers for line in answer["lines"]]:
+        assert {found["key"]: found["value"] for found in map(json.loads, lines)} == expected
 
 
 def test_console_consumer_decodes_the_records_of_all_languages(broker, written):
@@ -87,7 +134,7 @@ def test_random_avro_schemas_get_the_text_and_verdict_of_the_java_library(broker
 
 @pytest.fixture(scope="module")
 def broker():
-    with Node(flags="--memory --port $port --schema-registry 127.0.0.1:$second_port") as node:
+    with Node(flags="--memory --port $port --http 127.0.0.1:0 --schema-registry 127.0.0.1:$second_port") as node:
         node.wait_for_log(registry_url(node))
         yield node
 
@@ -136,6 +183,46 @@ def written(broker, run_jobs):
     return written
 
 
+@pytest.fixture(scope="module")
+def typed(broker, run_jobs):
+    """Like `written`, but the console producer and the page encode the values."""
+    jobs = [write_job("python", kind, f"typed-{kind}") for kind in INCOMPATIBLE]
+    assert all("data" in answer for answer in run_jobs("python", jobs)), "the serializer registers the schemas"
+    typed = {}
+    for job in jobs:
+        kind, topic, value = job["format"], job["topic"], json.dumps(job["value"])
+        broker.create_topic(topic)
+        result = console_producer(broker, topic, [f"console {kind}\t{value}"], **choice_of_message(kind))
+        assert result.returncode == 0, result.stderr
+        response = produce_on_page(broker, topic, f"page {kind}", value, **choice_of_message(kind))
+        assert response.ok, response.text
+        typed |= {f"console {kind}": job, f"page {kind}": job}
+    return typed
+
+
+def console_producer(broker, topic, lines, **of_value):
+    properties = ["parse.key=true", *(f"value.{name}={value}" for name, value in of_value.items())]
+    options = [f"--reader-property={pair}" for pair in properties]
+    command = broker.with_bootstrap("console-producer --topic", topic, "--schema-registry", registry_url(broker))
+    return run(ottla(), command, options, input="".join(f"{line}\n" for line in lines), check=False, timeout=60)
+
+
+def produce_on_page(broker, topic, key, value, **of_value):
+    schema = {"subject": f"{topic}-value"} | of_value
+    return post_to_page(broker, "produce", topic=topic, key=key, value=value, valueSchema=schema)
+
+
+def choice_of_message(kind):
+    return {"message": "shop.Order"} if kind == "PROTOBUF" else {}
+
+
+def consume(broker, topics, count):
+    config = broker.client_config({"group.id": "readers", "enable.auto.commit": False})
+    with contextlib.closing(Consumer(config)) as consumer:
+        consumer.assign([TopicPartition(topic, 0, 0) for topic in topics])
+        return consumer.consume(count, 60)
+
+
 def write_job(language, kind, topic, latest=False, in_header=False):
     value = {"note": f"{language} → {topic} ({latest=}, {in_header=})", "total": {"currency": "€", "cents": -250}}
     if kind == "PROTOBUF":
@@ -146,6 +233,13 @@ def write_job(language, kind, topic, latest=False, in_header=False):
         references = [{"name": subject, "subject": subject, "version": 1}]
         schema = {"schemaType": kind, "schema": (SCHEMAS / f"order.{suffix}").read_text(), "references": references}
     return {"format": kind, "topic": topic, "schema": schema, "latest": latest, "inHeader": in_header, "value": value}
+
+
+def read_jobs(broker, written):
+    topics = {job["topic"] for job in written.values()}
+    messages = {message.key().decode(): message for message in consume(broker, topics, len(written))}
+    assert messages.keys() == written.keys()
+    return [read_job(job["format"], messages[key]) for key, job in written.items()]
 
 
 def read_job(kind, message):
