@@ -40,6 +40,7 @@ SIZES = {
     "consumers": (200, 4, "members of a large group, and readers of the tier"),
     "producers": (64, 4, "producers that wait for flushes"),
     "schemas": (100_000, 20, "schemas in a large registry"),
+    "records": (1_000_000, 200, "records that a search reads"),
     "requests": (2_000, 8, "requests to the registry, or TLS handshakes, for one figure"),
 }
 
