@@ -67,6 +67,9 @@ pub trait RecordSchema: Send + Sync {
 
     /// Turns the payload of an `EncodedPart` into JSON.
     fn decode(&self, payload: &[u8]) -> Result<String, String>;
+
+    /// Turns JSON into what Confluent's serializers write. `message` chooses among the types of a Protobuf schema.
+    fn encode(&self, json: &str, message: Option<&str>) -> Result<Vec<u8>, String>;
 }
 
 /// What a schema is looked up by.

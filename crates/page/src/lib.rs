@@ -232,7 +232,9 @@ async fn write(page: &Page, entry: &Entry<'_>, request: &Request) -> Answer {
         "grow-topic" => changes::topics::grow(cluster, &parse_form(request)?).await,
         "empty-topic" => changes::topics::empty(cluster, &parse_form(request)?).await,
         "delete-topic" => changes::topics::delete(cluster, &parse_form(request)?).await,
-        "produce" => changes::records::produce(cluster, &parse_form(request)?, now).await,
+        "produce" => {
+            changes::records::produce(cluster, &parse_form(request)?, entry.schemas(&viewer).as_ref(), now).await
+        }
         "resend" => changes::records::resend(cluster, &parse_form(request)?, now).await,
         "delete-group" => changes::groups::delete(cluster, &parse_form(request)?).await,
         "reset-offsets" => {

@@ -2,7 +2,7 @@
 
 use crate::print_error;
 use ottla_client::hosting::{BoxFuture, EncodedPart, FoundSchema, SchemaError, SchemaName};
-use ottla_config::properties::Properties;
+use ottla_config::Properties;
 use ottla_search::{SchemaCache, SchemaSource};
 use ottla_system::locks::Mutex;
 use std::sync::Once;

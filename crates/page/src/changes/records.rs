@@ -4,15 +4,18 @@ use crate::changes::TIMEOUT_MS;
 use crate::cluster::Cluster;
 use crate::http::Response;
 use crate::messages::MAX_BATCH_BYTES;
+use crate::schemas::Schemas;
 use crate::{Answer, invalid, required, short, to_json};
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
 use ottla_client::client::producer::partitioner;
+use ottla_client::hosting::SchemaName;
 use ottla_messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use ottla_messages::produce_response::ProduceResponse;
 use ottla_messages::writer::Records;
 use ottla_records::compress::Compression;
 use ottla_records::{BatchBuilder, BatchSpec};
+use ottla_search::SchemaSource;
 use ottla_types::{Offset, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -22,12 +25,25 @@ const WITH_NAMES: i16 = 12;
 const MAX_HEADERS: u32 = 100_000;
 
 #[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub struct NewMessage {
     topic: Option<String>,
     partition: Option<usize>,
     key: Option<String>,
     value: Option<String>,
     headers: Option<Vec<(String, String)>>,
+    key_schema: Option<ChosenSchema>,
+    value_schema: Option<ChosenSchema>,
+    /// Whether text is meant as it is, even if the topic has a schema.
+    #[serde(default)]
+    plain: bool,
+}
+
+#[derive(Deserialize)]
+struct ChosenSchema {
+    subject: String,
+    version: Option<i32>,
+    message: Option<String>,
 }
 
 #[derive(Serialize)]
@@ -60,9 +76,12 @@ impl Outgoing {
     }
 }
 
-pub async fn produce(cluster: &mut Cluster, form: &NewMessage, now: Timestamp) -> Answer {
+pub async fn produce(cluster: &mut Cluster, form: &NewMessage, schemas: Option<&Schemas>, now: Timestamp) -> Answer {
     let name = required("topic", &form.topic)?;
-    let [key, value] = [&form.key, &form.value].map(|text| text.clone().map(Vec::from));
+    // The registry does not check the viewer's password.
+    cluster.topic(name).await?;
+    let key = form.encode("key", &form.key, &form.key_schema, schemas).await?;
+    let value = form.encode("value", &form.value, &form.value_schema, schemas).await?;
     let headers = Vec::from_iter(
         form.headers
             .iter()
@@ -76,6 +95,44 @@ pub async fn produce(cluster: &mut Cluster, form: &NewMessage, now: Timestamp) -
         Outgoing::new(now, key.as_deref(), value.as_deref(), &headers, Compression::NONE),
     )
     .await
+}
+
+impl NewMessage {
+    async fn encode(
+        &self,
+        part: &str,
+        text: &Option<String>,
+        chosen: &Option<ChosenSchema>,
+        schemas: Option<&Schemas>,
+    ) -> Result<Option<Vec<u8>>, Response> {
+        let Some(text) = text else { return Ok(None) };
+        let Some(ChosenSchema {
+            subject,
+            version,
+            message,
+        }) = chosen
+        else {
+            let usual = format!("{}-{part}", required("topic", &self.topic)?);
+            if let Some(schemas) = schemas.filter(|_| !self.plain)
+                && schemas.find(SchemaName::Subject(usual.clone(), None)).await.is_ok()
+            {
+                return Err(Response::text(
+                    409,
+                    format!("The topic has the schema {usual}. Its consumers probably cannot read a plain {part}."),
+                ));
+            }
+            return Ok(Some(text.clone().into()));
+        };
+        let schemas = schemas.ok_or_else(|| invalid("This page has no access to a schema registry."))?;
+        let schema = schemas
+            .find(SchemaName::Subject(subject.clone(), *version))
+            .await
+            .map_err(|error| invalid(error.to_string()))?;
+        schema
+            .encode(text, message.as_deref())
+            .map(Some)
+            .map_err(|problem| invalid(format!("The {part} {problem}")))
+    }
 }
 
 #[derive(Deserialize)]

@@ -45,6 +45,13 @@ impl RecordSchema for ParsedVersion {
         let decoded = self.schema.decode_within(payload, &Budget::for_record(payload.len()));
         decoded.map_err(|error| format!("It cannot be read with schema {}: {error}", self.id))
     }
+
+    fn encode(&self, json: &str, message: Option<&str>) -> Result<Vec<u8>, String> {
+        let payload = self.schema.encode(json, message, &Budget::default());
+        let payload =
+            payload.map_err(|error| format!("does not fit version {} of {}: {error}", self.number, self.subject))?;
+        Ok([&[0], &self.id.to_be_bytes()[..], &payload].concat())
+    }
 }
 
 impl From<ApiError> for SchemaError {

@@ -3,14 +3,16 @@
 //! `lines.rs` splits the input into lines, and `form.rs` splits a line into headers, key and value. Without `--sync`, a
 //! record that cannot be delivered is only logged, and the exit code stays 0.
 
+mod encoder;
 mod form;
 mod lines;
 
+use crate::console_producer::encoder::{Encoder, SCHEMA_REGISTRY};
 use crate::console_producer::form::{LineFormat, Parts};
 use crate::console_producer::lines::Lines;
 use crate::exit::ToolExit;
 use crate::java_exceptions::exception;
-use crate::options::Options;
+use crate::options::{Options, explained};
 use crate::{exit, log_error, print_error, print_line, properties};
 use ottla_client::client::Client;
 use ottla_client::client::failure::ClientError;
@@ -63,15 +65,29 @@ const RENAMED: &[(&str, &str)] = &[
     ("property", "reader-property"),
 ];
 
+/// Turns a line into the parts of a record.
+struct LineReader {
+    form: LineFormat,
+    keys: Encoder,
+    values: Encoder,
+}
+
 pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
-    let options = Options::parse_or_explain(HELP, &arguments)?;
+    let options = Options::parse_with(HELP, &[SCHEMA_REGISTRY], &arguments)
+        .map_err(|wrong| explained(HELP, wrong.into_text()))?;
     check(&options)?;
     let reader = options.text("line-reader")?.unwrap_or(READER);
     if reader != READER {
         // Java's exception for an unknown class contains nothing but its name.
         return Err(ToolExit::failed(reader));
     }
-    let form = LineFormat::new(&reader_properties(&options)?)?;
+    let topic = options.text("topic")?.unwrap_or_default();
+    let given = reader_properties(&options)?;
+    let reader = LineReader {
+        form: LineFormat::new(&given)?,
+        keys: Encoder::new("key", topic, &given).await?,
+        values: Encoder::new("value", topic, &given).await?,
+    };
     let settings = settings(&options)?;
     let lines = Lines::new(
         BufReader::with_capacity(BUFFER, io::stdin()),
@@ -94,8 +110,7 @@ pub async fn run(arguments: Vec<String>) -> Result<(), ToolExit> {
     };
     let producer = Arc::new(Producer::start(settings, Box::new(on_delivery)));
     finish_when_stopped(Arc::clone(&producer))?;
-    let topic = options.text("topic")?.unwrap_or_default();
-    let ended = send_all(lines, &form, topic, &producer, is_sync.then_some(&last_failure)).await;
+    let ended = send_all(lines, &reader, topic, &producer, is_sync.then_some(&last_failure)).await;
     producer.flush().await;
     ended
 }
@@ -114,7 +129,7 @@ async fn check_connection(mut client: Client) {
 /// Sends each line as a record. With `last_failure` (`--sync`), waits for each record and stops at the first failure.
 async fn send_all(
     mut lines: Lines<BufReader<io::Stdin>>,
-    form: &LineFormat,
+    reader: &LineReader,
     topic: &str,
     producer: &Producer,
     last_failure: Option<&Arc<Mutex<Option<ClientError>>>>,
@@ -132,7 +147,9 @@ async fn send_all(
             std::future::pending::<()>().await;
         }
         let Some(line) = line else { break };
-        let Parts { key, value, headers } = form.split(&line, number)?;
+        let Parts { key, value, headers } = reader.form.split(&line, number)?;
+        let (key, value) = (reader.keys.encode(key, number)?, reader.values.encode(value, number)?);
+        let (key, value) = (key.as_deref(), value.as_deref());
         let record = Outgoing {
             topic,
             partition: None,
@@ -207,7 +224,13 @@ fn named<'n>(options: &Options, old: &'n str, new: &'n str) -> &'n str {
 }
 
 fn reader_properties(options: &Options) -> Result<Properties, ToolExit> {
-    properties::given(options, "reader-config", named(options, "property", "reader-property"))
+    let mut given = properties::given(options, "reader-config", named(options, "property", "reader-property"))?;
+    given.extend(
+        options
+            .text(SCHEMA_REGISTRY.name)?
+            .map(|url| (crate::schemas::URL.to_owned(), url.to_owned())),
+    );
+    Ok(given)
 }
 
 /// Builds the producer's settings. Options like `--batch-size` win over `--command-property`, which wins over the file
