@@ -267,3 +267,12 @@ def test_all_lines_of_the_log_have_one_format(enter):
     node.launch()
     assert node.finish() == 1
     assert json.loads(node.current_log())["level"] == "ERROR"
+
+
+@pytest.mark.needs("user-namespaces")
+def test_memory_mode_takes_a_temporary_folder_if_shared_memory_is_small(enter):
+    node = Node(flags="--memory --port $port")
+    # As in Docker. The mount may hide the directory of the test, and the other places may be in memory, too.
+    mounts = "for place in /dev/shm /run /tmp; do mount -t tmpfs -o size=64m none $place; done"
+    node.wrapper = ["unshare", "-Urm", "sh", "-ec", mounts + '; TMPDIR=/var/tmp exec "$@"', "sh"]
+    enter(node).wait_for_log("the data is in the temporary folder /var/tmp/.*--shm-size")

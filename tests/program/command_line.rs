@@ -165,3 +165,22 @@ fn the_service_manager_learns_when_the_node_serves_and_when_it_stops() {
     assert!(broker.stop().0);
     assert!(next().unwrap().starts_with("STOPPING=1\n"));
 }
+
+#[test]
+fn a_mistyped_flag_or_key_gets_a_suggestion() {
+    for (line, expected) in [
+        ("--memroy", "'--memory'"),
+        ("cluster --brokres 3", "'--brokers'"),
+        ("topics --lsit", "did you mean --list?"),
+        ("cluster kill 1", "type `kill` into the terminal"),
+    ] {
+        let ran = tool::run(line);
+        assert!(
+            ran.code != Some(0) && ran.errors.contains(expected) && !ran.errors.contains("'-- "),
+            "{line}: {ran:?}"
+        );
+    }
+    let folder = TestFolder::make();
+    let (_, log) = Start::on(folder.path()).set("num.partitons", "3").start().stop();
+    assert!(log.contains("did you mean num.partitions?"), "{log}");
+}

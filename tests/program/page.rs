@@ -2,11 +2,12 @@
 //! browser.
 
 use crate::monitoring::free_port;
-use crate::support::certificates::Authority;
+use crate::support::certificates::{self, Authority};
 use crate::support::client::Client;
 use crate::support::cluster::TIMEOUT;
+use crate::support::combined::eventually;
 use crate::support::log::batch;
-use crate::support::transactional::until_ready;
+use crate::support::transactional::{Producer, until_ready};
 use crate::support::{Broker, Start, TestFolder, users};
 use crate::{share_groups, streams_groups};
 use ottla_decisions::auth::scram::Mechanism;
@@ -22,6 +23,7 @@ use ottla_records::build::BatchSpec;
 use ottla_records::compress::Compression;
 use ottla_records::{BatchBuilder, Codec};
 use ottla_text::json::Json;
+use serde_json::{Value, json};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Instant;
@@ -34,6 +36,17 @@ const DESCRIBE: i8 = 8;
 const DENY: i8 = 2;
 const ALLOW: i8 = 3;
 
+const CHANGES: [&str; 9] = [
+    "create-topic",
+    "configure-topic",
+    "grow-topic",
+    "produce",
+    "resend",
+    "reset-offsets",
+    "delete-group",
+    "empty-topic",
+    "delete-topic",
+];
 const JSON: &str = "Content-Type: application/json\r\n";
 const PLAIN_USERS: &str =
     "org.apache.kafka.common.security.plain.PlainLoginModule required user_alice=\"alice-secret\";";
@@ -84,6 +97,10 @@ impl Browser {
         self.send(&format!("POST {path}"), JSON, body)
     }
 
+    fn json(&self, path: &str) -> Value {
+        serde_json::from_str(&self.get(path).1).unwrap_or_default()
+    }
+
     /// Returns a browser with a session, or the status of the refusal.
     pub fn log_in(&self, user: &str, password: &str) -> Result<Browser, u16> {
         let (status, body) = self.post("/api/login", &format!(r#"{{"user":"{user}","password":"{password}"}}"#));
@@ -107,7 +124,15 @@ fn fill(client: &mut Client, topics: &[&str]) {
 fn without_a_login_only_metrics_and_health_answer_and_no_login_fails() {
     let folder = TestFolder::make();
     let (_broker, stranger) = open(users::broker(folder.path()));
-    for path in ["session", "cluster", "brokers", "groups", "traffic", "messages?topic=t"] {
+    for path in [
+        "session",
+        "cluster",
+        "brokers",
+        "groups",
+        "traffic",
+        "acls",
+        "messages?topic=t",
+    ] {
         assert_eq!(stranger.get(&format!("/api/{path}")).0, 401, "{path}");
     }
     assert_eq!(stranger.post("/api/create-topic", r#"{"topic":"t"}"#).0, 401);
@@ -173,13 +198,9 @@ fn a_user_sees_and_changes_only_what_acls_allow() {
     client.allow("alice", READ, (GROUP, "g"));
     let rewind = |topic: &str| format!(r#"{{"group":"g","topic":{topic},"to":"earliest"}}"#);
     assert_eq!(admin.post("/api/reset-offsets", &rewind(r#""listed""#)).0, 200);
-    let before = admin.get("/api/group?group=g");
+    let committed = || [0, 1].map(|row| admin.json("/api/group?group=g")["offsets"][row]["committed"].clone());
     assert_eq!(alice.post("/api/reset-offsets", &rewind("null")).0, 403);
-    assert_eq!(
-        admin.get("/api/group?group=g"),
-        before,
-        "a refused reset moves no offset"
-    );
+    assert_eq!(committed(), [0, 2], "a refused reset moves no offset");
     assert_eq!(alice.post("/api/logout", "{}").0, 200);
     assert_eq!((alice.get("/api/cluster").0, admin.get("/api/cluster").0), (401, 200));
 }
@@ -322,8 +343,12 @@ fn an_address_that_may_not_connect_to_the_broker_gets_nothing_from_the_page() {
 fn changes_can_be_switched_off() {
     let folder = TestFolder::make();
     let (_broker, browser) = open(Start::on(folder.path()).set("ottla.http.writes", "false"));
-    for path in ["/api/create-topic", "/api/produce", "/api/reset-offsets"] {
-        assert_eq!(browser.post(path, r#"{"topic":"t"}"#).0, 403, "{path}");
+    for path in CHANGES {
+        assert_eq!(
+            browser.post(&format!("/api/{path}"), r#"{"topic":"t"}"#).0,
+            403,
+            "{path}"
+        );
     }
 }
 
@@ -471,4 +496,118 @@ fn a_wrong_password_on_the_page_is_logged_once_per_address() {
         broker.stop().1.matches("Failed authentication on the web page").count(),
         1
     );
+}
+
+#[test]
+fn a_search_or_a_change_needs_a_login_its_right_and_the_own_site() {
+    let folder = TestFolder::make();
+    let (broker, stranger) = open(users::broker(folder.path()));
+    let mut client = users::come(broker.address(), "admin");
+    fill(&mut client, &["t"]);
+    client.allow("alice", DESCRIBE, (TOPIC, "t"));
+    let admin = stranger.log_in("admin", "admin-secret").unwrap();
+    let alice = stranger.log_in("alice", "alice-secret").unwrap();
+    let id = &admin.json("/api/topic?topic=t")["id"];
+    for (path, form) in [
+        ("search", json!({"topic": "t"})),
+        (
+            "configure-topic",
+            json!({"topic": "t", "configs": [["retention.ms", "-1"]]}),
+        ),
+        ("resend", json!({"topic": "t", "partition": 0, "offset": 0})),
+        ("reset-offsets", json!({"group": "g", "topic": "t", "to": "latest"})),
+        ("delete-group", json!({"group": "g"})),
+        ("empty-topic", json!({"topic": "t", "id": id, "ends": {"0": 2}})),
+        ("grow-topic", json!({"topic": "t", "partitions": 2})),
+        ("delete-topic", json!({"topic": "t", "id": id})),
+    ] {
+        let (path, form) = (format!("/api/{path}"), form.to_string());
+        let foreign = admin.send(
+            &format!("POST {path}"),
+            &format!("{JSON}Origin: http://evil.example\r\n"),
+            &form,
+        );
+        let statuses = [&stranger, &alice, &admin].map(|browser| browser.post(&path, &form).0);
+        assert_eq!((foreign.0, statuses), (403, [401, 403, 200]), "{path}");
+    }
+    assert_eq!(alice.get("/api/acls").0, 403);
+    assert_eq!(admin.json("/api/acls")["acls"][0]["principal"], "User:alice");
+}
+
+#[test]
+fn only_the_records_and_the_topic_that_were_shown_are_deleted() {
+    let folder = TestFolder::make();
+    let (broker, browser) = open(Start::on(folder.path()));
+    let mut client = Client::connect(broker.address()).unwrap();
+    fill(&mut client, &["t"]);
+    let shown = json!({"topic": "t", "id": browser.json("/api/topic?topic=t")["id"], "ends": {"0": 1}}).to_string();
+    assert_eq!(browser.post("/api/produce", r#"{"topic":"t","value":"later"}"#).0, 200);
+    assert_eq!(browser.post("/api/empty-topic", &shown).0, 200);
+    assert_eq!(client.offset_for("t", 0, -2).unwrap(), (0, 1));
+    assert_eq!(browser.post("/api/delete-topic", &shown).0, 200);
+    fill(&mut client, &["t"]);
+    assert_eq!(
+        ["/api/empty-topic", "/api/delete-topic"].map(|path| browser.post(path, &shown).0),
+        [409, 409]
+    );
+}
+
+#[test]
+fn the_lag_of_a_share_group_is_a_metric() {
+    let folder = TestFolder::make();
+    let (broker, browser) = open(Start::on(folder.path()));
+    fill(&mut Client::connect(broker.address()).unwrap(), &["t"]);
+    let rewind = r#"{"group":"g","topic":"t","to":"earliest","share":true}"#;
+    assert_eq!(browser.post("/api/reset-offsets", rewind).0, 200);
+    eventually(|| {
+        browser
+            .get("/metrics")
+            .1
+            .find("kafka_sharegroup_lag{sharegroup=\"g\",topic=\"t\",partition=\"0\"} 1\n")
+    });
+}
+
+#[test]
+fn only_committed_records_count_for_the_lag_as_a_time() {
+    let folder = TestFolder::make();
+    let (broker, browser) = open(Start::on(folder.path()));
+    let client = &mut Client::connect(broker.address()).unwrap();
+    fill(client, &["t"]);
+    assert_eq!(
+        browser
+            .post("/api/reset-offsets", r#"{"group":"g","topic":"t","to":"latest"}"#)
+            .0,
+        200
+    );
+    let mut producer = Producer::begin(client, "x");
+    for commits in [false, true] {
+        let (_, offset) = until_ready(|| producer.send(client, 12, "t", 0));
+        assert_eq!(producer.end(client, 5, commits), 0);
+        eventually(|| client.stable_offset("t", 0).ok().filter(|stable| *stable > offset));
+        let age = eventually(|| browser.json("/api/group?group=g")["offsets"][0]["lagMs"].as_i64());
+        assert_eq!(age > 0, commits);
+    }
+}
+
+#[test]
+fn the_page_is_served_with_tls() {
+    let folder = TestFolder::make();
+    let (authority, port) = (Authority::new("authority"), free_port());
+    let keys = authority
+        .sign("page", &["localhost", "127.0.0.1"])
+        .save(&folder, "page.pem");
+    let start = || Start::on(&folder.join("data")).set("ottla.http.listener", &format!("https://127.0.0.1:{port}"));
+    let refusal = start().try_start().err().unwrap();
+    assert!(refusal.contains("ssl.keystore"), "{refusal}");
+    let _broker = start()
+        .set("listener.name.http.ssl.keystore.type", "PEM")
+        .set("listener.name.http.ssl.keystore.location", &keys)
+        .start();
+    let mut stream = certificates::connect(port, &authority, None).unwrap().stream;
+    stream
+        .write_all(b"GET /api/cluster HTTP/1.1\r\nHost: localhost\r\n\r\n")
+        .unwrap();
+    let mut status = [0; 12];
+    stream.read_exact(&mut status).unwrap();
+    assert_eq!(&status, b"HTTP/1.1 200");
 }

@@ -19,7 +19,7 @@ use ottla_messages::{Message, Request};
 use serde_json::{Value, json};
 
 fn leader(cluster: &Controlled) -> i32 {
-    cluster.get("/topics/t")["partitions"][0]["leader"].as_i64().unwrap() as i32
+    cluster.0.leader("t", 0).unwrap()
 }
 
 #[test]

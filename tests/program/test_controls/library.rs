@@ -2,8 +2,9 @@
 
 use crate::support::TestFolder;
 use crate::support::combined::eventually;
-use crate::support::embedded::{connect, read, record, write};
-use ottla::{Cluster, Error, NodeError, NodeState};
+use crate::support::embedded::{Controlled, connect, coordinator, read, record, write};
+use crate::test_controls::actions::join_group;
+use ottla::{Cluster, Error, ErrorCode, Fault, NodeError, NodeState};
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::os::unix::process::CommandExt;
@@ -122,4 +123,32 @@ fn a_reset_works_while_the_test_starts_another_program() {
         forked.read_exact(&mut [0]).unwrap();
         cluster.reset().unwrap();
     });
+}
+
+#[test]
+fn typed_controls_inject_faults_and_act() {
+    let cluster = Controlled::start(Cluster::builder().brokers(2).topic("t:1:cleanup.policy=compact"));
+    let kafka = &cluster.0;
+    let leader = kafka.leader("t", 0).unwrap();
+    let mut client = cluster.client(leader);
+    let fault = Fault::error(ErrorCode::MessageTooLarge)
+        .api("Produce")
+        .topic("t")
+        .partition(0)
+        .node(leader);
+    let rule = kafka.inject(fault.skip(1).times(2).probability(1.0, 7)).unwrap();
+    let codes = ["a=1", "a=2", "a=3", "a=4"].map(|text| client.produce("t", 0, record(text)).unwrap().error_code);
+    assert_eq!((codes, rule.hits().unwrap()), ([0, 10, 10, 0], 2));
+    assert_eq!(kafka.journal().unwrap()[1].error.as_deref(), Some("MESSAGE_TOO_LARGE"));
+    rule.remove().unwrap();
+    kafka.compact("t").unwrap();
+    assert_eq!(read(&mut client, "t", 0), ["a=4"]);
+    kafka.move_leader("t", 0, None).unwrap();
+    assert_ne!(kafka.leader("t", 0).unwrap(), leader);
+
+    join_group(&mut cluster.client(coordinator(&mut client)), "consumer");
+    kafka.move_group_coordinator("g").unwrap();
+    assert!(kafka.group("g").members(0).wait_within(Duration::ZERO).is_err());
+    kafka.evict_members("g", None).unwrap();
+    kafka.group("g").state("Empty").wait().unwrap();
 }

@@ -271,3 +271,15 @@ fn chaos_prints_its_seed_and_what_it_did_and_the_seed_repeats_it() {
     );
     assert_eq!(run(&format!("--chaos={seed}")), (answers, seed, report));
 }
+
+#[test]
+fn test_controls_warn_if_the_broker_has_logins() {
+    let folder = TestFolder::make();
+    for (start, warns) in [
+        (users::broker(&folder.join("a")), true),
+        (Start::on(&folder.join("b")), false),
+    ] {
+        let (_, log) = start.argument("--test-controls=0").start().stop();
+        assert_eq!(log.contains("its test controls have none"), warns, "{log}");
+    }
+}

@@ -2,11 +2,13 @@
 
 use crate::support::TestFolder;
 use crate::support::embedded::{Controlled, commit, coordinator, read, write};
+use crate::test_controls::actions::join_group;
 use ottla::{Cluster, Error, NodeState};
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 
 fn of_leader(cluster: &Controlled) -> crate::support::client::Client {
-    cluster.client(cluster.get("/topics/t")["partitions"][0]["leader"].as_i64().unwrap() as i32)
+    cluster.client(cluster.0.leader("t", 0).unwrap())
 }
 
 #[test]
@@ -68,7 +70,7 @@ fn any_number_of_clusters_start_from_a_fixture_and_reset_to_it() {
     for brokers in [1, 3] {
         let folder = TestFolder::make();
         let builder = || Cluster::builder().brokers(brokers);
-        let original = Controlled::start(builder().topic("t"));
+        let original = Controlled::start(builder().topic("t").fixtures_dir(folder.path()));
         write(&mut of_leader(&original), "t", &["a=1"]);
         original.call("PUT /snapshots/s", Value::Null);
         let save = || original.try_call("POST /snapshots/s/save", json!({"directory": folder.path()}));
@@ -81,10 +83,12 @@ fn any_number_of_clusters_start_from_a_fixture_and_reset_to_it() {
         );
         one.0.reset().unwrap();
         assert_eq!(read(&mut of_leader(&one), "t", 0), ["a=1"]);
-        assert!(matches!(
-            Cluster::builder().brokers(2).fixture(folder.path()).start(),
-            Err(Error::Fixture { .. })
-        ));
+        for unfit in [Cluster::builder().brokers(2), builder().topic("t:6")] {
+            assert!(matches!(
+                unfit.fixture(folder.path()).start(),
+                Err(Error::Fixture { .. })
+            ));
+        }
     }
 }
 
@@ -95,6 +99,7 @@ fn no_time_passes_in_a_fixture() {
     let original = Controlled::start(
         Cluster::builder()
             .topic("t")
+            .fixtures_dir(folder.path())
             .set("log.initial.task.delay.ms", 3_600_000),
     );
     original
@@ -114,5 +119,50 @@ fn no_time_passes_in_a_fixture() {
     for (days, left) in [(6, 1), (2, 0)] {
         broker.call("POST /clock", json!({"advance_ms": days * 86_400_000}));
         assert_eq!(read(&mut broker.client(1), "t", 0).len(), left);
+    }
+}
+
+#[test]
+fn no_reset_or_restore_gives_a_producer_id_again() {
+    let broker = Controlled::single();
+    broker.0.snapshot("s").unwrap();
+    let mut ids = BTreeSet::new();
+    for _ in 0..2 {
+        assert!(ids.insert(broker.client(1).init_producer().unwrap().0));
+        broker.0.restore("s").unwrap();
+        assert!(ids.insert(broker.client(1).init_producer().unwrap().0));
+        broker.0.reset().unwrap();
+    }
+}
+
+#[test]
+fn snapshots_and_fixtures_have_no_members() {
+    for kind in ["classic", "consumer", "share", "streams"] {
+        let folder = TestFolder::make();
+        let original = Controlled::start(Cluster::builder().topic("t").fixtures_dir(folder.path()));
+        join_group(&mut original.client(1), kind);
+        original.0.snapshot("s").unwrap();
+        original.0.save("s", "saved").unwrap();
+        original.0.restore("s").unwrap();
+        for broker in [
+            original,
+            Controlled::start(Cluster::builder().fixture(folder.join("saved"))),
+        ] {
+            assert!(broker.0.group("g").wait().unwrap().members.is_empty(), "{kind}");
+        }
+    }
+}
+
+#[test]
+fn a_fixture_is_saved_only_below_the_chosen_directory() {
+    let (chosen, other) = (TestFolder::make(), TestFolder::make());
+    std::os::unix::fs::symlink(other.path(), chosen.join("link")).unwrap();
+    for builder in [Cluster::builder(), Cluster::builder().fixtures_dir(chosen.path())] {
+        let broker = Controlled::start(builder);
+        broker.0.snapshot("s").unwrap();
+        for path in [other.join("a"), "link/a".into(), "../a".into(), "new/../../a".into()] {
+            let refusal = broker.0.save("s", path).unwrap_err().to_string();
+            assert!(refusal.contains("--fixtures-dir"), "{refusal}");
+        }
     }
 }
