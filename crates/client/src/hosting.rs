@@ -65,6 +65,9 @@ pub trait RecordSchema: Send + Sync {
     /// A subject and a version that have it.
     fn origin(&self) -> (&str, i32);
 
+    /// Whether its JSON has wrappers like `{"int":7}`, as Avro's has.
+    fn wraps_unions(&self) -> bool;
+
     /// Turns the payload of an `EncodedPart` into JSON.
     fn decode(&self, payload: &[u8]) -> Result<String, String>;
 

@@ -208,6 +208,10 @@ impl Schema {
         }
     }
 
+    pub fn is_avro(&self) -> bool {
+        matches!(self.0, Parsed::Avro(_))
+    }
+
     /// The reverse of `decode`. `message` is the name of a Protobuf message, with or without its package; the default
     /// is the first one. An error in a field begins with its path, as in `items[2].qty: expected int, found "3"`.
     pub fn encode(&self, json: &str, message: Option<&str>, budget: &Budget) -> Result<Vec<u8>, Error> {

@@ -1,5 +1,6 @@
 //! Decides whether a record matches. There are no scripts or patterns, so the work follows the size of the record.
 
+use crate::decoder::Decoded;
 use crate::field::Field;
 use crate::found::Found;
 use crate::piece::Outcome;
@@ -25,7 +26,7 @@ pub struct Conditions {
     pub since: Option<Timestamp>,
     /// The first time that is too late.
     pub until: Option<Timestamp>,
-    /// Whether to leave out the records of aborted and open transactions.
+    /// Whether to read only what a consumer with `read_committed` gets.
     pub committed: bool,
 }
 
@@ -106,7 +107,7 @@ impl<'a> Filter<'a> {
                     .headers()
                     .any(|(name, value)| is_in(Some(name)) || is_in(value))
         };
-        let skips_wrappers = found.value.json().is_some();
+        let skips_wrappers = matches!(&found.value, Decoded::Json(_, schema) if schema.wraps_unions());
         let field = self.field.map(|(path, value)| Field {
             path,
             value,

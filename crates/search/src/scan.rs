@@ -122,7 +122,8 @@ impl<'a> Search<'a> {
         })
     }
 
-    /// Searches for about a second. The cursor is right even after an error, and the partition that has failed comes last in it.
+    /// Searches for about a second. The cursor is right even after an error, and the partition that has failed comes
+    /// last in it.
     pub async fn step(&mut self, cursor: &mut Cursor, visit: Visit<'_>) -> Result<(), ClientError> {
         let (topic_id, leaders) = self.leaders().await?;
         if topic_id != cursor.topic_id {
@@ -169,6 +170,8 @@ impl<'a> Search<'a> {
         };
         for (batch, outcome) in piece.batches() {
             match outcome {
+                // All before the end was decided when the search began. A new leader may not know that yet.
+                Some(Outcome::Undecided) if self.filter.conditions.committed => break,
                 Some(outcome) => self.scan_batch(&batch, outcome, rest, visit).await?,
                 None => rest.next = rest.next.max(batch.header.next_offset()),
             }
@@ -289,6 +292,7 @@ impl<'a> Search<'a> {
             .iter()
             .map(|index| (TopicPartition::new(&self.filter.conditions.topic, *index), time))
             .collect();
-        self.client.offsets(&wanted).await?.into_values().collect()
+        let found = self.client.visible_offsets(&wanted, self.filter.conditions.committed);
+        found.await?.into_values().collect()
     }
 }

@@ -42,7 +42,7 @@ pub fn command() -> Command {
             option("until", "TIME", "Before this time").value_parser(parse_time),
             flag(
                 "committed",
-                "Leave out aborted and open transactions, instead of marking them",
+                "Leave out aborted transactions, and stop at the first open one",
             ),
             option("max-messages", "N", "Stop after this many matches").value_parser(value_parser!(u64).range(1..)),
             option(

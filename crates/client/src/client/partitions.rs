@@ -88,6 +88,15 @@ impl Client {
         &mut self,
         wanted: &BTreeMap<TopicPartition, i64>,
     ) -> Result<BTreeMap<TopicPartition, Result<i64, ClientError>>, ClientError> {
+        self.visible_offsets(wanted, false).await
+    }
+
+    /// Like `offsets`. With `read_committed`, a partition ends before its first open transaction.
+    pub async fn visible_offsets(
+        &mut self,
+        wanted: &BTreeMap<TopicPartition, i64>,
+        read_committed: bool,
+    ) -> Result<BTreeMap<TopicPartition, Result<i64, ClientError>>, ClientError> {
         let until = Instant::now() + self.settings.timeout;
         let mut found = BTreeMap::new();
         let mut attempts = 0;
@@ -104,7 +113,7 @@ impl Client {
                 sleep(BACKOFF).await;
             }
             attempts += 1;
-            self.offsets_once(&missing, &mut found).await?;
+            self.offsets_once(&missing, read_committed, &mut found).await?;
         }
     }
 
@@ -113,6 +122,7 @@ impl Client {
     async fn offsets_once(
         &mut self,
         wanted: &BTreeMap<&TopicPartition, i64>,
+        read_committed: bool,
         found: &mut BTreeMap<TopicPartition, Result<i64, ClientError>>,
     ) -> Result<(), ClientError> {
         let topics = wanted.keys().map(|partition| partition.topic.as_str()).collect();
@@ -140,7 +150,10 @@ impl Client {
             }
         }
         for (leader, partitions) in by_leader {
-            let request = list_offsets(partitions);
+            let request = ListOffsetsRequest {
+                isolation_level: read_committed.into(),
+                ..list_offsets(partitions)
+            };
             let answer = self.ask_leader(ListOffsetsRequest::LAST_VERSION, "listOffsets", leader, &request);
             let answer: ListOffsetsResponse = match answer.await {
                 Err(failure) if failure.code == ErrorCode::NetworkException => continue,

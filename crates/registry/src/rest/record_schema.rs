@@ -41,6 +41,10 @@ impl RecordSchema for ParsedVersion {
         (&self.subject, self.number)
     }
 
+    fn wraps_unions(&self) -> bool {
+        self.schema.is_avro()
+    }
+
     fn decode(&self, payload: &[u8]) -> Result<String, String> {
         let decoded = self.schema.decode_within(payload, &Budget::for_record(payload.len()));
         decoded.map_err(|error| format!("It cannot be read with schema {}: {error}", self.id))
