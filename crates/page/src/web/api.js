@@ -40,6 +40,8 @@ async function send(path, request, seconds) {
   return response.json()
 }
 
+export const pause = milliseconds => new Promise(resolve => setTimeout(resolve, milliseconds))
+
 export function explain(error) {
   return error instanceof Refusal ? error.message : `The broker does not answer (${error.message}).`
 }

@@ -30,6 +30,8 @@ export const styled = (style, ...children) => make('span', { class: style }, chi
 export const bar = (...children) => make('div', { class: 'bar' }, children)
 export const button = (title, onclick) => make('button', { type: 'button', onclick }, title)
 export const field = (title, input) => make('label', {}, title, input)
+export const checkbox = (title, input) => make('label', { class: 'inline' }, input, ' ', title)
+export const warning = text => make('p', { class: 'warning' }, text)
 export const card = (title, value, ...more) => make('div', { class: 'card' }, styled('soft', title), make('b', {}, value), more)
 
 // A link to a topic, a group or a subject.
@@ -45,6 +47,18 @@ export function search(title, oninput) {
   const input = make('input', { type: 'search', placeholder: title, 'aria-label': title, oninput })
   input.finds = (...texts) => texts.some(text => text?.toLowerCase().includes(input.value.trim().toLowerCase()))
   return input
+}
+
+// Draws lines. Each is a list of points [x, y], from [0, 0] at the bottom left to [1, 1] at the top right.
+export function graph(lines) {
+  const create = tag => document.createElementNS('http://www.w3.org/2000/svg', tag)
+  const svg = create('svg')
+  svg.setAttribute('viewBox', '0 0 1 1')
+  svg.setAttribute('preserveAspectRatio', 'none')
+  for (const points of lines) {
+    svg.appendChild(create('polyline')).setAttribute('points', points.map(([x, y]) => `${x},${1 - y}`).join(' '))
+  }
+  return svg
 }
 
 // Shows a problem above the view, or removes it.

@@ -19,6 +19,16 @@ export function duration(milliseconds) {
   return count(milliseconds / length, name)
 }
 
+// A measured time in its two largest units, as in "5 min 3 s".
+export function age(milliseconds) {
+  if (milliseconds == null) return '–'
+  const [seconds, minutes, hours, days] = [1000, 60_000, 3_600_000, 86_400_000].map(unit => Math.floor(milliseconds / unit))
+  if (days) return `${number(days)} d ${hours % 24} h`
+  if (hours) return `${hours} h ${minutes % 60} min`
+  if (minutes) return `${minutes} min ${seconds % 60} s`
+  return `${seconds < 10 ? Math.round(milliseconds / 100) / 10 : seconds} s`
+}
+
 // Local time, as in 2026-01-31 14:05:09.123. A producer may have set any number as the timestamp.
 export function time(timestamp) {
   const local = new Date(timestamp - new Date(timestamp).getTimezoneOffset() * 60_000)
@@ -37,4 +47,12 @@ export function indented(text) {
     if (['}', ']'].includes(token)) return newLine() + token
     return token === ':' ? ': ' : token.trim()
   })
+}
+
+// A large time or size in a configuration, as in "(7 days)".
+export function configInWords({ name, value }) {
+  const amount = Number(value)
+  if (!Number.isSafeInteger(amount) || amount < 1000) return ''
+  if (name.endsWith('.ms')) return `(${duration(amount)})`
+  return name.endsWith('.bytes') ? `(${size(amount)})` : ''
 }

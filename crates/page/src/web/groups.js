@@ -1,9 +1,10 @@
 // The list of groups, and the view of one group.
 
-import { resetOffsetsButton } from './actions.js'
 import { get } from './api.js'
 import { bar, card, link, make, search, styled, update } from './elements.js'
-import { number } from './format.js'
+import { age, number } from './format.js'
+import { deleteGroupButton, resetOffsetsButton } from './group-changes.js'
+import { lag, lagCards } from './lag.js'
 import { Table, numberColumn } from './table.js'
 
 export function groupsTable(empty) {
@@ -16,11 +17,6 @@ export function groupsTable(empty) {
     numberColumn('Members', group => group.members, 'optional'),
     { ...numberColumn('Lag', group => group.lag), cell: lag },
   ], { empty, sortBy: 'Lag' })
-}
-
-// Partitions without a leader are missing from the sum.
-function lag(group) {
-  return `${group.isLagPartial && group.lag !== null ? '≥ ' : ''}${number(group.lag)}`
 }
 
 function state(group) {
@@ -42,7 +38,7 @@ export function groupsView() {
 }
 
 export function groupView(id = '') {
-  let summary = { topics: [] }
+  const charts = make('div', { class: 'cards charts large' })
   const cards = make('div', { class: 'cards' })
   const members = new Table([
     { title: 'Client', value: member => member.client },
@@ -52,41 +48,41 @@ export function groupView(id = '') {
     numberColumn('Lag', member => member.lag),
   ], { empty: 'The group has no members.', sortBy: 'Lag' })
   const offsets = new Table([
-    { title: 'Topic', value: row => row.topic, cell: row => link('topic', row.topic) },
+    { title: 'Topic', value: row => row.topic, cell: row => [link('topic', row.topic), row.expired && make('div', { class: 'warning' }, 'Unread messages were deleted')] },
     numberColumn('Partition', row => row.partition),
     { title: 'Client', value: row => row.member?.client ?? '', style: 'optional' },
-    numberColumn('Committed', row => row.committed),
+    numberColumn('Committed', row => row.committed, 'optional'),
     numberColumn('End offset', row => row.end, 'optional'),
     numberColumn('Lag', row => row.lag),
+    numberColumn('Time behind', row => row.lagMs, '', age),
   ], { empty: 'The group has no offsets.', sortBy: 'Lag' })
   const shared = new Table([
     ...offsets.columns.slice(0, 2),
     numberColumn('Start offset', row => row.committed, 'optional'),
     numberColumn('End offset', row => row.end, 'optional'),
-    numberColumn('Redeliveries', row => row.redeliveries),
-    numberColumn('Lag', row => row.lag),
+    numberColumn('Redeliveries', row => row.redeliveries, 'optional'),
+    ...offsets.columns.slice(-2),
   ], { empty: 'The group has no offsets.', sortBy: 'Lag' })
   const offsetsPlace = make('div', {}, offsets.element)
 
   async function refresh() {
     const group = await get('group', { group: id })
-    summary = group.summary
+    const { summary } = group
     connect(group)
+    update(charts, lagCards(group))
     update(cards, [
-      card('Lag', lag(summary)), card('State', state(summary)), card('Members', number(summary.members)),
+      card('State', state(summary)), card('Members', number(summary.members)),
       card('Protocol', summary.type), card('Coordinator', `Broker ${summary.coordinator}`),
     ])
     members.show(group.members)
     const table = summary.type === 'share' ? shared : offsets
     table.show(group.offsets)
     if (offsetsPlace.firstChild !== table.element) offsetsPlace.replaceChildren(table.element)
-    if (reset) reset.hidden = table === shared
     return group
   }
 
-  const reset = resetOffsetsButton(id, () => summary, refresh)
-  const title = bar(make('h2', {}, id), reset)
-  const element = make('div', {}, title, cards, make('h3', {}, 'Members'), members.element, make('h3', {}, 'Offsets'), offsetsPlace)
+  const title = bar(make('h2', {}, id), resetOffsetsButton(id, refresh), deleteGroupButton(id))
+  const element = make('div', {}, title, cards, charts, make('h3', {}, 'Members'), members.element, make('h3', {}, 'Offsets'), offsetsPlace)
   return { element, refresh }
 }
 

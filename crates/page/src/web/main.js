@@ -3,7 +3,8 @@
 // A view is a function that returns an `element`, and a function `refresh` that loads data into it. `refresh` returns
 // the broker's response, whose field `silent` lists the brokers that have not answered.
 
-import { Refusal, explain, get, logOut, session } from './api.js'
+import { aclsView } from './acls.js'
+import { Refusal, explain, get, logOut, pause, session } from './api.js'
 import { brokersView } from './brokers.js'
 import { button, report } from './elements.js'
 import { groupView, groupsView } from './groups.js'
@@ -13,10 +14,9 @@ import { topicView, topicsView } from './topics.js'
 
 const VIEWS = new Map([
   ['topics', topicsView], ['topic', topicView], ['groups', groupsView], ['group', groupView], ['brokers', brokersView],
-  ['schemas', schemasView], ['schema', schemaView],
+  ['schemas', schemasView], ['schema', schemaView], ['acls', aclsView],
 ])
 const byId = id => document.getElementById(id)
-const pause = milliseconds => new Promise(resolve => setTimeout(resolve, milliseconds))
 
 // 'open', 'login' or 'refused'. Undefined until the broker has answered.
 let state
@@ -25,12 +25,12 @@ let lastAnswer = new Date()
 
 function route() {
   if (state !== 'open') return
-  const [first, ...names] = location.hash.slice(1).split('/').map(decode)
+  const [first, ...names] = location.hash.slice(1).split('?')[0].split('/').map(decode)
   const kind = VIEWS.has(first) ? first : 'topics'
   for (const link of document.querySelectorAll('header nav a')) {
     link.ariaCurrent = link.hash.startsWith(`#${kind}`) ? 'page' : null
   }
-  document.title = `${names[0] ?? kind[0].toUpperCase() + kind.slice(1)} · Ottla`
+  document.title = `${names[0] ?? document.querySelector('header [aria-current]').textContent} · Ottla`
   show(VIEWS.get(kind)(...names))
 }
 

@@ -1,8 +1,9 @@
 // The messages of a topic: one line each, which a click unfolds.
 
-import { explain, get } from './api.js'
+import { explain, get, session } from './api.js'
 import { bar, button, make, search, select, styled } from './elements.js'
 import { indented, number, size, time } from './format.js'
+import { resendButtons } from './produce.js'
 import { versionLink } from './schemas.js'
 
 const PAGE = 50
@@ -38,10 +39,10 @@ class MessagesTab {
     this.more = button('', () => this.load(this.nextPage()))
     this.lines = make('div', {})
     this.status = styled('soft')
-    const titles = make('div', { class: 'titles soft' }, ['Time', 'Partition:offset', 'Key', 'Value'].map(title => styled('', title)))
+    this.searchAll = make('a', { hidden: true }, 'Search the whole topic')
     this.element = make('div', {},
       bar(this.from, this.time, this.offset, this.partition, this.words, button('Reload', this.reload), this.live),
-      make('div', { class: 'card rows' }, titles, this.lines, make('p', {}, this.more, ' ', this.status)))
+      make('div', { class: 'card rows' }, titles(), this.lines, make('p', {}, this.more, ' ', this.status, ' ', this.searchAll)))
     this.reload()
   }
 
@@ -105,7 +106,7 @@ class MessagesTab {
     if (isTail) {
       this.addNew(page)
     } else {
-      this.lines.append(...page.messages.map(line))
+      this.lines.append(...page.messages.map(message => line(this.topic, message)))
       this.more.hidden = !page.more
     }
     this.filter()
@@ -113,7 +114,7 @@ class MessagesTab {
 
   addNew({ messages, more }) {
     const gap = make('div', { class: 'message gap warning' }, 'Messages came faster than this page shows them. Some are skipped.')
-    this.lines.prepend(...messages.map(line), ...more && messages.length ? [gap] : [])
+    this.lines.prepend(...messages.map(message => line(this.topic, message)), ...more && messages.length ? [gap] : [])
     while (this.lines.childElementCount > TAIL_LINES) {
       this.lines.lastChild.remove()
       // Older messages would not follow the last line any more.
@@ -126,32 +127,47 @@ class MessagesTab {
     for (const line of lines) line.hidden = !this.words.finds(...line.texts)
     const shown = lines.filter(line => !line.hidden).length
     this.status.textContent = lines.length ? `${number(shown)} of ${number(lines.length)} loaded` : 'No messages.'
+    const text = this.words.value.trim()
+    this.searchAll.hidden = !text
+    this.searchAll.href = `#topic/${encodeURIComponent(this.topic)}/search?${new URLSearchParams({ text })}`
     if (this.incomplete?.length) this.status.append(' ', styled('warning', `Some messages of partition ${this.incomplete.join(', ')} cannot be read.`))
   }
 }
 
-function line(message) {
-  const preview = text => text === null ? styled('soft', 'null') : styled('', text.slice(0, MAX_PREVIEW))
+export const titles = () => make('div', { class: 'titles soft' }, ['Time', 'Partition:offset', 'Key', 'Value'].map(title => styled('', title)))
+
+export function line(topic, message) {
+  const transaction = message.aborted ? styled('tag bad', 'aborted') : message.undecided && styled('tag warning', 'undecided')
   const summary = make('summary', {},
     styled('soft', time(message.time)), styled('soft', `${message.partition}:${message.offset}`),
-    preview(message.key), preview(message.value))
+    styled('', preview(message.key, message.keySchema)), styled('', transaction, ' ', preview(message.value, message.valueSchema)))
   const element = make('details', { class: 'message' }, summary)
-  element.addEventListener('toggle', () => element.append(details(message)), { once: true })
+  element.addEventListener('toggle', () => element.append(details(topic, message)), { once: true })
   element.texts = ['', message.key, message.value, ...message.headers.flat()]
   return element
 }
 
-function details({ partition, offset, time: timestamp, key, value, size: bytes, cut, headers, keySchema, valueSchema }) {
-  const schemaRow = (title, schema) => schema ? [[title, schema.problem ? styled('soft', schema.problem) : versionLink(schema)]] : []
+// The tag tells decoded bytes from text that only looks the same.
+function preview(text, schema) {
+  if (text === null) return styled('soft', 'null')
+  return [schema && !schema.problem && [styled('tag good', 'schema'), ' '], text.slice(0, MAX_PREVIEW)]
+}
+
+function details(topic, message) {
+  const { partition, offset, time: timestamp, key, value, size: bytes, cut, headers, keySchema, valueSchema } = message
+  const schemaRow = (title, schema) => schema && [title, schema.problem ? styled('soft', schema.problem) : versionLink(schema)]
   const whole = text => text === null ? styled('soft', 'null') : make('pre', {}, indented(text))
   const header = ([name, value]) => make('pre', {}, styled('soft', `${name}: `), value ?? styled('soft', 'null'))
   const rows = [
     ['Position', `Partition ${partition}, offset ${offset}, timestamp ${timestamp}, ${size(bytes)}`],
+    message.aborted && ['Transaction', 'Aborted. Consumers with read_committed skip this message.'],
+    message.undecided && ['Transaction', 'This or an earlier one is still open. Consumers with read_committed wait for it.'],
     ['Key', whole(key)],
     ['Value', [whole(value), cut && styled('warning', 'Only the beginning is shown.')]],
-    ...schemaRow('Key schema', keySchema),
-    ...schemaRow('Value schema', valueSchema),
+    schemaRow('Key schema', keySchema),
+    schemaRow('Value schema', valueSchema),
     ['Headers', headers.length ? headers.map(header) : styled('soft', 'none')],
-  ]
+    session.writes && ['', resendButtons(topic, message)],
+  ].filter(Boolean)
   return make('dl', {}, rows.map(([title, content]) => [make('dt', {}, title), make('dd', {}, content)]))
 }

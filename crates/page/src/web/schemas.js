@@ -22,7 +22,7 @@ export function schemasView() {
     subjects = (await get('subjects')).subjects
     draw()
   }
-  return { element: make('div', {}, bar(words), table.element), refresh }
+  return { element: make('div', {}, bar(make('h2', {}, 'Schemas'), words), table.element), refresh }
 }
 
 export function schemaView(subject, version = 'latest') {

@@ -1,13 +1,15 @@
 // The list of topics, and the view of one topic with its tabs.
 
-import { createTopicButton, produceButton } from './actions.js'
 import { get } from './api.js'
 import { leaderChip } from './brokers.js'
 import { bar, card, link, make, search, styled, update } from './elements.js'
-import { duration, number, size } from './format.js'
+import { configInWords, number, size } from './format.js'
 import { groupsTable } from './groups.js'
 import { messagesTab } from './messages.js'
+import { produceButton } from './produce.js'
+import { searchTab } from './search.js'
 import { Table, numberColumn } from './table.js'
+import { configureButton, createTopicButton, deleteTopicButton, emptyButton, growButton } from './topic-changes.js'
 import { trafficCards } from './traffic.js'
 
 export function topicsView() {
@@ -59,7 +61,8 @@ function trouble({ offline, underReplicated }) {
 
 // A tab is like a view, but its `refresh` gets the description of the topic.
 const TABS = new Map([
-  ['messages', messagesTab], ['partitions', partitionsTab], ['consumers', consumersTab], ['configuration', configurationTab],
+  ['messages', messagesTab], ['search', searchTab], ['partitions', partitionsTab], ['consumers', consumersTab],
+  ['configuration', configurationTab],
 ])
 
 export function topicView(name = '', wanted = '') {
@@ -86,7 +89,8 @@ export function topicView(name = '', wanted = '') {
     return await tab.refresh(topic) ?? topic
   }
 
-  const title = bar(make('h2', {}, name), produceButton(name, tab.reload))
+  const changes = [produceButton(name, tab.reload), growButton(name), emptyButton(name, tab.reload), deleteTopicButton(name)]
+  const title = bar(make('h2', {}, name), changes)
   return { element: make('div', {}, title, cards, tabs, tab.element), refresh, get interval() { return tab.interval } }
 }
 
@@ -128,22 +132,15 @@ function consumersTab(topic) {
   return { element: table.element, refresh }
 }
 
-function configurationTab() {
+function configurationTab(name) {
   const sources = ['topic', 'broker', 'default']
   const table = new Table([
     { title: 'Name', value: config => config.name, cell: config => config.name.split(/(?=\.)/).map(part => [make('wbr', {}), part]) },
-    { title: 'Value', value: config => config.value, cell: config => [config.value, ' ', styled('soft word', inWords(config))] },
+    { title: 'Value', value: config => config.value, cell: config => [config.value, ' ', styled('soft word', configInWords(config))] },
     {
-      title: 'Set by', style: 'word', value: config => `${sources.indexOf(config.source)} ${config.name}`,
-      cell: config => styled(config.source === 'topic' ? 'good' : 'soft', config.source),
+      title: 'Set by', style: 'word with-button', value: config => `${sources.indexOf(config.source)} ${config.name}`,
+      cell: config => [styled(config.source === 'topic' ? 'good' : 'soft', config.source), ' ', configureButton(name, config.name)],
     },
   ], { empty: 'You may not see the configuration of this topic.', sortBy: 'Set by' })
   return { element: table.element, refresh: topic => table.show(topic.configs ?? []) }
-}
-
-function inWords({ name, value }) {
-  const amount = Number(value)
-  if (!Number.isSafeInteger(amount) || amount < 1000) return ''
-  if (name.endsWith('.ms')) return `(${duration(amount)})`
-  return name.endsWith('.bytes') ? `(${size(amount)})` : ''
 }

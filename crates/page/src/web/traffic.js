@@ -1,11 +1,10 @@
 // Graphs of the traffic on the broker that serves this page.
 
 import { get } from './api.js'
-import { card, make, update } from './elements.js'
+import { card, graph, make, update } from './elements.js'
 import { number, size } from './format.js'
 
 const POINTS = 60
-const HEIGHT = 36
 // In the order of the counters in the response.
 const GRAPHS = [['Written', size], ['Read', size], ['Messages', number]]
 
@@ -18,7 +17,7 @@ export function trafficCards() {
   const draw = () => update(element, GRAPHS.map(([title, format], index) => {
     const rates = history.map(rates => rates[index])
     const where = last && make('span', { class: 'optional' }, ` on broker ${last.node}`)
-    return card([title, where], `${format(rates.at(-1) ?? 0)}/s`, graph(rates))
+    return card([title, where], `${format(rates.at(-1) ?? 0)}/s`, graph([points(rates)]))
   }))
   draw()
   return { element, refresh: () => get('traffic').then(note).then(draw) }
@@ -37,14 +36,7 @@ function note(now) {
   last = now
 }
 
-function graph(rates) {
-  const create = tag => document.createElementNS('http://www.w3.org/2000/svg', tag)
-  const [svg, line] = [create('svg'), create('polyline')]
+function points(rates) {
   const highest = Math.max(...rates, 1)
-  const points = rates.map((rate, index) => `${POINTS - rates.length + 1 + index},${HEIGHT - 2 - (HEIGHT - 4) * rate / highest}`)
-  line.setAttribute('points', points.join(' '))
-  svg.setAttribute('viewBox', `0 0 ${POINTS} ${HEIGHT}`)
-  svg.setAttribute('preserveAspectRatio', 'none')
-  svg.append(line)
-  return svg
+  return rates.map((rate, index) => [1 - (rates.length - 1 - index) / POINTS, rate / highest])
 }

@@ -1,0 +1,101 @@
+// The dialogs that write a message: a new one, or a copy of an old one.
+
+import { explain, get, post, session } from './api.js'
+import { changeButton, dialog, numberIn, numberInput, pairsIn } from './dialog.js'
+import { checkbox, field, make, select, warning } from './elements.js'
+import { indented } from './format.js'
+
+const written = ({ partition, offset }) => `Written to partition ${partition} at offset ${offset}.`
+
+export function produceButton(topic, onProduced) {
+  return changeButton('Produce message', async () => {
+    // Text can be written while the registry is not available.
+    const subjects = session.schemas ? await get('subjects').then(found => found.subjects, () => []) : []
+    const key = make('input', { name: 'key', placeholder: 'null', autocapitalize: 'none', autofocus: true })
+    const value = make('textarea', { name: 'value', rows: 5 })
+    const [keyFormat, valueFormat] = ['Key', 'Value'].map(title => formatChoice(topic, title, subjects))
+    const isTombstone = make('input', { name: 'tombstone', type: 'checkbox', onchange: () => value.disabled = isTombstone.checked })
+    const headers = make('textarea', { name: 'headers', rows: 2 })
+    const partition = numberInput('partition', 0, 'Chosen by the key')
+    const isPlain = make('input', { name: 'plain', type: 'checkbox' })
+    const override = make('div', { hidden: true }, checkbox('Write plain text anyway', isPlain))
+    const fields = [
+      field('Key', key), keyFormat.element, field('Value', value), valueFormat.element, checkbox('Null value (tombstone)', isTombstone),
+      field('Headers, one NAME=VALUE per line', headers), field('Partition', partition), override,
+    ]
+    dialog(`Produce to ${topic}`, fields, 'Produce', async () => {
+      const request = {
+        topic, partition: numberIn(partition), headers: pairsIn(headers), plain: isPlain.checked,
+        ...key.value && { key: key.value, keySchema: keyFormat.schema() },
+        ...!isTombstone.checked && { value: value.value, valueSchema: valueFormat.schema() },
+      }
+      const place = await post('produce', request).catch(error => {
+        if (error.status === 409) override.hidden = false
+        throw error
+      })
+      onProduced?.()
+      return written(place)
+    })
+  })
+}
+
+// Chooses between plain text and a schema for the key or the value. The topic's own subject is the default.
+function formatChoice(topic, title, subjects) {
+  const part = title.toLowerCase()
+  const own = subjects.find(row => row.subject === `${topic}-${part}`)
+  const subject = select({ name: `${part}-subject` }, [['', 'None: plain text'], ...subjects.map(row => [row.subject, row.subject])])
+  subject.value = own?.subject ?? ''
+  const version = numberInput(`${part}-version`, 1, 'Latest')
+  const message = make('input', { name: `${part}-message`, placeholder: 'The first', autocapitalize: 'none' })
+  const [versionField, messageField] = [field('Version', version), field('Message type', message)]
+  const hint = make('div', {})
+
+  function draw() {
+    const chosen = subjects.find(row => row.subject === subject.value)
+    versionField.hidden = !chosen
+    messageField.hidden = chosen?.schemaType !== 'PROTOBUF'
+    if (!chosen) return hint.replaceChildren(own ? warning(`Consumers that expect ${own.subject} will fail on plain text.`) : '')
+    const text = make('pre', {})
+    const load = () => get('subject', { subject: subject.value, version: version.value || 'latest' })
+    const ontoggle = async () => text.textContent = await load().then(({ shown }) => indented(shown.schema), explain)
+    hint.replaceChildren(make('details', { ontoggle }, make('summary', { class: 'soft' }, `Write the ${part} as JSON for this schema`), text))
+  }
+  subject.onchange = version.oninput = draw
+  draw()
+
+  const row = make('div', { class: 'side-by-side' }, field(`${title} schema`, subject), versionField, messageField)
+  const schema = () => ({ subject: subject.value, version: numberIn(version), message: !messageField.hidden && message.value.trim() || null })
+  return { element: subjects.length > 0 && make('div', {}, row, hint), schema: () => subject.value ? schema() : null }
+}
+
+export function resendButtons(topic, { partition, offset, headers, aborted, undecided }) {
+  const original = originalOf(headers)
+  const uncommitted = (aborted || undecided) && 'Its transaction is not committed, but consumers will get the copy.'
+  // Any producer can write such headers, and so point at a message that it may not read or write itself.
+  const fromHeaders = 'This position comes from the headers of the dead letter. Check that you expect it.'
+  return [
+    resendButton('Send again', { topic, partition, offset }, uncommitted), ' ',
+    original && resendButton('Send the original again', original, fromHeaders),
+  ]
+}
+
+// The position of the message that a share group's dead letter reports.
+function originalOf(headers) {
+  const [topic, partition, offset] = ['topic', 'partition', 'offset'].map(name => new Map(headers).get(`__dlq.errors.${name}`))
+  const isValid = topic && [partition, offset].every(text => /^\d+$/.test(text))
+  return isValid ? { topic, partition: Number(partition), offset: Number(offset) } : null
+}
+
+function resendButton(title, source, caution) {
+  return changeButton(title, () => {
+    const to = make('input', { name: 'to', value: source.topic, required: true, autocapitalize: 'none' })
+    const fields = [
+      make('p', {}, 'Copies the key, the value and the headers of ', make('b', {}, `${source.topic}, partition ${source.partition}, offset ${source.offset}`), '.'),
+      caution && warning(caution), field('To the topic', to), warning('Every group that reads that topic gets the copy as a new message.'),
+    ]
+    dialog(title, fields, 'Send', async () => {
+      const target = to.value.trim()
+      return written(await post('resend', { ...source, to: target === source.topic ? null : target }))
+    })
+  })
+}
