@@ -12,7 +12,7 @@ from harness import Cluster, Node, Process
 from harness.settings import QUICK_GROUPS, REPLICATED
 from support import require
 
-pytest_plugins = ["support.isolation"]
+pytest_plugins = ["support.isolation", "support.page"]
 
 LOG_LINES = 60
 # These files take longest. They start first, so that parallel workers end at about the same time.

@@ -19,7 +19,8 @@ class Page:
     """A browser tab. `errors` collects uncaught exceptions, and violations of the content security policy."""
 
     def __init__(self, browser):
-        self.tab = browser.new_page(viewport={"width": 1280, "height": 860})
+        # Chromium does not know the certificate authority of a test.
+        self.tab = browser.new_page(viewport={"width": 1280, "height": 860}, ignore_https_errors=True)
         self.errors = []
         self.tab.on("pageerror", lambda error: self.errors.append(error))
         devtools = self.tab.context.new_cdp_session(self.tab)
@@ -43,6 +44,16 @@ class Page:
         else:
             field.fill(value)
             field.blur()
+
+    def submit(self, form="dialog", **fields):
+        """Fills the fields with these names, and presses the main button. True and False are for check boxes."""
+        for name, value in fields.items():
+            selector = f"{form} [name={name.replace('_', '-')}]"
+            if isinstance(value, bool):
+                self.tab.set_checked(selector, value)
+            else:
+                self.fill(selector, str(value))
+        self.click(f"{form} .primary")
 
     def expect(self, selector, condition):
         """Waits until the texts of the elements fulfil the condition."""

@@ -1,35 +1,15 @@
-"""The web page in a headless Chromium."""
+"""The views of the web page, in a headless Chromium."""
 
 import datetime
 import json
 import struct
-import urllib.parse
 
 import pytest
-import requests
 
-from harness import Node, Process, run, wait_for_value
-from harness.browser import Page, chromium
-from harness.settings import QUICK_GROUPS
+from harness import Node, Process, run
+from support.page import HOSTILE, assert_renders_well, commit, node_with_page, quick_tier, register
 
 pytestmark = pytest.mark.needs("chromium", "kcat")
-
-# If the page parsed this as HTML, there would be an image.
-HOSTILE = "<img src=x onerror=alert(1)>"
-
-
-@pytest.fixture(scope="module")
-def browser():
-    with chromium() as browser:
-        yield browser
-
-
-@pytest.fixture
-def page(browser):
-    page = Page(browser)
-    yield page
-    page.tab.close()
-    assert not page.errors
 
 
 @pytest.fixture
@@ -65,6 +45,9 @@ def test_messages_are_listed_newest_first_and_can_be_searched(page, broker):
     page.expect("summary", lambda lines: len(lines) == 1 and "k42" in lines[0])
     page.fill("[type=search]", "")
     page.shows("summary", "k59")
+    page.fill("[type=search]", "k42")
+    page.click("a", "Search the whole topic")
+    page.shows("[role=status]", "Done: 1 found in 60 messages")
 
 
 def test_messages_can_be_followed_live_or_from_a_time_or_offset(page, broker):
@@ -72,11 +55,11 @@ def test_messages_can_be_followed_live_or_from_a_time_or_offset(page, broker):
     page.shows("summary", "k59")
     # The field accepts only the shortest form of a time.
     between = datetime.datetime.now().isoformat(timespec="milliseconds").rstrip("0").rstrip(".")
-    produce(broker, [(HOSTILE.encode(), b"\xff\x00")])
-    page.expect("summary", lambda lines: len(lines) == 51 and f"{HOSTILE} 0xff00" in lines[0])
+    produce(broker, [(HOSTILE.encode(), b"\0\0\x01\x0e")])
+    page.expect("summary", lambda lines: len(lines) == 51 and f"{HOSTILE} 0x0000010e" in lines[0])
     page.fill("[aria-label=Start]", "time")
     page.fill("[aria-label=Time]", between)
-    page.expect("summary", lambda lines: len(lines) == 1 and "0xff00" in lines[0])
+    page.expect("summary", lambda lines: len(lines) == 1 and "0x0000010e" in lines[0])
     page.fill("[aria-label=Start]", "offset")
     page.fill("[aria-label=Offset]", "58")
     page.expect("summary", lambda lines: len(lines) == 3 and "k58" in lines[0])
@@ -96,7 +79,7 @@ def test_page_produces_a_message(page, broker):
 
 def test_topic_shows_its_own_settings_first_and_its_sizes(page, broker):
     page.click("nav a", "Configuration")
-    page.expect("tbody tr", lambda rows: rows[:1] == ["retention.ms 86400000 (1 day) topic"])
+    page.expect("tbody tr", lambda rows: rows[:1] == ["retention.ms 86400000 (1 day) topic Edit"])
     assert_renders_well(page)
     page.click("nav a", "Partitions")
     page.shows("tr", "0 60", "kB")
@@ -171,6 +154,11 @@ def test_page_offers_only_what_is_enabled(page):
         page.shows(".rows", "No topic")
         assert "Create topic" not in page.texts("button")
         assert "Schemas" not in page.texts("nav a")
+        broker.produce("orders", ["first"])
+        page.open(broker, "#topic/orders/search?text=first")
+        page.click("summary", "first")
+        page.shows("dl", "first")
+        assert page.texts("button") == ["Search", "Download"]
 
 
 def test_subjects_show_their_versions_and_references(page, registry):
@@ -211,6 +199,7 @@ def test_records_are_decoded_and_link_to_their_schemas(page, registry):
     ]:
         page.click("summary", key)
         page.shows("dl", *parts)
+    assert page.texts("summary .tag") == ["schema"] * 4, "only decoded keys and values are marked"
     assert len(page.texts("dl a")) == 4, "only known schemas have a link"
     assert_renders_well(page)
     page.click("dl a", HOSTILE)
@@ -219,10 +208,8 @@ def test_records_are_decoded_and_link_to_their_schemas(page, registry):
     assert_renders_well(page)
 
 
-def test_tiered_topic_shows_local_and_remote_sizes(page, tmp_path):
-    settings = {"ottla.remote.storage.url": f"file://{tmp_path}", "log.initial.task.delay.ms": 0}
-    settings |= {"remote.log.manager.task.interval.ms": 50, "log.retention.check.interval.ms": 50}
-    with node_with_page(settings) as broker:
+def test_tiered_topic_shows_local_and_remote_sizes_and_asks_before_a_search(page, tmp_path):
+    with node_with_page(quick_tier(tmp_path)) as broker:
         broker.create_topic("archive", "--config=remote.storage.enable=true --config=local.retention.ms=1")
         broker.tool("console-producer --topic archive", input="long ago\n")
         page.open(broker)
@@ -234,6 +221,14 @@ def test_tiered_topic_shows_local_and_remote_sizes(page, tmp_path):
         page.click("nav a", "Partitions")
         page.shows("tr", "0 1 0 B 1 76 B 0 B")
         assert_renders_well(page)
+        urls = []
+        page.tab.on("request", lambda request: urls.append(request.url))
+        page.open(broker, "#topic/archive/search?text=ago")
+        page.shows("dialog", "up to 76 B from the remote tier")
+        assert_renders_well(page)
+        assert not any(url.endswith("/api/search") for url in urls)
+        page.click("dialog .primary")
+        page.shows("summary", "long ago")
 
 
 def test_data_is_shown_only_between_login_and_logout(page):
@@ -281,20 +276,6 @@ def test_page_of_a_cluster_shows_leaders_moving_from_a_killed_broker(page):
     page.shows("#gone", "Trying again")
 
 
-def node_with_page(settings=None):
-    defaults = QUICK_GROUPS | {"listeners": "PLAINTEXT://127.0.0.1:$port"}
-    return Node(defaults | (settings or {}), flags="--memory --http 127.0.0.1:0")
-
-
-def assert_renders_well(page):
-    """The current view has no injected HTML, and fits on a phone and on a desktop."""
-    assert page.tab.locator("img").count() == 0
-    for width in 375, 1280:
-        page.tab.set_viewport_size({"width": width, "height": 860})
-        boxes = page.tab.locator("html, .rows, dialog, nav")
-        assert boxes.evaluate_all("boxes => boxes.every(box => box.scrollWidth <= box.clientWidth)"), width
-
-
 def create_topic(page, name, partitions):
     page.click("button", "Create topic")
     page.fill("[name=topic]", name)
@@ -307,21 +288,6 @@ def create_topic(page, name, partitions):
 def produce(broker, records, *options):
     lines = b"".join(b"%s|%s\n" % record for record in records)
     run("kcat -P -t orders -p0 -K| -b", broker.bootstrap, options, input=lines, text=False)
-
-
-def commit(broker, group, topic, offset):
-    broker.call("FindCoordinator", 0, key=group)
-    request = dict(group_id=group, topics=[dict(name=topic, partitions=[dict(committed_offset=offset)])])
-    wait_for_value(lambda: broker.call("OffsetCommit", 2, **request).topics[0].partitions[0].error_code, 0)
-
-
-def register(port, subject, kind, schema, references=()):
-    """Returns the bytes with which the records of this schema begin."""
-    url = f"http://127.0.0.1:{port}/subjects/{urllib.parse.quote(subject, safe='')}/versions"
-    text = schema if kind == "PROTOBUF" else json.dumps(schema)
-    response = requests.post(url, json={"schemaType": kind, "schema": text, "references": references})
-    assert response.ok, response.text
-    return struct.pack(">bi", 0, response.json()["id"])
 
 
 def records_with_schemas(port):
