@@ -52,6 +52,7 @@ public class Driver extends Thread implements ConsumerRebalanceListener {
                 config.putAll(Map.of("bootstrap.servers", words.get(0), "client.id", getName()));
                 quick = words.get(1).equals("quick");
             }
+            case "set" -> config.put(words.get(0), words.get(1));
             case "create" -> {
                 try (var admin = Admin.create(config)) {
                     var topic = new NewTopic(words.get(0), Optional.of(2), Optional.empty());
@@ -70,6 +71,7 @@ public class Driver extends Thread implements ConsumerRebalanceListener {
             }
             case "begin" -> producer.beginTransaction();
             case "end" -> producer.commitTransaction();
+            case "abort" -> producer.abortTransaction();
             case "consumer" -> subscribe(words.get(0), words.get(1), words.get(2), words.get(3));
             case "commit" -> consumer.commitSync();
             case "close" -> {
@@ -84,8 +86,8 @@ public class Driver extends Thread implements ConsumerRebalanceListener {
     }
 
     String send(String topic, List<String> records) throws InterruptedException {
-        var sent = records.stream().map(record -> record.split(":"))
-            .map(record -> producer.send(new ProducerRecord<>(topic, Integer.valueOf(record[0]), null, record[1])))
+        var sent = records.stream().map(record -> Arrays.copyOf(record.split(":"), 3))
+            .map(record -> producer.send(new ProducerRecord<>(topic, Integer.valueOf(record[0]), record[2], record[1])))
             .toList();
         var results = new StringJoiner(" ");
         for (var result : sent) {
@@ -109,8 +111,8 @@ public class Driver extends Thread implements ConsumerRebalanceListener {
             share.subscribe(List.of(topic));
             return;
         }
-        own.putAll(Map.of("group.protocol", protocol, "auto.offset.reset", "earliest", "enable.auto.commit", false,
-            "isolation.level", "read_committed"));
+        own.putAll(Map.of("group.protocol", protocol, "enable.auto.commit", false, "isolation.level", "read_committed"));
+        own.putIfAbsent("auto.offset.reset", "earliest");
         if (quick && protocol.equals("classic")) own.put("heartbeat.interval.ms", 300);
         consumer = new KafkaConsumer<>(own, new StringDeserializer(), new StringDeserializer());
         consumer.subscribe(List.of(topic), this);

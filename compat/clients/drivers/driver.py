@@ -58,6 +58,9 @@ class Client:
     def connect(self, bootstrap, settings):
         self.config, self.quick = {"bootstrap.servers": bootstrap, "client.id": self.id}, settings == "quick"
 
+    def set(self, key, value):
+        self.config[key] = value
+
     def create(self, topic):
         admin = AdminClient(self.config)
         admin.create_topics([NewTopic(topic, 2)])[topic].result()
@@ -75,8 +78,8 @@ class Client:
             def note(error, message, record=record):
                 results[record] = name(error) if error else str(message.offset())
 
-            partition, value = record.split(":")
-            self.writer.produce(topic, value, partition=int(partition), on_delivery=note)
+            partition, value, *key = record.split(":")
+            self.writer.produce(topic, value, *key, partition=int(partition), on_delivery=note)
         self.writer.flush()
         return " ".join(results[record] for record in records)
 
@@ -85,6 +88,9 @@ class Client:
 
     def end(self):
         retry(self.writer.commit_transaction)
+
+    def abort(self):
+        retry(self.writer.abort_transaction)
 
     def consumer(self, protocol, group, topic, mode):
         self.protocol, self.mode, config = protocol, mode, self.config | {"group.id": group}
@@ -98,7 +104,7 @@ class Client:
         if self.quick and protocol == "classic":
             config["heartbeat.interval.ms"] = 300
         self.reader = Consumer(
-            config | {"group.protocol": protocol, "auto.offset.reset": "earliest", "enable.auto.commit": False}
+            {"group.protocol": protocol, "auto.offset.reset": "earliest", "enable.auto.commit": False} | config
         )
         self.reader.subscribe(
             [topic],

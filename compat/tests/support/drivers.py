@@ -11,6 +11,9 @@ Each library has a program in clients/drivers/ for any number of clients. It rea
   consumer classic|consumer|share GROUP TOPIC read|commit|copy
   commit, close
 
+All drivers but that of franz-go also have `abort`, `set KEY VALUE` for a setting, and records PARTITION:VALUE:KEY.
+That of KafkaJS has only what test_resets.py needs.
+
 A consumer polls between commands. It only reads, or commits after each poll, or copies to TOPIC-copy in transactions.
 A share consumer accepts all records. Consumers print events: 'record PARTITION OFFSET VALUE', 'assigned N', 'lost N',
 """
@@ -36,7 +39,9 @@ TIMEOUT = 60
 
 
 def controlled_node(flags="", settings=None):
-    return Node(settings, flags=f"{flags} --memory --port=0 --until-input-ends --test-controls=0")
+    # `Node` learns the addresses of a cluster from its output.
+    port = 0 if flags.startswith("cluster") else "$port"
+    return Node(settings, flags=f"{flags} --memory --port={port} --until-input-ends --test-controls=0")
 
 
 class Driver(Program):
@@ -60,6 +65,9 @@ class Driver(Program):
             for file in pinned / "go.mod", pinned / "go.sum", sources / "driver.go":
                 shutil.copy(file, self.dir)
             return install(self.dir, "driver-franz-go")[0] / "client"
+        if self.name == "kafkajs":
+            self.env["NODE_PATH"] = install(pinned)[0] / "node_modules"
+            return ["node", sources / "driver.js"]
         return [sys.executable, sources / "driver.py"]
 
     def dispatch(self):
@@ -147,10 +155,12 @@ class Application:
     def get(self, path, **query):
         return self.call("GET", path, **query)
 
-    def client(self, *command):
+    def client(self, *command, settings=None):
         client = Client(self.driver, f"{self.name}-{len(self.clients)}")
         self.clients.append(client)
         client.do("connect", self.bootstrap, self.intervals)
+        for setting in (settings or {}).items():
+            client.do("set", *setting)
         client.do(*command)
         return client
 
@@ -182,6 +192,10 @@ class Application:
     def remove(self, rule):
         self.rules.remove(rule)
         self.call("DELETE", f"faults/{rule}")
+
+    def clear(self):
+        self.rules.clear()
+        self.call("POST", "clear", {})
 
     def requests(self, api):
         return self.get("requests", api=api, client_id=f"{self.name}-*")["requests"]
