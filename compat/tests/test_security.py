@@ -115,6 +115,28 @@ def login_env(stores, client, protocol, mechanism):
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("client", ["java", "confluent-kafka-python"])
+def test_unsigned_tokens_need_a_setting_and_cause_a_warning(tmp_path, client):
+    key = "ottla.sasl.oauthbearer.unsecured.enable"
+    module = f'{OAUTH}LoginModule required unsecuredLoginStringClaim_sub="admin";'
+    settings = security.AUTHORIZER | {
+        "sasl.enabled.mechanisms": "OAUTHBEARER",
+        "sasl.mechanism.inter.broker.protocol": "OAUTHBEARER",
+        "listener.name.sasl_plaintext.oauthbearer.sasl.jaas.config": module,
+        "super.users": "User:admin",
+    }
+    with pytest.raises(AssertionError, match=f"(?s)has ended.*{key}=true"), secured_broker("SASL_PLAINTEXT", settings):
+        pass
+
+    librdkafka = {"enable.sasl.oauthbearer.unsecure.jwt": "true", "sasl.oauthbearer.config": "principal=admin"}
+    login = {"sasl.jaas.config": module} if client == "java" else librdkafka
+    env = client_env(tmp_path, login | {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "OAUTHBEARER"})
+    with secured_broker("SASL_PLAINTEXT", settings | {key: "true"}) as broker:
+        broker.wait_for_log(f"WARN.*accepts unsigned tokens.*{key}")
+        assert_client_works(client, broker.address, env, ["acks-all", "group-classic"])
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("controller", ["ottla", "kafka"])
 def test_nodes_log_in_to_each_other_with_tokens_and_renew_them(stores, provider, controller, monkeypatch):
     url = f"http://127.0.0.1:{provider.server_port}"

@@ -53,6 +53,7 @@ class Access {
     private static final String PLAIN = "org.apache.kafka.common.security.plain.PlainLoginModule";
     private static final String SCRAM = "org.apache.kafka.common.security.scram.ScramLoginModule";
     private static final String KERBEROS = "com.sun.security.auth.module.Krb5LoginModule";
+    private static final String OAUTH = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule";
     private static final String BUILDER = "principal.builder.class";
     private static final String AUTHORIZER = "authorizer.class.name";
     private static final String USERS = "super.users";
@@ -107,6 +108,7 @@ class Access {
         Map<String, String> named = new LinkedHashMap<>();
         config.effectiveListenerSecurityProtocolMap().forEach((name, protocol) -> named.put(name.value(), protocol.name));
         addLogins(values, named);
+        values.put("ottla.sasl.oauthbearer.unsecured.enable", "true");
         judge(values);
         // Brokers connect to a controller as ANONYMOUS, because the controller does not have the test's principal builder.
         String own = "User:" + OWN + (values.containsKey(BUILDER) && !config.processRoles().contains(ProcessRole.BrokerRole) ? ";User:ANONYMOUS" : "");
@@ -140,6 +142,7 @@ class Access {
             case PLAIN -> List.of("plain");
             case SCRAM -> List.of("scram-sha-256", "scram-sha-512");
             case KERBEROS -> List.of("gssapi");
+            case OAUTH -> List.of("oauthbearer");
             default -> List.of();
         };
     }
