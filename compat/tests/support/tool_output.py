@@ -70,7 +70,8 @@ def without_counters(text):
 
 
 def without_ottla_notes(errors):
-    """Removes a line that Kafka's tool only logs, the list of Ottla's own options, and warnings of a slow broker."""
+    """Removes a line that Kafka's tool only logs, Ottla's own options and hints, and warnings of a slow broker."""
+    errors = re.sub(r"\nottla: did you mean .*", "", errors)
     return re.sub(r"(?m)^New offset .*\n?|\n\nOnly in Ottla: .*|^ottla: warning: cannot connect to .*\n", "", errors)
 
 
