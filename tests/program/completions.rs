@@ -25,3 +25,18 @@ fn the_shell_completes_commands_and_their_options() {
     );
     assert_eq!(offered("ottla --over"), "--override");
 }
+
+#[test]
+fn the_shell_offers_only_what_fits_the_position() {
+    for (line, expected) in [
+        ("ottla help sear", "search"),
+        ("ottla search --fie", "--field"),
+        ("ottla storage form", "format"),
+        ("ottla storage format --stand", "--standalone"),
+        ("ottla topics --bootstrap", "--bootstrap-server"),
+        ("ottla topics --topic Cargo.t", ""),
+        ("ottla topics --command-config Cargo.t", "Cargo.toml"),
+    ] {
+        assert_eq!(offered(line), expected, "{line}");
+    }
+}
