@@ -17,6 +17,9 @@ inputs:
   test-controls:
     description: The port for the test controls, such as 9099. Their URL is then in the environment variable OTTLA_CONTROLS_URL.
     default: ""
+  fixtures-dir:
+    description: The test controls save snapshots only below this directory. The default is the working directory.
+    default: ""
   chaos:
     description: Injects faults that a correct application survives. The value is a seed, or random.
     default: ""
@@ -50,6 +53,7 @@ runs:
         INPUT_TOPICS: ${{ inputs.topics }}
         INPUT_SCHEMA_REGISTRY: ${{ inputs.schema-registry }}
         INPUT_TEST_CONTROLS: ${{ inputs.test-controls }}
+        INPUT_FIXTURES_DIR: ${{ inputs.fixtures-dir }}
         INPUT_CHAOS: ${{ inputs.chaos }}
         INPUT_VERSION: ${{ inputs.version }}
         INPUT_DOWNLOAD_URL: ${{ inputs.download-url }}

@@ -74,12 +74,45 @@ def test_checksums_match(packages):
     run("sha256sum --check SHA256SUMS", cwd=packages)
 
 
+@pytest.mark.slow
+def test_release_builds_a_wheel_without_maven(tmp_path):
+    write_launcher(tmp_path / "mvn", "false")
+    env = {"OTTLA_PACKAGES": tmp_path / "packages", "PATH": f"{tmp_path}:{os.environ['PATH']}"}
+    assert "Packing the wheel" in run(ROOT / "scripts/release", "--only wheel --binary /bin/true", env=env).stderr
+    assert find(tmp_path, "packages/ottla*").suffix == ".whl"
+
+
+@pytest.mark.parametrize("packages", [slow("libraries")], indirect=True)
+def test_mypy_accepts_the_wheel(packages):
+    install_python(find(packages, f"*_{MACHINE}.whl"), "mypy")
+    run("venv/bin/mypy --package ottla")
+    run("venv/bin/mypy --strict tests/typed.py")
+
+
 @full_builds
 def test_npm_package_works_with_jest_and_typescript(packages):
     install_npm(packages, "jest@30 typescript@5")
     config = {"preset": "ottla", "globals": {"ottla": {"topics": ["orders:2"], "schemaRegistry": True}}}
     run("node_modules/.bin/jest --rootDir tests/jest --config", [json.dumps(config)], timeout=120)
     run("node_modules/.bin/tsc --noEmit --strict --target es2022 --module node16 tests/types.ts")
+
+
+@pytest.mark.parametrize("packages", [slow("libraries")], indirect=True)
+@pytest.mark.parametrize("version", [29, 30])
+def test_jest_shows_the_warnings_of_a_failed_test_and_the_state_of_its_wait(packages, version):
+    install_npm(packages, f"jest@{version}")
+    config = {"testRegex": "failures.js", "globals": {"ottla": {"broker.heartbeat.interval.ms": 5000}}}
+    for preset in {}, {"preset": "ottla"}:
+        command = "node_modules/.bin/jest --json --rootDir tests/jest --config"
+        result = run(command, [json.dumps(config | preset)], check=False, timeout=120)
+        tests = json.loads(result.stdout)["testResults"][0]["assertionResults"]
+        failed = {test["title"]: "".join(test["failureMessages"]) for test in tests if test["status"] != "passed"}
+        assert list(failed) == ["shared", "own", "default timeout", "own timeout"]
+        assert re.search("(?s)from its start.*heartbeat.interval.ms.*during this test.*800000000", failed["shared"])
+        assert "800000000" in result.stderr and "700000000" not in result.stderr
+        assert re.findall(r"request of (\d+)", failed["own"]) == [str(900_000_000 + n) for n in range(10, 30)]
+        assert "biling" in failed["default timeout"] and "shiping" in failed["own timeout"]
+        assert ("Exceeded timeout" in result.stderr) == (version == 29)
 
 
 @full_builds
@@ -97,7 +130,7 @@ def test_deb_and_archive_have_every_tool_under_kafkas_name(packages):
     sections = "".join(re.findall(r" commands:\n(?:.+\n)+", help_of("./ottla")))
     tools = set(re.findall(r"(?m)^  ([a-z0-9-]+) ", sections))
     assert "topics" in tools
-    for tool in tools - {"completions", "doctor", "help", "partitions", "restore"}:
+    for tool in tools - {"balance", "completions", "decommission", "doctor", "help", "partitions", "restore", "search"}:
         for link in f"deb/usr/bin/kafka-{tool}.sh", f"./kafka-{tool}.sh", f"./kafka-{tool}":
             assert help_of(link) == help_of(f"./ottla kafka-{tool}")
 
@@ -224,7 +257,7 @@ def write_recipes(suffix, directory="."):
 def install_python(*wheels):
     clients = [f"-r{COMPAT}/clients/{name}/requirements.txt" for name in ("kafka-python", "confluent-kafka-python")]
     run("python3 -m venv venv")
-    run("venv/bin/pip install pytest", clients, wheels)
+    run("venv/bin/pip install pytest pytest-timeout", clients, wheels)
     shutil.copytree(SOURCES / "python/tests", "tests")
 
 

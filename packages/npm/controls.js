@@ -6,6 +6,33 @@ const path = require('node:path')
 const DEFAULT_TIMEOUT_MS = 30_000
 // The rules of this process that were not removed yet. jest-each.js removes those that a test leaves behind.
 const liveRules = new Set()
+// The controls that the running test has cleared, also for jest-each.js.
+const clearedUrls = new Set()
+
+const MS_TO_REPORT = 500
+// Jest's fake timers replace the other clocks.
+const nowMs = () => process.uptime() * 1000
+
+/** The waits of this process. jest-failures.js limits them, and reports those that a failed test has left. */
+const waits = {
+  deadlineMs: Infinity,
+  unfinished: new Set(),
+
+  limit(testTimeoutMs) {
+    this.deadlineMs = nowMs() + testTimeoutMs - Math.min(MS_TO_REPORT, testTimeoutMs / 4)
+  },
+
+  /** `ask` makes the call, and takes the time that the broker may wait. */
+  async run(timeoutMs, ask) {
+    const askNow = () => ask(0)
+    this.unfinished.add(askNow)
+    try {
+      return await ask(Math.min(timeoutMs, Math.max(0, Math.round(this.deadlineMs - nowMs()))))
+    } finally {
+      this.unfinished.delete(askNow)
+    }
+  },
+}
 
 class OttlaError extends Error {
   constructor(status, details) {
@@ -38,7 +65,9 @@ class Rule {
 
   async wait(options = {}) {
     const { hits = 1, timeoutMs = DEFAULT_TIMEOUT_MS, ...others } = fieldsOf(options)
-    if (liveRules.has(this) || this.#latest.hits < hits) await this.#call('GET', { hits, waitMs: timeoutMs, ...others })
+    if (liveRules.has(this) || this.#latest.hits < hits) {
+      await waits.run(timeoutMs, waitMs => this.#call('GET', { hits, waitMs, ...others }))
+    }
     return this.#latest.hits
   }
 
@@ -47,9 +76,13 @@ class Rule {
     try {
       await this.#call('DELETE')
     } catch (error) {
-      // A reset has removed the rule already, or the broker has stopped.
+      // A clear or a reset has removed the rule already, or the broker has stopped.
       if (error.status !== 404 && error.code !== 'ECONNREFUSED') throw error
     }
+  }
+
+  holdsRequestsAt(url) {
+    return this.#controls.controlsUrl === url && Boolean(this.#latest.do?.hold || this.#latest.do?.delayMs)
   }
 
   async #call(method, fields) {
@@ -84,7 +117,8 @@ class Controls {
 
   async waitForGroup(group, options) {
     const { timeoutMs = DEFAULT_TIMEOUT_MS, ...conditions } = fieldsOf(options)
-    return this.call('GET', `/groups/${encodeURIComponent(group)}`, { waitMs: timeoutMs, ...conditions })
+    const target = `/groups/${encodeURIComponent(group)}`
+    return waits.run(timeoutMs, waitMs => this.call('GET', target, { waitMs, ...conditions }))
   }
 
   topic(topic) { return this.call('GET', `/topics/${encodeURIComponent(topic)}`) }
@@ -109,6 +143,11 @@ class Controls {
 
   async advanceClock(advanceMs, options) {
     return (await this.call('POST', '/clock', { advanceMs, ...fieldsOf(options) })).advancedMs
+  }
+
+  async clear() {
+    await this.call('POST', '/clear')
+    clearedUrls.add(this.controlsUrl)
   }
 
   async reset() { await this.call('POST', '/reset') }
@@ -165,4 +204,4 @@ function send(method, url, body) {
   })
 }
 
-module.exports = { Controls, OttlaError, Rule, WaitTimeout, fieldsOf, liveRules }
+module.exports = { Controls, OttlaError, Rule, WaitTimeout, clearedUrls, fieldsOf, liveRules, waits }

@@ -13,6 +13,8 @@ export interface Options {
   brokers?: number
   /** A directory that `save` has written, to start from. */
   fixture?: string
+  /** `save` writes only below this directory. The default is the working directory. */
+  fixturesDir?: string
   /** On, off, or a seed. By default the environment variable OTTLA_CHAOS decides. */
   chaos?: boolean | number | 'random'
   /** Also starts a schema registry, at `schemaRegistryUrl`. */
@@ -31,6 +33,8 @@ export class Broker extends Controls {
   /** Undefined if the schema registry is off. */
   readonly schemaRegistryUrl: string | undefined
   readonly chaosSeed: number | undefined
+  /** The last warnings and errors that the broker has logged. */
+  warnings(): string
   /** Resolves to the exit code when the process has ended. The data is gone then. */
   stop: () => Promise<number | null>;
   [Symbol.asyncDispose](): Promise<void>
@@ -77,11 +81,13 @@ export class Controls {
 
   /** Makes all data older, and resolves to the sum of all advances since the last reset. */
   advanceClock(advanceMs: number, options?: { expireSessions?: boolean }): Promise<number>
+  /** Empties all topics, and ends all faults. Topics, schemas, groups and running clients stay. */
+  clear(): Promise<void>
   /** Returns to the state of the first start, on the same ports. Create new clients afterwards. */
   reset(): Promise<void>
   snapshot(name: string): Promise<void>
   restore(name: string): Promise<void>
-  /** Saves a snapshot into a new or empty directory, for the option `fixture`. */
+  /** Saves a snapshot into a new or empty directory below `fixturesDir`, for the option `fixture`. */
   save(name: string, directory: string): Promise<void>
   snapshots(): Promise<string[]>
   deleteSnapshot(name: string): Promise<void>
@@ -147,7 +153,7 @@ export interface GroupConditions {
   lag?: number
   /** Counts the lag of this topic, instead of those that the group reads. */
   topic?: string
-  /** The default is 30 seconds. */
+  /** The default is 30 seconds. In Jest 30, a wait also ends shortly before its test's timeout. */
   timeoutMs?: number
 }
 

@@ -9,10 +9,10 @@
 'use strict'
 const { spawn } = require('node:child_process')
 const { randomInt } = require('node:crypto')
-const fs = require('node:fs')
-const os = require('node:os')
 const path = require('node:path')
 const { Controls, OttlaError, Rule, WaitTimeout, fieldsOf } = require('./controls.js')
+const { Log } = require('./log.js')
+require('./jest-failures.js')
 
 const program = path.join(__dirname, 'bin', `ottla-${process.arch}`)
 const READY = /^(?:Ottla node \d+ listens on|The cluster is ready:) (\S+?),?\s/m
@@ -39,6 +39,15 @@ class Broker extends Controls {
     })
   }
 
+  warnings() {
+    return this.#child.log.finalTail ?? this.#child.log.tail()
+  }
+
+  /** For jest-setup.js. */
+  shareLog() {
+    return this.#child.log.share()
+  }
+
   // This is bound, so that `const { stop } = await start()` works.
   stop = () => this.#child.stop()
 }
@@ -47,10 +56,11 @@ if (Symbol.asyncDispose) Broker.prototype[Symbol.asyncDispose] = async function 
 /** The process of a broker or a cluster. */
 class Child {
   output = ''
+  log = new Log()
 
-  constructor(args, log) {
-    this.process = spawn(program, args, { stdio: ['pipe', 'pipe', log] })
-    this.ended = new Promise(resolve => this.process.once('close', resolve))
+  constructor(args) {
+    this.process = spawn(program, args, { stdio: ['pipe', 'pipe', this.log.descriptor] })
+    this.ended = new Promise(resolve => this.process.once('close', resolve)).finally(() => this.log.close())
     /** Resolves to the bootstrap servers, or to undefined if the process ends first. */
     this.ready = new Promise((resolve, reject) => {
       this.process.once('error', reject)
@@ -79,36 +89,28 @@ async function start(options) {
   const { chaos, ...others } = fieldsOf(options)
   const seed = chaosSeed(chaos)
   const args = [...commandLine(others), ...(seed === undefined ? [] : [`--chaos=${seed}`])]
-  // The log goes to a file, so that all warnings of the start can be read once the broker is ready.
-  const directory = fs.mkdtempSync(path.join(os.tmpdir(), 'ottla-'))
-  const file = path.join(directory, 'log')
-  const descriptor = fs.openSync(file, 'a')
-  try {
-    const child = new Child(args, descriptor)
-    const bootstrapServers = await child.ready
-    const log = fs.readFileSync(file, 'utf8')
-    if (!bootstrapServers) throw new Error(log.trim() || 'ottla did not start')
-    // The broker only warns, as Kafka does. But a test with a mistyped option would prove nothing.
-    const unknown = /unknown configuration keys are ignored: (.*)/.exec(log)
-    if (unknown) {
-      await child.stop()
-      throw new TypeError(`Unknown options or broker settings: ${unknown[1]}`)
-    }
-    child.keepParentAlive(false)
-    return new Broker(child, bootstrapServers, seed)
-  } finally {
-    fs.closeSync(descriptor)
-    fs.rmSync(directory, { recursive: true })
+  const child = new Child(args)
+  const bootstrapServers = await child.ready
+  if (!bootstrapServers) throw new Error(child.log.finalTail || 'ottla did not start')
+  // The broker only warns, as Kafka does. But a test with a mistyped option would prove nothing.
+  const unknown = /unknown configuration keys are ignored: (.*)/.exec(child.log.read())
+  if (unknown) {
+    await child.stop()
+    throw new TypeError(`Unknown options or broker settings: ${unknown[1]}`)
   }
+  child.log.watch(bootstrapServers)
+  child.keepParentAlive(false)
+  return new Broker(child, bootstrapServers, seed)
 }
 
-function commandLine({ topics = [], brokers = 1, fixture, schemaRegistry, ...settings }) {
+function commandLine({ topics = [], brokers = 1, fixture, fixturesDir = '.', schemaRegistry, ...settings }) {
   if (!Array.isArray(topics)) throw new TypeError("topics must be an array, such as ['orders:6']")
   const wanted = brokers === 1 ? { listeners: 'PLAINTEXT://127.0.0.1:0', ...settings } : settings
   return [
     ...(brokers === 1 ? [] : ['cluster', `--brokers=${brokers}`, '--port=0', '--http=127.0.0.1:0']),
     // The broker ends with its input, so also when this process is killed.
     '--memory', '--until-input-ends', '--test-controls=127.0.0.1:0',
+    `--fixtures-dir=${path.resolve(fixturesDir)}`,
     ...topics.map(topic => `--topic=${topic}`),
     ...(fixture === undefined ? [] : [`--fixture=${fixture}`]),
     ...(schemaRegistry ? ['--schema-registry=127.0.0.1:0'] : []),

@@ -12,6 +12,7 @@ here = pathlib.Path(__file__).parent
 tags = [f"py3-none-{system}_{machine}" for system in ("manylinux2014", "musllinux_1_1")]
 about = f"ottla-{version}.dist-info"
 files = {f"ottla/{file.name}": file.read_bytes() for file in sorted((here / "ottla").glob("*.py"))}
+files["ottla/py.typed"] = (here / "ottla/py.typed").read_bytes()
 files["ottla/ottla"] = pathlib.Path(program).read_bytes()
 files[f"{about}/METADATA"] = (
     f"Metadata-Version: 2.1\nName: ottla\nVersion: {version}\n"

@@ -69,8 +69,17 @@ test('a timeout shows the closest requests or the group', async t => {
   await assert.rejects(broker.waitForGroup('a/b', { lag: 0, timeoutMs: 0 }), /"lag":1/)
 })
 
+test('a clear removes the rules, and offsets go on', async t => {
+  const broker = await started(t)
+  await send(broker)
+  await broker.hold()
+  await broker.clear()
+  assert.deepEqual(await broker.rules(), [])
+  assert.ok(await send(broker) > 0)
+})
+
 test('a snapshot is restored, saved and deleted', async t => {
-  const broker = await started(t, { topics: ['my_orders:1:cleanup.policy=compact'] })
+  const broker = await started(t, { topics: ['my_orders:1:cleanup.policy=compact'], fixturesDir: os.tmpdir() })
   const fixture = fs.mkdtempSync(`${os.tmpdir()}/fixture-`)
   t.after(() => fs.rmSync(fixture, { recursive: true }))
   await send(broker)

@@ -5,6 +5,7 @@ export async function lag(): Promise<number | null> {
   await using broker = await start({ topics: ['orders:6'], chaos: 7, schemaRegistry: true, 'num.partitions': 3 })
   broker.schemaRegistryUrl satisfies string | undefined
   await using rule = await broker.error('NOT_COORDINATOR', { api: 'OffsetCommit', times: 'always' })
+  await broker.clear()
   await rule.wait({ hits: 2 })
   // @ts-expect-error: the option is mistyped.
   await start({ topcs: ['orders'] })

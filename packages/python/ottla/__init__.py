@@ -7,17 +7,21 @@
         with broker.disconnect("after", api="Produce"):
             ...
 
-The pytest fixture `ottla` is such a broker, shared by the whole test run. `clean_ottla` also resets it first.
+The pytest fixture `ottla` is such a broker, shared by the whole test run. `empty_ottla` also clears it first.
 """
 
+from __future__ import annotations
+
 import atexit
+import contextlib
 import os
 import pathlib
 import re
 import subprocess
-import tempfile
+from collections.abc import Iterable
+from typing import IO, cast
 
-from ottla import _chaos
+from ottla import _chaos, _log
 from ottla.controls import Controls, OttlaError, Rule, WaitTimeout
 
 __all__ = ["Broker", "Controls", "OttlaError", "Rule", "WaitTimeout"]
@@ -35,24 +39,38 @@ class Broker(Controls):
     topics: created at the start and after each reset, each as "NAME[:PARTITIONS[:KEY=VALUE]...]".
     brokers: more than one starts a cluster.
     fixture: a directory that `save` has written, to start from.
+    fixtures_dir: `save` writes only below this directory. The default is the working directory.
     chaos: True, False or a seed. By default the environment variable OTTLA_CHAOS decides.
     schema_registry: True also starts a schema registry, at `schema_registry_url`. Without one, that is None.
     settings: keys of Kafka's server.properties, with underscores instead of dots: Broker(num_partitions=3).
+        A key that has a dot is taken as it is, with its underscores.
     """
 
-    def __init__(self, *, topics=(), brokers=1, fixture=None, chaos=None, schema_registry=False, **settings):
+    bootstrap_servers: str
+
+    def __init__(
+        self,
+        *,
+        topics: Iterable[str] = (),
+        brokers: int = 1,
+        fixture: str | os.PathLike[str] | None = None,
+        fixtures_dir: str | os.PathLike[str] = ".",
+        chaos: bool | int | str | None = None,
+        schema_registry: bool = False,
+        **settings: object,
+    ) -> None:
         self.chaos_seed = _chaos.seed(chaos)
         command = [PROGRAM, *_arguments(topics, brokers, fixture, self.chaos_seed, settings)]
+        command.append(f"--fixtures-dir={os.path.abspath(fixtures_dir)}")
         if schema_registry:
             command.append("--schema-registry=127.0.0.1:0")
-        self.schema_registry_url = None
-        # The log is only needed at the start. It goes to a file, because a pipe that nobody reads would fill up.
-        self._errors = tempfile.TemporaryFile("a+", errors="replace")  # noqa: SIM115 - it lives as long as the broker
+        self.schema_registry_url: str | None = None
+        self._log = _log.Log()
         self._process = subprocess.Popen(
-            command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=self._errors, text=True
+            command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=self._log.file, text=True
         )
         # A forked child process would keep the broker's input open for as long as it lives.
-        os.register_at_fork(after_in_child=self._process.stdin.close)
+        os.register_at_fork(after_in_child=cast(IO[str], self._process.stdin).close)
         self._owner = os.getpid()
         try:
             self._await_start()
@@ -72,37 +90,41 @@ class Broker(Controls):
                 self.schema_registry_url = found[1]
             elif ready := _READY.match(line):
                 break
-        self._errors.seek(0)
-        log = self._errors.read()
+        log = self._log.read(0, self._log.size())
         if not ready:
-            raise RuntimeError(log.strip() or "ottla did not start")
+            raise RuntimeError(log or "ottla did not start")
         # The broker only warns, as Kafka does. But a test with a mistyped option would prove nothing.
         if unknown := _UNKNOWN_KEYS.search(log):
             raise TypeError(f"Unknown options or broker settings: {unknown[1]}")
         self.bootstrap_servers = ready[1]
+        self._log.watch(self.bootstrap_servers)
 
-    def stop(self):
+    def warnings(self) -> str:
+        """Returns the last warnings and errors that the running broker has logged."""
+        return self._log.tail(0, self._log.size())
+
+    def stop(self) -> None:
         """Stops the broker, and returns when its process has ended. Its data is gone then."""
         atexit.unregister(self.stop)
-        if self._owner == os.getpid() and not self._errors.closed:
+        if self._owner == os.getpid() and not self._log.file.closed:
             _chaos.report(self._end())
 
     def _end(self):
         self._process.stdin.close()
-        with self._errors, self._process:
+        with contextlib.closing(self._log), self._process:
             return self._process.stdout.read()
 
-    def __enter__(self):
+    def __enter__(self) -> Broker:
         return self
 
-    def __exit__(self, *_):
+    def __exit__(self, *_: object) -> None:
         self.stop()
 
 
 def _arguments(topics, brokers, fixture, seed, settings):
     if isinstance(topics, (str, dict)):
         raise TypeError('topics must be a list, such as ["orders:6"]')
-    settings = {name.replace("_", "."): value for name, value in settings.items()}
+    settings = {name if "." in name else name.replace("_", "."): value for name, value in settings.items()}
     if brokers == 1:
         arguments = []
         settings.setdefault("listeners", "PLAINTEXT://127.0.0.1:0")

@@ -1,10 +1,11 @@
-"""The pytest fixtures `ottla`, `clean_ottla` and `ottla_options`, and the option --ottla-chaos."""
+"""The pytest plugin: fixtures, warnings in the report of a failure, and the option --ottla-chaos."""
 
 import os
+import time
 
 import pytest
 
-from ottla import Broker, _chaos, controls
+from ottla import Broker, _chaos, _log, controls
 
 _FLAG = "--ottla-chaos"
 
@@ -23,8 +24,17 @@ def ottla(ottla_options):
 
 
 @pytest.fixture
+def empty_ottla(ottla, _remove_ottla_rules):
+    """The broker of the fixture `ottla`, without records and faults. Clients of a wider scope keep working."""
+    ottla.clear()
+    yield ottla
+    # This precedes the removal of rules, which would let a held request carry records into the next test.
+    ottla.clear()
+
+
+@pytest.fixture
 def clean_ottla(ottla):
-    """The broker of the fixture `ottla`, after a reset."""
+    """The broker of the fixture `ottla`, after a reset. It needs new clients."""
     ottla.reset()
     return ottla
 
@@ -36,6 +46,29 @@ def _remove_ottla_rules():
     yield
     for rule in [rule for rule in controls._live_rules if rule not in before]:
         rule.remove()
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup():
+    _log.begin_test()
+
+
+@pytest.hookimpl(hookwrapper=True)
+def pytest_runtest_makereport():
+    report = (yield).get_result()
+    if report.failed:
+        report.sections.extend(_log.sections())
+
+
+@pytest.hookimpl(optionalhook=True, tryfirst=True)
+def pytest_timeout_set_timer(settings):
+    """Returns None, so that pytest-timeout still sets its timer."""
+    controls._test_deadline = time.monotonic() + settings.timeout
+
+
+@pytest.hookimpl(optionalhook=True, tryfirst=True)
+def pytest_timeout_cancel_timer():
+    controls._test_deadline = None
 
 
 def pytest_addoption(parser):

@@ -4,7 +4,7 @@ import re
 from datetime import timedelta
 
 import pytest
-from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
+from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaException, Producer, TopicPartition
 from ottla import Broker, Controls, OttlaError, WaitTimeout
 
 pytest_plugins = ["pytester"]
@@ -114,6 +114,56 @@ def test_compaction_the_clock_and_snapshots():
         assert broker.snapshots() == ["s"]
         broker.delete_snapshot("s")
         assert broker.snapshots() == []
+
+
+def test_snapshots_are_saved_only_below_the_working_directory(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    with Broker() as broker:
+        broker.snapshot("s")
+        broker.save("s", "saved")
+        with pytest.raises(OttlaError) as refused:
+            broker.save("s", tmp_path.parent / "outside")
+    assert refused.value.status == 403
+    assert (tmp_path / "saved").is_dir()
+
+
+def test_a_key_with_dots_keeps_its_underscores():
+    login = 'org.apache.kafka.common.security.plain.PlainLoginModule required username="a" password="b" user_a="b";'
+    with Broker(
+        listeners="SASL_PLAINTEXT://127.0.0.1:0",
+        inter_broker_listener_name="SASL_PLAINTEXT",
+        sasl_enabled_mechanisms="PLAIN",
+        sasl_mechanism_inter_broker_protocol="PLAIN",
+        **{"listener.name.sasl_plaintext.plain.sasl.jaas.config": login},
+    ) as broker:
+        user = {"sasl.mechanism": "PLAIN", "sasl.username": "a", "sasl.password": "b"}
+        assert producer(broker, **user, **{"security.protocol": "SASL_PLAINTEXT"}).list_topics(timeout=30).brokers
+
+
+class TestClientsThatOutliveATest:
+    @pytest.fixture(scope="class")
+    @classmethod
+    def clients(cls, ottla):
+        send(ottla, "shared")
+        ottla.clear()
+        consumer = Consumer({"bootstrap.servers": ottla.bootstrap_servers, "group.id": "shared"})
+        consumer.assign([TopicPartition("shared", 0, OFFSET_BEGINNING)])
+        yield producer(ottla), consumer
+        consumer.close()
+
+    @pytest.mark.parametrize("api", ["Produce", "Fetch", "Produce"])
+    def test_a_held_request_brings_no_record_into_the_next_test(self, empty_ottla, clients, api):
+        writer, reader = clients
+        writer.produce("shared", b"own")
+        assert writer.flush(30) == 0
+        assert reader.poll(30).value() == b"own"
+        rule = empty_ottla.hold(api=api)
+        if api == "Fetch":
+            rule.wait()
+            send(empty_ottla, "shared")
+        else:
+            writer.produce("shared", b"held")
+            rule.wait()
 
 
 def test_the_nodes_of_a_cluster_obey():

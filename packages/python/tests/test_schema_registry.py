@@ -21,7 +21,7 @@ def test_a_reset_empties_the_registry_and_a_restore_brings_it_back(brokers):
         broker.snapshot("registered")
         broker.reset()
         assert ask(broker, "/subjects") == []
-        assert ask(broker, "/subjects/other-value/versions", {"schema": '"int"'})["id"] == 1
+        assert ask(broker, "/subjects/other-value/versions", {"schema": '"int"'})["id"] == 2
         broker.restore("registered")
         assert ask(broker, "/subjects") == ["orders-value"]
         assert ask(broker, "/schemas/ids/1")["schema"] == '"string"'

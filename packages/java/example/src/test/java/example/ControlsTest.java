@@ -31,7 +31,8 @@ import ottla.junit.Rule;
 
 /** Uses the options and the test controls. */
 class ControlsTest {
-    private static final OttlaOptions OPTIONS = new OttlaOptions().topics("orders:1:cleanup.policy=compact");
+    private static final OttlaOptions OPTIONS = new OttlaOptions().topics("orders:1:cleanup.policy=compact")
+            .fixturesDir(Path.of(System.getProperty("java.io.tmpdir")));
     private static final ProducerRecord<String, String> ORDER = new ProducerRecord<>("orders", "key", "value");
 
     @RegisterExtension static OttlaExtension kafka = new OttlaExtension(OPTIONS).resetBeforeEach();

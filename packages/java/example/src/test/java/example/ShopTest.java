@@ -18,16 +18,18 @@ import ottla.junit.Fault;
 import ottla.junit.OttlaBroker;
 
 @SpringBootTest(properties = {"ottla.enabled=true", "ottla.broker.num.partitions=3", "ottla.schema-registry=true",
-        "ottla.topics=prices:2:cleanup.policy=compact,delete, stock:4"})
+        "ottla.topics=prices:2:cleanup.policy=compact,delete, stock:4", "ottla.clear-before-each=true"})
 class ShopTest {
     @Autowired KafkaTemplate<String, String> kafka;
     @Autowired Shop shop;
     @Autowired OttlaBroker shared;
 
-    @Test
-    void theListenerReceivesAnOrder() throws Exception {
+    @RepeatedTest(2)
+    void theListenerReceivesOnlyTheOrdersOfThisTest() throws Exception {
         kafka.send("orders", "one").get(60, SECONDS);
         assertEquals("one", shop.orders.poll(60, SECONDS));
+        shared.inject(Fault.hold().api("Fetch")).await();
+        kafka.send("orders", "unread").get(60, SECONDS);
     }
 
     @Test

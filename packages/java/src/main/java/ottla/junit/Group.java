@@ -42,7 +42,7 @@ public final class Group {
 
     /** Throws an {@link OttlaException} with the group's state if the conditions do not hold in time. */
     public Reply await(Duration timeout) {
-        return controls.call("GET", path, Fault.with(conditions, "wait_ms", timeout.toMillis()));
+        return controls.await(path, conditions, timeout);
     }
 
     /** Returns the state, the members and the lag without waiting. */

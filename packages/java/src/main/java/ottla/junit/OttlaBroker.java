@@ -32,15 +32,17 @@ public final class OttlaBroker extends OttlaControls implements AutoCloseable {
     private static final long SECONDS_TO_STOP = 30;
 
     private final Process process;
+    private final Log log;
     private final String bootstrapServers;
     /** Null if the schema registry is off. */
     private final String schemaRegistryUrl;
     /** Null if chaos is off. */
     private Chaos chaos;
 
-    private OttlaBroker(Process process, String controlsUrl, String bootstrapServers, String schemaRegistryUrl) {
+    private OttlaBroker(Process process, Log log, String controlsUrl, String bootstrapServers, String schemaRegistryUrl) {
         super(controlsUrl);
         this.process = process;
+        this.log = log;
         this.bootstrapServers = bootstrapServers;
         this.schemaRegistryUrl = schemaRegistryUrl;
     }
@@ -65,7 +67,7 @@ public final class OttlaBroker extends OttlaControls implements AutoCloseable {
         try {
             List<String> command = new ArrayList<>(List.of(Program.path()));
             command.addAll(options.arguments());
-            // The log is only needed at the start. It goes to a file, because a pipe that is not read would fill up.
+            // The log goes to a file, because a pipe that is not read would fill up.
             Path log = Files.createTempFile("ottla-", ".log");
             try {
                 OttlaBroker broker = awaitStart(new ProcessBuilder(command).redirectError(log.toFile()).start(), log);
@@ -93,7 +95,8 @@ public final class OttlaBroker extends OttlaControls implements AutoCloseable {
                 schemaRegistryUrl = registry.group(1);
             } else if (ready.find()) {
                 refuseUnknownKeys(process, log);
-                return new OttlaBroker(process, controlsUrl, ready.group(1), schemaRegistryUrl);
+                String address = ready.group(1);
+                return new OttlaBroker(process, Log.open(log, address), controlsUrl, address, schemaRegistryUrl);
             }
         }
         stop(process);
@@ -126,6 +129,11 @@ public final class OttlaBroker extends OttlaControls implements AutoCloseable {
         return schemaRegistryUrl;
     }
 
+    /** Returns the last warnings and errors that the broker has logged. */
+    public String warnings() {
+        return log.tail(0);
+    }
+
     boolean hasSchemaRegistry() {
         return schemaRegistryUrl != null;
     }
@@ -144,6 +152,7 @@ public final class OttlaBroker extends OttlaControls implements AutoCloseable {
             }
         } finally {
             stop(process);
+            log.close();
         }
     }
 

@@ -15,6 +15,7 @@ import java.time.Duration;
 import java.util.List;
 import java.util.Map;
 import java.util.StringJoiner;
+import java.util.concurrent.CompletableFuture;
 
 /** The test controls of a broker or a cluster. Each call returns once it is in effect, or throws an {@link OttlaException}. */
 public class OttlaControls {
@@ -171,6 +172,11 @@ public class OttlaControls {
         return Duration.ofMillis(clock.number("advanced_ms"));
     }
 
+    /** Empties all topics, and ends all faults. Topics, schemas, groups and running clients stay. */
+    public void clear() {
+        call("POST", "/clear");
+    }
+
     /** Returns to the state of the first start, on the same ports. Create new clients afterwards. */
     public void reset() {
         call("POST", "/reset");
@@ -184,7 +190,7 @@ public class OttlaControls {
         call("POST", "/snapshots/" + encode(name) + "/restore");
     }
 
-    /** Saves a snapshot into a new or empty directory, for {@link OttlaOptions#fixture}. */
+    /** Saves a snapshot into a new or empty directory below {@link OttlaOptions#fixturesDir}. */
     public void save(String name, Path directory) {
         call("POST", "/snapshots/" + encode(name) + "/save", Map.of("directory", directory.toAbsolutePath()));
     }
@@ -223,6 +229,29 @@ public class OttlaControls {
 
     private Reply call(String method, String path) {
         return call(method, path, Map.of());
+    }
+
+    /** Waits for conditions. All of JUnit's timeouts interrupt the test, so an interrupted wait reports its state. */
+    Reply await(String path, Map<String, Object> conditions, Duration timeout) {
+        CompletableFuture<String> report = new CompletableFuture<>();
+        RunningTest.current().ifPresent(test -> test.waits.add(report));
+        try {
+            return call("GET", path, Fault.with(conditions, "wait_ms", timeout.toMillis()));
+        } catch (IllegalStateException error) {
+            if (Thread.interrupted()) {
+                try {
+                    call("GET", path, Fault.with(conditions, "wait_ms", 0));
+                } catch (OttlaException state) {
+                    report.complete("\nA wait was interrupted: " + state.getMessage());
+                    error.addSuppressed(state);
+                } finally {
+                    Thread.currentThread().interrupt();
+                }
+            }
+            throw error;
+        } finally {
+            report.complete("");
+        }
     }
 
     private Reply act(String action, Map<String, ?> fields) {

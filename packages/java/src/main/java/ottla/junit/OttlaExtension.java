@@ -13,14 +13,17 @@ import org.junit.jupiter.api.extension.ParameterResolver;
  * A JUnit 5 extension that passes a broker to each test, constructor and lifecycle method with a parameter of the type {@link OttlaBroker}.
  *
  * <p>Use {@code @ExtendWith(OttlaExtension.class)} for the default options, and {@code @RegisterExtension} for others. All tests with equal
- * options share one broker until the JVM ends. The rules that a test adds are removed after it.
+ * options share one broker until the JVM ends. The rules that a test adds are removed after it. A failure
+ * gets the broker's warnings as a suppressed exception.
  */
 public final class OttlaExtension implements ParameterResolver, BeforeEachCallback, AfterEachCallback {
-    /** The running brokers by their command line, and by whether they are reset. So other tests never lose their data to a reset. */
+    /** The running brokers by their command line, and by their cleanup, so that it never takes the data of other tests. */
     private static final Map<List<?>, OttlaBroker> SHARED = new HashMap<>();
 
+    private enum Cleanup { NONE, CLEAR, RESET }
+
     private final OttlaOptions options;
-    private final boolean resets;
+    private final Cleanup cleanup;
 
     public OttlaExtension() {
         this(new OttlaOptions());
@@ -32,38 +35,45 @@ public final class OttlaExtension implements ParameterResolver, BeforeEachCallba
     }
 
     public OttlaExtension(OttlaOptions options) {
-        this(options, false);
+        this(options, Cleanup.NONE);
     }
 
-    private OttlaExtension(OttlaOptions options, boolean resets) {
+    private OttlaExtension(OttlaOptions options, Cleanup cleanup) {
         this.options = options;
-        this.resets = resets;
+        this.cleanup = cleanup;
+    }
+
+    /** Returns an extension that gives each test empty topics. Clients keep working. Tests must not run in parallel. */
+    public OttlaExtension clearBeforeEach() {
+        return new OttlaExtension(options, Cleanup.CLEAR);
     }
 
     /** Returns an extension that resets its broker before each test. Such tests must not run in parallel. */
     public OttlaExtension resetBeforeEach() {
-        return new OttlaExtension(options, true);
+        return new OttlaExtension(options, Cleanup.RESET);
     }
 
     /** Returns the broker. It is started at the first call, and again if a test has closed it. */
     public OttlaBroker broker() {
         synchronized (SHARED) {
-            List<?> key = List.of(options.arguments(), resets);
+            List<?> key = List.of(options.arguments(), cleanup);
             return SHARED.compute(key, (same, known) -> known == null || known.hasStopped() ? OttlaBroker.start(options) : known);
         }
     }
 
     @Override
     public void beforeEach(ExtensionContext context) {
-        if (resets) {
+        RunningTest test = RunningTest.begin();
+        if (cleanup == Cleanup.CLEAR) {
+            test.clearBeforeAndAfter(broker());
+        } else if (cleanup == Cleanup.RESET) {
             broker().reset();
         }
-        Rule.beginTest();
     }
 
     @Override
     public void afterEach(ExtensionContext context) {
-        Rule.endTest();
+        RunningTest.end(context.getExecutionException().orElse(null));
     }
 
     @Override

@@ -18,7 +18,8 @@ import org.springframework.core.env.PropertySource;
  * <p>{@code spring.kafka.bootstrap-servers} and {@code ottla.bootstrap-servers} are set to the broker's address, and the {@link OttlaBroker}
  * is a bean. Properties like {@code ottla.broker.num.partitions} become its settings. The broker stops when the application context closes.
  *
- * <p>{@code ottla.topics}, {@code ottla.brokers}, {@code ottla.fixture} and {@code ottla.chaos} are the {@link OttlaOptions}.
+ * <p>{@code ottla.topics}, {@code ottla.brokers}, {@code ottla.fixture}, {@code ottla.fixtures-dir} and
+ * {@code ottla.chaos} are the {@link OttlaOptions}. {@code ottla.clear-before-each=true} gives each test empty topics.
  * {@code ottla.schema-registry=true} adds a schema registry, and sets {@code ottla.schema-registry-url} and the clients'
  * {@code schema.registry.url}.
  */
@@ -27,7 +28,7 @@ public final class OttlaInitializer implements ApplicationContextInitializer<Con
     private static final String PREFIX = "ottla.broker.";
     private static final Pattern KNOWN =
             Pattern.compile("ottla\\.(broker\\..+|enabled|topics(\\[\\d+])?|brokers|fixture|chaos|bootstrap-servers|controls-url"
-                    + "|schema-registry|schema-registry-url)");
+                    + "|schema-registry|schema-registry-url|fixtures-dir|clear-before-each)");
     /** A comma separates topics, except in {@code cleanup.policy=compact,delete}. */
     private static final String TOPIC_SEPARATOR = "\\s*,(?!(compact|delete)(:|,|$))\\s*";
 
@@ -79,6 +80,7 @@ public final class OttlaInitializer implements ApplicationContextInitializer<Con
         if (!fixture.isEmpty()) {
             options = options.fixture(Path.of(fixture));
         }
+        options = options.fixturesDir(Path.of(environment.getProperty("ottla.fixtures-dir", "")));
         String chaos = environment.getProperty("ottla.chaos", "");
         return chaos.isEmpty() ? options : options.chaos(chaos);
     }

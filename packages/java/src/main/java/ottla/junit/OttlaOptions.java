@@ -13,6 +13,7 @@ public final class OttlaOptions {
     private final List<String> topics = new ArrayList<>();
     private int brokers = 1;
     private Path fixture;
+    private Path fixturesDir = Path.of("");
     private String chaos;
     private boolean schemaRegistry;
 
@@ -41,6 +42,13 @@ public final class OttlaOptions {
     public OttlaOptions fixture(Path directory) {
         OttlaOptions copy = copy();
         copy.fixture = directory;
+        return copy;
+    }
+
+    /** {@link OttlaControls#save} writes only below this directory. The default is the working directory. */
+    public OttlaOptions fixturesDir(Path directory) {
+        OttlaOptions copy = copy();
+        copy.fixturesDir = directory;
         return copy;
     }
 
@@ -80,6 +88,7 @@ public final class OttlaOptions {
         }
         // The broker ends when its standard input closes, so it also ends if the JVM is killed.
         arguments.addAll(List.of("--memory", "--until-input-ends", "--test-controls=127.0.0.1:0"));
+        arguments.add("--fixtures-dir=" + fixturesDir.toAbsolutePath());
         topics.forEach(topic -> arguments.add("--topic=" + topic));
         settings.forEach((key, value) -> arguments.add("--override=" + key + "=" + value));
         if (fixture != null) {
@@ -98,6 +107,7 @@ public final class OttlaOptions {
         copy.topics.addAll(topics);
         copy.brokers = brokers;
         copy.fixture = fixture;
+        copy.fixturesDir = fixturesDir;
         copy.chaos = chaos;
         copy.schemaRegistry = schemaRegistry;
         return copy;
