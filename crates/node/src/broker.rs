@@ -84,7 +84,7 @@ use ottla_types::protocol::features::Features;
 use std::path::Path;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 use tokio::sync::{Notify, Semaphore, oneshot, watch};
 use tokio::time::timeout_at;
@@ -629,10 +629,7 @@ async fn start_quorum(
     process: &Process,
 ) -> Result<(Opened, Quorum), NodeError> {
     let clock = process.clock.clone();
-    let min_producer_id = process
-        .resets
-        .as_ref()
-        .map_or(0, |resets| resets.next_producer_id.load(Ordering::Relaxed));
+    let min_producer_id = process.resets.as_ref().map_or(0, |resets| resets.min_producer_id());
     let starting = system::spawn_blocking(move || {
         let quorum = cluster::join(&config, &folders, &sockets, &clock, min_producer_id)?;
         let opened = Opened {

@@ -1,15 +1,17 @@
 //! What the nodes of a test remember across resets of their data, because their clients remember it, too.
 
 use ottla_system::locks::Mutex;
-use ottla_types::{Offset, PartitionId, Uuid};
+use ottla_types::{Offset, PartitionId, ProducerId, Uuid};
 use std::collections::BTreeMap;
-use std::sync::atomic::AtomicI64;
+use std::sync::atomic::{AtomicI64, Ordering};
 
 /// All nodes of a cluster share one. A node whose data cannot be reset has none.
 #[derive(Default)]
 pub struct ResetMemory {
     /// The end of the producer ids that brokers were given.
-    pub(crate) next_producer_id: AtomicI64,
+    next_producer_id: AtomicI64,
+    /// Its value at the last reset.
+    min_producer_id: AtomicI64,
     /// The GUID of the schema for each id.
     pub(crate) schemas: Mutex<BTreeMap<i32, u128>>,
     /// The offset up to which each partition was emptied.
@@ -17,6 +19,14 @@ pub struct ResetMemory {
 }
 
 impl ResetMemory {
+    pub(crate) fn note_producer_ids(&self, end: ProducerId) {
+        self.next_producer_id.fetch_max(end, Ordering::Relaxed);
+    }
+
+    pub(crate) fn min_producer_id(&self) -> ProducerId {
+        self.min_producer_id.load(Ordering::Relaxed)
+    }
+
     pub(crate) fn note_cleared(&self, partition: (Uuid, PartitionId), end: Offset) {
         self.cleared.lock().insert(partition, end);
     }
@@ -30,7 +40,9 @@ impl ResetMemory {
     }
 
     /// Call this when the logs are replaced.
-    pub fn forget_cleared(&self) {
+    pub fn note_reset(&self) {
+        self.min_producer_id
+            .store(self.next_producer_id.load(Ordering::Relaxed), Ordering::Relaxed);
         self.cleared.lock().clear();
     }
 }

@@ -2,6 +2,7 @@
 
 use crate::support::TestFolder;
 use crate::support::embedded::{Controlled, commit, coordinator, read, write};
+use crate::support::transactional::Producer;
 use crate::test_controls::actions::join_group;
 use ottla::{Cluster, Error, NodeState};
 use serde_json::{Value, json};
@@ -164,5 +165,24 @@ fn a_fixture_is_saved_only_below_the_chosen_directory() {
             let refusal = broker.0.save("s", path).unwrap_err().to_string();
             assert!(refusal.contains("--fixtures-dir"), "{refusal}");
         }
+    }
+}
+
+#[test]
+fn a_transactional_id_of_a_fixture_fences_its_producer_from_before_the_reset() {
+    let folder = TestFolder::make();
+    let original = Controlled::start(Cluster::builder().topic("t").fixtures_dir(folder.path()));
+    Producer::begin(&mut original.client(1), "x");
+    original.0.snapshot("s").unwrap();
+    original.0.save("s", folder.path()).unwrap();
+    let broker = Controlled::start(Cluster::builder().fixture(folder.path()));
+    let mut old = Producer::begin(&mut broker.client(1), "x");
+    for _ in 0..2 {
+        broker.0.reset().unwrap();
+        let client = &mut broker.client(1);
+        let mut new = Producer::begin(client, "x");
+        assert_eq!(new.send(client, 12, "t", 0).0, 0);
+        assert_ne!(old.send(client, 12, "t", 0).0, 0);
+        old = new;
     }
 }

@@ -72,6 +72,8 @@ pub struct Begin {
     pub timeout_ms: i32,
     /// The producer's current id and epoch, if it recovers from an error.
     pub held: Option<Producer>,
+    /// Lower ids get no further epoch. A test has restored an older state, so their next epochs may be in use.
+    pub min_producer_id: ProducerId,
     /// An unused producer id, if an earlier reply was `NeedsProducerId`.
     pub fresh: Option<ProducerId>,
 }

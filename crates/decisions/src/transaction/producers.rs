@@ -43,7 +43,8 @@ impl Transactions {
             .then(|| self.without_lost_epochs(context, known))
             .flatten();
         let keeps_id = held.is_some() || skipped.is_some() || self.left_open.contains_key(&known.producer.id);
-        let is_outdated = !keeps_id && self.outdated.contains(&known.producer.id);
+        let is_restored = held.is_none() && known.producer.id < begin.min_producer_id;
+        let is_outdated = is_restored || (!keeps_id && self.outdated.contains(&known.producer.id));
         let known = skipped.as_ref().unwrap_or(known);
         let is_used_up = known.is_exhausted() && held.is_none_or(|held| held == known.producer.epoch);
         let next = if is_outdated || is_used_up || begin.held.is_some_and(|held| known.owes_next_id(held)) {

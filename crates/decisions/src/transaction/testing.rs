@@ -36,6 +36,7 @@ impl Driver {
     pub fn begin(&mut self, id: &str, held: Option<Producer>) -> Result<Producer, ErrorCode> {
         self.producer(|fresh| {
             Command::Begin(Begin {
+                min_producer_id: 0,
                 transactional_id: id.into(),
                 timeout_ms: TIMEOUT_MS,
                 held,

@@ -55,7 +55,7 @@ impl Nodes {
         self.kill_and_wait().await;
         self.steer_proxies(None);
         self.faults.iter().for_each(|faults| faults.clear());
-        self.resets.iter().for_each(|resets| resets.forget_cleared());
+        self.resets.iter().for_each(|resets| resets.note_reset());
         self.load(description).await?;
         self.start_all(topics).await?;
         if snapshot.is_some() {

@@ -60,15 +60,21 @@ async fn assign(
         return Err(ErrorCode::InvalidRequest);
     }
     let timeout_ms = timeout(metadata, &request)?;
+    let resets = coordinators.resets.as_ref();
     let begin = |fresh| {
         Command::Begin(Begin {
             transactional_id: id.clone(),
             timeout_ms,
             held,
+            min_producer_id: resets.map_or(0, |resets| resets.min_producer_id()),
             fresh,
         })
     };
     let begun = producer_after(metadata, coordinators, &id, begin).await;
+    // An id from a fixture belongs to no block that a broker was given.
+    if let (Some(resets), Ok(producer)) = (resets, &begun) {
+        resets.note_producer_ids(producer.id + 1);
+    }
     begun.map_err(|error| downgrade_fenced(error, cx.prefix.version >= FIRST_WITH_PRODUCER_FENCED))
 }
 

@@ -22,7 +22,6 @@ use ottla_types::clock::SharedClock;
 use ottla_types::{ErrorCode, ProducerId};
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 /// The coordinators on this broker, and what transactions and share groups need besides them.
 pub struct Coordination {
@@ -155,7 +154,7 @@ impl Coordination {
                 let first = block.producer_id_start;
                 let end = first.saturating_add(block.producer_id_len.into());
                 if let Some(resets) = &self.resets {
-                    resets.next_producer_id.fetch_max(end, Ordering::Relaxed);
+                    resets.note_producer_ids(end);
                 }
                 Ok(first..end)
             }
