@@ -31,12 +31,9 @@ impl ResetMemory {
         self.cleared.lock().insert(partition, end);
     }
 
-    /// Where a consumer at this offset goes on. With OFFSET_OUT_OF_RANGE, it could jump to the end and miss new records.
-    pub(crate) fn skip_cleared(&self, partition: (Uuid, PartitionId), offset: Offset) -> Offset {
-        self.cleared
-            .lock()
-            .get(&partition)
-            .map_or(offset, |end| offset.max(*end))
+    /// Consumers go on from here. With OFFSET_OUT_OF_RANGE, they could jump to the end and miss new records.
+    pub(crate) fn cleared_until(&self, partition: (Uuid, PartitionId)) -> Option<Offset> {
+        self.cleared.lock().get(&partition).copied()
     }
 
     /// Call this when the logs are replaced.

@@ -101,3 +101,16 @@ fn a_killed_leader_comes_back_without_its_records() {
     cluster.0.move_leader("t", 0, Some(leader)).unwrap();
     assert!(read(&mut cluster.client(leader), "t", 0).is_empty());
 }
+
+#[test]
+fn a_consumer_that_was_behind_reaches_the_end_without_new_records() {
+    let broker = Controlled::single();
+    let client = &mut broker.client(1);
+    write(client, "t", &["a=1", "b=2"]);
+    broker.0.clear().unwrap();
+    let Some(Records::Bytes(bytes)) = client.fetch("t", 0, 0).unwrap().records else {
+        panic!("no records")
+    };
+    let header = Batch::parse(&bytes).unwrap().header;
+    assert_eq!((header.count, header.next_offset()), (0, 2));
+}

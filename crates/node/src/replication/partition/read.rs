@@ -110,6 +110,15 @@ impl Partition {
         read.map_err(|error| self.read_failed(error, offset))
     }
 
+    /// Where a consumer goes on if a test has cleared this offset.
+    pub(crate) fn cleared_until(&self, offset: Offset) -> Option<Offset> {
+        self.brokers
+            .resets
+            .get()?
+            .cleared_until((self.topic_id, self.index))
+            .filter(|end| offset < *end)
+    }
+
     fn read_for_consumer(
         &self,
         log: &Log,
@@ -117,10 +126,9 @@ impl Partition {
         role: Role,
         answer: &mut PartitionData,
     ) -> Result<Option<FileRange>, ErrorCode> {
-        let offset = match self.brokers.resets.get() {
-            Some(resets) => resets.skip_cleared((self.topic_id, self.index), reading.wanted.offset),
-            None => reading.wanted.offset,
-        };
+        let offset = self
+            .cleared_until(reading.wanted.offset)
+            .unwrap_or(reading.wanted.offset);
         let upto = reading.upto.offset_in(log);
         let read = || {
             let slice = log.read(offset, reading.max_bytes, reading.at_least_one, upto);
