@@ -14,7 +14,7 @@ from harness import KAFKA, Cluster, Node, Process, ottla, run, wait_for_value, w
 from harness.settings import REPLICATED
 from harness.wire import signed_varint
 from support import slow
-from support.page_api import search_answers
+from support.page_api import post_to_page, search_answers
 from support.tiered import LocalTierCluster
 
 pytestmark = pytest.mark.needs("kafka", "kcat")
@@ -161,6 +161,21 @@ def test_path_may_leave_out_only_the_wrappers_of_avro(kind, enter):
     )
     for field, count in ("a.int=7", 1), ("a=7", int(kind == "AVRO")):
         assert len(search(broker, topic="t", schema_registry=url, field=field)) == count, field
+
+
+def test_what_was_produced_is_found_as_it_was_typed(enter):
+    schema = 'syntax = "proto3"; message Order { int32 order_id = 1; bool is_paid = 2; }'
+    broker, url, _ = start_with_schema(enter, "PROTOBUF", schema)
+    chosen = {"subject": "t-value"}
+    order = {"key": '{"orderId": 7}', "value": '{"order_id": 7, "is_paid": false}'}
+    assert post_to_page(broker, "produce", topic="t", keySchema=chosen, valueSchema=chosen, **order).ok
+    broker.produce("t", [json.dumps("Müller")])
+    fields = [{"field": field} for field in ("order_id=7", "orderId=7", "is_paid=false", "isPaid=false")]
+    for query in *fields, {"key": order["key"]}, {"text": "Müller"}:
+        assert len(search(broker, topic="t", schema_registry=url, **query)) == 1, query
+    assert not search(broker, topic="t", schema_registry=url, field="order_id=0")
+    without_registry = run(command(broker, {"topic": "t", "key": order["key"]}), check=False)
+    assert without_registry.returncode == 2 and "--schema-registry" in without_registry.stderr
 
 
 @pytest.mark.slow

@@ -71,6 +71,9 @@ pub trait RecordSchema: Send + Sync {
     /// Turns the payload of an `EncodedPart` into JSON.
     fn decode(&self, payload: &[u8]) -> Result<String, String>;
 
+    /// Like `decode`, with the names and defaults that Protobuf's JSON leaves out. `None` for other formats.
+    fn decode_all_fields(&self, payload: &[u8]) -> Option<String>;
+
     /// Turns JSON into what Confluent's serializers write. `message` chooses among the types of a Protobuf schema.
     fn encode(&self, json: &str, message: Option<&str>) -> Result<Vec<u8>, String>;
 }

@@ -208,6 +208,12 @@ impl Schema {
         }
     }
 
+    /// For a search in Protobuf: fields have the names of the schema, and those with their default are there, too.
+    pub fn decode_all_fields(&self, payload: &[u8], budget: &Budget) -> Option<String> {
+        let Parsed::Protobuf(schema) = &self.0 else { return None };
+        schema.decode_all_fields(payload, budget).ok()
+    }
+
     pub fn is_avro(&self) -> bool {
         matches!(self.0, Parsed::Avro(_))
     }

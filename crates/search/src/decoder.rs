@@ -6,6 +6,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 const MAX_CACHED_SCHEMAS: usize = 100;
+/// A long or a UUID may begin like a schema id, which then leaves this many bytes.
+const PAYLOADS_OF_NUMBERS: [usize; 2] = [3, 11];
+/// After this many unknown ids, the registry is not asked about such bytes any more.
+const MAX_FALSE_IDS: usize = 20;
 
 /// A registry, as one user sees it.
 pub trait SchemaSource: Send + Sync {
@@ -46,6 +50,10 @@ pub enum Decoded {
 }
 
 impl Decoded {
+    pub(crate) fn has_failed(&self) -> bool {
+        matches!(self, Decoded::NoRegistry | Decoded::Failed(_))
+    }
+
     pub fn json(&self) -> Option<&str> {
         match self {
             Decoded::Json(json, _) => Some(json),
@@ -58,6 +66,7 @@ impl Decoded {
 pub struct Decoder<'a> {
     source: Option<&'a dyn SchemaSource>,
     cache: SchemaCache,
+    false_ids: usize,
 }
 
 impl<'a> Decoder<'a> {
@@ -65,6 +74,7 @@ impl<'a> Decoder<'a> {
         Decoder {
             source: source.map(|source| source as _),
             cache: SchemaCache::default(),
+            false_ids: 0,
         }
     }
 
@@ -74,14 +84,17 @@ impl<'a> Decoder<'a> {
         let Some(part) = part.filter(|part| part.schema != SchemaId::Number(0)) else {
             return Ok(Decoded::Plain);
         };
-        let Some(source) = self.source else {
-            return Ok(Decoded::NoRegistry);
-        };
-        let found = match self.cache.get(part.schema) {
-            Some(found) => found,
-            None => self
-                .cache
-                .insert(part.schema, source.find(SchemaName::Id(part.schema)).await),
+        let may_be_number =
+            matches!(part.schema, SchemaId::Number(_)) && PAYLOADS_OF_NUMBERS.contains(&part.payload.len());
+        let found = match (self.cache.get(part.schema), self.source) {
+            (Some(found), _) => found,
+            (None, None) => return Ok(Decoded::NoRegistry),
+            _ if may_be_number && self.false_ids >= MAX_FALSE_IDS => return Ok(Decoded::Plain),
+            (None, Some(source)) => {
+                let found = source.find(SchemaName::Id(part.schema)).await;
+                self.false_ids += usize::from(may_be_number && found.is_err());
+                self.cache.insert(part.schema, found)
+            }
         };
         match found {
             Ok(schema) => Ok(schema
@@ -90,5 +103,34 @@ impl<'a> Decoder<'a> {
             Err(SchemaError::Missing(reason)) => Ok(Decoded::Failed(reason)),
             Err(SchemaError::Unavailable(reason)) => Err(ClientError::general(&reason)),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    struct EmptyRegistry(AtomicUsize);
+
+    impl SchemaSource for EmptyRegistry {
+        fn find(&self, _: SchemaName) -> BoxFuture<'_, FoundSchema> {
+            self.0.fetch_add(1, Ordering::Relaxed);
+            Box::pin(async { Err(SchemaError::Missing(String::new())) })
+        }
+    }
+
+    #[tokio::test]
+    async fn longs_do_not_cause_a_request_each() {
+        let registry = EmptyRegistry(0.into());
+        let mut decoder = Decoder::new(Some(&registry));
+        for id in 0..1_000 {
+            let part = EncodedPart {
+                schema: SchemaId::Number(id),
+                payload: vec![0; 3].into(),
+            };
+            decoder.decode(Some(part)).await.unwrap();
+        }
+        assert_eq!(registry.0.load(Ordering::Relaxed), MAX_FALSE_IDS);
     }
 }

@@ -15,6 +15,11 @@ pub struct Field<'a> {
 
 impl Field<'_> {
     pub fn is_in(self, json: &[u8]) -> bool {
+        // Most records need no parsing. Only numbers and escapes have several spellings.
+        let is_spelled_out = self.value.parse::<f64>().is_err() && memchr::memchr(b'\\', json).is_none();
+        if is_spelled_out && memchr::memmem::find(json, self.value.as_bytes()).is_none() {
+            return false;
+        }
         self.deserialize(&mut serde_json::Deserializer::from_slice(json))
             .unwrap_or(false)
     }

@@ -6,8 +6,11 @@ use crate::found::Found;
 use crate::piece::Outcome;
 use memchr::memmem::Finder;
 use ottla_client::client::failure::ClientError;
+use ottla_client::hosting::EncodedPart;
 use ottla_types::{ErrorCode, PartitionId, Timestamp};
 use serde::Deserialize;
+use serde_json::Value;
+use std::collections::BTreeSet;
 
 /// What a user searches for. All conditions must hold.
 #[derive(Default, Deserialize)]
@@ -34,7 +37,9 @@ pub struct Conditions {
 pub struct Filter<'a> {
     pub conditions: &'a Conditions,
     binary_key: Option<Vec<u8>>,
-    text: Option<Finder<'a>>,
+    json_key: Option<Value>,
+    /// The text, and its form in a JSON string if that differs.
+    texts: Vec<Finder<'static>>,
     header: Option<(&'a str, Option<&'a str>)>,
     field: Option<(&'a str, &'a str)>,
 }
@@ -54,7 +59,13 @@ impl<'a> Filter<'a> {
         Ok(Filter {
             conditions,
             binary_key: conditions.key.as_deref().and_then(from_hex),
-            text: conditions.text.as_ref().map(Finder::new),
+            json_key: conditions.key.as_ref().and_then(|key| serde_json::from_str(key).ok()),
+            texts: conditions
+                .text
+                .iter()
+                .flat_map(|text| spellings(text))
+                .map(|text| Finder::new(&text).into_owned())
+                .collect(),
             header: conditions.header.as_deref().map(split_header),
             field: conditions
                 .field
@@ -89,7 +100,9 @@ impl<'a> Filter<'a> {
     }
 
     fn has_key(&self, found: &Found<'_>, key: &str) -> bool {
-        let is_json = |json: &str| json == key || serde_json::from_str::<String>(json).is_ok_and(|text| text == key);
+        let is_equal = |own: Value| own == key || Some(&own) == self.json_key.as_ref();
+        // An escape has at most six bytes for one, so a longer key needs no tree.
+        let is_json = |json: &str| json.len() <= 6 * key.len() + 2 && serde_json::from_str(json).is_ok_and(is_equal);
         let is_same = |own: &[u8]| own == key.as_bytes() || self.binary_key.as_deref() == Some(own);
         found.record.key.is_some_and(is_same) || found.key.json().is_some_and(is_json)
     }
@@ -113,8 +126,37 @@ impl<'a> Filter<'a> {
             value,
             skips_wrappers,
         });
-        self.text.as_ref().is_none_or(has_text) && field.is_none_or(|field| field.is_in(value.unwrap_or_default()))
+        let has_field = |field: Field<'_>| {
+            field.is_in(value.unwrap_or_default()) || all_fields(found).is_some_and(|json| field.is_in(json.as_bytes()))
+        };
+        (self.texts.is_empty() || self.texts.iter().any(has_text)) && field.is_none_or(has_field)
     }
+
+    /// Whether a condition has seen bytes where it should have seen JSON.
+    pub fn lacks_schema(&self, found: &Found<'_>) -> bool {
+        let has_text = !self.texts.is_empty();
+        let needs_key = has_text || (self.conditions.key.is_some() && self.binary_key.is_none());
+        (needs_key && found.key.has_failed()) || ((has_text || self.field.is_some()) && found.value.has_failed())
+    }
+}
+
+fn all_fields(found: &Found<'_>) -> Option<String> {
+    let Decoded::Json(_, schema) = &found.value else {
+        return None;
+    };
+    schema.decode_all_fields(&EncodedPart::value_of(&found.record)?.payload)
+}
+
+/// Python's `json.dumps` and others escape all that is not ASCII.
+fn spellings(text: &str) -> BTreeSet<String> {
+    let escape = |unit: u16| {
+        if unit < 128 {
+            char::from(unit as u8).to_string()
+        } else {
+            format!("\\u{unit:04x}")
+        }
+    };
+    [text.to_owned(), text.encode_utf16().map(escape).collect()].into()
 }
 
 fn from_hex(text: &str) -> Option<Vec<u8>> {

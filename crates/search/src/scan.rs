@@ -42,7 +42,7 @@ pub struct Counts {
     pub scanned: u64,
     /// Those in batches that are damaged or too large, and those that the log has lost meanwhile.
     pub unreadable: u64,
-    /// Those whose value names a schema that could not be applied. Their bytes were searched instead.
+    /// Those for which a condition needed a schema that could not be applied. Their bytes were searched instead.
     pub undecodable: u64,
 }
 
@@ -259,7 +259,7 @@ impl<'a> Search<'a> {
             found.value = self.decoder.decode(EncodedPart::value_of(&found.record)).await?;
         }
         self.counts.scanned += 1;
-        self.counts.undecodable += u64::from(matches!(found.value, Decoded::NoRegistry | Decoded::Failed(_)));
+        self.counts.undecodable += u64::from(self.filter.lacks_schema(&found));
         // Only schemas can make a batch take long.
         let has_time = matches!((&found.key, &found.value), (Decoded::Plain, Decoded::Plain)) || self.has_time();
         let wants_more = !(is_admitted && self.filter.matches(&found)) || visit(found);

@@ -128,13 +128,16 @@ async fn search(options: &ArgMatches) -> Result<u64, ToolExit> {
             "their schemas need --schema-registry"
         };
         print_error(format!(
-            "{undecodable} values were searched as bytes, because {reason}."
+            "{undecodable} records were searched as bytes, because {reason}."
         ));
     }
     if unreadable > 0 {
         return Err(ToolExit::failed(format!(
             "{unreadable} more records could not be read."
         )));
+    }
+    if undecodable > 0 && matches == 0 {
+        return Err(ToolExit::failed("So there may be matches all the same."));
     }
     Ok(matches)
 }

@@ -50,6 +50,11 @@ impl RecordSchema for ParsedVersion {
         decoded.map_err(|error| format!("It cannot be read with schema {}: {error}", self.id))
     }
 
+    fn decode_all_fields(&self, payload: &[u8]) -> Option<String> {
+        self.schema
+            .decode_all_fields(payload, &Budget::for_record(payload.len()))
+    }
+
     fn encode(&self, json: &str, message: Option<&str>) -> Result<Vec<u8>, String> {
         let payload = self.schema.encode(json, message, &Budget::default());
         let payload =

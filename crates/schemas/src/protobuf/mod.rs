@@ -137,7 +137,11 @@ impl ProtobufSchema {
     }
 
     pub(crate) fn decode(&self, payload: &[u8], budget: &Budget) -> Result<String, Error> {
-        record::decode(self, payload, budget)
+        record::decode(self, payload, false, budget)
+    }
+
+    pub(crate) fn decode_all_fields(&self, payload: &[u8], budget: &Budget) -> Result<String, Error> {
+        record::decode(self, payload, true, budget)
     }
 
     pub(crate) fn encode(&self, json: &str, message: Option<&str>, budget: &Budget) -> Result<Vec<u8>, Error> {

@@ -23,7 +23,7 @@ const TIMESTAMP_SECONDS: RangeInclusive<i64> = -62_135_596_800..=253_402_300_799
 const MAX_DURATION_SECONDS: u64 = 315_576_000_000;
 const MAX_NANOS: i32 = 999_999_999;
 
-pub fn decode(schema: &ProtobufSchema, mut payload: &[u8], budget: &Budget) -> Result<String, Error> {
+pub fn decode(schema: &ProtobufSchema, mut payload: &[u8], all_fields: bool, budget: &Budget) -> Result<String, Error> {
     let message = addressed_message(&schema.file.package, &mut payload)
         .and_then(|message| schema.types.message(&message.full_name))
         .ok_or_else(|| invalid("the record's message indexes name no message of the schema"))?;
@@ -37,6 +37,7 @@ pub fn decode(schema: &ProtobufSchema, mut payload: &[u8], budget: &Budget) -> R
         allowance,
         json: String::new(),
         depth: 0,
+        all_fields,
     };
     let written = writer.message(message, Items::parse(payload, allowance)?);
     budget.spend(writer.json.len() / BYTES_PER_STEP)?;
@@ -92,6 +93,8 @@ struct JsonWriter<'a> {
     allowance: &'a Allowance<'a>,
     json: String,
     depth: usize,
+    /// See `Schema::decode_all_fields`.
+    all_fields: bool,
 }
 
 impl<'a> JsonWriter<'a> {
@@ -129,6 +132,7 @@ impl<'a> JsonWriter<'a> {
                 chosen.insert(oneof, item.number);
             }
         }
+        let mut written = Vec::new();
         for items in items.by_field() {
             let Some(member) = message.members.get(&items[0].number) else {
                 continue;
@@ -142,8 +146,29 @@ impl<'a> JsonWriter<'a> {
                     .oneof
                     .is_none_or(|oneof| chosen.get(&oneof) == Some(&member.number))
             {
-                self.key(&member.json_name)?;
+                self.key(if self.all_fields {
+                    &member.name
+                } else {
+                    &member.json_name
+                })?;
                 self.field(member, &values)?;
+                written.extend(self.all_fields.then_some(member.number));
+            }
+        }
+        if self.all_fields {
+            self.defaults(message, &written)?;
+        }
+        Ok(())
+    }
+
+    /// Writes the other fields that have a default, under both of their names. `written` is sorted.
+    fn defaults(&mut self, message: &Definition, written: &[i32]) -> Result<(), Error> {
+        self.allowance.spend(message.members.len())?;
+        let is_default = |member: &&Member| member.omits_zero() && written.binary_search(&member.number).is_err();
+        for member in message.members.values().filter(is_default) {
+            for name in [&member.name, &member.json_name] {
+                self.key(name)?;
+                self.single(member, &[])?;
             }
         }
         Ok(())
