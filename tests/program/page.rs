@@ -611,3 +611,23 @@ fn the_page_is_served_with_tls() {
     stream.read_exact(&mut status).unwrap();
     assert_eq!(&status, b"HTTP/1.1 200");
 }
+
+#[test]
+fn plain_text_is_sent_again_into_a_topic_with_a_schema_only_on_request() {
+    let folder = TestFolder::make();
+    let registry = Browser::on_free_port();
+    let (broker, browser) = open(Start::on(folder.path()).argument(&format!("--schema-registry={}", registry.port)));
+    fill(&mut Client::connect(broker.address()).unwrap(), &["t", "u"]);
+    let headers = format!("{JSON}Connection: close\r\n");
+    assert_eq!(
+        registry
+            .send("POST /subjects/u-value/versions", &headers, r#"{"schema":"\"int\""}"#)
+            .0,
+        200
+    );
+    let form = |plain| json!({"topic": "t", "partition": 0, "offset": 0, "to": "u", "plain": plain}).to_string();
+    assert_eq!(
+        [false, true].map(|plain| browser.post("/api/resend", &form(plain)).0),
+        [409, 200]
+    );
+}

@@ -225,6 +225,7 @@ async fn write(page: &Page, entry: &Entry<'_>, request: &Request) -> Answer {
     }
     let cluster = &mut entry.connect(&viewer, cluster::WRITING);
     let now = page.node.clock().now();
+    let schemas = entry.schemas(&viewer);
     let action = request.path.trim_start_matches("/api/");
     let answer = match action {
         "create-topic" => changes::topics::create(cluster, &parse_form(request)?).await,
@@ -232,10 +233,8 @@ async fn write(page: &Page, entry: &Entry<'_>, request: &Request) -> Answer {
         "grow-topic" => changes::topics::grow(cluster, &parse_form(request)?).await,
         "empty-topic" => changes::topics::empty(cluster, &parse_form(request)?).await,
         "delete-topic" => changes::topics::delete(cluster, &parse_form(request)?).await,
-        "produce" => {
-            changes::records::produce(cluster, &parse_form(request)?, entry.schemas(&viewer).as_ref(), now).await
-        }
-        "resend" => changes::records::resend(cluster, &parse_form(request)?, now).await,
+        "produce" => changes::records::produce(cluster, &parse_form(request)?, schemas.as_ref(), now).await,
+        "resend" => changes::records::resend(cluster, &parse_form(request)?, schemas.as_ref(), now).await,
         "delete-group" => changes::groups::delete(cluster, &parse_form(request)?).await,
         "reset-offsets" => {
             let may_read = |topic: &str| entry.allows(&viewer, Operation::Read, Resource::Topic(topic));

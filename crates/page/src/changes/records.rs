@@ -9,7 +9,7 @@ use crate::{Answer, invalid, required, short, to_json};
 use ottla_client::client::failure::ClientError;
 use ottla_client::client::partitions::TopicPartition;
 use ottla_client::client::producer::partitioner;
-use ottla_client::hosting::SchemaName;
+use ottla_client::hosting::{EncodedPart, SchemaName};
 use ottla_messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use ottla_messages::produce_response::ProduceResponse;
 use ottla_messages::writer::Records;
@@ -112,15 +112,7 @@ impl NewMessage {
             message,
         }) = chosen
         else {
-            let usual = format!("{}-{part}", required("topic", &self.topic)?);
-            if let Some(schemas) = schemas.filter(|_| !self.plain)
-                && schemas.find(SchemaName::Subject(usual.clone(), None)).await.is_ok()
-            {
-                return Err(Response::text(
-                    409,
-                    format!("The topic has the schema {usual}. Its consumers probably cannot read a plain {part}."),
-                ));
-            }
+            check_has_no_schema(required("topic", &self.topic)?, part, schemas.filter(|_| !self.plain)).await?;
             return Ok(Some(text.clone().into()));
         };
         let schemas = schemas.ok_or_else(|| invalid("This page has no access to a schema registry."))?;
@@ -135,6 +127,17 @@ impl NewMessage {
     }
 }
 
+async fn check_has_no_schema(topic: &str, part: &str, schemas: Option<&Schemas>) -> Result<(), Response> {
+    let usual = format!("{topic}-{part}");
+    if let Some(schemas) = schemas
+        && schemas.find(SchemaName::Subject(usual.clone(), None)).await.is_ok()
+    {
+        let warning = format!("The topic has the schema {usual}. Its consumers probably cannot read a plain {part}.");
+        return Err(Response::text(409, warning));
+    }
+    Ok(())
+}
+
 #[derive(Deserialize)]
 pub struct Original {
     topic: Option<String>,
@@ -142,10 +145,12 @@ pub struct Original {
     offset: Offset,
     /// Another topic for the copy.
     to: Option<String>,
+    #[serde(default)]
+    plain: bool,
 }
 
 /// Fetches the bytes, because the page may have shown them cut or decoded. In its own topic, the copy keeps its partition.
-pub async fn resend(cluster: &mut Cluster, form: &Original, now: Timestamp) -> Answer {
+pub async fn resend(cluster: &mut Cluster, form: &Original, schemas: Option<&Schemas>, now: Timestamp) -> Answer {
     let name = required("topic", &form.topic)?;
     let gone = || Response::text(404, "This record does not exist any more, or cannot be read now.");
     let topic = cluster.topic(name).await?;
@@ -164,11 +169,12 @@ pub async fn resend(cluster: &mut Cluster, form: &Original, now: Timestamp) -> A
         .next()
         .filter(|(batch, outcome)| outcome.is_some() && batch.is_intact())
         .ok_or_else(gone)?;
-    let mut copy = None;
+    let (mut copy, mut is_plain) = (None, false);
     // A record may fit into its topic only with its compression.
     let compression = batch.header.codec().map_or(Compression::NONE, Compression::of);
     let _ = batch.for_each_record(MAX_BATCH_BYTES, |record| {
         if record.offset == form.offset && record.header_count <= MAX_HEADERS {
+            is_plain = record.value.is_some() && EncodedPart::value_of(&record).is_none();
             copy = Some(Outgoing::new(
                 now,
                 record.key,
@@ -180,6 +186,7 @@ pub async fn resend(cluster: &mut Cluster, form: &Original, now: Timestamp) -> A
         record.offset < form.offset
     });
     let to = short(form.to.as_deref().unwrap_or(name))?;
+    check_has_no_schema(to, "value", schemas.filter(|_| is_plain && !form.plain)).await?;
     send(
         cluster,
         to,

@@ -17,26 +17,33 @@ export function produceButton(topic, onProduced) {
     const isTombstone = make('input', { name: 'tombstone', type: 'checkbox', onchange: () => value.disabled = isTombstone.checked })
     const headers = make('textarea', { name: 'headers', rows: 2 })
     const partition = numberInput('partition', 0, 'Chosen by the key')
-    const isPlain = make('input', { name: 'plain', type: 'checkbox' })
-    const override = make('div', { hidden: true }, checkbox('Write plain text anyway', isPlain))
+    const override = plainOverride()
     const fields = [
       field('Key', key), keyFormat.element, field('Value', value), valueFormat.element, checkbox('Null value (tombstone)', isTombstone),
-      field('Headers, one NAME=VALUE per line', headers), field('Partition', partition), override,
+      field('Headers, one NAME=VALUE per line', headers), field('Partition', partition), override.element,
     ]
     dialog(`Produce to ${topic}`, fields, 'Produce', async () => {
       const request = {
-        topic, partition: numberIn(partition), headers: pairsIn(headers), plain: isPlain.checked,
+        topic, partition: numberIn(partition), headers: pairsIn(headers),
         ...key.value && { key: key.value, keySchema: keyFormat.schema() },
         ...!isTombstone.checked && { value: value.value, valueSchema: valueFormat.schema() },
       }
-      const place = await post('produce', request).catch(error => {
-        if (error.status === 409) override.hidden = false
-        throw error
-      })
+      const place = await override.post('produce', request)
       onProduced?.()
       return written(place)
     })
   })
+}
+
+// A checkbox that appears once the broker has refused plain text for a topic with a schema.
+function plainOverride() {
+  const isPlain = make('input', { name: 'plain', type: 'checkbox' })
+  const element = make('div', { hidden: true }, checkbox('Write plain text anyway', isPlain))
+  const offer = error => {
+    if (error.status === 409) element.hidden = false
+    throw error
+  }
+  return { element, post: (path, request) => post(path, { ...request, plain: isPlain.checked }).catch(offer) }
 }
 
 // Chooses between plain text and a schema for the key or the value. The topic's own subject is the default.
@@ -89,13 +96,15 @@ function originalOf(headers) {
 function resendButton(title, source, caution) {
   return changeButton(title, () => {
     const to = make('input', { name: 'to', value: source.topic, required: true, autocapitalize: 'none' })
+    const override = plainOverride()
     const fields = [
       make('p', {}, 'Copies the key, the value and the headers of ', make('b', {}, `${source.topic}, partition ${source.partition}, offset ${source.offset}`), '.'),
       caution && warning(caution), field('To the topic', to), warning('Every group that reads that topic gets the copy as a new message.'),
+      override.element,
     ]
     dialog(title, fields, 'Send', async () => {
       const target = to.value.trim()
-      return written(await post('resend', { ...source, to: target === source.topic ? null : target }))
+      return written(await override.post('resend', { ...source, to: target === source.topic ? null : target }))
     })
   })
 }
