@@ -181,6 +181,12 @@ fn a_mistyped_flag_or_key_gets_a_suggestion() {
         );
     }
     let folder = TestFolder::make();
-    let (_, log) = Start::on(folder.path()).set("num.partitons", "3").start().stop();
+    let broker = Start::on(folder.path()).set("num.partitons", "3").start();
+    let ran = tool::run(&format!(
+        "topics --bootstrap-server 127.0.0.1:{} --create --topic t --config cleanup.polcy=compact",
+        broker.port
+    ));
+    assert!(ran.errors.contains("did you mean cleanup.policy?"), "{ran:?}");
+    let (_, log) = broker.stop();
     assert!(log.contains("did you mean num.partitions?"), "{log}");
 }

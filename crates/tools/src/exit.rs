@@ -1,6 +1,7 @@
 //! How a tool ends early: its last message and its exit code.
 
 use ottla_client::client::failure::ClientError;
+use ottla_config::keys;
 use std::process::ExitCode;
 
 /// The release of Apache Kafka whose tools these correspond to.
@@ -66,14 +67,28 @@ impl ToolExit {
 
     /// Prints the message and returns the exit code.
     pub fn report(self) -> ExitCode {
+        let meant = self
+            .output
+            .iter()
+            .chain(&self.error)
+            .find_map(|text| meant_topic_config(text));
         if let Some(output) = self.output {
             crate::print_line(output);
         }
         if let Some(error) = self.error {
             crate::print_error(error);
         }
+        if let Some(meant) = meant {
+            crate::print_error(format!("ottla: did you mean {meant}?"));
+        }
         ExitCode::from(self.code)
     }
+}
+
+/// The broker cannot suggest this itself, because its message must be Kafka's.
+fn meant_topic_config(message: &str) -> Option<&'static str> {
+    let name = message.split_once("Unknown topic config name: ")?.1.lines().next()?;
+    keys::closest(name, keys::topic::TOPIC.iter().map(|key| key.name))
 }
 
 /// Exit code of a process that was ended by a signal, as shells report it.
