@@ -126,9 +126,25 @@ impl Partition {
         role: Role,
         answer: &mut PartitionData,
     ) -> Result<Option<FileRange>, ErrorCode> {
-        let offset = self
-            .cleared_until(reading.wanted.offset)
-            .unwrap_or(reading.wanted.offset);
+        let mut offset = reading.wanted.offset;
+        loop {
+            let read = self.read_at(offset, log, reading, role, answer);
+            // Checked afterwards, because a clear may overtake the read.
+            let Some(end) = self.cleared_until(offset) else {
+                return read;
+            };
+            offset = end;
+        }
+    }
+
+    fn read_at(
+        &self,
+        offset: Offset,
+        log: &Log,
+        reading: &ReadRequest,
+        role: Role,
+        answer: &mut PartitionData,
+    ) -> Result<Option<FileRange>, ErrorCode> {
         let upto = reading.upto.offset_in(log);
         let read = || {
             let slice = log.read(offset, reading.max_bytes, reading.at_least_one, upto);
