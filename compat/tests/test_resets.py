@@ -1,8 +1,12 @@
 """Real clients outlive clears, resets and restores, as those of a Spring context or a test module do."""
 
+from contextlib import closing
+
 import pytest
+from confluent_kafka import Consumer, TopicPartition
 
 from harness import COMPAT, Program, wait_until
+from harness.batches import encode_batch
 from harness.install import install
 from harness.settings import QUICK_GROUPS
 from support import slow
@@ -125,6 +129,20 @@ class Suite:
         self.expected += values
         for consumer in self.consumers.values():
             consumer.reads(*self.expected)
+
+
+def test_consumer_that_was_behind_reaches_the_end_after_each_clear(start, enter):
+    node, app = start()
+    settings = {"group.id": "g", "enable.partition.eof": True, "fetch.wait.max.ms": 10}
+    consumer = enter(closing(Consumer(node.client_config(settings))))
+    # librdkafka doubles its fetch size after each response that seems cut, and reports an error after ten.
+    for end in range(1, 14):
+        node.write(app.name, encode_batch([(None, b"old")]))
+        app.clear()
+        consumer.assign([TopicPartition(app.name, 0, end - 1)])
+        event = consumer.poll(60)
+        assert (event.error().name(), event.offset()) == ("_PARTITION_EOF", end)
+        consumer.unassign()
 
 
 @pytest.mark.slow

@@ -1,5 +1,8 @@
 //! What the nodes of a test remember across resets of their data, because their clients remember it, too.
 
+use bytes::Bytes;
+use ottla_records::BatchSpec;
+use ottla_records::control::EndMarker;
 use ottla_system::locks::Mutex;
 use ottla_types::{Offset, PartitionId, ProducerId, Uuid};
 use std::collections::BTreeMap;
@@ -42,4 +45,20 @@ impl ResetMemory {
             .store(self.next_producer_id.load(Ordering::Relaxed), Ordering::Relaxed);
         self.cleared.lock().clear();
     }
+}
+
+/// A batch that consumers pass without getting a record: the end of a transaction that never was. An empty batch would
+/// not do, because librdkafka takes it for a record that is too large.
+pub(crate) fn marker_at(base_offset: Offset) -> Bytes {
+    let marker = EndMarker {
+        commit: true,
+        coordinator_epoch: 0,
+        timestamp: 0,
+    };
+    marker.batch(BatchSpec {
+        base_offset,
+        producer_id: ProducerId::MAX,
+        producer_epoch: 0,
+        ..BatchSpec::default()
+    })
 }

@@ -6,11 +6,11 @@
 
 use crate::batch::Batch;
 use crate::compress::{Codec, Compression, Packer};
-use crate::header::{BatchHeader, HEADER_SIZE, LOG_OVERHEAD, MAGIC};
+use crate::header::{BatchHeader, HEADER_SIZE, LOG_OVERHEAD};
 use crate::reader::RecordFault;
 use crate::seen;
 use crate::seen::Seen;
-use ottla_types::{NO_PRODUCER_ID, NO_TIMESTAMP, Offset, Timestamp};
+use ottla_types::{NO_TIMESTAMP, Timestamp};
 use std::io::BufWriter;
 
 /// Result of compacting a batch.
@@ -178,25 +178,6 @@ pub fn emptied(header: &BatchHeader) -> BatchHeader {
     header.count = 0;
     close(&mut header, &[]);
     header
-}
-
-/// A batch without records, which moves readers past its offsets.
-pub fn empty_batch(base_offset: Offset, last_offset_delta: i32) -> BatchHeader {
-    emptied(&BatchHeader {
-        base_offset,
-        length: 0,
-        leader_epoch: -1,
-        magic: MAGIC,
-        crc: 0,
-        attributes: 0,
-        last_offset_delta,
-        base_timestamp: NO_TIMESTAMP,
-        max_timestamp: NO_TIMESTAMP,
-        producer_id: NO_PRODUCER_ID,
-        producer_epoch: -1,
-        base_sequence: -1,
-        count: 0,
-    })
 }
 
 /// Sets the length and the checksum. All other fields must be final.

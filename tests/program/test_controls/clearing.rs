@@ -112,5 +112,5 @@ fn a_consumer_that_was_behind_reaches_the_end_without_new_records() {
         panic!("no records")
     };
     let header = Batch::parse(&bytes).unwrap().header;
-    assert_eq!((header.count, header.next_offset()), (0, 2));
+    assert_eq!((header.is_control(), header.next_offset()), (true, 2));
 }

@@ -6,11 +6,11 @@ use crate::replication::partition::{FetchIsolation, Partition, ReadRequest};
 use crate::replication::replicas::{Plan, Replicas};
 use crate::replication::session::Key;
 use crate::replication::waiters::{Counted, Waiters};
+use crate::reset_memory::marker_at;
 use bytes::Bytes;
 use ottla_decisions::auth::authorizer::Permissions;
 use ottla_messages::fetch_response::PartitionData;
 use ottla_messages::writer::Records;
-use ottla_records::retain::empty_batch;
 use ottla_system::Instant;
 use ottla_types::clock::Uptime;
 use ottla_types::{ErrorCode, NodeId, Uuid};
@@ -295,8 +295,8 @@ impl FetchReader<'_> {
             // A read ends with its segment, so waiting would not bring more.
             read.is_final |= read.bytes < self.min_bytes && partition.is_in_older_segment(offset, request.upto);
         } else if let Some(end) = partition.cleared_until(offset).filter(|_| request.follower.is_none()) {
-            // This moves the consumer to the end. It does not end the wait, because some clients would only ask again.
-            answer.records = Some(Records::Bytes(empty_batch(end - 1, 0).to_bytes().to_vec().into()));
+            // This moves the consumer to the end. It does not end the wait for new records.
+            answer.records = Some(Records::Bytes(marker_at(end - 1)));
         } else if request.max_bytes > 0 && i64::from(request.max_bytes) < request.wanted.max_bytes.into() {
             read.misfits += u32::from(!request.at_least_one && offset < answer.last_stable_offset);
         }
