@@ -157,6 +157,7 @@ OWN_FIELDS = {
         "ottla_log_end: i64 #10000 = -1",
         "ottla_last_epoch: i32 #10001 = -1",
     ],
+    ("DeleteRecordsRequest", "name: string"): ["ottla_mirror_source: string? @2+ #10000 = null"],
     ("DeleteRecordsRequest", "offset: i64"): [
         "ottla_accepted_loss: AcceptedLoss? @2+ #10000 = null",
         "  damaged: []AcceptedRange",
@@ -215,6 +216,7 @@ OWN_FIELDS = {
         "  copy_lag_segments: i32",
     ],
     ("ProduceRequest", "timeout_ms: i32"): ["ottla_is_restore: bool @9+ #10000 = false"],
+    ("ProduceRequest", "topic_id: uuid @13+"): ["ottla_mirror_source: string? @9+ #10000 = null"],
     ("FetchRequest", "high_watermark: i64 @18+ #1 = 9223372036854775807"): [
         "ottla_follower_log: FollowerLog? @12+ #10000 = null",
         "  state: i8",

@@ -212,6 +212,7 @@ fn a_partition_that_is_repeated_in_a_request_is_processed_once() {
         assert_eq!(answer.topics[0].partitions.len(), 1);
         let topic = delete::DeleteRecordsTopic {
             name: "t".into(),
+            ottla_mirror_source: None,
             partitions: vec![delete::DeleteRecordsPartition::default(); OFTEN],
         };
         let request = DeleteRecordsRequest {

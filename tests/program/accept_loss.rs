@@ -91,6 +91,7 @@ fn a_request_about_loss_names_one_partition_and_deletes_nothing_else() {
     ] {
         let topics = vec![DeleteRecordsTopic {
             name: "t".into(),
+            ottla_mirror_source: None,
             partitions,
         }];
         let answer: DeleteRecordsResponse = client.call(2, &DeleteRecordsRequest { topics, timeout_ms: 0 }).unwrap();

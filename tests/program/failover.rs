@@ -63,6 +63,7 @@ fn delete_records(client: &mut Client, before: i64, timeout_ms: i32) -> (i16, i6
     let request = DeleteRecordsRequest {
         topics: vec![delete::DeleteRecordsTopic {
             name: "t".into(),
+            ottla_mirror_source: None,
             partitions: vec![partition],
         }],
         timeout_ms,

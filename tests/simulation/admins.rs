@@ -100,6 +100,7 @@ impl Admin {
         let request = DeleteRecordsRequest {
             topics: vec![DeleteRecordsTopic {
                 name: partition.topic.name.into(),
+                ottla_mirror_source: None,
                 partitions: vec![DeleteRecordsPartition {
                     partition_index: partition.index,
                     offset,
@@ -153,6 +154,7 @@ impl Admin {
         let request = DeleteRecordsRequest {
             topics: vec![DeleteRecordsTopic {
                 name: partition.topic.name.into(),
+                ottla_mirror_source: None,
                 partitions: vec![DeleteRecordsPartition {
                     partition_index: partition.index,
                     offset: 0,

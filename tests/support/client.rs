@@ -397,6 +397,7 @@ impl<S: Read + Write> Client<S> {
         };
         let topic = delete_records::DeleteRecordsTopic {
             name: topic.into(),
+            ottla_mirror_source: None,
             partitions: vec![partition],
         };
         let request = DeleteRecordsRequest {

@@ -82,6 +82,8 @@ pub struct TopicConfig {
     pub unclean_leader_election: bool,
     pub remote_storage: bool,
     pub remote_copy_disabled: bool,
+    /// Set while the topic is the read-only mirror of a topic in another cluster.
+    pub mirror_source: Option<String>,
 }
 
 impl TopicConfig {
@@ -140,6 +142,7 @@ impl TopicConfig {
             unclean_leader_election: values.boolean("unclean.leader.election.enable"),
             remote_storage: values.boolean("remote.storage.enable"),
             remote_copy_disabled: values.boolean("remote.log.copy.disable"),
+            mirror_source: values.text("ottla.mirror.source").map(str::to_owned),
         }
     }
 }

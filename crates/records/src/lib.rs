@@ -13,6 +13,7 @@ pub mod compress;
 pub mod control;
 pub mod header;
 pub mod reader;
+pub mod restored;
 pub mod retain;
 pub mod seen;
 pub mod validate;

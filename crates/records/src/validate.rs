@@ -66,9 +66,9 @@ impl Rejection {
         }
     }
 
-    /// The message for the client. Kafka sends it only together with record errors.
+    /// The message for the client. Kafka sends it only together with record errors, and has no policies for records.
     pub fn client_message(&self) -> Option<&str> {
-        (!self.records.is_empty()).then_some(self.message.as_str())
+        (!self.records.is_empty() || self.code == ErrorCode::PolicyViolation).then_some(self.message.as_str())
     }
 }
 

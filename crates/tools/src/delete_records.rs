@@ -159,6 +159,7 @@ fn request(partitions: Vec<(&TopicPartition, i64)>) -> DeleteRecordsRequest {
         });
         DeleteRecordsTopic {
             name: name.into(),
+            ottla_mirror_source: None,
             partitions: partitions.collect(),
         }
     });

@@ -235,6 +235,7 @@ async fn ask_once(
     let request = DeleteRecordsRequest {
         topics: vec![DeleteRecordsTopic {
             name: partition.topic.as_str().into(),
+            ottla_mirror_source: None,
             partitions: vec![DeleteRecordsPartition {
                 partition_index: partition.index,
                 offset: 0,

@@ -210,6 +210,7 @@ async fn purge_waits_for_a_disk(stage: &Stage) {
     let request = purge::DeleteRecordsRequest {
         topics: vec![purge::DeleteRecordsTopic {
             name: NUMBERS.name.into(),
+            ottla_mirror_source: None,
             partitions: vec![all_of(0), all_of(1)],
         }],
         timeout_ms: 60_000,

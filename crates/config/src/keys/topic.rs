@@ -52,6 +52,8 @@ keys! { TOPIC:
         "Shortest time that a record stays uncompacted.";
     "min.insync.replicas" Int = "1", AtLeast(1), Medium, From(&[("min.insync.replicas", 1)]),
         "In-sync replicas that acks=all needs.";
+    "ottla.mirror.source" String = null, Any, Internal, Own,
+        "The topic of which this one is a mirror. While it is set, only ottla mirror can write.";
     "preallocate" Boolean = "false", Any, Medium, From(&[("log.preallocate", 1)]),
         "Whether a new segment file gets its full size at once.";
     "remote.log.copy.disable" Boolean = "false", Any, Medium, Own,

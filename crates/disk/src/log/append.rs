@@ -3,7 +3,7 @@
 //! Duplicates are detected under the same lock that protects the write, so that two retries of one request are never
 //! both written.
 
-pub(super) mod restore;
+mod restore;
 
 use crate::log::dirs::activity::{Access, Activity};
 use crate::log::dirs::space::{Space, SpaceUse};
@@ -175,6 +175,9 @@ impl Log {
         settings: &LogSettings,
         now: Timestamp,
     ) -> Result<Appended, Rejection> {
+        if options.origin == Origin::Client {
+            settings.check_mirror_source(None)?;
+        }
         // The time was read before the validation, and other batches may have been appended since.
         accepted.append_not_before(writer.append_time);
         writer.append_time = accepted.append_time.unwrap_or(writer.append_time);

@@ -38,7 +38,6 @@ mod verification;
 pub use crate::storage::file_pool::FilePool;
 pub use crate::storage::limits::is_shortage;
 pub use crate::storage::txn_index::AbortedTxn;
-pub use append::restore::FIRST_RESTORED_PRODUCER_ID;
 pub use append::{AppendOptions, Appended};
 pub use cleaner::{CleanError, CleanReport, Cleanable, CleanerLimits, CleanerThrottle, Dirty};
 pub use dirs::activity::{Access, Activity};

@@ -1,7 +1,8 @@
 //! The topic configs that a log needs, typed. They are validated elsewhere.
 
 use crate::storage::segment::Layout;
-use ottla_records::validate::BatchRules;
+use ottla_records::validate::{BatchRules, Rejection};
+use ottla_types::ErrorCode;
 
 /// One field for each topic config that a log obeys. A retention of -1 means no limit.
 /// `TopicConfig` explains the fields.
@@ -37,6 +38,7 @@ pub struct LogSettings {
     pub min_cleanable_dirty_ratio: f64,
     pub min_insync_replicas: usize,
     pub unclean_leader_election: bool,
+    pub mirror_source: Option<String>,
 }
 
 /// How a log uses remote storage.
@@ -83,6 +85,7 @@ impl Default for LogSettings {
             min_cleanable_dirty_ratio: 0.5,
             min_insync_replicas: 1,
             unclean_leader_election: false,
+            mirror_source: None,
         }
     }
 }
@@ -90,6 +93,18 @@ impl Default for LogSettings {
 const DAY_MS: i64 = 24 * 3_600_000;
 
 impl LogSettings {
+    /// Only its own mirror may change a mirrored log, and no mirror may change another log. `named` is the source that
+    /// the request names.
+    pub fn check_mirror_source(&self, named: Option<&str>) -> Result<(), Rejection> {
+        let message = match (self.mirror_source.as_deref(), named) {
+            (own, named) if own == named => return Ok(()),
+            (None, _) => "The topic is not a mirror any more.",
+            (_, None) => "The topic is a read-only mirror until `ottla mirror promote` has run.",
+            _ => "The topic is being promoted, or mirrors another topic.",
+        };
+        Err(Rejection::new(ErrorCode::PolicyViolation, message))
+    }
+
     /// The limits for the age and the size of the records on this disk.
     pub(super) fn local_limits(&self) -> (i64, i64) {
         match self.tiering {

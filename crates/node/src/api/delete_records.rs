@@ -7,7 +7,7 @@
 //! them, and wait until the followers have moved theirs. The response has the low watermark, which is the lowest log
 //! start offset of all live replicas.
 //!
-//! A request with Ottla's tagged field does something else; see `loss`.
+//! A request that accepts a loss does something else; see `loss`.
 
 mod loss;
 
@@ -34,6 +34,14 @@ const ALL: Offset = -1;
 
 /// The indexes of a topic and of its partition in the response.
 type ResponseIndex = (usize, usize);
+
+/// What the request says about one topic.
+#[derive(Default)]
+struct AskedTopic {
+    offsets: BTreeMap<PartitionId, Offset>,
+    /// Set by `ottla mirror`, which follows the log start of the source.
+    mirror_source: Option<CompactString>,
+}
 
 /// A partition whose records below `before` are to be deleted.
 #[derive(Clone)]
@@ -79,8 +87,9 @@ fn check_all(
 ) -> (DeleteRecordsResponse, Vec<Deletion>) {
     let mut response = DeleteRecordsResponse::default();
     let mut deletions = Vec::new();
-    for (place, (name, offsets)) in offsets_by_topic(request).into_iter().enumerate() {
-        let is_allowed = cx.allows(Operation::Delete, Resource::Topic(&name));
+    for (place, (name, AskedTopic { offsets, mirror_source })) in by_topic(request).into_iter().enumerate() {
+        let is_allowed = cx.allows(Operation::Delete, Resource::Topic(&name))
+            && (mirror_source.is_none() || cx.allows(Operation::ClusterAction, Resource::Cluster));
         let mut results = Vec::new();
         for (partition_index, offset) in offsets {
             let found = if is_allowed {
@@ -89,7 +98,7 @@ fn check_all(
                 Err(ErrorCode::TopicAuthorizationFailed)
             };
             let checked = found.and_then(|partition| {
-                let before = check(&partition, offset)?;
+                let before = check(&partition, offset, mirror_source.as_deref())?;
                 deletions.push(Deletion {
                     place: (place, results.len()),
                     partition,
@@ -114,14 +123,16 @@ fn check_all(
 
 /// As in Kafka, the response names each partition once, and no topic without partitions. If the request names a
 /// partition several times, its last offset counts.
-fn offsets_by_topic(request: DeleteRecordsRequest) -> BTreeMap<CompactString, BTreeMap<PartitionId, Offset>> {
-    let mut topics: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
+fn by_topic(request: DeleteRecordsRequest) -> BTreeMap<CompactString, AskedTopic> {
+    let mut topics: BTreeMap<_, AskedTopic> = BTreeMap::new();
     for topic in request.topics.into_iter().filter(|topic| !topic.partitions.is_empty()) {
         let offsets = topic
             .partitions
             .iter()
             .map(|asked| (asked.partition_index, asked.offset));
-        topics.entry(topic.name).or_default().extend(offsets);
+        let asked = topics.entry(topic.name).or_default();
+        asked.offsets.extend(offsets);
+        asked.mirror_source = topic.ottla_mirror_source;
     }
     topics
 }
@@ -166,9 +177,12 @@ fn find(partitions: &Partitions, image: &Image, topic: &str, index: i32) -> Resu
 
 /// The offset below which records are to be deleted. Only committed records can be deleted, and not if the topic's
 /// `cleanup.policy` is only `compact`.
-fn check(partition: &Partition, before: Offset) -> Result<Offset, ErrorCode> {
+fn check(partition: &Partition, before: Offset, mirror_source: Option<&str>) -> Result<Offset, ErrorCode> {
     let settings = partition.log().settings();
-    if settings.batches.compacted && !settings.delete {
+    settings
+        .check_mirror_source(mirror_source)
+        .map_err(|rejection| rejection.code)?;
+    if settings.batches.compacted && !settings.delete && mirror_source.is_none() {
         return Err(ErrorCode::PolicyViolation);
     }
     let high_watermark = partition.log().high_watermark();

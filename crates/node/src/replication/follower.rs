@@ -13,7 +13,7 @@ use crate::replication::follower::flush::{Unconfirmed, replaces_deleted_records}
 use crate::replication::partition::{Partition, PartitionState};
 use bytes::Bytes;
 use ottla_disk::log::{Health, Log, Missed, SpaceUse};
-use ottla_records::batch::batches;
+use ottla_records::batch::{Batch, batches};
 use ottla_records::validate::Rejection;
 use ottla_system::blocking::may_take_long;
 use ottla_types::rules::{Rule, is_switched_on};
@@ -173,6 +173,19 @@ impl Fetched {
     fn gap_after(&self, end: Offset) -> Option<Offset> {
         let first = batches(&self.records).next()?.header.base_offset;
         (first > end).then_some(first)
+    }
+
+    /// Whether no cleaner of this cluster can have touched the batches. They then lack only records that their source
+    /// had lost to compaction when they were mirrored or restored.
+    fn was_never_committed(&self, state: &PartitionState) -> bool {
+        batches(&self.records).next().is_some_and(|Batch { header, .. }| {
+            // The high watermark of a new leader may be too low. But an electable replica has all that earlier leaders
+            // have committed.
+            let is_past_earlier_leaders = state.may_be_elected || header.leader_epoch == state.role.leader_epoch;
+            header.base_offset == state.log.end_offset()
+                && header.base_offset >= self.high_watermark
+                && is_past_earlier_leaders
+        })
     }
 }
 
@@ -385,6 +398,7 @@ impl Partition {
         let copies = self.as_follower.copies_begun.load(Ordering::Relaxed);
         let missed = match log.missed_in(&fetched.records, now) {
             // Clients choose the timestamps, so these count only if the leader cannot tell.
+            Missed::Recent | Missed::Perhaps if fetched.was_never_committed(state) => Missed::Nothing,
             Missed::Perhaps if fetched.has_all_tombstones => Missed::Recent,
             missed => missed,
         };

@@ -432,15 +432,18 @@ impl Partition {
         Ok((appended, self.appended(state, &appended)))
     }
 
-    /// Appends batches at their own offsets, for `ottla restore`.
+    /// Appends batches at their own offsets, for `ottla restore` and `ottla mirror`.
     pub(crate) fn append_restored(
         &self,
         records: &[u8],
+        mirror_source: Option<&str>,
         now: Timestamp,
     ) -> Result<(Appended, Option<Uncommitted>), Rejection> {
         let (state, options) = self.admit(true, Proof::Missing)?;
         let before = state.log.end_offset();
-        let appended = state.log.append_restored(records, options.leader_epoch, now);
+        let appended = state
+            .log
+            .append_restored(records, mirror_source, options.leader_epoch, now);
         // The log may have a new start, and even after an error some new batches.
         if appended.is_err() && state.log.end_offset() > before && !state.log.has_reached_flush_messages() {
             self.commit(&state, state.log.end_offset());

@@ -42,6 +42,7 @@ pub fn log_settings(topic: &TopicConfig, broker: &BrokerConfig) -> LogSettings {
         min_cleanable_dirty_ratio: topic.min_cleanable_dirty_ratio,
         min_insync_replicas: unsigned(topic.min_insync_replicas) as usize,
         unclean_leader_election: topic.unclean_leader_election,
+        mirror_source: topic.mirror_source.clone(),
     }
 }
 
@@ -49,6 +50,7 @@ pub fn log_settings(topic: &TopicConfig, broker: &BrokerConfig) -> LogSettings {
 pub fn protect_internal(topic: &str, has_own_size_limit: bool, settings: &mut LogSettings) {
     if is_internal(topic) || topic == REMOTE_LOG_METADATA {
         settings.tiering = Tiering::Off;
+        settings.mirror_source = None;
         // The broker's `log.retention.bytes` would delete the state of quiet share groups and of old remote segments.
         if !has_own_size_limit {
             settings.retention_bytes = -1;

@@ -60,6 +60,18 @@ impl Partition {
         epoch: LeaderEpoch,
         now: Timestamp,
     ) -> Result<Option<Uncommitted>, Rejection> {
+        // A mirror has refused all records of this transaction, and a marker would take the offset of a mirrored record.
+        let log = self.log();
+        let is_open = || {
+            log.producer(ending.producer_id)
+                .is_some_and(|known| known.txn_first_offset.is_some())
+        };
+        if log.settings().mirror_source.is_some() && !is_open() {
+            return self
+                .check_leadership(epoch)
+                .map(|_| None)
+                .map_err(|_| Rejection::new(ErrorCode::NotLeaderOrFollower, ""));
+        }
         let marker = EndMarker {
             commit: ending.commit,
             coordinator_epoch: ending.coordinator_epoch,

@@ -175,6 +175,7 @@ pub async fn empty(cluster: &mut Cluster, form: &ShownTopic) -> Answer {
         let request = DeleteRecordsRequest {
             topics: vec![DeleteRecordsTopic {
                 name: topic.name.clone().unwrap_or_default(),
+                ottla_mirror_source: None,
                 partitions,
             }],
             timeout_ms: TIMEOUT_MS,

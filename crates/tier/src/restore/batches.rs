@@ -1,27 +1,27 @@
-//! Reads the batches of a copy in order, verifies them, and gives them the producer ids of a restored topic.
+//! Reads the batches of a copy in order, verifies them, and prepares them for a restored topic.
 
 use crate::layout::{IndexKind, LOG};
 use crate::segment::RemoteSegment;
 use crate::storage::{RemoteStorage, damaged};
 use crate::store::StoreError;
 use bytes::Bytes;
-use ottla_disk::log::FIRST_RESTORED_PRODUCER_ID;
-use ottla_records::batch::{Batch, batches};
+use ottla_records::batch::batches;
 use ottla_records::header::BatchHeader;
-use ottla_types::{Offset, ProducerId, part};
+use ottla_records::restored;
+use ottla_types::{Offset, part};
 use std::ops::Range;
 
 const CHUNK_BYTES: usize = 4 << 20;
 /// The default of `socket.request.max.bytes`.
 const MAX_BATCH_BYTES: usize = 100 << 20;
-/// No cluster hands out as many producer ids.
-const IDS_PER_CLUSTER: ProducerId = 1 << 48;
 
 /// Reads the batches that have any of the wanted offsets.
 pub struct BatchReader<'a> {
     storage: &'a RemoteStorage,
     segment: &'a RemoteSegment,
     position: u64,
+    /// The offset after the last batch that was read.
+    read_until: Offset,
     /// The offsets that are still to be read.
     wanted: Range<Offset>,
 }
@@ -44,6 +44,7 @@ impl<'a> BatchReader<'a> {
             storage,
             segment,
             position,
+            read_until: segment.start,
             wanted,
         })
     }
@@ -60,22 +61,45 @@ impl<'a> BatchReader<'a> {
         Ok(end)
     }
 
-    /// Returns whole batches: a few megabytes of them, or a single larger one.
+    /// Returns whole batches: a few megabytes of them, or a single larger one. Empty ones cover the gaps of compaction.
     pub async fn next(&mut self) -> Result<Option<Bytes>, StoreError> {
-        let mut restored = Vec::new();
-        while restored.is_empty() && !self.wanted.is_empty() {
+        let mut records = Vec::new();
+        while records.is_empty() && !self.wanted.is_empty() {
+            if self.position >= self.segment.size {
+                self.fill_until(self.wanted.end, &mut records)?;
+                break;
+            }
             let chunk = self.chunk().await?;
-            restored.reserve(chunk.len());
+            records.reserve(chunk.len());
             for batch in batches(&chunk) {
-                if !self.wanted.is_empty() && batch.header.next_offset() > self.wanted.start {
-                    self.verify(&batch)?;
-                    restored.extend_from_slice(&restored_header(&batch).to_bytes());
-                    restored.extend_from_slice(batch.body);
-                    self.wanted.start = batch.header.next_offset();
+                // No checksum covers the base offset, so a gap is believed only if all batches are in order.
+                let header = &batch.header;
+                if !header.is_plausible(self.read_until) || header.next_offset() > self.segment.end {
+                    return Err(self.corrupt_at(self.read_until));
+                }
+                self.read_until = header.next_offset();
+                self.fill_until(header.base_offset.min(self.wanted.end), &mut records)?;
+                if !self.wanted.is_empty() && header.next_offset() > self.wanted.start {
+                    if !batch.is_intact() {
+                        return Err(self.corrupt_at(self.wanted.start));
+                    }
+                    self.wanted.start = restored::push(&mut records, self.wanted.start, &batch).next_offset();
+                }
+                if self.wanted.is_empty() {
+                    break;
                 }
             }
         }
-        Ok((!restored.is_empty()).then(|| restored.into()))
+        Ok((!records.is_empty()).then(|| records.into()))
+    }
+
+    fn fill_until(&mut self, end: Offset, records: &mut Vec<u8>) -> Result<(), StoreError> {
+        if end - self.wanted.start > restored::MAX_GAP {
+            return Err(self.corrupt_at(self.wanted.start));
+        }
+        restored::fill(records, self.wanted.start..end);
+        self.wanted.start = self.wanted.start.max(end);
+        Ok(())
     }
 
     /// Reads at least one batch, and moves on to the first that is incomplete.
@@ -95,34 +119,11 @@ impl<'a> BatchReader<'a> {
         Ok(chunk)
     }
 
-    fn verify(&self, batch: &Batch<'_>) -> Result<(), StoreError> {
-        let header = &batch.header;
-        let offset = self.wanted.start;
-        if !header.is_plausible(self.segment.start) || !batch.is_intact() {
-            Err(self.damaged(&format!("has a corrupt batch at offset {offset}")))
-        } else if header.base_offset > offset || header.count <= header.last_offset_delta {
-            Err(self.damaged(&format!("lacks records at offset {offset}, as if it was compacted")))
-        } else {
-            Ok(())
-        }
+    fn corrupt_at(&self, offset: Offset) -> StoreError {
+        self.damaged(&format!("has a corrupt batch at offset {offset}"))
     }
 
     fn damaged(&self, problem: &str) -> StoreError {
         damaged(&self.storage.layout.key(self.segment, LOG), problem)
     }
-}
-
-fn restored_header(batch: &Batch<'_>) -> BatchHeader {
-    let mut header = batch.header;
-    if header.has_producer_id() {
-        // Ids from an earlier restore move on, so that they stay apart from those of the cluster that had them.
-        let step = if header.producer_id < FIRST_RESTORED_PRODUCER_ID {
-            0
-        } else {
-            IDS_PER_CLUSTER
-        };
-        header.producer_id = (header.producer_id.wrapping_add(step) & ProducerId::MAX) | FIRST_RESTORED_PRODUCER_ID;
-        header.crc = crc32c::crc32c_append(header.crc_of_fields(), batch.body);
-    }
-    header
 }

@@ -5,5 +5,3 @@
 pub mod batches;
 pub mod history;
 pub mod listing;
-
-pub use ottla_disk::log::FIRST_RESTORED_PRODUCER_ID;

@@ -1,39 +1,44 @@
-//! Appends batches from another cluster at their own offsets, for `ottla restore`.
+//! Appends batches from another cluster at their own offsets, for `ottla restore` and `ottla mirror`.
+//!
+//! The batches must cover all offsets, but may lack records: the sender puts an empty batch where compaction has left
+//! a gap. So recovery, leader epochs and truncations never meet a gap among uncommitted records.
 
 use crate::log::append::Appended;
 use crate::log::dirs::space::SpaceUse;
-use crate::log::replica::{Log, half_done};
+use crate::log::replica::{Log, Writer, half_done};
 use ottla_records::batch::batches;
+use ottla_records::header::BatchHeader;
+use ottla_records::restored::FIRST_RESTORED_PRODUCER_ID;
 use ottla_records::validate::Rejection;
-use ottla_types::{ErrorCode, LeaderEpoch, Offset, ProducerId, Timestamp};
+use ottla_types::{ErrorCode, LeaderEpoch, Offset, Timestamp};
 use std::ops::Range;
-
-/// Restored batches have producer ids from here on. A controller counts up from 0, so no new producer gets one of them,
-/// and is taken for a duplicate or continues an old transaction.
-pub const FIRST_RESTORED_PRODUCER_ID: ProducerId = 1 << 62;
 
 impl Log {
     /// The batches must continue the log, unless it was never written. Those that it has already are skipped, so that a
-    /// request can be repeated. Only their leader epoch changes.
+    /// request can be repeated. Only their leader epoch changes. Without batches, this only tells where the log ends.
     pub fn append_restored(
         &self,
         records: &[u8],
+        mirror_source: Option<&str>,
         leader_epoch: LeaderEpoch,
         now: Timestamp,
     ) -> Result<Appended, Rejection> {
         let offsets = self.check_restored(records)?;
         let writer = &mut *self.writer_for_append();
         self.usable()?;
+        let settings = self.settings();
+        settings.check_mirror_source(mirror_source)?;
         self.check_room(SpaceUse::NewRecords)?;
+        let offsets = offsets.unwrap_or(self.end_offset()..self.end_offset());
         if self.end_offset() == 0 && offsets.start > 0 {
             self.guarded(self.start_over(writer, offsets.start, now).map_err(half_done))?;
         }
-        let settings = self.settings();
         let duplicate = offsets.end <= self.end_offset();
         for mut batch in batches(records) {
             let offset = batch.header.base_offset;
             let end = self.end_offset();
             if offset == end {
+                self.check_outcome(writer, &batch.header)?;
                 batch.header.leader_epoch = leader_epoch;
                 self.append_replicated(writer, &batch, &settings, now)?;
             } else if self
@@ -59,8 +64,20 @@ impl Log {
         })
     }
 
-    /// Returns the offsets of the batches. None may be missing, because followers in the ISR refuse gaps.
-    fn check_restored(&self, records: &[u8]) -> Result<Range<Offset>, Rejection> {
+    /// An emptied marker counts as a commit, which would expose the records of an aborted transaction.
+    fn check_outcome(&self, writer: &Writer, header: &BatchHeader) -> Result<(), Rejection> {
+        let known = writer.producers.get(header.producer_id);
+        match known.and_then(|known| known.txn_first_offset) {
+            Some(first) if header.is_control() && header.count == 0 => Err(Rejection::new(
+                ErrorCode::InvalidRecord,
+                format!("Compaction has removed the outcome of the transaction that began at offset {first}."),
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the offsets of the batches, if there are any.
+    fn check_restored(&self, records: &[u8]) -> Result<Option<Range<Offset>>, Rejection> {
         let invalid = |message| Rejection::new(ErrorCode::InvalidRecord, message);
         let mut all = batches(records);
         let mut offsets = None;
@@ -68,9 +85,8 @@ impl Log {
             self.check_replicated(&batch)?;
             let header = &batch.header;
             let offsets = offsets.get_or_insert(header.base_offset..header.base_offset);
-            if !header.is_plausible(0) || header.base_offset != offsets.end || header.count <= header.last_offset_delta
-            {
-                return Err(invalid("Restored records must have consecutive offsets."));
+            if !header.is_plausible(0) || header.base_offset != offsets.end {
+                return Err(invalid("Restored batches must have consecutive offsets."));
             }
             if header.has_producer_id() && header.producer_id < FIRST_RESTORED_PRODUCER_ID {
                 return Err(invalid(
@@ -79,8 +95,9 @@ impl Log {
             }
             offsets.end = header.next_offset();
         }
-        offsets
-            .filter(|_| all.rest().is_empty())
-            .ok_or_else(|| invalid("A restored batch is incomplete."))
+        if !all.rest().is_empty() {
+            return Err(invalid("A restored batch is incomplete."));
+        }
+        Ok(offsets)
     }
 }

@@ -1,25 +1,36 @@
-//! A Produce request of `ottla restore`: batches for one partition that keep their offsets, timestamps and markers.
+//! A Produce request of `ottla restore` or `ottla mirror`: batches that keep their offsets, timestamps and markers.
 //!
-//! They bypass the checks for producers, so the client needs ClusterAction, like a broker that writes markers.
+//! They bypass the checks for producers, so the client needs ClusterAction, like a broker that writes markers. A
+//! partition with null records gets the end of its log as its base offset, once all of that is committed.
 //!
-//! Kafka skips the tagged field, and would append at other offsets. So the tool first sends a request without records.
-//! Kafka refuses that; here it only checks the client's rights.
+//! Kafka skips the tagged fields, and would append at other offsets. So the tools first send a request with empty
+//! records. Kafka refuses that; here it only checks the client's rights.
 
 use super::{ALL, Refusal, encode, find_topic, refuse_whole};
-use crate::replication::partition::Appended;
+use crate::replication::in_sync::Uncommitted;
+use crate::replication::partition::{Appended, Partition};
 use crate::services::Partitions;
 use crate::session::context::Context;
 use crate::session::outcome::Reply;
 use ottla_decisions::auth::resource::{Operation, Resource};
 use ottla_decisions::metadata::Image;
-use ottla_messages::produce_request::{ProduceRequest, TopicProduceData};
+use ottla_messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use ottla_messages::produce_response::{PartitionProduceResponse, ProduceResponse, TopicProduceResponse};
 use ottla_messages::writer::Records;
 use ottla_records::validate::Rejection;
+use ottla_system::Instant;
 use ottla_system::blocking::may_take_long;
 use ottla_types::clock::milliseconds;
 use ottla_types::{ErrorCode, topics};
-use tokio::time::timeout;
+use std::sync::Arc;
+use tokio::time::timeout_at;
+
+/// Batches that are in a log, but perhaps not committed yet.
+struct Written {
+    partition: Arc<Partition>,
+    appended: Appended,
+    uncommitted: Option<Uncommitted>,
+}
 
 pub async fn handle(
     cx: &Context,
@@ -27,67 +38,104 @@ pub async fn handle(
     partitions: &Partitions,
     request: &ProduceRequest,
 ) -> Reply<ProduceResponse> {
-    let topic = match &request.topic_data[..] {
-        [topic] if topic.partition_data.len() == 1 && request.acks == ALL => topic,
-        _ => return refuse_whole(request, &Rejection::new(ErrorCode::InvalidRequest, "")),
-    };
-    let index = topic.partition_data[0].index;
-    let appended = timeout(milliseconds(request.timeout_ms), append(cx, image, partitions, topic)).await;
-    let answer = match appended.unwrap_or(Err(ErrorCode::RequestTimedOut.into())).transpose() {
-        Some(appended) => encode(index, appended),
-        None => PartitionProduceResponse {
-            index,
-            ..PartitionProduceResponse::default()
-        },
-    };
-    Reply::Send(ProduceResponse {
-        responses: vec![TopicProduceResponse {
-            name: topic.name.clone(),
-            topic_id: topic.topic_id,
-            partition_responses: vec![answer],
-        }],
+    if request.acks != ALL {
+        return refuse_whole(request, &Rejection::new(ErrorCode::InvalidRequest, ""));
+    }
+    if !cx.allows(Operation::ClusterAction, Resource::Cluster) {
+        return refuse_whole(request, &Rejection::new(ErrorCode::ClusterAuthorizationFailed, ""));
+    }
+    let deadline = Instant::now() + milliseconds(request.timeout_ms);
+    let timed_out = || Refusal::from(ErrorCode::RequestTimedOut);
+    // All partitions are written before the first wait, so that their followers copy them together.
+    let mut written = Vec::new();
+    for topic in &request.topic_data {
+        let allowed = check_topic(cx, image, topic);
+        for data in &topic.partition_data {
+            let appending = async {
+                allowed?;
+                append(image, partitions, topic, data).await
+            };
+            written.push(
+                timeout_at(deadline, appending)
+                    .await
+                    .unwrap_or_else(|_| Err(timed_out())),
+            );
+        }
+    }
+    let mut written = written.into_iter();
+    let mut response = ProduceResponse {
         throttle_time_ms: cx.produced(cx.size),
         ..ProduceResponse::default()
-    })
+    };
+    for topic in &request.topic_data {
+        let mut partition_responses = Vec::new();
+        for (&PartitionProduceData { index, .. }, written) in topic.partition_data.iter().zip(&mut written) {
+            partition_responses.push(match written {
+                Ok(Some(written)) => {
+                    let committed = timeout_at(deadline, commit(partitions, written)).await;
+                    encode(index, committed.unwrap_or_else(|_| Err(timed_out())))
+                }
+                Ok(None) => PartitionProduceResponse {
+                    index,
+                    ..PartitionProduceResponse::default()
+                },
+                Err(refusal) => encode(index, Err(refusal)),
+            });
+        }
+        response.responses.push(TopicProduceResponse {
+            name: topic.name.clone(),
+            topic_id: topic.topic_id,
+            partition_responses,
+        });
+    }
+    Reply::Send(response)
 }
 
-/// Returns once the batches are committed, or `None` if there are none.
+fn check_topic(cx: &Context, image: &Image, topic: &TopicProduceData) -> Result<(), ErrorCode> {
+    let name = find_topic(image, topic).map_or(&topic.name, |found| &found.name);
+    if !cx.allows(Operation::Write, Resource::Topic(name)) {
+        Err(ErrorCode::TopicAuthorizationFailed)
+    } else if topics::is_internal(name) {
+        Err(ErrorCode::InvalidTopicException)
+    } else {
+        Ok(())
+    }
+}
+
+/// Returns `None` if the records are empty.
 async fn append(
-    cx: &Context,
     image: &Image,
     partitions: &Partitions,
     topic: &TopicProduceData,
-) -> Result<Option<Appended>, Refusal> {
-    let found = find_topic(image, topic);
-    let data = &topic.partition_data[0];
-    let name = found.map_or(&topic.name, |found| &found.name);
-    if !cx.allows(Operation::ClusterAction, Resource::Cluster) {
-        return Err(ErrorCode::ClusterAuthorizationFailed.into());
-    }
-    if !cx.allows(Operation::Write, Resource::Topic(name)) {
-        return Err(ErrorCode::TopicAuthorizationFailed.into());
-    }
-    if topics::is_internal(name) {
-        return Err(ErrorCode::InvalidTopicException.into());
-    }
+    data: &PartitionProduceData,
+) -> Result<Option<Written>, Refusal> {
     let records = match &data.records {
+        None => &[][..],
         Some(Records::Bytes(records)) if !records.is_empty() => records,
-        _ => return Ok(None),
+        Some(_) => return Ok(None),
     };
-    let id = found.ok_or(ErrorCode::UnknownTopicOrPartition)?.id;
+    let id = find_topic(image, topic).ok_or(ErrorCode::UnknownTopicOrPartition)?.id;
     let partition = partitions.replicas.find(image, id, data.index)?;
     partition.wait_for_disk().await;
-    let now = partitions.clock.now();
-    let (appended, uncommitted) =
-        may_take_long(|| partition.append_restored(records, now)).map_err(|rejection| Refusal {
-            message: Some(rejection.message.as_str().into()),
-            ..rejection.code.into()
-        })?;
-    if appended.flush_due {
-        partition.flush_together(now).await?;
+    let source = topic.ottla_mirror_source.as_deref();
+    let appended = may_take_long(|| partition.append_restored(records, source, partitions.clock.now()));
+    let (appended, uncommitted) = appended.map_err(|rejection| Refusal {
+        message: Some(rejection.message.as_str().into()),
+        ..rejection.code.into()
+    })?;
+    Ok(Some(Written {
+        partition,
+        appended,
+        uncommitted,
+    }))
+}
+
+async fn commit(partitions: &Partitions, written: Written) -> Result<Appended, Refusal> {
+    if written.appended.flush_due {
+        written.partition.flush_together(partitions.clock.now()).await?;
     }
-    if let Some(uncommitted) = uncommitted {
-        partition.committed(uncommitted).await?;
+    if let Some(uncommitted) = written.uncommitted {
+        written.partition.committed(uncommitted).await?;
     }
-    Ok(Some(appended))
+    Ok(written.appended)
 }

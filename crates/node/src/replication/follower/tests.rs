@@ -156,6 +156,37 @@ fn a_follower_that_may_have_missed_a_tombstone_copies_the_compacted_log_again_on
 }
 
 #[test]
+fn uncommitted_batches_of_a_mirror_may_lack_records() {
+    let (in_sync, outside) = (&[LEADER, OWN][..], &[LEADER][..]);
+    for (case, isr, batch_epoch, high_watermark, end) in [
+        ("in sync", in_sync, 0, 10, Some(15)),
+        ("about to join", outside, 1, 10, Some(15)),
+        ("committed, so this broker's metadata is outdated", in_sync, 1, 15, None),
+        (
+            "the high watermark of a new leader may be too low",
+            outside,
+            0,
+            0,
+            Some(0),
+        ),
+    ] {
+        let folder = Scratch::make().unwrap();
+        let partition = intact(&folder);
+        partition.log().advance_high_watermark(10);
+        partition.follow_metadata(&metadata::Partition {
+            leader: LEADER,
+            leader_epoch: 1,
+            ..metadata::Partition::new(0, vec![OWN, LEADER], vec![Uuid::ONE; 2], isr.to_vec())
+        });
+        let mut records = Vec::new();
+        ottla_records::restored::fill(&mut records, 10..15);
+        records[12..16].copy_from_slice(&i32::to_be_bytes(batch_epoch));
+        let progress = partition.append_fetched(1, &response(records.into(), high_watermark, 0), Timestamp::MAX);
+        assert_eq!(progress.ok().map(|progress| progress.end), end, "{case}");
+    }
+}
+
+#[test]
 fn an_odd_timestamp_causes_no_copy_if_the_leader_has_all_tombstones() {
     // The record before the gap seems to be very old, or to come from the future.
     for now in [Timestamp::MAX, -1] {
