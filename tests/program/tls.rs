@@ -13,6 +13,7 @@ use ottla_messages::sasl_handshake_request::SaslHandshakeRequest;
 use ottla_messages::sasl_handshake_response::SaslHandshakeResponse;
 use ottla_messages::writer::Records;
 use ottla_records::build::BatchSpec;
+use ottla_tls::{ClientAuth, ListenerTls, Rules, Store, Stores, TlsSettings};
 use rustls::crypto::CryptoProvider;
 use rustls::crypto::ring::kx_group;
 use rustls::version::{TLS12, TLS13};
@@ -641,4 +642,45 @@ fn tools_use_the_tls_settings_of_their_properties_file() {
             .status
             .success()
     );
+}
+
+#[test]
+fn a_certificate_that_has_expired_can_be_replaced() {
+    let authority = Authority::new("authority");
+    let listener = |year, among_peers| {
+        let Identity { key, certificate } = authority.sign_until("broker", &HOSTS, year);
+        let store = Store {
+            kind: "PEM".into(),
+            location: None,
+            password: None,
+        };
+        let settings = TlsSettings {
+            keystore: store.clone(),
+            key_location: None,
+            key: Some(key),
+            chain: Some(certificate),
+            key_password: None,
+            truststore: store,
+            certificates: Some(authority.certificate.clone()),
+            protocols: Vec::new(),
+            suites: Vec::new(),
+            client_auth: ClientAuth::Required,
+            checks_names: true,
+            rules: Rules::parse("DEFAULT").unwrap(),
+            allows_other_names: false,
+            allows_other_alternatives: false,
+        };
+        vec![ListenerTls {
+            listener: "SSL".into(),
+            settings,
+            opened: true,
+            among_peers,
+            of_controllers: false,
+        }]
+    };
+    // A node would not start with it, so the first load skips the check between nodes.
+    let stores = Stores::default();
+    assert_eq!(stores.follow(listener(2020, false), false), [""; 0]);
+    assert_eq!(stores.follow(listener(2021, true), true).len(), 1);
+    assert_eq!(stores.follow(listener(4000, true), true), [""; 0]);
 }

@@ -122,8 +122,10 @@ impl Stores {
         // themselves.
         let old = held.as_deref().filter(|_| serves).unwrap_or(&next);
         next.may_follow(old)?;
-        if (wanted.opened && wanted.among_peers) || (wanted.of_controllers && serves && old.check_accepts(old).is_ok())
-        {
+        let old_works = || old.check_accepts(old).is_ok();
+        if (wanted.opened && wanted.among_peers) || (wanted.of_controllers && serves && old_works()) {
+            // A certificate that has expired must not keep its successor out.
+            let old = if old_works() { old } else { &next };
             let both = next.check_accepts(old).and_then(|()| old.check_accepts(&next));
             both.map_err(|reason| {
                 format!("ssl.truststore.location: nodes with these stores would not trust each other: {reason}")
