@@ -234,6 +234,7 @@ def test_no_listener_takes_a_certificate_that_other_nodes_would_not_trust(enter,
     run(request, "-addext subjectAltName=DNS:localhost,IP:127.0.0.1", cwd=tmp_path)
     (tmp_path / "new.crt").rename(tmp_path / "broker.crt")
     node.wait_for_log("would not trust each other")
+    node.tool(f"configs --alter --broker {node.id} --add-config log.retention.ms=1000000")
     assert ssl.get_server_certificate(tuple(node.controller_address.split(":"))) == old
 
 

@@ -134,7 +134,7 @@ impl LiveConfig {
             overlay(&mut given, &self.for_this);
         }
         let next = self.start.with_given(given)?;
-        reconfigure::check(&self.current, &next)
+        reconfigure::check(&self.current, &next, proposed)
     }
 
     /// Returns the stored values without those that `with` would ignore. `for_this` is false for the defaults of all

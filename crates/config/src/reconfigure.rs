@@ -25,7 +25,8 @@ const POOLS: [&str; 8] = [
 const REPORTER: &str = "org.apache.kafka.common.metrics.JmxReporter";
 
 /// Checks all changes. Kafka puts the reason into a misleading sentence, which clients see, so it is the same here.
-pub fn check(from: &BrokerConfig, to: &BrokerConfig) -> Result<(), ConfigError> {
+/// `proposed` has the dynamic configs of the level that is changed.
+pub fn check(from: &BrokerConfig, to: &BrokerConfig, proposed: &Properties) -> Result<(), ConfigError> {
     let wrap = |reason: String| {
         ConfigError::Invalid(format!(
             "Invalid value org.apache.kafka.common.config.ConfigException: {reason} for configuration Invalid dynamic \
@@ -51,7 +52,15 @@ pub fn check(from: &BrokerConfig, to: &BrokerConfig) -> Result<(), ConfigError> 
     if changed.iter().any(of_listeners) {
         listeners(from, to).map_err(wrap)?;
     }
-    let stores = to.key_cache.get().map_or(Ok(()), |cache| cache.check_stores(to));
+    // A bad file must not block other settings. Setting the same location again asks to read the file.
+    let is_of_tls = |name: &str| name.contains("ssl.") || name.contains("listener");
+    let is_repeated = changed.is_empty() && proposed.keys().any(|name| is_of_tls(name));
+    let reads_stores = is_repeated || changed.iter().any(|name| is_of_tls(name));
+    let stores = to
+        .key_cache
+        .get()
+        .filter(|_| reads_stores)
+        .map_or(Ok(()), |cache| cache.check_stores(to));
     stores.map_err(|reason| {
         wrap(format!(
             "Validation of dynamic config update of SSLFactory failed: {reason}"
@@ -278,7 +287,7 @@ mod tests {
                 "Configs cannot be updated dynamically for existing listener ListenerName(PLAINTEXT), restart broker or create a new listener for update",
             ),
         ] {
-            let refused = check(&config(&from), &config(&to)).map_err(|error| error.to_string());
+            let refused = check(&config(&from), &config(&to), &Properties::new()).map_err(|error| error.to_string());
             let said = format!(
                 "Invalid value org.apache.kafka.common.config.ConfigException: {reason} for configuration Invalid dynamic configuration"
             );
@@ -293,7 +302,7 @@ mod tests {
             ("listener.name.plaintext.sasl.enabled.mechanisms", "PLAIN"),
             ("log.cleaner.threads", "2"),
         ] {
-            assert_eq!(check(&config(&[]), &config(&[to])), Ok(()), "{to:?}");
+            assert_eq!(check(&config(&[]), &config(&[to]), &Properties::new()), Ok(()), "{to:?}");
         }
     }
 }
