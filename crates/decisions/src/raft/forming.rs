@@ -106,10 +106,18 @@ fn way_back(all: &[&Membership]) -> Option<String> {
     let lost = survivor.voters.iter().filter(has_new_disk).count();
     let others = survivor.voters.iter().filter(|voter| voter.node_id != survivor.node_id);
     let others = Vec::from_iter(others.map(|voter| voter.directory_id.to_string()));
+    let mut voters = survivor.voters.iter();
+    let silent = voters.find(|voter| all.iter().all(|node| node.node_id != voter.node_id));
+    let caution = silent.map_or(String::new(), |KnownVoter { node_id, .. }| {
+        format!(
+            "Node {node_id} does not answer, and may have newer metadata. Unless it is lost, too, start it and \
+             ignore the rest of this line. "
+        )
+    });
     (lost > 0 && 2 * lost >= survivor.voters.len()).then(|| {
         format!(
-            "A majority of the controllers has lost its disks. If they are only not mounted, mount them. To go on with \
-             what node {} has, restart it with {LOST_VOTERS}={} (see \
+            "A majority of the controllers has lost its disks. If they are only not mounted, mount them. {caution}To go \
+             on with what node {} has, restart it with {LOST_VOTERS}={} and give that setting to no other node (see \
              docs/run-a-cluster.md#if-two-machines-have-lost-their-disks).",
             survivor.node_id,
             others.join(",")
@@ -167,6 +175,27 @@ mod tests {
             let answers = Vec::from_iter((0..).zip(controllers.chars()).map(answer));
             let decision = format!("{:?}", decide(own, &answers, &[answer((2, 'h'))]));
             assert!(decision.contains(expected), "{controllers}: {decision}");
+        }
+    }
+
+    #[test]
+    fn the_way_back_warns_of_a_silent_voter() {
+        for (controllers, warns) in [("eeehs", true), ("eeehh", false)] {
+            let mut answers = Vec::from_iter((0..).zip(controllers.chars()).map(answer));
+            let responses = answers.iter_mut().filter_map(|(_, answer)| answer.as_mut().ok());
+            for membership in responses.filter_map(|response| response.ottla_membership.as_mut()) {
+                let first = membership.voters.first().cloned();
+                let further = first.iter().flat_map(|first| {
+                    [3, 4].map(|node_id| KnownVoter {
+                        node_id,
+                        ..first.clone()
+                    })
+                });
+                membership.voters.extend(further);
+            }
+            let decision = format!("{:?}", decide((0, NEW_DISK), &answers, &[]));
+            assert!(decision.contains(LOST_VOTERS), "{decision}");
+            assert_eq!(decision.contains("Node 4 does not answer"), warns, "{decision}");
         }
     }
 }
