@@ -24,11 +24,37 @@ pub struct Committed {
     pub leader_epoch: Option<i32>,
 }
 
+/// Offsets with their metadata. `None` stands for one that an open transaction may replace.
+pub type StableOffsets = BTreeMap<TopicPartition, Option<(i64, String)>>;
+
+/// One partition of an OffsetFetch response, in any version.
+struct Fetched {
+    committed: Committed,
+    metadata: String,
+    error_code: i16,
+}
+
 /// All committed offsets of a group. Offsets in open transactions are not waited for.
-///
+pub async fn committed(client: &mut Client, group: &str) -> Result<BTreeMap<TopicPartition, Committed>, ClientError> {
+    let all = fetch(client, group, false).await?.into_iter();
+    let all = all.map(|(partition, fetched)| (partition, fetched.committed));
+    Ok(all.filter(|(_, committed)| committed.offset >= 0).collect())
+}
+
+pub async fn stable(client: &mut Client, group: &str) -> Result<StableOffsets, ClientError> {
+    let all = fetch(client, group, true).await?.into_iter();
+    let all = all.filter(|(_, fetched)| fetched.committed.offset >= 0 || fetched.error_code != 0);
+    let stable = |fetched: Fetched| (fetched.error_code == 0).then_some((fetched.committed.offset, fetched.metadata));
+    Ok(all.map(|(partition, fetched)| (partition, stable(fetched))).collect())
+}
+
 /// From version 8 on, OffsetFetch has a list of groups instead of a single one. Both forms are filled in and read, so
 /// that any version works.
-pub async fn committed(client: &mut Client, group: &str) -> Result<BTreeMap<TopicPartition, Committed>, ClientError> {
+async fn fetch(
+    client: &mut Client,
+    group: &str,
+    require_stable: bool,
+) -> Result<BTreeMap<TopicPartition, Fetched>, ClientError> {
     let request = OffsetFetchRequest {
         group_id: group.into(),
         topics: None,
@@ -37,7 +63,7 @@ pub async fn committed(client: &mut Client, group: &str) -> Result<BTreeMap<Topi
             topics: None,
             ..OffsetFetchRequestGroup::default()
         }],
-        require_stable: false,
+        require_stable,
     };
     let code = |answer: &OffsetFetchResponse| {
         answer
@@ -48,36 +74,31 @@ pub async fn committed(client: &mut Client, group: &str) -> Result<BTreeMap<Topi
     let of = CoordinatorKey::Group(group);
     let answer = client.ask_coordinator(NAMED, "offsetFetch", of, &request, code).await?;
     ClientError::check(code(&answer), None)?;
-    let mut committed = BTreeMap::new();
-    let mut add = |topic: &str, index, offset, epoch: i32| {
-        if offset >= 0 {
-            let leader_epoch = Some(epoch).filter(|epoch| *epoch >= 0);
-            committed.insert(TopicPartition::new(topic, index), Committed { offset, leader_epoch });
-        }
-    };
-    for topic in answer.groups.iter().flat_map(|group| &group.topics) {
-        let partitions = topic.partitions.iter();
-        partitions.for_each(|p| {
-            add(
-                &topic.name,
-                p.partition_index,
-                p.committed_offset,
-                p.committed_leader_epoch,
-            )
-        });
+    let mut all = BTreeMap::new();
+    // The two forms have different types with the same fields.
+    macro_rules! add {
+        ($topics:expr) => {
+            for topic in $topics {
+                for partition in &topic.partitions {
+                    let fetched = Fetched {
+                        committed: Committed {
+                            offset: partition.committed_offset,
+                            leader_epoch: Some(partition.committed_leader_epoch).filter(|epoch| *epoch >= 0),
+                        },
+                        metadata: partition.metadata.as_deref().unwrap_or_default().to_owned(),
+                        error_code: partition.error_code,
+                    };
+                    all.insert(
+                        TopicPartition::new(topic.name.as_str(), partition.partition_index),
+                        fetched,
+                    );
+                }
+            }
+        };
     }
-    for topic in &answer.topics {
-        let partitions = topic.partitions.iter();
-        partitions.for_each(|p| {
-            add(
-                &topic.name,
-                p.partition_index,
-                p.committed_offset,
-                p.committed_leader_epoch,
-            )
-        });
-    }
-    Ok(committed)
+    add!(answer.groups.iter().flat_map(|group| &group.topics));
+    add!(&answer.topics);
+    Ok(all)
 }
 
 /// Commits offsets for a group without members.
@@ -87,15 +108,25 @@ pub async fn commit(
     group: &str,
     offsets: &BTreeMap<TopicPartition, i64>,
 ) -> Result<(), ClientError> {
+    let offsets = offsets.iter().map(|(partition, offset)| (partition, (*offset, "")));
+    commit_with_metadata(client, group, offsets.collect()).await
+}
+
+pub async fn commit_with_metadata(
+    client: &mut Client,
+    group: &str,
+    offsets: Vec<(&TopicPartition, (i64, &str))>,
+) -> Result<(), ClientError> {
     let topics = by_topic(offsets).into_iter().map(|(name, partitions)| {
-        let partitions = partitions
-            .into_iter()
-            .map(|(partition_index, offset)| OffsetCommitRequestPartition {
-                partition_index,
-                committed_offset: *offset,
-                committed_leader_epoch: -1,
-                committed_metadata: Some("".into()),
-            });
+        let partitions =
+            partitions
+                .into_iter()
+                .map(|(partition_index, (offset, metadata))| OffsetCommitRequestPartition {
+                    partition_index,
+                    committed_offset: offset,
+                    committed_leader_epoch: -1,
+                    committed_metadata: Some(metadata.into()),
+                });
         OffsetCommitRequestTopic {
             name: name.into(),
             partitions: partitions.collect(),
