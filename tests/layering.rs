@@ -200,6 +200,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "group",
             "hosting",
             "metadata",
+            "mirror",
             "raft",
             "registry",
             "search",
@@ -210,6 +211,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("images", &["broker", "client", "format", "tools"]),
     ("page", &["auth", "client", "hosting", "metadata", "search", "share"]),
     ("search", &["client", "hosting"]),
+    ("mirror", &["client"]),
     ("cli", &["broker", "images", "format", "local_cluster", "run", "tools"]),
 ];
 

@@ -1,5 +1,7 @@
 //! Finds schemas in a registry at some URL, which may also be Confluent's. The calls block.
 
+mod import;
+
 use crate::error::{Code, Result};
 use crate::model::content::{Content, Guid, Reference};
 use crate::model::fields::{self, Fields};
@@ -14,6 +16,7 @@ use ottla_schemas::Budget;
 use ottla_security::tls::client_security;
 use ottla_text::percent;
 use ottla_tls::Security;
+use serde_json::Value;
 use std::sync::Arc;
 
 /// A client of a registry.
@@ -65,8 +68,19 @@ impl RemoteRegistry {
         }))
     }
 
-    /// Asks one server after the other, until one knows the answer.
     fn get(&self, path: &str) -> Result<fields::Object> {
+        match self
+            .send("GET", path, "")
+            .map_err(|reason| Code::StoreFailed.because(reason))?
+        {
+            (200, Value::Object(body)) => Ok(body),
+            (404, body) => Err(Code::NoSuchSchema.because(body["message"].as_str().unwrap_or(path))),
+            _ => Err(Code::StoreFailed.because(format!("the schema registry has no JSON object at {path}"))),
+        }
+    }
+
+    /// Asks one server after the other, until one answers with the status 200 or 404.
+    fn send(&self, method: &str, path: &str, body: &str) -> std::result::Result<(u16, Value), String> {
         let mut failures = Vec::new();
         for Server {
             security,
@@ -76,21 +90,21 @@ impl RemoteRegistry {
         {
             let response = http_client::send(
                 security,
-                "GET",
+                method,
                 &format!("{address}{path}"),
                 authorization.as_deref(),
-                "",
+                body,
             );
-            let reason = match response.map(|response| (response.status, fields::parse(response.text.as_bytes()))) {
-                Ok((200, Ok(body))) => return Ok(body),
-                Ok((404, Ok(body))) => return Err(Code::NoSuchSchema.because(body.text("message")?.unwrap_or(path))),
-                Ok((status, Ok(body))) => format!("status {status}: {}", body.text("message")?.unwrap_or_default()),
+            let reason = match response.map(|response| (response.status, serde_json::from_str::<Value>(&response.text)))
+            {
+                Ok((status @ (200 | 404), Ok(body))) => return Ok((status, body)),
+                Ok((status, Ok(body))) => format!("status {status}: {}", body["message"].as_str().unwrap_or_default()),
                 Ok((status, Err(_))) => format!("status {status}, without JSON"),
                 Err(error) => error.to_string(),
             };
             failures.push(format!("the schema registry at {address} fails: {reason}"));
         }
-        Err(Code::StoreFailed.because(failures.join("; ")))
+        Err(failures.join("; "))
     }
 }
 

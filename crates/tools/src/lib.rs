@@ -6,7 +6,7 @@
 //! early, it returns a `ToolExit` with the last message and the exit code.
 //! `log_dirs.rs` is a short example to begin with.
 //!
-//! `balance/`, `doctor/`, `partitions.rs`, `restore/` and `search.rs` are `OWN_TOOLS`: Kafka has no such tools.
+//! `balance/`, `doctor/`, `mirror/`, `partitions.rs`, `restore/` and `search.rs` are `OWN_TOOLS`: Kafka lacks them.
 //!
 //! The other modules are shared:
 //! - `options.rs` and `commands.rs` parse the two styles of command line that Kafka's tools have. Both read the
@@ -57,6 +57,7 @@ mod justified;
 mod leader_election;
 mod log_dirs;
 mod metadata_quorum;
+mod mirror;
 mod numbers;
 mod options;
 mod output;
@@ -165,7 +166,7 @@ macro_rules! own_tools {
     };
 }
 
-pub static OWN_TOOLS: &[OwnTool] = own_tools![balance, decommission, doctor, partitions, restore, search];
+pub static OWN_TOOLS: &[OwnTool] = own_tools![balance, decommission, doctor, mirror, partitions, restore, search];
 
 /// Number of threads that a tool needs: one for connections, the others to look up host names.
 const THREADS: usize = 3;

@@ -1,8 +1,9 @@
-//! The schema registry of the tools that read or write records as JSON.
+//! The schema registry of the tools that read or write records as JSON, and of `ottla mirror`.
 
 use crate::print_error;
 use ottla_client::hosting::{BoxFuture, EncodedPart, FoundSchema, SchemaError, SchemaName};
 use ottla_config::Properties;
+use ottla_mirror::CopySchemas;
 use ottla_search::{SchemaCache, SchemaSource};
 use ottla_system::locks::Mutex;
 use std::sync::Once;
@@ -54,13 +55,45 @@ impl SchemaSource for Schemas {
     }
 }
 
-#[cfg(feature = "schema-registry")]
 fn connect(urls: &str, given: &Properties) -> Result<Lookup, String> {
-    let registry = ottla_registry::remote::RemoteRegistry::new(urls, given).map_err(|error| error.to_string())?;
+    let registry = open(urls, given)?;
     Ok(Box::new(move |name| registry.find(name)))
 }
 
+/// Each side has its URLs and its client properties.
+pub fn importer(source: (&str, &Properties), target: (&str, &Properties)) -> Result<CopySchemas, String> {
+    let (source, target) = (open(source.0, source.1)?, open(target.0, target.1)?);
+    Ok(Box::new(move || target.import_from(&source)))
+}
+
+pub fn end_import(urls: &str, given: &Properties) -> Result<(), String> {
+    open(urls, given)?.end_import()
+}
+
+#[cfg(feature = "schema-registry")]
+fn open(urls: &str, given: &Properties) -> Result<ottla_registry::remote::RemoteRegistry, String> {
+    ottla_registry::remote::RemoteRegistry::new(urls, given).map_err(|error| error.to_string())
+}
+
 #[cfg(not(feature = "schema-registry"))]
-fn connect(_: &str, _: &Properties) -> Result<Lookup, String> {
+fn open(_: &str, _: &Properties) -> Result<NoRegistry, String> {
     Err("This build cannot read schemas. Build it with --features schema-registry.".into())
+}
+
+#[cfg(not(feature = "schema-registry"))]
+enum NoRegistry {}
+
+#[cfg(not(feature = "schema-registry"))]
+impl NoRegistry {
+    fn find(&self, _: &SchemaName) -> FoundSchema {
+        match *self {}
+    }
+
+    fn import_from(&self, _: &NoRegistry) -> Result<Vec<String>, String> {
+        match *self {}
+    }
+
+    fn end_import(&self) -> Result<(), String> {
+        match *self {}
+    }
 }

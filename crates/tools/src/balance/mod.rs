@@ -5,8 +5,8 @@
 
 pub mod decommission;
 mod execution;
-mod progress;
-mod report;
+pub mod progress;
+pub mod report;
 mod requests;
 mod snapshot;
 mod throttles;
@@ -55,7 +55,7 @@ fn shared_options() -> impl Iterator<Item = Arg> {
             "BYTES",
             "Limit per second for what each broker sends, and for what it receives",
         )
-        .value_parser(parse_rate)
+        .value_parser(parse_size)
         .default_value("50MB"),
         option("max-disk-percent", "N", "Fill no disk beyond this")
             .value_parser(value_parser!(i64).range(1..=100))
@@ -70,7 +70,7 @@ fn shared_options() -> impl Iterator<Item = Arg> {
     ])
 }
 
-fn parse_rate(text: &str) -> Result<i64, &'static str> {
+pub fn parse_size(text: &str) -> Result<i64, &'static str> {
     let size = text.trim_end_matches("/s").parse::<ByteSize>().ok();
     let rate = size.and_then(|size| i64::try_from(size.0).ok());
     rate.filter(|rate| *rate > 0)

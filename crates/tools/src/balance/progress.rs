@@ -71,10 +71,7 @@ impl Progress {
             partitions(count),
             duration(seconds + 1)
         );
-        progress::show(format!(
-            "[{:-<BAR_WIDTH$}] {line}",
-            "#".repeat(percent * BAR_WIDTH / 100)
-        ));
+        progress::show(format!("{} {line}", bar(percent)));
         if !progress::is_watched() && now >= self.next_line && count > 0 {
             print_line(format!("Copied {line}"));
             self.next_line = now + LINE_INTERVAL;
@@ -88,7 +85,11 @@ impl Progress {
     }
 }
 
-fn duration(seconds: i64) -> String {
+pub fn bar(percent: usize) -> String {
+    format!("[{:-<BAR_WIDTH$}]", "#".repeat(percent * BAR_WIDTH / 100))
+}
+
+pub fn duration(seconds: i64) -> String {
     match seconds {
         ..120 => format!("{seconds} s"),
         120..7200 => format!("{} min", seconds / 60),

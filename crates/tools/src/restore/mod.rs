@@ -1,26 +1,38 @@
 //! `ottla restore`: brings the tiered records of a topic into a cluster, at the same offsets. It only reads the store.
 //!
 //! `source` decides what is restored, and `topic` creates the topic. `partition` checks what each partition has,
-//! and sends the rest. The tool keeps no state, so running it again resumes. `requests` has the calls to the leaders.
+//! and sends the rest. The tool keeps no state, so running it again resumes. It writes as `ottla mirror` does.
 
 mod partition;
-mod requests;
 mod source;
 mod topic;
 
 use crate::exit::ToolExit;
-use crate::own_options::{connection, option};
-use crate::{Bootstrap, connect, print_line, run_to_end};
+use crate::own_options::{connection, flag, option, text};
+use crate::{Bootstrap, connect, print_line, progress, run_to_end};
 use clap::{ArgAction, ArgMatches, Command, value_parser};
+use ottla_client::client::Client;
 use ottla_client::client::partitions::TopicPartition;
+use ottla_mirror::calls::{TargetTopic, check_support};
+use ottla_mirror::leaders::Leaders;
+use ottla_system::{Instant, Tasks};
 use ottla_tier::store::StoreError;
 use ottla_types::{Offset, PartitionId};
-use partition::PartitionRestore;
+use partition::{PartitionRestore, Sent};
 use std::ffi::OsString;
 use std::ops::Range;
 use std::process::ExitCode;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tokio::time::timeout;
 
 pub const NAME: &str = "restore";
+/// Each takes about 20 MB.
+const PARTITIONS_AT_ONCE: usize = 8;
+const SHOW_INTERVAL: Duration = Duration::from_millis(200);
+/// Time between two lines of progress if the output is not a terminal.
+const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
 pub fn command() -> Command {
     Command::new(NAME)
@@ -46,6 +58,10 @@ pub fn command() -> Command {
             )
             .value_parser(|text: &str| parse_offsets(text).ok_or("expected PARTITION:FIRST-LAST"))
             .action(ArgAction::Append),
+            flag(
+                "compacted",
+                "Take offsets that are missing between segments as removed by compaction",
+            ),
         ])
 }
 
@@ -71,10 +87,10 @@ async fn restore(options: &ArgMatches) -> Result<(), ToolExit> {
     let servers = text(options, "bootstrap-server").unwrap_or_default();
     let client = &mut connect(&Bootstrap::Brokers(servers), text(options, "command-config"))?;
     let name = text(options, "new-name").or(text(options, "topic")).unwrap_or_default();
-    requests::check_support(client, name).await?;
+    check_support(client, name, "A restore").await?;
     let existing = topic::find(client, name).await?;
     let source = source::find(options, existing.as_ref().map(|topic| topic.topic_id)).await?;
-    let histories = source::histories(&source, options).await?;
+    let mut histories = source::histories(&source, options).await?;
 
     let needed = histories.keys().last().map_or(0, |last| last.saturating_add(1));
     let count = existing.as_ref().map(|topic| topic.partitions.len() as i32);
@@ -84,31 +100,58 @@ async fn restore(options: &ArgMatches) -> Result<(), ToolExit> {
             "The topic {name} needs at least {needed} partitions, not {count}."
         )));
     }
-    if existing.is_none() {
-        topic::create(client, name, count, options).await?;
-    }
+    let id = match &existing {
+        Some(topic) => topic.topic_id,
+        None => topic::create(client, name, count, options).await?,
+    };
     // All partitions are checked before any is written.
-    let mut restores = Vec::new();
+    let (mut leaders, storage, mut restores) = (Leaders::new(client.another()), Arc::new(source.storage), Vec::new());
     for index in 0..count {
         let restore = PartitionRestore {
             target: TopicPartition::new(name, index),
-            storage: &source.storage,
-            pieces: histories.get(&index).map_or(&[], Vec::as_slice),
+            topic: TargetTopic {
+                id,
+                mirror_source: None,
+            },
+            storage: storage.clone(),
+            pieces: histories.remove(&index).unwrap_or_default(),
         };
-        restores.push((restore.resume_offset(client).await?, restore));
+        restores.push((restore.resume_offset(&mut leaders).await?, restore));
     }
     if existing.is_some() {
         topic::check_configs(client, name, options).await?;
     }
-    for (from, restore) in restores {
-        restore.run(client, from).await?;
-    }
+    run_all(client, restores).await?;
     print_line(format!("Restored topic {name}."));
     Ok(())
 }
 
-fn text<'a>(options: &'a ArgMatches, name: &str) -> Option<&'a str> {
-    options.get_one::<String>(name).map(String::as_str)
+/// Restores several partitions at once, each from the offset that comes with it.
+async fn run_all(client: &Client, restores: Vec<(Offset, PartitionRestore)>) -> Result<(), ToolExit> {
+    let total: i64 = restores.iter().map(|(from, restore)| restore.offsets_from(*from)).sum();
+    let (sent, mut waiting, mut tasks) = (Arc::new(Sent::default()), restores.into_iter(), Tasks::new());
+    let mut reported = Instant::now();
+    loop {
+        for (from, restore) in waiting.by_ref().take(PARTITIONS_AT_ONCE - tasks.len()) {
+            let (mut leaders, sent) = (Leaders::new(client.another()), sent.clone());
+            tasks.spawn(async move { restore.run(&mut leaders, from, &sent).await });
+        }
+        match timeout(SHOW_INTERVAL, tasks.join_next()).await {
+            Ok(None) => return Ok(()),
+            Ok(Some(ended)) => ended.map_err(ToolExit::failed)??,
+            Err(_) => {}
+        }
+        let percent = 100.0 * sent.offsets.load(Ordering::Relaxed) as f64 / total.max(1) as f64;
+        let line = format!(
+            "{percent:.0} %, {:.1} MB sent",
+            sent.bytes.load(Ordering::Relaxed) as f64 / 1e6
+        );
+        progress::show(&line);
+        if !progress::is_watched() && reported.elapsed() >= REPORT_INTERVAL {
+            print_line(line);
+            reported = Instant::now();
+        }
+    }
 }
 
 impl From<StoreError> for ToolExit {

@@ -1,38 +1,41 @@
 //! Restores one partition.
 
-use super::requests;
 use crate::exit::ToolExit;
-use crate::{print_line, progress};
-use ottla_client::client::Client;
-use ottla_client::client::partitions::{EARLIEST, LATEST, TopicPartition};
-use ottla_records::BatchSpec;
-use ottla_records::batch::batches;
-use ottla_records::control::EndMarker;
+use crate::print_line;
+use ottla_client::client::partitions::TopicPartition;
+use ottla_mirror::calls::{Append, ReadHeader, TargetTopic};
+use ottla_mirror::leaders::Leaders;
 use ottla_records::header::BatchHeader;
 use ottla_records::restored::FIRST_RESTORED_PRODUCER_ID;
-use ottla_system::Instant;
 use ottla_tier::restore::batches::BatchReader;
 use ottla_tier::restore::history::Piece;
 use ottla_tier::storage::RemoteStorage;
 use ottla_types::Offset;
-use std::time::Duration;
-
-/// Time between two lines of progress if the output is not a terminal.
-const REPORT_INTERVAL: Duration = Duration::from_secs(10);
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 
 /// A partition of the new topic, and what belongs into it.
-pub struct PartitionRestore<'a> {
+pub struct PartitionRestore {
     pub target: TopicPartition,
-    pub storage: &'a RemoteStorage,
-    pub pieces: &'a [Piece],
+    pub topic: TargetTopic,
+    pub storage: Arc<RemoteStorage>,
+    pub pieces: Vec<Piece>,
 }
 
-impl PartitionRestore<'_> {
+/// What all partitions have sent together.
+#[derive(Default)]
+pub struct Sent {
+    pub offsets: AtomicI64,
+    pub bytes: AtomicI64,
+}
+
+impl PartitionRestore {
     /// The end of the partition. Fails unless an earlier run of the same restore has left it there.
-    pub async fn resume_offset(&self, client: &mut Client) -> Result<Offset, ToolExit> {
-        let end = requests::offset(client, &self.target, LATEST).await?;
-        if end == 0 || self.is_restored_until(client, end).await? {
-            return Ok(end);
+    pub async fn resume_offset(&self, leaders: &mut Leaders) -> Result<Offset, ToolExit> {
+        let offsets = leaders.offsets_of(&self.target).await?;
+        if offsets.end == 0 || self.is_restored(leaders, offsets.clone()).await? {
+            return Ok(offsets.end);
         }
         Err(ToolExit::failed(format!(
             "{} has or had other records than those to restore. Choose another topic with --new-name.",
@@ -40,8 +43,7 @@ impl PartitionRestore<'_> {
         )))
     }
 
-    async fn is_restored_until(&self, client: &mut Client, end: Offset) -> Result<bool, ToolExit> {
-        let start = requests::offset(client, &self.target, EARLIEST).await?;
+    async fn is_restored(&self, leaders: &mut Leaders, Range { start, end }: Range<Offset>) -> Result<bool, ToolExit> {
         let Some(piece) = self.pieces.iter().rfind(|piece| piece.offsets.start < end) else {
             return Ok(start == end && self.pieces.first().is_some_and(|first| first.offsets.start == end));
         };
@@ -49,80 +51,68 @@ impl PartitionRestore<'_> {
         if last < start {
             return Ok(false);
         }
-        let stored = BatchReader::open(self.storage, &piece.segment, last..last + 1)
+        let stored = BatchReader::open(&self.storage, &piece.segment, last..last + 1)
             .await?
             .next()
             .await?;
         let stored = stored.and_then(|batch| BatchHeader::parse(&batch));
-        let own = requests::header_at(client, &self.target, last).await?;
-        if stored.is_none_or(|stored| (stored.base_offset, stored.crc) != (own.base_offset, own.crc)) {
+        let own = leaders.ask_one(&self.target, ReadHeader(last)).await?;
+        // The empty batch that covers a gap begins where the read does.
+        let is_same = |stored: BatchHeader| {
+            (stored.base_offset, stored.crc) == (own.base_offset, own.crc) || (stored.count, own.count) == (0, 0)
+        };
+        if !stored.is_some_and(is_same) {
             return Ok(false);
         }
         // Only the markers of `abort_open_transactions` may follow.
         let is_marker = |header: BatchHeader| header.is_control() && header.producer_id >= FIRST_RESTORED_PRODUCER_ID;
-        Ok(own.next_offset() == end || is_marker(requests::header_at(client, &self.target, end - 1).await?))
+        Ok(own.next_offset() == end || is_marker(leaders.ask_one(&self.target, ReadHeader(end - 1)).await?))
     }
 
-    pub async fn run(&self, client: &mut Client, mut next: Offset) -> Result<(), ToolExit> {
+    /// The number of offsets to send, if the partition ends at `next`.
+    pub fn offsets_from(&self, next: Offset) -> i64 {
+        self.pieces
+            .iter()
+            .map(|piece| (piece.offsets.end - piece.offsets.start.max(next)).max(0))
+            .sum()
+    }
+
+    pub async fn run(&self, leaders: &mut Leaders, mut next: Offset, sent: &Sent) -> Result<(), ToolExit> {
         let target = &self.target;
         let Some((first, last)) = self.pieces.first().zip(self.pieces.last()) else {
             print_line(format!("{target}: the store has no records"));
             return Ok(());
         };
-        let (start, end) = (first.offsets.start, last.offsets.end);
-        let mut megabytes = 0.0;
-        let mut reported = Instant::now();
+        let mut bytes = 0;
         for Piece { segment, offsets } in &self.pieces[self.pieces.partition_point(|piece| piece.offsets.end <= next)..]
         {
-            let mut reader = BatchReader::open(self.storage, segment, next.max(offsets.start)..offsets.end).await?;
+            next = next.max(offsets.start);
+            let mut reader = BatchReader::open(&self.storage, segment, next..offsets.end).await?;
             let mut chunk = reader.next().await?;
             while let Some(records) = chunk {
-                next = batches(&records).last().map_or(next, |last| last.header.next_offset());
-                megabytes += records.len() as f64 / 1e6;
-                let (sent, read) = tokio::join!(requests::append(client, target, records), reader.next());
-                sent?;
-                chunk = read?;
-                let percent = 100.0 * (next - start) as f64 / (end - start) as f64;
-                let line = format!("Partition {}: {percent:.0} %, {megabytes:.1} MB sent", target.index);
-                progress::show(&line);
-                if !progress::is_watched() && reported.elapsed() >= REPORT_INTERVAL {
-                    print_line(line);
-                    reported = Instant::now();
-                }
+                bytes += records.len();
+                sent.bytes.fetch_add(records.len() as i64, Ordering::Relaxed);
+                let append = Append {
+                    topic: self.topic.clone(),
+                    records: Some(records),
+                };
+                let (appended, read) = tokio::join!(leaders.ask_one(target, append), reader.next());
+                let end = appended?.end;
+                sent.offsets.fetch_add(end - next, Ordering::Relaxed);
+                (next, chunk) = (end, read?);
             }
         }
+        let (start, last, megabytes) = (first.offsets.start, last.offsets.end - 1, bytes as f64 / 1e6);
         print_line(format!(
-            "{target}: restored offsets {start}-{} ({megabytes:.1} MB sent)",
-            end - 1
+            "{target}: restored offsets {start}-{last} ({megabytes:.1} MB sent)"
         ));
-        self.abort_open_transactions(client, next).await
-    }
-
-    /// No coordinator knows them, so they would block `read_committed` consumers for good.
-    async fn abort_open_transactions(&self, client: &mut Client, end: Offset) -> Result<(), ToolExit> {
-        let mut open = requests::producers(client, &self.target).await?;
-        open.retain(|producer| {
-            producer.current_txn_start_offset >= 0 && producer.producer_id >= FIRST_RESTORED_PRODUCER_ID
-        });
-        for (producer, base_offset) in open.iter().zip(end..) {
-            let marker = EndMarker {
-                commit: false,
-                coordinator_epoch: producer.coordinator_epoch.max(0),
-                timestamp: producer.last_timestamp,
-            };
-            let spec = BatchSpec {
-                base_offset,
-                producer_id: producer.producer_id,
-                producer_epoch: producer.producer_epoch as i16,
-                ..BatchSpec::default()
-            };
-            requests::append(client, &self.target, marker.batch(spec)).await?;
+        let partitions = [(target.clone(), self.topic.clone())].into();
+        let aborted = leaders.abort_open_transactions(&partitions, |_, _, first| {
             print_line(format!(
-                "{}: aborted the transaction that began at offset {}, because its end was not restored. It may be \
-                 committed in other partitions.",
-                self.target, producer.current_txn_start_offset
+                "{target}: aborted the transaction that began at offset {first}, because its end was not restored. It \
+                 may be committed in other partitions."
             ));
-        }
-        Ok(())
+        });
+        Ok(aborted.await?)
     }
 }

@@ -1,7 +1,7 @@
 //! Chooses the topic in the store, and the pieces of segments that make up each partition.
 
-use super::text;
 use crate::exit::ToolExit;
+use crate::own_options::text;
 use crate::progress;
 use clap::ArgMatches;
 use ottla_tier::location::Location;
@@ -55,13 +55,18 @@ pub async fn histories(
     let mut histories = BTreeMap::new();
     let mut problems = Vec::new();
     for partition in topic.partitions().await? {
-        let pieces = pieces(topic, partition, limits.get(&partition)).await?;
+        let mut pieces = pieces(topic, partition, limits.get(&partition)).await?;
+        // Some layouts do not store where a segment ends, so a gap at its end looks like a missing segment.
+        for next in (1..pieces.len()).filter(|_| options.get_flag("compacted")) {
+            pieces[next - 1].offsets.end = pieces[next].offsets.start;
+        }
         let holes = history::holes(&pieces);
         if let Some((first, last)) = holes.first().zip(holes.last()) {
             let missing = Vec::from_iter(holes.iter().map(|hole| format!("{}-{}", hole.start, hole.end - 1)));
             problems.push(format!(
                 "The store lacks the offsets {} of {}-{partition}. Restore the later records with --offsets \
-                 {partition}:{}- or the earlier ones with --offsets {partition}:-{}",
+                 {partition}:{}- or the earlier ones with --offsets {partition}:-{}. If the topic was \
+                 compacted once, and no segment is lost, use --compacted.",
                 missing.join(", "),
                 topic.name,
                 last.end,

@@ -8,7 +8,7 @@ use ottla_client::client::{Client, To};
 use ottla_messages::create_topics_request::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
 use ottla_messages::create_topics_response::CreateTopicsResponse;
 use ottla_messages::metadata_response::MetadataResponseTopic;
-use ottla_types::ErrorCode;
+use ottla_types::{ErrorCode, Uuid};
 use std::collections::BTreeMap;
 
 /// The records keep their timestamps, so the cluster's defaults might delete them at once.
@@ -34,7 +34,13 @@ pub async fn find(client: &mut Client, name: &str) -> Result<Option<MetadataResp
         .transpose()
 }
 
-pub async fn create(client: &mut Client, name: &str, partitions: i32, options: &ArgMatches) -> Result<(), ClientError> {
+/// Returns the id of the new topic.
+pub async fn create(
+    client: &mut Client,
+    name: &str,
+    partitions: i32,
+    options: &ArgMatches,
+) -> Result<Uuid, ClientError> {
     let topic = CreatableTopic {
         name: name.into(),
         num_partitions: partitions,
@@ -49,16 +55,17 @@ pub async fn create(client: &mut Client, name: &str, partitions: i32, options: &
             .entry("local.retention.ms".into())
             .or_insert(local_ms.to_string());
     }
-    match create_with(client, topic.clone(), &configs).await {
+    let id = match create_with(client, topic.clone(), &configs).await {
         Err(failure) if failure.code == ErrorCode::InvalidConfig => {
             configs = plain;
-            create_with(client, topic, &configs).await?;
+            let id = create_with(client, topic, &configs).await?;
             print_line(format!(
                 "The topic is not tiered, so it must fit on the brokers' disks. {failure}"
             ));
+            id
         }
         created => created?,
-    }
+    };
     let listed = Vec::from_iter(configs.iter().map(|(key, value)| format!("{key}={value}")));
     print_line(format!(
         "Created topic {name} with {partitions} partition(s) and {}.",
@@ -69,10 +76,10 @@ pub async fn create(client: &mut Client, name: &str, partitions: i32, options: &
             "Retention by time is off, because the records keep their timestamps. Set it later with `ottla configs`.",
         );
     }
-    Ok(())
+    Ok(id)
 }
 
-async fn create_with(client: &mut Client, mut topic: CreatableTopic, configs: &Configs) -> Result<(), ClientError> {
+async fn create_with(client: &mut Client, mut topic: CreatableTopic, configs: &Configs) -> Result<Uuid, ClientError> {
     topic
         .configs
         .extend(configs.iter().map(|(key, value)| CreatableTopicConfig {
@@ -84,10 +91,8 @@ async fn create_with(client: &mut Client, mut topic: CreatableTopic, configs: &C
         ..CreateTopicsRequest::default()
     };
     let answer: CreateTopicsResponse = client.ask("createTopics", To::Anyone, &request).await?;
-    answer
-        .topics
-        .iter()
-        .try_for_each(|topic| ClientError::check(topic.error_code, topic.error_message.as_deref()))
+    let topic = answer.topics.first().ok_or_else(ClientError::lost)?;
+    ClientError::check(topic.error_code, topic.error_message.as_deref()).map(|()| topic.topic_id)
 }
 
 pub async fn check_configs(client: &mut Client, name: &str, options: &ArgMatches) -> Result<(), ToolExit> {

@@ -1,0 +1,82 @@
+//! Adds the ACLs of the source to the target. None is removed, so that producers can lose their rights in the source
+//! before they move.
+
+use crate::topics::in_the;
+use ottla_client::client::failure::ClientError;
+use ottla_client::client::{Client, To};
+use ottla_messages::create_acls_request::{AclCreation, CreateAclsRequest};
+use ottla_messages::create_acls_response::CreateAclsResponse;
+use ottla_messages::describe_acls_request::DescribeAclsRequest;
+use ottla_messages::describe_acls_response::DescribeAclsResponse;
+use std::collections::HashSet;
+
+/// Matches every resource type, pattern type, operation and permission.
+const ANY: i8 = 1;
+/// The permission type of an ACL that allows.
+const ALLOW: i8 = 3;
+const ACLS_PER_REQUEST: usize = 5_000;
+
+/// The ACLs that the target lacks.
+pub(crate) async fn missing(source: &mut Client, target: &mut Client) -> Result<Vec<AclCreation>, ClientError> {
+    let key = |acl: &AclCreation| {
+        let kinds = [
+            acl.resource_type,
+            acl.resource_pattern_type,
+            acl.operation,
+            acl.permission_type,
+        ];
+        (kinds, [&acl.resource_name, &acl.principal, &acl.host].map(Clone::clone))
+    };
+    let present = describe(target).await.map_err(|failure| in_the("target", &failure))?;
+    let present: HashSet<_> = present.iter().map(key).collect();
+    let mut wanted = describe(source).await.map_err(|failure| in_the("source", &failure))?;
+    wanted.retain(|acl| !present.contains(&key(acl)));
+    // No user may get more rights for a moment than in the source.
+    wanted.sort_by_key(|acl| acl.permission_type == ALLOW);
+    Ok(wanted)
+}
+
+/// Returns how many ACLs were added.
+pub(crate) async fn copy(source: &mut Client, target: &mut Client) -> Result<usize, ClientError> {
+    let missing = missing(source, target).await?;
+    for creations in missing.chunks(ACLS_PER_REQUEST) {
+        let request = CreateAclsRequest {
+            creations: creations.to_vec(),
+        };
+        let response: CreateAclsResponse = target.ask("createAcls", To::Anyone, &request).await?;
+        for result in response.results {
+            ClientError::check(result.error_code, result.error_message.as_deref())
+                .map_err(|failure| in_the("target", &failure))?;
+        }
+    }
+    Ok(missing.len())
+}
+
+async fn describe(client: &mut Client) -> Result<Vec<AclCreation>, ClientError> {
+    let request = DescribeAclsRequest {
+        resource_type_filter: ANY,
+        resource_name_filter: None,
+        pattern_type_filter: ANY,
+        principal_filter: None,
+        host_filter: None,
+        operation: ANY,
+        permission_type: ANY,
+    };
+    let response: DescribeAclsResponse = client.ask("describeAcls", To::Anyone, &request).await?;
+    ClientError::check(
+        response.error_code,
+        response.error_message.as_deref().filter(|text| !text.is_empty()),
+    )?;
+    let acls = response.resources.iter().flat_map(|resource| {
+        resource.acls.iter().map(|acl| AclCreation {
+            resource_type: resource.resource_type,
+            resource_name: resource.resource_name.clone(),
+            resource_pattern_type: resource.pattern_type,
+            principal: acl.principal.clone(),
+            host: acl.host.clone(),
+            operation: acl.operation,
+            permission_type: acl.permission_type,
+        })
+    });
+    Ok(acls.collect())
+}

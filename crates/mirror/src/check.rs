@@ -1,0 +1,177 @@
+//! Finds out what a mirror would copy, and what would stop it. It changes nothing.
+
+use crate::calls::check_support;
+use crate::groups::{Group, GroupState};
+use crate::leaders::Leaders;
+use crate::run::note;
+use crate::status::Status;
+use crate::topics::{Pair, Topic};
+use crate::{Settings, acls};
+use ottla_client::client::failure::ClientError;
+use ottla_client::client::partitions::by_topic;
+use ottla_client::client::{Client, To};
+use ottla_messages::describe_log_dirs_request::{DescribableLogDirTopic, DescribeLogDirsRequest};
+use ottla_messages::describe_log_dirs_response::DescribeLogDirsResponse;
+use ottla_messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
+use ottla_messages::metadata_response::MetadataResponse;
+use std::collections::BTreeMap;
+
+/// A mirror that pauses for longer than `delete.retention.ms` may have to copy a compacted topic again.
+const ADVISED_RETENTION_MS: i64 = 3_600_000;
+/// The operations on a topic that a mirror needs, with their codes.
+const SOURCE_RIGHTS: [(&str, u32); 1] = [("Read", 3)];
+const TARGET_RIGHTS: [(&str, u32); 5] = [
+    ("Read", 3),
+    ("Write", 4),
+    ("Delete", 6),
+    ("Alter", 7),
+    ("AlterConfigs", 11),
+];
+
+pub struct Check {
+    pub status: Status,
+    /// The size of one replica of each topic; empty if the source does not tell it.
+    pub bytes: BTreeMap<String, i64>,
+    pub problems: Vec<String>,
+    pub warnings: Vec<String>,
+}
+
+impl Check {
+    pub async fn new(source: &mut Leaders, target: &mut Leaders, settings: &Settings) -> Result<Check, ClientError> {
+        let status = Status::new(source, target, settings).await?;
+        let (source, target) = (&mut source.client, &mut target.client);
+        let (mut problems, mut warnings, mut chosen) = (Vec::new(), Vec::new(), Vec::new());
+        for (name, pair) in &status.survey.pairs {
+            match pair {
+                Pair::New { source } | Pair::Mirrored { source, .. } => {
+                    warnings.extend(note(name, pair).into_iter().chain(short_retention(source)));
+                    chosen.push(source);
+                }
+                _ => problems.extend(note(name, pair)),
+            }
+        }
+        match chosen.first() {
+            Some(topic) => problems.extend(
+                check_support(target, &topic.name, "A mirror")
+                    .await
+                    .err()
+                    .map(|failure| failure.to_string()),
+            ),
+            None => problems
+                .push("There is no topic to copy. The source shows a topic only with the permission Describe.".into()),
+        }
+        problems.extend(missing_rights(source, &chosen, "source", &SOURCE_RIGHTS).await?);
+        problems.extend(missing_rights(target, &chosen, "target", &TARGET_RIGHTS).await?);
+        for (topic, outcome) in status.survey.create(target, settings, true).await? {
+            problems.extend(
+                outcome
+                    .err()
+                    .map(|failure| format!("The target refuses to create {topic}: {failure}")),
+            );
+        }
+        problems.extend(
+            status
+                .partitions
+                .iter()
+                .filter_map(|(name, status)| Some(format!("{name}: {}", status.problem.as_ref()?))),
+        );
+        for group @ Group { state, .. } in &status.groups {
+            let list = if matches!(state, GroupState::Failed(_)) {
+                &mut problems
+            } else {
+                &mut warnings
+            };
+            list.extend(group.warning());
+        }
+        if settings.copies_acls {
+            problems.extend(
+                acls::missing(source, target)
+                    .await
+                    .err()
+                    .map(|failure| format!("The ACLs cannot be copied. {failure}")),
+            );
+        }
+        let bytes = sizes(source, &status).await.unwrap_or_default();
+        Ok(Check {
+            status,
+            bytes,
+            problems,
+            warnings,
+        })
+    }
+}
+
+fn short_retention(Topic { name, configs, .. }: &Topic) -> Option<String> {
+    let retention_ms = configs.delete_retention_ms();
+    (configs.is_compacted() && retention_ms < ADVISED_RETENTION_MS).then(|| {
+        format!("{name} keeps tombstones for only {retention_ms} ms. Raise delete.retention.ms in the source, or a pause of the mirror may stop it.")
+    })
+}
+
+/// A broker tells the rights only for topics that exist.
+async fn missing_rights(
+    client: &mut Client,
+    topics: &[&Topic],
+    side: &str,
+    needed: &[(&str, u32)],
+) -> Result<Vec<String>, ClientError> {
+    let named = |topic: &&Topic| MetadataRequestTopic {
+        name: Some(topic.name.as_str().into()),
+        ..MetadataRequestTopic::default()
+    };
+    let request = MetadataRequest {
+        topics: Some(topics.iter().map(named).collect()),
+        allow_auto_topic_creation: false,
+        include_topic_authorized_operations: true,
+        ..MetadataRequest::default()
+    };
+    let response: MetadataResponse = client.ask("describeTopics", To::Anyone, &request).await?;
+    let told = response
+        .topics
+        .into_iter()
+        .filter(|topic| topic.error_code == 0 && topic.topic_authorized_operations >= 0);
+    let problems = told.filter_map(|topic| {
+        let missing = needed
+            .iter()
+            .filter(|(_, code)| topic.topic_authorized_operations & (1 << code) == 0);
+        let missing = Vec::from_iter(missing.map(|(name, _)| *name)).join(", ");
+        (!missing.is_empty()).then(|| {
+            format!(
+                "In the {side}, the topic {} needs the permission {missing}.",
+                topic.name.unwrap_or_default()
+            )
+        })
+    });
+    Ok(problems.collect())
+}
+
+/// Adds up the largest replica of each partition. Managed services often refuse this request.
+async fn sizes(source: &mut Client, status: &Status) -> Result<BTreeMap<String, i64>, ClientError> {
+    let topics = by_topic(&status.partitions)
+        .into_iter()
+        .map(|(topic, partitions)| DescribableLogDirTopic {
+            topic: topic.into(),
+            partitions: partitions.into_iter().map(|(index, _)| index).collect(),
+        });
+    let request = DescribeLogDirsRequest {
+        topics: Some(topics.collect()),
+        ..DescribeLogDirsRequest::default()
+    };
+    let mut largest = BTreeMap::new();
+    for (broker, _) in source.brokers("listNodes").await? {
+        let response: DescribeLogDirsResponse = source.ask("describeLogDirs", To::Node(broker), &request).await?;
+        for topic in response.results.iter().flat_map(|dir| &dir.topics) {
+            for partition in &topic.partitions {
+                let size = largest
+                    .entry((topic.name.clone(), partition.partition_index))
+                    .or_insert(0);
+                *size = partition.partition_size.max(*size);
+            }
+        }
+    }
+    let mut sizes = BTreeMap::new();
+    for ((topic, _), size) in largest {
+        *sizes.entry(topic.into()).or_insert(0) += size;
+    }
+    Ok(sizes)
+}

@@ -1,0 +1,160 @@
+//! Copies the committed offsets of groups.
+
+use crate::Settings;
+use crate::topics::in_the;
+use ottla_client::client::Client;
+use ottla_client::client::failure::ClientError;
+use ottla_client::client::offsets::{self, StableOffsets};
+use ottla_client::client::partitions::TopicPartition;
+use ottla_types::{ErrorCode, Offset};
+use std::collections::BTreeMap;
+
+/// The ends of the mirrored partitions in the target.
+pub(crate) type Ends = BTreeMap<TopicPartition, Offset>;
+
+/// A group of the source that has offsets in mirrored partitions.
+pub struct Group {
+    pub id: String,
+    pub state: GroupState,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum GroupState {
+    /// The offsets are the same, and it has no members in the source.
+    Ready,
+    /// It has members in the source.
+    Active,
+    /// Some offsets are not copied yet, or lie beyond the copied records.
+    Behind,
+    /// An open transaction may replace some offsets.
+    InTransaction,
+    /// It has members in the target.
+    Moved,
+    /// An offset is higher in the target. It is never lowered, because the group may have run there.
+    Ahead(TopicPartition),
+    Failed(String),
+}
+
+/// The states of the chosen groups. With `copies`, their offsets are copied first.
+pub(crate) async fn follow(
+    source: &mut Client,
+    target: &mut Client,
+    settings: &Settings,
+    ends: &Ends,
+    copies: bool,
+) -> Result<Vec<Group>, ClientError> {
+    let listed = source
+        .groups(&[], &[])
+        .await
+        .map_err(|failure| in_the("source", &failure))?;
+    let in_target = target
+        .groups(&[], &[])
+        .await
+        .map_err(|failure| in_the("target", &failure))?;
+    let has_members = |state: &str| !matches!(state, "" | "Empty" | "Dead");
+    let mut groups = Vec::new();
+    for (id, group) in listed {
+        if !settings.groups.is_match(&id) {
+            continue;
+        }
+        if group.protocol_type == "share" {
+            settings.messages.once(format!("The share group {id} is not copied."));
+            continue;
+        }
+        let has_moved = in_target.get(&id).is_some_and(|group| has_members(&group.group_state));
+        let state = match follow_one(source, target, &id, ends, copies && !has_moved).await {
+            Ok(None) => continue,
+            Ok(Some(_)) if has_moved => GroupState::Moved,
+            Ok(Some(GroupState::Ready | GroupState::Behind | GroupState::InTransaction))
+                if has_members(&group.group_state) =>
+            {
+                GroupState::Active
+            }
+            Ok(Some(state)) => state,
+            Err(failure) if failure.code == ErrorCode::UnknownMemberId => GroupState::Moved,
+            Err(failure) => GroupState::Failed(failure.to_string()),
+        };
+        groups.push(Group { id, state });
+    }
+    Ok(groups)
+}
+
+/// Returns `None` if the group has no offsets in mirrored partitions.
+async fn follow_one(
+    source: &mut Client,
+    target: &mut Client,
+    id: &str,
+    ends: &Ends,
+    copies: bool,
+) -> Result<Option<GroupState>, ClientError> {
+    let mut wanted = offsets::stable(source, id)
+        .await
+        .map_err(|failure| in_the("source", &failure))?;
+    wanted.retain(|partition, _| ends.contains_key(partition));
+    if wanted.is_empty() {
+        return Ok(None);
+    }
+    let present = offsets::stable(target, id)
+        .await
+        .map_err(|failure| in_the("target", &failure))?;
+    let (state, changes) = plan(wanted, &present, ends);
+    if changes.is_empty() {
+        return Ok(Some(state));
+    } else if !copies {
+        return Ok(Some(if state == GroupState::Ready {
+            GroupState::Behind
+        } else {
+            state
+        }));
+    }
+    // The leader epochs of the source mean nothing here, and a higher one would stall consumers. They are left out.
+    let changes = changes
+        .iter()
+        .map(|(partition, (offset, metadata))| (partition, (*offset, metadata.as_str())));
+    offsets::commit_with_metadata(target, id, changes.collect())
+        .await
+        .map_err(|failure| in_the("target", &failure))?;
+    Ok(Some(state))
+}
+
+/// The offsets to commit, and the state of the group after that.
+fn plan(
+    wanted: StableOffsets,
+    present: &StableOffsets,
+    ends: &Ends,
+) -> (GroupState, BTreeMap<TopicPartition, (Offset, String)>) {
+    let (mut state, mut changes) = (GroupState::Ready, BTreeMap::new());
+    for (partition, wanted) in wanted {
+        let present = present.get(&partition);
+        let (Some((offset, metadata)), None | Some(Some(_))) = (wanted, present) else {
+            state = GroupState::InTransaction;
+            continue;
+        };
+        let present = present.and_then(Option::as_ref);
+        // A consumer would reset an offset beyond the end.
+        let capped = (offset.min(ends[&partition]), metadata);
+        if state == GroupState::Ready && present.is_some_and(|(present, _)| *present > offset) {
+            state = GroupState::Ahead(partition.clone());
+        } else if state == GroupState::Ready && capped.0 < offset {
+            state = GroupState::Behind;
+        }
+        if present.is_none_or(|present| present.0 <= capped.0 && *present != capped) {
+            changes.insert(partition, capped);
+        }
+    }
+    (state, changes)
+}
+
+impl Group {
+    /// What the user should know about this group.
+    pub(crate) fn warning(&self) -> Option<String> {
+        let id = &self.id;
+        match &self.state {
+            GroupState::Ahead(partition) => Some(format!(
+                "The group {id} has a higher offset for {partition} in the target, and keeps it."
+            )),
+            GroupState::Failed(reason) => Some(format!("The offsets of the group {id} cannot be copied. {reason}")),
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,293 @@
+//! Decides how the copy of one partition goes on. It does no I/O.
+//!
+//! Two things can make a copy differ from its source without any error:
+//!
+//! - **The source was truncated**, and has other records at the same offsets. So after each interruption, the next fetch
+//!   begins with the last batch of the copy, which must be the same.
+//! - **Compaction has removed a tombstone or a marker** for records that were copied earlier. That takes
+//!   `delete.retention.ms`, so only an old gap after a long time is suspect.
+//!
+//! Compaction also changes batches in harmless ways. So in both cases a comparison of the records decides.
+
+use crate::calls::{Fetched, first_header};
+use bytes::Bytes;
+use ottla_records::control::EndMarker;
+use ottla_records::header::MAGIC;
+use ottla_records::{Batch, BatchHeader, batches, restored};
+use ottla_types::{LeaderEpoch, Offset, Timestamp};
+use std::ops::Range;
+
+/// Without this, a copy could never pass a gap if `delete.retention.ms` is almost 0.
+const MIN_SAFE_MS: i64 = 1_000;
+
+pub(crate) const COPY_AGAIN: &str = "To copy the topic again, delete it in the target.";
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Phase {
+    /// The end of the copy has to be looked up, because an append may or may not have happened.
+    #[default]
+    Unlocated,
+    /// The source has to show that it still has the last batch.
+    Unconfirmed,
+    Copying,
+    Comparing(Suspicion),
+    Stopped(String),
+}
+
+/// Why the records of both sides are compared.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Suspicion {
+    /// The last batch, which begins at this offset, is not the same in the source.
+    OtherBatch(Offset),
+    OldGap,
+}
+
+/// The state of one partition.
+#[derive(Debug, Default)]
+pub(crate) struct PartitionCopy {
+    pub phase: Phase,
+    /// The committed offsets of the target. It was never written if they end at 0.
+    pub copied: Range<Offset>,
+    /// The log start and the high watermark of the source.
+    pub source: Range<Offset>,
+    /// Whether the source has answered yet.
+    is_known: bool,
+    /// The last batch of the target, unless that is deleted.
+    last: Option<BatchHeader>,
+    /// The leader epoch of the source.
+    epoch: LeaderEpoch,
+    /// Until this time, the source keeps all tombstones and markers for the records that were copied.
+    safe_until: Timestamp,
+    /// Since when all attempts have failed, and the last error.
+    pub failure: Option<(Timestamp, String)>,
+}
+
+/// Batches that continue the copy.
+#[derive(Debug)]
+pub(crate) struct NextBatches {
+    pub records: Bytes,
+    last: BatchHeader,
+    safe_until: Timestamp,
+}
+
+impl PartitionCopy {
+    /// The first offset that is missing.
+    pub fn position(&self) -> Offset {
+        if self.copied.end == 0 {
+            self.source.start
+        } else {
+            self.copied.end
+        }
+    }
+
+    pub fn lag(&self) -> i64 {
+        (self.source.end - self.position()).max(0)
+    }
+
+    /// Whether the source's end may have moved unseen.
+    pub fn is_waiting(&self) -> bool {
+        !self.is_known || self.failure.is_some() || matches!(self.phase, Phase::Comparing(_))
+    }
+
+    /// Where to fetch from a leader with this epoch; `None` if the partition has to wait.
+    pub fn fetch_offset(&mut self, epoch: LeaderEpoch) -> Option<Offset> {
+        if self.phase == Phase::Copying && self.epoch != epoch {
+            self.doubt();
+        }
+        let offset = match self.phase {
+            Phase::Unconfirmed => self.copied.end - 1,
+            Phase::Copying => self.position(),
+            _ => return None,
+        };
+        self.epoch = epoch;
+        Some(offset)
+    }
+
+    pub fn located(&mut self, copied: Range<Offset>, last: Option<BatchHeader>) {
+        (self.copied, self.last, self.phase) = (copied, last, Phase::Copying);
+        self.doubt();
+    }
+
+    /// Call this if the source may have changed unseen.
+    pub fn doubt(&mut self) {
+        if self.phase == Phase::Copying && self.last.is_some() {
+            self.phase = Phase::Unconfirmed;
+        }
+    }
+
+    pub fn failed(&mut self, error: String, now: Timestamp) {
+        let since = self.failure.take().map_or(now, |(since, _)| since);
+        self.failure = Some((since, error));
+        self.doubt();
+    }
+
+    /// Whether this response calls for `source_has`. A new leader's high watermark may be too low for a moment.
+    pub fn is_beyond(&self, fetched: &Fetched) -> bool {
+        self.phase == Phase::Unconfirmed && fetched.high_watermark < self.copied.end
+    }
+
+    /// The fetch offset was out of range, and these are the offsets of the source.
+    pub fn source_has(&mut self, offsets: Range<Offset>) {
+        if let Some(reason) = mismatch(&self.copied, &offsets) {
+            self.phase = Phase::Stopped(reason);
+        } else if offsets.start >= self.copied.end {
+            self.phase = Phase::Copying;
+        } else {
+            self.doubt();
+        }
+        self.source = offsets;
+    }
+
+    /// `retention_ms` is the source's `delete.retention.ms`, and `asked_at` the time before the fetch.
+    pub fn fetched(
+        &mut self,
+        fetched: &Fetched,
+        retention_ms: i64,
+        asked_at: Timestamp,
+        now: Timestamp,
+    ) -> Option<NextBatches> {
+        let position = self.position();
+        let is_new = self.copied.end == 0;
+        self.source = fetched.log_start.max(self.source.start)..fetched.high_watermark;
+        self.is_known = true;
+        let records = self.confirm(&fetched.records)?;
+        let renewed = asked_at.saturating_add(retention_ms.max(MIN_SAFE_MS));
+        if self.copied.is_empty() {
+            self.safe_until = renewed;
+        }
+        let (mut next, mut last, mut out) = (position, self.last, Vec::with_capacity(records.len()));
+        let mut rest = batches(records);
+        let mut obstacle = None;
+        while let Some(batch) = rest.next() {
+            let header = &batch.header;
+            if is_new && out.is_empty() {
+                // DeleteRecords can move the log start into a batch.
+                next = next.min(header.base_offset);
+            }
+            obstacle = refusal(&batch, next).map(Phase::Stopped);
+            // What is missing was written after the batch before it. A time in the future says nothing.
+            let is_recent = |last: BatchHeader| (now.saturating_sub(retention_ms)..=now).contains(&last.max_timestamp);
+            let has_gap = header.base_offset > next || header.count <= header.last_offset_delta;
+            if obstacle.is_none()
+                && has_gap
+                && !self.copied.is_empty()
+                && now >= self.safe_until
+                && !last.is_some_and(is_recent)
+            {
+                obstacle = Some(Phase::Comparing(Suspicion::OldGap));
+            }
+            if obstacle.is_some() || (header.base_offset > next && !rest.confirms_gap(next, header, out.is_empty())) {
+                break;
+            }
+            last = Some(restored::push(&mut out, next, &batch));
+            next = header.next_offset();
+        }
+        if is_new && records.is_empty() && next > 0 && next == fetched.high_watermark {
+            // All records are deleted, but new ones must continue at the same offset.
+            restored::fill(&mut out, next - 1..next);
+            last = BatchHeader::parse(&out);
+        }
+        let safe_until = if next >= fetched.high_watermark {
+            renewed
+        } else {
+            self.safe_until
+        };
+        // The batches before an obstacle are copied first, and the next fetch meets it again.
+        if let Some(last) = last.filter(|_| !out.is_empty()) {
+            self.phase = Phase::Unlocated;
+            return Some(NextBatches {
+                records: out.into(),
+                last,
+                safe_until,
+            });
+        }
+        let too_short = || first_header(records).as_ref().and_then(old_format).map(Phase::Stopped);
+        self.phase = obstacle.or_else(too_short).unwrap_or(Phase::Copying);
+        (self.safe_until, self.failure) = (safe_until, None);
+        None
+    }
+
+    /// Returns the new batches, once the source has shown the last one again.
+    fn confirm<'a>(&mut self, records: &'a [u8]) -> Option<&'a [u8]> {
+        let Some(last) = self.last.filter(|_| self.phase == Phase::Unconfirmed) else {
+            return Some(records);
+        };
+        let first = Batch::parse(records)?;
+        let header = restored::header_of(&first);
+        if (header.base_offset, header.crc) != (last.base_offset, last.crc) {
+            self.phase = Phase::Comparing(Suspicion::OtherBatch(last.base_offset));
+            return None;
+        }
+        Some(&records[first.size()..])
+    }
+
+    pub fn appended(&mut self, batches: &NextBatches, copied: Range<Offset>) {
+        (self.copied, self.last, self.safe_until) = (copied, Some(batches.last), batches.safe_until);
+        (self.phase, self.failure) = (Phase::Copying, None);
+    }
+
+    /// The offset below which the target must delete its records, because the source has done so.
+    pub fn due_deletion(&self) -> Option<Offset> {
+        Some(self.source.start.min(self.copied.end))
+            .filter(|start| self.phase == Phase::Copying && *start > self.copied.start)
+    }
+
+    /// A comparison that began at `began_at` has found no difference.
+    pub fn is_equal(&mut self, retention_ms: i64, began_at: Timestamp, now: Timestamp) {
+        if self.phase == Phase::Comparing(Suspicion::OldGap) {
+            // The copier needs a moment to notice.
+            self.safe_until = began_at.saturating_add(retention_ms).max(now + 2 * MIN_SAFE_MS);
+        }
+        (self.phase, self.failure) = (Phase::Copying, None);
+    }
+}
+
+/// Why a copy with these offsets cannot continue a source with those.
+pub(crate) fn mismatch(copied: &Range<Offset>, source: &Range<Offset>) -> Option<String> {
+    let end = copied.end;
+    if source.end < end {
+        let source_end = source.end;
+        Some(format!(
+            "The source ends at offset {source_end}, but the copy at {end}. The source was truncated or created again. {COPY_AGAIN}"
+        ))
+    } else if end > 0 && source.start > end {
+        let last = source.start - 1;
+        Some(format!(
+            "The source has deleted the offsets {end}-{last} before they were copied. {COPY_AGAIN}"
+        ))
+    } else {
+        None
+    }
+}
+
+pub(crate) fn old_format(header: &BatchHeader) -> Option<String> {
+    let BatchHeader { base_offset, magic, .. } = header;
+    (*magic != MAGIC).then(|| {
+        format!(
+            "The source has records of the old format {magic} at offset {base_offset}. Only format 2, from Kafka 0.11 on, \
+             can be copied. Delete the old records in the source, or wait for its retention."
+        )
+    })
+}
+
+/// Why this batch cannot follow the offset `next`.
+fn refusal(batch: &Batch<'_>, next: Offset) -> Option<String> {
+    let header = &batch.header;
+    let offset = header.base_offset;
+    if header.magic != MAGIC {
+        old_format(header)
+    } else if !header.is_plausible(0) || !batch.is_intact() || offset - next > restored::MAX_GAP {
+        Some(format!("The source has a corrupt batch after offset {}.", next - 1))
+    } else if offset < next {
+        Some(format!(
+            "A batch of the source overlaps the copy at offset {offset}. The source was truncated or created again. {COPY_AGAIN}"
+        ))
+    } else if header.is_control() && header.count > 0 && EndMarker::read(batch).is_none() {
+        Some(format!("The source has an unknown control batch at offset {offset}."))
+    } else {
+        None
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,358 @@
+//! Finds the topics of both clusters, and lets those of the target follow: their existence, partitions and configs.
+
+use crate::Settings;
+use crate::calls::TargetTopic;
+use crate::configs::{Configs, MIRROR_SOURCE};
+use crate::partition::COPY_AGAIN;
+use compact_str::CompactString;
+use ottla_client::client::failure::ClientError;
+use ottla_client::client::partitions::TopicPartition;
+use ottla_client::client::{Client, To};
+use ottla_messages::create_partitions_request::{CreatePartitionsRequest, CreatePartitionsTopic};
+use ottla_messages::create_partitions_response::CreatePartitionsResponse;
+use ottla_messages::create_topics_request::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
+use ottla_messages::create_topics_response::CreateTopicsResponse;
+use ottla_messages::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
+use ottla_messages::describe_configs_response::DescribeConfigsResponse;
+use ottla_messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
+};
+use ottla_messages::incremental_alter_configs_response::IncrementalAlterConfigsResponse;
+use ottla_types::{ErrorCode, Uuid};
+use std::collections::BTreeMap;
+
+/// The resource type of topics.
+const TOPIC: i8 = 2;
+/// A broker limits the size of its response, and a controller that of its decision.
+pub(crate) const TOPICS_PER_REQUEST: usize = 200;
+/// A promotion begins by putting this before the mirror source. No mirror can write then, and no producer yet.
+pub(crate) const PROMOTING: &str = "promoting:";
+const TIMEOUT_MS: i32 = 20_000;
+
+/// A topic in one of the clusters.
+#[derive(Clone, Debug)]
+pub struct Topic {
+    pub name: String,
+    pub id: Uuid,
+    pub partition_count: i32,
+    replication_factor: i16,
+    pub configs: Configs,
+}
+
+impl Topic {
+    pub fn partitions(&self) -> impl Iterator<Item = TopicPartition> {
+        (0..self.partition_count).map(|index| TopicPartition::new(&self.name, index))
+    }
+
+    pub(crate) fn mirror_source(&self) -> Option<&str> {
+        self.configs.get(MIRROR_SOURCE)
+    }
+
+    pub(crate) fn as_target(&self) -> TargetTopic {
+        TargetTopic {
+            id: self.id,
+            mirror_source: self.mirror_source().map(Into::into),
+        }
+    }
+}
+
+/// How a topic of the source and that of the same name in the target are related.
+#[derive(Clone, Debug)]
+pub enum Pair {
+    New {
+        source: Topic,
+    },
+    Mirrored {
+        source: Topic,
+        target: Topic,
+    },
+    /// A promotion has begun.
+    Promoting {
+        target: Topic,
+    },
+    /// The target's topic is no mirror. It was promoted, or never was one.
+    Writable,
+    /// The topic cannot be copied, for this reason.
+    Stopped(String),
+}
+
+/// The chosen topics of both clusters, by name.
+pub struct Survey {
+    source_cluster: String,
+    pub pairs: BTreeMap<String, Pair>,
+}
+
+impl Survey {
+    pub async fn new(source: &mut Client, target: &mut Client, settings: &Settings) -> Result<Survey, ClientError> {
+        let (source_cluster, sources) = describe(source, settings)
+            .await
+            .map_err(|failure| in_the("source", &failure))?;
+        let (target_cluster, mut targets) = describe(target, settings)
+            .await
+            .map_err(|failure| in_the("target", &failure))?;
+        if source_cluster == target_cluster && source.known() == target.known() {
+            return Err(ClientError::general("The source and the target are the same cluster."));
+        }
+        let mut survey = Survey {
+            source_cluster,
+            pairs: BTreeMap::new(),
+        };
+        for (name, source) in sources {
+            let pair = match (source, targets.remove(&name).transpose()) {
+                (Err(failure), _) => Pair::Stopped(format!("The source does not tell its configs: {failure}")),
+                (_, Err(failure)) => Pair::Stopped(format!("The target does not tell its configs: {failure}")),
+                (Ok(source), Ok(None)) => Pair::New { source },
+                (Ok(source), Ok(Some(target))) => survey.relate(Some(source), target),
+            };
+            survey.pairs.insert(name, pair);
+        }
+        for target in targets.into_values().flatten() {
+            if target.mirror_source().is_some_and(|named| survey.is_source(named)) {
+                survey.pairs.insert(target.name.clone(), survey.relate(None, target));
+            }
+        }
+        Ok(survey)
+    }
+
+    fn relate(&self, source: Option<Topic>, target: Topic) -> Pair {
+        let Some(named) = target.mirror_source() else {
+            return Pair::Writable;
+        };
+        let is_same = |source: &Topic| named == self.name_of(source) || named == self.source_cluster;
+        let force = "To keep what was copied, promote it with --force.";
+        match source {
+            _ if named.starts_with(PROMOTING) => Pair::Promoting { target },
+            _ if !self.is_source(named) => Pair::Stopped(format!("It mirrors another cluster: {named}.")),
+            None => Pair::Stopped(format!("The source has deleted the topic, or hides it. {force}")),
+            Some(source) if is_same(&source) && source.partition_count >= target.partition_count => {
+                Pair::Mirrored { source, target }
+            }
+            Some(source) if is_same(&source) => Pair::Stopped(format!(
+                "It has more partitions than in the source. {COPY_AGAIN} {force}"
+            )),
+            Some(_) => Pair::Stopped(format!(
+                "The source has deleted the topic, and created it again. {COPY_AGAIN} {force}"
+            )),
+        }
+    }
+
+    fn is_source(&self, named: &str) -> bool {
+        let named = named.strip_prefix(PROMOTING).unwrap_or(named);
+        named.split('/').next() == Some(&self.source_cluster)
+    }
+
+    fn name_of(&self, source: &Topic) -> String {
+        match source.id {
+            Uuid::ZERO => self.source_cluster.clone(),
+            id => format!("{}/{id}", self.source_cluster),
+        }
+    }
+
+    /// The source and the target of each mirrored topic.
+    pub fn mirrored(&self) -> impl Iterator<Item = (&Topic, &Topic)> {
+        self.pairs.values().filter_map(|pair| match pair {
+            Pair::Mirrored { source, target } => Some((source, target)),
+            _ => None,
+        })
+    }
+
+    /// Changes the target. Returns what was changed or refused, by topic.
+    pub(crate) async fn follow(&self, target: &mut Client, settings: &Settings) -> Result<Outcomes, ClientError> {
+        let mut outcomes = self.create(target, settings, false).await?;
+        let mut request = CreatePartitionsRequest {
+            timeout_ms: TIMEOUT_MS,
+            ..CreatePartitionsRequest::default()
+        };
+        let mut changes = BTreeMap::new();
+        for (source, target) in self.mirrored() {
+            if source.partition_count > target.partition_count {
+                request.topics.push(CreatePartitionsTopic {
+                    name: source.name.as_str().into(),
+                    count: source.partition_count,
+                    assignments: None,
+                });
+            }
+            changes.extend(
+                Some(source.configs.changes(&target.configs))
+                    .filter(|changes| !changes.is_empty())
+                    .map(|changes| (source.name.clone(), changes)),
+            );
+        }
+        outcomes.extend(alter_configs(target, &changes).await?);
+        if !request.topics.is_empty() {
+            let response: CreatePartitionsResponse = target.ask("createPartitions", To::Anyone, &request).await?;
+            outcomes.extend(
+                response
+                    .results
+                    .iter()
+                    .map(|result| outcome(&result.name, result.error_code, &result.error_message)),
+            );
+        }
+        Ok(outcomes)
+    }
+
+    /// Creates the topics that are new.
+    pub(crate) async fn create(
+        &self,
+        target: &mut Client,
+        settings: &Settings,
+        validate_only: bool,
+    ) -> Result<Outcomes, ClientError> {
+        let new = self.pairs.values().filter_map(|pair| match pair {
+            Pair::New { source } => Some(source),
+            _ => None,
+        });
+        let mut outcomes = Outcomes::new();
+        for sources in Vec::from_iter(new).chunks(TOPICS_PER_REQUEST) {
+            let mut request = CreateTopicsRequest {
+                topics: sources.iter().map(|source| self.creatable(source, settings)).collect(),
+                timeout_ms: TIMEOUT_MS,
+                validate_only: true,
+            };
+            if settings.replication_factor.is_none() {
+                // A broker that is down for a moment must not lower the factor.
+                let brokers = i16::try_from(target.cluster(true).await?.brokers.len()).unwrap_or(i16::MAX);
+                let tried: CreateTopicsResponse = target.ask("createTopics", To::Anyone, &request).await?;
+                let default = tried
+                    .topics
+                    .iter()
+                    .map(|topic| topic.replication_factor)
+                    .max()
+                    .unwrap_or(1);
+                for (topic, source) in request.topics.iter_mut().zip(sources) {
+                    topic.replication_factor = source.replication_factor.max(default).min(brokers).max(1);
+                }
+            }
+            request.validate_only = validate_only;
+            let response: CreateTopicsResponse = target.ask("createTopics", To::Anyone, &request).await?;
+            // Another mirror may have been faster, or the metadata was old.
+            let created = response
+                .topics
+                .iter()
+                .map(|topic| match ErrorCode::from_code(topic.error_code) {
+                    ErrorCode::TopicAlreadyExists => outcome(&topic.name, 0, &None),
+                    _ => outcome(&topic.name, topic.error_code, &topic.error_message),
+                });
+            outcomes.extend(created);
+        }
+        Ok(outcomes)
+    }
+
+    fn creatable(&self, source: &Topic, settings: &Settings) -> CreatableTopic {
+        let mut configs = source.configs.copied();
+        configs.insert(MIRROR_SOURCE.into(), self.name_of(source));
+        CreatableTopic {
+            name: source.name.as_str().into(),
+            num_partitions: source.partition_count,
+            replication_factor: settings.replication_factor.unwrap_or(-1),
+            configs: Vec::from_iter(configs.into_iter().map(|(name, value)| CreatableTopicConfig {
+                name: name.into(),
+                value: Some(value.into()),
+            })),
+            ..CreatableTopic::default()
+        }
+    }
+}
+
+/// The results of changes, with the names of their topics.
+pub(crate) type Outcomes = Vec<(String, Result<(), ClientError>)>;
+
+fn outcome(topic: &str, code: i16, message: &Option<CompactString>) -> (String, Result<(), ClientError>) {
+    (topic.to_owned(), ClientError::check(code, message.as_deref()))
+}
+
+/// Sets configs by topic and key. `None` deletes a key.
+pub(crate) async fn alter_configs(
+    client: &mut Client,
+    changes: &BTreeMap<String, BTreeMap<String, Option<String>>>,
+) -> Result<Outcomes, ClientError> {
+    let resources = changes.iter().map(|(topic, changes)| AlterConfigsResource {
+        resource_type: TOPIC,
+        resource_name: topic.into(),
+        configs: Vec::from_iter(changes.iter().map(|(key, value)| AlterableConfig {
+            name: key.into(),
+            // 0 sets the key, and 1 deletes it.
+            config_operation: value.is_none().into(),
+            value: value.as_ref().map(Into::into),
+        })),
+    });
+    let mut outcomes = Outcomes::new();
+    for resources in Vec::from_iter(resources).chunks(TOPICS_PER_REQUEST) {
+        let request = IncrementalAlterConfigsRequest {
+            resources: resources.to_vec(),
+            validate_only: false,
+        };
+        let response: IncrementalAlterConfigsResponse =
+            client.ask("incrementalAlterConfigs", To::Anyone, &request).await?;
+        outcomes.extend(
+            response
+                .responses
+                .iter()
+                .map(|result| outcome(&result.resource_name, result.error_code, &result.error_message)),
+        );
+    }
+    Ok(outcomes)
+}
+
+/// The id of a cluster, and its chosen topics. A topic whose configs cannot be read has an error.
+pub(crate) async fn describe(
+    client: &mut Client,
+    settings: &Settings,
+) -> Result<(String, BTreeMap<String, Result<Topic, ClientError>>), ClientError> {
+    let metadata = client.topics("listTopics", None).await?;
+    let mut found = BTreeMap::new();
+    for topic in metadata.topics {
+        let name = String::from(topic.name.unwrap_or_default());
+        // Each cluster has its own state of coordinators, and services name their own topics in the same way.
+        let is_own =
+            topic.is_internal || name.starts_with("__") || (name == "_schemas" && settings.copy_schemas.is_some());
+        if !is_own && !topic.partitions.is_empty() && settings.topics.is_match(&name) {
+            // A reassignment adds replicas for a while.
+            let replicas = topic
+                .partitions
+                .iter()
+                .map(|partition| partition.replica_nodes.len())
+                .min();
+            let topic = Topic {
+                name: name.clone(),
+                id: topic.topic_id,
+                partition_count: topic.partitions.len() as i32,
+                replication_factor: replicas.unwrap_or(1) as i16,
+                configs: Configs::default(),
+            };
+            found.insert(name, topic);
+        }
+    }
+    let mut topics = BTreeMap::new();
+    for names in Vec::from_iter(found.keys().cloned()).chunks(TOPICS_PER_REQUEST) {
+        let resources = names.iter().map(|name| DescribeConfigsResource {
+            resource_type: TOPIC,
+            resource_name: name.into(),
+            configuration_keys: None,
+        });
+        let request = DescribeConfigsRequest {
+            resources: resources.collect(),
+            ..DescribeConfigsRequest::default()
+        };
+        let response: DescribeConfigsResponse = client.ask("describeConfigs", To::Anyone, &request).await?;
+        for result in response.results {
+            let Some((name, topic)) = found.remove_entry(result.resource_name.as_str()) else {
+                continue;
+            };
+            let checked = ClientError::check(result.error_code, result.error_message.as_deref());
+            topics.insert(
+                name,
+                checked.map(|()| Topic {
+                    configs: Configs::new(result.configs),
+                    ..topic
+                }),
+            );
+        }
+    }
+    Ok((metadata.cluster_id.unwrap_or_default().into(), topics))
+}
+
+/// Adds the cluster to an error.
+pub(crate) fn in_the(side: &str, failure: &ClientError) -> ClientError {
+    ClientError::new(failure.code, format!("In the {side}: {failure}"))
+}

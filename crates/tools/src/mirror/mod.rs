@@ -1,0 +1,293 @@
+//! `ottla mirror`: moves in from another cluster, with the same offsets. `ottla_mirror` does the work.
+
+mod progress;
+mod report;
+
+use crate::balance::parse_size;
+use crate::exit::ToolExit;
+use crate::own_options::{connection, flag, option, text};
+use crate::{Bootstrap, connect, print_error, print_line, properties, run_to_end, schemas};
+use clap::{Arg, ArgMatches, Command, value_parser};
+use ottla_client::client::{Client, diagnostics};
+use ottla_config::Properties;
+use ottla_mirror::check::Check;
+use ottla_mirror::compare::Comparison;
+use ottla_mirror::leaders::Leaders;
+use ottla_mirror::run::Mirror;
+use ottla_mirror::status::Status;
+use ottla_mirror::topics::{Pair, Survey};
+use ottla_mirror::{Messages, RateLimit, Settings, metrics, promote};
+use ottla_system::{self as system, SocketOptions, Tasks};
+use ottla_text::java_regex;
+use progress::Display;
+use regex::Regex;
+use std::ffi::OsString;
+use std::net::{SocketAddr, ToSocketAddrs};
+use std::process::ExitCode;
+use std::sync::Arc;
+
+pub const NAME: &str = "mirror";
+
+pub fn command() -> Command {
+    let subcommand = |name, about| {
+        Command::new(name)
+            .about(about)
+            .args(connection())
+            .args(common_options())
+    };
+    Command::new(NAME)
+        .bin_name("ottla mirror")
+        .about("Copy topics and groups from another cluster, at the same offsets")
+        .after_help("--bootstrap-server is the Ottla cluster that gets the copy. The source is only read.")
+        .subcommand_required(true)
+        .disable_help_subcommand(true)
+        .subcommands([
+            subcommand("check", "Say what would be copied, and what stands in the way"),
+            subcommand(
+                "run",
+                "Copy until the topics are promoted. Until then they are read-only",
+            ),
+            subcommand("status", "Show the lag of each partition, and which groups can move")
+                .arg(option("output", "FORMAT", "With json, print one JSON object").value_parser(["text", "json"])),
+            subcommand("verify", "Compare the records of both clusters"),
+            subcommand("promote", "Wait until all is copied, and make the topics writable")
+                .arg(flag("force", "Do not ask the source. Open transactions are aborted"))
+                .mut_arg("from", |from| from.required(false).required_unless_present("force")),
+        ])
+}
+
+/// All subcommands take these, so that the user changes only one word.
+fn common_options() -> [Arg; 11] {
+    let pattern = |name, help| {
+        let parse = |text: &str| java_regex::whole(text).map_err(|error| error.to_string());
+        option(name, "REGEX", help).value_parser(parse).default_value(".*")
+    };
+    [
+        option("from", "HOST:PORT,...", "Brokers of the source").required(true),
+        option(
+            "from-config",
+            "FILE",
+            "Client properties for the source, such as those for TLS and SASL",
+        ),
+        pattern("topics", "The topics; it must match the whole name"),
+        pattern("groups", "The groups whose offsets are copied"),
+        option(
+            "replication-factor",
+            "N",
+            "Of new topics [default: the source's, or this cluster's default if higher]",
+        )
+        .value_parser(value_parser!(i16).range(1..)),
+        flag("acls", "Also copy the ACLs"),
+        option(
+            "schemas-from",
+            "URL",
+            "Also copy the schemas of this registry, with their ids",
+        )
+        .requires("schemas-to"),
+        option("schemas-to", "URL", "The registry that gets them"),
+        option(
+            "max-rate",
+            "SIZE",
+            "Most bytes per second to read from the source, such as 50MB",
+        )
+        .value_parser(parse_size),
+        option("memory", "SIZE", "Memory for records")
+            .value_parser(parse_size)
+            .default_value("64MB"),
+        option("metrics", "[HOST:]PORT", "Serve /metrics for Prometheus while copying").value_parser(parse_address),
+    ]
+}
+
+fn parse_address(text: &str) -> Result<SocketAddr, &'static str> {
+    let text = if text.contains(':') {
+        text.to_owned()
+    } else {
+        format!("127.0.0.1:{text}")
+    };
+    let found = text.to_socket_addrs().ok().and_then(|mut all| all.next());
+    found.ok_or("expected a port, or an address such as 0.0.0.0:9404")
+}
+
+/// `arguments` begin with the name of this command.
+pub fn run(arguments: &[OsString]) -> ExitCode {
+    diagnostics::report_to(|line| print_error(format_args!("ottla: warning: {line}")));
+    let matches = command().get_matches_from(arguments);
+    run_to_end(async {
+        let Some((name, options)) = matches.subcommand() else {
+            return Ok(());
+        };
+        let settings = Arc::new(settings(options)?);
+        let target = client(options, "bootstrap-server", "command-config")?;
+        if name == "promote" {
+            return promote(options, target, settings).await;
+        }
+        let source = client(options, "from", "from-config")?;
+        if name == "run" {
+            return copy(options, source, target, settings).await;
+        }
+        let (source, target) = (&mut Leaders::new(source), &mut Leaders::new(target));
+        match name {
+            "check" => report::check(&Check::new(source, target, &settings).await?),
+            "status" => report::status(
+                &Status::new(source, target, &settings).await?,
+                text(options, "output") == Some("json"),
+            ),
+            _ => verify(source, target, &settings).await,
+        }
+    })
+}
+
+fn client(options: &ArgMatches, servers: &str, config: &str) -> Result<Client, ToolExit> {
+    let servers = text(options, servers).unwrap_or_default();
+    let mut settings = connect(&Bootstrap::Brokers(servers), text(options, config))?
+        .settings()
+        .clone();
+    if !client_properties(options, config)?.contains_key("client.id") {
+        settings.client_id = "ottla-mirror".into();
+    }
+    Ok(Client::new(settings))
+}
+
+fn client_properties(options: &ArgMatches, config: &str) -> Result<Properties, ToolExit> {
+    Ok(text(options, config)
+        .map(properties::in_file)
+        .transpose()?
+        .unwrap_or_default())
+}
+
+fn settings(options: &ArgMatches) -> Result<Settings, ToolExit> {
+    let pattern = |name| {
+        options
+            .get_one::<Regex>(name)
+            .cloned()
+            .ok_or_else(|| ToolExit::failed(format!("--{name} is missing")))
+    };
+    let size = |name| options.get_one::<i64>(name).map(|size| size.unsigned_abs());
+    let copy_schemas = match text(options, "schemas-from").zip(text(options, "schemas-to")) {
+        Some((from, to)) => {
+            let (source, target) = (
+                client_properties(options, "from-config")?,
+                client_properties(options, "command-config")?,
+            );
+            Some(schemas::importer((from, &source), (to, &target)).map_err(ToolExit::failed)?)
+        }
+        None => None,
+    };
+    Ok(Settings {
+        topics: pattern("topics")?,
+        groups: pattern("groups")?,
+        replication_factor: options.get_one("replication-factor").copied(),
+        copies_acls: options.get_flag("acls"),
+        copy_schemas,
+        rate: RateLimit::new(size("max-rate")),
+        memory: size("memory").unwrap_or_default() as usize,
+        messages: Messages::new(|message| print_error(message)),
+    })
+}
+
+async fn copy(options: &ArgMatches, source: Client, target: Client, settings: Arc<Settings>) -> Result<(), ToolExit> {
+    let mut mirror = Mirror::start(source, target, settings).await?;
+    let _metrics = serve_metrics(options, &mirror)?;
+    mirror.follow_the_rest();
+    let mut display = Display::new();
+    loop {
+        let progress = mirror.step().await;
+        if mirror.has_nothing_to_copy() {
+            return Err(ToolExit::told(
+                "No chosen topic is a mirror in the target, so there is nothing more to copy.",
+            ));
+        }
+        display.show(progress, None);
+    }
+}
+
+fn serve_metrics(options: &ArgMatches, mirror: &Mirror) -> Result<Tasks<()>, ToolExit> {
+    let mut task = Tasks::new();
+    if let Some(&address) = options.get_one::<SocketAddr>("metrics") {
+        let listener = system::bind(address, SocketOptions::default());
+        let listener =
+            listener.map_err(|error| ToolExit::failed(format!("Cannot serve metrics at {address}: {error}")))?;
+        print_line(format!(
+            "Metrics are at http://{}/metrics",
+            listener.local_addr().unwrap_or(address)
+        ));
+        task.spawn(metrics::serve(listener, mirror.shared.clone()));
+    }
+    Ok(task)
+}
+
+async fn promote(options: &ArgMatches, target: Client, settings: Arc<Settings>) -> Result<(), ToolExit> {
+    let mut target = Leaders::new(target);
+    let topics = if options.get_flag("force") {
+        promote::mirrors(&mut target, &settings).await?
+    } else {
+        let source = client(options, "from", "from-config")?;
+        let mirror = Mirror::start(source, target.client.another(), settings.clone()).await?;
+        let mut display = Display::new();
+        promote::catch_up(mirror, |progress, obstacle| display.show(progress, Some(obstacle))).await?
+    };
+    if let Some(url) = text(options, "schemas-to") {
+        schemas::end_import(url, &client_properties(options, "command-config")?).map_err(ToolExit::failed)?;
+        print_line("The schema registry accepts new schemas.");
+    }
+    let promoted = promote::promote(&mut target, &topics, &settings).await;
+    promoted
+        .map_err(|failure| ToolExit::failed(format!("{failure}\nRun the command again to finish the promotion.")))?;
+    topics
+        .iter()
+        .for_each(|topic| print_line(format!("Promoted {}.", topic.name)));
+    if topics.is_empty() {
+        print_line("No chosen topic is a mirror, so there is nothing to promote.");
+    }
+    Ok(())
+}
+
+async fn verify(source: &mut Leaders, target: &mut Leaders, settings: &Settings) -> Result<(), ToolExit> {
+    let survey = Survey::new(&mut source.client, &mut target.client, settings).await?;
+    let (mut compared, mut different) = (0, 0);
+    for (name, pair) in &survey.pairs {
+        let (topic, count) = match pair {
+            Pair::Mirrored { source, target } => (source, target.partition_count),
+            Pair::New { source } => (source, 0),
+            other => {
+                print_line(format!("{name}: {}", report::why_not_copied(other)));
+                different += usize::from(matches!(other, Pair::Stopped(_)));
+                continue;
+            }
+        };
+        for partition in &Vec::from_iter(topic.partitions()) {
+            crate::progress::show(format_args!("Comparing {partition}"));
+            let is_compacted = topic.configs.is_compacted();
+            let mut comparison = Comparison {
+                source,
+                target,
+                settings,
+                partition,
+                is_compacted,
+            };
+            let result = if partition.index < count {
+                comparison
+                    .run(0)
+                    .await
+                    .map_err(|failure| failure.to_string())
+                    .and_then(report::compared)
+            } else {
+                Err("The target does not have it yet.".into())
+            };
+            (compared, different) = (compared + 1, different + usize::from(result.is_err()));
+            print_line(format!(
+                "{partition}: {}",
+                result.unwrap_or_else(|difference| difference)
+            ));
+        }
+    }
+    match (compared, different) {
+        (0, 0) => Err(ToolExit::failed("No chosen topic is a mirror.")),
+        (_, 0) => Err(ToolExit::told(format!(
+            "All {compared} partition(s) are equal, as far as they are copied."
+        ))),
+        _ => Err(ToolExit::failed(format!(
+            "{different} partition(s) or topic(s) differ, or could not be compared."
+        ))),
+    }
+}
